@@ -16,7 +16,7 @@ jobs:
       options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0
       volumes:
         - /dev:/dev # with loop devices that appear after the start
-        - /tmp # the upper folder of an overlay cannot be on an overlay, which the container's own root is
+        - /tmp # the upper directory of an overlay cannot be on an overlay, which the container's own root is
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6

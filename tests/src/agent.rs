@@ -48,8 +48,8 @@ impl AgentBuilder {
     }
 
     /// An agent with the configuration files of this directory, as the package's systemd unit starts it.
-    pub fn from_folder(folder: &Path) -> Self {
-        Self::with_flags(&[]).flag(&format!("-config-dir={}", folder.display()))
+    pub fn from_directory(directory: &Path) -> Self {
+        Self::with_flags(&[]).flag(&format!("-config-dir={}", directory.display()))
     }
 
     fn with_flags(flags: &[&str]) -> Self {
@@ -111,20 +111,20 @@ impl AgentBuilder {
 
     /// Starts the agent without waiting for it.
     pub fn spawn(&self) -> TestAgent {
-        let (launcher, folder, ports) = self.prepare();
-        let process = launcher.spawn(folder.path()).unwrap_or_else(|error| panic!("cannot run the agent: {error}"));
-        TestAgent { process, ports, config: config_path(folder.path()), folder }
+        let (launcher, directory, ports) = self.prepare();
+        let process = launcher.spawn(directory.path()).unwrap_or_else(|error| panic!("cannot run the agent: {error}"));
+        TestAgent { process, ports, config: config_path(directory.path()), directory }
     }
 
     fn prepare(&self) -> (AgentLauncher, TempDir, Ports) {
-        let folder = tempfile::Builder::new().prefix("usher-agent-").tempdir().expect("a folder can be made");
+        let directory = tempfile::Builder::new().prefix("usher-agent-").tempdir().expect("a directory can be made");
         let ports = self.ports.unwrap_or_else(Ports::free);
         let mut config = json!({"ports": ports.to_setting()});
         merge(&mut config, self.config.clone());
-        write_config(folder.path(), &config);
+        write_config(directory.path(), &config);
         let mut launcher = self.launcher.clone();
-        launcher.flags.push(config_flag(folder.path()));
-        (launcher, folder, ports)
+        launcher.flags.push(config_flag(directory.path()));
+        (launcher, directory, ports)
     }
 
     /// Starts the agent and waits until it knows a leader and the catalog has a node.
@@ -146,8 +146,8 @@ impl AgentBuilder {
 
     /// Runs an agent that must refuse to start, and returns its exit code and output.
     pub fn start_refused(&self) -> Finished {
-        let (launcher, folder, _) = self.prepare();
-        launcher.run_refused(folder.path())
+        let (launcher, directory, _) = self.prepare();
+        launcher.run_refused(directory.path())
     }
 }
 
@@ -176,7 +176,7 @@ pub struct TestAgent {
     /// The ports it listens on.
     pub ports: Ports,
     pub config: PathBuf,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl TestAgent {
@@ -214,14 +214,14 @@ impl TestAgent {
     /// Runs a CLI command against this agent.
     pub fn cli(&self, words: &[&str]) -> Finished {
         let address = format!("127.0.0.1:{}", self.ports.http);
-        let mut command = AgentLauncher::default().cli_command(self.folder(), &address);
+        let mut command = AgentLauncher::default().cli_command(self.directory(), &address);
         command.args(words);
         command::run(&mut command, &RunOptions::default()).unwrap_or_else(|error| panic!("{words:?}: {error}"))
     }
 
     /// The agent's temporary directory, in which commands run.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// The process id.

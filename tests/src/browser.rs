@@ -34,7 +34,7 @@ pub struct Browser {
 impl Browser {
     /// Starts a browser that resolves `*.example` and `*.test` to 127.0.0.1, and accepts any certificate.
     pub fn start() -> Self {
-        let profile = tempfile::Builder::new().prefix("usher-browser-").tempdir().expect("a folder can be made");
+        let profile = tempfile::Builder::new().prefix("usher-browser-").tempdir().expect("a directory can be made");
         let port = free_port();
         let mut command = clean_command(find_program("chromedriver"));
         command.arg(format!("--port={port}")).env("HOME", profile.path());

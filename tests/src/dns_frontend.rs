@@ -44,7 +44,7 @@ pub fn address_with_port(port: u16) -> Ipv4Addr {
 /// Directory and address for a program's configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct ProgramPlace<'p> {
-    pub folder: &'p Path,
+    pub directory: &'p Path,
     /// The address to listen on.
     pub address: SocketAddr,
 }
@@ -57,12 +57,12 @@ impl ProgramPlace<'_> {
 
     /// The absolute path of a file in the directory.
     pub fn path(&self, file: &str) -> String {
-        self.folder.join(file).display().to_string()
+        self.directory.join(file).display().to_string()
     }
 
     /// Writes a file into the directory and returns its path.
     pub fn write(&self, file: &str, text: &str) -> String {
-        std::fs::write(self.folder.join(file), text).expect("a file can be written");
+        std::fs::write(self.directory.join(file), text).expect("a file can be written");
         self.path(file)
     }
 }
@@ -78,7 +78,7 @@ pub struct DnsFrontend {
     process: ChildProcess,
     /// The address it listens on.
     pub address: SocketAddr,
-    folder: TempDir,
+    directory: TempDir,
     name: String,
 }
 
@@ -112,14 +112,14 @@ impl DnsFrontend {
         arrange: &impl Fn(&ProgramPlace<'_>) -> Vec<String>,
         ready: &impl Fn(&ProgramPlace<'_>) -> bool,
     ) -> Result<Self, String> {
-        let folder = tempfile::Builder::new().prefix("usher-front-").tempdir().expect("a folder can be made");
+        let directory = tempfile::Builder::new().prefix("usher-front-").tempdir().expect("a directory can be made");
         let name = program.file_name().map_or_else(OsString::new, OsString::from).to_string_lossy().into_owned();
         let mut command = clean_command(program);
-        command.args(arrange(&ProgramPlace { folder: folder.path(), address }));
-        run_in(&mut command, folder.path());
-        let process = ChildProcess::spawn(&mut command, &folder.path().join("output"));
+        command.args(arrange(&ProgramPlace { directory: directory.path(), address }));
+        run_in(&mut command, directory.path());
+        let process = ChildProcess::spawn(&mut command, &directory.path().join("output"));
         let process = process.map_err(|error| format!("cannot run {name}: {error}"))?;
-        let mut front = Self { process, address, folder, name };
+        let mut front = Self { process, address, directory, name };
         let waited = within(MAX_WAIT, || match front.ended() {
             Some(status) => Ok(Err(format!("{} ended: {status}", front.name))),
             None if ready(&front.place()) => Ok(Ok(())),
@@ -139,7 +139,7 @@ impl DnsFrontend {
 
     /// Its directory and address.
     pub fn place(&self) -> ProgramPlace<'_> {
-        ProgramPlace { folder: self.folder.path(), address: self.address }
+        ProgramPlace { directory: self.directory.path(), address: self.address }
     }
 
     /// Sends a query, `NAME TYPE`. Panics without a response.

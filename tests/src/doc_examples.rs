@@ -114,31 +114,31 @@ pub struct Terminal {
     terminals: usize,
     /// Documented ports and the real ports that replace them.
     ports: BTreeMap<u16, u16>,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Terminal {
     /// Starts a shell in a temporary directory, with `usher` in its path.
     pub fn open() -> Self {
-        let folder = tempfile::Builder::new().prefix("usher-typed-").tempdir().expect("a folder can be made");
+        let directory = tempfile::Builder::new().prefix("usher-typed-").tempdir().expect("a directory can be made");
         let ports: BTreeMap<u16, u16> = PORTS.iter().map(|(_, port)| (*port, free_port())).collect();
         let settings: serde_json::Map<String, serde_json::Value> =
             PORTS.iter().map(|(name, port)| ((*name).to_owned(), json!(ports[port]))).collect();
-        let config = folder.path().join("ports.json");
+        let config = directory.path().join("ports.json");
         fs::write(&config, json!({"node_name": "vm", "ports": settings}).to_string()).expect("a file can be written");
         // curl waits no longer than a test would.
-        fs::write(folder.path().join(".curlrc"), "max-time = 20\n").expect("a file can be written");
-        let bin = folder.path().join("bin");
-        fs::create_dir(&bin).expect("a folder can be made");
+        fs::write(directory.path().join(".curlrc"), "max-time = 20\n").expect("a file can be written");
+        let bin = directory.path().join("bin");
+        fs::create_dir(&bin).expect("a directory can be made");
         write_wrapper(&bin.join("usher"), &config);
-        let output = File::create(folder.path().join("output")).expect("a file can be made");
+        let output = File::create(directory.path().join("output")).expect("a file can be made");
         let mut command = clean_command(find_program("bash"));
-        surround(&mut command, folder.path(), ports[&8500]);
+        surround(&mut command, directory.path(), ports[&8500]);
         let errors = output.try_clone().expect("a file can be shared");
         command.args(["--norc", "--noprofile"]).stdin(Stdio::piped()).stdout(output).stderr(errors);
         let mut shell = isolate(&mut command).spawn().expect("bash can be run");
         let input = shell.stdin.take().expect("its input is a pipe");
-        Self { shell, input, agent: None, watching: Vec::new(), terminals: 1, ports, folder }
+        Self { shell, input, agent: None, watching: Vec::new(), terminals: 1, ports, directory }
     }
 
     /// Runs all steps and compares their output.
@@ -162,7 +162,7 @@ impl Terminal {
             return self.watching.push(watch);
         }
         if let Some(name) = command.strip_prefix("cat ") {
-            let file = self.folder.path().join(name);
+            let file = self.directory.path().join(name);
             if !file.exists() {
                 let text = self.real(&step.promised.join("\n")) + "\n";
                 return fs::write(file, text).expect("a file can be written");
@@ -216,16 +216,16 @@ impl Terminal {
     }
 
     fn output(&self) -> Vec<u8> {
-        fs::read(self.folder.path().join("output")).unwrap_or_default()
+        fs::read(self.directory.path().join("output")).unwrap_or_default()
     }
 
     /// Starts a command that does not end, and waits until it has printed the expected lines.
     fn another_terminal(&mut self, command: &str, promised: &[String]) -> ChildProcess {
         self.terminals += 1;
         let mut shell = clean_command(find_program("bash"));
-        surround(&mut shell, self.folder.path(), self.ports[&8500]);
+        surround(&mut shell, self.directory.path(), self.ports[&8500]);
         shell.args(["--norc", "--noprofile", "-c", &format!("exec {command}")]);
-        let output = self.folder.path().join(format!("output{}", self.terminals));
+        let output = self.directory.path().join(format!("output{}", self.terminals));
         let process = ChildProcess::spawn(&mut shell, &output).expect("bash can be run");
         let agent = command.starts_with("usher agent");
         eventually(&format!("{command} prints {promised:?}"), || {
@@ -240,7 +240,7 @@ impl Terminal {
     }
 
     fn real(&mut self, text: &str) -> String {
-        let text = text.replace("/var/lib/", &format!("{}/var-", self.folder.path().display()));
+        let text = text.replace("/var/lib/", &format!("{}/var-", self.directory.path().display()));
         let real = PORT.replace_all(&text, |found: &regex::Captures<'_>| {
             let port: u16 = found[0].parse().expect("four digits");
             self.ports.entry(port).or_insert_with(free_port).to_string()
@@ -265,10 +265,10 @@ impl Drop for Terminal {
     }
 }
 
-/// Has a shell run in `folder`, with `usher` in its path and the address of the page's agent.
-fn surround(shell: &mut Command, folder: &Path, http_port: u16) {
-    let path = format!("{}:{}", folder.join("bin").display(), search_path().display());
-    run_in(shell, folder).env("PATH", path).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{http_port}"));
+/// Has a shell run in `directory`, with `usher` in its path and the address of the page's agent.
+fn surround(shell: &mut Command, directory: &Path, http_port: u16) {
+    let path = format!("{}:{}", directory.join("bin").display(), search_path().display());
+    run_in(shell, directory).env("PATH", path).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{http_port}"));
 }
 
 /// Writes a wrapper script that runs the binary under test, with free ports for agents.

@@ -21,9 +21,9 @@ pub fn clean_command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Makes `folder` the working directory and the home directory of a command.
-pub fn run_in<'c>(command: &'c mut Command, folder: &Path) -> &'c mut Command {
-    command.current_dir(folder).env("HOME", folder)
+/// Makes `directory` the working directory and the home directory of a command.
+pub fn run_in<'c>(command: &'c mut Command, directory: &Path) -> &'c mut Command {
+    command.current_dir(directory).env("HOME", directory)
 }
 
 /// Lets a command run the developer's `cargo` and `rustc`.

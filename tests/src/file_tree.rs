@@ -43,6 +43,6 @@ fn walk(path: &Path, found: &mut FileTree) {
     found.insert(path.to_path_buf(), None);
     let entries = fs::read_dir(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     for entry in entries {
-        walk(&entry.expect("a folder can be read").path(), found);
+        walk(&entry.expect("a directory can be read").path(), found);
     }
 }

@@ -22,7 +22,7 @@ impl HangingDisk {
     pub fn at(path: &Path) -> Self {
         require_root();
         let image = path.with_extension("ext4");
-        fs::create_dir_all(path).expect("a folder can be made");
+        fs::create_dir_all(path).expect("a directory can be made");
         File::create(&image).and_then(|file| file.set_len(SIZE)).expect("a file can be made");
         run(clean_command("mkfs.ext4").arg("-q").arg(&image)).expect("a file system can be made");
         run(clean_command("mount").args(["-o", "loop"]).arg(&image).arg(path)).expect("this test needs a loop device");

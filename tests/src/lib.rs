@@ -62,6 +62,6 @@ limit_run_time!();
 pub fn workspace() -> PathBuf {
     // The variable at run time comes first: a shared or moved build directory holds tests that were built elsewhere.
     let here = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
-    let root = Path::new(&here).ancestors().find(|folder| folder.join("Cargo.lock").exists());
+    let root = Path::new(&here).ancestors().find(|directory| directory.join("Cargo.lock").exists());
     root.expect("the package lies in the workspace").to_path_buf()
 }

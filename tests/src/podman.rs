@@ -21,9 +21,9 @@ pub struct Podman<'a>(&'a Path);
 
 impl<'a> Podman<'a> {
     /// Uses this directory as the store.
-    pub fn new(folder: &'a Path) -> Self {
+    pub fn new(directory: &'a Path) -> Self {
         require_root();
-        Self(folder)
+        Self(directory)
     }
 
     /// A `podman` or `buildah` command with the flags that select the store.

@@ -14,11 +14,11 @@ use std::{
 pub const BASE_PROGRAMS: [&str; 12] =
     ["cat", "dirname", "env", "false", "head", "mv", "rm", "sh", "sleep", "touch", "true", "yes"];
 #[cfg(unix)]
-const BASE_FOLDERS: [&str; 2] = ["/bin", "/usr/bin"];
+const BASE_DIRECTORIES: [&str; 2] = ["/bin", "/usr/bin"];
 /// Directories with server programs that may not be in `PATH`.
-const SERVER_FOLDERS: [&str; 4] = ["/sbin", "/usr/sbin", "/usr/local/sbin", "/usr/lib/systemd"];
+const SERVER_DIRECTORIES: [&str; 4] = ["/sbin", "/usr/sbin", "/usr/local/sbin", "/usr/lib/systemd"];
 /// Has a directory for each version of PostgreSQL.
-const POSTGRESQL_FOLDER: &str = "/usr/lib/postgresql";
+const POSTGRESQL_DIRECTORY: &str = "/usr/lib/postgresql";
 
 /// A temporary directory with links to [`BASE_PROGRAMS`], and to nothing else of their directories.
 #[cfg(unix)]
@@ -26,24 +26,24 @@ static BASE_LINKS: std::sync::LazyLock<PathBuf> = std::sync::LazyLock::new(|| {
     extern "C" fn remove_links() {
         let _ = fs::remove_dir_all(&*BASE_LINKS);
     }
-    let folder = tempfile::Builder::new().prefix("usher-base-").tempdir().expect("a folder can be made").keep();
+    let directory = tempfile::Builder::new().prefix("usher-base-").tempdir().expect("a directory can be made").keep();
     for name in BASE_PROGRAMS {
         // Systems with other directories have them in `PATH`.
-        if let Some(program) = find_in(BASE_FOLDERS.map(PathBuf::from), name) {
-            std::os::unix::fs::symlink(program, folder.join(name)).expect("a link can be made");
+        if let Some(program) = find_in(BASE_DIRECTORIES.map(PathBuf::from), name) {
+            std::os::unix::fs::symlink(program, directory.join(name)).expect("a link can be made");
         }
     }
     // SAFETY: the function takes no arguments and does not unwind. Statics are never dropped.
     unsafe { libc::atexit(remove_links) };
-    folder
+    directory
 });
 
 /// The `PATH` for processes of a test: [`BASE_PROGRAMS`], then the test's own for those that need more.
 pub fn search_path() -> OsString {
-    let folders = own_path().into_iter();
+    let directories = own_path().into_iter();
     #[cfg(unix)]
-    let folders = std::iter::once(BASE_LINKS.clone()).chain(folders);
-    env::join_paths(folders).expect("no folder has a colon")
+    let directories = std::iter::once(BASE_LINKS.clone()).chain(directories);
+    env::join_paths(directories).expect("no directory has a colon")
 }
 
 /// The path of a program.
@@ -51,14 +51,14 @@ pub fn search_path() -> OsString {
 /// # Panics
 /// If it is not installed.
 pub fn find_program(name: &str) -> PathBuf {
-    let mut folders = own_path();
+    let mut directories = own_path();
     // An empty `PATH` hides all programs.
-    if !folders.is_empty() {
-        let versions = fs::read_dir(POSTGRESQL_FOLDER).into_iter().flatten().flatten();
-        folders.extend(SERVER_FOLDERS.map(PathBuf::from));
-        folders.extend(versions.map(|version| version.path().join("bin")));
+    if !directories.is_empty() {
+        let versions = fs::read_dir(POSTGRESQL_DIRECTORY).into_iter().flatten().flatten();
+        directories.extend(SERVER_DIRECTORIES.map(PathBuf::from));
+        directories.extend(versions.map(|version| version.path().join("bin")));
     }
-    find_in(folders, name).unwrap_or_else(|| panic!("this test needs {name}, which is not installed"))
+    find_in(directories, name).unwrap_or_else(|| panic!("this test needs {name}, which is not installed"))
 }
 
 /// Whether root runs the test.
@@ -75,11 +75,11 @@ pub fn require_root() {
 }
 
 fn own_path() -> Vec<PathBuf> {
-    env::split_paths(&env::var_os("PATH").unwrap_or_default()).filter(|folder| folder != Path::new("")).collect()
+    env::split_paths(&env::var_os("PATH").unwrap_or_default()).filter(|directory| directory != Path::new("")).collect()
 }
 
-fn find_in(folders: impl IntoIterator<Item = PathBuf>, name: &str) -> Option<PathBuf> {
-    folders.into_iter().map(|folder| folder.join(name)).find(|path| path.is_file())
+fn find_in(directories: impl IntoIterator<Item = PathBuf>, name: &str) -> Option<PathBuf> {
+    directories.into_iter().map(|directory| directory.join(name)).find(|path| path.is_file())
 }
 
 #[cfg(test)]

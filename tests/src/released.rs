@@ -6,13 +6,13 @@ use crate::workspace;
 
 /// The directories of all released versions.
 pub fn all() -> Vec<PathBuf> {
-    let entries = fs::read_dir(workspace().join("testdata/released")).expect("the folder is there");
-    let paths = entries.map(|entry| entry.expect("a folder can be read").path());
+    let entries = fs::read_dir(workspace().join("testdata/released")).expect("the directory is there");
+    let paths = entries.map(|entry| entry.expect("a directory can be read").path());
     paths.filter(|path| path.is_dir()).collect()
 }
 
 /// The directory of the release before this build: the one whose agents work in a cluster with ours.
 pub fn before() -> PathBuf {
-    let folder = workspace().join("testdata/released");
-    folder.join(fs::read_to_string(folder.join("before")).expect("the file names a commit").trim())
+    let directory = workspace().join("testdata/released");
+    directory.join(fs::read_to_string(directory.join("before")).expect("the file names a commit").trim())
 }

@@ -25,7 +25,7 @@ impl SmallDisk {
     pub fn at(path: &Path, mebibytes: u32) -> Self {
         require_root();
         unmount_leftovers();
-        fs::create_dir_all(path).expect("a folder can be made");
+        fs::create_dir_all(path).expect("a directory can be made");
         let (name, size) = (format!("{PREFIX}{}", std::process::id()), format!("size={mebibytes}m"));
         let mut command = clean_command("mount");
         command.args(["-t", "tmpfs", "-o", &size, &name]).arg(path).stdin(Stdio::null());

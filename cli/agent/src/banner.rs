@@ -84,7 +84,7 @@ fn local_http_address(config: &Config) -> Option<SocketAddr> {
 
 /// Whether a key ring file exists. It takes precedence over the configured key.
 fn has_keys(config: &Config) -> bool {
-    let kept = |folder: &PathBuf| folder.join("serf/local.keyring").exists();
+    let kept = |directory: &PathBuf| directory.join("serf/local.keyring").exists();
     !config.agent.disable_keyring_file && config.agent.data_dir.as_ref().is_some_and(kept)
 }
 

@@ -229,7 +229,7 @@ impl CertificateUse {
     /// Whether there is neither a file that could change nor a certificate that could expire.
     fn is_unused(&self) -> bool {
         let CertificateSource::Tls(options, _) = &self.files else { return false };
-        let has_authorities = options.authorities.file.is_some() || options.authorities.folder.is_some();
+        let has_authorities = options.authorities.file.is_some() || options.authorities.directory.is_some();
         options.identity.is_none() && options.signing_key.is_none() && !has_authorities && self.expires_at().is_none()
     }
 

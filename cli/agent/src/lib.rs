@@ -168,7 +168,7 @@ fn run_to_end(mut flags: AgentFlags) -> u8 {
     user.iter().for_each(|user| log.print(format!("==> Running as the user {user}")));
     flags.variables.names().for_each(|name| log.print(format!("==> Using the settings in {name}")));
     if let Some(secured) = secured.as_ref().filter(|_| config.agent.server) {
-        secure_setup::server_banner(&secured.folder).into_iter().for_each(|line| log.print(line));
+        secure_setup::server_banner(&secured.directory).into_iter().for_each(|line| log.print(line));
     }
     open_files::raise_limit();
     let secure = secured.map(|secured| secured.options);
@@ -207,7 +207,7 @@ fn load_config(flags: &mut AgentFlags) -> Result<(Config, Option<SecuredAgent>, 
     let mut merged = config::merge(flags, &files)?;
     let secured_by = secure_setup::prepare(&merged, flags.dev)?;
     secure_setup::forget_join_string();
-    if let Some(file) = secured_by.as_ref().map(|secured| secured.folder.config_file()) {
+    if let Some(file) = secured_by.as_ref().map(|secured| secured.directory.config_file()) {
         // It comes first, so that the operator's files override it.
         files.insert_first(&file, flags)?;
         merged = config::merge(flags, &files)?;
@@ -239,8 +239,8 @@ fn wait_for_address(
 fn change_user(config: &Config) -> Result<Option<ProcessUser>, AgentError> {
     let Some(user) = ProcessUser::requested()? else { return Ok(None) };
     // With -dev the data directory has only tokens.
-    let folder = config.agent.data_dir.as_deref().or(config.agent.acl.tokens_dir.as_deref());
-    let changed = user.assume(NeededFiles { folder, socket: None });
+    let directory = config.agent.data_dir.as_deref().or(config.agent.acl.tokens_dir.as_deref());
+    let changed = user.assume(NeededFiles { directory, socket: None });
     Ok(changed.inspect_err(|error| print_error(&error.to_string())).ok())
 }
 

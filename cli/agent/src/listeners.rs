@@ -161,8 +161,8 @@ mod tests {
     #[cfg(unix)]
     fn a_stale_socket_is_replaced_a_used_one_and_a_file_are_not() {
         use std::os::unix::{fs::PermissionsExt as _, net::UnixListener};
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("usher.sock");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("usher.sock");
         let owner = SocketPermissions { mode: Some(0o600), ..SocketPermissions::default() };
 
         // A killed agent leaves its socket file.

@@ -33,12 +33,12 @@ mod tests {
 
     #[test]
     fn written_and_removed() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("usher.pid");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("usher.pid");
         let file = PidFile::write(&path).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), std::process::id().to_string());
         drop(file);
         assert!(!path.exists());
-        assert!(PidFile::write(folder.path()).is_err());
+        assert!(PidFile::write(directory.path()).is_err());
     }
 }

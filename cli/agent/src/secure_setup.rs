@@ -7,7 +7,7 @@ use std::{fs, path::PathBuf};
 use usher_catalog::acl::Secret;
 use usher_cluster::{
     agent::{FirstStart, SecureOptions},
-    secure::{JOIN_VARIABLE, SecureError, SecureFolder},
+    secure::{JOIN_VARIABLE, SecureDirectory, SecureError},
 };
 use usher_config::{self as config, ConfigError, MergedConfig, SecureSettings};
 
@@ -32,7 +32,7 @@ pub(crate) enum SetupError {
 
 /// An agent that is secured.
 pub(crate) struct SecuredAgent {
-    pub(crate) folder: SecureFolder,
+    pub(crate) directory: SecureDirectory,
     pub(crate) options: SecureOptions,
 }
 
@@ -45,27 +45,27 @@ pub(crate) fn prepare(merged: &MergedConfig, dev: bool) -> Result<Option<Secured
         return Ok(None);
     }
     let data_dir = settings.data_dir.clone().ok_or(SetupError::NoDataDir)?;
-    let folder = SecureFolder::new(&data_dir, &settings.datacenter, &settings.domain);
-    let join_string = match (folder.exists()?, settings.secure) {
-        (true, Some(false)) => return Err(SetupError::IsSecured(folder.config_file())),
+    let directory = SecureDirectory::new(&data_dir, &settings.datacenter, &settings.domain);
+    let join_string = match (directory.exists()?, settings.secure) {
+        (true, Some(false)) => return Err(SetupError::IsSecured(directory.config_file())),
         (false, None | Some(false)) => return Ok(None),
         (true, _) => {
-            folder.resume()?;
+            directory.resume()?;
             // Its file may be deleted after the first start.
             join_string(&settings).ok().flatten()
         }
         (false, Some(true)) => {
-            create(&folder, &settings)?;
+            create(&directory, &settings)?;
             None
         }
     };
-    Ok(Some(SecuredAgent { folder, options: SecureOptions { data_dir, join_string: join_string.map(Secret::new) } }))
+    Ok(Some(SecuredAgent { directory, options: SecureOptions { data_dir, join_string: join_string.map(Secret::new) } }))
 }
 
-fn create(folder: &SecureFolder, settings: &SecureSettings) -> Result<(), SecureError> {
+fn create(directory: &SecureDirectory, settings: &SecureSettings) -> Result<(), SecureError> {
     let join_string = join_string(settings)?;
     let first_start = FirstStart {
-        folder,
+        directory,
         node: &settings.node_name,
         is_server: settings.server,
         join_string: join_string.as_deref(),
@@ -74,8 +74,8 @@ fn create(folder: &SecureFolder, settings: &SecureSettings) -> Result<(), Secure
     };
     // A runtime without threads of its own: the environment is changed afterwards.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|source| SecureError::File { path: folder.path().to_owned(), source })?;
-    runtime.block_on(first_start.create_folder())
+    let runtime = runtime.map_err(|source| SecureError::File { path: directory.path().to_owned(), source })?;
+    runtime.block_on(first_start.create_directory())
 }
 
 /// The join string, from the environment or from a file.
@@ -93,13 +93,13 @@ pub(crate) fn forget_join_string() {
 }
 
 /// The lines in which a secured server says how to add agents.
-pub(crate) fn server_banner(folder: &SecureFolder) -> [String; 4] {
-    let folder = folder.path().display();
+pub(crate) fn server_banner(directory: &SecureDirectory) -> [String; 4] {
+    let directory = directory.path().display();
     [
         "==> This agent is secured. To add a server, or a client agent with a ticket:".to_owned(),
-        format!("    {JOIN_VARIABLE}=$(cat {folder}/join-servers) usher agent -secure -server -data-dir=…"),
+        format!("    {JOIN_VARIABLE}=$(cat {directory}/join-servers) usher agent -secure -server -data-dir=…"),
         format!("    {JOIN_VARIABLE}=$(usher secure ticket) usher agent -secure -data-dir=…"),
-        format!("    To use the first token: export USHER_HTTP_TOKEN=$(cat {folder}/token)"),
+        format!("    To use the first token: export USHER_HTTP_TOKEN=$(cat {directory}/token)"),
     ]
 }
 
@@ -113,12 +113,12 @@ mod tests {
 
     fn prepared(flags: &AgentFlags) -> Result<Option<PathBuf>, SetupError> {
         let secured = prepare(&config::merge(flags, &ConfigFiles::default())?, flags.dev)?;
-        Ok(secured.map(|secured| secured.folder.config_file()))
+        Ok(secured.map(|secured| secured.directory.config_file()))
     }
 
-    fn flags(folder: &Path, server: bool) -> AgentFlags {
+    fn flags(directory: &Path, server: bool) -> AgentFlags {
         let mut flags = AgentFlags::default();
-        flags.values.insert("data_dir".to_owned(), folder.display().to_string().into());
+        flags.values.insert("data_dir".to_owned(), directory.display().to_string().into());
         flags.values.insert("server".to_owned(), server.into());
         flags.values.insert("secure".to_owned(), true.into());
         flags
@@ -128,12 +128,12 @@ mod tests {
     #[cfg(unix)]
     fn files_are_created_once_for_their_owner_alone() {
         use std::os::unix::fs::PermissionsExt as _;
-        let folder = tempfile::tempdir().unwrap();
-        prepared(&flags(folder.path(), true)).unwrap();
-        let secure = folder.path().join("secure");
+        let directory = tempfile::tempdir().unwrap();
+        prepared(&flags(directory.path(), true)).unwrap();
+        let secure = directory.path().join("secure");
         let read = |name: &str| fs::read_to_string(secure.join(name)).unwrap();
         let before = ["agent.json", "token", "ca.pem", "server.pem"].map(read);
-        assert_eq!(prepared(&flags(folder.path(), true)).unwrap(), Some(secure.join("agent.json")));
+        assert_eq!(prepared(&flags(directory.path(), true)).unwrap(), Some(secure.join("agent.json")));
         assert_eq!(before, ["agent.json", "token", "ca.pem", "server.pem"].map(read));
         for entry in fs::read_dir(&secure).unwrap() {
             let mode = entry.unwrap().metadata().unwrap().permissions().mode();
@@ -143,18 +143,21 @@ mod tests {
 
     #[test]
     fn errors_name_the_missing_part() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut without_folder = AgentFlags::default();
-        without_folder.values.insert("secure".to_owned(), true.into());
-        assert!(matches!(prepared(&without_folder), Err(SetupError::NoDataDir)));
-        assert!(matches!(prepared(&flags(folder.path(), false)), Err(SetupError::Secure(SecureError::NoJoinString))));
+        let directory = tempfile::tempdir().unwrap();
+        let mut without_directory = AgentFlags::default();
+        without_directory.values.insert("secure".to_owned(), true.into());
+        assert!(matches!(prepared(&without_directory), Err(SetupError::NoDataDir)));
+        assert!(matches!(
+            prepared(&flags(directory.path(), false)),
+            Err(SetupError::Secure(SecureError::NoJoinString))
+        ));
     }
 
     #[test]
-    fn the_folder_makes_the_agent_a_secured_one() {
-        let folder = tempfile::tempdir().unwrap();
+    fn the_directory_makes_the_agent_a_secured_one() {
+        let directory = tempfile::tempdir().unwrap();
         let start = |secure: Option<bool>| {
-            let mut flags = flags(folder.path(), true);
+            let mut flags = flags(directory.path(), true);
             flags.values.remove("secure");
             flags.values.extend(secure.map(|secure| ("secure".to_owned(), secure.into())));
             prepared(&flags).map(|file| file.is_some())

@@ -556,8 +556,8 @@ mod tests {
     #[tokio::test]
     #[cfg(unix)]
     async fn a_unix_socket() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("http.sock");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("http.sock");
         let listener = std::os::unix::net::UnixListener::bind(&path).unwrap();
         let agent = spawn(move || response(listener.accept().unwrap().0, EMPTY));
         let client = ApiClient::new(settings(&format!("unix://{}", path.display()))).unwrap();

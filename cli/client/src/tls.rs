@@ -30,7 +30,7 @@ fn verifier(settings: &TlsSettings) -> Result<ServerVerifier, ClientError> {
     let authorities = CertificateAuthorities {
         file: settings.ca_file.clone(),
         // As in Consul, a file overrides a directory.
-        folder: settings.ca_path.clone(),
+        directory: settings.ca_path.clone(),
         settings: ["CA File", "CA Path"],
     };
     Ok(ServerVerifier::new(authorities.read_or_system()?, true)?)

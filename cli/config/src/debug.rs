@@ -78,7 +78,7 @@ impl Config {
             "Bootstrap": self.bootstrap,
             "BootstrapExpect": if agent.bootstrap_expect > 1 { agent.bootstrap_expect } else { 0 },
             "CAFile": path(tls.authorities.file.as_ref()),
-            "CAPath": path(tls.authorities.folder.as_ref()),
+            "CAPath": path(tls.authorities.directory.as_ref()),
             "CertFile": path(identity.map(|files| &files.certificate)),
             "DataDir": path(agent.data_dir.as_ref()),
             "Datacenter": agent.datacenter,

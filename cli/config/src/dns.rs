@@ -353,8 +353,8 @@ pub(crate) fn encrypted(
 fn authorities(settings: &Settings) -> Result<CertificateAuthorities, ConfigError> {
     let named = |path: &String| (!path.is_empty()).then(|| PathBuf::from(path));
     let file = named(&settings.ca_file);
-    let folder = named(&settings.ca_path);
-    let authorities = CertificateAuthorities { file, folder, settings: ["ca_file", "ca_path"] };
+    let directory = named(&settings.ca_path);
+    let authorities = CertificateAuthorities { file, directory, settings: ["ca_file", "ca_path"] };
     if authorities.is_configured() {
         return Ok(authorities);
     }

@@ -61,7 +61,7 @@ pub struct ConfigFiles {
 /// reports the error.
 pub fn config_files(flags: &AgentFlags) -> Vec<PathBuf> {
     let has_format = |file: &PathBuf| flags.config_format.is_some() || ConfigFormat::of(file).is_some();
-    let within = |path: &PathBuf| match list_folder(path) {
+    let within = |path: &PathBuf| match list_directory(path) {
         Ok(mut files) => {
             files.retain(has_format);
             files
@@ -72,7 +72,7 @@ pub fn config_files(flags: &AgentFlags) -> Vec<PathBuf> {
 }
 
 /// Entries of a directory, sorted by name.
-fn list_folder(path: &Path) -> io::Result<Vec<PathBuf>> {
+fn list_directory(path: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files: Vec<PathBuf> = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
     files.retain(|file| !is_editor_leftover(file));
     files.sort();
@@ -110,12 +110,12 @@ impl ConfigFiles {
                 format.or_else(|| ConfigFormat::of(path)).ok_or_else(|| ConfigError::NoFormat(path.to_owned()))?;
             return self.read_file(path, format);
         }
-        let files = list_folder(path).map_err(io)?;
+        let files = list_directory(path).map_err(io)?;
         if files.len() > MAX_FILES {
             return Err(ConfigError::TooManyFiles { path: path.to_owned(), limit: MAX_FILES });
         }
         for file in files {
-            // Subfolders, and links to directories, are skipped.
+            // Subdirectories, and links to directories, are skipped.
             if !fs::metadata(&file).map_err(|source| ConfigError::Io { path: file.clone(), source })?.is_file() {
                 continue;
             }

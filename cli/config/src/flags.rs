@@ -154,7 +154,7 @@ impl clap::Args for AgentFlags {
             .arg(value_arg("config-file").value_name("file").help("Configuration file, JSON or HCL; may be repeated"))
             .arg(
                 value_arg("config-dir")
-                    .value_name("folder")
+                    .value_name("directory")
                     .help("Directory of configuration files, read in alphabetical order; may be repeated"),
             )
             .arg(value_arg("config-format").help("Read files as 'hcl' or 'json' regardless of their extension"))

@@ -37,7 +37,7 @@ fn tls(settings: &Settings) -> Result<ClientTlsOptions, ConfigError> {
     };
     let authorities = CertificateAuthorities {
         file: path(&settings.ca_file),
-        folder: path(&settings.ca_path),
+        directory: path(&settings.ca_path),
         settings: ["ca_file", "ca_path"],
     };
     Ok(ClientTlsOptions { authorities, identity, server_name: settings.server_name.clone() })
@@ -80,7 +80,7 @@ mod tests {
         let tls = complete(Options::default(), &files("c", "k", true)).unwrap().probe.tls;
         let identity = tls.identity.unwrap();
         assert_eq!((identity.certificate, identity.key), ("c".into(), "k".into()));
-        assert_eq!((tls.authorities.file, tls.authorities.folder), (Some("ca.pem".into()), None));
+        assert_eq!((tls.authorities.file, tls.authorities.directory), (Some("ca.pem".into()), None));
         assert!(complete(Options::default(), &files("", "", true)).unwrap().probe.tls.identity.is_none());
         for (cert, key) in [("c", ""), ("", "k")] {
             let error = complete(Options::default(), &files(cert, key, true)).unwrap_err().to_string();

@@ -333,12 +333,12 @@ mod tests {
 
     #[test]
     fn a_file_may_be_empty() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let empty_files = [("a.json", ""), ("b.json", " \n"), ("c.json", "null"), ("d.hcl", ""), ("e.json", "{}")];
         for (name, text) in empty_files.into_iter().chain([("._a.json", "\0\u{5}"), (".#a.hcl", "?")]) {
-            fs::write(folder.path().join(name), text).unwrap();
+            fs::write(directory.path().join(name), text).unwrap();
         }
-        assert!(merged(folder.path().to_owned()).is_ok());
+        assert!(merged(directory.path().to_owned()).is_ok());
     }
 
     #[test]

@@ -211,8 +211,8 @@ fn authorities<const N: usize>(named: [([&'static str; 2], [&String; 2]); N]) ->
     let Some((settings, paths)) = named.into_iter().find(|(_, paths)| paths.iter().any(|path| !path.is_empty())) else {
         return CertificateAuthorities::default();
     };
-    let [file, folder] = paths.map(|path| (!path.is_empty()).then(|| PathBuf::from(path)));
-    CertificateAuthorities { file, folder, settings }
+    let [file, directory] = paths.map(|path| (!path.is_empty()).then(|| PathBuf::from(path)));
+    CertificateAuthorities { file, directory, settings }
 }
 
 /// Whether TLS 1.3 is the minimum. Versions before TLS 1.2 are never used, so settings for them mean 1.2.
@@ -250,7 +250,7 @@ mod tests {
 
         let mut newer = older;
         newer["tls"] = serde_json::json!({
-            "defaults": {"cert_file": "d", "ca_path": "folder", "tls_min_version": "TLSv1_2"},
+            "defaults": {"cert_file": "d", "ca_path": "directory", "tls_min_version": "TLSv1_2"},
             "https": {"cert_file": "h"},
         });
         let options = built(newer).unwrap();
@@ -258,7 +258,7 @@ mod tests {
         assert_eq!((files.certificate, files.key), ("h".into(), "k".into()));
         assert_eq!(files.setting_names, ["tls.https.cert_file", "key_file"]);
         // A directory in `tls.defaults` is not combined with a file in the older settings.
-        assert_eq!((options.authorities.file, options.authorities.folder), (None, Some("folder".into())));
+        assert_eq!((options.authorities.file, options.authorities.directory), (None, Some("directory".into())));
         assert!(!options.only_tls13);
     }
 

@@ -48,8 +48,8 @@ mod tests {
 
     #[test]
     fn words_and_files() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("v");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("v");
         std::fs::write(&path, [0, 255, b'\n']).unwrap();
         assert_eq!(load("a@b").unwrap(), b"a@b");
         assert_eq!(load("").unwrap(), b"");
@@ -59,8 +59,8 @@ mod tests {
             missing.starts_with("Error! Failed to read file: open /nonexistent: no such file or directory"),
             "{missing}"
         );
-        let folder = load(&format!("@{}", folder.path().display())).unwrap_err().to_string();
-        assert!(folder.ends_with(if cfg!(windows) { "permission denied" } else { "is a directory" }), "{folder}");
+        let directory = load(&format!("@{}", directory.path().display())).unwrap_err().to_string();
+        assert!(directory.ends_with(if cfg!(windows) { "permission denied" } else { "is a directory" }), "{directory}");
     }
 
     #[test]

@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use usher_client::{ApiClient, ClientError, flags::HttpFlags, request_target::RequestTarget};
 use usher_model::api::AgentSelf;
-use usher_platform::fs::{IfExists, PRIVATE, create, create_private_folder, sync_all};
+use usher_platform::fs::{IfExists, PRIVATE, create, create_owner_only_directory, sync_all};
 use usher_syntax::values::go_duration;
 
 use super::{CommandError, error::ErrorContext, format::pretty_json};
@@ -88,16 +88,16 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     }
     let agent = client.agent_self().await.context("Error querying agent")?;
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let folder = args.output.clone().unwrap_or_else(|| PathBuf::from(format!("usher-debug-{seconds}")));
+    let directory = args.output.clone().unwrap_or_else(|| PathBuf::from(format!("usher-debug-{seconds}")));
     // Removes a slash at the end.
-    let folder: PathBuf = folder.components().collect();
-    let archive = archive_path(&folder);
+    let directory: PathBuf = directory.components().collect();
+    let archive = archive_path(&directory);
     if args.archive && archive.exists() {
         return Err(cannot_write(&archive)(io::ErrorKind::AlreadyExists.into()));
     }
     // Only the owner may read the addresses and names in it.
-    create_private_folder(&folder).map_err(cannot_write(&folder))?;
-    let recording = Recording { client, folder: &folder, interval, parts: &args.capture };
+    create_owner_only_directory(&directory).map_err(cannot_write(&directory))?;
+    let recording = Recording { client, directory: &directory, interval, parts: &args.capture };
     recording.write_index(args, &agent)?;
     out.step(format!(
         "Recording agent '{}' for {}s, or until Ctrl-C",
@@ -115,13 +115,13 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         }
         _ = tokio::signal::ctrl_c() => {}
     }
-    let saved = if args.archive { pack(&folder, &archive)? } else { folder };
+    let saved = if args.archive { pack(&directory, &archive)? } else { directory };
     out.line(format!("Saved {}", saved.display()))?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn archive_path(folder: &Path) -> PathBuf {
-    let mut name = folder.as_os_str().to_owned();
+fn archive_path(directory: &Path) -> PathBuf {
+    let mut name = directory.as_os_str().to_owned();
     name.push(".tar.gz");
     name.into()
 }
@@ -141,13 +141,13 @@ fn with_hint(error: CommandError) -> CommandError {
 }
 
 /// Packs a directory into an archive, and removes the directory.
-fn pack(folder: &Path, archive: &Path) -> Result<PathBuf, CommandError> {
+fn pack(directory: &Path, archive: &Path) -> Result<PathBuf, CommandError> {
     let packed = || {
         let file = create(archive, IfExists::Fail, PRIVATE)?;
         let mut builder = tar::Builder::new(GzEncoder::new(file, Compression::default()));
-        builder.append_dir_all(folder.file_name().unwrap_or_default(), folder)?;
+        builder.append_dir_all(directory.file_name().unwrap_or_default(), directory)?;
         sync_all(&builder.into_inner()?.finish()?)?;
-        fs::remove_dir_all(folder)
+        fs::remove_dir_all(directory)
     };
     packed().map_err(cannot_write(archive))?;
     Ok(archive.to_owned())
@@ -155,7 +155,7 @@ fn pack(folder: &Path, archive: &Path) -> Result<PathBuf, CommandError> {
 
 struct Recording<'a> {
     client: &'a ApiClient,
-    folder: &'a Path,
+    directory: &'a Path,
     interval: Duration,
     parts: &'a [CaptureTarget],
 }
@@ -178,7 +178,7 @@ impl Recording<'_> {
             }),
             "\t",
         )?;
-        let path = self.folder.join("index.json");
+        let path = self.directory.join("index.json");
         fs::write(&path, text).map_err(cannot_write(&path))
     }
 
@@ -194,18 +194,18 @@ impl Recording<'_> {
             let mut response = self.client.stream(request).await.context(description())?;
             let mut file = self.file(name)?;
             while let Some(bytes) = response.next().await.context(description())? {
-                file.write_all(&bytes).map_err(cannot_write(self.folder))?;
+                file.write_all(&bytes).map_err(cannot_write(self.directory))?;
             }
-            file.write_all(b"\n").map_err(cannot_write(self.folder))
+            file.write_all(b"\n").map_err(cannot_write(self.directory))
         };
         let timed_out = |_| CommandError::Other(format!("{}: the agent does not respond", description()));
         timeout(expected_time + GRACE, result).await.map_err(timed_out)?
     }
 
     fn file(&self, name: &str) -> Result<File, CommandError> {
-        let path = self.folder.join(name);
-        let folder = path.parent().unwrap_or(self.folder);
-        let file = fs::create_dir_all(folder).and_then(|()| File::options().create(true).append(true).open(&path));
+        let path = self.directory.join(name);
+        let directory = path.parent().unwrap_or(self.directory);
+        let file = fs::create_dir_all(directory).and_then(|()| File::options().create(true).append(true).open(&path));
         file.map_err(cannot_write(&path))
     }
 
@@ -278,7 +278,7 @@ impl Recording<'_> {
         let mut log = log.context("Error recording the log")?;
         while let Ok(piece) = timeout_at(until, log.next()).await {
             let Some(bytes) = piece.context("Error recording the log")? else { break };
-            file.write_all(&bytes).map_err(cannot_write(self.folder))?;
+            file.write_all(&bytes).map_err(cannot_write(self.directory))?;
         }
         Ok(())
     }

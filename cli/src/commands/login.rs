@@ -101,9 +101,12 @@ impl<'a> TokenSink<'a> {
         if fs::metadata(path).is_ok_and(|known| !known.is_file()) {
             return Err(io::Error::other("it exists and is not a file"));
         }
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        fs::create_dir_all(folder)?;
-        Ok(Self { path, file: tempfile::Builder::new().make_in(folder, |path| create(path, IfExists::Fail, PRIVATE))? })
+        let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        fs::create_dir_all(directory)?;
+        Ok(Self {
+            path,
+            file: tempfile::Builder::new().make_in(directory, |path| create(path, IfExists::Fail, PRIVATE))?,
+        })
     }
 
     fn persist(mut self, secret: &str) -> io::Result<()> {
@@ -123,8 +126,8 @@ mod tests {
 
     #[test]
     fn a_sink_is_its_owners_alone() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("new/token");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("new/token");
         TokenSink::beside(&path).unwrap().persist("first").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
         let sink = TokenSink::beside(&path).unwrap();
@@ -134,6 +137,6 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         drop(TokenSink::beside(&path).unwrap());
         assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1, "nothing is left beside it");
-        assert!(TokenSink::beside(folder.path()).is_err() && TokenSink::beside(Path::new("/dev/null")).is_err());
+        assert!(TokenSink::beside(directory.path()).is_err() && TokenSink::beside(Path::new("/dev/null")).is_err());
     }
 }

@@ -18,19 +18,20 @@ use crate::output::Output;
 #[command(verbatim_doc_comment, arg_required_else_help = true)]
 pub struct Args {
     /// Directory for the man pages. It is created if it does not exist.
-    #[arg(value_name = "folder")]
-    folder: PathBuf,
+    #[arg(value_name = "directory")]
+    directory: PathBuf,
 }
 
 /// Runs the command.
 pub fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
-    let failed = |error: io::Error| CommandError::Other(format!("cannot write to {}: {error}", args.folder.display()));
-    fs::create_dir_all(&args.folder).map_err(failed)?;
+    let failed =
+        |error: io::Error| CommandError::Other(format!("cannot write to {}: {error}", args.directory.display()));
+    fs::create_dir_all(&args.directory).map_err(failed)?;
     let pages = pages(&super::clap_command(), "usher");
     for (name, text) in &pages {
-        fs::write(args.folder.join(format!("{name}.1")), text).map_err(failed)?;
+        fs::write(args.directory.join(format!("{name}.1")), text).map_err(failed)?;
     }
-    out.line(format!("{} pages written to {}", pages.len(), args.folder.display()))?;
+    out.line(format!("{} pages written to {}", pages.len(), args.directory.display()))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -137,9 +137,9 @@ fn docker_settings(address: &str, environment: EnvLookup<'_>) -> Result<ClientSe
     if !is_encrypted {
         return Ok(settings);
     }
-    let folder = environment("DOCKER_CERT_PATH").map(PathBuf::from);
-    let folder = folder.or_else(|| Some(PathBuf::from(environment("HOME")?).join(".docker"))).unwrap_or_default();
-    let file = |name: &str| Some(folder.join(name)).filter(|path| path.exists());
+    let directory = environment("DOCKER_CERT_PATH").map(PathBuf::from);
+    let directory = directory.or_else(|| Some(PathBuf::from(environment("HOME")?).join(".docker"))).unwrap_or_default();
+    let file = |name: &str| Some(directory.join(name)).filter(|path| path.exists());
     let tls = TlsSettings {
         ca_file: file("ca.pem"),
         client_cert: file("cert.pem"),
@@ -192,7 +192,7 @@ fn kubernetes(args: KubernetesArgs, out: &mut Output) -> Result<ExitCode, Comman
 /// Changes to the user that the environment asks for, if the engine's socket stays reachable.
 fn change_user(socket: Option<&Path>, out: &mut Output) -> Result<(), CommandError> {
     let user = ProcessUser::requested().map_err(|error| CommandError::Other(error.to_string()))?;
-    if let Some(Err(error)) = user.map(|user| user.assume(NeededFiles { folder: None, socket })) {
+    if let Some(Err(error)) = user.map(|user| user.assume(NeededFiles { directory: None, socket })) {
         out.problem(error.to_string());
     }
     Ok(())
@@ -224,9 +224,9 @@ mod tests {
 
     #[test]
     fn the_environment_of_docker_applies() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for name in ["ca.pem", "cert.pem", "key.pem"] {
-            std::fs::write(folder.path().join(name), "").unwrap();
+            std::fs::write(directory.path().join(name), "").unwrap();
         }
         let settings = |address: &str, variables: &[(&str, &str)]| {
             let environment = |name: &str| {
@@ -235,10 +235,10 @@ mod tests {
             };
             docker_settings(address, &environment).unwrap()
         };
-        let path = folder.path().display().to_string();
+        let path = directory.path().display().to_string();
         let verified = settings("tcp://h:2376", &[("DOCKER_TLS_VERIFY", "1"), ("DOCKER_CERT_PATH", &path)]);
         assert_eq!(verified.address.to_string(), "https://h:2376");
-        assert_eq!((verified.tls.ca_file, verified.tls.skip_verify), (Some(folder.path().join("ca.pem")), false));
+        assert_eq!((verified.tls.ca_file, verified.tls.skip_verify), (Some(directory.path().join("ca.pem")), false));
         assert!(verified.tls.client_cert.is_some() && verified.tls.client_key.is_some());
         let plain = settings("tcp://h:2375", &[("DOCKER_CERT_PATH", &path), ("CONSUL_HTTP_TOKEN", "secret")]);
         assert_eq!((plain.address.to_string().as_str(), plain.token.as_str()), ("http://h:2375", ""));

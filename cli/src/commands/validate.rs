@@ -111,9 +111,9 @@ mod tests {
 
     use super::*;
 
-    /// Runs the command on files in `folder`. Returns whether it succeeded.
-    fn validate(folder: &Path, names: &[&str], quiet: bool) -> bool {
-        let paths = names.iter().map(|name| folder.join(name)).collect();
+    /// Runs the command on files in `directory`. Returns whether it succeeded.
+    fn validate(directory: &Path, names: &[&str], quiet: bool) -> bool {
+        let paths = names.iter().map(|name| directory.join(name)).collect();
         let args = Args { config_format: None, quiet, format: FormatFlags::default(), paths };
         run(&args, &mut Output::new(std::io::sink(), std::io::sink())).is_ok()
     }
@@ -126,10 +126,10 @@ mod tests {
     }
 
     #[test]
-    fn files_and_folders_together() {
-        let folder = tempfile::tempdir().unwrap();
-        let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).unwrap();
-        fs::create_dir(folder.path().join("d")).unwrap();
+    fn files_and_directories_together() {
+        let directory = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
+        fs::create_dir(directory.path().join("d")).unwrap();
         write("good.hcl", "data_dir = \"/x\" bind_addr = \"127.0.0.1\"");
         write("part.json", "{\"log_level\": \"WARN\"}");
         write("d/part.json", "{\"data_dir\": \"/y\", \"bind_addr\": \"127.0.0.1\"}");
@@ -142,11 +142,11 @@ mod tests {
             (&["good.hcl", "bad.json"], false),
             (&["missing.json"], false),
         ] {
-            assert_eq!(validate(folder.path(), names, false), valid, "{names:?}");
-            assert_eq!(validate(folder.path(), names, true), valid, "{names:?}");
+            assert_eq!(validate(directory.path(), names, false), valid, "{names:?}");
+            assert_eq!(validate(directory.path(), names, true), valid, "{names:?}");
         }
         write("refused.json", "{\"data_dir\": \"/y\", \"bind_addr\": \"127.0.0.1\", \"service\": {\"port\": 1}}");
-        assert!(validate(folder.path(), &["refused.json"], false), "as in Consul");
-        assert!(!validate(folder.path(), &["refused.json"], true));
+        assert!(validate(directory.path(), &["refused.json"], false), "as in Consul");
+        assert!(!validate(directory.path(), &["refused.json"], true));
     }
 }

@@ -46,7 +46,7 @@ pub enum RestoreStep {
         /// Whether a secured cluster keeps its own tokens, hosts and tickets. The leader sets it if all servers can.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keeps_members: bool,
-        /// Whether the caller reads notes in the outcome. Agents of 98b75a7 cannot.
+        /// Whether the caller reads notes in the outcome. Agents of 0.1.0 cannot.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         wants_notes: bool,
     },

@@ -64,7 +64,7 @@ pub(super) enum ExchangeRequest {
     },
     /// Asks how the receiver is secured.
     DescribeSecurity,
-    /// Asks for the receiver's tag with this key. Members older than 98b75a7 close the connection.
+    /// Asks for the receiver's tag with this key. Members of early 0.1.0 builds close the connection.
     ReadTag(String),
 }
 
@@ -104,7 +104,7 @@ pub(super) struct PushPullState {
     /// Records of all members, the sender's first.
     pub(super) records: Vec<Arc<MemberRecord>>,
     pub(super) events: Vec<WireEvent>,
-    /// Further items that the sender has, and does not need in the reply. Members older than 98b75a7 pass over them,
+    /// Further items that the sender has, and does not need in the reply. Members of early 0.1.0 builds pass over them,
     /// and reply with their whole state.
     pub(super) known: Vec<Fingerprint>,
 }
@@ -148,7 +148,7 @@ impl ExchangeRequest {
                 };
                 buf.put_u8(kind);
                 put_text(&mut buf, key);
-                // Members older than 98b75a7 pass over it.
+                // Members of early 0.1.0 builds pass over it.
                 if let Some(signature) = signature {
                     buf.put_slice(signature);
                 }
@@ -296,7 +296,7 @@ impl PushPullState {
         }
     }
 
-    /// Signatures follow all events: members older than 98b75a7 pass over what they do not know there.
+    /// Signatures follow all events: members of early 0.1.0 builds pass over what they do not know there.
     fn put_signatures(&self, buf: &mut Vec<u8>) {
         let signed = self.events.iter().enumerate().filter_map(|(at, event)| Some((at, event.signature?)));
         let signed: Vec<(usize, ServerSignature)> = signed.collect();

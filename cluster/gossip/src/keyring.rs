@@ -66,9 +66,9 @@ impl Keyring {
         let encrypt = encrypt.map(GossipKey::parse).transpose().map_err(KeyringError::Invalid)?;
         let saved = file.as_deref().map(read).transpose()?.flatten();
         let keyring = |keys| Self { keys: RwLock::new(keys), file: file.clone(), ..Self::default() };
-        if let (Some(_), Some(folder)) = (&saved, file.as_deref().and_then(Path::parent)) {
+        if let (Some(_), Some(directory)) = (&saved, file.as_deref().and_then(Path::parent)) {
             // A file that a crashed process had just renamed is visible, but may not be on disk yet.
-            datadir::sync_directory(folder).map_err(|error| keyring(Vec::new()).write_error(&error))?;
+            datadir::sync_directory(directory).map_err(|error| keyring(Vec::new()).write_error(&error))?;
         }
         match (saved, encrypt) {
             (Some(saved), encrypt) => {
@@ -231,8 +231,8 @@ impl Keyring {
 
     fn write(&self, keys: &[GossipKey]) -> io::Result<()> {
         let Some(path) = &self.file else { return Ok(()) };
-        if let Some(folder) = path.parent() {
-            datadir::create_private_directory(folder)?;
+        if let Some(directory) = path.parent() {
+            datadir::create_private_directory(directory)?;
         }
         let texts: Vec<&str> = keys.iter().map(|key| key.text.as_str()).collect();
         datadir::write_atomically(path, &serde_json::to_vec_pretty(&texts)?)
@@ -409,8 +409,8 @@ mod tests {
 
     #[test]
     fn the_configured_key_counts_once_the_kept_one_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = || Some(folder.path().join("local.keyring"));
+        let directory = tempfile::tempdir().unwrap();
+        let file = || Some(directory.path().join("local.keyring"));
         drop(Keyring::load(Some(A), file()).unwrap());
         assert!(Keyring::load(Some(A), file()).unwrap().configured_key().is_none());
         let kept = Keyring::load(Some(B), file()).unwrap();
@@ -450,8 +450,8 @@ mod tests {
 
     #[test]
     fn the_file_outlives_the_configuration() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("serf/local.keyring");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("serf/local.keyring");
         let load = |encrypt: Option<&str>| Keyring::load(encrypt, Some(file.clone()));
         assert!(!load(None).unwrap().is_encrypting());
         let ring = load(Some(A)).unwrap();

@@ -132,8 +132,8 @@ mod tests {
 
     #[test]
     fn a_torn_file_is_replaced() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("serf/local.snapshot");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("serf/local.snapshot");
         assert_eq!(MemberSnapshot::read(&path), MemberSnapshot::default());
         let snapshot = MemberSnapshot {
             started: 7,

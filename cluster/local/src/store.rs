@@ -91,8 +91,8 @@ impl RegistrationStore {
             for error in synced.into_iter().chain([removed]).filter_map(Result::err) {
                 tracing::debug!(target: "agent", %error, "cannot clean up after a failed write of registrations");
             }
-            let folder = self.services.parent().unwrap_or(&self.services);
-            io::Error::new(error.kind(), format!("{}: {error}", folder.display()))
+            let parent = self.services.parent().unwrap_or(&self.services);
+            io::Error::new(error.kind(), format!("{}: {error}", parent.display()))
         })
     }
 
@@ -436,8 +436,8 @@ mod tests {
     fn a_batch_that_cannot_be_finished_changes_nothing() {
         let (_directory, store) = store();
         commit(&store, vec![service("a"), check("c")]).unwrap();
-        let before = |folder: &Path| {
-            let files = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+        let before = |directory: &Path| {
+            let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
             files.map(|path| (path.clone(), fs::read(path).ok())).collect::<BTreeMap<_, _>>()
         };
         let (services, checks) = (before(&store.services), before(&store.checks));

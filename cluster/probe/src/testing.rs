@@ -106,12 +106,12 @@ pub(super) async fn request(stream: &mut TcpStream) -> String {
 
 /// The authorities in a file.
 pub(super) fn authority_file(path: PathBuf) -> CertificateAuthorities {
-    CertificateAuthorities { file: Some(path), folder: None, settings: ["ca_file", "ca_path"] }
+    CertificateAuthorities { file: Some(path), directory: None, settings: ["ca_file", "ca_path"] }
 }
 
-/// A certificate authority in a folder, with a certificate for `localhost` and 127.0.0.1.
+/// A certificate authority in a directory, with a certificate for `localhost` and 127.0.0.1.
 pub(super) struct Authority {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 }
@@ -126,14 +126,14 @@ impl Authority {
         let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
         let key = rcgen::KeyPair::generate().expect("a key");
         let leaf = rcgen::CertificateParams::new(names).expect("names").signed_by(&key, &issuer).expect("signed");
-        let folder = tempfile::tempdir().expect("a folder");
-        let write = |name: &str, pem: String| std::fs::write(folder.path().join(name), pem).expect("written");
+        let directory = tempfile::tempdir().expect("a directory");
+        let write = |name: &str, pem: String| std::fs::write(directory.path().join(name), pem).expect("written");
         write("ca.pem", ca.pem());
         write("leaf.pem", leaf.pem());
         write("leaf.key", key.serialize_pem());
         let chain = vec![leaf.der().clone()];
         let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
-        Self { folder, chain, key }
+        Self { directory, chain, key }
     }
 
     /// One with a self-signed server certificate for `names`.
@@ -153,15 +153,15 @@ impl Authority {
 
     /// One with this server certificate.
     pub(super) fn of_pem(certificate: &str, key: &str) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        std::fs::write(folder.path().join("ca.pem"), certificate).expect("written");
+        let directory = tempfile::tempdir().expect("a directory");
+        std::fs::write(directory.path().join("ca.pem"), certificate).expect("written");
         let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).expect("a certificate")];
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).expect("a key");
-        Self { folder, chain, key }
+        Self { directory, chain, key }
     }
 
     pub(super) fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     /// Options whose checks trust this authority.

@@ -50,7 +50,7 @@ pub(super) struct DiskSpace(Arc<DiskSpaceInner>);
 
 #[derive(Debug)]
 struct DiskSpaceInner {
-    folder: PathBuf,
+    directory: PathBuf,
     shortages: watch::Sender<Shortages>,
     /// Bytes that still fit into the current segment.
     left: AtomicUsize,
@@ -67,10 +67,10 @@ struct Shortages {
 
 impl DiskSpace {
     /// Creates the state for a log in that directory.
-    pub(super) fn of(folder: PathBuf) -> Self {
+    pub(super) fn of(directory: PathBuf) -> Self {
         let shortages = watch::Sender::default();
         let left = AtomicUsize::new(usize::MAX);
-        Self(Arc::new(DiskSpaceInner { folder, shortages, left, given_up: AtomicBool::default() }))
+        Self(Arc::new(DiskSpaceInner { directory, shortages, left, given_up: AtomicBool::default() }))
     }
 
     /// Records why the next segment cannot be created, or `None` once it exists.
@@ -79,7 +79,7 @@ impl DiskSpace {
     }
 
     fn set_shortage(&self, error: Option<&io::Error>, part: impl FnOnce(&mut Shortages) -> &mut Option<Arc<str>>) {
-        let reason = error.map(|error| Arc::from(format!("{}: {error}", self.0.folder.display())));
+        let reason = error.map(|error| Arc::from(format!("{}: {error}", self.0.directory.display())));
         self.0.shortages.send_if_modified(|shortages| {
             let before = shortages.reason().is_some();
             *part(shortages) = reason;

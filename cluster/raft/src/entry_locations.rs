@@ -113,7 +113,7 @@ impl EntryLocations {
 /// Reads entries while others are written. Clones share it.
 #[derive(Clone, Debug)]
 pub(super) struct WalReader {
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
     /// `None` once the log is closed.
     pub(super) locations: Arc<RwLock<Option<EntryLocations>>>,
 }
@@ -127,7 +127,7 @@ impl WalReader {
     /// The records of the existing entries in `range`, in order.
     pub(super) fn read(&self, range: Range<u64>) -> io::Result<Vec<EntryRecord>> {
         self.read_inner(range)
-            .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.folder.display())))
+            .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.directory.display())))
     }
 
     fn read_inner(&self, range: Range<u64>) -> io::Result<Vec<EntryRecord>> {

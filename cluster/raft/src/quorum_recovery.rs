@@ -58,7 +58,7 @@ If so many servers are lost for good that the others cannot elect a leader, list
 servers that are left:
 
 1. Stop all servers.
-2. On each server to keep, write the same file "peers.json" to this folder:
+2. On each server to keep, write the same file "peers.json" to this directory:
 
    [
      {"id": "11111111-2222-3333-4444-555555555555", "address": "10.1.0.1:8300", "non_voter": false},
@@ -78,7 +78,7 @@ run. If one of them cannot be started, stop all and write a new file without it.
 of the leader is kept, including writes that may never have been acknowledged. Data that
 only lost servers had is lost.
 
-Do not start a server that is not listed with its old data: remove the folder "raft" in
+Do not start a server that is not listed with its old data: remove the directory "raft" in
 its data directory first.
 "#;
 

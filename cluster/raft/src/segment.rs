@@ -213,7 +213,7 @@ impl Segment {
     /// Turns the preallocated `file` into segment `number`, starting with this batch. The file is renamed when
     /// everything is synced, so a segment with a number is complete.
     pub(super) fn create(
-        folder: &Path,
+        directory: &Path,
         file: File,
         number: u64,
         (buffer, sequence): (&mut BatchBuffer, u64),
@@ -232,13 +232,13 @@ impl Segment {
             file.write_all_at(batch, SECTOR as u64)?;
             fs::sync_all(&file)
         })?;
-        space.retry_while_full(|| fs::rename(folder.join(UNFINISHED), path(folder, number)))?;
-        space.retry_while_full(|| sync_directory(folder))?;
+        space.retry_while_full(|| fs::rename(directory.join(UNFINISHED), path(directory, number)))?;
+        space.retry_while_full(|| sync_directory(directory))?;
         Ok((Self { number, file, salt, end: SECTOR + batch.len(), length }, SECTOR))
     }
 
     /// Renames the directory of a log with this one segment. Its file is closed meanwhile, as Windows demands.
-    pub(super) fn rename_folder(self, from: &Path, to: &Path) -> io::Result<Self> {
+    pub(super) fn rename_directory(self, from: &Path, to: &Path) -> io::Result<Self> {
         let Self { number, file, salt, end, length } = self;
         drop(file);
         fs::rename(from, to)?;
@@ -286,10 +286,10 @@ fn zeros_after(batch: Range<usize>, length: usize) -> usize {
     batch.end.next_multiple_of(ZEROED_BYTES).min(length).saturating_sub(batch.end)
 }
 
-/// Creates the next segment in `folder` with its disk space allocated. An existing unfinished file is reused with the
+/// Creates the next segment in `directory` with its disk space allocated. An existing unfinished file is reused with the
 /// space it has.
-pub(super) fn preallocate(folder: &Path) -> io::Result<File> {
-    let path = folder.join(UNFINISHED);
+pub(super) fn preallocate(directory: &Path) -> io::Result<File> {
+    let path = directory.join(UNFINISHED);
     let file = fs::create(&path, IfExists::Keep, PRIVATE)?;
     let metadata = file.metadata()?;
     if metadata.len() > segment_bytes() as u64 {
@@ -297,7 +297,7 @@ pub(super) fn preallocate(folder: &Path) -> io::Result<File> {
     }
     let missing = (segment_bytes() as u64).saturating_sub(fs::allocated_bytes(&metadata));
     // Checked first, since a file system may allocate all free space before it reports an error.
-    if free_space(folder)?.is_some_and(|free| !has_room(free, missing)) {
+    if free_space(directory)?.is_some_and(|free| !has_room(free, missing)) {
         return Err(error_codes::disk_full());
     }
     allocate(&file, segment_bytes() as u64)?;
@@ -311,8 +311,8 @@ fn has_room(free: u64, needed: u64) -> bool {
 }
 
 /// Path of segment `number`.
-pub(super) fn path(folder: &Path, number: u64) -> PathBuf {
-    folder.join(format!("{number:016x}"))
+pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
+    directory.join(format!("{number:016x}"))
 }
 
 /// Number of the segment with that file name.

@@ -209,15 +209,18 @@ impl Drop for UnfinishedFile {
 
 /// Waits for free disk space: briefly, but long enough that the leader does not retry all the time.
 async fn wait_for_space(path: &Path, length: u64) -> io::Result<()> {
-    let folder = path.parent().unwrap_or(path).to_owned();
+    let directory = path.parent().unwrap_or(path).to_owned();
     for _ in 0..MAX_SPACE_CHECKS {
-        let checked = folder.clone();
+        let checked = directory.clone();
         if usher_platform::blocking::run(move || free_space(&checked)).await??.is_none_or(|free| free >= length) {
             return Ok(());
         }
         tokio::time::sleep(SPACE_CHECK_PAUSE).await;
     }
-    Err(io::Error::new(io::ErrorKind::StorageFull, format!("{}: there are no {length} bytes for it", folder.display())))
+    Err(io::Error::new(
+        io::ErrorKind::StorageFull,
+        format!("{}: there are no {length} bytes for it", directory.display()),
+    ))
 }
 
 async fn receive_file<R: AsyncRead + Unpin>(frames: &mut FrameReader<R>, path: &Path, length: u64) -> io::Result<()> {

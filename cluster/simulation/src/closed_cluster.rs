@@ -59,19 +59,19 @@ pub(super) async fn rotate_key(shared: SimulationBoard, server: Agent) {
 
 impl AgentCertificates {
     /// Creates them in that directory.
-    pub(super) fn create(folder: &Path) -> Self {
-        fs::create_dir_all(folder).unwrap();
+    pub(super) fn create(directory: &Path) -> Self {
+        fs::create_dir_all(directory).unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-        let authority = folder.join("authority.pem");
+        let authority = directory.join("authority.pem");
         fs::write(&authority, issuer.pem()).unwrap();
         let [server, client] = ["server", "client"].map(|role| {
             let key = KeyPair::generate().unwrap();
             let signed = CertificateParams::new(vec![format!("{role}.dc1.consul")]).unwrap().signed_by(&key, &issuer);
             let files = CertificateFiles {
-                certificate: folder.join(format!("{role}.pem")),
-                key: folder.join(format!("{role}.key")),
+                certificate: directory.join(format!("{role}.pem")),
+                key: directory.join(format!("{role}.key")),
                 setting_names: ["cert_file", "key_file"],
             };
             fs::write(&files.certificate, signed.unwrap().pem()).unwrap();

@@ -153,8 +153,8 @@ impl ClusterSimulation {
         let images = self.wait_for("a registration is replaced", |_| replacement::take_crash_images())?;
         for image in images {
             self.crash(host);
-            std::fs::remove_dir_all(self.folder(host)).unwrap();
-            operators::copy_folder(image.path(), &self.folder(host)).unwrap();
+            std::fs::remove_dir_all(self.directory(host)).unwrap();
+            operators::copy_directory(image.path(), &self.directory(host)).unwrap();
             self.restart(host);
             let agent = self.wait_for("an agent starts", |simulation| simulation.shared.agents().remove(&host))?;
             if let Err(reason) = replacement::check(&agent) {

@@ -25,7 +25,7 @@ use super::{
     closed_cluster::{self, MANAGEMENT},
     faults::{FaultIntensity, Host},
     key_holder,
-    layout::{address, both_addresses, folder, name, own_service},
+    layout::{address, both_addresses, directory, name, own_service},
     renewals, replacement, routine, workload,
 };
 
@@ -39,7 +39,7 @@ pub(super) fn options(setup: &ClusterSetup, host: Host) -> Options {
     Options {
         node_name: name(host),
         node_id: Some(node_id(host)),
-        data_dir: Some(folder(host)),
+        data_dir: Some(directory(host)),
         server,
         bootstrap_expect: if server { u32::try_from(setup.servers).unwrap() } else { 0 },
         // Like a DNS name that has both addresses of each server.
@@ -173,7 +173,7 @@ pub(super) fn gossip_options(name: &str, node_id: &str, advertise: SocketAddr) -
 pub(super) async fn run_gossip(shared: SimulationBoard, host: Host) -> turmoil::Result {
     let advertise = SocketAddr::new(address(host), 8301);
     let options = usher_gossip::Options {
-        snapshot: Some(folder(host)),
+        snapshot: Some(directory(host)),
         ..gossip_options(&name(host), &node_id(host), advertise)
     };
     let (udp, tcp) = (UdpSocket::bind(advertise).await?, TcpListener::bind(advertise).await?);

@@ -23,7 +23,7 @@ pub(super) fn both_addresses(host: Host) -> [String; 2] {
 }
 
 /// Data directory of a host.
-pub(super) fn folder(host: Host) -> PathBuf {
+pub(super) fn directory(host: Host) -> PathBuf {
     PathBuf::from(format!("./{host}"))
 }
 

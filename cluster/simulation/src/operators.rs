@@ -38,7 +38,7 @@ pub(super) const STRANGER: &str = "stranger";
 pub(super) struct Backup {
     disk: SimulatedDisk,
     /// The agent's files other than Raft's.
-    folder: TempDir,
+    directory: TempDir,
     /// Name and id of the node.
     node: (String, Option<String>),
 }
@@ -73,9 +73,9 @@ impl ClusterSimulation {
         self.disks[host].wipe();
         self.forget_registered(host);
         let mut options = self.options[host].borrow_mut();
-        if let Some(folder) = &options.data_dir {
+        if let Some(directory) = &options.data_dir {
             // Fails if there is no data yet.
-            let _ = fs::remove_dir_all(folder);
+            let _ = fs::remove_dir_all(directory);
         }
         options.node_id = Some(format!("00000000-0000-4000-9{:03}-{host:012}", rand::random_range(0..1000)));
     }
@@ -88,9 +88,9 @@ impl ClusterSimulation {
         self.crash(host);
         self.disks[host].copy(&self.disks[original]);
         self.forget_registered(host);
-        let (from, to) = (self.folder(original), self.folder(host));
+        let (from, to) = (self.directory(original), self.directory(host));
         fs::remove_dir_all(&to).unwrap();
-        copy_folder(&from, &to).unwrap();
+        copy_directory(&from, &to).unwrap();
     }
 
     /// Backs up a host's data as it is now.
@@ -98,9 +98,9 @@ impl ClusterSimulation {
         if self.setup.software == Software::Gossip || self.is_down(host) {
             return self.shared.note(format_args!("host {host} is not backed up"));
         }
-        let folder = tempfile::tempdir().unwrap();
-        copy_folder(&self.folder(host), folder.path()).unwrap();
-        self.backups.insert(host, Backup { disk: self.disks[host].duplicate(), folder, node: self.node(host) });
+        let directory = tempfile::tempdir().unwrap();
+        copy_directory(&self.directory(host), directory.path()).unwrap();
+        self.backups.insert(host, Backup { disk: self.disks[host].duplicate(), directory, node: self.node(host) });
     }
 
     /// Stops a host's agent and restores its last backup, unless the cluster needs the newer data.
@@ -113,9 +113,9 @@ impl ClusterSimulation {
         self.crash(host);
         self.disks[host].copy(&backup.disk);
         self.forget_registered(host);
-        let folder = self.folder(host);
-        fs::remove_dir_all(&folder).unwrap();
-        copy_folder(backup.folder.path(), &folder).unwrap();
+        let directory = self.directory(host);
+        fs::remove_dir_all(&directory).unwrap();
+        copy_directory(backup.directory.path(), &directory).unwrap();
         self.starts.push((self.sim.elapsed() + PUTTING_RIGHT, host));
     }
 
@@ -126,7 +126,7 @@ impl ClusterSimulation {
     }
 
     /// Data directory of a host's agent.
-    pub(super) fn folder(&self, host: Host) -> PathBuf {
+    pub(super) fn directory(&self, host: Host) -> PathBuf {
         self.options[host].borrow().data_dir.clone().unwrap()
     }
 
@@ -236,13 +236,13 @@ impl ClusterSimulation {
     }
 }
 
-pub(super) fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let to = to.join(entry.file_name());
         match entry.file_type()?.is_dir() {
-            true => copy_folder(&entry.path(), &to)?,
+            true => copy_directory(&entry.path(), &to)?,
             false => drop(fs::copy(entry.path(), to)?),
         }
     }

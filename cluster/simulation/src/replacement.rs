@@ -8,7 +8,7 @@ use usher_cluster::agent::Agent;
 use usher_model::{ServiceDefinition, check::CheckSpec};
 use usher_platform::simulation::sync_observer;
 
-use super::{closed_cluster::MANAGEMENT, operators::copy_folder};
+use super::{closed_cluster::MANAGEMENT, operators::copy_directory};
 
 /// Name of the service, and the ids of its check before and after the replacement.
 const SERVICE: &str = "replaced";
@@ -22,11 +22,11 @@ thread_local! {
 pub(super) async fn run(agent: Agent) {
     let [old, new] = CHECKS.map(definition);
     agent.register_service(old, true).await.unwrap();
-    let (folder, images) = (agent.options().data_dir.clone().unwrap(), Rc::new(RefCell::new(Vec::new())));
+    let (directory, images) = (agent.options().data_dir.clone().unwrap(), Rc::new(RefCell::new(Vec::new())));
     let taken = images.clone();
     sync_observer::set(Some(Box::new(move || {
         let image = tempfile::tempdir().unwrap();
-        copy_folder(&folder, image.path()).unwrap();
+        copy_directory(&directory, image.path()).unwrap();
         taken.borrow_mut().push(image);
     })));
     agent.register_service(new, true).await.unwrap();

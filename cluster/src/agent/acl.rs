@@ -86,11 +86,11 @@ struct PersistedTokens {
 
 /// Creates the agent's resolver. Tokens set by the API take precedence over the configuration's.
 pub(super) fn new_acl_resolver(options: &super::Options) -> Result<Arc<AclResolver>, DataDirError> {
-    let Options { settings, agent_tokens: tokens, token_persistence: is_persistent, tokens_dir: folder, .. } =
+    let Options { settings, agent_tokens: tokens, token_persistence: is_persistent, tokens_dir: directory, .. } =
         options.acl.clone();
     let settings = AclSettings { datacenter: options.datacenter.clone(), node: options.node_name.clone(), ..settings };
     let mut tokens = tokens;
-    if let Some(path) = folder.filter(|_| is_persistent && settings.enabled) {
+    if let Some(path) = directory.filter(|_| is_persistent && settings.enabled) {
         let stored = read(&path.join(TOKENS)).map_err(|error| data_dir_error(&path.join(TOKENS), error.to_string()))?;
         let replacements = [
             (&mut tokens.default, stored.default),
@@ -127,8 +127,8 @@ fn persist_token(path: &Path, kind: AgentTokenKind, secret: Secret) -> io::Resul
         AgentTokenKind::Dns => &mut stored.dns,
         AgentTokenKind::ConfigFileRegistration => &mut stored.config_file_service_registration,
     } = secret;
-    if let Some(folder) = path.parent() {
-        create_directory(folder)?;
+    if let Some(directory) = path.parent() {
+        create_directory(directory)?;
     }
     write_atomically(path, &serde_json::to_vec_pretty(&stored)?)
 }
@@ -320,8 +320,8 @@ mod tests {
 
     #[test]
     fn only_tokens_that_were_set_are_stored() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(TOKENS);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(TOKENS);
         persist_token(&path, AgentTokenKind::Dns, "one".into()).unwrap();
         persist_token(&path, AgentTokenKind::Default, "two".into()).unwrap();
         persist_token(&path, AgentTokenKind::Dns, Secret::default()).unwrap();

@@ -488,16 +488,16 @@ mod tests {
 
     #[tokio::test]
     async fn the_id_outlasts_a_restart_and_damage_does_not_matter() {
-        let folder = tempfile::tempdir().unwrap();
-        let stored = || ClusterIdTracker::new(Some(folder.path()), BTreeMap::new(), false).id;
+        let directory = tempfile::tempdir().unwrap();
+        let stored = || ClusterIdTracker::new(Some(directory.path()), BTreeMap::new(), false).id;
         let id = new_cluster_id();
         let tracker =
-            |id| ClusterIdTracker { id, ..ClusterIdTracker::new(Some(folder.path()), BTreeMap::new(), false) };
+            |id| ClusterIdTracker { id, ..ClusterIdTracker::new(Some(directory.path()), BTreeMap::new(), false) };
         tracker(Some(id.clone())).persist_id(false).await;
         assert_eq!(stored(), Some(id));
-        std::fs::write(folder.path().join(FILE), "\u{0}garbage").unwrap();
+        std::fs::write(directory.path().join(FILE), "\u{0}garbage").unwrap();
         assert_eq!(stored(), None);
         tracker(None).persist_id(false).await;
-        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 }

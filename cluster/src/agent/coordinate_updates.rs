@@ -110,17 +110,17 @@ impl CoordinateBatch {
 struct CoordinateReports {
     last_sent: Option<(Coordinate, Instant)>,
     /// How long after `last_sent` only a large change is written.
-    patience: Duration,
+    update_delay: Duration,
 }
 
 impl CoordinateReports {
     /// Distance in seconds by which the agent must have moved for its coordinate to be written.
     fn min_change(&mut self, now: Instant, coordinates: &PoolCoordinates) -> f64 {
-        let is_soon = self.last_sent.is_some_and(|(_, at)| now.duration_since(at) < self.patience);
+        let is_soon = self.last_sent.is_some_and(|(_, at)| now.duration_since(at) < self.update_delay);
         let min_change = if is_soon { coordinates.round_trip } else { coordinates.round_trip / 10.0 }.max(MIN_CHANGE);
         if self.last_sent.is_none_or(|(last, _)| last.displacement_to(&coordinates.own) >= min_change) {
             self.last_sent = Some((coordinates.own, now));
-            self.patience = (2 * self.patience).clamp(MIN_UPDATE_DELAY, MAX_UPDATE_DELAY);
+            self.update_delay = (2 * self.update_delay).clamp(MIN_UPDATE_DELAY, MAX_UPDATE_DELAY);
         }
         min_change
     }

@@ -72,7 +72,7 @@ impl EventService {
         if let Some(servers) = self.approval.judging_servers(&self.gossip.members()) {
             match servers.fire_event(event.clone(), token.into()).await {
                 Ok(Some(fired)) => return Ok(fired),
-                // Servers older than 98b75a7 leave it to the agent.
+                // Servers of early 0.1.0 builds leave it to the agent.
                 Ok(None) => {}
                 Err(ClusterError::Denied(denied)) => return Err(denied.into()),
                 Err(error) => return Err(EventError::NotAllowed(error.to_string())),

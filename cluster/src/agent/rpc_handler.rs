@@ -233,7 +233,7 @@ impl ServerRpcHandler {
         }
     }
 
-    /// Counts a write that a client agent passes on towards the rate limits. Agents of 98b75a7 name no program, but write
+    /// Counts a write that a client agent passes on towards the rate limits. Agents of 0.1.0 name no program, but write
     /// keys only for one. The services that an agent registers count for its node; check results and deregistrations are
     /// never limited, since DNS would answer with failed instances.
     fn admit(&self, command: &Command, client: Option<&str>) -> Result<(), ClusterError> {

@@ -157,7 +157,7 @@ impl ClientRole {
         self.request_dns_response(&RpcRequest::DnsUpdate(message), RepetitionSafety::Unsafe).await
     }
 
-    /// The same for a signed query. Servers of edec4e4 answer those for SOA records, as updates.
+    /// The same for a signed query. Servers of 0.2.0 answer those for SOA records, as updates.
     pub(crate) async fn forward_dns_query(
         &self,
         message: Vec<u8>,

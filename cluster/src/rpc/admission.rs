@@ -39,7 +39,7 @@ pub(crate) struct JoinRequest {
     pub(crate) ticket: Secret,
     /// Secret of the token that the host wants, chosen by itself: so it can repeat a request whose answer was lost.
     pub(crate) token: Secret,
-    /// Whether the host asks for another token when its own has ended. Agents of 98b75a7 do not.
+    /// Whether the host asks for another token when its own has ended. Agents of 0.1.0 do not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) can_return: bool,
     /// Services that were registered at the host with tokens that are replaced.

@@ -34,7 +34,7 @@ pub(super) const FAILED: u8 = 3;
 pub(super) const IDENTIFIED: u8 = 4;
 pub(super) const JOIN: u8 = 5;
 pub(super) const JOINED: u8 = 6;
-/// The server cannot decide, for want of a leader. Agents of 98b75a7 take it for [`FAILED`].
+/// The server cannot decide, for want of a leader. Agents of 0.1.0 take it for [`FAILED`].
 const UNDECIDED: u8 = 7;
 
 /// The largest frame body, in bytes.
@@ -68,7 +68,7 @@ async fn request_certificate(
         if answer.kind == CERTIFICATE {
             return Ok(answer.body.to_vec());
         }
-        // Servers older than 98b75a7 do not know this request.
+        // Servers of early 0.1.0 builds do not know this request.
         denied = format!(" ({})", String::from_utf8_lossy(&answer.body));
     }
     let answer = ask(transport, server, REQUEST, &request).await?;

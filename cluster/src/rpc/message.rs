@@ -116,7 +116,7 @@ pub(crate) enum RpcRequest {
         #[serde(default)]
         token: String,
         /// The program that a client agent passes the command on for, as rate limits tell programs apart. `None` for an
-        /// agent's own registrations and check results, and from agents of 98b75a7.
+        /// agent's own registrations and check results, and from agents of 0.1.0.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         client: Option<String>,
     },
@@ -134,7 +134,7 @@ pub(crate) enum RpcRequest {
         #[serde(default)]
         tokens: Vec<Secret>,
         /// Applied index that the caller knows. The server responds once it has a later one, has lost its leader, or
-        /// after [`PROGRESS_HOLD`]. Servers older than 98b75a7 respond at once.
+        /// after [`PROGRESS_HOLD`]. Servers of early 0.1.0 builds respond at once.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         newer_than: Option<u64>,
     },

@@ -1,4 +1,4 @@
-//! Errors to and from agents of 98b75a7, which know most of them only by their text. Pure.
+//! Errors to and from agents of 0.1.0, which know most of them only by their text. Pure.
 //!
 //! Every error travels twice: in the form that those agents read, and beside that as it is. This is the one place that
 //! tells errors by their wording, and it does so only if the second form is missing.

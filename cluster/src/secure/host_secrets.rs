@@ -17,8 +17,8 @@ use usher_net::{
 };
 
 use super::{
+    directory::SecureDirectory,
     error::SecureError,
-    folder::SecureFolder,
     join_string::{JoinString, JoinTicket},
     own_secrets::OwnSecrets,
 };
@@ -86,7 +86,9 @@ impl HostSecrets {
     /// Whether a renewal was interrupted.
     pub(crate) async fn is_unfinished(&self) -> bool {
         let Some(own) = &self.own else { return false };
-        own.with_folder(|folder| folder.requested_token(&Secret::default())).await.is_ok_and(|token| token.is_some())
+        own.with_directory(|directory| directory.requested_token(&Secret::default()))
+            .await
+            .is_ok_and(|token| token.is_some())
     }
 
     /// Has a server confirm this agent's secrets, or replace them.
@@ -130,14 +132,16 @@ impl HostSecrets {
         let ticket = self.ticket.as_ref().map(|ticket| ticket.ticket.clone());
         // The response to a former request may have been lost.
         for proof in [Some(current()), ticket.clone()].into_iter().flatten() {
-            let Some(token) = own.with_folder(move |folder| folder.requested_token(&proof)).await? else { break };
+            let Some(token) = own.with_directory(move |directory| directory.requested_token(&proof)).await? else {
+                break;
+            };
             match standing(token.clone()).await {
                 Ok(reply) => self.use_token(own, transport, server, token, &reply).await?,
                 Err(SecureError::Refused(_)) => {}
                 Err(error) => return Err(error),
             }
         }
-        let trusted = own.with_folder(SecureFolder::authorities).await?;
+        let trusted = own.with_directory(SecureDirectory::authorities).await?;
         match (standing(current()).await, ticket) {
             (Ok(reply), _) if reply.must_renew || is_other(&reply.authority, &trusted) => {
                 self.renew(own, transport, server, current(), &reply.replaced).await
@@ -165,7 +169,7 @@ impl HostSecrets {
         replaced: &[String],
     ) -> Result<JoinReply, SecureError> {
         let ticket = proof.clone();
-        let token = own.with_folder(move |folder| folder.next_token(&proof)).await?;
+        let token = own.with_directory(move |directory| directory.next_token(&proof)).await?;
         let (services, service_tokens) = self.local.services_registered_with(|it| replaced.contains(&it.fingerprint()));
         let request = JoinRequest::new(&self.node.options.node_name, ticket, token.clone());
         let reply = ask(transport, server, &JoinRequest { services, service_tokens, ..request }).await?;
@@ -189,7 +193,7 @@ impl HostSecrets {
             let signed = signed.map_err(|error| SecureError::Unanswered(format!("server {server}: {error}")))?;
             self.node.transport.set_signed_identity(signed)?;
         }
-        own.change(move |folder| folder.use_token(&token, &authority, &join, &replaced)).await?;
+        own.change(move |directory| directory.use_token(&token, &authority, &join, &replaced)).await?;
         self.node.secrets_problem.lock().clear();
         self.local.request_full_sync();
         tracing::info!(target: "agent.client", "This agent has a new token and a new certificate");

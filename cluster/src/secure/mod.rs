@@ -1,7 +1,7 @@
 //! The secrets of an agent that was started with `-secure`: their files, and how they follow those of the cluster.
 //!
 //! ```text
-//!   join_string ─► folder: DATA/secure ◄─ own_secrets: what the running agent uses ◄─ host_secrets: asks a server
+//!   join_string ─► directory: DATA/secure ◄─ own_secrets: what the running agent uses ◄─ host_secrets: asks a server
 //!   member_security: what members say about their secrets ─► rotation_steps: whom a rotation waits for
 //! ```
 //!
@@ -9,8 +9,8 @@
 //! hosts by the rules in `admission_rules`.
 
 pub(crate) mod admission_rules;
+mod directory;
 mod error;
-mod folder;
 pub(crate) mod host_secrets;
 mod join_string;
 pub(crate) mod member_security;
@@ -18,8 +18,8 @@ pub(crate) mod own_secrets;
 pub(crate) mod rotation_steps;
 
 pub use self::{
+    directory::SecureDirectory,
     error::SecureError,
-    folder::SecureFolder,
     join_string::{JOIN_VARIABLE, JoinBundle, JoinString, JoinTicket, ServerSecrets},
     member_security::MemberSecurity,
 };

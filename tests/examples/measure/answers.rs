@@ -80,9 +80,9 @@ fn beside_plain_agent(binary: &Path, agent: &Agent, name: &str, flags: &[&str]) 
 
 /// Starts `agent -dev`, and registers this many instances of each service that is queried.
 fn with_services(binary: &Path, instances: usize, flags: &[&str]) -> Result<Agent> {
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     let binary = binary.to_str().context("the binary's name is not UTF-8")?;
-    let agent = Agent::spawn(binary, folder.path(), &[&["-dev"], flags].concat())?;
+    let agent = Agent::spawn(binary, directory.path(), &[&["-dev"], flags].concat())?;
     agent.wait_for_leader()?;
     agent.register_services(SERVICES, instances)?;
     Ok(agent)

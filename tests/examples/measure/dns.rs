@@ -53,10 +53,10 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
         println!("\nDNS: skipped, dnsperf is not installed");
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     let mut servers = vec![Server::echo()?];
     for (at, binary) in binaries.iter().enumerate() {
-        let home = folder.path().join(at.to_string());
+        let home = directory.path().join(at.to_string());
         std::fs::create_dir(&home)?;
         let agent = Agent::spawn(binary, &home, &["-dev"])?;
         agent.wait_for_leader()?;

@@ -159,7 +159,7 @@ fn time_to_first_answer(binary: &str) -> Result<f64> {
 fn measure_server(binary: &str, sample: &mut Samples) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let data = directory.path().join("data");
-    let data = data.to_str().context("the temporary folder's name is not UTF-8")?;
+    let data = data.to_str().context("the temporary directory's name is not UTF-8")?;
     let agent = Agent::spawn(binary, directory.path(), &["-server", "-bootstrap-expect=1", "-data-dir", data])?;
     agent.wait_for_leader()?;
     std::thread::sleep(Duration::from_secs(1)); // idle: the work after the election is done

@@ -43,8 +43,8 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
 }
 
 fn windows(binary: &Path) -> Result<Vec<Figure>> {
-    let folder = tempfile::tempdir()?;
-    let agent = Agent::spawn(&binary.display().to_string(), folder.path(), &["-dev"])?;
+    let directory = tempfile::tempdir()?;
+    let agent = Agent::spawn(&binary.display().to_string(), directory.path(), &["-dev"])?;
     agent.wait_for_leader()?;
     register(&mut agent.client()?)?;
     let (mut milliseconds, mut bytes) = (Vec::new(), 0);

@@ -27,10 +27,10 @@ pub(crate) fn consul(input: &[u8]) {
 
 fn import([service, check, state]: [&[u8]; 3]) {
     let data_dir = tempfile::tempdir().unwrap();
-    for (folder, content) in [("services", service), ("checks", check), ("checks/state", state)] {
-        let folder = data_dir.path().join(folder);
-        fs::create_dir(&folder).unwrap();
-        fs::write(folder.join("one"), content).unwrap();
+    for (directory, content) in [("services", service), ("checks", check), ("checks/state", state)] {
+        let directory = data_dir.path().join(directory);
+        fs::create_dir(&directory).unwrap();
+        fs::write(directory.join("one"), content).unwrap();
     }
     let _ = product::import_data_dir(data_dir.path());
 }

@@ -12,7 +12,7 @@ use usher_catalog::{CatalogState, ChangeSet, command::Command};
 use usher_cluster::{
     fuzzing::{RpcEffect, rpc_message},
     rpc::message::SubscriptionUpdate,
-    secure::{JoinString, SecureFolder},
+    secure::{JoinString, SecureDirectory},
 };
 use usher_model::msgpack::decode;
 use usher_net::transport::{
@@ -108,7 +108,7 @@ pub(crate) fn join_string(input: &[u8]) {
         JoinString::Bundle(bundle) => {
             let _ = usher_gossip::Keyring::load(Some(&bundle.encrypt), None);
             let data_dir = tempfile::tempdir().unwrap();
-            let _ = SecureFolder::new(data_dir.path(), "dc1", "consul").create(&bundle, bundle.servers.is_some());
+            let _ = SecureDirectory::new(data_dir.path(), "dc1", "consul").create(&bundle, bundle.servers.is_some());
         }
     }
 }

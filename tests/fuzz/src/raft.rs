@@ -67,9 +67,9 @@ fn segment(records: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
 }
 
 fn open_log(segment: &[u8]) {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("0000000000000000"), segment).unwrap();
-    catalog::apply(product::logged_commands(folder.path()).unwrap_or_default());
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("0000000000000000"), segment).unwrap();
+    catalog::apply(product::logged_commands(directory.path()).unwrap_or_default());
 }
 
 /// The first record is the header.

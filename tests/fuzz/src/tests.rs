@@ -7,18 +7,18 @@ use std::{
 
 use super::TARGETS;
 
-fn sorted_entries(folder: &Path) -> Vec<PathBuf> {
-    let mut entries: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+fn sorted_entries(directory: &Path) -> Vec<PathBuf> {
+    let mut entries: Vec<_> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     entries.sort();
     entries
 }
 
 #[test]
 fn fuzzing_corpus_passes() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/fuzz");
-    assert_eq!(sorted_entries(&folder).len(), TARGETS.len(), "each folder has its target");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/fuzz");
+    assert_eq!(sorted_entries(&directory).len(), TARGETS.len(), "each directory has its target");
     for target in TARGETS {
-        for file in sorted_entries(&folder.join(target.name)) {
+        for file in sorted_entries(&directory.join(target.name)) {
             // Names the input of a failure: tests print their output only when they fail.
             println!("{}", file.display());
             target.run(&fs::read(&file).unwrap());

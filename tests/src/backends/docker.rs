@@ -40,18 +40,18 @@ struct State {
 #[derive(Debug)]
 pub struct DockerBackend {
     state: Arc<Mutex<State>>,
-    folder: TempDir,
+    directory: TempDir,
     task: Option<BackendTask>,
 }
 
 impl DockerBackend {
     /// Starts an engine without containers.
     pub fn start() -> Self {
-        let folder = tempfile::Builder::new().prefix("usher-docker-").tempdir().expect("a folder can be made");
+        let directory = tempfile::Builder::new().prefix("usher-docker-").tempdir().expect("a directory can be made");
         let state = Arc::<Mutex<State>>::default();
         let _entered = runtime().enter();
         let task = BackendTask::spawn(|| {
-            let listener = UnixListener::bind(folder.path().join("docker.sock")).expect("a socket can be made");
+            let listener = UnixListener::bind(directory.path().join("docker.sock")).expect("a socket can be made");
             let shared = Arc::clone(&state);
             async move {
                 let mut connections = JoinSet::new();
@@ -66,7 +66,7 @@ impl DockerBackend {
                 }
             }
         });
-        Self { state, folder, task: Some(task) }
+        Self { state, directory, task: Some(task) }
     }
 
     /// Sets the exit code and output of commands in this container.
@@ -76,7 +76,7 @@ impl DockerBackend {
 
     /// The path of its socket.
     pub fn socket(&self) -> PathBuf {
-        self.folder.path().join("docker.sock")
+        self.directory.path().join("docker.sock")
     }
 
     /// The address for clients, as in `DOCKER_HOST`.

@@ -13,7 +13,7 @@ use crate::process::write_script;
 /// A script for a check.
 #[derive(Debug)]
 pub struct CheckScript {
-    folder: TempDir,
+    directory: TempDir,
 }
 
 /// Prints a line and exits with 0.
@@ -36,8 +36,8 @@ pub const DIE: &str = "kill -9 $$";
 impl CheckScript {
     /// Creates a script with these commands.
     pub fn new(does: &str) -> Self {
-        let folder = tempfile::Builder::new().prefix("usher-script-").tempdir().expect("a folder can be made");
-        let script = Self { folder };
+        let directory = tempfile::Builder::new().prefix("usher-script-").tempdir().expect("a directory can be made");
+        let script = Self { directory };
         script.set(does);
         let run = script.path();
         let text = "#!/bin/sh\nHERE=$(dirname \"$0\")\nexport HERE\nprintf x >> \"$HERE/runs\"\n. \"$HERE/does\"\n";
@@ -48,19 +48,19 @@ impl CheckScript {
     /// Replaces the script's commands.
     pub fn set(&self, does: &str) {
         // Renaming replaces the file atomically, so a run that begins meanwhile does not read half of it.
-        let new = self.folder.path().join("new");
+        let new = self.directory.path().join("new");
         fs::write(&new, format!("{does}\n")).expect("a file can be written");
-        fs::rename(new, self.folder.path().join("does")).expect("a file can be replaced");
+        fs::rename(new, self.directory.path().join("does")).expect("a file can be replaced");
     }
 
     /// The path of the script.
     pub fn path(&self) -> PathBuf {
-        self.folder.path().join("run")
+        self.directory.path().join("run")
     }
 
     /// The number of runs.
     pub fn runs(&self) -> u64 {
-        fs::metadata(self.folder.path().join("runs")).map_or(0, |file| file.len())
+        fs::metadata(self.directory.path().join("runs")).map_or(0, |file| file.len())
     }
 
     /// The child processes of [`FORK`] that still run.
@@ -74,7 +74,7 @@ impl CheckScript {
     }
 
     fn all_children(&self) -> Vec<u32> {
-        let text = fs::read_to_string(self.folder.path().join("children")).unwrap_or_default();
+        let text = fs::read_to_string(self.directory.path().join("children")).unwrap_or_default();
         text.lines().filter_map(|line| line.trim().parse().ok()).collect()
     }
 }

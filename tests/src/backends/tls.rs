@@ -16,13 +16,13 @@ use tokio_rustls::TlsAcceptor;
 pub struct TestCa {
     certificate: CertificateDer<'static>,
     leaf: (CertificateDer<'static>, Vec<u8>),
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl TestCa {
     /// Creates an authority and a certificate for `localhost` and 127.0.0.1.
     pub fn new() -> Self {
-        let folder = tempfile::Builder::new().prefix("usher-ca-").tempdir().expect("a folder can be made");
+        let directory = tempfile::Builder::new().prefix("usher-ca-").tempdir().expect("a directory can be made");
         let mut params = CertificateParams::new(Vec::new()).expect("an authority has no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
@@ -35,19 +35,19 @@ impl TestCa {
         for (name, text) in
             [("ca.pem", issuer.pem()), ("leaf.pem", leaf.pem() + &issuer.pem()), ("leaf.key", leaf_key.serialize_pem())]
         {
-            std::fs::write(folder.path().join(name), text).expect("a file can be written");
+            std::fs::write(directory.path().join(name), text).expect("a file can be written");
         }
-        Self { certificate: issuer.der().clone(), leaf: (leaf.der().clone(), leaf_key.serialize_der()), folder }
+        Self { certificate: issuer.der().clone(), leaf: (leaf.der().clone(), leaf_key.serialize_der()), directory }
     }
 
     /// The authority's certificate, as a PEM file.
     pub fn file(&self) -> PathBuf {
-        self.folder.path().join("ca.pem")
+        self.directory.path().join("ca.pem")
     }
 
     /// The certificate for `localhost` with its chain, and its key, as PEM files.
     pub fn leaf_files(&self) -> [PathBuf; 2] {
-        ["leaf.pem", "leaf.key"].map(|name| self.folder.path().join(name))
+        ["leaf.pem", "leaf.key"].map(|name| self.directory.path().join(name))
     }
 
     /// The TLS configuration of a client that trusts only this authority and offers these ALPN protocols.

@@ -45,22 +45,22 @@ pub struct ClusterHost {
     role: HostRole,
     settings: Value,
     launcher: AgentLauncher,
-    folder: PathBuf,
+    directory: PathBuf,
     process: Option<ChildProcess>,
     /// Output of earlier runs.
     before: String,
 }
 
 impl ClusterHost {
-    pub(super) fn new(name: &str, address: Ipv4Addr, role: HostRole, settings: Value, folder: &Path) -> Self {
-        fs::create_dir_all(folder).expect("a folder can be made");
+    pub(super) fn new(name: &str, address: Ipv4Addr, role: HostRole, settings: Value, directory: &Path) -> Self {
+        fs::create_dir_all(directory).expect("a directory can be made");
         Self {
             name: name.to_owned(),
             address,
             role,
             settings,
-            launcher: AgentLauncher { flags: vec![config_flag(folder)], ..AgentLauncher::default() },
-            folder: folder.to_path_buf(),
+            launcher: AgentLauncher { flags: vec![config_flag(directory)], ..AgentLauncher::default() },
+            directory: directory.to_path_buf(),
             process: None,
             before: String::new(),
         }
@@ -83,7 +83,7 @@ impl ClusterHost {
         assert!(!self.is_running(), "{} runs already", self.name);
         self.keep_output();
         self.write_config();
-        let process = self.launcher.spawn(&self.folder);
+        let process = self.launcher.spawn(&self.directory);
         self.process = Some(process.unwrap_or_else(|error| panic!("cannot run {}: {error}", self.name)));
     }
 
@@ -99,7 +99,7 @@ impl ClusterHost {
             }
         }
         merge(&mut config, self.settings.clone());
-        write_config(&self.folder, &config);
+        write_config(&self.directory, &config);
     }
 
     /// Merges settings into its configuration for the next start; `null` removes one.
@@ -117,7 +117,7 @@ impl ClusterHost {
     /// Runs an agent that must refuse to start, and returns its exit code and output.
     pub fn start_refused(&mut self) -> Finished {
         self.write_config();
-        self.launcher.run_refused(&self.folder)
+        self.launcher.run_refused(&self.directory)
     }
 
     /// Whether it is a server.
@@ -132,12 +132,12 @@ impl ClusterHost {
 
     /// Its data directory.
     pub fn data_dir(&self) -> PathBuf {
-        self.folder.join("data")
+        self.directory.join("data")
     }
 
     /// Its temporary directory, which contains the data directory.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// CPU time used so far by all of its threads.
@@ -322,7 +322,7 @@ impl ClusterHost {
 
     /// The same with another time limit.
     pub fn cli_within(&self, limit: Duration, words: &[&str]) -> Finished {
-        let mut command = self.launcher.cli_command(&self.folder, &format!("{}:{HTTP}", self.address));
+        let mut command = self.launcher.cli_command(&self.directory, &format!("{}:{HTTP}", self.address));
         command.args(words);
         let options = RunOptions { timeout: Some(limit), ..RunOptions::default() };
         command::run(&mut command, &options).unwrap_or_else(|error| panic!("{words:?}: {error}"))

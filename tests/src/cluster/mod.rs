@@ -47,7 +47,7 @@ pub struct TestCluster {
     net: [u8; 3],
     settings: Value,
     binary: Option<PathBuf>,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 /// How the hosts are connected.
@@ -81,7 +81,7 @@ impl TestCluster {
     }
 
     fn on(net: [u8; 3], network: HostNetwork) -> Self {
-        let folder = tempfile::Builder::new().prefix("usher-cluster-").tempdir().expect("a folder can be made");
+        let directory = tempfile::Builder::new().prefix("usher-cluster-").tempdir().expect("a directory can be made");
         let settings = json!({
             "disable_update_check": true, "log_level": "debug", "ports": {"grpc": -1},
             // Short timers. A test of one of them sets its own. Those of Raft are long: short ones cause endless
@@ -89,7 +89,7 @@ impl TestCluster {
             "performance": {"raft_multiplier": 10, "leave_drain_time": "1s"}, "retry_interval": "1s",
             "autopilot": {"server_stabilization_time": "1s"},
         });
-        Self { hosts: Vec::new(), network, net, settings, binary: None, folder }
+        Self { hosts: Vec::new(), network, net, settings, binary: None, directory }
     }
 
     /// Merges settings into the configuration of hosts added later; `null` removes one.
@@ -155,7 +155,7 @@ impl TestCluster {
         let mut all = self.settings.clone();
         merge(&mut all, json!({ "retry_join": first }));
         merge(&mut all, settings);
-        let mut host = ClusterHost::new(name, address, role, all, &self.folder.path().join(name));
+        let mut host = ClusterHost::new(name, address, role, all, &self.directory.path().join(name));
         host.run_in(namespace);
         host.run_binary(self.binary.clone());
         self.hosts.push(host);
@@ -241,12 +241,12 @@ impl Drop for TestCluster {
 }
 
 impl TestCluster {
-    /// Writes the complete logs into a directory of this test below `folder` (`USHER_TEST_LOGS`).
-    fn keep_logs(&self, folder: &Path) {
-        let folder = folder.join(thread::current().name().unwrap_or("test").replace("::", "-"));
-        let _ = std::fs::create_dir_all(&folder);
+    /// Writes the complete logs into a directory of this test below `directory` (`USHER_TEST_LOGS`).
+    fn keep_logs(&self, directory: &Path) {
+        let directory = directory.join(thread::current().name().unwrap_or("test").replace("::", "-"));
+        let _ = std::fs::create_dir_all(&directory);
         for host in &self.hosts {
-            let _ = std::fs::write(folder.join(&host.name), host.log());
+            let _ = std::fs::write(directory.join(&host.name), host.log());
         }
     }
 }

@@ -124,7 +124,7 @@ impl NamespaceNetwork {
         }
         let sockets = TempDir::new().map_err(|error| error.to_string())?;
         let switch = sockets.path().join("switch");
-        let switch = switch.to_str().ok_or("a folder without a name")?;
+        let switch = switch.to_str().ok_or("a directory without a name")?;
         // Both programs end when their standard input closes, so they end with the test.
         let start = |program: &str, words: &[&str]| {
             let mut command = clean_command(program);

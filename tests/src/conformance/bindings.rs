@@ -41,7 +41,7 @@ pub struct Bindings {
     /// Values saved by steps.
     pub vars: HashMap<String, SavedValue>,
     /// The agent's directory, `${tmp}`.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }
 
 impl Bindings {
@@ -52,7 +52,7 @@ impl Bindings {
                 let name = &found[1];
                 let port = self.ports.get(name).map(u16::to_string);
                 let value = port.or_else(|| self.vars.get(name).map(SavedValue::text));
-                let value = value.or_else(|| (name == "tmp").then(|| self.folder.display().to_string()));
+                let value = value.or_else(|| (name == "tmp").then(|| self.directory.display().to_string()));
                 value.unwrap_or_else(|| found[0].to_owned())
             })
             .into_owned()
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn names_are_replaced_in_texts_keys_and_lists() {
-        let mut bindings = Bindings { folder: "/f".into(), ..Bindings::default() };
+        let mut bindings = Bindings { directory: "/f".into(), ..Bindings::default() };
         bindings.ports.insert("http".to_owned(), 8500);
         bindings.ports.insert("http@b".to_owned(), 8501);
         bindings.vars.insert("i".to_owned(), SavedValue::Value("7".into()));

@@ -290,7 +290,7 @@ pub enum StepAction<'a> {
 impl RecordedCase {
     /// Reads a recorded case by name.
     pub fn load(name: &str) -> anyhow::Result<Self> {
-        Self::read(&super::folder().join("cases").join(name).with_extension("json"))
+        Self::read(&super::directory().join("cases").join(name).with_extension("json"))
     }
 
     /// Reads a case file from a path.

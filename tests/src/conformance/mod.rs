@@ -24,13 +24,13 @@ mod text;
 use std::path::PathBuf;
 
 /// The directory with the cases, their README and the lists of expected differences.
-pub fn folder() -> PathBuf {
+pub fn directory() -> PathBuf {
     crate::workspace().join("testdata/conformance")
 }
 
 /// The sorted names of the recorded files, without `.json`.
 pub fn recorded() -> Vec<String> {
-    let cases = folder().join("cases");
+    let cases = directory().join("cases");
     let entries = std::fs::read_dir(&cases).unwrap_or_else(|error| panic!("{}: {error}", cases.display()));
     let mut names: Vec<String> =
         entries.filter_map(|entry| Some(entry.ok()?.file_name().to_str()?.strip_suffix(".json")?.to_owned())).collect();

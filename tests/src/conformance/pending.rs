@@ -70,7 +70,7 @@ impl PendingSteps {
 
 /// Reads one of the lists.
 pub fn load(name: &str) -> anyhow::Result<Vec<PendingEntry>> {
-    let path = super::folder().join(name);
+    let path = super::directory().join(name);
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     serde_json::from_str(&text).with_context(|| path.display().to_string())
 }

@@ -174,8 +174,8 @@ impl Lag {
         }
     }
 
-    fn until(&self, patience: f64) -> Option<Instant> {
-        Some(self.end?.min(Instant::now() + self.length.mul_f64(patience)))
+    fn until(&self, wait_factor: f64) -> Option<Instant> {
+        Some(self.end?.min(Instant::now() + self.length.mul_f64(wait_factor)))
     }
 }
 

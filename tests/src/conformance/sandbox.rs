@@ -88,7 +88,7 @@ pub struct Sandbox {
     // Dropped after the process. Otherwise the agent's last requests would fail.
     _http_target: Option<HttpBackend>,
     _dns_upstream: Option<DnsBackend>,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Sandbox {
@@ -207,14 +207,14 @@ impl Sandbox {
     }
 
     fn set_up(binary: &Path, case: &RecordedCase) -> anyhow::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("usher-case-").tempdir()?;
+        let directory = tempfile::Builder::new().prefix("usher-case-").tempdir()?;
         let ports: HashMap<String, u16> = PORTS.iter().map(|name| ((*name).to_owned(), free_port())).collect();
         let fixtures = &case.fixtures;
         let http_target = fixtures.http_target.then(|| http_target::start(ports["target"]));
         let dns_upstream = fixtures.dns_upstream.as_ref().map(|zone| DnsBackend::start_at(ports["upstream"], zone));
         let sandbox = Self {
             base: base_config(&ports, &case.omit_base),
-            bindings: Bindings { ports, vars: HashMap::new(), folder: folder.path().to_path_buf() },
+            bindings: Bindings { ports, vars: HashMap::new(), directory: directory.path().to_path_buf() },
             process: None,
             others: BTreeMap::new(),
             turned_to: None,
@@ -230,24 +230,24 @@ impl Sandbox {
             wait_factor: 1.0,
             _http_target: http_target,
             _dns_upstream: dns_upstream,
-            folder,
+            directory,
         };
         for (name, text) in &case.files {
-            fs::write(sandbox.folder().join(name), sandbox.bindings.text(text))?;
+            fs::write(sandbox.directory().join(name), sandbox.bindings.text(text))?;
         }
         sandbox.write_config(&case.config);
         Ok(sandbox)
     }
 
     fn launch(&mut self, case: &RecordedCase) -> anyhow::Result<()> {
-        let mut flags = vec!["-dev".to_owned(), config_flag(self.folder())];
+        let mut flags = vec!["-dev".to_owned(), config_flag(self.directory())];
         if case.fixtures.dns_upstream.is_some() && is_ours() {
             // The recorded TTLs are those of the recursor. Cached records would have lower ones.
             flags.push("-hcl=dns_config { recursor_cache_size = 0 }".to_owned());
         }
         flags.extend(case.agent_args.iter().map(|flag| self.bindings.text(flag)));
         self.launcher.flags = flags;
-        self.process = Some(self.launcher.spawn(self.folder()).context("cannot run the agent")?);
+        self.process = Some(self.launcher.spawn(self.directory()).context("cannot run the agent")?);
         Ok(())
     }
 
@@ -320,7 +320,7 @@ impl Sandbox {
     pub fn write_config(&self, extra: &Map<String, Value>) {
         let mut config = self.base.clone();
         merge(&mut config, self.bindings.map(extra));
-        write_config(self.folder(), &config.into());
+        write_config(self.directory(), &config.into());
     }
 
     /// A client of the HTTP API of the selected agent.
@@ -341,13 +341,13 @@ impl Sandbox {
     }
 
     /// The working directory of the agent and of commands.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// The binary under test, as a client of the selected agent.
     pub fn cli_command(&self) -> Command {
-        self.launcher.cli_command(self.folder(), &format!("127.0.0.1:{}", self.port("http")))
+        self.launcher.cli_command(self.directory(), &format!("127.0.0.1:{}", self.port("http")))
     }
 
     /// The factor for waits in the rest of this file.

@@ -12,24 +12,24 @@ use tokio_rustls::TlsConnector;
 pub(super) const SERVER_NAME: &str = "server.dc1.consul";
 
 pub(super) struct FleetCertificates {
-    folder: TempDir,
+    directory: TempDir,
     /// Connects as a client agent.
     pub(super) connector: TlsConnector,
 }
 
 impl FleetCertificates {
     pub(super) fn new() -> Result<Self> {
-        let folder = tempfile::Builder::new().prefix("usher-fleet-").tempdir()?;
+        let directory = tempfile::Builder::new().prefix("usher-fleet-").tempdir()?;
         let mut params = CertificateParams::new(Vec::new())?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
         let ca = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
-        fs::write(folder.path().join("ca.pem"), ca.pem())?;
+        fs::write(directory.path().join("ca.pem"), ca.pem())?;
         let issue = |role: &str| -> Result<_> {
             let key = KeyPair::generate()?;
             let certificate = CertificateParams::new([format!("{role}.dc1.consul")])?.signed_by(&key, &ca)?;
-            fs::write(folder.path().join(format!("{role}.pem")), certificate.pem())?;
-            fs::write(folder.path().join(format!("{role}.key")), key.serialize_pem())?;
+            fs::write(directory.path().join(format!("{role}.pem")), certificate.pem())?;
+            fs::write(directory.path().join(format!("{role}.key")), key.serialize_pem())?;
             Ok((certificate, key))
         };
         issue("server")?;
@@ -46,12 +46,12 @@ impl FleetCertificates {
             )?;
         // The emulated agents would resume each other's sessions.
         config.resumption = Resumption::disabled();
-        Ok(Self { folder, connector: TlsConnector::from(Arc::new(config)) })
+        Ok(Self { directory, connector: TlsConnector::from(Arc::new(config)) })
     }
 
     /// The TLS settings of a real agent, whose role is `server` or `client`.
     pub(super) fn settings(&self, role: &str) -> Value {
-        let file = |name: String| self.folder.path().join(name);
+        let file = |name: String| self.directory.path().join(name);
         json!({
             "ca_file": file("ca.pem".to_owned()),
             "cert_file": file(format!("{role}.pem")),

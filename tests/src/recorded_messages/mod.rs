@@ -1,8 +1,8 @@
 //! Messages between agents as the release before writes them, from `testdata/released/RELEASE/messages`.
 //!
 //! A file has a line `NAME HEX` for each message of one protocol. The crate of the protocol has a test that reads each with
-//! its decoder and writes it with its encoder. With `USHER_RECORD_MESSAGES=FOLDER` these tests write the files instead, for
-//! a new release.
+//! its decoder and writes it with its encoder. With `USHER_RECORD_MESSAGES=DIRECTORY` these tests write the files instead,
+//! for a new release.
 
 mod samples;
 
@@ -28,7 +28,7 @@ pub struct RecordedMessages {
 impl RecordedMessages {
     /// Calls `check`, which has to check every recorded message of the protocol.
     pub fn check_all(protocol: &str, check: impl FnOnce(&mut Self)) {
-        let recording = env::var_os(USHER_RECORD_MESSAGES).map(|folder| crate::workspace().join(folder));
+        let recording = env::var_os(USHER_RECORD_MESSAGES).map(|directory| crate::workspace().join(directory));
         let is_recording = recording.is_some();
         let path = recording.unwrap_or_else(|| released::before().join("messages")).join(format!("{protocol}.txt"));
         let mut this = Self { path, is_recording, messages: BTreeMap::new() };

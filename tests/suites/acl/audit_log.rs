@@ -41,8 +41,8 @@ fn wait_for_event(log: &Path, expected: &str) -> Value {
 
 #[test]
 fn changes_and_refusals_are_in_the_file_of_the_settings() {
-    let folder = tempfile::tempdir().unwrap();
-    let [log, other] = ["audit.json", "other.json"].map(|name| folder.path().join(name));
+    let directory = tempfile::tempdir().unwrap();
+    let [log, other] = ["audit.json", "other.json"].map(|name| directory.path().join(name));
     let agent = start(&log);
     assert_eq!(fs::metadata(&log).unwrap().permissions().mode() & 0o777, 0o600);
     agent.put_ok("/v1/kv/a", &json!("x"));
@@ -66,8 +66,8 @@ fn changes_and_refusals_are_in_the_file_of_the_settings() {
 
 #[test]
 fn events_have_objects_and_joins_and_no_secrets() {
-    let folder = tempfile::tempdir().unwrap();
-    let [at_server, at_host] = ["server.json", "host.json"].map(|name| folder.path().join(name));
+    let directory = tempfile::tempdir().unwrap();
+    let [at_server, at_host] = ["server.json", "host.json"].map(|name| directory.path().join(name));
     let audit = |path| json!({"audit": {"enabled": true, "sink": {"all": {"path": path}}}});
     let cluster = ClosedCluster::start_with(usher().to_owned(), audit(&at_server));
     let host = cluster.host("c1", &cluster.ticket(&[])).config(audit(&at_host)).spawn();
@@ -103,9 +103,9 @@ fn events_have_objects_and_joins_and_no_secrets() {
 
 #[test]
 fn every_change_that_took_effect_is_recorded_or_told_as_a_gap() {
-    let folder = tempfile::tempdir().unwrap();
-    let log = folder.path().join("audit.json");
-    let server = AgentBuilder::server(&folder.path().join("data"))
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("audit.json");
+    let server = AgentBuilder::server(&directory.path().join("data"))
         .ports(Ports::free())
         .config(json!({"audit": {"enabled": true, "sink": {"all": {"path": log}}}}));
     let gaps = || fs::read_to_string(&log).unwrap().matches("MissingEvents").count();
@@ -141,8 +141,8 @@ fn events_go_to_standard_output() {
 #[ignore = "needs nsupdate"]
 fn dns_updates_are_recorded() {
     let nsupdate = find_program("nsupdate");
-    let folder = tempfile::tempdir().unwrap();
-    let log = folder.path().join("audit.json");
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("audit.json");
     let agent = start(&log);
     let update = "zone consul\nupdate add laptop.node.consul 60 A 10.77.0.20\nsend\n";
     let stdin = format!("server 127.0.0.1 {}\n{update}", agent.ports.dns).into_bytes();

@@ -108,8 +108,8 @@ fn a_restore_in_the_secondary_datacenter_brings_no_revoked_token_back() {
     let made = primary.put("/v1/acl/token", &json!({})).json();
     let secret = made["SecretID"].as_str().unwrap();
     wait_for_token(&secondary, secret, true);
-    let folder = tempfile::tempdir().unwrap();
-    let snapshot = folder.path().join("dc2.snap");
+    let directory = tempfile::tempdir().unwrap();
+    let snapshot = directory.path().join("dc2.snap");
     let run = |agent: &TestAgent, words: &[&str]| {
         let finished = agent.cli(words);
         assert_eq!(finished.code, 0, "{finished:?}");

@@ -54,23 +54,23 @@ fn files_count_as_they_were_meant_however_they_were_saved() {
     for ((how, hcl), ((_, json), (_, keys))) in
         as_saved(hcl).into_iter().zip(as_saved(json).into_iter().zip(as_saved(keys)))
     {
-        let folder = tempfile::tempdir().unwrap();
-        let write = |name: &str, bytes: &[u8]| fs::write(folder.path().join(name), bytes).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let write = |name: &str, bytes: &[u8]| fs::write(directory.path().join(name), bytes).unwrap();
         write("mail.hcl", &hcl);
         write("news.json", &json);
-        let agent = AgentBuilder::dev().flag(&format!("-config-dir={}", folder.path().display())).start();
+        let agent = AgentBuilder::dev().flag(&format!("-config-dir={}", directory.path().display())).start();
         let mail = agent.get("/v1/agent/service/mail").json();
         assert_eq!((&mail["Port"], &mail["Meta"]["motd"]), (&json!(25), &json!("Grüße\n")), "{how}");
         assert_eq!(agent.get("/v1/agent/service/news").json()["Port"], 119, "{how}");
 
         let agent = AgentBuilder::dev().start();
         for name in ["mail.hcl", "news.json"] {
-            let registered = agent.cli(&["services", "register", &folder.path().join(name).display().to_string()]);
+            let registered = agent.cli(&["services", "register", &directory.path().join(name).display().to_string()]);
             assert_eq!(registered.code, 0, "{how}: {}", registered.err());
         }
         assert_eq!(agent.get("/v1/agent/service/mail").json()["Meta"]["motd"], "Grüße\n", "{how}");
         write("keys.json", &keys);
-        let imported = agent.cli(&["kv", "import", &format!("@{}", folder.path().join("keys.json").display())]);
+        let imported = agent.cli(&["kv", "import", &format!("@{}", directory.path().join("keys.json").display())]);
         assert_eq!(imported.code, 0, "{how}: {}", imported.err());
         assert_eq!(agent.get("/v1/kv/shop/currency?raw").text(), "EUR", "{how}");
     }
@@ -80,7 +80,7 @@ fn files_count_as_they_were_meant_however_they_were_saved() {
 fn a_value_is_stored_as_it_is_and_its_mark_is_told_of() {
     let agent = AgentBuilder::dev().start();
     let bytes = b"\xFF\xFE8\x000\x00";
-    fs::write(agent.folder().join("port"), bytes).unwrap();
+    fs::write(agent.directory().join("port"), bytes).unwrap();
     let put = agent.cli(&["kv", "put", "port", "@port"]);
     assert_eq!(put.code, 0);
     assert!(put.err().contains("byte-order mark"), "{}", put.err());
@@ -256,14 +256,14 @@ fn what_is_wrong_is_said_with_what_to_do() {
     refused(AgentBuilder::dev().flag("-datadir=x"), &["-data-dir"]);
     refused(AgentBuilder::dev().config(json!({"datacentre": "dc1"})), &["datacenter"]);
 
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("usher.conf"), "").unwrap();
-    let file = folder.path().join("usher.conf").display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("usher.conf"), "").unwrap();
+    let file = directory.path().join("usher.conf").display().to_string();
     refused(AgentBuilder::dev().flag(&format!("-config-file={file}")), &[&file, ".hcl", ".json"]);
 
-    fs::create_dir(folder.path().join("raft")).unwrap();
-    fs::write(folder.path().join("raft/raft.db"), "").unwrap();
-    refused(AgentBuilder::server(folder.path()), &[&folder.path().display().to_string(), "Consul"]);
+    fs::create_dir(directory.path().join("raft")).unwrap();
+    fs::write(directory.path().join("raft/raft.db"), "").unwrap();
+    refused(AgentBuilder::server(directory.path()), &[&directory.path().display().to_string(), "Consul"]);
 }
 
 /// A server that is not configured to bootstrap a cluster.
@@ -276,8 +276,8 @@ fn without_a_cluster(data: &Path) -> TestAgent {
 
 #[test]
 fn a_server_that_founds_nothing_says_so() {
-    let folder = tempfile::tempdir().unwrap();
-    let agent = without_a_cluster(&folder.path().join("data"));
+    let directory = tempfile::tempdir().unwrap();
+    let agent = without_a_cluster(&directory.path().join("data"));
     eventually("an answer", || agent.http().get("/v1/agent/self"));
     let registered = agent.cli(&["services", "register", "-name=web"]);
     assert!(!registered.out().contains("Registered"), "{}", registered.out());

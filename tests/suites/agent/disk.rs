@@ -18,9 +18,9 @@ use usher_tests::{
 };
 
 /// All paths below a directory, including the directory.
-fn tree(folder: &Path) -> Vec<PathBuf> {
-    let mut found = vec![folder.to_path_buf()];
-    for entry in fs::read_dir(folder).unwrap() {
+fn tree(directory: &Path) -> Vec<PathBuf> {
+    let mut found = vec![directory.to_path_buf()];
+    for entry in fs::read_dir(directory).unwrap() {
         let entry = entry.unwrap();
         match entry.file_type().unwrap().is_dir() {
             true => found.extend(tree(&entry.path())),
@@ -33,8 +33,8 @@ fn tree(folder: &Path) -> Vec<PathBuf> {
 /// The log, snapshots and keyrings contain secrets.
 #[test]
 fn only_the_owner_reads_what_is_kept() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
     let builder = AgentBuilder::server(&data).flag("-encrypt=cg8StVXbQJ0gPvMd9o7yrg==");
     let open_to_others = || {
         let all = tree(&data).into_iter();
@@ -60,8 +60,8 @@ fn only_the_owner_reads_what_is_kept() {
 #[test]
 #[ignore = "needs root and mount"]
 fn a_full_disk_refuses_registrations_whole_and_ends_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let disk = SmallDisk::at(&folder.path().join("disk"), 64);
+    let directory = tempfile::tempdir().unwrap();
+    let disk = SmallDisk::at(&directory.path().join("disk"), 64);
     let builder = AgentBuilder::server(&disk.path().join("data")).ports(Ports::free());
     let mut agent = builder.start();
     agent.wait_for_output("MiB are free on the disk of the data directory");

@@ -162,8 +162,8 @@ fn check(agent: &TestAgent, told: &AcknowledgedServices) -> Result<(), String> {
 #[ignore = "needs time"]
 fn every_acknowledged_registration_survives_kill_9() {
     let mut random = seed::seeded_rng();
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
     let builder = AgentBuilder::server(&data).ports(Ports::free());
     let mut told = AcknowledgedServices::default();
     let mut id = None;
@@ -192,8 +192,8 @@ fn every_acknowledged_registration_survives_kill_9() {
 #[test]
 #[cfg(unix)]
 fn a_clean_end_keeps_everything_too() {
-    let folder = tempfile::tempdir().unwrap();
-    let builder = AgentBuilder::server(&folder.path().join("data"));
+    let directory = tempfile::tempdir().unwrap();
+    let builder = AgentBuilder::server(&directory.path().join("data"));
     let mut agent = builder.start();
     let id = agent.node_id();
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Port": 80}));

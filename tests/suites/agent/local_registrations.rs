@@ -28,18 +28,18 @@ const CRASHES: usize = 8;
 
 /// A directory of configuration files, and the data directory of the server that reads them.
 struct Host {
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Host {
     fn new() -> Self {
-        let host = Self { folder: tempfile::tempdir().unwrap() };
+        let host = Self { directory: tempfile::tempdir().unwrap() };
         fs::create_dir(host.files()).unwrap();
         host
     }
 
     fn files(&self) -> PathBuf {
-        self.folder.path().join("files")
+        self.directory.path().join("files")
     }
 
     fn write(&self, name: &str, definition: &Value) {
@@ -47,7 +47,8 @@ impl Host {
     }
 
     fn builder(&self) -> AgentBuilder {
-        AgentBuilder::server(&self.folder.path().join("data")).flag(&format!("-config-dir={}", self.files().display()))
+        AgentBuilder::server(&self.directory.path().join("data"))
+            .flag(&format!("-config-dir={}", self.files().display()))
     }
 }
 
@@ -186,8 +187,8 @@ fn the_log_tells_what_becomes_of_registrations() {
 #[ignore = "needs time"]
 fn a_replaced_registration_survives_kill_9_whole() {
     let mut random = seed::seeded_rng();
-    let folder = tempfile::tempdir().unwrap();
-    let builder = AgentBuilder::server(&folder.path().join("data")).ports(Ports::free());
+    let directory = tempfile::tempdir().unwrap();
+    let builder = AgentBuilder::server(&directory.path().join("data")).ports(Ports::free());
     let (last, mut agent) = (AtomicI64::new(0), builder.start());
     for _ in 0..CRASHES {
         let (http, killed, before) = (agent.http(), AtomicBool::new(false), last.load(Ordering::Relaxed));

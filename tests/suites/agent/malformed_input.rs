@@ -18,7 +18,7 @@ use usher_tests::{
 const SEED: u64 = 0x75_73_68_65_72;
 const PACKETS: usize = 2_000;
 const CONNECTIONS: usize = 100;
-const PATIENCE: Duration = usher_tests::poll::MAX_WAIT;
+const TIMEOUT: Duration = usher_tests::poll::MAX_WAIT;
 
 fn noise(random: &mut StdRng, most: usize) -> Vec<u8> {
     let mut bytes = vec![0; random.random_range(0..=most)];
@@ -95,7 +95,7 @@ fn garbage_over_tcp_changes_nothing() {
         let mut open = Vec::new();
         for _ in 0..CONNECTIONS {
             let Ok(mut stream) = TcpStream::connect(("127.0.0.1", port)) else { continue };
-            stream.set_write_timeout(Some(PATIENCE)).unwrap();
+            stream.set_write_timeout(Some(TIMEOUT)).unwrap();
             let mut bytes = noise(&mut random, 4000);
             if random.random() {
                 // A length prefix that does not match the data.
@@ -211,8 +211,8 @@ fn the_largest_messages_and_names_that_lead_in_circles_cost_no_more_than_others(
     let address = ("127.0.0.1", agent.ports.dns);
     for bomb in bombs() {
         let mut stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         let length = u16::try_from(bomb.len()).unwrap().to_be_bytes();
         let framed = [&length[..], &bomb].concat();
         let mut replies = stream.try_clone().unwrap();
@@ -253,7 +253,7 @@ fn requests_that_are_none_are_answered_as_such_or_hung_up_on() {
         ("many headers", many.as_bytes()),
     ];
     for (what, bytes) in table {
-        let mut connection = agent.http().connect(PATIENCE).unwrap();
+        let mut connection = agent.http().connect(TIMEOUT).unwrap();
         let _ = connection.write_all(bytes); // the agent may close the connection early
         if let usher_tests::http::Connection::Tcp(stream) = &connection {
             let _ = stream.shutdown(std::net::Shutdown::Write);

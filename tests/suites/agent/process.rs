@@ -57,11 +57,11 @@ fn leave_ends_it_with_zero() {
 #[test]
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 fn changed_files_are_read_again_where_that_is_wanted() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("web.json");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("web.json");
     let write = |text: &str| fs::write(&file, text).unwrap();
     write(r#"{"service": {"name": "web", "port": 80}}"#);
-    let manager = UnixDatagram::bind(folder.path().join("manager")).unwrap();
+    let manager = UnixDatagram::bind(directory.path().join("manager")).unwrap();
     manager.set_read_timeout(Some(MAX_WAIT)).unwrap();
     let told = || {
         let mut text = [0; 256];
@@ -70,8 +70,8 @@ fn changed_files_are_read_again_where_that_is_wanted() {
     };
     let agent = AgentBuilder::dev()
         .flag("-auto-reload-config")
-        .flag(&format!("-config-dir={}", folder.path().display()))
-        .env("NOTIFY_SOCKET", &folder.path().join("manager").display().to_string())
+        .flag(&format!("-config-dir={}", directory.path().display()))
+        .env("NOTIFY_SOCKET", &directory.path().join("manager").display().to_string())
         .start();
     assert_eq!(told().trim(), "READY=1");
     // An invalid file changes nothing.
@@ -111,18 +111,19 @@ fn a_service_manager_at_an_abstract_address_is_notified() {
 
 #[test]
 fn a_reload_adds_and_removes_services() {
-    let (folder, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).unwrap();
+    let (directory, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
     write("one.json", r#"{"service": {"name": "one", "port": 1}}"#);
     write("two.hcl", "service {\n  name = \"two\"\n  port = 2\n}\n");
-    let mut agent =
-        AgentBuilder::server(&data.path().join("d")).flag(&format!("-config-dir={}", folder.path().display())).start();
+    let mut agent = AgentBuilder::server(&data.path().join("d"))
+        .flag(&format!("-config-dir={}", directory.path().display()))
+        .start();
     assert_eq!(services(&agent), ["one", "two"]);
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "by-api"}));
 
-    fs::remove_file(folder.path().join("one.json")).unwrap();
+    fs::remove_file(directory.path().join("one.json")).unwrap();
     write("three.json", r#"{"services": [{"name": "three", "tags": ["new"]}, {"name": "two", "port": 22}]}"#);
-    fs::remove_file(folder.path().join("two.hcl")).unwrap();
+    fs::remove_file(directory.path().join("two.hcl")).unwrap();
     agent.signal(Signal::HUP);
     eventually("the files' services, and the API's", || match services(&agent) {
         now if now == ["by-api", "three", "two"] => Ok(()),
@@ -144,8 +145,8 @@ fn a_reload_adds_and_removes_services() {
 
 #[test]
 fn http_is_served_on_a_unix_socket() {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("http.sock");
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("http.sock");
     let address = format!("unix://{}", socket.display());
     // A socket left by an earlier agent does not prevent the start.
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
@@ -174,9 +175,9 @@ fn http_is_served_on_a_unix_socket() {
 
 #[test]
 fn it_writes_its_log_and_its_process_id_where_told() {
-    let folder = tempfile::tempdir().unwrap();
-    let pid = folder.path().join("agent.pid");
-    let logs = folder.path().join("logs");
+    let directory = tempfile::tempdir().unwrap();
+    let pid = directory.path().join("agent.pid");
+    let logs = directory.path().join("logs");
     fs::create_dir(&logs).unwrap();
     let mut agent = AgentBuilder::dev()
         .flag(&format!("-pid-file={}", pid.display()))
@@ -189,7 +190,7 @@ fn it_writes_its_log_and_its_process_id_where_told() {
         let texts = files.iter().map(|file| fs::read_to_string(file).unwrap());
         texts.collect::<String>()
     };
-    eventually("a log in the folder", || if text().contains("[INFO]") { Ok(()) } else { Err(text()) });
+    eventually("a log in the directory", || if text().contains("[INFO]") { Ok(()) } else { Err(text()) });
     agent.signal(Signal::TERM);
     agent.wait();
     assert!(!pid.exists(), "the file of the process id goes with the process");
@@ -208,7 +209,7 @@ fn the_log_is_json_where_asked() {
         let mut command = clean_command(usher());
         command.args(["monitor", "-log-level=debug"]).args(flags);
         command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
-        let follower = ChildProcess::spawn(&mut command, &agent.folder().join("followed")).unwrap();
+        let follower = ChildProcess::spawn(&mut command, &agent.directory().join("followed")).unwrap();
         let line = eventually("a line that tells of a request", || {
             agent.get("/v1/status/leader");
             let output = follower.output();
@@ -222,10 +223,10 @@ fn the_log_is_json_where_asked() {
 fn what_an_agent_does_is_recorded() {
     let agent = AgentBuilder::dev().start();
     let read = |archive: &str| {
-        let packed = fs::File::open(agent.folder().join(archive)).unwrap();
+        let packed = fs::File::open(agent.directory().join(archive)).unwrap();
         let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(packed));
         let unpack = |mut entry: tar::Entry<'_, _>| {
-            assert!(entry.unpack_in(agent.folder()).unwrap());
+            assert!(entry.unpack_in(agent.directory()).unwrap());
             let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
             path.split_once('/').map(|(_, name)| name.to_owned())
         };
@@ -248,7 +249,7 @@ fn what_an_agent_does_is_recorded() {
     let is_compared = |name: &&str| system::IS_LINUX || !name.starts_with(char::is_numeric);
     let names: Vec<&str> = names.iter().map(String::as_str).filter(is_compared).collect();
     assert_eq!(names, expected.lines().filter(is_compared).collect::<Vec<_>>());
-    let text = |name: &str| fs::read_to_string(agent.folder().join("it").join(name)).unwrap();
+    let text = |name: &str| fs::read_to_string(agent.directory().join("it").join(name)).unwrap();
     let own: Value = serde_json::from_str(&text("agent.json")).unwrap();
     assert_eq!(own["Config"]["NodeID"], agent.get("/v1/agent/self").json()["Config"]["NodeID"]);
     let metrics = text("metrics.json");
@@ -260,10 +261,10 @@ fn what_an_agent_does_is_recorded() {
     // Existing files are not overwritten.
     let again = agent.cli(&["debug", "-output=it"]);
     assert!(again.code == 1 && again.err().contains("cannot write it.tar.gz: "), "{again:?}");
-    fs::remove_file(agent.folder().join("it.tar.gz")).unwrap();
+    fs::remove_file(agent.directory().join("it.tar.gz")).unwrap();
     let again = agent.cli(&["debug", "-output=it"]);
     assert!(again.code == 1 && again.err().contains("cannot write it: "), "{again:?}");
-    fs::remove_dir_all(agent.folder().join("it")).unwrap();
+    fs::remove_dir_all(agent.directory().join("it")).unwrap();
     saved(&["-capture=cluster"]);
     assert_eq!(read("it.tar.gz"), ["", "index.json", "members.json"]);
 
@@ -289,8 +290,8 @@ fn a_bad_configuration_is_told_with_file_and_key() {
         ("unknown.hcl", "sevrer = true\n", &["sevrer"]),
     ];
     for (name, text, words) in table {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(name);
         fs::write(&path, text).unwrap();
         let agent = AgentBuilder::dev().flag(&format!("-config-file={}", path.display())).start_refused();
         let validate = validate(&path);
@@ -383,7 +384,7 @@ fn a_service_is_drained_before_it_goes() {
     let mut command = clean_command(usher());
     command.args(["services", "deregister", "-id=web1", "-drain=1h"]);
     command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
-    let mut draining = ChildProcess::spawn(&mut command, &agent.folder().join("draining")).unwrap();
+    let mut draining = ChildProcess::spawn(&mut command, &agent.directory().join("draining")).unwrap();
     // Only the weight changes: DNS still returns the instance, and its check takes effect.
     eventually("it to be drained", || match agent.dns_answers("v1.web.service.consul SRV") {
         found if found == ["v1.web.service.consul. 0 SRV 7 0 80 0a000001.addr.dc1.consul."] => Ok(()),

@@ -195,9 +195,9 @@ fn answers_dns_by_hickory(case: &RefusalCase, call: RefusedCall) {
 }
 
 fn follows_its_address(case: &RefusalCase, call: RefusedCall) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let selected = json!({"bind_addr": "{{ GetInterfaceIP \"^lo$\" }}"});
-    assert_answers(case, AgentBuilder::server(folder.path()).refuse(call).config(selected));
+    assert_answers(case, AgentBuilder::server(directory.path()).refuse(call).config(selected));
 }
 
 fn answers_quic(case: &RefusalCase, call: RefusedCall) {
@@ -288,7 +288,7 @@ fn ends_the_child_of_a_lock(_: &RefusalCase, call: RefusedCall) {
     let mut command = clean_command(binary::usher());
     command.args(["lock", &format!("-http-addr=127.0.0.1:{}", agent.ports.http), "job", "echo $$; exec sleep 600"]);
     // Not a `ChildProcess`, which makes the refused call itself.
-    let log = agent.folder().join("lock.log");
+    let log = agent.directory().join("lock.log");
     call.apply_to(&mut command);
     let mut lock = command.stdin(Stdio::null()).stdout(fs::File::create(&log).unwrap()).spawn().unwrap();
     let child: u32 = eventually("the child's ID", || fs::read_to_string(&log).unwrap().trim().parse());

@@ -22,14 +22,14 @@ use usher_tests::{
 
 /// A used data directory, with registrations, restarts and a snapshot.
 struct UsedDataDir {
-    folder: TempDir,
+    directory: TempDir,
     services: BTreeSet<String>,
 }
 
 impl UsedDataDir {
     fn make() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let past = Self { services: (0..60).map(|number| format!("s{number}")).collect(), folder };
+        let directory = tempfile::tempdir().unwrap();
+        let past = Self { services: (0..60).map(|number| format!("s{number}")).collect(), directory };
         let builder =
             AgentBuilder::server(&past.data()).config(json!({"raft_snapshot_threshold": 20, "raft_trailing_logs": 5}));
         let mut agent = builder.start();
@@ -45,7 +45,7 @@ impl UsedDataDir {
     }
 
     fn data(&self) -> PathBuf {
-        self.folder.path().join("data")
+        self.directory.path().join("data")
     }
 
     /// Copies the data directory, so that a test can damage it.
@@ -95,24 +95,24 @@ impl UsedDataDir {
 }
 
 /// Checks that the start is refused with these texts on standard error and that the directory is unchanged.
-fn refused(builder: &AgentBuilder, folder: &Path, words: &[&str]) -> Finished {
-    let before = read_tree(folder);
+fn refused(builder: &AgentBuilder, directory: &Path, words: &[&str]) -> Finished {
+    let before = read_tree(directory);
     let ended = builder.start_refused();
     let error = ended.err();
     for word in words {
         assert!(error.contains(word), "standard error should name {word}:\n{error}\nstandard output:\n{}", ended.out());
     }
     assert_eq!(error.lines().filter(|line| line.contains("panicked")).count(), 0, "{error}");
-    unchanged(&before, folder);
+    unchanged(&before, directory);
     ended
 }
 
 /// Checks that all files are unchanged, except the lock, which contains the process id of its last holder.
-fn unchanged(before: &FileTree, folder: &Path) {
-    let after = read_tree(folder);
+fn unchanged(before: &FileTree, directory: &Path) {
+    let after = read_tree(directory);
     let changed = |path: &&PathBuf| before.get(*path) != after.get(*path) && !path.ends_with("lock");
     let all: BTreeSet<&PathBuf> = before.keys().chain(after.keys()).filter(changed).collect();
-    assert!(all.is_empty(), "the folder has changed: {all:?}");
+    assert!(all.is_empty(), "the directory has changed: {all:?}");
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn a_port_in_use_is_named_and_nothing_is_touched() {
 
 #[test]
 fn two_agents_never_share_a_port() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let first = AgentBuilder::dev().start();
     let taken = [
         ("dns", first.ports.dns),
@@ -157,20 +157,20 @@ fn two_agents_never_share_a_port() {
     for (name, port) in taken {
         eprintln!("{name} {port}");
         let second = AgentBuilder::dev().config(json!({"ports": {name: port}}));
-        refused(&second, folder.path(), &[&format!(":{port}"), "in use"]);
+        refused(&second, directory.path(), &[&format!(":{port}"), "in use"]);
     }
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn a_data_directory_that_cannot_be_used_is_named() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("a-file");
-    fs::write(&file, "not a folder").unwrap();
-    refused(&AgentBuilder::server(&file), folder.path(), &["a-file"]);
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("a-file");
+    fs::write(&file, "not a directory").unwrap();
+    refused(&AgentBuilder::server(&file), directory.path(), &["a-file"]);
     // Not even root can create directories there.
     let nowhere = Path::new("/proc/usher-data");
-    refused(&AgentBuilder::server(nowhere), folder.path(), &["/proc/usher-data"]);
+    refused(&AgentBuilder::server(nowhere), directory.path(), &["/proc/usher-data"]);
     // Without a data directory.
     let none = AgentBuilder::dev().config(json!({"data_dir": null}));
     assert!(none.start().exit_status().is_none(), "-dev needs none");
@@ -178,8 +178,8 @@ fn a_data_directory_that_cannot_be_used_is_named() {
 
 #[test]
 fn a_second_agent_on_the_same_data_directory_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
     let builder = AgentBuilder::server(&data);
     let mut first = builder.start();
     let id = first.node_id();

@@ -78,9 +78,9 @@ fn commands_print_warnings() {
 
 #[test]
 fn files_are_named_in_warnings() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let services = json!([{"name": "web", "port": 80_800}, {"name": "db", "address": "postgres://db.example"}]);
-    let file = folder.path().join("web.json");
+    let file = directory.path().join("web.json");
     fs::write(&file, json!({"data_dir": "/nowhere", "bind_addr": "127.0.0.1", "services": services}).to_string())
         .unwrap();
     let validated = run(clean_command(usher()).arg("validate").arg(&file), &RunOptions::default()).unwrap();

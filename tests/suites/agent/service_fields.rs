@@ -96,8 +96,8 @@ fn no_field_is_lost_on_any_way() {
     let [configured, sent, of_file, external, in_transaction] = [(); 5].map(|()| SampleService::new(&mut random));
     let agent = AgentBuilder::dev().config(json!({"node_name": "first", "service": configured.in_file()})).start();
     agent.put_ok("/v1/agent/service/register", &sent.in_file());
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("service.json");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("service.json");
     fs::write(&file, json!({"service": of_file.in_file()}).to_string()).unwrap();
     agent.cli(&["services", "register", file.to_str().unwrap()]).out();
     agent.put_ok(
@@ -121,10 +121,10 @@ fn no_field_is_lost_on_any_way() {
     let mut command = clean_command(binary::usher());
     command.args(["follow", &format!("http://127.0.0.1:{}", agent.ports.http)]);
     command.env("USHER_HTTP_ADDR", format!("127.0.0.1:{}", mirror.ports.http));
-    let _following = ChildProcess::spawn(&mut command, &mirror.folder().join("following")).unwrap();
+    let _following = ChildProcess::spawn(&mut command, &mirror.directory().join("following")).unwrap();
     external.assert_in_catalog(&mirror, "follow");
 
-    let snapshot = agent.folder().join("snapshot");
+    let snapshot = agent.directory().join("snapshot");
     agent.cli(&["snapshot", "save", snapshot.to_str().unwrap()]).out();
     restored.cli(&["snapshot", "restore", snapshot.to_str().unwrap()]).out();
     external.assert_in_catalog(&restored, "a snapshot");
@@ -169,7 +169,7 @@ fn draining_changes_no_other_field() {
     let mut command = clean_command(binary::usher());
     command.args(["services", "deregister", "-drain=1h", "-id", service.text("id")]);
     command.env("USHER_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
-    let _draining = ChildProcess::spawn(&mut command, &agent.folder().join("draining")).unwrap();
+    let _draining = ChildProcess::spawn(&mut command, &agent.directory().join("draining")).unwrap();
     let drained = eventually("it drains", || {
         let reply = agent.get(&format!("/v1/agent/service/{}", service.text("id"))).json();
         if reply["Draining"] == true { Ok(reply) } else { Err(reply) }

@@ -212,9 +212,9 @@ fn behind_nginx_with_its_defaults_a_person_logs_in_and_sees_changes() {
             other => Err(other),
         }
     });
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let identity = rcgen::generate_simple_self_signed(["ui.example".to_owned()]).unwrap();
-    std::fs::write(folder.path().join("identity.pem"), identity.cert.pem() + &identity.signing_key.serialize_pem())
+    std::fs::write(directory.path().join("identity.pem"), identity.cert.pem() + &identity.signing_key.serialize_pem())
         .unwrap();
     let ports = [("http", free_port()), ("https", free_port())];
     let server = format!(
@@ -224,7 +224,7 @@ fn behind_nginx_with_its_defaults_a_person_logs_in_and_sees_changes() {
         ports[1].1,
         agent.http()
     );
-    let nginx = start_nginx(&find_program("nginx"), folder.path(), &server);
+    let nginx = start_nginx(&find_program("nginx"), directory.path(), &server);
     eventually("nginx listens", || std::net::TcpStream::connect(("127.0.0.1", ports[1].1)).map_err(|_| nginx.output()));
 
     let browser = Browser::start();

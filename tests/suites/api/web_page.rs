@@ -187,10 +187,10 @@ fn bookmarks_of_consul_lead_to_the_same_things() {
 #[test]
 fn a_key_with_the_name_of_a_folder_does_not_hide_it() {
     let agent = AgentBuilder::dev().start();
-    agent.put("/v1/kv/config/", &json!("of the folder"));
+    agent.put("/v1/kv/config/", &json!("of the directory"));
     agent.put("/v1/kv/config/currency", &json!("euro"));
     has(&page(&agent, "/ui/dc1/kv/config%2F"), &["currency", "/ui/dc1/kv/config%2F/edit"]);
-    has(&page(&agent, "/ui/dc1/kv/config%2F/edit"), &["of the folder"]);
+    has(&page(&agent, "/ui/dc1/kv/config%2F/edit"), &["of the directory"]);
 }
 
 #[test]

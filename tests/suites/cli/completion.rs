@@ -11,9 +11,9 @@ use usher_tests::{
 
 /// Runs `driver`, which loads the file `_usher` and prints the completions of the line in `$LINE`.
 fn completes(shell: &str, options: &[&str], driver: &str) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let script = run(clean_command(usher()).args(["completion", shell]), &RunOptions::default()).unwrap();
-    fs::write(folder.path().join("_usher"), script.stdout).unwrap();
+    fs::write(directory.path().join("_usher"), script.stdout).unwrap();
     for (line, expected) in [
         ("usher memb", "members"),
         ("usher kv ge", "get"),
@@ -21,7 +21,7 @@ fn completes(shell: &str, options: &[&str], driver: &str) {
         ("usher acl token cre", "create"),
     ] {
         let mut command = clean_command(find_program(shell));
-        run_in(&mut command, folder.path()).args(options).args(["-c", driver]).env("LINE", line);
+        run_in(&mut command, directory.path()).args(options).args(["-c", driver]).env("LINE", line);
         let ended = run(&mut command, &RunOptions::default()).unwrap();
         let is_offered = ended.out().split_whitespace().any(|word| word == expected);
         assert!(is_offered && ended.err().is_empty(), "{line}: {}\n{}", ended.out(), ended.err());

@@ -36,10 +36,10 @@ follow() {
 
 fn leads_to_the_name(script: &str) {
     require_root();
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let script = format!("{HOST}{script}\nfollow\nusher dns check web\ngetent ahostsv4 web.service.consul");
     let mut command = clean_command(find_program("unshare"));
-    command.args(["-nm", "sh", "-euc", &script, "sh"]).arg(folder.path()).arg(usher());
+    command.args(["-nm", "sh", "-euc", &script, "sh"]).arg(directory.path()).arg(usher());
     let ended = run(&mut command, &RunOptions::default()).unwrap();
     assert_eq!(ended.code, 0, "{}\n{}", ended.out(), ended.err());
     assert!(ended.out().contains("curl http://web.service.consul:3000/"), "{}", ended.out());

@@ -41,7 +41,7 @@ fn near_misses_work_or_say_what_to_type() {
         ("good.json", r#"{"service": {"name": "web", "check": {"args": ["true"], "interval": "9s"}}}"#),
         ("s.yaml", ""),
     ] {
-        fs::write(agent.folder().join(name), text).unwrap();
+        fs::write(agent.directory().join(name), text).unwrap();
     }
     for (line, code, advice) in [
         ("services register web -port=5000", 1, "write -name=web"),
@@ -88,10 +88,10 @@ fn data_is_printed_as_json_on_request() {
 
 #[test]
 fn a_reload_names_what_has_changed() {
-    let folder = tempfile::tempdir().unwrap();
-    let agent = AgentBuilder::dev().flag(&format!("-config-dir={}", folder.path().display())).start();
+    let directory = tempfile::tempdir().unwrap();
+    let agent = AgentBuilder::dev().flag(&format!("-config-dir={}", directory.path().display())).start();
     assert!(agent.cli(&["reload"]).err().starts_with("No setting has changed"));
-    fs::write(folder.path().join("more.hcl"), "datacenter = \"east\"\ndns_config { only_passing = true }").unwrap();
+    fs::write(directory.path().join("more.hcl"), "datacenter = \"east\"\ndns_config { only_passing = true }").unwrap();
     let expected = "Changed and applied: dns_config.only_passing\nChanged, but needs a restart: datacenter\n";
     assert_eq!(agent.cli(&["reload"]).err(), expected);
 }
@@ -108,7 +108,7 @@ fn a_terminal_gets_colours_and_signs_of_life() {
     };
 
     let mut agent = AgentBuilder::dev().start();
-    let (log, address) = (agent.folder().join("terminal"), format!("127.0.0.1:{}", agent.ports.http));
+    let (log, address) = (agent.directory().join("terminal"), format!("127.0.0.1:{}", agent.ports.http));
     let shows = |no_colour: &str, expected: &str| {
         let mut command = clean_command(find_program("script"));
         command.args(["-qfc", "\"$USHER\" members", "/dev/null"]).env("USHER", usher()).env("SHELL", "/bin/sh");

@@ -36,7 +36,7 @@ fn a_removed_service_goes_while_its_node_stays() {
     for id in ["web1", "web2"] {
         consul.put_ok("/v1/agent/service/register", &json!({"ID": id, "Name": "web", "Check": {"TTL": "1h"}}));
     }
-    let following = follow(&consul, &agent, &[], &agent.folder().join("follow"));
+    let following = follow(&consul, &agent, &[], &agent.directory().join("follow"));
     let has = |expected: &[&str]| {
         eventually("the services of the other side", || {
             let found = ids(&agent, "web");
@@ -58,7 +58,7 @@ fn what_was_refused_for_a_while_comes_over() {
     let value = "x".repeat(3000);
     consul.put_ok("/v1/kv/app/small", &json!("a"));
     consul.put_ok("/v1/kv/app/large", &json!(value));
-    let following = follow(&consul, &agent, &["-keys=app/"], &agent.folder().join("follow"));
+    let following = follow(&consul, &agent, &["-keys=app/"], &agent.directory().join("follow"));
     eventually("the refusal is reported", || {
         let output = following.output();
         if output.contains("refused") { Ok(()) } else { Err(output) }

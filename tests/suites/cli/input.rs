@@ -30,7 +30,7 @@ fn base64_may_have_line_ends() {
     let agent = AgentBuilder::dev().config(json!({"encrypt": format!("{}\n{}\r\n", &key[..20], &key[20..])})).start();
     let value = BASE64_STANDARD.encode("long");
     let keys = json!([{"key": "a", "flags": 0, "value": format!("{}\n{}\n", &value[..4], &value[4..])}]);
-    fs::write(agent.folder().join("keys.json"), keys.to_string()).unwrap();
+    fs::write(agent.directory().join("keys.json"), keys.to_string()).unwrap();
     let imported = agent.cli(&["kv", "import", "@keys.json"]);
     assert_eq!(imported.code, 0, "{imported:?}");
     assert_eq!(agent.get("/v1/kv/a?raw").text(), "long");
@@ -76,8 +76,8 @@ fn commands_know_what_is_meant() {
 
 #[test]
 fn a_client_agent_without_servers_says_so() {
-    let folder = tempfile::tempdir().unwrap();
-    let builder = AgentBuilder::server(folder.path()).flag("-server=false").flag("-bootstrap-expect=0");
+    let directory = tempfile::tempdir().unwrap();
+    let builder = AgentBuilder::server(directory.path()).flag("-server=false").flag("-bootstrap-expect=0");
     let agent = builder.config(json!({"performance": {"rpc_hold_timeout": "100ms"}})).spawn();
     agent.wait_for_output("Usher agent running!");
     let registered = agent.cli(&["services", "register", "-name=web"]);

@@ -32,8 +32,8 @@ fn with_input(agent: &TestAgent, words: &[&str], input: &[u8]) -> Finished {
 }
 
 /// Runs a command in the background, with its output in a file named after `name`.
-fn start(agent: &TestAgent, folder: &Path, name: &str, words: &[&str]) -> ChildProcess {
-    ChildProcess::spawn(&mut usher(agent, words), &folder.join(name)).unwrap()
+fn start(agent: &TestAgent, directory: &Path, name: &str, words: &[&str]) -> ChildProcess {
+    ChildProcess::spawn(&mut usher(agent, words), &directory.join(name)).unwrap()
 }
 
 /// The session that holds a lock.
@@ -65,10 +65,10 @@ fn two_idle(file: &Path) -> String {
     format!("sh -c 'echo $$ >> {0}; exec sleep 600' & echo $$ >> {0}; wait", file.display())
 }
 
-fn folder() -> (tempfile::TempDir, PathBuf) {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("ids");
-    (folder, file)
+fn directory() -> (tempfile::TempDir, PathBuf) {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("ids");
+    (directory, file)
 }
 
 #[test]
@@ -142,14 +142,14 @@ fn what_is_not_whole_changes_nothing() {
 #[test]
 #[cfg(unix)]
 fn a_lock_lets_one_run_at_a_time_and_a_semaphore_a_few() {
-    let (folder, file) = folder();
+    let (directory, file) = directory();
     let agent = AgentBuilder::dev().start();
     for limit in [1, 3] {
         let _ = fs::remove_file(&file);
         let line = format!("echo + >> {0}; sleep 0.05; echo - >> {0}", file.display());
         let n = format!("-n={limit}");
         let running: Vec<ChildProcess> = (0..8)
-            .map(|number| start(&agent, folder.path(), &number.to_string(), &["lock", &n, "jobs/a", &line]))
+            .map(|number| start(&agent, directory.path(), &number.to_string(), &["lock", &n, "jobs/a", &line]))
             .collect();
         for mut process in running {
             assert_eq!(process.wait(MAX_WAIT).map(exit_code), Some(0), "{}", process.output());
@@ -169,7 +169,7 @@ fn a_lock_lets_one_run_at_a_time_and_a_semaphore_a_few() {
 #[test]
 #[cfg(unix)]
 fn a_lock_of_another_client_is_waited_for_and_other_keys_are_left_alone() {
-    let (folder, _) = folder();
+    let (directory, _) = directory();
     let agent = AgentBuilder::dev().start();
     // Locks as Consul's client libraries do.
     let session = agent.put("/v1/session/create", &json!({"Name": "other", "LockDelay": "0s"})).json();
@@ -179,7 +179,7 @@ fn a_lock_of_another_client_is_waited_for_and_other_keys_are_left_alone() {
     assert_eq!(agent.put(&format!("{key}?acquire={session}&{flags}"), &Value::Null).json(), json!(true));
     let refused = agent.cli(&["lock", "-timeout=100ms", "jobs/b", "echo ran"]);
     assert_eq!((refused.code, refused.out().as_str()), (1, ""));
-    let mut waiting = start(&agent, folder.path(), "waiting", &["lock", "jobs/b", "echo ran"]);
+    let mut waiting = start(&agent, directory.path(), "waiting", &["lock", "jobs/b", "echo ran"]);
     eventually("it to wait", || match agent.get("/v1/session/list").json().as_array().map(Vec::len) {
         Some(2) => Ok(()),
         count => Err(count),
@@ -218,10 +218,10 @@ fn a_session_waits_until_the_leader_vouches_for_a_new_agent() {
 #[test]
 #[cfg(unix)]
 fn a_lost_lock_ends_the_program_and_all_it_has_started() {
-    let (folder, file) = folder();
+    let (directory, file) = directory();
     let agent = AgentBuilder::dev().start();
     let words = ["lock", "-verbose", "-child-exit-code", "jobs/c", &two_idle(&file)];
-    let mut process = start(&agent, folder.path(), "output", &words);
+    let mut process = start(&agent, directory.path(), "output", &words);
     let running = ids(&file, 2);
     let session = held(&agent, "jobs/c/.lock");
     agent.put_ok(&format!("/v1/session/destroy/{session}"), &Value::Null);
@@ -239,9 +239,9 @@ fn a_lost_lock_ends_the_program_and_all_it_has_started() {
 fn a_deleted_key_ends_the_program_of_a_lock_and_of_a_semaphore() {
     let agent = AgentBuilder::dev().start();
     for holders in ["-n=1", "-n=2"] {
-        let (folder, file) = folder();
+        let (directory, file) = directory();
         let mut process =
-            start(&agent, folder.path(), "output", &["lock", "-verbose", holders, "jobs", &two_idle(&file)]);
+            start(&agent, directory.path(), "output", &["lock", "-verbose", holders, "jobs", &two_idle(&file)]);
         let running = ids(&file, 2);
         assert!(agent.cli(&["kv", "delete", "jobs/.lock"]).out().contains("Success"));
         gone(&running, LOST);
@@ -253,10 +253,10 @@ fn a_deleted_key_ends_the_program_of_a_lock_and_of_a_semaphore() {
 #[test]
 #[cfg(unix)]
 fn a_program_that_does_not_want_to_end_is_killed() {
-    let (folder, file) = folder();
+    let (directory, file) = directory();
     let agent = AgentBuilder::dev().start();
     let line = format!("trap '' TERM; {}; while true; do sleep 600; done", two_idle(&file));
-    let mut process = start(&agent, folder.path(), "output", &["lock", "-verbose", "jobs/d", &line]);
+    let mut process = start(&agent, directory.path(), "output", &["lock", "-verbose", "jobs/d", &line]);
     let running = ids(&file, 2);
     process.signal(Signal::INT);
     assert_eq!(process.wait(MAX_WAIT).map(exit_code), Some(0), "{}", process.output());
@@ -270,9 +270,9 @@ fn a_program_that_does_not_want_to_end_is_killed() {
 #[ignore = "needs time"]
 #[cfg(unix)]
 fn an_agent_that_says_nothing_is_not_believed_for_long() {
-    let (folder, file) = folder();
+    let (directory, file) = directory();
     let mut agent = AgentBuilder::dev().start();
-    let mut process = start(&agent, folder.path(), "output", &["lock", "jobs/e", &two_idle(&file)]);
+    let mut process = start(&agent, directory.path(), "output", &["lock", "jobs/e", &two_idle(&file)]);
     let running = ids(&file, 2);
     held(&agent, "jobs/e/.lock");
     agent.signal(Signal::STOP);
@@ -284,10 +284,10 @@ fn an_agent_that_says_nothing_is_not_believed_for_long() {
 #[test]
 #[cfg(unix)]
 fn a_program_does_not_outlive_the_command_that_holds_its_lock() {
-    let (folder, file) = folder();
+    let (directory, file) = directory();
     let agent = AgentBuilder::dev().start();
     let line = format!("echo $$ >> {}; exec sleep 600", file.display());
-    let mut process = start(&agent, folder.path(), "output", &["lock", "jobs/f", &line]);
+    let mut process = start(&agent, directory.path(), "output", &["lock", "jobs/f", &line]);
     let running = ids(&file, 1);
     process.signal(Signal::KILL);
     gone(&running, MAX_WAIT);

@@ -72,7 +72,7 @@ fn registrar(agent: &TestAgent, engine: &str, flags: &[&str]) -> ChildProcess {
     let mut command = clean_command(usher());
     command.args(["registrar", "docker", "-docker", engine]).args(flags);
     command.arg(format!("-http-addr=127.0.0.1:{}", agent.ports.http));
-    ChildProcess::spawn(&mut command, &agent.folder().join("registrar")).unwrap()
+    ChildProcess::spawn(&mut command, &agent.directory().join("registrar")).unwrap()
 }
 
 #[test]

@@ -86,7 +86,7 @@ fn watching_prints_each_change() {
     register(&agent, "web", "w1");
     let mut command = clean_command(usher_tests::binary::usher());
     command.args(["status", "-watch", &format!("-http-addr=127.0.0.1:{}", agent.ports.http)]);
-    let watch = usher_tests::process::ChildProcess::spawn(&mut command, &agent.folder().join("watch")).unwrap();
+    let watch = usher_tests::process::ChildProcess::spawn(&mut command, &agent.directory().join("watch")).unwrap();
     let wait_for =
         |text: &str| eventually(text, || if watch.output().contains(text) { Ok(()) } else { Err(watch.output()) });
     wait_for("all is well");
@@ -110,8 +110,8 @@ fn a_caller_without_rights_is_not_told_that_all_is_well() {
 
 #[test]
 fn the_history_of_a_name_says_why_its_changes_are_missing() {
-    let folder = tempfile::tempdir().unwrap();
-    let client = AgentBuilder::server(folder.path()).flag("-server=false").flag("-bootstrap-expect=0").spawn();
+    let directory = tempfile::tempdir().unwrap();
+    let client = AgentBuilder::server(directory.path()).flag("-server=false").flag("-bootstrap-expect=0").spawn();
     eventually("the reason", || match client.http().get("/v1/agent/dns/history?name=web") {
         Ok(response) if response.status == 200 && response.json()["ChangesError"].is_string() => Ok(()),
         other => Err(other),

@@ -19,11 +19,11 @@ const VARIADIC: [&str; 7] =
     ["forward", "join", "lock", "services deregister", "services register", "validate", "watch"];
 
 fn run_usher(address: &str, line: &str) -> Finished {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut command = clean_command(usher());
-    run_in(&mut command, folder.path()).args(line.split_whitespace()).env("CONSUL_HTTP_ADDR", address);
+    run_in(&mut command, directory.path()).args(line.split_whitespace()).env("CONSUL_HTTP_ADDR", address);
     let ended = run(&mut command, &RunOptions::default()).unwrap();
-    assert_eq!(folder.path().read_dir().unwrap().count(), 0, "`{line}` has created a file");
+    assert_eq!(directory.path().read_dir().unwrap().count(), 0, "`{line}` has created a file");
     ended
 }
 

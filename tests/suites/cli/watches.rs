@@ -62,15 +62,15 @@ fn reload(agent: &TestAgent, watches: &Value) {
 }
 
 fn files<const N: usize>() -> (tempfile::TempDir, [PathBuf; N]) {
-    let folder = tempfile::tempdir().unwrap();
-    let files = std::array::from_fn(|number| folder.path().join(number.to_string()));
-    (folder, files)
+    let directory = tempfile::tempdir().unwrap();
+    let files = std::array::from_fn(|number| directory.path().join(number.to_string()));
+    (directory, files)
 }
 
 #[test]
 #[cfg(unix)]
 fn an_agent_tells_its_handlers_what_changes_and_nothing_else() {
-    let (_folder, [web, passing]) = files();
+    let (_directory, [web, passing]) = files();
     let agent = AgentBuilder::dev()
         .config(json!({"watches": [
             {"type": "service", "service": "web", "args": appending(&web)},
@@ -109,7 +109,7 @@ fn events(file: &Path, times: usize) -> Vec<Vec<String>> {
 #[test]
 #[cfg(unix)]
 fn each_event_is_told_once() {
-    let (_folder, [all, deploys]) = files();
+    let (_directory, [all, deploys]) = files();
     let agent = AgentBuilder::dev()
         .config(json!({"watches": [
             {"type": "event", "args": appending(&all)},
@@ -130,7 +130,7 @@ fn each_event_is_told_once() {
 #[test]
 #[cfg(unix)]
 fn keys_are_told_with_all_their_fields() {
-    let (_folder, [key, prefix]) = files();
+    let (_directory, [key, prefix]) = files();
     let agent = AgentBuilder::dev()
         .config(json!({"watches": [
             {"type": "key", "key": "a/b", "args": appending(&key)},
@@ -156,8 +156,8 @@ fn keys_are_told_with_all_their_fields() {
 #[test]
 #[cfg(unix)]
 fn watches_go_by_the_agents_unix_socket() {
-    let (folder, [file]) = files();
-    let socket = folder.path().join("http.sock");
+    let (directory, [file]) = files();
+    let socket = directory.path().join("http.sock");
     let agent = AgentBuilder::dev()
         .config(json!({
             "addresses": {"http": format!("unix://{} 127.0.0.1", socket.display())},
@@ -174,7 +174,7 @@ fn watches_go_by_the_agents_unix_socket() {
 #[test]
 #[cfg(unix)]
 fn a_reload_changes_the_watches_that_differ() {
-    let (_folder, [kept, gone, new]) = files();
+    let (_directory, [kept, gone, new]) = files();
     let watch = |service: &str, file: &Path| json!({"type": "service", "service": service, "args": appending(file)});
     let agent = AgentBuilder::dev().config(json!({"watches": [watch("web", &kept), watch("web", &gone)]})).start();
     told_times(&kept, 1);
@@ -200,7 +200,7 @@ fn a_reload_changes_the_watches_that_differ() {
 #[test]
 #[cfg(unix)]
 fn a_registration_of_the_agent_is_watched_by_its_hash() {
-    let (_folder, [file]) = files();
+    let (_directory, [file]) = files();
     let agent = AgentBuilder::dev()
         .config(json!({
             "service": {"name": "web", "id": "w1", "port": 1},
@@ -287,7 +287,7 @@ fn all_gone(ids: &[u32]) {
 #[test]
 #[cfg(unix)]
 fn a_handler_that_hangs_ends_with_its_watch() {
-    let (_folder, [reloaded, stopped]) = files();
+    let (_directory, [reloaded, stopped]) = files();
     let watch = |file: &Path| json!({"type": "nodes", "handler": hanging(file)});
     let mut agent = AgentBuilder::dev().config(json!({"watches": [watch(&reloaded), watch(&stopped)]})).start();
     let (first, second) = (hangs(&reloaded), hangs(&stopped));
@@ -300,7 +300,7 @@ fn a_handler_that_hangs_ends_with_its_watch() {
 
 #[test]
 fn handlers_that_fail_are_told_in_the_log_and_the_watch_goes_on() {
-    let (_folder, [file]) = files();
+    let (_directory, [file]) = files();
     let line = format!("cat >> {0}; echo >> {0}; echo on purpose; exit 7", file.display());
     let agent = AgentBuilder::dev().config(json!({"watches": [{"type": "services", "handler": line}]})).start();
     agent.wait_for_output("Failed to run watch handler");
@@ -363,13 +363,13 @@ fn the_command_prints_what_is_there() {
 #[test]
 #[cfg(unix)]
 fn the_command_runs_a_command_at_every_change() {
-    let (folder, [file, ids]) = files();
+    let (directory, [file, ids]) = files();
     let agent = AgentBuilder::dev().start();
     let watch = |words: &[&str]| {
         let mut command = clean_command(binary::usher());
         command.args(["watch", "-type=service", "-service=web"]).args(words);
         command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http)).env("SHELL", "/bin/sh");
-        ChildProcess::spawn(&mut command, &folder.path().join("output")).unwrap()
+        ChildProcess::spawn(&mut command, &directory.path().join("output")).unwrap()
     };
     let line = "echo \"$CONSUL_INDEX $(cat)\" >> \"$0\"";
     let mut process = watch(&["-shell=false", "sh", "-c", line, file.to_str().unwrap()]);
@@ -390,7 +390,7 @@ fn the_command_runs_a_command_at_every_change() {
 #[test]
 #[cfg(unix)]
 fn the_command_outlasts_its_agent() {
-    let (folder, [file]) = files();
+    let (directory, [file]) = files();
     let builder = AgentBuilder::dev();
     let mut agent = builder.start();
     register(&agent, "filler", "filler");
@@ -398,7 +398,7 @@ fn the_command_outlasts_its_agent() {
     let line = format!("echo \"$CONSUL_INDEX $(cat)\" >> {}", file.display());
     command.args(["watch", "-type=service", "-service=web", &line]).env("SHELL", "/bin/sh");
     command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
-    let mut process = ChildProcess::spawn(&mut command, &folder.path().join("output")).unwrap();
+    let mut process = ChildProcess::spawn(&mut command, &directory.path().join("output")).unwrap();
     told_times(&file, 1);
     let ports = agent.ports;
     agent.kill();

@@ -21,16 +21,16 @@ const KEY: &str = "access_key_id=ENTRY secret_access_key=s";
 /// A server, and a directory for the client agent that is to find it.
 struct JoinScene {
     server: TestAgent,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl JoinScene {
     fn start() -> Self {
-        Self { server: AgentBuilder::dev().start(), folder: TempDir::new().unwrap() }
+        Self { server: AgentBuilder::dev().start(), directory: TempDir::new().unwrap() }
     }
 
     fn write(&self, name: &str, text: &str) -> String {
-        let path = self.folder.path().join(name);
+        let path = self.directory.path().join(name);
         fs::write(&path, text).unwrap();
         path.display().to_string()
     }
@@ -44,10 +44,10 @@ impl JoinScene {
 
     /// A client agent on another address. No default of a provider leads it to a real cloud.
     fn client(&self, entry: &str) -> AgentBuilder {
-        let data = self.folder.path().join("data");
+        let data = self.directory.path().join("data");
         let settings =
             json!({"node_name": "client", "bind_addr": "127.0.0.2", "data_dir": data, "retry_join": [entry]});
-        AgentBuilder::from_folder(self.folder.path())
+        AgentBuilder::from_directory(self.directory.path())
             .config(settings)
             .env("HTTPS_PROXY", NOBODY)
             .env("AWS_ENDPOINT_URL", NOBODY)

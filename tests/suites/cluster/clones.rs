@@ -68,12 +68,13 @@ fn a_copy_beside_its_original_is_refused() {
     cluster.wait_until_formed();
     cluster["copy"].start();
     let log = ended(&mut cluster, "copy");
-    let folder = cluster["copy"].data_dir().join("raft");
-    let expected = format!("{}: is a copy of that of {original} at {}", folder.display(), cluster.address(&original));
+    let directory = cluster["copy"].data_dir().join("raft");
+    let expected =
+        format!("{}: is a copy of that of {original} at {}", directory.display(), cluster.address(&original));
     assert!(log.contains(&expected) && log.contains("remove it"), "{log}");
     cluster.wait_until_formed();
 
-    fs::remove_dir_all(folder).unwrap();
+    fs::remove_dir_all(directory).unwrap();
     cluster["copy"].start();
     cluster.wait_until_formed();
     cluster.wait_for_voters(4);
@@ -310,15 +311,15 @@ fn a_copy_at_the_address_of_its_original_is_refused() {
     let mut cluster = cluster();
     let acknowledged = write(&cluster["s1"], "before");
     ["s1", "s2", "s3"].into_iter().for_each(|server| cluster[server].kill());
-    let folder = cluster["s2"].data_dir().join("raft");
-    fs::remove_dir_all(&folder).unwrap();
-    copy_tree(&cluster["s1"].data_dir().join("raft"), &folder);
+    let directory = cluster["s2"].data_dir().join("raft");
+    fs::remove_dir_all(&directory).unwrap();
+    copy_tree(&cluster["s1"].data_dir().join("raft"), &directory);
     (cluster["s1"].address, cluster["s2"].address) = (cluster.address("s2"), cluster.address("s1"));
     cluster["s2"].start();
     let log = ended(&mut cluster, "s2");
     assert!(log.contains("is a copy of that of s1, but this is the server s2: remove it"), "{log}");
 
-    fs::remove_dir_all(folder).unwrap();
+    fs::remove_dir_all(directory).unwrap();
     ["s1", "s2", "s3"].into_iter().for_each(|server| cluster[server].start());
     cluster.wait_until_formed();
     all_there(&cluster, &acknowledged);
@@ -439,7 +440,7 @@ fn a_server_may_be_set_back() {
     let (leader, server) = (cluster.wait_for_leader(), cluster.wait_for_follower());
     let mut acknowledged = write(&cluster[&leader], "before");
     cluster[&server].kill();
-    let (data, older) = (cluster[&server].data_dir(), cluster[&server].folder().join("older"));
+    let (data, older) = (cluster[&server].data_dir(), cluster[&server].directory().join("older"));
     copy_tree(&data, &older);
     cluster[&server].start();
     cluster.wait_until_formed();

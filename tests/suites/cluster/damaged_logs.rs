@@ -45,8 +45,8 @@ fn a_torn_log_is_refused_and_the_others_go_on() {
         let before = kept(&cluster[&torn]);
         let refused = cluster[&torn].start_refused();
         let said = refused.err();
-        let folder = log.parent().unwrap().display().to_string();
-        assert!(said.contains(&folder), "cut to {cut} bytes: the error names what is damaged: {said}");
+        let directory = log.parent().unwrap().display().to_string();
+        assert!(said.contains(&directory), "cut to {cut} bytes: the error names what is damaged: {said}");
         assert_eq!(kept(&cluster[&torn]), before, "cut to {cut} bytes: nothing is changed");
     }
     eventually("a write without it", || cluster[&leader].try_register_external("after"));

@@ -91,7 +91,7 @@ fn reloading_rereads_what_can_be_reread() {
     cluster.wait_until_formed();
     let address = cluster.address("c1").to_string();
     let rewrite = |host: &ClusterHost, more: serde_json::Value| {
-        let path = host.folder().join("agent.json");
+        let path = host.directory().join("agent.json");
         let mut config: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
         config.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         std::fs::write(&path, config.to_string()).unwrap();

@@ -91,7 +91,7 @@ fn a_new_cluster_takes_over_the_catalog_of_another() {
     }
     let last = old["s1"].try_get("/v1/kv/k/49").unwrap().index().unwrap();
     old["s1"].cli_ok(&["snapshot", "save", "a.snap"]);
-    let file = old["s1"].folder().join("a.snap");
+    let file = old["s1"].directory().join("a.snap");
     let new = TestCluster::loopback().servers(3);
     new.wait_until_formed();
     new["s2"].cli_ok(&["snapshot", "restore", file.to_str().unwrap()]);
@@ -131,7 +131,7 @@ fn a_leader_that_dies_in_the_middle_leaves_all_or_nothing() {
     fill(&cluster["s1"]);
     write(&cluster["s1"], "which", "saved");
     cluster["c1"].cli_ok(&["snapshot", "save", "a.snap"]);
-    let file = std::fs::read(cluster["c1"].folder().join("a.snap")).unwrap();
+    let file = std::fs::read(cluster["c1"].directory().join("a.snap")).unwrap();
     // Once through an agent that stays alive, once through the leader itself.
     for through_leader in [false, true] {
         write(&cluster["c1"], "which", "changed");
@@ -171,16 +171,16 @@ fn a_snapshot_that_was_decompressed_is_restored() {
     let server = &cluster["s1"];
     write(server, "a", "the saved value");
     server.cli_ok(&["snapshot", "save", "a.snap"]);
-    let packed = std::fs::File::open(server.folder().join("a.snap")).unwrap();
+    let packed = std::fs::File::open(server.directory().join("a.snap")).unwrap();
     let mut tar = Vec::new();
     std::io::copy(&mut flate2::read::GzDecoder::new(packed), &mut tar).unwrap();
-    std::fs::write(server.folder().join("a.tar"), &tar).unwrap();
+    std::fs::write(server.directory().join("a.tar"), &tar).unwrap();
     write(server, "a", "2");
     server.cli_ok(&["snapshot", "inspect", "a.tar"]);
     // Without gzip's checksum the archive's own ones find the damage.
     let value = tar.windows(5).position(|bytes| bytes == b"saved").unwrap();
     tar[value] ^= 1;
-    std::fs::write(server.folder().join("changed.tar"), &tar).unwrap();
+    std::fs::write(server.directory().join("changed.tar"), &tar).unwrap();
     assert_eq!(server.cli(&["snapshot", "restore", "changed.tar"]).code, 1);
     server.cli_ok(&["snapshot", "restore", "a.tar"]);
     read_everywhere(&cluster, "a", "the saved value");
@@ -192,13 +192,13 @@ fn what_is_no_snapshot_changes_nothing() {
     cluster.wait_until_formed();
     write(&cluster["s1"], "a", "1");
     cluster["s1"].cli_ok(&["snapshot", "save", "a.snap"]);
-    let good = std::fs::read(cluster["s1"].folder().join("a.snap")).unwrap();
+    let good = std::fs::read(cluster["s1"].directory().join("a.snap")).unwrap();
     write(&cluster["s1"], "a", "2");
     let mut changed = good.clone();
     let middle = good.len() / 2;
     changed[middle] ^= 0x55;
     for (name, bytes) in [("empty", &[][..]), ("junk", b"junk"), ("cut", &good[..middle]), ("changed", &changed)] {
-        std::fs::write(cluster["c1"].folder().join(name), bytes).unwrap();
+        std::fs::write(cluster["c1"].directory().join(name), bytes).unwrap();
         let ended = cluster["c1"].cli(&["snapshot", "restore", name]);
         assert!(ended.code == 1 && ended.err().contains("snapshot"), "{name}: {}", ended.err());
         assert_eq!(read(&cluster["s1"], "a"), "2", "{name}");

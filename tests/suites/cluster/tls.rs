@@ -25,7 +25,7 @@ const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
 const ALL: [&str; 4] = ["s1", "s2", "s3", "c1"];
 
 /// Time limit of a response.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Writes to and queries every agent in turn until it is stopped.
 struct BackgroundLoad {
@@ -45,7 +45,7 @@ impl BackgroundLoad {
             while !stopped.load(Ordering::Relaxed) {
                 let written = count[0].load(Ordering::Relaxed);
                 let (http, _) = &agents[written % agents.len()];
-                let request = Request::new("PUT", &format!("/v1/kv/n/{written}")).body("x").timeout(PATIENCE);
+                let request = Request::new("PUT", &format!("/v1/kv/n/{written}")).body("x").timeout(TIMEOUT);
                 let response = http.send(&request).unwrap_or_else(|error| panic!("write {written} at {http}: {error}"));
                 assert_eq!((response.status, response.text().trim()), (200, "true"), "write {written} at {http}");
                 count[0].fetch_add(1, Ordering::Relaxed);
@@ -57,7 +57,7 @@ impl BackgroundLoad {
                 let number = count[1].fetch_add(1, Ordering::Relaxed);
                 let (_, address) = asked[number % asked.len()];
                 let answer =
-                    dns::ask_at(address, "web.service.consul A", &QuestionOptions::default(), PATIENCE).unwrap();
+                    dns::ask_at(address, "web.service.consul A", &QuestionOptions::default(), TIMEOUT).unwrap();
                 assert_eq!(answer.answers.len(), 1, "question {number} to {address}");
             }
         });
@@ -144,7 +144,7 @@ fn a_cluster_is_switched_to_tls_and_to_another_authority_while_it_works() {
     cluster[&follower].wipe();
     cluster[&follower].start();
     cluster.wait_until_formed();
-    let backup = cluster["c1"].folder().join("backup.snap").display().to_string();
+    let backup = cluster["c1"].directory().join("backup.snap").display().to_string();
     cluster["c1"].cli_ok(&["snapshot", "save", &backup]);
 
     // An agent that still uses plain RPC logs why others reject it.

@@ -334,10 +334,10 @@ FGZJayEhYIm6qoUE9gGgdN7f37e/+gIgYOnl79b7FTp2NjNOcWO7sBqhgavvs8Ae
 fn a_certificate_that_cannot_be_served_with_is_refused_at_the_start() {
     let (one, other) = (TestCa::new(), TestCa::new());
     let ([certificate, key], [_, other_key]) = (one.leaf_files(), other.leaf_files());
-    let folder = tempfile::tempdir().unwrap();
-    let (missing, empty) = (folder.path().join("missing.pem"), folder.path().join("empty.pem"));
+    let directory = tempfile::tempdir().unwrap();
+    let (missing, empty) = (directory.path().join("missing.pem"), directory.path().join("empty.pem"));
     std::fs::write(&empty, "").unwrap();
-    let old = folder.path().join("old.pem");
+    let old = directory.path().join("old.pem");
     std::fs::write(&old, OF_VERSION_1).unwrap();
     let cases = [
         (&old, &key, format!("certificate {}: it has X.509 version 1, which clients do not accept", old.display())),

@@ -29,7 +29,7 @@ use usher_tests::{
 };
 
 /// Time limit of each operation.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A certificate and its key in a temporary directory, where they can be replaced.
 pub(crate) struct Files(TempDir);
@@ -120,7 +120,7 @@ pub(crate) async fn connect(
     let stream = TcpStream::connect(local(port)).await.unwrap();
     let connector = TlsConnector::from(Arc::new(authority.client(protocols)));
     let name = ServerName::try_from("localhost").unwrap();
-    timeout(PATIENCE, connector.connect(name, stream)).await.expect("a handshake takes no time")
+    timeout(TIMEOUT, connector.connect(name, stream)).await.expect("a handshake takes no time")
 }
 
 /// A client of DNS over TLS.
@@ -138,7 +138,7 @@ impl Dot {
 
     /// Waits until the server closes the connection.
     pub(crate) async fn end(&mut self) {
-        let read = timeout(PATIENCE, self.0.read(&mut [0])).await.expect("the end");
+        let read = timeout(TIMEOUT, self.0.read(&mut [0])).await.expect("the end");
         assert_eq!(read.unwrap(), 0);
     }
 
@@ -161,7 +161,7 @@ impl Dot {
             }
             replies
         };
-        timeout(PATIENCE, async { tokio::join!(writes, reads).1 }).await.expect("replies")
+        timeout(TIMEOUT, async { tokio::join!(writes, reads).1 }).await.expect("replies")
     }
 }
 
@@ -200,7 +200,7 @@ impl Doh {
             }
             Response::from_parts(head, body)
         };
-        timeout(PATIENCE, exchange).await.expect("a response")
+        timeout(TIMEOUT, exchange).await.expect("a response")
     }
 
     pub(crate) async fn post(&self, packet: Vec<u8>) -> Response<Vec<u8>> {
@@ -221,13 +221,13 @@ impl Doq {
         let endpoint = quinn::Endpoint::client(local(0)).unwrap();
         let config = quinn::ClientConfig::new(Arc::new(crypto));
         let connecting = endpoint.connect_with(config, local(port), "localhost").unwrap();
-        let connection = timeout(PATIENCE, connecting).await.expect("a handshake takes no time")?;
+        let connection = timeout(TIMEOUT, connecting).await.expect("a handshake takes no time")?;
         Ok(Self { connection, _endpoint: endpoint })
     }
 
     /// Waits until the server closes the connection.
     pub(crate) async fn end(&self) {
-        let closed = timeout(PATIENCE, self.connection.closed()).await.expect("the end");
+        let closed = timeout(TIMEOUT, self.connection.closed()).await.expect("the end");
         assert!(matches!(closed, quinn::ConnectionError::ApplicationClosed(_)), "{closed}");
     }
 
@@ -243,6 +243,6 @@ impl Doq {
             assert_eq!(usize::from(u16::from_be_bytes([length[0], length[1]])), reply.len());
             reply.to_vec()
         };
-        timeout(PATIENCE, exchange).await.expect("a reply")
+        timeout(TIMEOUT, exchange).await.expect("a reply")
     }
 }

@@ -9,7 +9,7 @@ use usher_tests::{
 };
 
 /// Time limit for metrics, which are updated every ten seconds.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 fn agent(config: Value) -> TestAgent {
     let agent = AgentBuilder::dev().config(config).start();
@@ -34,7 +34,7 @@ fn questions_are_counted_for_prometheus() {
         "consul_dns_service_queries{service=\"web\"} 3",
         "consul_dns_service_negative{service=\"web\"} 1",
     ];
-    within(PATIENCE, || {
+    within(TIMEOUT, || {
         let told = agent.get("/v1/agent/metrics?format=prometheus").text();
         let missing = wanted.iter().find(|line| !told.lines().any(|told| told == **line));
         missing.map_or(Ok(()), |line| Err(format!("{line} is not in\n{told}")))

@@ -14,7 +14,7 @@ use usher_tests::{
 fn follow(agent: &TestAgent, log: &str, words: &[&str]) -> ChildProcess {
     let mut command = clean_command(usher());
     command.args(["dns", "tail"]).args(words).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
-    let follower = ChildProcess::spawn(&mut command, &agent.folder().join(log)).unwrap();
+    let follower = ChildProcess::spawn(&mut command, &agent.directory().join(log)).unwrap();
     wait_for(&follower, "Following");
     follower
 }

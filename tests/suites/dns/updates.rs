@@ -184,12 +184,12 @@ fn of_many_who_want_a_name_first_one_gets_it() {
 #[test]
 #[ignore = "needs nsupdate"]
 fn what_is_registered_outlives_the_agent_and_a_lease_does_not_last() {
-    let folder = TempDir::new().unwrap();
-    let mut agent = AgentBuilder::server(folder.path()).config(settings()).start();
+    let directory = TempDir::new().unwrap();
+    let mut agent = AgentBuilder::server(directory.path()).config(settings()).start();
     // A client without a key is identified by its address.
     assert_eq!(update(&agent, None, &["-v"], &["update add web.service.consul 60 A 10.0.0.7"]), "");
     agent.kill();
-    let agent = AgentBuilder::server(folder.path()).config(settings()).start();
+    let agent = AgentBuilder::server(directory.path()).config(settings()).start();
     eventually("it is still there", || match agent.dns_answers("web.service.consul A") {
         answer if answer == ["web.service.consul. 0 A 10.0.0.7"] => Ok(()),
         answer => Err(answer),

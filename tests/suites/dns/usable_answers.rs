@@ -37,8 +37,8 @@ fn srv_answers_have_all_instances_or_tc() {
 
 #[test]
 fn limits_count_no_aliases() {
-    let folder = tempfile::tempdir().unwrap();
-    let zone = folder.path().join("zone");
+    let directory = tempfile::tempdir().unwrap();
+    let zone = directory.path().join("zone");
     let aliases = (0..6).map(|number| format!("a{number} CNAME a{}\n", number + 1));
     let addresses = (1..=5).map(|number| format!("a6 A 10.5.0.{number}\n"));
     std::fs::write(&zone, aliases.chain(addresses).fold("$TTL 60\n".to_owned(), |text, line| text + &line)).unwrap();
@@ -131,10 +131,10 @@ fn names_with_dots_work_in_every_form() {
 
 #[test]
 fn a_longer_domain_with_recursors_wins_over_a_zone_file() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let zone = |name: &str, text: &str| {
-        std::fs::write(folder.path().join(name), format!("$TTL 60\n{text}\n")).unwrap();
-        json!({"zones": {name: folder.path().join(name)}})
+        std::fs::write(directory.path().join(name), format!("$TTL 60\n{text}\n")).unwrap();
+        json!({"zones": {name: directory.path().join(name)}})
     };
     let controller = AgentBuilder::dev().config(zone("ad.eu.corp.example", "dc A 10.5.0.1")).start();
     let recursors = json!({"ad.eu.corp.example": [format!("127.0.0.1:{}", controller.ports.dns)]});

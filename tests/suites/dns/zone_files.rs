@@ -13,8 +13,8 @@ use usher_tests::{
 
 #[test]
 fn names_of_a_zone_file_are_answered_and_read_again() {
-    let folder = TempDir::new().unwrap();
-    let path = folder.path().join("corp.zone");
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("corp.zone");
     let write = |address: &str| {
         // Windows line ends.
         fs::write(&path, format!("$TTL 60\r\n@ IN A {address}\r\nwww IN CNAME @\r\n*.dev IN A 10.0.0.2\r\n")).unwrap();
@@ -42,7 +42,7 @@ fn names_of_a_zone_file_are_answered_and_read_again() {
         let refused = agent.cli(&["reload"]);
         assert!(refused.code != 0 && refused.err().contains("corp.zone has no records"), "{}", refused.err());
     }
-    fs::write(folder.path().join("hosts"), "").unwrap();
+    fs::write(directory.path().join("hosts"), "").unwrap();
     fs::write(&path, "$TTL 60\n@ IN A 10.0.0.9\n$INCLUDE hosts\n").unwrap();
     assert!(agent.cli(&["reload"]).err().contains("hosts has no records"));
     assert_eq!(told("corp.example A"), ["corp.example. 60 A 10.0.0.1"], "an empty file wipes nothing");
@@ -56,8 +56,8 @@ fn names_of_a_zone_file_are_answered_and_read_again() {
 
 #[test]
 fn resolvers_get_a_hundred_records_of_a_larger_set() {
-    let folder = TempDir::new().unwrap();
-    let path = folder.path().join("corp.zone");
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("corp.zone");
     let records: Vec<String> = (1..=150).map(|host| format!("pool A 10.0.0.{host}")).collect();
     fs::write(&path, format!("$TTL 60\n{}\n", records.join("\n"))).unwrap();
     let agent = AgentBuilder::dev().config(json!({"zones": {"corp.example": path}})).start();

@@ -124,10 +124,10 @@ fn a_name_that_two_services_have_stays_until_both_are_gone() {
     register(&agent, "n2", "10.0.0.2", &json!({"Service": "master.db", "ID": "two", "Port": 2}));
     zone_with(&agent, "master.db.service.consul. 0 IN A 10.0.0.1");
     let secondary = usher_tests::dns_frontend::DnsFrontend::start(&knotd, |place| {
-        let folder = place.folder.display();
+        let directory = place.directory.display();
         let text = format!(
-            "server:\n  listen: 127.0.0.1@{}\n  rundir: \"{folder}\"\ndatabase:\n  storage: \"{folder}\"\n\
-             template:\n  - id: default\n    storage: \"{folder}\"\nlog:\n  - target: stderr\n    any: info\n\
+            "server:\n  listen: 127.0.0.1@{}\n  rundir: \"{directory}\"\ndatabase:\n  storage: \"{directory}\"\n\
+             template:\n  - id: default\n    storage: \"{directory}\"\nlog:\n  - target: stderr\n    any: info\n\
              remote:\n  - id: usher\n    address: 127.0.0.1@{}\nacl:\n  - id: usher\n    address: 127.0.0.1\n    \
              action: [notify, transfer]\nzone:\n  - domain: consul\n    master: usher\n    acl: usher\n    \
              refresh-min-interval: 2\n    refresh-max-interval: 2\n",

@@ -24,7 +24,7 @@ const MAX_COMMENT: usize = 126;
 /// Maximum length of the README, which is an introduction. Reference texts are in `docs`.
 const MAX_README_LINES: usize = 120;
 /// The only top-level directories with sources.
-const FOLDERS: [&str; 5] = ["cli", "cluster", "dns", "testdata", "tests"];
+const DIRECTORIES: [&str; 5] = ["cli", "cluster", "dns", "testdata", "tests"];
 
 struct Source {
     /// The path relative to the workspace.
@@ -34,15 +34,15 @@ struct Source {
 
 fn sources() -> Vec<Source> {
     let mut found = Vec::new();
-    for folder in FOLDERS {
-        collect(&workspace().join(folder), &mut found);
+    for directory in DIRECTORIES {
+        collect(&workspace().join(directory), &mut found);
     }
     assert!(found.len() > 20, "the sources are found");
     found
 }
 
-fn collect(folder: &Path, found: &mut Vec<Source>) {
-    let mut entries: Vec<PathBuf> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+fn collect(directory: &Path, found: &mut Vec<Source>) {
+    let mut entries: Vec<PathBuf> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     entries.sort();
     for path in entries {
         if path.is_dir() {
@@ -89,11 +89,11 @@ fn every_dependency_is_used() {
     let unnamed = Regex::new(r"^usher-").unwrap();
     let mut unused = Vec::new();
     for manifest in super::default_members() {
-        let folder = workspace().join(&manifest);
+        let directory = workspace().join(&manifest);
         let mut found = Vec::new();
         for part in ["src", "tests", "benches", "examples", "suites"] {
-            if folder.join(part).is_dir() {
-                collect(&folder.join(part), &mut found);
+            if directory.join(part).is_dir() {
+                collect(&directory.join(part), &mut found);
             }
         }
         if manifest == "cli" {
@@ -101,7 +101,7 @@ fn every_dependency_is_used() {
         } else if manifest == "tests/fuzz" {
             collect(&workspace().join("dns/tests/common"), &mut found);
         }
-        let text = fs::read_to_string(folder.join("Cargo.toml")).unwrap();
+        let text = fs::read_to_string(directory.join("Cargo.toml")).unwrap();
         let parts = text.split("\n[").filter(|part| part.contains("dependencies]"));
         let names = parts.flat_map(|part| part.lines().skip(1)).filter_map(|line| line.split(['.', ' ', '=']).next());
         for name in names.filter(|name| !name.is_empty() && !name.starts_with('#') && !unnamed.is_match(name)) {
@@ -115,8 +115,8 @@ fn every_dependency_is_used() {
 }
 
 #[test]
-fn a_module_with_a_folder_is_in_it() {
-    rule("a module that has a folder is its mod.rs", |source| {
+fn a_module_with_a_directory_is_in_it() {
+    rule("a module that has a directory is its mod.rs", |source| {
         if workspace().join(&source.path).with_extension("").is_dir() { vec![String::new()] } else { vec![] }
     });
 }
@@ -138,11 +138,11 @@ fn unit_tests_are_in_a_module_named_tests() {
 
 /// Whether a file is a crate root by cargo's conventions.
 fn is_crate_root(path: &Path) -> bool {
-    let folder = path.parent().and_then(Path::file_name).unwrap_or_default();
+    let directory = path.parent().and_then(Path::file_name).unwrap_or_default();
     path.ends_with("lib.rs")
         || path.ends_with("main.rs")
         || path == Path::new("cluster/base/platform/build.rs")
-        || ["benches", "examples", "tests"].iter().any(|name| folder == *name)
+        || ["benches", "examples", "tests"].iter().any(|name| directory == *name)
 }
 
 /// The files that a source file declares with `mod`.
@@ -150,14 +150,14 @@ fn declared_modules(source: &Source) -> Vec<PathBuf> {
     static DECLARATION: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r#"(?m-u)^(?:#\[path = "([\w./]+)"\]\n)? *(?:pub(?:\([\w :]*\))? )?mod (\w+);"#).unwrap()
     });
-    let folder = source.path.parent().unwrap();
+    let directory = source.path.parent().unwrap();
     let submodules = if is_crate_root(&source.path) || source.path.ends_with("mod.rs") {
-        folder.to_path_buf()
+        directory.to_path_buf()
     } else {
         source.path.with_extension("")
     };
     let files = |found: regex::Captures<'_>| match found.get(1) {
-        Some(path) => vec![folder.join(path.as_str())],
+        Some(path) => vec![directory.join(path.as_str())],
         None => vec![submodules.join(format!("{}.rs", &found[2])), submodules.join(&found[2]).join("mod.rs")],
     };
     DECLARATION.captures_iter(&source.text).flat_map(files).collect()
@@ -213,7 +213,7 @@ fn an_ignored_test_says_what_it_needs() {
 fn processes_of_tests_inherit_no_environment() {
     let constructor = format!("{}::new(", "Command");
     rule("a test creates its commands with `clean_command`", |source| {
-        let is_test = ["tests/src", "tests/suites"].iter().any(|folder| source.path.starts_with(folder));
+        let is_test = ["tests/src", "tests/suites"].iter().any(|directory| source.path.starts_with(directory));
         lines_where(source, |line| is_test && !source.path.ends_with("environment.rs") && line.contains(&constructor))
     });
 }
@@ -237,16 +237,16 @@ fn the_layers_point_downwards() {
         ("dns", &["openraft", "foca", "hyper", "clap"]),
         ("tests", &["usher_dns::", "usher_cluster::"]),
     ];
-    for (folder, above) in layers {
-        rule(&format!("{folder} knows nothing of what is above it"), |source| {
+    for (directory, above) in layers {
+        rule(&format!("{directory} knows nothing of what is above it"), |source| {
             // Health checks query resolvers as clients do, independently of the DNS server.
             let asks = ["cluster/probe/src/dns", "cluster/base/net/src/dial/resolver"];
             let asks = asks.iter().any(|module| source.path.starts_with(module));
             // The simulation has a command line, the fuzz targets call parsers, and the log has a name for each crate.
             let is_exempt = asks
-                || ["cluster/simulation", "tests/fuzz"].iter().any(|folder| source.path.starts_with(folder))
+                || ["cluster/simulation", "tests/fuzz"].iter().any(|directory| source.path.starts_with(directory))
                 || ["hygiene.rs", "logging/record.rs"].iter().any(|file| source.path.ends_with(file));
-            if !source.path.starts_with(folder) || is_exempt {
+            if !source.path.starts_with(directory) || is_exempt {
                 return vec![];
             }
             let used = |line: &str| {
@@ -370,11 +370,11 @@ fn documents_fit_a_screen_in_width_and_the_readme_is_short() {
 }
 
 #[test]
-fn no_other_folder_holds_source() {
+fn no_other_directory_holds_source() {
     for entry in fs::read_dir(workspace()).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        let known = FOLDERS.contains(&name.as_str()) || name == "target" || name.starts_with('.');
+        let known = DIRECTORIES.contains(&name.as_str()) || name == "target" || name.starts_with('.');
         let holds = path.is_dir() && path.join("Cargo.toml").exists();
         assert!(known || !holds, "{name} holds source, and is not in the plan of the house");
     }

@@ -19,8 +19,9 @@ fn default_members() -> Vec<String> {
 
 /// The Markdown documents at the top level and in `docs`.
 fn documents() -> Vec<(PathBuf, String)> {
-    let folders = [workspace(), workspace().join("docs"), workspace().join("docs/contributing")];
-    let files = folders.iter().flat_map(|folder| fs::read_dir(folder).unwrap()).map(|entry| entry.unwrap().path());
+    let directories = [workspace(), workspace().join("docs"), workspace().join("docs/contributing")];
+    let files =
+        directories.iter().flat_map(|directory| fs::read_dir(directory).unwrap()).map(|entry| entry.unwrap().path());
     let documents = files.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
     documents.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
 }

@@ -93,7 +93,7 @@ struct Modules {
 impl Modules {
     fn read(root: &Path) -> Self {
         let mut modules = Self::default();
-        modules.read_folder(root, root);
+        modules.read_directory(root, root);
         modules.read_imports();
         modules
     }
@@ -108,12 +108,12 @@ impl Modules {
         self.imports = imports.collect();
     }
 
-    fn read_folder(&mut self, folder: &Path, root: &Path) {
-        for entry in fs::read_dir(folder).unwrap() {
+    fn read_directory(&mut self, directory: &Path, root: &Path) {
+        for entry in fs::read_dir(directory).unwrap() {
             let path = entry.unwrap().path();
             let inner = path.strip_prefix(root).unwrap();
             if path.is_dir() {
-                self.read_folder(&path, root);
+                self.read_directory(&path, root);
             } else if path.extension().is_some_and(|extension| extension == "rs") && !is_test(inner) {
                 self.add(inner, &fs::read_to_string(&path).unwrap());
             }

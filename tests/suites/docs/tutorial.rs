@@ -96,20 +96,20 @@ fn the_reader_stops_the_agent_with_ctrl_c() {
 }
 
 /// A directory for `-config-dir` with the tutorial's service definition.
-fn service_folder() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    write_service(folder.path(), &json!({"service": {"name": "web", "tags": ["rails"], "port": 80}}));
-    folder
+fn service_directory() -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    write_service(directory.path(), &json!({"service": {"name": "web", "tags": ["rails"], "port": 80}}));
+    directory
 }
 
-fn write_service(folder: &Path, definition: &Value) {
-    fs::write(folder.join("web.json"), definition.to_string()).unwrap();
+fn write_service(directory: &Path, definition: &Value) {
+    fs::write(directory.join("web.json"), definition.to_string()).unwrap();
 }
 
 #[test]
 fn the_reader_defines_a_service_in_a_file_and_looks_it_up() {
-    let folder = service_folder();
-    let agent = AgentBuilder::dev().flag(&format!("-config-dir={}", folder.path().display())).start();
+    let directory = service_directory();
+    let agent = AgentBuilder::dev().flag(&format!("-config-dir={}", directory.path().display())).start();
     eventually("web in the catalog", || match agent.dns_answers("web.service.consul A") {
         found if found == ["web.service.consul. 0 A 127.0.0.1"] => Ok(()),
         other => Err(other),
@@ -134,13 +134,13 @@ fn the_reader_defines_a_service_in_a_file_and_looks_it_up() {
 
 #[test]
 fn the_reader_changes_the_file_and_reloads() {
-    let folder = service_folder();
-    let agent = AgentBuilder::dev().flag(&format!("-config-dir={}", folder.path().display())).start();
+    let directory = service_directory();
+    let agent = AgentBuilder::dev().flag(&format!("-config-dir={}", directory.path().display())).start();
     eventually("web on port 80", || match &agent.get("/v1/catalog/service/web").json()[0]["ServicePort"] {
         port if *port == 80 => Ok(()),
         other => Err(other.clone()),
     });
-    write_service(folder.path(), &json!({"service": {"name": "web", "tags": ["rails"], "port": 8080}}));
+    write_service(directory.path(), &json!({"service": {"name": "web", "tags": ["rails"], "port": 8080}}));
     let reloaded = agent.cli(&["reload"]);
     assert_eq!(reloaded.code, 0, "{}", reloaded.err());
     assert!(reloaded.out().contains("Configuration reload triggered"), "{}", reloaded.out());
@@ -175,7 +175,7 @@ fn the_reader_registers_by_http() {
 #[test]
 fn the_reader_registers_by_command() {
     let agent = AgentBuilder::dev().start();
-    write_service(agent.folder(), &json!({"service": {"name": "web", "tags": ["rails"], "port": 80}}));
+    write_service(agent.directory(), &json!({"service": {"name": "web", "tags": ["rails"], "port": 80}}));
     let registered = agent.cli(&["services", "register", "web.json"]);
     assert_eq!((registered.code, registered.out().trim()), (0, "Registered service: web"), "{}", registered.err());
     eventually("web in the list", || match agent.cli(&["catalog", "services"]).out() {

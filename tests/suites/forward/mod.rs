@@ -192,7 +192,7 @@ fn a_reload_changes_forwards_and_leaves_the_others() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     register_elsewhere("long", listener.local_addr().unwrap().port());
 
-    let socket = agent.folder().join("long.sock");
+    let socket = agent.directory().join("long.sock");
     let set = |forward: Value| {
         let mut config: Value = serde_json::from_slice(&std::fs::read(&agent.config).unwrap()).unwrap();
         config["forward"] = forward;
@@ -267,7 +267,7 @@ fn the_command_lists_forwards_and_forwards_itself() {
     let own = free_port();
     let mut command = clean_command(binary::usher());
     command.args(["forward", &format!("{own}=web")]).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
-    let mut process = ChildProcess::spawn(&mut command, &agent.folder().join("forward.log")).unwrap();
+    let mut process = ChildProcess::spawn(&mut command, &agent.directory().join("forward.log")).unwrap();
     becomes(own, "one");
     let other = HttpBackend::start();
     other.set(HttpBehavior::Status(200, "other".to_owned()));
@@ -290,7 +290,7 @@ fn the_command_outlives_a_hangup_under_nohup_and_ends_while_its_agent_hangs() {
         let mut command = clean_command("sh");
         command.args(["-c", "trap '' HUP; exec \"$@\"", "sh"]);
         command.arg(binary::usher()).args(["forward", &format!("-http-addr=127.0.0.1:{api}"), &format!("{port}=web")]);
-        ChildProcess::spawn(&mut command, &agent.folder().join(format!("forward{api}.log"))).unwrap()
+        ChildProcess::spawn(&mut command, &agent.directory().join(format!("forward{api}.log"))).unwrap()
     };
     let (hanging, api) = listen();
     let (mut waiting, mut process) = (start(api), start(agent.ports.http));

@@ -40,8 +40,8 @@ const NOBODY: u32 = 65_534;
 
 /// A server program, and a client for it.
 trait ServerProgram: Sync {
-    /// Starts an instance at the port, with its files in `folder`.
-    fn start(&self, port: u16, folder: &Path) -> ChildProcess;
+    /// Starts an instance at the port, with its files in `directory`.
+    fn start(&self, port: u16, directory: &Path) -> ChildProcess;
 
     /// Sends a request to the port and checks the response.
     fn request(&self, port: u16) -> Result<(), String>;
@@ -50,9 +50,9 @@ trait ServerProgram: Sync {
 /// Starts an instance on a new port, waits until it responds, and registers it.
 fn add(program: &impl ServerProgram, agent: &TestAgent, id: &str) -> (ChildProcess, u16) {
     let port = free_port();
-    let folder = agent.folder().join(id);
-    fs::create_dir(&folder).unwrap();
-    let process = program.start(port, &folder);
+    let directory = agent.directory().join(id);
+    fs::create_dir(&directory).unwrap();
+    let process = program.start(port, &directory);
     eventually("the instance responds", || {
         program.request(port).map_err(|error| format!("{error}: {}", process.output()))
     });
@@ -114,10 +114,10 @@ fn changes_under_load(program: &impl ServerProgram) {
 struct Redis(PathBuf);
 
 impl ServerProgram for Redis {
-    fn start(&self, port: u16, folder: &Path) -> ChildProcess {
+    fn start(&self, port: u16, directory: &Path) -> ChildProcess {
         let mut command = clean_command(&self.0);
-        command.current_dir(folder).args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""]);
-        ChildProcess::spawn(&mut command, &folder.join("log")).unwrap()
+        command.current_dir(directory).args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""]);
+        ChildProcess::spawn(&mut command, &directory.join("log")).unwrap()
     }
 
     fn request(&self, port: u16) -> Result<(), String> {
@@ -148,9 +148,9 @@ struct Nginx(PathBuf);
 const PAGE_SIZE: usize = 300_000;
 
 impl ServerProgram for Nginx {
-    fn start(&self, port: u16, folder: &Path) -> ChildProcess {
-        fs::write(folder.join("index.html"), "x".repeat(PAGE_SIZE)).unwrap();
-        start_nginx(&self.0, folder, &format!("listen 127.0.0.1:{port};"))
+    fn start(&self, port: u16, directory: &Path) -> ChildProcess {
+        fs::write(directory.join("index.html"), "x".repeat(PAGE_SIZE)).unwrap();
+        start_nginx(&self.0, directory, &format!("listen 127.0.0.1:{port};"))
     }
 
     fn request(&self, port: u16) -> Result<(), String> {
@@ -187,13 +187,13 @@ fn checked(command: &mut Command) -> String {
 }
 
 impl ServerProgram for PostgreSql {
-    fn start(&self, port: u16, folder: &Path) -> ChildProcess {
+    fn start(&self, port: u16, directory: &Path) -> ChildProcess {
         let data = self.database.with_file_name(port.to_string());
         checked(clean_command("cp").arg("-a").arg(&self.database).arg(&data));
         let mut command = clean_command(&self.server);
         command.arg("-D").arg(&data).args(["-p", &port.to_string(), "-c", "listen_addresses=127.0.0.1"]);
         command.args(["-c", "unix_socket_directories=", "-c", "fsync=off"]);
-        ChildProcess::spawn(as_nobody(&mut command), &folder.join("log")).unwrap()
+        ChildProcess::spawn(as_nobody(&mut command), &directory.join("log")).unwrap()
     }
 
     fn request(&self, port: u16) -> Result<(), String> {
@@ -218,11 +218,11 @@ impl ServerProgram for PostgreSql {
 #[ignore = "needs PostgreSQL"]
 fn postgresql() {
     let [server, initdb, client] = ["postgres", "initdb", "psql"].map(find_program);
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     if rustix::process::getuid().is_root() {
-        chown(folder.path(), Some(NOBODY), Some(NOBODY)).unwrap();
+        chown(directory.path(), Some(NOBODY), Some(NOBODY)).unwrap();
     }
-    let database = folder.path().join("new");
+    let database = directory.path().join("new");
     let mut command = clean_command(initdb);
     command.arg("-D").arg(&database).args(["-U", "postgres", "-A", "trust", "--no-sync", "--wal-segsize=1"]);
     checked(as_nobody(&mut command));

@@ -73,8 +73,8 @@ fn with_sockets(sockets: Vec<OwnedFd>) -> Command {
 #[test]
 #[ignore = "needs bash"]
 fn clients_that_come_during_a_restart_are_served_by_the_next_process() {
-    let folder = tempfile::tempdir().unwrap();
-    let [manager_path, path, output] = ["manager", "web.sock", "output"].map(|name| folder.path().join(name));
+    let directory = tempfile::tempdir().unwrap();
+    let [manager_path, path, output] = ["manager", "web.sock", "output"].map(|name| directory.path().join(name));
     let manager = UnixDatagram::bind(&manager_path).unwrap();
     manager.set_read_timeout(Some(MAX_WAIT)).unwrap();
     let web = TcpBackend::start(|mut stream| async move {

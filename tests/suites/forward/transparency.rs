@@ -38,7 +38,7 @@ fn get(mut stream: impl Read + Write) -> String {
 #[ignore = "needs nginx and IPv6"]
 fn nginx_learns_the_client_by_the_proxy_protocol_also_before_tls() {
     let nginx = find_program("nginx");
-    let (folder, authority) = (tempfile::tempdir().unwrap(), TestCa::new());
+    let (directory, authority) = (tempfile::tempdir().unwrap(), TestCa::new());
     let [plain, encrypted, v1, v2, tls] = [(); 5].map(|()| free_port());
     let [certificate, key] = authority.leaf_files().map(|path| path.display().to_string());
     let server = format!(
@@ -47,11 +47,11 @@ fn nginx_learns_the_client_by_the_proxy_protocol_also_before_tls() {
          return 200 '$proxy_protocol_addr $proxy_protocol_port \
                      $proxy_protocol_server_addr $proxy_protocol_server_port';"
     );
-    let nginx = start_nginx(&nginx, folder.path(), &server);
+    let nginx = start_nginx(&nginx, directory.path(), &server);
     for port in [plain, encrypted] {
         eventually("nginx listens", || TcpStream::connect(("127.0.0.1", port)).map_err(|_| nginx.output()));
     }
-    let sockets = ["v1.sock", "v2.sock"].map(|name| folder.path().join(name).display().to_string());
+    let sockets = ["v1.sock", "v2.sock"].map(|name| directory.path().join(name).display().to_string());
     let forwards = json!({
         format!("127.0.0.2:{v1}"): "web,send-proxy", format!("[::1]:{v1}"): "web,send-proxy",
         format!("127.0.0.2:{v2}"): "web,send-proxy-v2", format!("[::1]:{v2}"): "web,send-proxy-v2",

@@ -64,7 +64,7 @@ fn dns_passes_through_the_command() {
     let port = free_port();
     let mut command = clean_command(binary::usher());
     command.args(["forward", &format!("-http-addr=127.0.0.1:{}", agent.ports.http), &format!("udp://{port}=resolver")]);
-    let process = ChildProcess::spawn(&mut command, &agent.folder().join("forward.log")).unwrap();
+    let process = ChildProcess::spawn(&mut command, &agent.directory().join("forward.log")).unwrap();
     let reply = eventually("a reply", || dns::ask(port, "resolver.service.consul A").map_err(|_| process.output()));
     assert_eq!(dns::lines(&reply.answers), agent.dns_answers("resolver.service.consul A"));
 }

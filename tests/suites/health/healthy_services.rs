@@ -79,28 +79,28 @@ mod certificates {
 
     use super::*;
 
-    fn openssl(folder: &Path, words: &str) -> Command {
+    fn openssl(directory: &Path, words: &str) -> Command {
         let mut command = clean_command(find_program("openssl"));
-        command.current_dir(folder).args(words.split_whitespace());
+        command.current_dir(directory).args(words.split_whitespace());
         command
     }
 
     #[test]
     #[ignore = "needs openssl"]
     fn what_curl_and_consul_accept_passes_and_a_refusal_is_a_sentence() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let create = |name: &str, words: &str| {
             let words = format!("req -x509 -nodes -subj /CN={name} -keyout {name}.key -out {name}.pem -newkey {words}");
-            let ended = command::run(&mut openssl(folder.path(), &words), &RunOptions::default()).unwrap();
+            let ended = command::run(&mut openssl(directory.path(), &words), &RunOptions::default()).unwrap();
             assert_eq!(ended.code, 0, "{ended:?}");
         };
         create("ca", "ed25519");
-        std::fs::rename(folder.path().join("ca.pem"), folder.path().join("trusted.pem")).unwrap();
-        std::fs::rename(folder.path().join("ca.key"), folder.path().join("trusted.key")).unwrap();
+        std::fs::rename(directory.path().join("ca.pem"), directory.path().join("trusted.pem")).unwrap();
+        std::fs::rename(directory.path().join("ca.key"), directory.path().join("trusted.key")).unwrap();
         // Another key under the same name.
         create("ca", "ed25519");
         let agent =
-            AgentBuilder::dev().env("SSL_CERT_FILE", folder.path().join("trusted.pem").to_str().unwrap()).start();
+            AgentBuilder::dev().env("SSL_CERT_FILE", directory.path().join("trusted.pem").to_str().unwrap()).start();
 
         let (named, no_mark) = ("-addext subjectAltName=IP:127.0.0.1", "-addext basicConstraints=CA:FALSE");
         let (p256, p521) = ("ec -pkeyopt ec_paramgen_curve:prime256v1", "ec -pkeyopt ec_paramgen_curve:secp521r1");
@@ -121,7 +121,8 @@ mod certificates {
             create(name, &format!("{certificate} -CA {issuer}.pem -CAkey {issuer}.key"));
             let address = format!("127.0.0.1:{}", free_port());
             let words = format!("s_server -quiet -www -accept {address} -cert {name}.pem -key {name}.key {server}");
-            let _server = ChildProcess::spawn(&mut openssl(folder.path(), &words), &folder.path().join("log")).unwrap();
+            let _server =
+                ChildProcess::spawn(&mut openssl(directory.path(), &words), &directory.path().join("log")).unwrap();
             register(&agent, name, json!({"HTTP": format!("https://{address}/"), "Interval": "100ms"}));
             eventually(name, || match check(&agent, &id(name)) {
                 found if found["Output"].as_str().unwrap().contains(expected) => Ok(()),

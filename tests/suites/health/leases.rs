@@ -25,21 +25,21 @@ exit 7"#;
 /// A running `usher services register … -exec …`.
 struct Exec {
     process: ChildProcess,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Exec {
     /// Runs this shell script for the service `web`. `$1` is a temporary directory.
     fn start(agent: &TestAgent, lease: &str, text: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let at = folder.path().display().to_string();
+        let directory = tempfile::tempdir().unwrap();
+        let at = directory.path().display().to_string();
         let words = ["-name=web", "-port=80", &format!("-lease={lease}"), "-exec", "sh", "-c", text, "sh", &at];
-        let process = ChildProcess::spawn(&mut register(agent, &words), &folder.path().join("output")).unwrap();
-        Self { process, folder }
+        let process = ChildProcess::spawn(&mut register(agent, &words), &directory.path().join("output")).unwrap();
+        Self { process, directory }
     }
 
     fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     /// The process id of the script.
@@ -130,10 +130,10 @@ fn copies_of_a_program_get_their_own_ports_and_ids() {
     const SCRIPT: &str = r#"echo "got $USHER_SERVICE_ID $PORT"; while [ ! -e "$1/end" ]; do sleep 0.05; done"#;
     let agent = AgentBuilder::dev().start();
     let start = |()| {
-        let folder = tempfile::tempdir().unwrap();
-        let words = ["-name=web", "-exec", "/bin/sh", "-c", SCRIPT, "sh", folder.path().to_str().unwrap()];
-        let process = ChildProcess::spawn(&mut register(&agent, &words), &folder.path().join("output"));
-        Exec { process: process.unwrap(), folder }
+        let directory = tempfile::tempdir().unwrap();
+        let words = ["-name=web", "-exec", "/bin/sh", "-c", SCRIPT, "sh", directory.path().to_str().unwrap()];
+        let process = ChildProcess::spawn(&mut register(&agent, &words), &directory.path().join("output"));
+        Exec { process: process.unwrap(), directory }
     };
     let mut copies = [(); 3].map(start);
     let mut given = copies.each_ref().map(|copy| {
@@ -194,8 +194,8 @@ fn signals_reach_the_program() {
 #[test]
 fn a_program_that_cannot_be_started_leaves_nothing_behind() {
     let agent = AgentBuilder::dev().start();
-    let folder = agent.folder().to_path_buf();
-    fs::write(folder.join("data"), "no program").unwrap();
+    let directory = agent.directory().to_path_buf();
+    fs::write(directory.join("data"), "no program").unwrap();
     for (program, code, text) in [("/nowhere/at/all", 127, "No such file"), ("./data", 126, "Permission denied")] {
         let ended = agent.cli(&["services", "register", "-name=web", "-lease=10s", "--", program, "-x"]);
         assert_eq!(ended.code, code, "{}", ended.err());

@@ -150,9 +150,9 @@ check n.node.consul passing
 fn compare_resolver_setups(binary: &std::path::Path) {
     usher_tests::programs::require_root();
     find_program("dnsmasq");
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut command = clean_command(find_program("unshare"));
-    command.args(["-nmu", "sh", "-euc", RESOLVER_SETUPS, "sh"]).arg(folder.path()).arg(binary);
+    command.args(["-nmu", "sh", "-euc", RESOLVER_SETUPS, "sh"]).arg(directory.path()).arg(binary);
     let ended = run(&mut command, &RunOptions::default()).unwrap();
     assert_eq!(ended.code, 0, "{}\n{}", ended.out(), ended.err());
 }

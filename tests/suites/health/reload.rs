@@ -13,11 +13,11 @@ use crate::health::checks::{
     answered, check, definition, id, is_gone, long_ttl, moved_by, not_answered, register, report,
 };
 
-fn write(folder: &Path, services: &[Value]) {
+fn write(directory: &Path, services: &[Value]) {
     let text = json!({ "services": services }).to_string();
-    let new = folder.join("new");
+    let new = directory.join("new");
     std::fs::write(&new, text).unwrap();
-    std::fs::rename(new, folder.join("services.json")).unwrap();
+    std::fs::rename(new, directory.join("services.json")).unwrap();
 }
 
 fn service(name: &str, mut check: Value) -> Value {
@@ -32,16 +32,16 @@ fn reload(agent: &TestAgent) {
 
 #[test]
 fn a_reload_changes_what_differs_and_keeps_the_rest() {
-    let (folder, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (directory, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (old, new) = (HttpBackend::start(), HttpBackend::start());
     new.status(500);
     let http = |server: &HttpBackend| json!({"http": server.url("/"), "interval": "1s"});
     let ttl = json!({"ttl": "10m"});
     write(
-        folder.path(),
+        directory.path(),
         &[service("kept", ttl.clone()), service("moved", http(&old)), service("dropped", ttl.clone())],
     );
-    let agent = AgentBuilder::server(data.path()).flag(&format!("-config-dir={}", folder.path().display())).start();
+    let agent = AgentBuilder::server(data.path()).flag(&format!("-config-dir={}", directory.path().display())).start();
     for name in ["kept", "dropped"] {
         report(&agent, name, "pass", "well");
         answered(&agent, name);
@@ -52,7 +52,7 @@ fn a_reload_changes_what_differs_and_keeps_the_rest() {
     answered(&agent, "moved");
     let before = ["kept", "by-api"].map(|name| moved_by(&agent, name));
 
-    write(folder.path(), &[service("kept", ttl.clone()), service("moved", http(&new)), service("added", ttl)]);
+    write(directory.path(), &[service("kept", ttl.clone()), service("moved", http(&new)), service("added", ttl)]);
     reload(&agent);
     is_gone(&agent, "dropped");
     not_answered(&agent, "moved");

@@ -22,11 +22,11 @@ fn runs(script: &CheckScript) -> Value {
 #[test]
 fn scripts_are_off_unless_switched_on() {
     let script = CheckScript::new(PASS);
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let in_file = json!({"service": {"name": "filed", "check": {"args": [script.path()], "interval": "1s"}}});
-    std::fs::write(folder.path().join("web.json"), in_file.to_string()).unwrap();
+    std::fs::write(directory.path().join("web.json"), in_file.to_string()).unwrap();
     let with_file =
-        |settings| AgentBuilder::dev().flag(&format!("-config-dir={}", folder.path().display())).config(settings);
+        |settings| AgentBuilder::dev().flag(&format!("-config-dir={}", directory.path().display())).config(settings);
 
     let agent = AgentBuilder::dev().start();
     let refused = agent.put("/v1/agent/service/register", &definition("web", runs(&script)));

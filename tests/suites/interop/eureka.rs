@@ -101,22 +101,22 @@ fn any_agent_renews_and_a_new_leader_goes_on() {
 /// Starts an interpreter that also searches for libraries in the directory `USHER_CLIENTS`.
 fn with_clients(program: &str) -> Command {
     let mut command = clean_command(find_program(program));
-    if let Some(folder) = std::env::var_os("USHER_CLIENTS").map(PathBuf::from) {
-        command.env("PYTHONPATH", folder.join("python")).env("NODE_PATH", folder.join("node_modules"));
+    if let Some(directory) = std::env::var_os("USHER_CLIENTS").map(PathBuf::from) {
+        command.env("PYTHONPATH", directory.join("python")).env("NODE_PATH", directory.join("node_modules"));
     }
     command
 }
 
 /// Runs a client until DNS returns it and it has found another instance. Then it deregisters.
 fn found_and_finds(program: &str, script: &str) {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let agent = AgentBuilder::dev().start();
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "billing", "Port": 7000, "Address": "10.0.0.9"}));
-    let (path, stop) = (folder.path().join("client"), folder.path().join("stop"));
+    let (path, stop) = (directory.path().join("client"), directory.path().join("stop"));
     fs::write(&path, script).unwrap();
     let mut command = with_clients(program);
     command.arg(&path).arg(agent.ports.http.to_string()).arg(&stop);
-    let mut client = ChildProcess::spawn(&mut command, &folder.path().join("log")).unwrap();
+    let mut client = ChildProcess::spawn(&mut command, &directory.path().join("log")).unwrap();
     eventually("it is answered", || {
         assert_eq!(client.exit_status(), None, "{}", client.output());
         if agent.dns_answers("orders.service.consul SRV").len() == 1 { Ok(()) } else { Err(client.output()) }

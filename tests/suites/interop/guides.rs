@@ -30,9 +30,9 @@ fn example(page: &str, (heading, index): (&str, usize), agent: &TestAgent, port:
     ports.replace_all(&text, replace).into_owned()
 }
 
-fn command_in(folder: &Path, program: &str, arguments: &[&str]) -> Command {
+fn command_in(directory: &Path, program: &str, arguments: &[&str]) -> Command {
     let mut command = clean_command(find_program(program));
-    run_in(&mut command, folder).args(arguments).env("HOME", folder);
+    run_in(&mut command, directory).args(arguments).env("HOME", directory);
     command
 }
 
@@ -45,10 +45,10 @@ fn run_ok(command: &mut Command) {
 fn registers_watches_and_deregisters(heading: &str, file: &str, prepare: impl FnOnce(&Path) -> Command) {
     let agent = AgentBuilder::dev().start();
     let service = TcpListener::bind("127.0.0.1:0").unwrap();
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let source = example("applications.md", (heading, 0), &agent, service.local_addr().unwrap().port());
-    fs::write(folder.path().join(file), source).unwrap();
-    let mut application = ChildProcess::spawn(&mut prepare(folder.path()), &folder.path().join("log")).unwrap();
+    fs::write(directory.path().join(file), source).unwrap();
+    let mut application = ChildProcess::spawn(&mut prepare(directory.path()), &directory.path().join("log")).unwrap();
     let prints = |text: &str| {
         eventually(text, || Some(application.output()).filter(|it| !it.contains(text)).map_or(Ok(()), Err))
     };
@@ -65,28 +65,28 @@ fn registers_watches_and_deregisters(heading: &str, file: &str, prepare: impl Fn
 #[test]
 #[ignore = "needs go"]
 fn go() {
-    registers_watches_and_deregisters("Go", "main.go", |folder| {
-        run_ok(command_in(folder, "go", &["build", "main.go"]).env("GOPROXY", "off"));
-        clean_command(folder.join("main"))
+    registers_watches_and_deregisters("Go", "main.go", |directory| {
+        run_ok(command_in(directory, "go", &["build", "main.go"]).env("GOPROXY", "off"));
+        clean_command(directory.join("main"))
     });
 }
 
 #[test]
 #[ignore = "needs python3"]
 fn python() {
-    registers_watches_and_deregisters("Python", "main.py", |folder| command_in(folder, "python3", &["main.py"]));
+    registers_watches_and_deregisters("Python", "main.py", |directory| command_in(directory, "python3", &["main.py"]));
 }
 
 #[test]
 #[ignore = "needs node"]
 fn node() {
-    registers_watches_and_deregisters("Node.js", "main.mjs", |folder| command_in(folder, "node", &["main.mjs"]));
+    registers_watches_and_deregisters("Node.js", "main.mjs", |directory| command_in(directory, "node", &["main.mjs"]));
 }
 
 #[test]
 #[ignore = "needs a JDK"]
 fn java() {
-    registers_watches_and_deregisters("Java", "Main.java", |folder| command_in(folder, "java", &["Main.java"]));
+    registers_watches_and_deregisters("Java", "Main.java", |directory| command_in(directory, "java", &["Main.java"]));
 }
 
 #[test]
@@ -108,11 +108,11 @@ fn balances(heading: &str, start: impl FnOnce(&Path, &str) -> ChildProcess) {
     let agent = AgentBuilder::dev().start();
     let backend = HttpBackend::start();
     backend.set_at("/page", HttpBehavior::Status(200, "of the shop".to_owned()));
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let port = free_port();
     let config = example("load-balancers.md", (heading, 0), &agent, backend.acceptor().port());
     let config = config.replace("listen 8000", &format!("listen 127.0.0.1:{port}"));
-    let balancer = start(folder.path(), &config.replace(":8000 {", &format!(":{port} {{\nbind 127.0.0.1")));
+    let balancer = start(directory.path(), &config.replace(":8000 {", &format!(":{port} {{\nbind 127.0.0.1")));
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "shop", "Port": backend.acceptor().port()}));
     eventually("the page", || match HttpClient::local(port).get("/page") {
         Ok(response) if response.text() == "of the shop" => Ok(()),
@@ -123,15 +123,15 @@ fn balances(heading: &str, start: impl FnOnce(&Path, &str) -> ChildProcess) {
 #[test]
 #[ignore = "needs nginx"]
 fn nginx() {
-    balances("nginx", |folder, config| start_nginx(&find_program("nginx"), folder, config));
+    balances("nginx", |directory, config| start_nginx(&find_program("nginx"), directory, config));
 }
 
 #[test]
 #[ignore = "needs caddy"]
 fn caddy() {
-    balances("Caddy", |folder, config| {
-        fs::write(folder.join("Caddyfile"), format!("{{\nadmin off\n}}\n{config}")).unwrap();
-        ChildProcess::spawn(&mut command_in(folder, "caddy", &["run"]), &folder.join("log")).unwrap()
+    balances("Caddy", |directory, config| {
+        fs::write(directory.join("Caddyfile"), format!("{{\nadmin off\n}}\n{config}")).unwrap();
+        ChildProcess::spawn(&mut command_in(directory, "caddy", &["run"]), &directory.join("log")).unwrap()
     });
 }
 
@@ -145,18 +145,19 @@ fn prometheus_scrapes_an_agent_with_acls() {
         Ok(response) if response.status == 200 => Ok(()),
         other => Err(other),
     });
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let block = |index| example("load-balancers.md", ("Prometheus", index), &agent, 0);
     let script = format!("usher() {{ '{}' \"$@\"; }}\n{}", usher().display(), block(0));
-    let mut shell = command_in(folder.path(), "sh", &["-ec", &script]);
+    let mut shell = command_in(directory.path(), "sh", &["-ec", &script]);
     run_ok(shell.env("CONSUL_HTTP_ADDR", agent.http().to_string()).env("CONSUL_HTTP_TOKEN", secret));
-    fs::write(folder.path().join("prometheus.yml"), format!("global: {{scrape_interval: 1s}}\n{}", block(1))).unwrap();
+    fs::write(directory.path().join("prometheus.yml"), format!("global: {{scrape_interval: 1s}}\n{}", block(1)))
+        .unwrap();
 
     let port = free_port();
     let listen = format!("--web.listen-address=127.0.0.1:{port}");
     let arguments = ["--config.file=prometheus.yml", "--storage.tsdb.path=series", &listen];
-    let mut command = command_in(folder.path(), "prometheus", &arguments);
-    let prometheus = ChildProcess::spawn(&mut command, &folder.path().join("log")).unwrap();
+    let mut command = command_in(directory.path(), "prometheus", &arguments);
+    let prometheus = ChildProcess::spawn(&mut command, &directory.path().join("log")).unwrap();
     eventually("a scraped metric", || match HttpClient::local(port).get("/api/v1/query?query=consul_version") {
         Ok(response) if response.text().contains("consul_version") => Ok(()),
         other => Err(format!("{other:?}\n{}", prometheus.output())),

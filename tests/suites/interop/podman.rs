@@ -22,9 +22,9 @@ const IMAGE: &str = "FROM scratch\nCOPY waits /waits\nEXPOSE 80\nENTRYPOINT [\"/
 #[test]
 #[ignore = "needs root, podman, buildah, runc and cc"]
 fn containers_are_services_while_they_run() {
-    let folder = TempDir::new().unwrap();
-    let podman = Podman::new(folder.path());
-    let image = folder.path().join("image");
+    let directory = TempDir::new().unwrap();
+    let podman = Podman::new(directory.path());
+    let image = directory.path().join("image");
     fs::create_dir(&image).unwrap();
     fs::write(image.join("waits.c"), WAITS).unwrap();
     fs::write(image.join("Containerfile"), IMAGE).unwrap();
@@ -37,17 +37,20 @@ fn containers_are_services_while_they_run() {
     assert_eq!(built.as_ref().unwrap().code, 0, "{built:?}");
 
     let agent = AgentBuilder::dev().start();
-    let socket = format!("unix://{}", folder.path().join("docker.sock").display());
+    let socket = format!("unix://{}", directory.path().join("docker.sock").display());
     let serve = || {
         let mut service = podman.command("podman");
-        ChildProcess::spawn(service.args(["system", "service", "--time", "0", &socket]), &folder.path().join("podman"))
-            .unwrap()
+        ChildProcess::spawn(
+            service.args(["system", "service", "--time", "0", &socket]),
+            &directory.path().join("podman"),
+        )
+        .unwrap()
     };
     let register = || {
         let mut registrar = clean_command(usher());
         registrar.args(["registrar", "docker", "-docker", &socket, "-tag=docker"]);
         registrar.arg(format!("-http-addr=127.0.0.1:{}", agent.ports.http));
-        ChildProcess::spawn(&mut registrar, &folder.path().join("registrar")).unwrap()
+        ChildProcess::spawn(&mut registrar, &directory.path().join("registrar")).unwrap()
     };
     let start = |name: &str, port: u16, variable: &str| {
         let port = format!("{port}:80");

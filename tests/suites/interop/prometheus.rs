@@ -37,8 +37,8 @@ fn alerts_come_when_they_are_to_and_only_then() {
 #[test]
 #[ignore = "needs prometheus"]
 fn an_agent_tells_what_alerts_and_board_read() {
-    let folder = tempfile::tempdir().unwrap();
-    let agent = AgentBuilder::server(&folder.path().join("data")).start();
+    let directory = tempfile::tempdir().unwrap();
+    let agent = AgentBuilder::server(&directory.path().join("data")).start();
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "is \"down\"\\", "ID": "down", "Check": {"TTL": "1h"}}));
     let alerts = workspace().join("docs/monitoring/alerts.yml");
     let board = fs::read_to_string(workspace().join("docs/monitoring/grafana.json")).unwrap();
@@ -50,24 +50,24 @@ fn an_agent_tells_what_alerts_and_board_read() {
         panels.flat_map(|panel| panel["targets"].as_array().unwrap()).map(|target| &target["expr"]).collect();
     let named = asked.iter().enumerate().map(|(at, expr)| json!({"record": format!("board:{at}"), "expr": expr}));
     let rules = json!({"groups": [{"name": "board", "rules": named.collect::<Vec<_>>()}]});
-    fs::write(folder.path().join("board.yml"), rules.to_string()).unwrap();
+    fs::write(directory.path().join("board.yml"), rules.to_string()).unwrap();
     let job = json!({
         "job_name": "usher", "metrics_path": "/v1/agent/metrics", "params": {"format": ["prometheus"]},
         "static_configs": [{"targets": [format!("127.0.0.1:{}", agent.ports.http)]}],
     });
     let config = json!({
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
-        "rule_files": [alerts, folder.path().join("board.yml")], "scrape_configs": [job],
+        "rule_files": [alerts, directory.path().join("board.yml")], "scrape_configs": [job],
     });
-    fs::write(folder.path().join("prometheus.yml"), config.to_string()).unwrap();
+    fs::write(directory.path().join("prometheus.yml"), config.to_string()).unwrap();
 
     let port = free_port();
     let mut command = clean_command(find_program("prometheus"));
     command
-        .arg(format!("--config.file={}", folder.path().join("prometheus.yml").display()))
-        .arg(format!("--storage.tsdb.path={}", folder.path().join("series").display()))
+        .arg(format!("--config.file={}", directory.path().join("prometheus.yml").display()))
+        .arg(format!("--storage.tsdb.path={}", directory.path().join("series").display()))
         .arg(format!("--web.listen-address=127.0.0.1:{port}"));
-    let prometheus = ChildProcess::spawn(&mut command, &folder.path().join("log")).unwrap();
+    let prometheus = ChildProcess::spawn(&mut command, &directory.path().join("log")).unwrap();
 
     let text = fs::read_to_string(&alerts).unwrap();
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');

@@ -42,30 +42,30 @@ fn output(command: &mut Command) -> String {
 }
 
 /// The names with records in a zone, according to `named-compilezone`.
-fn names(program: &Path, folder: &Path, zone: &str) -> BTreeSet<String> {
+fn names(program: &Path, directory: &Path, zone: &str) -> BTreeSet<String> {
     let mut command = clean_command(program);
     // Name checks are off, since aliases and services may have names that are invalid for hosts.
-    command.current_dir(folder).args(["-q", "-i", "none", "-k", "ignore", "-s", "full", "-o", "-", zone]);
+    command.current_dir(directory).args(["-q", "-i", "none", "-k", "ignore", "-s", "full", "-o", "-", zone]);
     let text = output(command.arg(format!("{zone}.zone")));
     text.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect()
 }
 
 /// Configures BIND with these zones, which any client may transfer.
-fn named(place: &ProgramPlace<'_>, folder: &Path) -> Vec<String> {
+fn named(place: &ProgramPlace<'_>, directory: &Path) -> Vec<String> {
     let zone = |zone: &str| format!("zone \"{zone}\" {{ type primary; file \"{zone}.zone\"; check-names ignore; }};\n");
     let text = format!(
         "options {{ directory \"{}\"; port {}; listen-on {{ 127.0.0.1; }}; listen-on-v6 {{ none; }}; pid-file none;
          session-keyfile none; lock-file none; recursion no; dnssec-validation no; notify no; check-integrity no;
          allow-transfer {{ any; }}; minimal-responses yes; }};\ncontrols {{ }};\n{}",
-        folder.display(),
+        directory.display(),
         place.port(),
         ZONES.map(zone).concat(),
     );
     ["-g", "-4", "-n", "1", "-c", &place.write("named.conf", &text)].map(str::to_owned).to_vec()
 }
 
-fn usher(folder: &Path) -> TestAgent {
-    let zones = ZONES.map(|zone| (zone.to_owned(), json!(folder.join(format!("{zone}.zone")))));
+fn usher(directory: &Path) -> TestAgent {
+    let zones = ZONES.map(|zone| (zone.to_owned(), json!(directory.join(format!("{zone}.zone")))));
     AgentBuilder::dev().config(json!({"zones": serde_json::Map::from_iter(zones)})).start()
 }
 
@@ -89,8 +89,8 @@ fn summary(reply: &Message) -> Vec<String> {
 #[ignore = "needs named, named-compilezone and dig"]
 fn usher_has_the_records_that_bind_reads() {
     let [program, compile, dig] = ["named", "named-compilezone", "dig"].map(find_program);
-    let folder = workspace().join("testdata/zones");
-    let named = DnsFrontend::start(&program, |place| named(place, &folder));
+    let directory = workspace().join("testdata/zones");
+    let named = DnsFrontend::start(&program, |place| named(place, &directory));
     // The output of `dig axfr` is a valid zone file, too.
     let copies = TempDir::new().unwrap();
     for zone in ZONES {
@@ -98,11 +98,11 @@ fn usher_has_the_records_that_bind_reads() {
         let copy = output(clean_command(&dig).args(["@127.0.0.1", "-p", &port, zone, "AXFR"]));
         fs::write(copies.path().join(format!("{zone}.zone")), copy).unwrap();
     }
-    let agents = [usher(&folder), usher(copies.path())];
+    let agents = [usher(&directory), usher(copies.path())];
 
     let mut questions: Vec<String> = OTHER_QUESTIONS.map(str::to_owned).to_vec();
     for zone in ZONES {
-        let names = names(&compile, &folder, zone);
+        let names = names(&compile, &directory, zone);
         assert!(names.len() > 4, "{zone}: {names:?}");
         questions.extend(names.into_iter().map(|name| format!("{name} ANY")));
     }
@@ -127,10 +127,10 @@ fn files_from_windows_are_read_in_each_of_its_encodings() {
     assert!(text.contains("\r\n"), "as Windows wrote it");
     let marked = format!("\u{FEFF}{text}");
     let encodings = [marked.clone().into_bytes(), marked.encode_utf16().flat_map(u16::to_le_bytes).collect()];
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let mut zones = serde_json::Map::new();
     for (number, bytes) in encodings.into_iter().enumerate() {
-        let path = folder.path().join(format!("{number}.dns"));
+        let path = directory.path().join(format!("{number}.dns"));
         fs::write(&path, bytes).unwrap();
         zones.insert(format!("windows{number}.example"), json!(path));
     }
@@ -143,9 +143,9 @@ fn files_from_windows_are_read_in_each_of_its_encodings() {
 
 #[test]
 fn a_file_may_have_up_to_256_mib() {
-    let folder = TempDir::new().unwrap();
-    let (zone, settings) = (folder.path().join("corp.zone"), folder.path().join("usher.json"));
-    let config = json!({"data_dir": folder.path(), "bind_addr": "127.0.0.1", "zones": {"corp.example": zone}});
+    let directory = TempDir::new().unwrap();
+    let (zone, settings) = (directory.path().join("corp.zone"), directory.path().join("usher.json"));
+    let config = json!({"data_dir": directory.path(), "bind_addr": "127.0.0.1", "zones": {"corp.example": zone}});
     fs::write(&settings, config.to_string()).unwrap();
     let validate = || {
         let options = RunOptions { timeout: Some(usher_tests::poll::MAX_WAIT), ..RunOptions::default() };
@@ -163,25 +163,25 @@ fn a_file_may_have_up_to_256_mib() {
 
 #[test]
 fn an_error_in_an_included_file_names_that_file() {
-    let folder = TempDir::new().unwrap();
-    let main = folder.path().join("corp.zone");
-    let settings = folder.path().join("usher.json");
+    let directory = TempDir::new().unwrap();
+    let main = directory.path().join("corp.zone");
+    let settings = directory.path().join("usher.json");
     fs::write(&main, "$TTL 60\n$INCLUDE hosts.zone dev\n").unwrap();
-    fs::write(folder.path().join("hosts.zone"), "a A 10.0.0.1\nb A 10.0.0.300\n").unwrap();
-    fs::write(&settings, json!({"data_dir": folder.path(), "zones": {"corp.example": main}}).to_string()).unwrap();
+    fs::write(directory.path().join("hosts.zone"), "a A 10.0.0.1\nb A 10.0.0.300\n").unwrap();
+    fs::write(&settings, json!({"data_dir": directory.path(), "zones": {"corp.example": main}}).to_string()).unwrap();
     let ended = run(clean_command(usher_tests::binary::usher()).arg("validate").arg(&settings), &RunOptions::default());
     let ended = ended.unwrap();
     let expected = format!(
         "{} line 2: A: \"10.0.0.300\" is not an IPv4 address such as 192.0.2.1",
-        folder.path().join("hosts.zone").display()
+        directory.path().join("hosts.zone").display()
     );
     assert!(ended.code != 0 && ended.err().contains(&expected), "{}{}", ended.out(), ended.err());
 }
 
 #[test]
 fn an_alias_to_a_service_is_answered_with_its_addresses() {
-    let folder = TempDir::new().unwrap();
-    let path = folder.path().join("corp.zone");
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("corp.zone");
     fs::write(&path, "$TTL 60\nwww CNAME web.service.consul.\nold CNAME www\ngone CNAME nobody.service.consul.\n")
         .unwrap();
     let agent = AgentBuilder::dev().config(json!({"zones": {"corp.example": path}})).start();

@@ -13,7 +13,7 @@ use usher_tests::{
     programs::{find_program, require_root},
 };
 
-use super::scripts::{output_of, package, patient, stripped};
+use super::scripts::{long_timeout, output_of, package, stripped};
 
 /// Installs the package `$1` on a temporary overlay of this system, with its own network.
 const ON_A_COPY: &str = r#"
@@ -80,7 +80,7 @@ useradd --system --gid nogroup usher
 rm /etc/usher.d/usher.hcl
 dpkg-statoverride --update --add root adm 755 /etc/usher.d
 install
-echo "with a user: $(id --name --groups usher); the folder is of $(stat --format=%G /etc/usher.d)"
+echo "with a user: $(id --name --groups usher); the directory is of $(stat --format=%G /etc/usher.d)"
 test ! -e /etc/usher.d/usher.hcl
 "#;
 
@@ -221,9 +221,9 @@ echo "needs no ticket again"
 
 /// The package of the binary under test. Packing takes seconds, so the tests share one.
 static PACKAGE: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    let folder = TempDir::new().unwrap();
-    let packages = folder.path().join("packages");
-    package("deb", &[&stripped(usher(), folder.path()), &packages], &[]);
+    let directory = TempDir::new().unwrap();
+    let packages = directory.path().join("packages");
+    package("deb", &[&stripped(usher(), directory.path()), &packages], &[]);
     fs::read(packages.read_dir().unwrap().next().unwrap().unwrap().path()).unwrap()
 });
 
@@ -249,14 +249,14 @@ fn a_debian_package_is_installed_run_and_removed() {
 #[ignore = "needs root, dpkg-deb, strip, unshare and ip"]
 fn the_package_respects_what_an_administrator_has_changed() {
     let out = run_on_a_copy(ON_A_CHANGED_HOST);
-    assert_eq!(out, "with a group: usher\nwith a user: nogroup usher; the folder is of adm\n");
+    assert_eq!(out, "with a group: usher\nwith a user: nogroup usher; the directory is of adm\n");
 }
 
 /// Boots a copy of this host that has the package as `/usher.deb`.
-fn boot_host(podman: &Podman<'_>, folder: &Path) {
+fn boot_host(podman: &Podman<'_>, directory: &Path) {
     assert!(Path::new(SYSTEMD).exists(), "this test needs {SYSTEMD}");
     podman.start("host", &BOOTED_HOST);
-    copy_to_host(podman, folder, "usher.deb", &PACKAGE);
+    copy_to_host(podman, directory, "usher.deb", &PACKAGE);
     // The first as in `ON_A_COPY`. With the second, images of containers keep packages from restarting services.
     podman.run(&["exec", "host", "rm", "-f", "/var/lib/man-db/auto-update", "/usr/sbin/policy-rc.d"]);
     eventually("systemd runs", || {
@@ -265,17 +265,17 @@ fn boot_host(podman: &Podman<'_>, folder: &Path) {
     });
 }
 
-/// Creates a file in the root directory of the booted host, by way of `folder`.
-fn copy_to_host(podman: &Podman<'_>, folder: &Path, name: &str, content: &[u8]) {
-    fs::write(folder.join(name), content).unwrap();
-    podman.run(&["cp", &folder.join(name).display().to_string(), &format!("host:/{name}")]);
+/// Creates a file in the root directory of the booted host, by way of `directory`.
+fn copy_to_host(podman: &Podman<'_>, directory: &Path, name: &str, content: &[u8]) {
+    fs::write(directory.join(name), content).unwrap();
+    podman.run(&["cp", &directory.join(name).display().to_string(), &format!("host:/{name}")]);
 }
 
 /// Runs a script on the booted host. Returns its output and its errors.
 fn run_on_host(podman: &Podman<'_>, script: &str) -> (String, String) {
     let mut command = podman.command("podman");
     command.args(["exec", "host", "bash", "-euc", script]);
-    let ended = run(&mut command, &patient()).unwrap();
+    let ended = run(&mut command, &long_timeout()).unwrap();
     let (out, errors) = (ended.out(), ended.err());
     assert_eq!(ended.code, 0, "{out}{errors}");
     (out, errors)
@@ -284,9 +284,9 @@ fn run_on_host(podman: &Podman<'_>, script: &str) -> (String, String) {
 #[test]
 #[ignore = "needs root, podman, runc, dpkg-deb, strip, systemd and dig"]
 fn an_upgrade_leaves_no_dns_query_unanswered_and_obeys_the_policy() {
-    let folder = TempDir::new().unwrap();
-    let podman = Podman::new(folder.path());
-    boot_host(&podman, folder.path());
+    let directory = TempDir::new().unwrap();
+    let podman = Podman::new(directory.path());
+    boot_host(&podman, directory.path());
     let (out, errors) = run_on_host(&podman, UPGRADE);
     assert_eq!(out, "answers: 10.0.0.1\nthe port is free\n", "{errors}");
     let (out, errors) = run_on_host(&podman, CLIENT_UPGRADE);
@@ -298,14 +298,14 @@ fn an_upgrade_leaves_no_dns_query_unanswered_and_obeys_the_policy() {
 #[test]
 #[ignore = "needs root, podman, runc, dpkg-deb, strip, systemd and dig"]
 fn a_secured_agent_runs_under_systemd_as_the_manual_says() {
-    let folder = TempDir::new().unwrap();
-    let podman = Podman::new(folder.path());
-    boot_host(&podman, folder.path());
+    let directory = TempDir::new().unwrap();
+    let podman = Podman::new(directory.path());
+    boot_host(&podman, directory.path());
     // In order these are a server's settings, one more line, a client's settings, and commands.
     let examples = code_blocks::of_section("security.md", "Under systemd");
     let [_, _, client, commands] = &examples[..] else { panic!("{examples:#?}") };
     for (name, text) in [("usher.hcl", client), ("commands", commands)] {
-        copy_to_host(&podman, folder.path(), name, text.as_bytes());
+        copy_to_host(&podman, directory.path(), name, text.as_bytes());
     }
     let (out, errors) = run_on_host(&podman, SECURED);
     assert_eq!(out, "runs as usher\nrefused without a token\nneeds no ticket again\n", "{errors}");
@@ -314,13 +314,13 @@ fn a_secured_agent_runs_under_systemd_as_the_manual_says() {
 #[test]
 #[ignore = "needs root, podman, runc, dpkg-deb, strip, systemd and ss"]
 fn the_examples_of_the_manual_run_under_the_unit() {
-    let folder = TempDir::new().unwrap();
-    let podman = Podman::new(folder.path());
-    boot_host(&podman, folder.path());
+    let directory = TempDir::new().unwrap();
+    let podman = Podman::new(directory.path());
+    boot_host(&podman, directory.path());
     let examples = ["forward.md", "access-control.md"].map(code_blocks::of_page).concat();
     for (number, text) in ["/run/usher/", "udp://127.0.0.1:514", "[::]:443", "/var/log/usher/"].iter().enumerate() {
         let example = &examples.iter().find(|example| example.text.contains(text)).expect(text).text;
-        copy_to_host(&podman, folder.path(), &format!("example-{number}.hcl"), example.as_bytes());
+        copy_to_host(&podman, directory.path(), &format!("example-{number}.hcl"), example.as_bytes());
     }
     let (out, errors) = run_on_host(&podman, WITH_EXAMPLES);
     assert_eq!(out, "ports: :443 :514 :53 :80\nthe socket is the same\n", "{errors}");

@@ -7,11 +7,11 @@ use usher_tests::{agent::AgentBuilder, poll::eventually, process::Signal, worksp
 
 #[test]
 fn a_packaged_client_agent_leaves_only_when_it_is_told_to() {
-    let folder = tempfile::tempdir().unwrap();
-    let server = AgentBuilder::server(&folder.path().join("server")).config(json!({"node_name": "server"})).start();
+    let directory = tempfile::tempdir().unwrap();
+    let server = AgentBuilder::server(&directory.path().join("server")).config(json!({"node_name": "server"})).start();
     let packaged = workspace().join("packages/usher.hcl");
     let join = json!({"node_name": "client", "retry_join": [format!("127.0.0.1:{}", server.ports.serf_lan)]});
-    let client = AgentBuilder::server(&folder.path().join("client"))
+    let client = AgentBuilder::server(&directory.path().join("client"))
         .flag("-server=false")
         .flag("-bootstrap-expect=0")
         .flag(&format!("-config-file={}", packaged.display()))

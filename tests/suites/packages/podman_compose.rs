@@ -19,29 +19,29 @@ fn compose(engine: &ContainerEngine<'_>, words: &[&str]) -> Command {
 }
 
 /// Makes the image of the sample services, which users get from a registry.
-fn import_busybox(engine: &ContainerEngine<'_>, folder: &Path) {
-    let programs = folder.join("busybox/bin");
+fn import_busybox(engine: &ContainerEngine<'_>, directory: &Path) {
+    let programs = directory.join("busybox/bin");
     fs::create_dir_all(&programs).unwrap();
     fs::copy(find_program("busybox"), programs.join("busybox")).unwrap();
     for name in ["hostname", "httpd", "mkdir", "sh", "sleep", "tee", "wget"] {
         symlink("busybox", programs.join(name)).unwrap();
     }
-    output_of(clean_command(find_program("tar")).current_dir(folder).args([
+    output_of(clean_command(find_program("tar")).current_dir(directory).args([
         "-cf",
         "busybox.tar",
         "-C",
         "busybox",
         ".",
     ]));
-    engine.podman(&["import", &folder.join("busybox.tar").display().to_string(), "localhost/busybox"]);
+    engine.podman(&["import", &directory.join("busybox.tar").display().to_string(), "localhost/busybox"]);
 }
 
 #[test]
 #[ignore = "needs root, podman, buildah, runc, strip, docker-compose, busybox and dig"]
 fn containers_of_one_host_find_each_other() {
-    let folder = TempDir::new().unwrap();
-    let engine = &ContainerEngine::start(folder.path());
-    import_busybox(engine, folder.path());
+    let directory = TempDir::new().unwrap();
+    let engine = &ContainerEngine::start(directory.path());
+    import_busybox(engine, directory.path());
     thread::scope(|scope| {
         // It waits for the agent's health.
         let up = scope.spawn(|| output_of(&mut compose(engine, &["up", "--detach"])));

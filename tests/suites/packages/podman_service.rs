@@ -13,7 +13,7 @@ use usher_tests::{
     programs::find_program,
 };
 
-use super::scripts::{buildah, package, patient, stripped};
+use super::scripts::{buildah, long_timeout, package, stripped};
 
 const SETTINGS: &str = r#"
 [containers]
@@ -36,18 +36,18 @@ pub(super) struct ContainerEngine<'a> {
 }
 
 impl<'a> ContainerEngine<'a> {
-    pub(super) fn start(folder: &'a Path) -> Self {
-        let store = Podman::new(folder);
-        package("image", &[Path::new("--bare"), &stripped(usher(), folder)], &[buildah(&store)]);
-        fs::write(folder.join("containers.conf"), SETTINGS).unwrap();
-        let socket = folder.join("engine.sock").display().to_string();
+    pub(super) fn start(directory: &'a Path) -> Self {
+        let store = Podman::new(directory);
+        package("image", &[Path::new("--bare"), &stripped(usher(), directory)], &[buildah(&store)]);
+        fs::write(directory.join("containers.conf"), SETTINGS).unwrap();
+        let socket = directory.join("engine.sock").display().to_string();
         let podman = store.command("podman");
         let mut command = clean_command(find_program("unshare"));
         command.args(["--net", "--mount", "sh", "-euc", ISOLATE, "sh"]).arg(podman.get_program());
-        command.args(podman.get_args()).arg("--network-config-dir").arg(folder.join("networks"));
+        command.args(podman.get_args()).arg("--network-config-dir").arg(directory.join("networks"));
         command.args(["system", "service", "--time=0", &format!("unix://{socket}")]);
-        command.env("CONTAINERS_CONF", folder.join("containers.conf"));
-        let service = ChildProcess::spawn(&mut command, &folder.join("engine.log")).unwrap();
+        command.env("CONTAINERS_CONF", directory.join("containers.conf"));
+        let service = ChildProcess::spawn(&mut command, &directory.join("engine.log")).unwrap();
         let engine = Self { service, socket, _store: store };
         eventually("the engine responds", || engine.try_podman(&["version"]).map_err(|_| engine.service.output()));
         // As the sockets of Docker and of Podman's systemd unit are.
@@ -59,7 +59,7 @@ impl<'a> ContainerEngine<'a> {
     pub(super) fn try_podman(&self, words: &[&str]) -> Result<String, String> {
         let mut command = clean_command(find_program("podman"));
         command.arg(format!("--url=unix://{}", self.socket)).args(words);
-        output_if_successful(&run(&mut command, &patient()).unwrap())
+        output_if_successful(&run(&mut command, &long_timeout()).unwrap())
     }
 
     pub(super) fn podman(&self, words: &[&str]) -> String {
@@ -70,13 +70,13 @@ impl<'a> ContainerEngine<'a> {
     pub(super) fn on_host(&self, words: &[&str]) -> Result<String, String> {
         let mut command = clean_command(find_program("nsenter"));
         command.arg(format!("--net=/proc/{}/ns/net", self.service.id())).args(words);
-        output_if_successful(&run(&mut command, &patient()).unwrap())
+        output_if_successful(&run(&mut command, &long_timeout()).unwrap())
     }
 
     pub(super) fn log(&self, container: &str) -> String {
         let mut command = clean_command(find_program("podman"));
         let ended =
-            run(command.args([&format!("--url=unix://{}", self.socket), "logs", container]), &patient()).unwrap();
+            run(command.args([&format!("--url=unix://{}", self.socket), "logs", container]), &long_timeout()).unwrap();
         ended.out() + &ended.err()
     }
 

@@ -36,9 +36,9 @@ archive/usher version
 #[test]
 #[ignore = "needs root, podman, buildah, runc, strip, and a statically linked build in USHER_STATIC"]
 fn an_image_of_a_static_program_holds_all_it_needs() {
-    let folder = TempDir::new().unwrap();
-    let podman = Podman::new(folder.path());
-    package("image", &[Path::new("--bare"), &stripped(&static_build(), folder.path())], &[buildah(&podman)]);
+    let directory = TempDir::new().unwrap();
+    let podman = Podman::new(directory.path());
+    package("image", &[Path::new("--bare"), &stripped(&static_build(), directory.path())], &[buildah(&podman)]);
     podman.start("agent", &["usher", "agent", "-server", "-bootstrap-expect=1", "-data-dir=/usher/data"]);
     eventually("it says that it is healthy", || {
         let asked = podman.ask(&["healthcheck", "run", "agent"]);
@@ -60,10 +60,10 @@ fn an_image_of_a_static_program_holds_all_it_needs() {
 #[test]
 #[ignore = "needs root, podman, buildah, runc, strip, and a statically linked build in USHER_STATIC"]
 fn an_image_finds_names_without_the_sources_of_its_host() {
-    let folder = TempDir::new().unwrap();
-    let podman = Podman::new(folder.path());
-    package("image", &[Path::new("--bare"), &stripped(&static_build(), folder.path())], &[buildah(&podman)]);
-    let sources = folder.path().join("nsswitch.conf");
+    let directory = TempDir::new().unwrap();
+    let podman = Podman::new(directory.path());
+    package("image", &[Path::new("--bare"), &stripped(&static_build(), directory.path())], &[buildah(&podman)]);
+    let sources = directory.path().join("nsswitch.conf");
     fs::write(&sources, "hosts: another-source\n").unwrap();
     let volume = format!("--volume={}:/etc/nsswitch.conf", sources.display());
     let members = ["usher", "members", "-http-addr=server.example:1"];
@@ -76,17 +76,17 @@ fn an_image_finds_names_without_the_sources_of_its_host() {
 #[test]
 #[ignore = "needs root, podman, buildah, runc, dpkg-deb, strip, busybox, jq, lintian, and a static build in USHER_STATIC"]
 fn a_release_has_all_files_with_their_checksums_and_licenses() {
-    let folder = TempDir::new().unwrap();
-    let podman = Podman::new(folder.path());
-    let tools = folder.path().join("tools");
+    let directory = TempDir::new().unwrap();
+    let podman = Podman::new(directory.path());
+    let tools = directory.path().join("tools");
     fs::create_dir(&tools).unwrap();
     write_script(&tools.join("cargo-cyclonedx"), LISTS_A_LIBRARY);
     // An installed one is used.
     let path = env::join_paths(env::split_paths(&env::var_os("PATH").unwrap()).chain([tools])).unwrap();
-    let files = folder.path().join("release");
+    let files = directory.path().join("release");
     // As in a source archive, or in a checkout of another user: git finds no history.
-    let environment = [buildah(&podman), ("PATH", path), ("GIT_DIR", folder.path().join("none").into())];
-    package("release", &[&files, &stripped(&static_build(), folder.path())], &environment);
+    let environment = [buildah(&podman), ("PATH", path), ("GIT_DIR", directory.path().join("none").into())];
+    package("release", &[&files, &stripped(&static_build(), directory.path())], &environment);
 
     let licenses = workspace().join("packages/licenses");
     let out = output_of(clean_command("sh").current_dir(&files).args(["-euc", UNPACK, "sh"]).arg(licenses));
@@ -115,15 +115,15 @@ fn a_release_has_all_files_with_their_checksums_and_licenses() {
 #[test]
 #[ignore = "needs bash, tar and 7z"]
 fn the_archives_for_macos_and_windows_have_their_files() {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     // As for a program of another system: this host runs another one.
-    let program = folder.path().join("program");
+    let program = directory.path().join("program");
     fs::write(&program, "for another system").unwrap();
     let documents = "LICENSE-APACHE LICENSE-MIT licenses/crates.txt licenses/rust.txt";
     for (system, unpack, own_files) in
         [("darwin_arm64", "tar -xzf *.tar.gz", "usher usher.plist"), ("windows_amd64", "7z x -bso0 *.zip", "usher.exe")]
     {
-        let files = folder.path().join(system);
+        let files = directory.path().join(system);
         package("archive", &[&program, Path::new(system), &files], &[("USHER", usher().into())]);
         let list = format!("{unpack}; cd usher_*_{system}; echo $(find * -type f | LC_ALL=C sort)");
         let out = output_of(clean_command("sh").current_dir(&files).args(["-euc", &list]));

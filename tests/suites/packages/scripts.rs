@@ -28,8 +28,8 @@ pub(super) fn buildah(podman: &Podman<'_>) -> (&'static str, OsString) {
 }
 
 /// A copy of a program without its symbols, which make it large.
-pub(crate) fn stripped(program: &Path, folder: &Path) -> PathBuf {
-    let copy = folder.join("usher");
+pub(crate) fn stripped(program: &Path, directory: &Path) -> PathBuf {
+    let copy = directory.join("usher");
     let status = clean_command(find_program("strip")).arg("-o").arg(&copy).arg(program).status().unwrap();
     assert!(status.success(), "{status}");
     copy
@@ -44,13 +44,13 @@ pub(super) fn static_build() -> PathBuf {
 }
 
 /// A longer time limit: a release compresses an unoptimised program several times, while other tests share the CPUs.
-pub(super) fn patient() -> RunOptions {
+pub(super) fn long_timeout() -> RunOptions {
     RunOptions { timeout: Some(2 * MAX_WAIT), ..RunOptions::default() }
 }
 
 /// Runs a command and returns its output. Panics if it fails.
 pub(crate) fn output_of(command: &mut Command) -> String {
-    let ended = run(command, &patient()).unwrap();
+    let ended = run(command, &long_timeout()).unwrap();
     assert_eq!(ended.code, 0, "{}{}", ended.out(), ended.err());
     ended.out()
 }

@@ -15,24 +15,24 @@ use usher_tests::{
 
 /// A directory with a self-signed certificate for 127.0.0.1 and its key.
 fn certificate(last_year: i32) -> (TempDir, KeyPair) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(["localhost".to_owned(), "127.0.0.1".to_owned()]).unwrap();
     (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(last_year, 12, 31));
-    fs::write(folder.path().join("cert.pem"), params.self_signed(&key).unwrap().pem()).unwrap();
-    fs::write(folder.path().join("key.pem"), key.serialize_pem()).unwrap();
-    (folder, key)
+    fs::write(directory.path().join("cert.pem"), params.self_signed(&key).unwrap().pem()).unwrap();
+    fs::write(directory.path().join("key.pem"), key.serialize_pem()).unwrap();
+    (directory, key)
 }
 
-fn serving(folder: &Path, port: u16) -> AgentBuilder {
+fn serving(directory: &Path, port: u16) -> AgentBuilder {
     AgentBuilder::dev().config(json!({
-        "ports": {"https": port}, "cert_file": folder.join("cert.pem"), "key_file": folder.join("key.pem"),
+        "ports": {"https": port}, "cert_file": directory.join("cert.pem"), "key_file": directory.join("key.pem"),
     }))
 }
 
 #[test]
 fn a_refused_key_is_described_and_not_shown() {
-    let (folder, key) = certificate(2099);
+    let (directory, key) = certificate(2099);
     let pem = key.serialize_pem();
     let secret = pem.lines().nth(1).unwrap();
     let numbers = secret.bytes().map(|byte| byte.to_string()).collect::<Vec<_>>().join(", ");
@@ -43,10 +43,10 @@ fn a_refused_key_is_described_and_not_shown() {
         (key.serialize_der(), "DER"),
     ];
     for (bytes, expected) in kinds {
-        fs::write(folder.path().join("key.pem"), bytes).unwrap();
+        fs::write(directory.path().join("key.pem"), bytes).unwrap();
         for checks in [false, true] {
-            let settings = json!({"enable_agent_tls_for_checks": checks, "ca_file": folder.path().join("cert.pem")});
-            let ended = serving(folder.path(), free_port()).config(settings).start_refused();
+            let settings = json!({"enable_agent_tls_for_checks": checks, "ca_file": directory.path().join("cert.pem")});
+            let ended = serving(directory.path(), free_port()).config(settings).start_refused();
             let told = ended.out() + &ended.err();
             assert!(told.contains(expected) && told.contains("key.pem"), "{expected}: {told}");
             assert!(!told.contains(secret) && !told.contains(&numbers), "{told}");
@@ -59,7 +59,7 @@ fn an_expired_certificate_does_not_replace_a_valid_one() {
     let ((valid, _), (expired, _)) = (certificate(2099), certificate(2021));
     let port = free_port();
     let agent = serving(valid.path(), port).start();
-    let authority = agent.folder().join("ca.pem");
+    let authority = agent.directory().join("ca.pem");
     fs::copy(valid.path().join("cert.pem"), &authority).unwrap();
     for file in ["key.pem", "cert.pem"] {
         fs::copy(expired.path().join(file), valid.path().join(file)).unwrap();
@@ -73,9 +73,9 @@ fn an_expired_certificate_does_not_replace_a_valid_one() {
 
 #[test]
 fn validate_lists_the_end_of_a_certificate() {
-    let (folder, _) = certificate(2091);
-    let [settings, cert, key] = ["usher.json", "cert.pem", "key.pem"].map(|name| folder.path().join(name));
-    let config = json!({"data_dir": folder.path(), "bind_addr": "127.0.0.1", "ports": {"https": 8501},
+    let (directory, _) = certificate(2091);
+    let [settings, cert, key] = ["usher.json", "cert.pem", "key.pem"].map(|name| directory.path().join(name));
+    let config = json!({"data_dir": directory.path(), "bind_addr": "127.0.0.1", "ports": {"https": 8501},
         "cert_file": cert, "key_file": key});
     fs::write(&settings, config.to_string()).unwrap();
     let ended = run(clean_command(usher()).arg("validate").arg(&settings), &RunOptions::default()).unwrap();

@@ -21,7 +21,7 @@ pub(crate) struct ClosedCluster {
     pub(crate) server: TestAgent,
     /// Starts it again, with the same ports.
     pub(crate) builder: AgentBuilder,
-    pub(crate) folder: tempfile::TempDir,
+    pub(crate) directory: tempfile::TempDir,
 }
 
 /// A secured server. The HTTPS API has no port, so that tests can run in parallel.
@@ -39,9 +39,9 @@ impl ClosedCluster {
         Self::start_in(tempfile::tempdir().unwrap(), binary, settings)
     }
 
-    pub(crate) fn start_in(folder: tempfile::TempDir, binary: PathBuf, settings: Value) -> Self {
-        let builder = secured(folder.path().join("s1"), "s1").config(settings).ports(Ports::free());
-        let cluster = Self { server: builder.clone().binary(binary).spawn(), builder, folder };
+    pub(crate) fn start_in(directory: tempfile::TempDir, binary: PathBuf, settings: Value) -> Self {
+        let builder = secured(directory.path().join("s1"), "s1").config(settings).ports(Ports::free());
+        let cluster = Self { server: builder.clone().binary(binary).spawn(), builder, directory };
         cluster.wait_for_leader();
         cluster
     }
@@ -53,7 +53,7 @@ impl ClosedCluster {
     }
 
     pub(crate) fn read(&self, file: &str) -> String {
-        fs::read_to_string(self.folder.path().join(file)).unwrap_or_default()
+        fs::read_to_string(self.directory.path().join(file)).unwrap_or_default()
     }
 
     /// The current token with all permissions.
@@ -98,7 +98,7 @@ impl ClosedCluster {
         let join = eventually("join-servers", || {
             Some(self.read("s1/secure/join-servers")).filter(|it| !it.is_empty()).ok_or(())
         });
-        secured(self.folder.path().join(node), node)
+        secured(self.directory.path().join(node), node)
             .flag("-bootstrap-expect=0")
             .env("USHER_JOIN", &join)
             .ports(Ports::free())
@@ -106,7 +106,7 @@ impl ClosedCluster {
 
     /// A client agent with the data directory of this name.
     pub(crate) fn host(&self, node: &str, ticket: &str) -> AgentBuilder {
-        let host = secured(self.folder.path().join(node), node);
+        let host = secured(self.directory.path().join(node), node);
         host.flag("-server=false").flag("-bootstrap-expect=0").env("USHER_JOIN", ticket)
     }
 

@@ -385,7 +385,7 @@ fn tokens_that_the_snapshot_lacks_lose_their_permissions() {
 #[ignore = "needs time"]
 fn revoked_tokens_lose_their_permissions_when_their_cluster_returns() {
     let mut recovery = start_with_unnoticed_revocation();
-    let (data, aside) = (recovery.cluster["s1"].data_dir(), recovery.cluster["s1"].folder().join("aside"));
+    let (data, aside) = (recovery.cluster["s1"].data_dir(), recovery.cluster["s1"].directory().join("aside"));
     recovery.cluster["s1"].kill();
     fs::rename(&data, &aside).unwrap();
     recovery.start_servers(&["s1"], &json!({}));

@@ -8,7 +8,7 @@ use usher_tests::{binary::usher, http::Request};
 use super::closed_cluster::ClosedCluster;
 
 fn save(cluster: &ClosedCluster) -> String {
-    let file = cluster.folder.path().join("backup.snap").display().to_string();
+    let file = cluster.directory.path().join("backup.snap").display().to_string();
     cluster.run(&["snapshot", "save", &file]);
     file
 }
@@ -52,13 +52,13 @@ fn a_new_cluster_says_what_it_takes() {
     );
 
     // All servers are lost, and the backup has `secure/`.
-    let folder = tempfile::tempdir().unwrap();
-    let [from, to] = [first.folder.path(), folder.path()].map(|path| path.join("s1/secure"));
+    let directory = tempfile::tempdir().unwrap();
+    let [from, to] = [first.directory.path(), directory.path()].map(|path| path.join("s1/secure"));
     fs::create_dir_all(&to).unwrap();
     for name in fs::read_dir(&from).unwrap().map(|entry| entry.unwrap().file_name()) {
         fs::copy(from.join(&name), to.join(&name)).unwrap();
     }
-    let successor = ClosedCluster::start_in(folder, usher().to_owned(), json!({}));
+    let successor = ClosedCluster::start_in(directory, usher().to_owned(), json!({}));
     let said = successor.run(&["snapshot", "restore", &file]);
     assert!(said.contains("takes the tokens of hosts, tickets and revocations, too: 1"), "{said}");
     assert_eq!([&first.token(), &of_user, &of_host].map(|it| successor.is_valid(it)), [true; 3]);

@@ -96,7 +96,7 @@ fn another_leader_goes_on_with_a_rotation_that_waits_for_a_server() {
     });
     let former = cluster.token();
     // This server cannot write its files.
-    let obstacle = cluster.folder.path().join("s3/secure/former-ca.pem");
+    let obstacle = cluster.directory.path().join("s3/secure/former-ca.pem");
     fs::create_dir(&obstacle).unwrap();
     s2.put_ok(&format!("/v1/operator/rotation?token={former}"), &json!({}));
     let wait_for_status = |expected: &str| {

@@ -37,8 +37,8 @@ fn stop(mut agent: TestAgent) {
 #[test]
 #[cfg(unix)]
 fn an_agent_that_was_secured_stays_so() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
     let (first, token) = start(&agent(&data, json!({"secure": true})), &data);
     let put = Request::new("PUT", &format!("/v1/kv/secret?token={token}")).body("hunter2");
     assert_eq!(first.http().send(&put).unwrap().text().trim(), "true");
@@ -58,8 +58,8 @@ fn an_agent_that_was_secured_stays_so() {
 #[test]
 #[cfg(unix)]
 fn the_string_for_joining_may_be_in_a_file_and_reaches_no_program() {
-    let folder = tempfile::tempdir().unwrap();
-    let (one, two) = (folder.path().join("one"), folder.path().join("two"));
+    let directory = tempfile::tempdir().unwrap();
+    let (one, two) = (directory.path().join("one"), directory.path().join("two"));
     let (first, token) = start(&agent(&one, json!({"secure": true, "node_name": "one"})), &one);
     let string = fs::read_to_string(one.join("secure/join-clients")).unwrap();
 
@@ -71,7 +71,7 @@ fn the_string_for_joining_may_be_in_a_file_and_reaches_no_program() {
         let builder = AgentBuilder::server(&two.join(node)).flag("-server=false").flag("-bootstrap-expect=0");
         builder.config(own).config(settings)
     };
-    let file = folder.path().join("join");
+    let file = directory.path().join("join");
     fs::write(&file, format!("{string}\n")).unwrap();
     let by_file = client("by-file", json!({"secure_join_file": file})).spawn();
     let by_variable = client("by-variable", json!({})).env("USHER_JOIN", &string).spawn();
@@ -97,21 +97,21 @@ fn documented_files() -> [String; 3] {
 #[test]
 #[cfg(unix)]
 fn a_cluster_under_systemd_has_the_documented_files() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
     let [server, further, client] = documented_files();
     let start = |node: &str, file: &str, join: &str| {
-        let (data, settings) = (folder.join(node), folder.join(format!("{node}.d")));
+        let (data, settings) = (directory.join(node), directory.join(format!("{node}.d")));
         fs::create_dir_all(&settings).unwrap();
-        fs::write(folder.join(format!("{node}.join")), join).unwrap();
+        fs::write(directory.join(format!("{node}.join")), join).unwrap();
         let file = file
             .replace("/var/lib/usher", &data.display().to_string())
-            .replace("/etc/usher-join", &folder.join(format!("{node}.join")).display().to_string());
+            .replace("/etc/usher-join", &directory.join(format!("{node}.join")).display().to_string());
         fs::write(settings.join("usher.hcl"), file).unwrap();
-        AgentBuilder::from_folder(&settings).config(json!({"node_name": node, "ports": {"https": -1}})).spawn()
+        AgentBuilder::from_directory(&settings).config(json!({"node_name": node, "ports": {"https": -1}})).spawn()
     };
     let read = |file: &str| {
-        let text = || fs::read_to_string(folder.join(file)).ok().filter(|text| !text.is_empty());
+        let text = || fs::read_to_string(directory.join(file)).ok().filter(|text| !text.is_empty());
         eventually(file, || text().ok_or("it is not there"))
     };
     let s1 = start("s1", &server, "");
@@ -131,8 +131,8 @@ fn a_cluster_under_systemd_has_the_documented_files() {
 
 #[test]
 fn the_strings_have_the_current_gossip_key() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
     let (agent, token) = start(&agent(&data, json!({"secure": true})), &data);
     let string = || fs::read_to_string(data.join("secure/join-clients")).unwrap();
     let before = string();

@@ -16,7 +16,7 @@ fn a_server_and_a_client_agent_work_with_other_servers() {
     let join = ports.map(|it| format!("127.0.0.1:{}", it.serf_lan));
     let agent = |number: usize, name: &str| {
         let expect = if name.starts_with('s') { 3 } else { 0 };
-        AgentBuilder::from_folder(data.path()).ports(ports[number]).config(json!({
+        AgentBuilder::from_directory(data.path()).ports(ports[number]).config(json!({
             "node_name": name, "data_dir": data.path().join(name), "server": expect > 0, "bootstrap_expect": expect,
             "retry_join": join, "retry_interval": "1s",
         }))

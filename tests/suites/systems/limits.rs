@@ -18,8 +18,9 @@ fn a_setting_is_valid_or_refused_with_the_name_of_the_system() {
         (json!({"enable_syslog": true}), "enable_syslog", is_windows),
         (json!({"dns_config": {"udp_backend": "batched"}}), "dns_config.udp_backend", !is_linux),
     ] {
-        std::fs::write(agent.folder().join("x.json"), settings.to_string()).unwrap();
-        std::fs::write(agent.folder().join("base.json"), r#"{"data_dir": "data", "bind_addr": "127.0.0.1"}"#).unwrap();
+        std::fs::write(agent.directory().join("x.json"), settings.to_string()).unwrap();
+        std::fs::write(agent.directory().join("base.json"), r#"{"data_dir": "data", "bind_addr": "127.0.0.1"}"#)
+            .unwrap();
         let validated = agent.cli(&["validate", "base.json", "x.json"]);
         let text = validated.out() + &validated.err();
         assert_eq!(validated.code != 0, is_refused, "{settings}: {text}");

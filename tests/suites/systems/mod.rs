@@ -67,8 +67,8 @@ fn a_killed_server_loses_nothing() {
 fn no_other_user_reads_the_data() {
     use std::{fs, os::unix::fs::MetadataExt as _};
 
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
     let agent = AgentBuilder::server(&data).start();
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "web"}));
     let (mut paths, mut count) = (vec![data], 0);

@@ -70,7 +70,7 @@ fn the_program_of_a_killed_lock_ends() {
     let (line, port) = child_of_shell(&agent);
     let mut command = clean_command(usher());
     command.args(["lock", &format!("-http-addr=127.0.0.1:{}", agent.ports.http), "job", &line]);
-    let mut lock = ChildProcess::spawn(&mut command, &agent.folder().join("lock.log")).unwrap();
+    let mut lock = ChildProcess::spawn(&mut command, &agent.directory().join("lock.log")).unwrap();
     wait_for_port(port, true);
     lock.kill();
     wait_for_port(port, false);

@@ -28,9 +28,9 @@ fn serves_all(agent: &TestAgent) {
 
 #[test]
 fn log_snapshot_and_registrations_of_the_agent_are_served() {
-    let (recorded, folder) = (workspace().join("testdata/above-limits"), tempfile::tempdir().unwrap());
-    tar::Archive::new(GzDecoder::new(File::open(recorded.join("data.tgz")).unwrap())).unpack(folder.path()).unwrap();
-    let builder = AgentBuilder::server(&folder.path().join("data")).config(json!({"node_name": "old"}));
+    let (recorded, directory) = (workspace().join("testdata/above-limits"), tempfile::tempdir().unwrap());
+    tar::Archive::new(GzDecoder::new(File::open(recorded.join("data.tgz")).unwrap())).unpack(directory.path()).unwrap();
+    let builder = AgentBuilder::server(&directory.path().join("data")).config(json!({"node_name": "old"}));
     let mut agent = builder.start();
     serves_all(&agent);
 

@@ -56,8 +56,8 @@ fn commands_and_their_flags_stay() {
 
 #[test]
 fn settings_stay() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("agent.json");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("agent.json");
     let is_unknown = |key: &str| {
         let mut config = key.rsplit('.').fold(Value::Null, |value, part| json!({ part: value }));
         config.as_object_mut().unwrap().entry("data_dir").or_insert(json!("data"));

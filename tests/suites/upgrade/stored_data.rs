@@ -43,8 +43,8 @@ fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-fn unpack(archive: &Path, folder: &Path) {
-    tar::Archive::new(GzDecoder::new(File::open(archive).unwrap())).unpack(folder).unwrap();
+fn unpack(archive: &Path, directory: &Path) {
+    tar::Archive::new(GzDecoder::new(File::open(archive).unwrap())).unpack(directory).unwrap();
 }
 
 /// Changes the times in the results of checks as if the server had ended a moment ago. The TTLs of the recorded checks
@@ -148,9 +148,9 @@ fn lack(expected: &Value, told: &Value) -> Option<String> {
 #[test]
 fn a_data_directory_opens_whole() {
     for release in released::all() {
-        let folder = tempfile::tempdir().unwrap();
-        unpack(&release.join("data.tgz"), folder.path());
-        let data = folder.path().join("data");
+        let directory = tempfile::tempdir().unwrap();
+        unpack(&release.join("data.tgz"), directory.path());
+        let data = directory.path().join("data");
         end_just_now(&data);
         let mut agent = start(&release, &data);
         tells(&agent, &release, |_| true);
@@ -163,8 +163,8 @@ fn a_data_directory_opens_whole() {
 #[test]
 fn a_snapshot_restores_whole() {
     for release in released::all() {
-        let folder = tempfile::tempdir().unwrap();
-        let agent = start(&release, folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let agent = start(&release, directory.path());
         let snapshot = release.join("backup.snap");
         let token = management_token(&release).map(|token| format!("-token={token}"));
         let args = ["snapshot", "restore"].into_iter().chain(token.as_deref()).chain(snapshot.to_str());
@@ -183,9 +183,9 @@ fn a_secured_data_directory_stays_secured_and_its_secrets_work() {
 }
 
 fn assert_stays_secured(archive: &Path) {
-    let folder = tempfile::tempdir().unwrap();
-    unpack(archive, folder.path());
-    let data = folder.path().join("secured");
+    let directory = tempfile::tempdir().unwrap();
+    unpack(archive, directory.path());
+    let data = directory.path().join("secured");
     let secure = |name: &str| data.join("secure").join(name);
     // The settings name the directory's own path.
     let settings = read(&secure("agent.json")).replace("DIRECTORY", data.to_str().unwrap());

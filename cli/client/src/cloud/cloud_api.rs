@@ -151,7 +151,7 @@ fn build_request(method: Method, url: &str, headers: &[(&str, &str)], body: &str
 
 /// Trusts the authorities in this file, or else those of the system.
 pub(crate) fn trusting_file(file: Option<PathBuf>) -> TlsClient {
-    let authorities = CertificateAuthorities { file, folder: None, settings: ["ca_file", ""] };
+    let authorities = CertificateAuthorities { file, directory: None, settings: ["ca_file", ""] };
     TlsClient::new(ClientTlsOptions { authorities, ..ClientTlsOptions::default() }, Alpn::Http1)
 }
 

@@ -9,7 +9,7 @@ use std::{env, path::PathBuf};
 use super::{
     cloud_api::{CloudApi, trusting_file},
     kubeconfig,
-    local::{home_folder, read_text},
+    local::{home_directory, read_text},
     lookup_error::LookupError,
 };
 use crate::settings::EnvLookup;
@@ -72,7 +72,9 @@ impl ClusterAccess {
 /// The files that `kubectl` would read.
 fn default_files(environment: EnvLookup<'_>) -> Vec<PathBuf> {
     let Some(list) = environment("KUBECONFIG") else {
-        return Vec::from_iter(home_folder(environment).map(|home| home.join(".kube/config")).filter(|it| it.exists()));
+        return Vec::from_iter(
+            home_directory(environment).map(|home| home.join(".kube/config")).filter(|it| it.exists()),
+        );
     };
     // Missing files are skipped. If all are missing, reading them gives the error.
     let (present, missing): (Vec<_>, _) = env::split_paths(&list).partition(|file| file.exists());

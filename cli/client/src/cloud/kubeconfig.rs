@@ -25,7 +25,7 @@ const UNSUPPORTED: [(&str, &str); 4] = [
 #[derive(Clone, Copy)]
 struct ConfigSection<'a> {
     settings: &'a Value,
-    folder: &'a Path,
+    directory: &'a Path,
 }
 
 /// A bearer token, and a certificate with its key in PEM. Each is empty if the user has none.
@@ -43,8 +43,9 @@ pub(super) async fn log_in(paths: &[PathBuf]) -> Result<(CloudApi, String), Look
         let document = document.map_err(|problem| LookupError::settings(format!("{}: {problem}", path.display())))?;
         documents.push((document, path.parent()));
     }
-    let files =
-        documents.iter().map(|(settings, folder)| ConfigSection { settings, folder: folder.unwrap_or(Path::new("")) });
+    let files = documents
+        .iter()
+        .map(|(settings, directory)| ConfigSection { settings, directory: directory.unwrap_or(Path::new("")) });
     let files: Vec<_> = files.collect();
     let current = files.iter().find_map(|file| file.text("current-context"));
     let context = find(&files, "context", current.ok_or_else(|| LookupError::settings("current-context is not set"))?)?;
@@ -107,7 +108,7 @@ impl<'a> ConfigSection<'a> {
                 let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
                 text.ok_or_else(|| LookupError::settings(format!("{name}-data is not PEM in base64")))
             }
-            (None, Some(file)) => read_text(self.folder.join(file)).await,
+            (None, Some(file)) => read_text(self.directory.join(file)).await,
             (None, None) => Ok(String::new()),
         }
     }
@@ -115,7 +116,7 @@ impl<'a> ConfigSection<'a> {
     /// The credentials of this user: those in the file, or else those of its plugin.
     async fn credentials(self, cluster: Self, authorities: &str) -> Result<UserCredentials, LookupError> {
         let token = match self.text("tokenFile") {
-            Some(file) => read_text(self.folder.join(file)).await?,
+            Some(file) => read_text(self.directory.join(file)).await?,
             None => self.text("token").unwrap_or_default().to_owned(),
         };
         let certificate = self.pem("client-certificate").await?;
@@ -132,7 +133,8 @@ impl<'a> ConfigSection<'a> {
     /// The command of a credential plugin, such as `aws eks get-token`.
     fn plugin_command(self, name: &str, cluster: Self, authorities: &str) -> Command {
         let is_path = name.contains(std::path::is_separator);
-        let mut command = usher_platform::process::command(if is_path { self.folder.join(name) } else { name.into() });
+        let mut command =
+            usher_platform::process::command(if is_path { self.directory.join(name) } else { name.into() });
         command.args(self.list("args").filter_map(|argument| argument.settings.as_str()));
         command.envs(self.list("env").filter_map(|it| Some((it.text("name")?, it.text("value").unwrap_or_default()))));
         let cluster = self.is_true("provideClusterInfo").then(|| {

@@ -14,7 +14,7 @@ use crate::settings::EnvLookup;
 const MAX_RUN_TIME: Duration = Duration::from_secs(30);
 
 /// The directory of the user, in which the clouds' tools keep their files.
-pub(crate) fn home_folder(environment: EnvLookup<'_>) -> Option<PathBuf> {
+pub(crate) fn home_directory(environment: EnvLookup<'_>) -> Option<PathBuf> {
     environment("HOME").or_else(|| environment("USERPROFILE")).map(PathBuf::from)
 }
 

@@ -320,14 +320,14 @@ fn dev_mode_needs_no_settings() {
 
 #[test]
 fn later_sources_win_lists_are_appended_and_maps_merged() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         fs::write(&path, text).unwrap();
         path
     };
-    fs::create_dir(folder.path().join("d")).unwrap();
-    fs::create_dir(folder.path().join("d/sub")).unwrap();
+    fs::create_dir(directory.path().join("d")).unwrap();
+    fs::create_dir(directory.path().join("d/sub")).unwrap();
     let first = write(
         "first.hcl",
         "data_dir = \"/x\" recursors = [\"1.0.0.1\"] node_meta { a = \"1\" b = \"1\" } node_name = \"first\" \
@@ -337,7 +337,7 @@ fn later_sources_win_lists_are_appended_and_maps_merged() {
     write("d/a.hcl", "node_name = \"a\" domain = \"a.\" recursors = [\"1.0.0.2\"] service { name = \"s2\" }");
     write("d/c.txt", "not read");
     let flags = AgentFlags {
-        config_files: vec![first, folder.path().join("d")],
+        config_files: vec![first, directory.path().join("d")],
         hcl: vec!["datacenter = \"by-hcl\" dns_config { only_passing = true service_ttl { b = \"2s\" } }".into()],
         lists: json!({"recursors": ["1.0.0.0"]}).as_object().cloned().unwrap(),
         values: json!({"datacenter": "by-flag", "log_level": "ERR", "node_meta": {"b": "2"}})
@@ -364,8 +364,8 @@ fn later_sources_win_lists_are_appended_and_maps_merged() {
 
 #[test]
 fn the_format_may_be_given() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("noext");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("noext");
     fs::write(&path, "{\"data_dir\": \"/x\"}").unwrap();
     let with = |format: Option<&str>| {
         let flags = AgentFlags { config_format: format.map(str::to_owned), ..files(std::slice::from_ref(&path)) };
@@ -383,9 +383,9 @@ fn the_format_may_be_given() {
 
 #[test]
 fn errors_name_the_file_the_place_and_the_key() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let message = |name: &str, text: &[u8]| {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         fs::write(&path, text).unwrap();
         let error = load_with_interfaces(&files(std::slice::from_ref(&path)), &host()).unwrap_err().to_string();
         error.replace(&path.display().to_string(), "FILE")
@@ -411,7 +411,7 @@ fn errors_name_the_file_the_place_and_the_key() {
     for (name, text, expected) in table {
         assert_eq!(message(name, text), expected);
     }
-    let missing = folder.path().join("missing.hcl");
+    let missing = directory.path().join("missing.hcl");
     assert!(load_with_interfaces(&files(&[missing]), &host()).unwrap_err().to_string().starts_with("cannot read "));
 }
 
@@ -651,8 +651,8 @@ fn known_keys() -> Vec<&'static str> {
 proptest! {
     #[test]
     fn no_file_makes_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), json in any::<bool>()) {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(if json { "a.json" } else { "a.hcl" });
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(if json { "a.json" } else { "a.hcl" });
         fs::write(&path, bytes).unwrap();
         let _ = load_with_interfaces(&files(&[path]), &host());
     }

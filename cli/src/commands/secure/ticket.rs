@@ -65,7 +65,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     }
     let lifetime = args.ttl.map(duration::format).unwrap_or_default();
     let mut body = json!({"Node": args.node, "Reusable": args.reusable, "ExpirationTTL": lifetime});
-    // Servers of 98b75a7 refuse the field.
+    // Servers of 0.1.0 refuse the field.
     if let Some(fields) = body.as_object_mut().filter(|_| !args.services.is_empty()) {
         fields.insert("Services".to_owned(), json!(args.services));
     }

@@ -85,15 +85,15 @@ mod tests {
     use super::*;
 
     fn read(files: &[(&str, &str)]) -> Result<Vec<String>, String> {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let mut paths = Vec::new();
         for (name, text) in files {
-            let path = folder.path().join(name);
+            let path = directory.path().join(name);
             fs::write(&path, text).unwrap();
             paths.push(path);
         }
         let mut out = Output::new(io::sink(), io::sink());
-        let prefix = format!("{}/", folder.path().display());
+        let prefix = format!("{}/", directory.path().display());
         match load_definitions(&paths, &mut out) {
             Ok(services) => Ok(services.iter().map(|service| service_to_json(service).to_string()).collect()),
             Err(error) => Err(error.to_string().replace(&prefix, "")),
@@ -119,8 +119,8 @@ mod tests {
 
     #[test]
     fn ids_are_enough_to_deregister() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.json");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.json");
         fs::write(
             &path,
             r#"{"services": [{"id": "a1"}, {"name": "b", "check": {"tcp": "x"}}, {"name": "c", "id": "c1"}]}"#,

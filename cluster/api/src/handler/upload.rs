@@ -10,18 +10,22 @@ use tokio::{io::AsyncWriteExt, time::timeout};
 
 use super::{body_limit::BodyLimit, limits::FILE_STALL, reply::ApiError};
 
-/// Writes a body of at most `max_bytes` to a file in `folder`.
-pub(crate) async fn save_to_temp_file(body: &mut Incoming, max_bytes: usize, folder: &Path) -> Result<File, ApiError> {
+/// Writes a body of at most `max_bytes` to a file in `directory`.
+pub(crate) async fn save_to_temp_file(
+    body: &mut Incoming,
+    max_bytes: usize,
+    directory: &Path,
+) -> Result<File, ApiError> {
     let length = body.size_hint().exact();
     let limit = u64::try_from(max_bytes).unwrap_or(u64::MAX);
     let too_large = || ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, BodyLimit::File.too_large_text(max_bytes, length));
     if length.is_some_and(|length| length > limit) {
         return Err(too_large());
     }
-    let path = folder.to_owned();
+    let path = directory.to_owned();
     let created = tokio::task::spawn_blocking(move || tempfile::tempfile_in(path)).await.map_err(io::Error::other);
     let write_error = |error: io::Error| {
-        ApiError::internal(format!("cannot store the request body in {}: {error}", folder.display()))
+        ApiError::internal(format!("cannot store the request body in {}: {error}", directory.display()))
     };
     let mut file = tokio::fs::File::from_std(created.and_then(|created| created).map_err(write_error)?);
     let mut written = 0;

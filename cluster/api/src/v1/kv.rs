@@ -65,7 +65,7 @@ async fn list_keys(cx: &RequestContext) -> Result<Reply, ApiError> {
     let separator = cx.params.value("separator");
     let topic = Topic::KeyPrefix(Arc::clone(&prefix));
     let sees = |key: &str| cx.may_see(&Permission::read(Resource::Key, key));
-    let varies_in = |folder: &str| cx.authorizer.has_key_rules_below(folder);
+    let varies_in = |directory: &str| cx.authorizer.has_key_rules_below(directory);
     let (names, meta) = query::read(cx, topic, |state| state.key_names(&prefix, separator, sees, varies_in)).await?;
     // Consul's rule: without a prefix the list may be empty, with one it is 404.
     if names.is_empty() && !prefix.is_empty() {

@@ -57,8 +57,8 @@ impl RotatingFile {
     pub(crate) fn open_private(rotation: LogRotation, mode: u32, now: SystemTime) -> io::Result<Self> {
         let opened = Self::open_with_mode(rotation, mode, now)?;
         if opened.file.metadata()?.is_file() {
-            let (folder, name, ..) = opened.rotation.file_names();
-            set_mode(&folder.join(name), mode)?;
+            let (directory, name, ..) = opened.rotation.file_names();
+            set_mode(&directory.join(name), mode)?;
         }
         Ok(opened)
     }
@@ -112,32 +112,32 @@ impl RotatingFile {
 impl LogRotation {
     /// Returns the directory, the name of the current file, and the prefix and suffix of rotated files.
     fn file_names(&self) -> (PathBuf, String, String, String) {
-        let (folder, name) = self.path.split_at(self.path.rfind(path::is_separator).map_or(0, |at| at + 1));
-        let folder = if folder.is_empty() { "." } else { folder };
+        let (directory, name) = self.path.split_at(self.path.rfind(path::is_separator).map_or(0, |at| at + 1));
+        let directory = if directory.is_empty() { "." } else { directory };
         let name = if name.is_empty() { "usher.log" } else { name };
         let (stem, extension) = match name.rsplit_once('.') {
             Some((stem, extension)) if !stem.is_empty() => (stem, extension),
             _ => (name, "log"),
         };
-        (PathBuf::from(folder), name.to_owned(), format!("{stem}-"), format!(".{extension}"))
+        (PathBuf::from(directory), name.to_owned(), format!("{stem}-"), format!(".{extension}"))
     }
 
     fn open(&self, mode: u32) -> io::Result<File> {
-        let (folder, name, ..) = self.file_names();
-        fs::create_dir_all(&folder)?;
-        create(&folder.join(name), IfExists::Append, mode)
+        let (directory, name, ..) = self.file_names();
+        fs::create_dir_all(&directory)?;
+        create(&directory.join(name), IfExists::Append, mode)
     }
 
     /// Renames the current file to that of a rotated one. Does nothing if it was removed, or is not a regular file
     /// (`/dev/stdout`).
     fn archive_current(&self, now: SystemTime) -> io::Result<()> {
-        let (folder, name, before, after) = self.file_names();
-        let written = folder.join(name);
+        let (directory, name, before, after) = self.file_names();
+        let written = directory.join(name);
         if !fs::symlink_metadata(&written).is_ok_and(|it| it.is_file()) {
             return Ok(());
         }
         let stamp = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-        let names = (0..NAME_ATTEMPTS).map(|attempt| folder.join(format!("{before}{}{after}", stamp + attempt)));
+        let names = (0..NAME_ATTEMPTS).map(|attempt| directory.join(format!("{before}{}{after}", stamp + attempt)));
         let free = names.into_iter().find(|path| !path.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
         fs::rename(written, free)
     }
@@ -149,9 +149,9 @@ impl LogRotation {
             ..0 => 0,
             some => usize::try_from(some).unwrap_or(usize::MAX),
         };
-        let (folder, _, before, after) = self.file_names();
+        let (directory, _, before, after) = self.file_names();
         let mut stamped: Vec<(u128, PathBuf)> = Vec::new();
-        for entry in fs::read_dir(&folder)? {
+        for entry in fs::read_dir(&directory)? {
             let path = entry?.path();
             if let Some(stamp) = stamp_of(&path, &before, &after) {
                 stamped.push((stamp, path));
@@ -178,9 +178,9 @@ mod tests {
         LogRotation { path, max_bytes: 10, max_age: Duration::from_secs(60), max_files: 2 }
     }
 
-    fn names(folder: &Path) -> Vec<String> {
+    fn names(directory: &Path) -> Vec<String> {
         let mut names: Vec<String> =
-            fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+            fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
         names.sort();
         names
     }
@@ -191,24 +191,24 @@ mod tests {
 
     #[test]
     fn names_by_path() {
-        for (path, folder, name, before, after) in [
+        for (path, directory, name, before, after) in [
             ("/var/log/", "/var/log", "usher.log", "usher-", ".log"),
             ("/var/log/a", "/var/log", "a", "a-", ".log"),
             ("/var/log/a.b.txt", "/var/log", "a.b.txt", "a.b-", ".txt"),
             ("a.log", ".", "a.log", "a-", ".log"),
             ("/a.log", "/", "a.log", "a-", ".log"),
         ] {
-            let expected = (folder.into(), name.into(), before.into(), after.into());
+            let expected = (directory.into(), name.into(), before.into(), after.into());
             assert_eq!(rotation(path.into()).file_names(), expected, "{path}");
         }
     }
 
     #[test]
     fn a_new_file_when_too_large_or_too_old_and_old_ones_go() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = format!("{}/logs/", folder.path().display());
+        let directory = tempfile::tempdir().unwrap();
+        let path = format!("{}/logs/", directory.path().display());
         let mut file = RotatingFile::open(rotation(path), at(1)).unwrap();
-        let logs = folder.path().join("logs");
+        let logs = directory.path().join("logs");
         file.write_line("0123456789", at(2)).unwrap();
         assert_eq!(names(&logs), ["usher.log"]);
         file.write_line("too large", at(3)).unwrap();
@@ -223,8 +223,8 @@ mod tests {
     #[test]
     #[cfg(unix)]
     fn the_next_process_goes_on_where_the_last_one_ended() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.txt");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.txt");
         let open = |at| RotatingFile::open(rotation(path.display().to_string()), at).unwrap();
         open(at(1)).write_line("one", at(1)).unwrap();
         fs::write(&path, "one\ntw").unwrap();
@@ -235,19 +235,19 @@ mod tests {
         fs::remove_file(&path).unwrap();
         file.write_line("four", at(3)).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "four\n");
-        let link = folder.path().join("link");
+        let link = directory.path().join("link");
         std::os::unix::fs::symlink(&path, &link).unwrap();
         let mut linked = RotatingFile::open(rotation(link.display().to_string()), at(4)).unwrap();
         linked.write_line("0123456789", at(4)).unwrap();
         linked.write_line("five", at(5)).unwrap();
-        assert_eq!(names(folder.path()), ["a.txt", "link"]);
+        assert_eq!(names(directory.path()), ["a.txt", "link"]);
     }
 
     #[test]
     fn writing_goes_on_if_the_file_cannot_be_renamed() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         // With a timestamp the name is too long.
-        let path = folder.path().join("a".repeat(250));
+        let path = directory.path().join("a".repeat(250));
         let mut file = RotatingFile::open(rotation(path.display().to_string()), at(1)).unwrap();
         for second in [2, 3, 100] {
             file.write_line("0123456789", at(second)).unwrap();
@@ -258,8 +258,8 @@ mod tests {
     #[test]
     #[cfg(unix)]
     fn reopening_keeps_the_age_of_the_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.log");
         fs::write(&path, "old\n").unwrap();
         let later = SystemTime::now() + Duration::from_secs(61);
         RotatingFile::open(rotation(path.display().to_string()), later).unwrap().write_line("new", later).unwrap();
@@ -268,8 +268,8 @@ mod tests {
 
     #[test]
     fn a_path_that_cannot_be_made_is_an_error() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("file");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("file");
         fs::write(&file, "").unwrap();
         assert!(RotatingFile::open(rotation(format!("{}/x/", file.display())), at(1)).is_err());
     }

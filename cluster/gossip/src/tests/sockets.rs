@@ -275,8 +275,8 @@ async fn with_access_control_only_the_servers_change_keys() {
 
 #[tokio::test]
 async fn a_key_that_was_changed_meanwhile_counts_from_the_settings() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = || Some(folder.path().join("local.keyring"));
+    let directory = tempfile::tempdir().unwrap();
+    let file = || Some(directory.path().join("local.keyring"));
     drop(Keyring::load(Some(A), file()).unwrap());
     let one = TestMember::start_with("n1", |it| it.keyring = Arc::new(Keyring::load(Some(B), None).unwrap())).await;
     let late = Arc::new(Keyring::load(Some(B), file()).unwrap());
@@ -319,8 +319,8 @@ async fn keys_are_never_sent_as_plaintext() {
 
 #[tokio::test]
 async fn a_restarted_agent_knows_its_peers_unless_it_has_left_or_is_to_join_others() {
-    let folder = tempfile::tempdir().unwrap();
-    let file: PathBuf = folder.path().join("serf/local.snapshot");
+    let directory = tempfile::tempdir().unwrap();
+    let file: PathBuf = directory.path().join("serf/local.snapshot");
     let one = TestMember::start("n1").await;
     let start = |entries: &'static str, rejoin_after_leave| {
         let file = file.clone();

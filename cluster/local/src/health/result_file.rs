@@ -406,10 +406,10 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_folder_without_the_file_restores_nothing() {
-        let folder = tempfile::tempdir().unwrap();
-        assert_eq!(read(folder.path()), SavedResults::default());
-        fs::write(folder.path().join(FILE), lines(&[line("a", Some("passing"))])).unwrap();
-        assert_eq!(read(folder.path()).results.len(), 1);
+    fn a_directory_without_the_file_restores_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        assert_eq!(read(directory.path()), SavedResults::default());
+        fs::write(directory.path().join(FILE), lines(&[line("a", Some("passing"))])).unwrap();
+        assert_eq!(read(directory.path()).results.len(), 1);
     }
 }

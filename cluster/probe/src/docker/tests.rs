@@ -16,13 +16,13 @@ use crate::testing::{AMPLE, SHORT};
 struct FakeEngine {
     host: String,
     requests: mpsc::UnboundedReceiver<String>,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 impl FakeEngine {
     fn start(output: Vec<u8>, code: Option<i64>) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path: PathBuf = folder.path().join("docker.sock");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path: PathBuf = directory.path().join("docker.sock");
         let listener = UnixListener::bind(&path).expect("bound");
         let (sender, requests) = mpsc::unbounded_channel();
         tokio::spawn(async move {
@@ -38,7 +38,7 @@ impl FakeEngine {
                 }
             }
         });
-        Self { host: format!("unix://{}", path.display()), requests, _folder: folder }
+        Self { host: format!("unix://{}", path.display()), requests, _directory: directory }
     }
 
     async fn run(&self, spec: CheckSpec) -> CheckOutcome {

@@ -1,7 +1,7 @@
 //! `args`: runs a program. Exit code 0 passes, 1 warns; any other code, a signal or a timeout (default 30 s) is
 //! critical.
 //!
-//! The program is started without a shell, with the agent's user, folder and environment. Its standard input is empty;
+//! The program is started without a shell, with the agent's user, directory and environment. Its standard input is empty;
 //! its output and errors are captured together. It leads a process group of its own. The whole group is killed at the
 //! timeout, when the check is removed during a run, and when the program has ended but a child still holds its output
 //! open: such a child does not delay the result.

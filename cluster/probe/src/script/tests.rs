@@ -69,8 +69,8 @@ async fn until(condition: impl Fn() -> bool) {
 #[tokio::test]
 #[cfg(target_os = "linux")]
 async fn at_the_timeout_the_whole_group_is_killed() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let pids = folder.path().join("pids");
+    let directory = tempfile::tempdir().expect("a directory");
+    let pids = directory.path().join("pids");
     let command =
         format!("echo begun; sleep 1000 & echo $! >{0}.new; echo $$ >>{0}.new; mv {0}.new {0}; wait", pids.display());
     let limit = CheckSpec { timeout: Some(Duration::from_millis(2_500)), ..shell(&command) };
@@ -84,8 +84,8 @@ async fn at_the_timeout_the_whole_group_is_killed() {
 #[tokio::test]
 #[cfg(target_os = "linux")]
 async fn a_dropped_run_is_killed() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let pid = folder.path().join("pid");
+    let directory = tempfile::tempdir().expect("a directory");
+    let pid = directory.path().join("pid");
     let command = format!("echo $$ >{0}.new; mv {0}.new {0}; sleep 1000", pid.display());
     tokio::select! {
         outcome = run(shell(&command)) => panic!("{outcome:?}"),
@@ -98,8 +98,8 @@ async fn a_dropped_run_is_killed() {
 #[tokio::test]
 #[cfg(target_os = "linux")]
 async fn a_child_that_holds_the_output_open_delays_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let pid = folder.path().join("pid");
+    let directory = tempfile::tempdir().expect("a directory");
+    let pid = directory.path().join("pid");
     let command = format!("sleep 1000 & echo $! >{}; echo parent", pid.display());
     assert_eq!(run(shell(&command)).await, passing("parent\n".to_owned()));
     let pid = std::fs::read_to_string(pid).expect("it began");
@@ -109,8 +109,8 @@ async fn a_child_that_holds_the_output_open_delays_nothing() {
 #[tokio::test]
 #[cfg(target_os = "linux")]
 async fn a_child_outside_the_group_delays_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let pid = folder.path().join("pid");
+    let directory = tempfile::tempdir().expect("a directory");
+    let pid = directory.path().join("pid");
     let inner = format!("echo $$ >{0}.new; mv {0}.new {0}; sleep 1000", pid.display());
     let command = format!("setsid sh -c '{inner}' & until test -e {}; do sleep 0.01; done; echo parent", pid.display());
     assert_eq!(run(shell(&command)).await, passing("parent\n".to_owned()));

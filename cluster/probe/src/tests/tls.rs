@@ -67,16 +67,16 @@ async fn certificates_are_verified_unless_that_is_not_wanted() {
 }
 
 #[tokio::test]
-async fn folders_of_authorities_and_own_certificates_are_used() {
+async fn directories_of_authorities_and_own_certificates_are_used() {
     let authority = Authority::new();
     let address = https(&authority, true).await;
     let url = format!("https://{address}/");
-    let folder = tempfile::tempdir().expect("a folder");
-    std::fs::copy(authority.file("ca.pem"), folder.path().join("one.pem")).expect("copied");
+    let directory = tempfile::tempdir().expect("a directory");
+    std::fs::copy(authority.file("ca.pem"), directory.path().join("one.pem")).expect("copied");
     let anonymous = ProbeOptions {
         tls: ClientTlsOptions {
             authorities: CertificateAuthorities {
-                folder: Some(folder.path().into()),
+                directory: Some(directory.path().into()),
                 ..CertificateAuthorities::default()
             },
             ..ClientTlsOptions::default()
@@ -195,10 +195,10 @@ async fn checks_that_want_the_same_share_it() {
 #[tokio::test]
 async fn files_that_cannot_be_used_are_named() {
     let address = https(&Authority::new(), false).await;
-    let folder = tempfile::tempdir().expect("a folder");
-    let empty = folder.path().join("empty.pem");
+    let directory = tempfile::tempdir().expect("a directory");
+    let empty = directory.path().join("empty.pem");
     std::fs::write(&empty, "").expect("written");
-    for (file, reason) in [(folder.path().join("none.pem"), "o such file"), (empty, "it has no certificate")] {
+    for (file, reason) in [(directory.path().join("none.pem"), "o such file"), (empty, "it has no certificate")] {
         let options = ProbeOptions {
             tls: ClientTlsOptions { authorities: authority_file(file.clone()), ..ClientTlsOptions::default() },
             ..ProbeOptions::default()

@@ -116,7 +116,7 @@ impl Wal {
             .map_err(|error| RaftStartError::io(&new_log, error))?;
         space.set_bytes_left(newest.bytes_left());
         // After this rename the log exists. It holds nothing yet that a cluster relies on.
-        let newest = newest.rename_folder(&new_log, &log).map_err(|error| RaftStartError::io(&log, error))?;
+        let newest = newest.rename_directory(&new_log, &log).map_err(|error| RaftStartError::io(&log, error))?;
         let mut locations = EntryLocations::default();
         with_path(&log, newest.file.try_clone().map(|file| locations.add_file(newest.number, file)))?;
         with_path(&log, directory.sync())?;
@@ -124,7 +124,7 @@ impl Wal {
             preallocator: SegmentPreallocator::start(log.clone(), space.clone())
                 .map_err(|error| RaftStartError::io(&log, error))?,
             disk_space: space,
-            reader: WalReader { folder: log, locations: Arc::new(RwLock::new(Some(locations))) },
+            reader: WalReader { directory: log, locations: Arc::new(RwLock::new(Some(locations))) },
             newest,
             buffer,
             commit_mark: mark,
@@ -178,7 +178,7 @@ impl Wal {
         let wal = Self {
             preallocator: room.map_err(|error| RaftStartError::io(&directory.log_path(), error))?,
             disk_space: space,
-            reader: WalReader { folder: directory.log_path(), locations: Arc::new(RwLock::new(Some(locations))) },
+            reader: WalReader { directory: directory.log_path(), locations: Arc::new(RwLock::new(Some(locations))) },
             newest,
             buffer: BatchBuffer::default(),
             commit_mark: mark,
@@ -212,7 +212,7 @@ impl Wal {
     /// state of the disk is unknown.
     pub(super) fn commit(&mut self, batch: WalBatch) -> io::Result<()> {
         self.commit_inner(batch)
-            .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.reader.folder.display())))
+            .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.reader.directory.display())))
     }
 
     fn commit_inner(&mut self, batch: WalBatch) -> io::Result<()> {
@@ -251,10 +251,10 @@ impl Wal {
         let start = match is_first {
             false => self.newest.append(buffer, sequence, &self.disk_space)?,
             true => {
-                let folder = &self.reader.folder;
+                let directory = &self.reader.directory;
                 let file = self.preallocator.take()?;
                 let number = self.newest.number + 1;
-                let (segment, start) = Segment::create(folder, file, number, (buffer, sequence), &self.disk_space)?;
+                let (segment, start) = Segment::create(directory, file, number, (buffer, sequence), &self.disk_space)?;
                 self.preallocator.prepare();
                 self.newest = segment;
                 start
@@ -281,7 +281,7 @@ impl Wal {
             }
             locations.close_unused()
         };
-        unused.into_iter().for_each(|number| remove(&segment::path(&self.reader.folder, number)));
+        unused.into_iter().for_each(|number| remove(&segment::path(&self.reader.directory, number)));
         Ok(())
     }
 
@@ -344,14 +344,14 @@ fn sync_recovered(log: &Path, newest: &Segment, unsynced: &UnsyncedBatches) -> i
 
 /// Creates the first segment, with the log's Raft id.
 fn create_first_segment(
-    folder: &Path,
+    directory: &Path,
     raft_id: u64,
     buffer: &mut BatchBuffer,
     space: &DiskSpace,
 ) -> io::Result<Segment> {
     buffer.clear();
     buffer.push(&codec::encode(RecordKind::LogIdentity, &LogIdentity { raft_id })?)?;
-    Ok(Segment::create(folder, segment::preallocate(folder)?, 0, (buffer, 0), space)?.0)
+    Ok(Segment::create(directory, segment::preallocate(directory)?, 0, (buffer, 0), space)?.0)
 }
 
 /// Removes a file that is no longer needed. A failure only costs disk space until the next start.

@@ -36,9 +36,9 @@ pub(super) struct WalScan {
 
 impl WalScan {
     /// Reads all segments. Commits up to `synced` are known to be on disk.
-    pub(super) fn scan(folder: &Path, synced: u64) -> Result<Self, RaftStartError> {
+    pub(super) fn scan(directory: &Path, synced: u64) -> Result<Self, RaftStartError> {
         let mut found = Self::default();
-        let files = files(folder)?;
+        let files = files(directory)?;
         let consecutive = files.chunk_by(|(before, _), (number, _)| before + 1 == *number).next_back().unwrap_or(&[]);
         let (before_gap, _) = files.split_at(files.len() - consecutive.len());
         for (number, path) in consecutive {
@@ -61,7 +61,10 @@ impl WalScan {
             found.leftovers = before_gap.iter().map(|(_, path)| path.clone()).collect();
         }
         if start > first {
-            return Err(RaftStartError::damaged(folder, format!("entry {first} is missing: the first one is {start}")));
+            return Err(RaftStartError::damaged(
+                directory,
+                format!("entry {first} is missing: the first one is {start}"),
+            ));
         }
         Ok(found)
     }
@@ -136,9 +139,9 @@ impl WalScan {
 }
 
 /// The segments by number.
-fn files(folder: &Path) -> Result<Vec<(u64, PathBuf)>, RaftStartError> {
-    let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    let entries = entries.map_err(|error| RaftStartError::io(folder, error))?;
+fn files(directory: &Path) -> Result<Vec<(u64, PathBuf)>, RaftStartError> {
+    let entries = fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let entries = entries.map_err(|error| RaftStartError::io(directory, error))?;
     let named = entries.iter().filter_map(|entry| Some((segment::number(entry.file_name().to_str()?)?, entry.path())));
     let mut files: Vec<_> = named.collect();
     files.sort();

@@ -22,7 +22,7 @@ pub(super) struct SegmentPreallocator(Arc<PreallocatorInner>);
 
 #[derive(Debug)]
 struct PreallocatorInner {
-    folder: PathBuf,
+    directory: PathBuf,
     space: DiskSpace,
     next: Mutex<NextSegment>,
     changed: Condvar,
@@ -41,10 +41,10 @@ enum NextSegment {
 }
 
 impl SegmentPreallocator {
-    /// Starts the thread, which creates the next segment of the log in `folder`.
-    pub(super) fn start(folder: PathBuf, space: DiskSpace) -> io::Result<Self> {
+    /// Starts the thread, which creates the next segment of the log in `directory`.
+    pub(super) fn start(directory: PathBuf, space: DiskSpace) -> io::Result<Self> {
         let shared = Arc::new(PreallocatorInner {
-            folder,
+            directory,
             space,
             next: Mutex::new(NextSegment::Wanted),
             changed: Condvar::new(),
@@ -96,7 +96,7 @@ impl PreallocatorInner {
                     continue;
                 }
             }
-            let created = MutexGuard::unlocked(&mut next, || segment::preallocate(&self.folder));
+            let created = MutexGuard::unlocked(&mut next, || segment::preallocate(&self.directory));
             if matches!(*next, NextSegment::Ended) {
                 return;
             }

@@ -19,7 +19,7 @@ use usher_telemetry::{
 };
 
 use super::{board::board, hosts::first_token};
-use crate::{faults::Host, layout::folder};
+use crate::{faults::Host, layout::directory};
 
 /// The clients' keys are `written/HOST/PROCESS/NUMBER`.
 pub(super) const KEY_PREFIX: &str = "written/";
@@ -36,7 +36,7 @@ pub(super) struct AuditedApi {
 }
 
 fn audit_file(host: Host, process: usize) -> PathBuf {
-    folder(host).join(format!("audit-{process}.json"))
+    directory(host).join(format!("audit-{process}.json"))
 }
 
 /// The payloads of the lines that the audit log of a process has.
@@ -54,7 +54,7 @@ impl AuditedApi {
         let sinks = vec![AuditSink { name: "file".to_owned(), rotation, mode: 0o600 }];
         let gaps = Arc::default();
         let audit_log = AuditLog::open(&AuditOptions { sinks, reads: false }, &gaps).unwrap();
-        audit_log.keep_gaps_in(&folder(host).join("audit-gaps")).unwrap();
+        audit_log.keep_gaps_in(&directory(host).join("audit-gaps")).unwrap();
         board(|board| board.audit_logs.entry(host).or_default().push(audit_log.clone()));
 
         let log_options = logging::Options { level: tracing::Level::ERROR, json: false, file: None, syslog: None };
@@ -90,10 +90,10 @@ impl AuditedApi {
             self.writes,
             first_token(0)
         );
-        let patience = Duration::from_millis(if rand::random() { rand::random_range(1..60) } else { 10_000 });
+        let time_limit = Duration::from_millis(if rand::random() { rand::random_range(1..60) } else { 10_000 });
         let (mut client, server) = tokio::io::duplex(4096);
         tokio::spawn(usher_api::serve_stream(self.state.clone(), server));
-        tokio::spawn(timeout(patience, async move {
+        tokio::spawn(timeout(time_limit, async move {
             client.write_all(request.as_bytes()).await?;
             client.read_u8().await
         }));

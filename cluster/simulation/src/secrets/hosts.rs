@@ -11,7 +11,7 @@ use usher_catalog::{
 };
 use usher_cluster::{
     agent::{Agent, FirstStart, Options, PoolOptions, RaftTuning, SecureOptions, acl},
-    secure::{SecureError, SecureFolder},
+    secure::{SecureDirectory, SecureError},
 };
 use usher_model::ServiceDefinition;
 use usher_net::tls::{
@@ -26,7 +26,7 @@ use super::{
 use crate::{
     faults::Host,
     hosts::node_id,
-    layout::{address, folder, own_service},
+    layout::{address, directory, own_service},
 };
 
 const POLL: Duration = Duration::from_millis(20);
@@ -38,15 +38,15 @@ pub(super) fn registers_with_first_token(host: Host) -> bool {
 
 /// The token with all permissions, as this server has it.
 pub(super) fn first_token(server: Host) -> String {
-    fs::read_to_string(folder(server).join("secure/token")).unwrap_or_default()
+    fs::read_to_string(directory(server).join("secure/token")).unwrap_or_default()
 }
 
-pub(super) fn secure_folder(host: Host) -> SecureFolder {
-    SecureFolder::new(&folder(host), "dc1", "consul")
+pub(super) fn secure_directory(host: Host) -> SecureDirectory {
+    SecureDirectory::new(&directory(host), "dc1", "consul")
 }
 
 pub(super) async fn run(host: Host) -> turmoil::Result {
-    let secure = secure_folder(host);
+    let secure = secure_directory(host);
     if secure.exists()? {
         secure.resume()?;
     } else if let Err(SecureError::Refused(reason)) = start_first(host, &secure).await {
@@ -87,11 +87,11 @@ pub(super) async fn run(host: Host) -> turmoil::Result {
     Ok(())
 }
 
-async fn start_first(host: Host, secure: &SecureFolder) -> Result<(), SecureError> {
+async fn start_first(host: Host, secure: &SecureDirectory) -> Result<(), SecureError> {
     let join_string = loop {
         match host {
             0 => break None,
-            _ if host < SERVERS => match fs::read_to_string(folder(0).join("secure/join-servers")) {
+            _ if host < SERVERS => match fs::read_to_string(directory(0).join("secure/join-servers")) {
                 Ok(text) => break Some(text),
                 Err(_) => sleep(POLL).await,
             },
@@ -102,19 +102,19 @@ async fn start_first(host: Host, secure: &SecureFolder) -> Result<(), SecureErro
         }
     };
     let first_start = FirstStart {
-        folder: secure,
+        directory: secure,
         node: &name(host),
         is_server: host < SERVERS,
         join_string: join_string.as_deref(),
         retry_join: PoolOptions::default().retry_join,
         report: &|_| {},
     };
-    first_start.create_folder().await
+    first_start.create_directory().await
 }
 
 /// The options that `agent.json` stands for.
 fn options(host: Host) -> Options {
-    let (secure, server) = (secure_folder(host), host < SERVERS);
+    let (secure, server) = (secure_directory(host), host < SERVERS);
     let config: Value = serde_json::from_slice(&fs::read(secure.config_file()).unwrap()).unwrap();
     let token = |name: &str| config["acl"]["tokens"][name].as_str().map(Secret::new);
     let path = |name: &str| secure.path().join(name);
@@ -142,7 +142,7 @@ fn options(host: Host) -> Options {
     Options {
         node_name: name(host),
         node_id: Some(node_id(host)),
-        data_dir: Some(folder(host)),
+        data_dir: Some(directory(host)),
         server,
         bootstrap_expect: if server { u32::try_from(SERVERS).unwrap() } else { 0 },
         lan: PoolOptions::joining(join.collect(), Duration::from_secs(2)),
@@ -164,7 +164,7 @@ fn options(host: Host) -> Options {
             ..acl::Options::default()
         },
         tls,
-        secure: Some(SecureOptions { data_dir: folder(host), join_string }),
+        secure: Some(SecureOptions { data_dir: directory(host), join_string }),
         ..Options::default()
     }
 }

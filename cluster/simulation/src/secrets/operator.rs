@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::{
     board::{HOSTS, SERVERS, board, name},
-    hosts::{first_token, registers_with_first_token, secure_folder},
+    hosts::{first_token, registers_with_first_token, secure_directory},
 };
 use crate::{faults::Host, layout::own_service};
 
@@ -105,7 +105,7 @@ async fn admit(server: Host, agent: &Agent) -> ActionResult {
         let has_valid = known.iter().any(|token| token.as_ticket().is_some_and(|ticket| !ticket.is_for_return));
         let (is_suspect, was_refused) =
             board(|board| (board.suspects.contains(host), !board.tickets.contains_key(host)));
-        match secure_folder(*host).exists().unwrap() {
+        match secure_directory(*host).exists().unwrap() {
             true => {
                 is_suspect
                     && known.iter().all(|token| token.host().is_none())

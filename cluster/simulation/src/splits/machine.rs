@@ -14,7 +14,7 @@ use usher_platform::net::{
 use usher_raft::simulated::SimulatedDisk;
 
 use super::plan::SplitPlan;
-use crate::{faults::Host, hosts::node_id, layout::folder, operators::copy_folder};
+use crate::{faults::Host, hosts::node_id, layout::directory, operators::copy_directory};
 
 /// The service that every agent has in its configuration.
 pub(crate) const SERVICE: &str = "web";
@@ -97,7 +97,7 @@ impl Machine {
     /// Takes all that `original` has stored.
     pub(super) fn copy(&mut self, original: &Self) {
         self.disk.copy(&original.disk);
-        copy_folder(&folder(original.host), &folder(self.host)).unwrap();
+        copy_directory(&directory(original.host), &directory(self.host)).unwrap();
         (self.original, self.tracker) = (original.host, original.tracker.clone());
     }
 
@@ -135,7 +135,7 @@ impl Machine {
         Options {
             node_name: self.name.clone(),
             node_id: Some(node_id(self.original)),
-            data_dir: Some(folder(self.host)),
+            data_dir: Some(directory(self.host)),
             server: self.is_server,
             bootstrap_expect: if self.is_server { u32::try_from(servers.len()).unwrap() } else { 0 },
             lan,

@@ -21,7 +21,7 @@ use crate::{
     agent::auto_join::JoinTargets,
     options::{Options, RetryJoinOptions},
     rpc::admission::{JoinReply, JoinRequest},
-    secure::{JoinBundle, JoinString, JoinTicket, SecureError, SecureFolder, host_secrets},
+    secure::{JoinBundle, JoinString, JoinTicket, SecureDirectory, SecureError, host_secrets},
 };
 
 /// Pauses before the servers are asked again.
@@ -34,7 +34,7 @@ const CONNECT_TIME: Duration = Duration::from_secs(3);
 
 /// The settings of an agent that is not secured yet.
 pub struct FirstStart<'a> {
-    pub folder: &'a SecureFolder,
+    pub directory: &'a SecureDirectory,
     pub node: &'a str,
     pub is_server: bool,
     pub join_string: Option<&'a str>,
@@ -47,7 +47,7 @@ pub struct FirstStart<'a> {
 impl FirstStart<'_> {
     /// Creates the directory. With a ticket it waits until a server has admitted or refused the host. Blocks on the
     /// disk.
-    pub fn create_folder(&self) -> BoxFuture<'_, Result<(), SecureError>> {
+    pub fn create_directory(&self) -> BoxFuture<'_, Result<(), SecureError>> {
         Box::pin(async move {
             let bundle = match self.join_string.map(JoinString::parse).transpose()? {
                 Some(JoinString::Bundle(bundle)) => *bundle,
@@ -56,15 +56,15 @@ impl FirstStart<'_> {
                 None if self.is_server => JoinBundle::for_new_cluster()?,
                 None => return Err(SecureError::NoJoinString),
             };
-            self.folder.create(&bundle, self.is_server)
+            self.directory.create(&bundle, self.is_server)
         })
     }
 
     async fn redeem(&self, ticket: JoinTicket) -> Result<JoinBundle, SecureError> {
-        let token = self.folder.next_token(&ticket.ticket)?;
+        let token = self.directory.next_token(&ticket.ticket)?;
         let request = JoinRequest::new(self.node, ticket.ticket.clone(), token.clone());
         let JoinReply { gossip_key, join, authority, .. } = self.ask_until_decided(&ticket, &request).await?;
-        self.folder.forget_gossip_keys()?;
+        self.directory.forget_gossip_keys()?;
         Ok(JoinBundle {
             join,
             encrypt: gossip_key,

@@ -26,7 +26,7 @@ use crate::{
     agent::Agent,
     role::{AgentRole, CommandCaller},
     secure::{
-        JoinTicket, MemberSecurity, SecureError, SecureFolder,
+        JoinTicket, MemberSecurity, SecureDirectory, SecureError,
         member_security::{ask_members, authority_hash},
         own_secrets::OwnSecrets,
         rotation_steps,
@@ -153,7 +153,7 @@ impl Agent {
                     let servers = self.security_of(|member| member.is_server()).await;
                     let datacenters = self.datacenters().await;
                     rotation_steps::require_all_servers(&servers, datacenters.len()).map_err(RotationError::Blocked)?;
-                    own.with_folder(SecureFolder::make_secrets).await?
+                    own.with_directory(SecureDirectory::make_secrets).await?
                 }
             };
             let own_tokens = secrets.former_tokens.iter().chain([&secrets.management, &secrets.agents]);
@@ -252,11 +252,11 @@ impl Agent {
         })
     }
 
-    /// A step of a rotation that a server of 98b75a7 drives: takes these secrets, or without any ends the former ones.
+    /// A step of a rotation that a server of 0.1.0 drives: takes these secrets, or without any ends the former ones.
     pub fn take_released_step(&self, secrets: Option<ClusterSecrets>) -> BoxFuture<'_, Result<(), SecureError>> {
         Box::pin(async move {
-            let step = move |folder: &SecureFolder| {
-                secrets.map_or_else(|| folder.finish_rotation(), |it| folder.use_secrets(&it))
+            let step = move |directory: &SecureDirectory| {
+                secrets.map_or_else(|| directory.finish_rotation(), |it| directory.use_secrets(&it))
             };
             self.own_secrets()?.change(step).await
         })

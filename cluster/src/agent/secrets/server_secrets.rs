@@ -7,7 +7,7 @@ use usher_platform::backoff::Backoff;
 
 use crate::{
     role::ServerRole,
-    secure::{SecureError, SecureFolder, own_secrets::OwnSecrets},
+    secure::{SecureDirectory, SecureError, own_secrets::OwnSecrets},
 };
 
 /// Pauses after a failure.
@@ -40,12 +40,12 @@ pub(super) async fn follow_rotations(server: Arc<ServerRole>, own: OwnSecrets) {
 
 async fn follow(own: &OwnSecrets) -> Result<(), SecureError> {
     let table = own.node.catalog.state().rotations().clone();
-    let has_former = own.with_folder(SecureFolder::trusts_former_authorities).await?;
+    let has_former = own.with_directory(SecureDirectory::trusts_former_authorities).await?;
     if let Some(secrets) = table.current.as_ref().and_then(|rotation| rotation.secrets.clone()) {
-        return own.change(move |folder| folder.use_secrets(&secrets)).await;
+        return own.change(move |directory| directory.use_secrets(&secrets)).await;
     }
     if table.last.is_some() && has_former {
-        own.change(SecureFolder::finish_rotation).await?;
+        own.change(SecureDirectory::finish_rotation).await?;
         tracing::info!(target: "agent.server", "The secrets are replaced: this server trusts only the new CA");
     }
     Ok(())

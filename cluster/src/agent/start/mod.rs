@@ -44,7 +44,7 @@ use crate::{
     leader::{AclReplicationReport, HealthReport, RenewalService, RotationReport},
     role::AgentRole,
     rpc::SubscriberRegistry,
-    secure::{SecureFolder, own_secrets::OwnSecrets},
+    secure::{SecureDirectory, own_secrets::OwnSecrets},
 };
 
 pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), AgentStartError> {
@@ -59,7 +59,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
     let (published_members, members) = watch::channel(Arc::default());
     let node = NodeContext::new(options, node_id.into(), acl_resolver, members);
     if let Some(own) = OwnSecrets::of(&node) {
-        let replaced = own.with_folder(SecureFolder::replaced_tokens).await?;
+        let replaced = own.with_directory(SecureDirectory::replaced_tokens).await?;
         node.acl_resolver.update_agent_tokens(|tokens| tokens.replaced.clone_from(&replaced));
         // Scripts read the join strings as soon as the agent answers.
         own.write_gossip_key(keyrings.lan.primary_key().unwrap_or_default()).await?;

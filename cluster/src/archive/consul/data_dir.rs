@@ -66,7 +66,7 @@ fn has_consul_snapshot(path: &Path) -> bool {
 /// Whether there are registrations of a Consul agent, and no directory `serf`, which an agent of either program makes:
 /// a copy that has only these. Usher's registrations do not begin as JSON.
 fn has_consul_registrations(path: &Path) -> bool {
-    let all = ["services", "checks"].iter().filter_map(|folder| files(&path.join(folder)).ok());
+    let all = ["services", "checks"].iter().filter_map(|directory| files(&path.join(directory)).ok());
     !path.join("serf").exists() && all.flatten().any(|file| first_byte(&file) == Some(b'{'))
 }
 
@@ -97,7 +97,7 @@ fn take_over(from: &Path, own: &Path) -> io::Result<()> {
     usher_platform::fs::rename(&unfinished, own)?;
     sync_directory(from)?;
     tracing::info!(
-        target: "agent", folder = %own.display(), services, checks, without = %skipped,
+        target: "agent", directory = %own.display(), services, checks, without = %skipped,
         "This is Consul's data directory: its registrations were copied, and its files are unchanged"
     );
     Ok(())
@@ -141,9 +141,9 @@ fn read(from: &Path, now: SystemTime) -> io::Result<(InitialRegistrations, Skipp
 }
 
 /// The content of each file in a directory.
-fn records(folder: &Path) -> io::Result<Vec<Value>> {
+fn records(directory: &Path) -> io::Result<Vec<Value>> {
     let mut all = Vec::new();
-    for path in files(folder)? {
+    for path in files(directory)? {
         let json = serde_json::from_slice::<serde_json::Value>(&fs::read(&path)?);
         match json
             .map_err(|error| error.to_string())
@@ -161,8 +161,8 @@ fn records(folder: &Path) -> io::Result<Vec<Value>> {
     Ok(all)
 }
 
-fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = match fs::read_dir(folder) {
+fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(directory) {
         Ok(entries) => entries.collect::<io::Result<Vec<_>>>()?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(error),
@@ -197,18 +197,18 @@ mod tests {
     use super::*;
 
     /// A directory with these files.
-    fn folder(contents: &[(&str, &str)]) -> tempfile::TempDir {
-        let folder = tempfile::tempdir().unwrap();
+    fn directory(contents: &[(&str, &str)]) -> tempfile::TempDir {
+        let directory = tempfile::tempdir().unwrap();
         for (name, text) in contents {
-            let path = folder.path().join(name);
+            let path = directory.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        folder
+        directory
     }
 
     #[test]
-    fn registrations_alone_show_that_a_folder_is_consuls() {
+    fn registrations_alone_show_that_a_directory_is_consuls() {
         let (web, usher) =
             (("services/0a", r#"{"Service": {"Service": "web"}}"#), ("services/0a", "usher service 1 0\n{}"));
         let cases: [(&[(&str, &str)], bool); 5] = [
@@ -219,9 +219,9 @@ mod tests {
             (&[("serf/local.snapshot", "alive: n 127.0.0.1:8301")], true),
         ];
         for (files, is_consuls) in cases {
-            let folder = folder(files);
-            let resolved = resolve_data_dir(folder.path(), false).unwrap();
-            assert_eq!(resolved != folder.path(), is_consuls, "{files:?}");
+            let directory = directory(files);
+            let resolved = resolve_data_dir(directory.path(), false).unwrap();
+            assert_eq!(resolved != directory.path(), is_consuls, "{files:?}");
         }
     }
 

@@ -18,29 +18,29 @@ const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Two certificate authorities with their certificates.
 struct CertificateFixture {
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl CertificateFixture {
     fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for authority in ["ours", "theirs"] {
             let mut params = CertificateParams::default();
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-            std::fs::write(folder.path().join(format!("{authority}.pem")), issuer.pem()).unwrap();
+            std::fs::write(directory.path().join(format!("{authority}.pem")), issuer.pem()).unwrap();
             for name in ["server.dc1.consul", "client.dc1.consul", "server.dc2.consul"] {
                 let key = KeyPair::generate().unwrap();
                 let signed = CertificateParams::new(vec![name.to_owned()]).unwrap().signed_by(&key, &issuer).unwrap();
-                std::fs::write(folder.path().join(format!("{authority}-{name}.pem")), signed.pem()).unwrap();
-                std::fs::write(folder.path().join(format!("{authority}-{name}.key")), key.serialize_pem()).unwrap();
+                std::fs::write(directory.path().join(format!("{authority}-{name}.pem")), signed.pem()).unwrap();
+                std::fs::write(directory.path().join(format!("{authority}-{name}.key")), key.serialize_pem()).unwrap();
             }
         }
-        Self { folder }
+        Self { directory }
     }
 
     fn path(&self, name: &str) -> std::path::PathBuf {
-        Path::join(self.folder.path(), name)
+        Path::join(self.directory.path(), name)
     }
 
     /// Transport of an agent of `dc1` that trusts the authority `ours` and presents that certificate.

@@ -176,8 +176,8 @@ impl Reader<'_> {
         if !words.is_empty() {
             change_origin(words, &mut inner_origin)?;
         }
-        let folder = self.open_files.last().and_then(|file| file.parent()).unwrap_or(Path::new(""));
-        let path = folder.join(named);
+        let directory = self.open_files.last().and_then(|file| file.parent()).unwrap_or(Path::new(""));
+        let path = directory.join(named);
         if self.open_files.contains(&path) {
             return Err(words.error(format!("{} includes itself", path.display())));
         }

@@ -254,8 +254,8 @@ fn forwards_are_replaced_without_touching_others() {
         stream.write_all(b"x").unwrap();
         stream.read_exact(&mut [0]).is_ok()
     };
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("cache.sock");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("cache.sock");
     let unix = ForwardSpec::parse(path.to_str().unwrap(), "cache").unwrap();
     let listener = ForwardListener::Unix(usher_platform::net::local::bind(&path).unwrap());
     let same = (spec(fixture.address, "db"), Vec::new());

@@ -48,11 +48,11 @@ const FORWARD_THREAD: &str = "forward";
 pub(crate) fn compare(binaries: &[String]) -> Result<()> {
     ensure!(!binaries.is_empty(), "usage: measure {PART} BINARY [OTHER-BINARY ...]");
     let idle = affordable_idle_connections()?;
-    let (load, folder) = (LoadGenerator::new()?, tempfile::tempdir()?);
-    let started = binaries.iter().map(|binary| start_agent(binary, folder.path(), &load));
+    let (load, directory) = (LoadGenerator::new()?, tempfile::tempdir()?);
+    let started = binaries.iter().map(|binary| start_agent(binary, directory.path(), &load));
     let (agents, mut proxies): (Vec<Agent>, Vec<RunningProxy>) = started.collect::<Result<_>>()?;
     let threads = proxies[0].thread_times()?.iter().filter(|(name, _)| name == FORWARD_THREAD).count().max(1);
-    let settings = ProxySettings { folder: folder.path(), threads, max_connections: idle + SPARE_CONNECTIONS };
+    let settings = ProxySettings { directory: directory.path(), threads, max_connections: idle + SPARE_CONNECTIONS };
     proxies.extend(RunningProxy::nginx(&settings, &load.instances)?);
     for splices in [true, false] {
         proxies.extend(RunningProxy::haproxy(&settings, agents[0].dns, splices)?);
@@ -91,9 +91,9 @@ fn affordable_idle_connections() -> Result<usize> {
     Ok(affordable.min(IDLE_CONNECTIONS))
 }
 
-fn start_agent(binary: &str, folder: &Path, load: &LoadGenerator) -> Result<(Agent, RunningProxy)> {
+fn start_agent(binary: &str, directory: &Path, load: &LoadGenerator) -> Result<(Agent, RunningProxy)> {
     let address = free_address();
-    let home = folder.join(address.port().to_string());
+    let home = directory.join(address.port().to_string());
     std::fs::create_dir(&home)?;
     let forward = format!("-hcl=forward {{ \"{address}\" = \"{SERVICE}\" }}");
     let agent =

@@ -27,7 +27,7 @@ pub(super) struct RunningProxy {
 
 /// The settings that the other proxies share with the agent.
 pub(super) struct ProxySettings<'a> {
-    pub(super) folder: &'a Path,
+    pub(super) directory: &'a Path,
     pub(super) threads: usize,
     pub(super) max_connections: usize,
 }
@@ -41,7 +41,7 @@ impl RunningProxy {
     ///
     /// With `splices` it moves all bytes through pipes, which makes downloads cheaper and requests dearer.
     pub(super) fn haproxy(settings: &ProxySettings<'_>, dns: u16, splices: bool) -> Result<Option<Self>> {
-        let (ProxySettings { folder, threads, max_connections }, address) = (settings, free_address());
+        let (ProxySettings { directory, threads, max_connections }, address) = (settings, free_address());
         let (name, options) = if splices {
             ("haproxy+splice", "option splice-request\n option splice-response")
         } else {
@@ -54,13 +54,13 @@ impl RunningProxy {
               timeout connect 3s\n timeout client 1h\n timeout server 1h
               server-template s 8 _{SERVICE}._tcp.service.consul resolvers usher resolve-prefer ipv4 init-addr none\n"
         );
-        let started = Self::start("haproxy", &["-db", "-f"], &config, folder, address)?;
+        let started = Self::start("haproxy", &["-db", "-f"], &config, directory, address)?;
         Ok(started.map(|proxy| Self { name: name.to_owned(), ..proxy }))
     }
 
     /// nginx's `stream` with fixed instances. `None` if it is not installed.
     pub(super) fn nginx(settings: &ProxySettings<'_>, instances: &[SocketAddr]) -> Result<Option<Self>> {
-        let (ProxySettings { folder, threads, max_connections }, address) = (settings, free_address());
+        let (ProxySettings { directory, threads, max_connections }, address) = (settings, free_address());
         if !Path::new(NGINX_STREAM_MODULE).exists() {
             println!("left out: {NGINX_STREAM_MODULE} is not installed");
             return Ok(None);
@@ -71,20 +71,20 @@ impl RunningProxy {
              events {{ worker_connections {}; }}
              stream {{ upstream all {{ least_conn; {servers} }}
                server {{ listen {address} backlog=4096; proxy_pass all; }} }}",
-            folder.display(),
+            directory.display(),
             max_connections * 2,
         );
-        Self::start("nginx", &["-e", "stderr", "-c"], &config, folder, address)
+        Self::start("nginx", &["-e", "stderr", "-c"], &config, directory, address)
     }
 
-    fn start(name: &str, flags: &[&str], config: &str, folder: &Path, address: SocketAddr) -> Result<Option<Self>> {
+    fn start(name: &str, flags: &[&str], config: &str, directory: &Path, address: SocketAddr) -> Result<Option<Self>> {
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
-        let Some(program) = folders.map(|folder| folder.join(name)).find(|path| path.is_file()) else {
+        let directories = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
+        let Some(program) = directories.map(|directory| directory.join(name)).find(|path| path.is_file()) else {
             println!("left out: {name} is not installed");
             return Ok(None);
         };
-        let file = folder.join(format!("{name}-{}", address.port()));
+        let file = directory.join(format!("{name}-{}", address.port()));
         fs::write(&file, config)?;
         let child = ChildProcess::spawn(Command::new(program).args(flags).arg(&file), &file.with_extension("log"))?;
         Ok(Some(Self { name: name.to_owned(), address, process: child.id(), child: Some(child) }))
@@ -92,8 +92,8 @@ impl RunningProxy {
 
     /// The directories in /proc of its process and of that one's children.
     fn processes(&self) -> Result<Vec<PathBuf>> {
-        let is_own = |folder: &PathBuf| {
-            let stat = fs::read_to_string(folder.join("stat")).unwrap_or_default();
+        let is_own = |directory: &PathBuf| {
+            let stat = fs::read_to_string(directory.join("stat")).unwrap_or_default();
             let parent = stat.rsplit_once(')').and_then(|(_, fields)| fields.split_whitespace().nth(1));
             [stat.split(' ').next(), parent].contains(&Some(&self.process.to_string()))
         };

@@ -30,21 +30,21 @@ const CONNECTIONS: usize = 8;
 
 /// A server with its state on disk.
 pub(super) fn durable(binary: &Path) -> Result<Vec<Figure>> {
-    let folder = tempfile::tempdir()?;
-    let data = folder.path().join("data");
-    let data = data.to_str().context("the temporary folder's name is not UTF-8")?;
-    measure(binary, folder.path(), &["-server", "-bootstrap-expect=1", "-data-dir", data], "server")
+    let directory = tempfile::tempdir()?;
+    let data = directory.path().join("data");
+    let data = data.to_str().context("the temporary directory's name is not UTF-8")?;
+    measure(binary, directory.path(), &["-server", "-bootstrap-expect=1", "-data-dir", data], "server")
 }
 
 /// `agent -dev`.
 pub(super) fn in_memory(binary: &Path) -> Result<Vec<Figure>> {
-    let folder = tempfile::tempdir()?;
-    measure(binary, folder.path(), &["-dev"], "-dev")
+    let directory = tempfile::tempdir()?;
+    measure(binary, directory.path(), &["-dev"], "-dev")
 }
 
-fn measure(binary: &Path, folder: &Path, flags: &[&str], kind: &str) -> Result<Vec<Figure>> {
+fn measure(binary: &Path, directory: &Path, flags: &[&str], kind: &str) -> Result<Vec<Figure>> {
     let binary = binary.to_str().context("the binary's name is not UTF-8")?;
-    let agent = Agent::spawn(binary, folder, flags)?;
+    let agent = Agent::spawn(binary, directory, flags)?;
     agent.wait_for_leader()?;
     let servers = Servers::start(SERVERS)?;
     let began = Instant::now();

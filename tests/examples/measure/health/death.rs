@@ -22,8 +22,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// Seconds from the death of a backend, checked every second, until DNS stops returning it.
 pub(super) fn backends(binary: &Path) -> Result<Vec<Figure>> {
-    let folder = tempfile::tempdir()?;
-    let agent = start(binary, folder.path())?;
+    let directory = tempfile::tempdir()?;
+    let agent = start(binary, directory.path())?;
     let mut client = agent.client()?;
     let backends: Vec<HttpBackend> = (0..BACKENDS).map(|_| HttpBackend::start()).collect();
     for (number, backend) in backends.iter().enumerate() {
@@ -49,8 +49,8 @@ pub(super) fn backends(binary: &Path) -> Result<Vec<Figure>> {
 /// Milliseconds from the report of a failure until DNS stops returning the service. Each service changes rarely, since
 /// updates of flapping checks are delayed.
 pub(super) fn reports(binary: &Path) -> Result<Vec<Figure>> {
-    let folder = tempfile::tempdir()?;
-    let agent = start(binary, folder.path())?;
+    let directory = tempfile::tempdir()?;
+    let agent = start(binary, directory.path())?;
     let mut client = agent.client()?;
     for number in 0..REPORTING {
         let check = json!({"CheckID": format!("web{number}-check"), "TTL": "10m"});
@@ -72,11 +72,11 @@ pub(super) fn reports(binary: &Path) -> Result<Vec<Figure>> {
 }
 
 /// Starts a server with its state on disk.
-fn start(binary: &Path, folder: &Path) -> Result<Agent> {
+fn start(binary: &Path, directory: &Path) -> Result<Agent> {
     let binary = binary.to_str().context("the binary's name is not UTF-8")?;
-    let data = folder.join("data");
-    let data = data.to_str().context("the temporary folder's name is not UTF-8")?;
-    let agent = Agent::spawn(binary, folder, &["-server", "-bootstrap-expect=1", "-data-dir", data])?;
+    let data = directory.join("data");
+    let data = data.to_str().context("the temporary directory's name is not UTF-8")?;
+    let agent = Agent::spawn(binary, directory, &["-server", "-bootstrap-expect=1", "-data-dir", data])?;
     agent.wait_for_leader()?;
     Ok(agent)
 }

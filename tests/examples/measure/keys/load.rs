@@ -27,8 +27,8 @@ const KEYS: u64 = 1000;
 
 /// Durable writes per second with one server.
 pub(super) fn puts(binary: &Path) -> Result<Vec<Figure>> {
-    let folder = tempfile::tempdir()?;
-    let agent = durable(binary, folder.path())?;
+    let directory = tempfile::tempdir()?;
+    let agent = durable(binary, directory.path())?;
     let at = [SocketAddr::from((Ipv4Addr::LOCALHOST, agent.http))];
     let mut figures = Vec::new();
     for clients in [1, MANY] {
@@ -42,12 +42,12 @@ pub(super) fn audited_puts(binary: &Path) -> Result<Vec<Figure>> {
     let binary = binary.to_str().context("the binary's name is not UTF-8")?;
     let mut figures = Vec::new();
     for (name, is_enabled) in [("without audit log", false), ("with audit log", true)] {
-        let folder = tempfile::tempdir()?;
-        let [data, log] = ["data", "audit.json"].map(|name| folder.path().join(name).display().to_string());
+        let directory = tempfile::tempdir()?;
+        let [data, log] = ["data", "audit.json"].map(|name| directory.path().join(name).display().to_string());
         let settings =
             format!("acl {{ enabled = true }} audit {{ enabled = {is_enabled} sink \"all\" {{ path = {log:?} }} }}");
         let flags = ["-server", "-bootstrap-expect=1", "-data-dir", &data, "-hcl", &settings];
-        let agent = Agent::spawn(binary, folder.path(), &flags)?;
+        let agent = Agent::spawn(binary, directory.path(), &flags)?;
         if agent.wait_for_leader().is_err() {
             return Ok(Vec::new());
         }
@@ -67,16 +67,16 @@ pub(super) fn puts_of_a_cluster(binary: &Path) -> Result<Vec<Figure>> {
 
 /// The same with access control, TLS between the servers and encrypted gossip.
 pub(super) fn puts_of_a_secure_cluster(binary: &Path) -> Result<Vec<Figure>> {
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     let run = |command: &str| {
-        let output = Command::new(binary).args(command.split(' ')).current_dir(&folder).output()?;
+        let output = Command::new(binary).args(command.split(' ')).current_dir(&directory).output()?;
         ensure!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
         Ok(String::from_utf8(output.stdout)?)
     };
     run("tls ca create")?;
     run("tls cert create -server")?;
     let [ca, certificate, key] = ["consul-agent-ca.pem", "dc1-server-consul-0.pem", "dc1-server-consul-0-key.pem"]
-        .map(|name| folder.path().join(name));
+        .map(|name| directory.path().join(name));
     let settings = json!({
         "acl": {"enabled": true, "default_policy": "deny", "tokens": {"master": "root", "default": "root"}},
         "ca_file": ca, "cert_file": certificate, "key_file": key, "encrypt": run("keygen")?.trim(),
@@ -99,8 +99,8 @@ fn puts_of_three(binary: &Path, servers: &str, settings: Value) -> Result<Vec<Fi
 
 /// Reads of one key per second in each consistency mode, and the CPU time per read.
 pub(super) fn reads(binary: &Path) -> Result<Vec<Figure>> {
-    let folder = tempfile::tempdir()?;
-    let agent = durable(binary, folder.path())?;
+    let directory = tempfile::tempdir()?;
+    let agent = durable(binary, directory.path())?;
     let at = [SocketAddr::from((Ipv4Addr::LOCALHOST, agent.http))];
     let mut client = agent.client()?;
     for key in 0..KEYS {
@@ -121,11 +121,11 @@ pub(super) fn reads(binary: &Path) -> Result<Vec<Figure>> {
 }
 
 /// Starts a single server with its state on disk and waits for a leader.
-pub(super) fn durable(binary: &Path, folder: &Path) -> Result<Agent> {
-    let data = folder.join("data");
-    let data = data.to_str().context("the temporary folder's name is not UTF-8")?;
+pub(super) fn durable(binary: &Path, directory: &Path) -> Result<Agent> {
+    let data = directory.join("data");
+    let data = data.to_str().context("the temporary directory's name is not UTF-8")?;
     let binary = binary.to_str().context("the binary's name is not UTF-8")?;
-    let agent = Agent::spawn(binary, folder, &["-server", "-bootstrap-expect=1", "-data-dir", data])?;
+    let agent = Agent::spawn(binary, directory, &["-server", "-bootstrap-expect=1", "-data-dir", data])?;
     agent.wait_for_leader()?;
     Ok(agent)
 }

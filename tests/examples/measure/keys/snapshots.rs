@@ -25,11 +25,11 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// Time and memory of saving and restoring, and the latency of concurrent writes.
 pub(super) fn million(binary: &Path) -> Result<Vec<Figure>> {
-    let folder = tempfile::tempdir()?;
-    let agent = durable(binary, folder.path())?;
+    let directory = tempfile::tempdir()?;
+    let agent = durable(binary, directory.path())?;
     fill(&agent)?;
-    let file = folder.path().join("keys.snap");
-    let file = file.to_str().context("the temporary folder's name is not UTF-8")?;
+    let file = directory.path().join("keys.snap");
+    let file = file.to_str().context("the temporary directory's name is not UTF-8")?;
     let mut figures = vec![figure(format!("memory with {KEYS} keys"), "MiB", agent.rss_mib()?)];
     figures.extend(beside_writes("saving them", &agent, &["-o", file])?);
     drop(agent);

@@ -24,8 +24,8 @@ const WOKEN: usize = 500;
 
 /// Memory per watcher, CPU time while other keys change, and time from a change to the watcher's response.
 pub(super) fn many(binary: &Path) -> Result<Vec<Figure>> {
-    let folder = tempfile::tempdir()?;
-    let agent = durable(binary, folder.path())?;
+    let directory = tempfile::tempdir()?;
+    let agent = durable(binary, directory.path())?;
     let mut writer = agent.client()?;
     for watcher in 0..WATCHERS {
         writer.request("PUT", &format!("/v1/kv/watched/{watcher}"), "0")?;

@@ -33,8 +33,8 @@ pub(super) fn print_heading() {
 impl AgentHoldings {
     pub(super) fn of(host: &ClusterHost) -> Result<Self> {
         ensure!(usher_tests::process::is_running(host.id()), "{} has ended:\n{}", host.name, host.log());
-        let entries = |folder: &str| -> Result<f64> {
-            let path = format!("/proc/{}/{folder}", host.id());
+        let entries = |directory: &str| -> Result<f64> {
+            let path = format!("/proc/{}/{directory}", host.id());
             Ok(fs::read_dir(&path).context(path)?.count() as f64)
         };
         let metrics = host.try_get("/v1/agent/metrics?format=prometheus").ok().filter(|reply| reply.status == 200);

@@ -54,7 +54,7 @@ pub(super) fn observe(sandbox: &mut Sandbox, step: &CaseStep, words: &[Value]) -
 
 fn write_files(sandbox: &Sandbox, step: &CaseStep) -> anyhow::Result<()> {
     for (name, content) in &step.files {
-        let path = sandbox.folder().join(name);
+        let path = sandbox.directory().join(name);
         if content.is_null() {
             fs::remove_file(path)?;
             continue;

@@ -8,7 +8,7 @@ use super::Observation;
 use crate::conformance::{certificate_info, sandbox::Sandbox};
 
 pub(super) fn observe(sandbox: &Sandbox, name: &str) -> anyhow::Result<Observation> {
-    let path = sandbox.folder().join(sandbox.bindings.text(name));
+    let path = sandbox.directory().join(sandbox.bindings.text(name));
     let mut seen = Observation::default();
     seen.set("exists", path.exists());
     if !path.exists() {

@@ -24,7 +24,7 @@ use crate::{
 const PEER: &str = "Peer-Certificate";
 
 pub(super) fn send(sandbox: &Sandbox, tls: &TlsOptions, request: &Request) -> io::Result<Response> {
-    let config = configuration(sandbox.folder(), tls).map_err(io::Error::other)?;
+    let config = configuration(sandbox.directory(), tls).map_err(io::Error::other)?;
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, sandbox.port("https")));
     let mut reader = BufReader::new(HttpClient::Tls(address, Arc::new(config)).open(request)?);
     let mut response = read_response(&mut reader, request.method == "HEAD")?;
@@ -46,7 +46,7 @@ pub(super) fn refused(error: &io::Error) -> Option<&'static str> {
     }
 }
 
-fn configuration(folder: &Path, tls: &TlsOptions) -> anyhow::Result<ClientConfig> {
+fn configuration(directory: &Path, tls: &TlsOptions) -> anyhow::Result<ClientConfig> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let versions = match tls.version.as_deref() {
         None => vec![&TLS12, &TLS13],
@@ -59,14 +59,14 @@ fn configuration(folder: &Path, tls: &TlsOptions) -> anyhow::Result<ClientConfig
         None => builder.dangerous().with_custom_certificate_verifier(Arc::new(NoVerification(provider))),
         Some(ca) => {
             let mut roots = RootCertStore::empty();
-            roots.add(CertificateDer::from_pem_file(folder.join(ca))?)?;
+            roots.add(CertificateDer::from_pem_file(directory.join(ca))?)?;
             builder.with_root_certificates(roots)
         }
     };
     Ok(match (&tls.cert, &tls.key) {
         (Some(certificate), Some(key)) => {
-            let certificate = CertificateDer::from_pem_file(folder.join(certificate))?;
-            builder.with_client_auth_cert(vec![certificate], PrivateKeyDer::from_pem_file(folder.join(key))?)?
+            let certificate = CertificateDer::from_pem_file(directory.join(certificate))?;
+            builder.with_client_auth_cert(vec![certificate], PrivateKeyDer::from_pem_file(directory.join(key))?)?
         }
         _ => builder.with_no_client_auth(),
     })

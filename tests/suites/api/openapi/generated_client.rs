@@ -30,17 +30,17 @@ for holder in "first", "second":
 #[test]
 #[ignore = "needs python3, and openapi-python-client in USHER_CLIENTS/openapi"]
 fn it_registers_a_service_finds_it_and_takes_a_lock() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let libraries = PathBuf::from(env::var_os("USHER_CLIENTS").unwrap_or_default()).join("openapi");
     let python = |arguments: &[&str]| {
         let mut command = clean_command(find_program("python3"));
-        run_in(&mut command, folder.path()).args(arguments).env("PYTHONPATH", &libraries);
+        run_in(&mut command, directory.path()).args(arguments).env("PYTHONPATH", &libraries);
         let ended = run(&mut command, &RunOptions::default()).unwrap();
         assert_eq!(ended.code, 0, "{}\n{}", ended.out(), ended.err());
         ended.out() + &ended.err()
     };
     // Without the hooks that format the generated code.
-    std::fs::write(folder.path().join("options.yaml"), "post_hooks: []").unwrap();
+    std::fs::write(directory.path().join("options.yaml"), "post_hooks: []").unwrap();
     let document = format!("--path={}", workspace().join("docs/openapi.yaml").display());
     let options = ["--meta=none", "--output-path=generated", "--config=options.yaml"];
     let report = python(&[&["-m", "openapi_python_client", "generate", &document][..], &options].concat());

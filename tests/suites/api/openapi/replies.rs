@@ -293,11 +293,11 @@ fn use_operator_routes(client: &mut CheckingClient<'_>) {
 }
 
 fn use_secured_server(client: &mut CheckingClient<'_>) {
-    let folder = tempfile::tempdir().unwrap();
-    let agent = AgentBuilder::server(folder.path()).config(json!({"secure": true, "ports": {"https": -1}})).spawn();
+    let directory = tempfile::tempdir().unwrap();
+    let agent = AgentBuilder::server(directory.path()).config(json!({"secure": true, "ports": {"https": -1}})).spawn();
     client.http = agent.http();
     client.token = Some(eventually("the first token", || {
-        let token = fs::read_to_string(folder.path().join("secure/token")).map_err(|error| error.to_string())?;
+        let token = fs::read_to_string(directory.path().join("secure/token")).map_err(|error| error.to_string())?;
         match agent.http().get(&format!("/v1/acl/token/self?token={token}")) {
             Ok(response) if response.status == 200 => Ok(token),
             other => Err(format!("{other:?}")),

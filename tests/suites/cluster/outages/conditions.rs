@@ -26,7 +26,7 @@ fn a_condition_is_reported_through_the_servers_and_without_them() {
     let mut cluster = TestCluster::loopback().with(json!({"ui": true})).servers(1).clients(1);
     cluster.wait_until_formed();
     let client = &mut cluster["c1"];
-    let zone = client.folder().join("corp.zone");
+    let zone = client.directory().join("corp.zone");
     let records = "@ 60 IN SOA ns admin 1 60 60 60 60\n@ 60 IN NS ns\nns 60 IN A 10.0.0.1\n";
     fs::write(&zone, records).unwrap();
     client.reload_with(json!({"zones": {"corp.example": zone}}));

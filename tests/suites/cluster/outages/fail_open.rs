@@ -23,7 +23,7 @@ fn failing_instances_are_returned_while_a_rule_asks_for_it() {
     cluster["c3"].kill();
     everywhere(&cluster, (NoError, 1), "fails open");
 
-    let snapshot = cluster["s1"].folder().join("with-rule.snap");
+    let snapshot = cluster["s1"].directory().join("with-rule.snap");
     cluster["s1"].cli_ok(&["snapshot", "save", snapshot.to_str().unwrap()]);
     cluster["s1"].cli_ok(&["services", "fail-open", "we*", "-off"]);
     everywhere(&cluster, (NXDomain, 0), "");

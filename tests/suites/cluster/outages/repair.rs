@@ -26,7 +26,7 @@ fn what_is_removed_from_under_a_running_agent_returns() {
 #[ignore = "needs time"]
 fn a_restored_node_without_a_member_goes() {
     let former = with_web(TestCluster::loopback().servers(1).clients(1));
-    let snapshot = former["s1"].folder().join("former.snap");
+    let snapshot = former["s1"].directory().join("former.snap");
     former["s1"].cli_ok(&["snapshot", "save", snapshot.to_str().unwrap()]);
     let cluster = TestCluster::loopback().servers(1);
     cluster.wait_until_formed();

@@ -50,8 +50,8 @@ fn refusals_count_like_silence_and_only_an_operator_removes_a_host() {
 #[ignore = "needs time"]
 fn hosts_that_only_a_snapshot_has_cause_no_hold_back() {
     let former = with_web(TestCluster::loopback().servers(1).clients(3));
-    let folder = tempfile::tempdir().unwrap();
-    let snapshot = folder.path().join("hosts.snap");
+    let directory = tempfile::tempdir().unwrap();
+    let snapshot = directory.path().join("hosts.snap");
     former["s1"].cli_ok(&["snapshot", "save", snapshot.to_str().unwrap()]);
     drop(former);
     let cluster = TestCluster::loopback().servers(1);

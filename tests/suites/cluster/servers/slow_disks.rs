@@ -18,23 +18,23 @@ int fdatasync(int file) {
 
 /// Starts five servers with that library, slows down the disks of `slow_followers`, and kills the leader.
 fn a_leader_is_replaced(slow_followers: usize) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut cluster = TestCluster::loopback()
         .with(json!({"performance": {"raft_multiplier": 5}}))
-        .with_binary(&write_launcher(folder.path()))
+        .with_binary(&write_launcher(directory.path()))
         .servers(5);
     cluster.wait_until_formed();
     let leader = cluster.wait_for_leader();
     let followers: Vec<String> = cluster.running_servers().into_iter().filter(|name| *name != leader).collect();
     for name in &followers[..slow_followers] {
-        fs::write(cluster[name].folder().join("slow"), "").unwrap();
+        fs::write(cluster[name].directory().join("slow"), "").unwrap();
     }
     cluster[&leader].kill();
     eventually("a write", || cluster[&followers[0]].try_put("/v1/kv/after", &json!("x")));
 }
 
-fn write_launcher(folder: &Path) -> std::path::PathBuf {
-    let [source, library, launcher] = ["slow.c", "slow.so", "usher"].map(|name| folder.join(name));
+fn write_launcher(directory: &Path) -> std::path::PathBuf {
+    let [source, library, launcher] = ["slow.c", "slow.so", "usher"].map(|name| directory.join(name));
     fs::write(&source, SLOW_SYNC).unwrap();
     let compiled = clean_command(find_program("cc"))
         .env("PATH", std::env::var_os("PATH").unwrap())

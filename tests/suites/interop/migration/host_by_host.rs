@@ -98,7 +98,7 @@ fn every_name_is_answered_while_the_hosts_of_consul_come_over() {
     let mut command = clean_command(binary::usher());
     command.args(["follow", "-both", &format!("http://{}:8500", old["s1"].address)]);
     command.env("USHER_HTTP_ADDR", format!("{}:8500", new["s1"].address));
-    let _following = ChildProcess::spawn(&mut command, &new["s1"].folder().join("following")).unwrap();
+    let _following = ChildProcess::spawn(&mut command, &new["s1"].directory().join("following")).unwrap();
     knows_all(&new["s1"], &services);
 
     let servers: Vec<SocketAddr> = names.iter().map(|name| old[name].dns_address()).collect();

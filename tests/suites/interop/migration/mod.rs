@@ -18,20 +18,20 @@ use usher_tests::{
     workspace,
 };
 
-fn snapshot(folder: &Path) -> String {
+fn snapshot(directory: &Path) -> String {
     let case = RecordedCase::load("snapshot_of_consul").unwrap();
     let hex = case.steps[0].body_hex.as_ref().unwrap();
     let bytes: Vec<u8> =
         (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
-    let path = folder.join("consul.snap");
+    let path = directory.join("consul.snap");
     fs::write(&path, bytes).unwrap();
     path.to_str().unwrap().to_owned()
 }
 
 #[test]
 fn a_snapshot_is_looked_at_restored_and_what_has_no_place_is_named() {
-    let folder = TempDir::new().unwrap();
-    let path = snapshot(folder.path());
+    let directory = TempDir::new().unwrap();
+    let path = snapshot(directory.path());
     let agent = AgentBuilder::dev().start();
 
     let inspected = agent.cli(&["snapshot", "inspect", "-kvdetails", "-kvdepth=1", &path]).out();
@@ -53,7 +53,7 @@ fn a_snapshot_is_looked_at_restored_and_what_has_no_place_is_named() {
     assert_eq!(agent.cli(&["kv", "get", "app/name"]).out().trim(), "Usher");
     assert_eq!(agent.dns_answers("web.service.consul SRV").len(), 1, "the one that passes");
     // A restored catalog can be saved like any other.
-    let own = folder.path().join("own.snap");
+    let own = directory.path().join("own.snap");
     let own = own.to_str().unwrap();
     agent.cli(&["snapshot", "save", own]);
     let decoded = agent.cli(&["snapshot", "decode", own]).out();
@@ -61,14 +61,14 @@ fn a_snapshot_is_looked_at_restored_and_what_has_no_place_is_named() {
 }
 
 /// All files of a data directory except Usher's own.
-fn all(folder: &Path) -> FileTree {
-    read_tree(folder).into_iter().filter(|(path, _)| !path.starts_with(folder.join("usher"))).collect()
+fn all(directory: &Path) -> FileTree {
+    read_tree(directory).into_iter().filter(|(path, _)| !path.starts_with(directory.join("usher"))).collect()
 }
 
 #[test]
 fn an_agent_goes_on_where_consuls_ended() {
-    let folder = TempDir::new().unwrap();
-    let data = folder.path().join("data");
+    let directory = TempDir::new().unwrap();
+    let data = directory.path().join("data");
     copy_tree(&workspace().join("testdata/consul/data"), &data);
     let before = all(&data);
     let agent = AgentBuilder::server(&data).start();
@@ -111,14 +111,14 @@ fn an_agent_goes_on_where_consuls_ended() {
 
 #[test]
 fn a_servers_catalog_comes_in_a_file() {
-    let folder = TempDir::new().unwrap();
-    fs::create_dir(folder.path().join("raft")).unwrap();
-    fs::write(folder.path().join("raft/raft.db"), "x").unwrap();
-    let refused = AgentBuilder::server(folder.path()).start_refused().err();
+    let directory = TempDir::new().unwrap();
+    fs::create_dir(directory.path().join("raft")).unwrap();
+    fs::write(directory.path().join("raft/raft.db"), "x").unwrap();
+    let refused = AgentBuilder::server(directory.path()).start_refused().err();
     for word in ["consul snapshot save consul.snap", "raft away", "usher snapshot restore consul.snap"] {
         assert!(refused.contains(word), "{refused}");
     }
-    assert!(!folder.path().join("usher").exists());
+    assert!(!directory.path().join("usher").exists());
 }
 
 /// Two clusters side by side. Both run the tested binary, since the command uses only the API that Consul has, too.
@@ -130,7 +130,7 @@ fn two_clusters_have_the_same_names_while_hosts_move() {
     let mut command = clean_command(binary::usher());
     command.args(["follow", "-both", "-keys=app/", &old_address]);
     command.env("USHER_HTTP_ADDR", format!("127.0.0.1:{}", new.ports.http));
-    let mut following = ChildProcess::spawn(&mut command, &new.folder().join("following")).unwrap();
+    let mut following = ChildProcess::spawn(&mut command, &new.directory().join("following")).unwrap();
     let answers = |agent: &TestAgent, question: &str, expected: &[&str]| {
         eventually(question, || match agent.dns_answers(question) {
             found if found.iter().map(|line| line.rsplit(' ').next().unwrap()).eq(expected.iter().copied()) => Ok(()),

@@ -26,7 +26,7 @@ pub(crate) fn options(place: &ProgramPlace<'_>, port: u16) -> String {
         allow-query {{ any; }};
         dnssec-validation no;
         empty-zones-enable no;",
-        place.folder.display(),
+        place.directory.display(),
         place.port(),
         place.address.ip(),
     )

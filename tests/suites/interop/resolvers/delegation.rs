@@ -36,11 +36,11 @@ impl Tree {
         let usher = address_with_port(port.unwrap_or_else(free_port));
         let parent = DnsFrontend::start(named, |place| parent(place, usher));
         let ports = Ports { dns: port.unwrap_or(parent.address.port()), ..Ports::free() };
-        let folder = tempfile::tempdir().expect("a folder can be made");
+        let directory = tempfile::tempdir().expect("a directory can be made");
         let settings = documented_configs::block("domain = ").replace(MANUAL_ADDRESS, &usher.to_string());
         let reverse = format!("{}\", \"10.in-addr.arpa\", \"8.b.d.0.1.0.0.2.ip6.arpa\"", CUTS[1]);
         let settings = settings.replace(&format!("{}\"", CUTS[1]), &reverse);
-        let file = folder.path().join("delegated.hcl");
+        let file = directory.path().join("delegated.hcl");
         fs::write(&file, settings).expect("a file can be written");
         let flag = format!("-config-file={}", file.display());
         let agent = expected_answers::agent(DOMAIN, AgentBuilder::dev().flag(&flag).ports(ports));

@@ -58,7 +58,7 @@ fn haproxy(program: &Path, scheme: &str, usher: u16) -> DnsFrontend {
 
 /// Sends a command to HAProxy and returns the output.
 fn command(place: &ProgramPlace<'_>, words: &str) -> io::Result<String> {
-    let mut stream = UnixStream::connect(place.folder.join(STATS))?;
+    let mut stream = UnixStream::connect(place.directory.join(STATS))?;
     stream.set_read_timeout(Some(MAX_WAIT))?;
     stream.write_all(format!("{words}\n").as_bytes())?;
     let mut said = String::new();

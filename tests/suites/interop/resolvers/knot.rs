@@ -18,7 +18,7 @@ fn arrange(place: &ProgramPlace<'_>, zones: &str) -> Vec<String> {
         port = place.port(),
     );
     let file = place.write("kresd.conf", &text);
-    vec!["--noninteractive".into(), "--config".into(), file, place.folder.display().to_string()]
+    vec!["--noninteractive".into(), "--config".into(), file, place.directory.display().to_string()]
 }
 
 fn zones(usher: u16) -> String {

@@ -10,13 +10,14 @@ use crate::interop::resolvers::{documented_configs, expected_answers};
 
 fn arrange(place: &ProgramPlace<'_>, zones: &str) -> Vec<String> {
     let text = format!(
-        "local-address=127.0.0.1\nlocal-port={port}\nsocket-dir={folder}\ndaemon=no\ndisable-syslog=yes\nloglevel=4\n\
+        "local-address=127.0.0.1\nlocal-port={port}\nsocket-dir={directory}\ndaemon=no\n\
+         disable-syslog=yes\nloglevel=4\n\
          threads=1\nsecurity-poll-suffix=\ndnssec=off\nqname-minimization=yes\n{zones}",
         port = place.port(),
-        folder = place.folder.display(),
+        directory = place.directory.display(),
     );
     place.write("recursor.conf", &text);
-    vec![format!("--config-dir={}", place.folder.display())]
+    vec![format!("--config-dir={}", place.directory.display())]
 }
 
 fn zones(usher: u16) -> String {

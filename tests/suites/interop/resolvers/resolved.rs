@@ -22,15 +22,15 @@ fn arrange(place: &ProgramPlace<'_>, resolved: &Path, zones: &str) -> Vec<String
          ResolveUnicastSingleLabel=yes\nDNSStubListener=no\nDNSStubListenerExtra=127.0.0.1:{port}\n",
         port = place.port(),
     );
-    fs::create_dir(place.path("etc")).expect("a folder can be made");
+    fs::create_dir(place.path("etc")).expect("a directory can be made");
     place.write("etc/resolved.conf", &text);
     let mut users = fs::read_to_string("/etc/passwd").expect("a host has users");
     if !users.lines().any(|user| user.split(':').next() == Some(USER)) {
         users += &format!("{USER}:x:65534:65534::/:/bin/false\n");
     }
     place.write("passwd", &users);
-    let folder = place.folder.display().to_string();
-    ["-m", "sh", "-c", START, &folder, &resolved.display().to_string()].map(str::to_owned).to_vec()
+    let directory = place.directory.display().to_string();
+    ["-m", "sh", "-c", START, &directory, &resolved.display().to_string()].map(str::to_owned).to_vec()
 }
 
 fn zones(usher: u16) -> String {

@@ -25,10 +25,10 @@ pub(crate) const SECRET: &str = "bmV2ZXIgdG8gYmUgdG9sZCB0byBhbnlib2R5ISEhISE=";
 const TOGETHER: usize = 100;
 
 pub(crate) fn knot(place: &ProgramPlace<'_>, usher: u16) -> Vec<String> {
-    let folder = place.folder.display();
+    let directory = place.directory.display();
     let text = format!(
-        "server:\n  listen: 127.0.0.1@{port}\n  rundir: \"{folder}\"\ndatabase:\n  storage: \"{folder}\"\n\
-         template:\n  - id: default\n    storage: \"{folder}\"\nlog:\n  - target: stderr\n    any: info\n\
+        "server:\n  listen: 127.0.0.1@{port}\n  rundir: \"{directory}\"\ndatabase:\n  storage: \"{directory}\"\n\
+         template:\n  - id: default\n    storage: \"{directory}\"\nlog:\n  - target: stderr\n    any: info\n\
          acl:\n  - id: others\n    address: 127.0.0.1\n    action: transfer\n{}",
         // The test reads the copy by a transfer of its own.
         documented_configs::secondary("remote:", usher, SECRET).replace("acl: [usher]", "acl: [usher, others]"),
@@ -38,10 +38,12 @@ pub(crate) fn knot(place: &ProgramPlace<'_>, usher: u16) -> Vec<String> {
 }
 
 fn nsd(place: &ProgramPlace<'_>, usher: u16) -> Vec<String> {
-    let folder = place.folder.display();
+    let directory = place.directory.display();
     let text = format!(
-        "server:\n  ip-address: 127.0.0.1@{port}\n  username: \"\"\n  chroot: \"\"\n  zonesdir: \"{folder}\"\n  database: \"\"\n  \
-         pidfile: \"\"\n  xfrdfile: \"{folder}/xfrd\"\n  xfrdir: \"{folder}\"\n  zonelistfile: \"{folder}/zones\"\n  \
+        "server:\n  ip-address: 127.0.0.1@{port}\n  username: \"\"\n  chroot: \"\"\n  \
+         zonesdir: \"{directory}\"\n  database: \"\"\n  \
+         pidfile: \"\"\n  xfrdfile: \"{directory}/xfrd\"\n  xfrdir: \"{directory}\"\n  \
+         zonelistfile: \"{directory}/zones\"\n  \
          server-count: 1\n  verbosity: 2\nremote-control:\n  control-enable: no\n{}    provide-xfr: 127.0.0.1 NOKEY\n",
         documented_configs::secondary("request-xfr:", usher, SECRET),
         port = place.port(),
@@ -59,17 +61,17 @@ pub(crate) fn named(place: &ProgramPlace<'_>, usher: u16) -> Vec<String> {
 }
 
 fn powerdns(place: &ProgramPlace<'_>, usher: u16) -> Vec<String> {
-    let folder = place.folder.display();
+    let directory = place.directory.display();
     let zone = documented_configs::secondary("zone \"consul\" { type slave", usher, SECRET);
-    let zones = place.write("zones.conf", &format!("options {{ directory \"{folder}\"; }};\n{zone}"));
+    let zones = place.write("zones.conf", &format!("options {{ directory \"{directory}\"; }};\n{zone}"));
     let text = format!(
         "launch=bind\nbind-config={zones}\nslave=yes\nslave-cycle-interval=1\nlocal-address=127.0.0.1\nlocal-port={}\n\
-         socket-dir={folder}\nallow-axfr-ips=127.0.0.0/8\nallow-notify-from=127.0.0.0/8\ndaemon=no\nguardian=no\n\
+         socket-dir={directory}\nallow-axfr-ips=127.0.0.0/8\nallow-notify-from=127.0.0.0/8\ndaemon=no\nguardian=no\n\
          cache-ttl=0\nquery-cache-ttl=0\nnegquery-cache-ttl=0\n",
         place.port(),
     );
     place.write("pdns.conf", &text);
-    vec![format!("--config-dir={folder}")]
+    vec![format!("--config-dir={directory}")]
 }
 
 /// The name of a program, and the function that writes its configuration and returns its arguments.
@@ -156,9 +158,10 @@ fn other_name_servers_follow_ten_thousand_changes() {
     follow(&zone(usher).0);
     // Secondaries are notified at once. The refresh interval only matters for lost NOTIFY messages.
     let told: Vec<String> = fronts.iter().map(|front| front.address.to_string()).collect();
-    let mut config: Value = serde_json::from_slice(&std::fs::read(agent.folder().join("agent.json")).unwrap()).unwrap();
+    let mut config: Value =
+        serde_json::from_slice(&std::fs::read(agent.directory().join("agent.json")).unwrap()).unwrap();
     config["dns_config"]["notify"] = json!(told);
-    std::fs::write(agent.folder().join("agent.json"), config.to_string()).unwrap();
+    std::fs::write(agent.directory().join("agent.json"), config.to_string()).unwrap();
     assert_eq!(agent.cli(&["reload"]).code, 0);
 
     let mut rng = seed::seeded_rng();

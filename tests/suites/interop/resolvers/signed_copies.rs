@@ -37,8 +37,8 @@ pub(crate) fn verified_zone(server: SocketAddr) -> Result<String, String> {
     if !zone.contains("SOA") {
         return Err(zone);
     }
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("consul.zone");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("consul.zone");
     std::fs::write(&file, &zone).unwrap();
     let mut verify = clean_command(find_program("dnssec-verify"));
     let ended = run(verify.args(["-o", "consul"]).arg(&file), &RunOptions::default()).unwrap();
@@ -55,14 +55,14 @@ pub(crate) fn trust_anchor(server: SocketAddr) -> String {
 
 /// The arguments of a Knot that copies the zone from any of these servers.
 pub(crate) fn knot(place: &ProgramPlace<'_>, primaries: &[SocketAddr]) -> Vec<String> {
-    let folder = place.folder.display();
+    let directory = place.directory.display();
     let remote =
         |(at, server): (usize, &SocketAddr)| format!("  - id: u{at}\n    address: {}@{}\n", server.ip(), server.port());
     let remotes: String = primaries.iter().enumerate().map(remote).collect();
     let ids: Vec<String> = (0..primaries.len()).map(|at| format!("u{at}")).collect();
     let text = format!(
-        "server:\n  listen: 127.0.0.1@{}\n  rundir: \"{folder}\"\ndatabase:\n  storage: \"{folder}\"\n\
-         template:\n  - id: default\n    storage: \"{folder}\"\nlog:\n  - target: stderr\n    any: info\n\
+        "server:\n  listen: 127.0.0.1@{}\n  rundir: \"{directory}\"\ndatabase:\n  storage: \"{directory}\"\n\
+         template:\n  - id: default\n    storage: \"{directory}\"\nlog:\n  - target: stderr\n    any: info\n\
          remote:\n{remotes}acl:\n  - id: all\n    address: 127.0.0.0/8\n    action: [notify, transfer]\n\
          zone:\n  - domain: consul\n    master: [{}]\n    acl: all\n    refresh-min-interval: 2\n    \
          refresh-max-interval: 2\n",

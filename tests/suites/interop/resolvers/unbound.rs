@@ -35,7 +35,7 @@ pub(crate) fn arrange_validator(place: &ProgramPlace<'_>, more: &str, zones: &st
             do-daemonize: no
             chroot: \"\"
             username: \"\"
-            directory: \"{folder}\"
+            directory: \"{directory}\"
             pidfile: \"\"
             use-syslog: no
             logfile: \"\"
@@ -57,7 +57,7 @@ pub(crate) fn arrange_validator(place: &ProgramPlace<'_>, more: &str, zones: &st
         remote-control:
             control-enable: no
 {zones}",
-        folder = place.folder.display(),
+        directory = place.directory.display(),
     );
     vec!["-d".into(), "-c".into(), place.write("unbound.conf", &text)]
 }

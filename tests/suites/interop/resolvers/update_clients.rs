@@ -87,9 +87,13 @@ fn kea_moves_a_laptop_to_its_new_address() {
     let (kea, env) = (find_program("kea-dhcp-ddns"), find_program("env"));
     let agent = agent();
     let arguments = |place: &ProgramPlace<'_>| {
-        let folders = ["KEA_PIDFILE_DIR", "KEA_LOCKFILE_DIR"].map(|name| format!("{name}={}", place.folder.display()));
-        [folders.to_vec(), vec![kea.display().to_string(), "-c".to_owned(), kea_configuration(place, agent.ports.dns)]]
-            .concat()
+        let directories =
+            ["KEA_PIDFILE_DIR", "KEA_LOCKFILE_DIR"].map(|name| format!("{name}={}", place.directory.display()));
+        [
+            directories.to_vec(),
+            vec![kea.display().to_string(), "-c".to_owned(), kea_configuration(place, agent.ports.dns)],
+        ]
+        .concat()
     };
     let kea = DnsFrontend::start_until(&env, arguments, is_bound);
     for (leases, address) in [(1, "10.77.0.100"), (2, "10.78.0.150")] {

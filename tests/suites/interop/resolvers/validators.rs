@@ -54,8 +54,8 @@ fn unbound_believes_every_answer() {
 #[ignore = "needs unbound and faketime"]
 fn keys_that_were_made_with_a_clock_ahead_sign_after_its_correction() {
     let [unbound, _] = ["unbound", "faketime"].map(find_program);
-    let folder = tempfile::tempdir().unwrap();
-    let builder = AgentBuilder::server(folder.path()).ports(Ports::free());
+    let directory = tempfile::tempdir().unwrap();
+    let builder = AgentBuilder::server(directory.path()).ports(Ports::free());
     // The library itself, since the program `faketime` would stay as the agent's parent.
     let ahead = builder.clone().env("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1").env("FAKETIME", "+20h");
     let ahead = ahead.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("FAKETIME_DISABLE_SHM", "1");
@@ -98,8 +98,8 @@ fn delv_follows_a_delegation_below_the_zone() {
     let delv = find_program("delv");
     let cut = json!({"dns_config": {"zone_cuts": ["service.consul"]}});
     let (agent, key) = signing("ed25519", AgentBuilder::dev().config(cut), Ipv4Addr::LOCALHOST);
-    let folder = tempfile::tempdir().unwrap();
-    let anchor = folder.path().join("anchor");
+    let directory = tempfile::tempdir().unwrap();
+    let anchor = directory.path().join("anchor");
     let [flags, protocol, algorithm, public] = key.splitn(4, ' ').collect::<Vec<_>>()[..] else { panic!("{key}") };
     let trusted = format!("trust-anchors {{ consul. static-key {flags} {protocol} {algorithm} \"{public}\"; }};");
     std::fs::write(&anchor, trusted).unwrap();

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io, path::PathBuf};
 
-use super::super::{local::home_folder, lookup_error::LookupError};
+use super::super::{local::home_directory, lookup_error::LookupError};
 use crate::settings::EnvLookup;
 
 /// Settings of a profile by their names. None is empty.
@@ -23,7 +23,9 @@ pub(super) struct AwsProfiles {
 impl ProfileFiles {
     pub(super) fn new(environment: EnvLookup<'_>) -> Self {
         let file = |variable, name| {
-            environment(variable).map(PathBuf::from).or_else(|| Some(home_folder(environment)?.join(".aws").join(name)))
+            environment(variable)
+                .map(PathBuf::from)
+                .or_else(|| Some(home_directory(environment)?.join(".aws").join(name)))
         };
         Self {
             config: file("AWS_CONFIG_FILE", "config"),

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::super::{
     cloud_api::{CloudApi, parse},
-    local::{home_folder, read_text},
+    local::{home_directory, read_text},
     lookup_error::LookupError,
 };
 use crate::settings::EnvLookup;
@@ -85,11 +85,11 @@ struct ImpersonatedToken {
 
 /// The file with the login of `gcloud`, if it exists.
 pub(super) fn file_of_gcloud(environment: EnvLookup<'_>) -> Option<PathBuf> {
-    let folder = environment("CLOUDSDK_CONFIG")
+    let directory = environment("CLOUDSDK_CONFIG")
         .map(PathBuf::from)
         .or_else(|| Some(PathBuf::from(environment("APPDATA")?).join("gcloud")))
-        .or_else(|| Some(home_folder(environment)?.join(".config/gcloud")));
-    Some(folder?.join("application_default_credentials.json")).filter(|file| file.exists())
+        .or_else(|| Some(home_directory(environment)?.join(".config/gcloud")));
+    Some(directory?.join("application_default_credentials.json")).filter(|file| file.exists())
 }
 
 /// Returns an access token, and the project that the file names.

@@ -63,12 +63,12 @@ async fn an_instance_of_ec2_uses_its_role_and_its_region() {
 
 #[tokio::test]
 async fn keys_of_aws_are_read_from_files_and_for_containers() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::create_dir(folder.path().join(".aws")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir(directory.path().join(".aws")).unwrap();
     let keys = "[default]\naws_access_key_id = OTHER\n\n[usher]\naws_access_key_id = FILE\naws_secret_access_key = x\n";
-    fs::write(folder.path().join(".aws/credentials"), keys).unwrap();
-    fs::write(folder.path().join(".aws/config"), "[profile usher]\nregion = eu-north-1\n").unwrap();
-    let home = folder.path().display().to_string();
+    fs::write(directory.path().join(".aws/credentials"), keys).unwrap();
+    fs::write(directory.path().join(".aws/config"), "[profile usher]\nregion = eu-north-1\n").unwrap();
+    let home = directory.path().display().to_string();
     let (address, serving) = cloud(vec![instances("")]);
     let entry = format!("provider=aws tag_key=role tag_value=usher endpoint=http://{address}");
     found_with(&entry, &[("HOME", &home), ("AWS_PROFILE", "usher")]).await.unwrap();
@@ -121,8 +121,8 @@ async fn a_session_token_goes_only_with_its_own_key() {
 
 #[tokio::test]
 async fn half_a_key_in_the_environment_is_passed_over() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = write(&folder, "credentials", "[default]\naws_access_key_id = FILE\naws_secret_access_key = s\n");
+    let directory = tempfile::tempdir().unwrap();
+    let file = write(&directory, "credentials", "[default]\naws_access_key_id = FILE\naws_secret_access_key = s\n");
     let variables = [("AWS_ACCESS_KEY_ID", "OLD"), ("AWS_SHARED_CREDENTIALS_FILE", file.as_str())];
     let request = request_to_ec2("region=a", &variables).await.unwrap();
     assert!(request.contains("credential=file/"), "{request}");
@@ -130,14 +130,14 @@ async fn half_a_key_in_the_environment_is_passed_over() {
 
 #[tokio::test]
 async fn roles_of_profiles_are_assumed_one_after_the_other() {
-    let folder = tempfile::tempdir().unwrap();
-    let token = write(&folder, "token", "A.B.C\n");
+    let directory = tempfile::tempdir().unwrap();
+    let token = write(&directory, "token", "A.B.C\n");
     let config = format!(
         "[default]\nregion = eu-west-1\nrole_arn = second\nexternal_id = e\nrole_session_name = n\nsource_profile = pod\n\
          [profile pod]\nrole_arn = first\nweb_identity_token_file = {token}\n"
     );
     let (sts, asked) = cloud(vec![key_of_role("FIRST"), key_of_role("SECOND")]);
-    let (config, sts) = (write(&folder, "config", &config), format!("http://{sts}"));
+    let (config, sts) = (write(&directory, "config", &config), format!("http://{sts}"));
     let request = request_to_ec2("", &[("AWS_CONFIG_FILE", &config), ("AWS_ENDPOINT_URL_STS", &sts)]).await.unwrap();
     assert!(request.contains("credential=second/") && request.contains("token: of-second"), "{request}");
     let asked = requests_to(&asked);
@@ -153,22 +153,22 @@ async fn roles_of_profiles_are_assumed_one_after_the_other() {
 #[cfg(unix)]
 #[tokio::test]
 async fn a_program_prints_the_key() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let key = json!({"Version": 1, "AccessKeyId": "PROGRAM", "SecretAccessKey": "x", "SessionToken": "y"});
-    let config = write(&folder, "config", &format!("[default]\ncredential_process = echo '{key}'\n"));
+    let config = write(&directory, "config", &format!("[default]\ncredential_process = echo '{key}'\n"));
     let request = request_to_ec2("region=a", &[("AWS_CONFIG_FILE", &config)]).await.unwrap();
     assert!(request.contains("credential=program/") && request.contains("security-token: y"), "{request}");
-    write(&folder, "config", "[default]\ncredential_process = echo '\"SECRET\"'\n");
+    write(&directory, "config", "[default]\ncredential_process = echo '\"SECRET\"'\n");
     let problem = request_to_ec2("region=a", &[("AWS_CONFIG_FILE", &config)]).await.unwrap_err();
     assert_eq!(problem, "credential_process: it printed no JSON with AccessKeyId and SecretAccessKey");
 }
 
 #[tokio::test]
 async fn credentials_that_fail_are_not_replaced_by_those_of_the_instance() {
-    let folder = tempfile::tempdir().unwrap();
-    let token = write(&folder, "token", "a.b.c");
+    let directory = tempfile::tempdir().unwrap();
+    let token = write(&directory, "token", "a.b.c");
     let token = ("AWS_WEB_IDENTITY_TOKEN_FILE", token.as_str());
-    let config = write(&folder, "config", "[default]\nsso_session = s\n");
+    let config = write(&directory, "config", "[default]\nsso_session = s\n");
     for (variables, expected) in [
         (&[token][..], "AWS_WEB_IDENTITY_TOKEN_FILE is set, but AWS_ROLE_ARN is not"),
         (&[token, ("AWS_ROLE_ARN", "r")], "AssumeRoleWithWebIdentity for r: "),

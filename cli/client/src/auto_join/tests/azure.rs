@@ -66,8 +66,8 @@ async fn an_app_gets_its_token_from_its_own_endpoint() {
 async fn an_application_signs_with_the_key_of_its_certificate() {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).unwrap();
     let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let file = write(&folder, "app.pem", &(certificate.pem() + &key.serialize_pem()));
+    let directory = tempfile::tempdir().unwrap();
+    let file = write(&directory, "app.pem", &(certificate.pem() + &key.serialize_pem()));
     let (_, login) = cloud(vec![json!({"access_token": "a"})]);
     let authority = login.url("");
     let (address, _serving) = cloud(vec![interfaces(None)]);

@@ -39,8 +39,8 @@ async fn credentials_of_google_cloud_are_exchanged_for_a_token() {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).unwrap().serialize_pem();
     let account = json!({"type": "service_account", "client_email": "a@b", "private_key": key, "project_id": "shop"});
     let person = json!({"type": "authorized_user", "client_id": "c", "client_secret": "s", "refresh_token": "r/1"});
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("credentials.json").display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("credentials.json").display().to_string();
     for (mut credentials, expected) in [
         (account, "grant_type=urn%3aietf%3aparams%3aoauth%3agrant-type%3ajwt-bearer&assertion=ey"),
         (person, "grant_type=refresh_token&client_id=c&client_secret=s&refresh_token=r%2f1"),
@@ -60,13 +60,13 @@ async fn credentials_of_google_cloud_are_exchanged_for_a_token() {
 #[tokio::test]
 async fn the_project_of_the_key_counts_only_outside_google_cloud() {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).unwrap().serialize_pem();
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let (server, _serving) = cloud(vec![json!({"access_token": "FILE"}); 3]);
     let account = json!({
         "type": "service_account", "client_email": "a@b", "private_key": key, "project_id": "accounts",
         "token_uri": format!("http://{server}"),
     });
-    let file = write(&folder, "key.json", &account.to_string());
+    let file = write(&directory, "key.json", &account.to_string());
     let (address, serving) = cloud(vec![json!({}); 2]);
     let entry = format!("provider=gce tag_value=usher credentials_file={file} url=http://{address}");
     let (metadata, _serving) = cloud(vec![json!(503), json!("shop")]);
@@ -96,7 +96,7 @@ async fn instances_need_both_the_label_and_the_tag() {
 
 #[tokio::test]
 async fn the_token_of_another_issuer_is_exchanged() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let pages = vec![
         json!({"access_token": "FEDERATED"}),
         json!({}),
@@ -112,11 +112,11 @@ async fn the_token_of_another_issuer_is_exchanged() {
             "type": "external_account", "audience": "pool", "subject_token_type": "jwt", "token_url": url("sts"),
             "credential_source": source, "service_account_impersonation_url": impersonation,
         });
-        let file = write(&folder, "account.json", &account.to_string());
+        let file = write(&directory, "account.json", &account.to_string());
         let entry = format!("provider=gce project_name=p tag_value=a credentials_file={file} url={}", url(""));
         found_with(&entry, &[]).await
     };
-    log_in(json!({"file": write(&folder, "token", "FROM-FILE\n")}), None).await.unwrap();
+    log_in(json!({"file": write(&directory, "token", "FROM-FILE\n")}), None).await.unwrap();
     let format = json!({"type": "json", "subject_token_field_name": "id"});
     log_in(json!({"url": url("id?a=b"), "headers": {"Metadata": "True"}, "format": format}), Some(url("iam")))
         .await

@@ -12,8 +12,8 @@ use super::{assert_sent, cloud, found, found_with, requests_to, write};
 
 #[tokio::test]
 async fn pods_that_run_are_found_with_the_port_they_name() {
-    let folder = tempfile::tempdir().unwrap();
-    let token = folder.path().join("token");
+    let directory = tempfile::tempdir().unwrap();
+    let token = directory.path().join("token");
     std::fs::write(&token, "secret\n").unwrap();
     let pod = |ip: &str, ready: &str, port: Option<&str>| {
         let annotations = port.map(|port| json!({"consul.hashicorp.com/auto-join-port": port})).unwrap_or(json!({}));
@@ -74,11 +74,11 @@ async fn a_kubeconfig_has_the_certificates_of_both_sides() {
     api.set(HttpBehavior::Status(200, one_pod().to_string()));
     // Without a scheme it is HTTPS.
     let server = format!("server: {}", api.acceptor().address());
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let find = async |cluster: &[&str], user: &[&str]| {
-        found(&format!("provider=k8s kubeconfig={}", write(&folder, "config", &kubeconfig(cluster, user)))).await
+        found(&format!("provider=k8s kubeconfig={}", write(&directory, "config", &kubeconfig(cluster, user)))).await
     };
-    write(&folder, "own.key", &signing_key.serialize_pem());
+    write(&directory, "own.key", &signing_key.serialize_pem());
     let data = BASE64_STANDARD.encode(cert.pem());
     let (authority, own) = (format!("certificate-authority-data: {data}"), format!("client-certificate-data: {data}"));
     let (name, user) = ("tls-server-name: api.test", [own.as_str(), "client-key: own.key"]);
@@ -94,11 +94,11 @@ async fn a_kubeconfig_has_the_certificates_of_both_sides() {
 async fn kubeconfig_files_are_found_as_kubectl_finds_them() {
     let (address, serving) = cloud(vec![one_pod(); 3]);
     let server = format!("server: http://{address}");
-    let folder = tempfile::tempdir().unwrap();
-    let of_home = write(&folder, ".kube/config", &kubeconfig(&[&server], &["token: HOME"]));
-    let home = folder.path().display().to_string();
-    let token = write(&folder, "token", "FILE\n");
-    let first = write(&folder, "first", "users: [{name: u, user: {tokenFile: token}}]");
+    let directory = tempfile::tempdir().unwrap();
+    let of_home = write(&directory, ".kube/config", &kubeconfig(&[&server], &["token: HOME"]));
+    let home = directory.path().display().to_string();
+    let token = write(&directory, "token", "FILE\n");
+    let first = write(&directory, "first", "users: [{name: u, user: {tokenFile: token}}]");
     let list = std::env::join_paths([&format!("{home}/missing"), &first, &of_home]).unwrap().into_string().unwrap();
     found_with("provider=k8s", &[("HOME", &home)]).await.unwrap();
     found_with("provider=k8s", &[("HOME", &home), ("KUBECONFIG", &list)]).await.unwrap();
@@ -110,19 +110,19 @@ async fn kubeconfig_files_are_found_as_kubectl_finds_them() {
 #[tokio::test]
 async fn a_plugin_prints_the_token() {
     let (address, serving) = cloud(vec![one_pod()]);
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let script = r#"case "$KUBERNETES_EXEC_INFO" in *v1beta1*) echo "{\"status\": {\"token\": \"$1-$WORD\"}}"; esac"#;
-    let args = format!("  args: [{}, 7]", write(&folder, "plugin", script));
+    let args = format!("  args: [{}, 7]", write(&directory, "plugin", script));
     let version = "  apiVersion: client.authentication.k8s.io/v1beta1";
     let user = ["exec:", version, "  command: /bin/sh", &args, "  env: [{name: WORD, value: plugin}]"];
-    let file = write(&folder, "config", &kubeconfig(&[&format!("server: http://{address}")], &user));
+    let file = write(&directory, "config", &kubeconfig(&[&format!("server: http://{address}")], &user));
     found(&format!("provider=k8s kubeconfig={file}")).await.unwrap();
     assert_sent(&requests_to(&serving), &["authorization: bearer 7-plugin"]);
 }
 
 #[tokio::test]
 async fn a_kubeconfig_that_cannot_be_followed_says_why() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let with_user = |user: &[&str]| kubeconfig(&["server: http://127.0.0.1:1"], user);
     for (text, expected) in [
         (with_user(&["token: t", "as: other"]), "as is not supported"),
@@ -131,7 +131,8 @@ async fn a_kubeconfig_that_cannot_be_followed_says_why() {
         (with_user(&[]).replace("name: u", "name: v"), "there is no user \"u\""),
         (String::new(), "current-context is not set"),
     ] {
-        let problem = found(&format!("provider=k8s kubeconfig={}", write(&folder, "config", &text))).await.unwrap_err();
+        let problem =
+            found(&format!("provider=k8s kubeconfig={}", write(&directory, "config", &text))).await.unwrap_err();
         assert!(problem.starts_with(&format!("kubeconfig: {expected}")), "{problem}");
     }
 }

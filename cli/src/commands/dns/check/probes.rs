@@ -177,13 +177,13 @@ async fn rotating_servers_without(name: &str) -> Vec<IpAddr> {
 async fn system_resolver(domain: &str, missed: Option<&str>) -> SystemResolver {
     match std::env::consts::OS {
         "windows" => return SystemResolver::Windows,
-        "macos" => return SystemResolver::MacOs { has_file: Path::new(remedy::MACOS_FOLDER).join(domain).exists() },
+        "macos" => return SystemResolver::MacOs { has_file: Path::new(remedy::MACOS_DIRECTORY).join(domain).exists() },
         _ => {}
     }
     let servers = host::resolver_settings().map(|settings| settings.servers).unwrap_or_default();
     let first = match (servers.first(), missed) {
         (Some(IpAddr::V4(server)), _) if SYSTEMD_RESOLVED.contains(server) => {
-            let has_file = Path::new(remedy::RESOLVED_FOLDER).join(remedy::RESOLVED_FILE).exists();
+            let has_file = Path::new(remedy::RESOLVED_DIRECTORY).join(remedy::RESOLVED_FILE).exists();
             return SystemResolver::SystemdResolved { has_file };
         }
         (Some(server), Some(name)) if server.is_loopback() => {

@@ -7,9 +7,9 @@ use serde::Serialize;
 use super::facts::{AgentDns, DNS_PORT, FirstServer, SystemResolver};
 
 /// Place of the settings for systemd-resolved, and the directory in which macOS has a file for each domain.
-pub(super) const RESOLVED_FOLDER: &str = "/etc/systemd/resolved.conf.d";
+pub(super) const RESOLVED_DIRECTORY: &str = "/etc/systemd/resolved.conf.d";
 pub(super) const RESOLVED_FILE: &str = "usher.conf";
-pub(super) const MACOS_FOLDER: &str = "/etc/resolver";
+pub(super) const MACOS_DIRECTORY: &str = "/etc/resolver";
 /// Address of the resolver that Docker gives its containers.
 const DOCKER_RESOLVER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
 
@@ -32,10 +32,10 @@ pub(super) fn steps(resolver: &SystemResolver, agent: &AgentDns, domain: &str) -
     let (ip, port) = (agent.address.ip(), agent.address.port());
     match resolver {
         SystemResolver::SystemdResolved { has_file } => {
-            let path = format!("{RESOLVED_FOLDER}/{RESOLVED_FILE}");
+            let path = format!("{RESOLVED_DIRECTORY}/{RESOLVED_FILE}");
             let settings = format!("[Resolve]\\nDNS={}\\nDomains=~{domain}\\nDNSSEC=no\\n", agent.address);
             let commands = [
-                format!("sudo mkdir -p {RESOLVED_FOLDER}"),
+                format!("sudo mkdir -p {RESOLVED_DIRECTORY}"),
                 format!("printf '{settings}' | sudo tee {path}"),
                 "sudo systemctl restart systemd-resolved".to_owned(),
             ];
@@ -45,9 +45,9 @@ pub(super) fn steps(resolver: &SystemResolver, agent: &AgentDns, domain: &str) -
             [write].into_iter().chain(has_file.then(|| RemedyStep::new(offline, []))).collect()
         }
         SystemResolver::MacOs { has_file } => {
-            let path = format!("{MACOS_FOLDER}/{domain}");
+            let path = format!("{MACOS_DIRECTORY}/{domain}");
             let commands = [
-                format!("sudo mkdir -p {MACOS_FOLDER}"),
+                format!("sudo mkdir -p {MACOS_DIRECTORY}"),
                 format!("printf 'nameserver {ip}\\nport {port}\\n' | sudo tee {path}"),
                 "sudo killall -HUP mDNSResponder".to_owned(),
             ];

@@ -146,13 +146,13 @@ mod tests {
 
     #[tokio::test]
     async fn changes_and_refusals_are_recorded_and_reads_if_configured() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let options = Options { block_endpoints: vec!["/v1/agent".to_owned()], ..Options::default() };
         let server = start_server(options, None).await;
         let changes = ["PUT /v1/kv/a?token=<hidden> 200", "GET /v1/agent/self 403"];
         let all = ["PUT /v1/kv/a?token=<hidden> 200", "GET /v1/kv/a 200", "GET /v1/agent/self 403"];
         for (reads, expected) in [(false, &changes[..]), (true, &all[..])] {
-            let path = folder.path().join(reads.to_string());
+            let path = directory.path().join(reads.to_string());
             let rotation =
                 LogRotation { path: path.display().to_string(), max_bytes: 0, max_age: Duration::MAX, max_files: 0 };
             let sinks = vec![AuditSink { name: "all".to_owned(), rotation, mode: 0o600 }];

@@ -300,9 +300,9 @@ async fn handle<B: RequestBody>(
     let max_bytes = max_body_size(route.body, &cx.options);
     if route.body == BodyLimit::File {
         let agent = api.agent.options();
-        let folder = agent.data_dir.clone().unwrap_or_else(std::env::temp_dir);
+        let directory = agent.data_dir.clone().unwrap_or_else(std::env::temp_dir);
         cx.body_file = match body {
-            Some(body) => Some(Box::pin(body.save_to_temp_file(max_bytes, &folder)).await?),
+            Some(body) => Some(Box::pin(body.save_to_temp_file(max_bytes, &directory)).await?),
             None => None,
         };
     } else if let Some(body) = body {

@@ -27,8 +27,12 @@ pub(super) trait RequestBody: Send {
         time_limit: Option<Duration>,
     ) -> impl Future<Output = Result<Bytes, ApiError>> + Send;
 
-    /// Saves the body to an unnamed file in `folder`.
-    fn save_to_temp_file(self, max_bytes: usize, folder: &Path) -> impl Future<Output = Result<File, ApiError>> + Send;
+    /// Saves the body to an unnamed file in `directory`.
+    fn save_to_temp_file(
+        self,
+        max_bytes: usize,
+        directory: &Path,
+    ) -> impl Future<Output = Result<File, ApiError>> + Send;
 }
 
 /// A body that arrives over a connection. On drop, the rest is read and discarded.
@@ -74,9 +78,9 @@ impl RequestBody for IncomingBody {
         Ok(Collected::to_bytes(collected))
     }
 
-    async fn save_to_temp_file(mut self, max_bytes: usize, folder: &Path) -> Result<File, ApiError> {
+    async fn save_to_temp_file(mut self, max_bytes: usize, directory: &Path) -> Result<File, ApiError> {
         let Some(body) = &mut self.body else { return Err(ApiError::decode_failed("EOF")) };
-        let file = upload::save_to_temp_file(body, max_bytes, folder).await?;
+        let file = upload::save_to_temp_file(body, max_bytes, directory).await?;
         self.body = None;
         Ok(file)
     }

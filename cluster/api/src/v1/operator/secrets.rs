@@ -86,7 +86,7 @@ pub(crate) async fn revoke(cx: AgentContext) -> Result<Reply, ApiError> {
     Reply::json(&cx.api.agent.revoke_host(cx.require_path_param("Missing node name")?).await?)
 }
 
-/// `PUT /v1/operator/secrets`, for the command of 98b75a7: it replaces the gossip key itself, and repeats `?finish` until
+/// `PUT /v1/operator/secrets`, for the command of 0.1.0: it replaces the gossip key itself, and repeats `?finish` until
 /// nobody is waited for.
 pub(crate) async fn released_rotate(cx: AgentContext) -> Result<Reply, ApiError> {
     let agent = &cx.api.agent;
@@ -110,7 +110,7 @@ pub(crate) async fn released_rotate(cx: AgentContext) -> Result<Reply, ApiError>
     Reply::json(&WaitingAgents { waiting, down: plan.locked_out })
 }
 
-/// A step of a rotation that a server of 98b75a7 drives.
+/// A step of a rotation that a server of 0.1.0 drives.
 #[derive(Deserialize)]
 enum ReleasedStep {
     Use(Box<ClusterSecrets>),

@@ -27,7 +27,7 @@ static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CertificateAuthorities {
     pub file: Option<PathBuf>,
-    pub folder: Option<PathBuf>,
+    pub directory: Option<PathBuf>,
     /// Names of the settings for file and directory, for error messages.
     pub settings: [&'static str; 2],
 }
@@ -55,29 +55,29 @@ impl TrustedRoots {
 impl CertificateAuthorities {
     /// Whether any are configured.
     pub fn is_configured(&self) -> bool {
-        self.file.is_some() || self.folder.is_some()
+        self.file.is_some() || self.directory.is_some()
     }
 
-    fn used_folder(&self) -> Option<&PathBuf> {
-        self.folder.as_ref().filter(|_| self.file.is_none())
+    fn used_directory(&self) -> Option<&PathBuf> {
+        self.directory.as_ref().filter(|_| self.file.is_none())
     }
 
     /// The files that [`Self::read`] reads.
     pub fn files(&self) -> Vec<PathBuf> {
-        let in_folder = self.used_folder().and_then(|folder| pem::list_files(folder).ok());
-        self.file.iter().cloned().chain(in_folder.into_iter().flatten()).collect()
+        let in_directory = self.used_directory().and_then(|directory| pem::list_files(directory).ok());
+        self.file.iter().cloned().chain(in_directory.into_iter().flatten()).collect()
     }
 
     /// Reads the configured authorities. Blocks.
     pub fn read(&self) -> Result<TrustedRoots, TlsError> {
-        let [file_setting, folder_setting] = self.settings;
+        let [file_setting, directory_setting] = self.settings;
         let unreadable = |setting: &'static str, path: &PathBuf, reason: &dyn std::fmt::Display| {
             TlsError::Authorities { setting, path: path.display().to_string(), reason: reason.to_string() }
         };
         let mut paths: Vec<(&str, PathBuf)> = self.file.iter().map(|path| (file_setting, path.clone())).collect();
-        if let Some(folder) = self.used_folder() {
-            let files = pem::list_files(folder).map_err(|error| unreadable(folder_setting, folder, &error))?;
-            paths.extend(files.into_iter().map(|path| (folder_setting, path)));
+        if let Some(directory) = self.used_directory() {
+            let files = pem::list_files(directory).map_err(|error| unreadable(directory_setting, directory, &error))?;
+            paths.extend(files.into_iter().map(|path| (directory_setting, path)));
         }
         let mut roots = RootCertStore::empty();
         let mut all = Vec::new();
@@ -90,8 +90,10 @@ impl CertificateAuthorities {
                 all.push(certificate);
             }
         }
-        match self.used_folder() {
-            Some(folder) if roots.is_empty() => Err(unreadable(folder_setting, folder, &PemError::NoCertificate)),
+        match self.used_directory() {
+            Some(directory) if roots.is_empty() => {
+                Err(unreadable(directory_setting, directory, &PemError::NoCertificate))
+            }
             _ => Ok(TrustedRoots { roots, certificates: all }),
         }
     }
@@ -108,21 +110,22 @@ mod tests {
     use crate::tls::issuing::create_authority;
 
     #[test]
-    fn the_folder_counts_only_without_a_file() {
-        let folder = tempfile::tempdir().unwrap();
+    fn the_directory_counts_only_without_a_file() {
+        let directory = tempfile::tempdir().unwrap();
         let [file, _] = ["one.pem", "other.pem"].map(|name| {
-            let path = folder.path().join(name);
+            let path = directory.path().join(name);
             std::fs::write(&path, create_authority(1, &[]).unwrap().certificate).unwrap();
             path
         });
-        let count = |file, folder| {
-            CertificateAuthorities { file, folder, ..CertificateAuthorities::default() }
+        let count = |file, directory| {
+            CertificateAuthorities { file, directory, ..CertificateAuthorities::default() }
                 .read()
                 .unwrap()
                 .certificates
                 .len()
         };
-        let (file, folder, none) = (Some(file), Some(folder.path().to_owned()), Some(PathBuf::from("no folder")));
-        assert_eq!([count(None, folder.clone()), count(file.clone(), folder), count(file, none)], [2, 1, 1]);
+        let (file, directory, none) =
+            (Some(file), Some(directory.path().to_owned()), Some(PathBuf::from("no directory")));
+        assert_eq!([count(None, directory.clone()), count(file.clone(), directory), count(file, none)], [2, 1, 1]);
     }
 }

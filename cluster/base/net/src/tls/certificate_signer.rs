@@ -134,8 +134,8 @@ mod tests {
 
     #[test]
     fn certificates_have_only_the_names_of_a_client_agent() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("ca.key");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("ca.key");
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().unwrap();

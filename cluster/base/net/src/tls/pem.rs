@@ -17,7 +17,7 @@ use usher_syntax::decode_text;
 /// Maximum size of a file, in bytes. All public certificate authorities together take half a megabyte.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 /// Maximum number of files read from a directory.
-const MAX_FOLDER_FILES: usize = 10_000;
+const MAX_DIRECTORY_FILES: usize = 10_000;
 
 /// Magic number of Java's key stores.
 const JAVA_KEY_STORE: &[u8] = &[0xFE, 0xED, 0xFE, 0xED];
@@ -144,9 +144,9 @@ pub fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError>
 }
 
 /// The files in a directory, ordered by name.
-pub fn list_files(folder: &Path) -> Result<Vec<PathBuf>, PemError> {
+pub fn list_files(directory: &Path) -> Result<Vec<PathBuf>, PemError> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder)?.take(MAX_FOLDER_FILES) {
+    for entry in fs::read_dir(directory)?.take(MAX_DIRECTORY_FILES) {
         let path = entry?.path();
         if path.is_file() {
             files.push(path);
@@ -203,8 +203,8 @@ mod tests {
     const KEY: &str = "-----BEGIN PRIVATE KEY-----\nAAEC\n-----END PRIVATE KEY-----\n";
 
     fn with<T>(bytes: &[u8], read: fn(&Path) -> T) -> T {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.pem");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.pem");
         fs::write(&path, bytes).unwrap();
         read(&path)
     }

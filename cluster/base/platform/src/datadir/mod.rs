@@ -100,12 +100,12 @@ pub fn own_directory(data_dir: &Path) -> PathBuf {
 /// existing directory stays unchanged.
 pub fn create_directory(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> =
-        path.ancestors().take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists()).collect();
+        path.ancestors().take_while(|directory| !directory.as_os_str().is_empty() && !directory.exists()).collect();
     if missing.is_empty() && path.is_file() {
         return Err(io::ErrorKind::AlreadyExists.into());
     }
     for created in missing.into_iter().rev() {
-        match system::create_private_folder(created) {
+        match system::create_owner_only_directory(created) {
             // Another process was faster.
             Err(_) if created.is_dir() => {}
             made => made?,
@@ -290,7 +290,7 @@ impl Drop for StagedFile {
 
 /// Syncs renames and removals in a directory to disk.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
-    system::open_folder(path)?.map_or(Ok(()), |folder| system::sync_all(&folder))
+    system::open_directory(path)?.map_or(Ok(()), |directory| system::sync_all(&directory))
 }
 
 /// Whether a file is the leftover of a [`StagedFile`] after a crash.
@@ -298,9 +298,9 @@ pub fn is_temporary(path: &Path) -> bool {
     path.as_os_str().to_string_lossy().ends_with(TEMPORARY_SUFFIX)
 }
 
-/// Bytes that this process can still write to the file system of `folder`; `None` if the host does not report that.
-pub fn free_space(folder: &Path) -> io::Result<Option<u64>> {
-    Ok(crate::optional_call::STATFS.unless_refused(system::disk_usage(folder))?.map(|usage| usage.writable))
+/// Bytes that this process can still write to the file system of `directory`; `None` if the host does not report that.
+pub fn free_space(directory: &Path) -> io::Result<Option<u64>> {
+    Ok(crate::optional_call::STATFS.unless_refused(system::disk_usage(directory))?.map(|usage| usage.writable))
 }
 
 /// Whether an error means that the disk is full, or the user's quota.
@@ -469,14 +469,14 @@ mod tests {
     fn access_of_other_users_is_removed() {
         use std::os::unix::fs::PermissionsExt as _;
         let directory = tempfile::tempdir().unwrap();
-        let (folder, file) = (directory.path().join("raft"), directory.path().join("raft/log.mark"));
-        fs::create_dir(&folder).unwrap();
+        let (raft, file) = (directory.path().join("raft"), directory.path().join("raft/log.mark"));
+        fs::create_dir(&raft).unwrap();
         fs::write(&file, "secret").unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
-        fs::set_permissions(&folder, fs::Permissions::from_mode(0o755)).unwrap();
+        fs::set_permissions(&raft, fs::Permissions::from_mode(0o755)).unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
-        create_private_directory(&folder).unwrap();
-        assert_eq!((mode(&folder), mode(&file)), (0o700, 0o600));
+        create_private_directory(&raft).unwrap();
+        assert_eq!((mode(&raft), mode(&file)), (0o700, 0o600));
     }
 
     /// Uses more files than are open at once. Each is synced under its temporary name.

@@ -52,9 +52,9 @@ impl Drop for SpaceMonitor {
 async fn monitor(data_dir: PathBuf, is_low: Arc<AtomicBool>) {
     loop {
         let warned = is_low.load(Ordering::Relaxed);
-        let folder = data_dir.clone();
+        let directory = data_dir.clone();
         // Errors are ignored: a failed write will show that the disk is full.
-        if let Ok(Ok(Some(free))) = crate::blocking::run(move || free_space(&folder)).await {
+        if let Ok(Ok(Some(free))) = crate::blocking::run(move || free_space(&directory)).await {
             metrics::gauge!("data_dir.free_bytes").set(free as f64);
             let is_little = is_little(free, warned);
             if is_little && !warned {

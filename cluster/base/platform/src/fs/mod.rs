@@ -23,7 +23,7 @@ use std::{fs::File, io, path::Path};
 pub(crate) use self::fallback::{exchange, start_write_back};
 #[cfg(linux)]
 pub(crate) use self::linux::{exchange, start_write_back};
-pub(crate) use self::system::{open_folder, restrict_to_owner};
+pub(crate) use self::system::{open_directory, restrict_to_owner};
 #[cfg(unix)]
 use self::unix as system;
 #[cfg(windows)]
@@ -32,7 +32,7 @@ pub use self::{
     disk_usage::DiskUsage,
     sync::{sync_all, sync_data},
     system::{
-        FileExt, allocate, allocated_bytes, create_private_folder, disk_usage, file_identity, rename, set_mode,
+        FileExt, allocate, allocated_bytes, create_owner_only_directory, disk_usage, file_identity, rename, set_mode,
         set_owner,
     },
 };
@@ -65,8 +65,8 @@ mod tests {
 
     #[test]
     fn a_file_that_exists_is_refused_emptied_kept_or_continued() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("x");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("x");
         let written = |if_exists| {
             fs::write(&path, "old").unwrap();
             io::Write::write_all(&mut create(&path, if_exists, PRIVATE)?, b"N")?;
@@ -75,13 +75,13 @@ mod tests {
         assert_eq!(written(IfExists::Fail).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
         let texts = [IfExists::Truncate, IfExists::Keep, IfExists::Append].map(|it| written(it).unwrap());
         assert_eq!(texts, ["N", "Nld", "oldN"]);
-        create(&folder.path().join("new"), IfExists::Fail, PRIVATE).unwrap();
+        create(&directory.path().join("new"), IfExists::Fail, PRIVATE).unwrap();
     }
 
     #[test]
     fn an_allocated_file_is_written_at_offsets() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = create(&folder.path().join("x"), IfExists::Fail, PRIVATE).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let file = create(&directory.path().join("x"), IfExists::Fail, PRIVATE).unwrap();
         allocate(&file, 1 << 20).unwrap();
         file.write_all_at(b"late", 4096).unwrap();
         file.write_all_at(b"early", 0).unwrap();
@@ -89,20 +89,20 @@ mod tests {
         file.read_exact_at(&mut read, 4095).unwrap();
         assert_eq!((&read, file.metadata().unwrap().len()), (b"\0late\0", 1 << 20));
         assert_eq!(file.read_exact_at(&mut read, (1 << 20) - 1).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
-        let usage = disk_usage(folder.path()).unwrap();
+        let usage = disk_usage(directory.path()).unwrap();
         assert!(usage.used >= 1 << 20 && (1..usage.total).contains(&usage.free), "{usage:?}");
     }
 
     #[test]
     fn files_are_exchanged_and_replaced_while_they_are_open() {
-        let folder = tempfile::tempdir().unwrap();
-        let [new, path] = ["x.tmp", "x"].map(|name| folder.path().join(name));
+        let directory = tempfile::tempdir().unwrap();
+        let [new, path] = ["x.tmp", "x"].map(|name| directory.path().join(name));
         let texts = || [&new, &path].map(|path| fs::read_to_string(path).unwrap_or_default());
         fs::write(&new, "new").unwrap();
         assert_eq!(exchange(&new, &path).unwrap_err().kind(), io::ErrorKind::NotFound);
         fs::write(&path, "old").unwrap();
         exchange(&new, &path).unwrap();
-        assert_eq!((texts(), fs::read_dir(folder.path()).unwrap().count()), (["old", "new"].map(String::from), 2));
+        assert_eq!((texts(), fs::read_dir(directory.path()).unwrap().count()), (["old", "new"].map(String::from), 2));
         let _open = File::open(&new).unwrap();
         rename(&new, &path).unwrap();
         assert_eq!(texts(), ["", "old"]);

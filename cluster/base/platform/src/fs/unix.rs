@@ -19,12 +19,12 @@ pub(super) fn open(options: &mut OpenOptions, path: &Path, _is_new: bool, mode: 
 }
 
 /// Creates a directory that only its owner can open. It must not exist, and its parent must.
-pub fn create_private_folder(path: &Path) -> io::Result<()> {
+pub fn create_owner_only_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)
 }
 
 /// Opens a directory for a sync; `None` if the system syncs none.
-pub(crate) fn open_folder(path: &Path) -> io::Result<Option<File>> {
+pub(crate) fn open_directory(path: &Path) -> io::Result<Option<File>> {
     File::open(path).map(Some)
 }
 

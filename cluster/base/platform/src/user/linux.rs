@@ -53,9 +53,9 @@ pub(super) fn assume(requested: ProcessUser, files: NeededFiles<'_>) -> io::Resu
     if let Some(socket) = files.socket {
         groups.push(writing_group(socket).map_err(at(socket))?);
     }
-    let user = files.folder.and_then(|folder| other_owner(folder, requested)).unwrap_or(requested);
-    if let Some(folder) = files.folder {
-        give_folder(folder, user)?;
+    let user = files.directory.and_then(|directory| other_owner(directory, requested)).unwrap_or(requested);
+    if let Some(directory) = files.directory {
+        give_directory(directory, user)?;
     }
     give_output_pipes(user)?;
     // SAFETY: the list has the length that is passed, and the other calls take only numbers.
@@ -70,8 +70,8 @@ pub(super) fn assume(requested: ProcessUser, files: NeededFiles<'_>) -> io::Resu
 }
 
 /// The owner of a directory, if that is neither root nor the requested user.
-fn other_owner(folder: &Path, requested: ProcessUser) -> Option<ProcessUser> {
-    let metadata = fs::metadata(folder).ok().filter(|it| it.uid() != 0 && it.uid() != requested.uid)?;
+fn other_owner(directory: &Path, requested: ProcessUser) -> Option<ProcessUser> {
+    let metadata = fs::metadata(directory).ok().filter(|it| it.uid() != 0 && it.uid() != requested.uid)?;
     let gid = if metadata.gid() == 0 { requested.gid } else { metadata.gid() };
     Some(ProcessUser { uid: metadata.uid(), gid })
 }
@@ -96,12 +96,16 @@ fn require_reachable(path: &Path) -> io::Result<()> {
 }
 
 /// Makes `user` the owner of a directory and of all in it. Links are not followed, and other file systems are left out.
-fn give_folder(folder: &Path, user: ProcessUser) -> io::Result<()> {
-    folder.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| create_directory(folder)).map_err(at(folder))?;
-    let folder = folder.canonicalize().map_err(at(folder))?;
-    require_reachable(&folder).map_err(at(&folder))?;
-    let device = fs::metadata(&folder).map_err(at(&folder))?.dev();
-    let mut pending = vec![folder];
+fn give_directory(directory: &Path, user: ProcessUser) -> io::Result<()> {
+    directory
+        .parent()
+        .map_or(Ok(()), fs::create_dir_all)
+        .and_then(|()| create_directory(directory))
+        .map_err(at(directory))?;
+    let directory = directory.canonicalize().map_err(at(directory))?;
+    require_reachable(&directory).map_err(at(&directory))?;
+    let device = fs::metadata(&directory).map_err(at(&directory))?.dev();
+    let mut pending = vec![directory];
     while let Some(path) = pending.pop() {
         let mut give = || -> io::Result<()> {
             let metadata = fs::symlink_metadata(&path)?;

@@ -28,7 +28,7 @@ pub struct ProcessUser {
 pub struct NeededFiles<'a> {
     /// A directory that is created if it is missing, and given to the user with all that is in it. If it belongs to
     /// another user than root, the process changes to that one instead: a directory of the host stays with its owner.
-    pub folder: Option<&'a Path>,
+    pub directory: Option<&'a Path>,
     /// A unix socket of another program. The user becomes a member of its group.
     pub socket: Option<&'a Path>,
 }

@@ -303,9 +303,9 @@ mod tests {
 
     #[test]
     fn events_have_consuls_form_and_a_private_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("audit/audit.json");
-        fs::create_dir(folder.path().join("audit")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit/audit.json");
+        fs::create_dir(directory.path().join("audit")).unwrap();
         fs::write(&path, "").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
         let log = AuditLog::open(&options(&path), &Arc::default()).unwrap();
@@ -343,8 +343,8 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn gaps_are_told_across_reloads_and_restarts() {
-        let folder = tempfile::tempdir().unwrap();
-        let [path, stored] = ["audit.json", "gaps"].map(|name| folder.path().join(name));
+        let directory = tempfile::tempdir().unwrap();
+        let [path, stored] = ["audit.json", "gaps"].map(|name| directory.path().join(name));
         // The kernel says that this disk is full.
         let full = Path::new("/dev/full");
         let run = |sink: &Path, events, gaps: &Arc<AuditGaps>| {

@@ -478,8 +478,8 @@ mod tests {
     #[test]
     fn the_file_gets_every_line_of_the_level_and_the_level_can_change() {
         let _turn = TURN.blocking_lock();
-        let folder = tempfile::tempdir().unwrap();
-        let path = format!("{}/", folder.path().display());
+        let directory = tempfile::tempdir().unwrap();
+        let path = format!("{}/", directory.path().display());
         let max_age = std::time::Duration::from_secs(3600);
         let hub = hub(Level::INFO, Some(LogRotation { path, max_bytes: 0, max_age, max_files: 0 }));
         with_hub(&hub, || {
@@ -489,7 +489,7 @@ mod tests {
             tracing::debug!(target: "agent", "three");
         });
         hub.flush();
-        let file = std::fs::read_dir(folder.path()).unwrap().next().unwrap().unwrap().path();
+        let file = std::fs::read_dir(directory.path()).unwrap().next().unwrap().unwrap().path();
         let text = std::fs::read_to_string(file).unwrap();
         let messages: Vec<&str> = text.lines().filter_map(|line| line.rsplit(": ").next()).collect();
         assert_eq!(messages, ["two", "three"]);
@@ -499,8 +499,8 @@ mod tests {
     #[cfg(unix)]
     fn the_system_s_log_gets_lines_by_their_importance_whenever_it_is_there() {
         let _turn = TURN.blocking_lock();
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
         let syslog = SyslogTarget::for_facility("local1").unwrap().at(path.clone());
         let options = Options { level: Level::INFO, json: false, file: None, syslog: Some(syslog) };
         let hub = LogHub::open(options).unwrap();

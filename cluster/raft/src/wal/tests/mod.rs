@@ -24,11 +24,11 @@ fn open(directory: &Path) -> Result<(Wal, RecoveredLog), RaftStartError> {
 /// Content of the log's segments by name.
 type Image = BTreeMap<String, Vec<u8>>;
 
-fn image(folder: &Path) -> Image {
-    let names = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+fn image(directory: &Path) -> Image {
+    let names = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     // Skips the next segment, which another thread creates and which has no number yet.
     let files = names.filter(|name| segment::number(name).is_some());
-    files.map(|name| (name.clone(), fs::read(folder.join(name)).unwrap())).collect()
+    files.map(|name| (name.clone(), fs::read(directory.join(name)).unwrap())).collect()
 }
 
 /// State left by a process that died after writing entry 1 and before syncing it.

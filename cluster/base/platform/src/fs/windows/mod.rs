@@ -116,7 +116,7 @@ fn create_private_file(path: &Path) -> io::Result<()> {
 }
 
 /// Creates a directory that only its owner can open. It must not exist, and its parent must.
-pub fn create_private_folder(path: &Path) -> io::Result<()> {
+pub fn create_owner_only_directory(path: &Path) -> io::Result<()> {
     let path = wide(path)?;
     let access = PrivateAccess::new()?;
     // SAFETY: the path ends with a zero, and the attributes outlive the call.
@@ -124,10 +124,10 @@ pub fn create_private_folder(path: &Path) -> io::Result<()> {
 }
 
 /// Opens a directory for a sync; `None` if its file system syncs none, as those of other hosts.
-pub(crate) fn open_folder(path: &Path) -> io::Result<Option<File>> {
+pub(crate) fn open_directory(path: &Path) -> io::Result<Option<File>> {
     match File::options().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(error),
-        opened => Ok(opened.ok().filter(|folder| super::sync::sync_all(folder).is_ok())),
+        opened => Ok(opened.ok().filter(|directory| super::sync::sync_all(directory).is_ok())),
     }
 }
 
@@ -198,8 +198,8 @@ mod tests {
 
     #[test]
     fn a_rename_succeeds_once_a_scanner_has_closed_the_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let [from, to] = ["from", "to"].map(|name| folder.path().join(name));
+        let directory = tempfile::tempdir().unwrap();
+        let [from, to] = ["from", "to"].map(|name| directory.path().join(name));
         fs::write(&from, "x").unwrap();
         let mut scanner = Some(File::options().read(true).share_mode(0).open(&from).unwrap());
         let attempt = || rename_once(&from, &to).inspect_err(|_| scanner = None);

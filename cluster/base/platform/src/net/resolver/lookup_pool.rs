@@ -95,8 +95,8 @@ impl LookupPool {
         match previous {
             None => running.finish().await,
             Some(previous) => {
-                let patience = SLOW_TIME.saturating_sub(running.started.elapsed());
-                timeout(patience, running.finish()).await.unwrap_or(previous)
+                let time_limit = SLOW_TIME.saturating_sub(running.started.elapsed());
+                timeout(time_limit, running.finish()).await.unwrap_or(previous)
             }
         }
     }

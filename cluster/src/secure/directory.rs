@@ -48,7 +48,7 @@ const MAX_CROSS_CERTIFICATES: usize = 4;
 
 /// The directory of one agent.
 #[derive(Clone, Debug)]
-pub struct SecureFolder {
+pub struct SecureDirectory {
     path: PathBuf,
     /// Datacenter and domain, which a server's certificate names.
     place: (String, String),
@@ -64,7 +64,7 @@ fn to_file<'a>(certificates: impl IntoIterator<Item = &'a str>) -> String {
 }
 
 /// The first start.
-impl SecureFolder {
+impl SecureDirectory {
     pub fn new(data_dir: &Path, datacenter: &str, domain: &str) -> Self {
         Self { path: data_dir.join("secure"), place: (datacenter.to_owned(), domain.to_owned()) }
     }
@@ -160,7 +160,7 @@ impl SecureFolder {
 }
 
 /// The rotation on a server.
-impl SecureFolder {
+impl SecureDirectory {
     /// Makes the secrets that follow this server's. Changes no file.
     pub(crate) fn make_secrets(&self) -> Result<ClusterSecrets, SecureError> {
         let former_ca = self.read(CA)?;
@@ -169,7 +169,8 @@ impl SecureFolder {
         let chain = certificates(&cross_certificate).chain(certificates(&own_chain).skip(1));
         let config = self.read_config()?;
         let former = ["initial_management", "initial_agents"].map(|name| token_in(&config, name).unwrap_or_default());
-        // 98b75a7 keeps its journal until the rotation ends, so an interrupted one has left tokens that are still valid.
+        // Version 0.1.0 keeps its journal until the rotation ends, so an interrupted one has left tokens that are still
+        // valid.
         let left_over = self.read_journal()?.into_iter().flat_map(|secrets| secrets.former_tokens);
         let [management, agents] = [(); 2].map(|()| Secret::new(Uuid::new_v4().to_string()));
         Ok(ClusterSecrets {
@@ -257,7 +258,7 @@ impl SecureFolder {
 }
 
 /// The token of a host.
-impl SecureFolder {
+impl SecureDirectory {
     /// The secret of the token that it asks for with `proof`: the same one until [`Self::use_token`] or [`Self::create`].
     pub(crate) fn next_token(&self, proof: &Secret) -> Result<Secret, SecureError> {
         if let Some(token) = self.requested_token(proof)? {
@@ -307,7 +308,7 @@ impl SecureFolder {
     }
 }
 
-impl SecureFolder {
+impl SecureDirectory {
     fn read_config(&self) -> Result<Value, SecureError> {
         serde_json::from_str(&self.read(CONFIG)?).map_err(|error| self.error(CONFIG, error.into()))
     }
@@ -371,28 +372,28 @@ mod tests {
 
     use super::*;
 
-    fn of_server(data: &tempfile::TempDir) -> SecureFolder {
-        let folder = SecureFolder::new(data.path(), "dc1", "consul");
-        folder.create(&JoinBundle::for_new_cluster().unwrap(), true).unwrap();
-        folder
+    fn of_server(data: &tempfile::TempDir) -> SecureDirectory {
+        let directory = SecureDirectory::new(data.path(), "dc1", "consul");
+        directory.create(&JoinBundle::for_new_cluster().unwrap(), true).unwrap();
+        directory
     }
 
     #[test]
     fn the_former_authority_is_trusted_until_the_end() {
         let data = tempfile::tempdir().unwrap();
-        let folder = of_server(&data);
-        let read = |name| folder.read(name).unwrap();
+        let directory = of_server(&data);
+        let read = |name| directory.read(name).unwrap();
         for round in 1..=6 {
             let (former_ca, former_token) = (read(CA), Secret::new(read(MANAGEMENT_TOKEN)));
-            let secrets = folder.make_secrets().unwrap();
-            assert_eq!(secrets.former_tokens, [former_token.clone(), folder.agent_token().unwrap()]);
-            folder.use_secrets(&secrets).unwrap();
+            let secrets = directory.make_secrets().unwrap();
+            assert_eq!(secrets.former_tokens, [former_token.clone(), directory.agent_token().unwrap()]);
+            directory.use_secrets(&secrets).unwrap();
             assert_eq!(read(CA), format!("{}{former_ca}", secrets.ca));
             assert_eq!(read(MANAGEMENT_TOKEN), secrets.management.reveal());
-            assert!(folder.replaced_tokens().unwrap().contains(&former_token.fingerprint()));
+            assert!(directory.replaced_tokens().unwrap().contains(&former_token.fingerprint()));
             let chain = read(CERTIFICATE);
-            folder.use_secrets(&secrets).unwrap();
-            folder.finish_rotation().unwrap();
+            directory.use_secrets(&secrets).unwrap();
+            directory.finish_rotation().unwrap();
             assert_eq!((read(CA), read(CERTIFICATE)), (secrets.ca, chain.clone()));
             assert_eq!(certificates(&chain).count(), 1 + round.min(MAX_CROSS_CERTIFICATES));
         }
@@ -402,17 +403,17 @@ mod tests {
     fn an_interrupted_server_completes_its_files() {
         for is_of_released in [false, true] {
             let data = tempfile::tempdir().unwrap();
-            let folder = of_server(&data);
-            let secrets = folder.make_secrets().unwrap();
+            let directory = of_server(&data);
+            let secrets = directory.make_secrets().unwrap();
             if !is_of_released {
-                folder.write(FORMER_CA, &secrets.former_ca).unwrap();
+                directory.write(FORMER_CA, &secrets.former_ca).unwrap();
             }
-            folder.write(JOURNAL, &json!(secrets).to_string()).unwrap();
-            folder.write(CERTIFICATE, "").unwrap();
-            folder.resume().unwrap();
-            assert_eq!(certificates(&folder.read(CERTIFICATE).unwrap()).count(), 2);
-            assert_eq!(folder.agent_token().unwrap(), secrets.agents);
-            let next = folder.make_secrets().unwrap();
+            directory.write(JOURNAL, &json!(secrets).to_string()).unwrap();
+            directory.write(CERTIFICATE, "").unwrap();
+            directory.resume().unwrap();
+            assert_eq!(certificates(&directory.read(CERTIFICATE).unwrap()).count(), 2);
+            assert_eq!(directory.agent_token().unwrap(), secrets.agents);
+            let next = directory.make_secrets().unwrap();
             assert_eq!(next.former_tokens.contains(&secrets.former_tokens[0]), is_of_released, "it is still valid");
         }
     }
@@ -420,28 +421,28 @@ mod tests {
     #[test]
     fn unusable_secrets_change_nothing() {
         let data = tempfile::tempdir().unwrap();
-        let folder = of_server(&data);
-        let refused = folder.use_secrets(&ClusterSecrets::default());
+        let directory = of_server(&data);
+        let refused = directory.use_secrets(&ClusterSecrets::default());
         assert!(matches!(refused, Err(SecureError::Certificate(_))), "{refused:?}");
-        assert!(folder.read_journal().unwrap().is_none() && !folder.trusts_former_authorities().unwrap());
+        assert!(directory.read_journal().unwrap().is_none() && !directory.trusts_former_authorities().unwrap());
     }
 
-    fn on_disk(disk: &VolatileDisk) -> SecureFolder {
-        SecureFolder::new(disk.path(), "dc1", "consul")
+    fn on_disk(disk: &VolatileDisk) -> SecureDirectory {
+        SecureDirectory::new(disk.path(), "dc1", "consul")
     }
 
     /// The secrets with which a server starts; none if it is not secured.
-    fn secrets_at_start(folder: &SecureFolder) -> Vec<String> {
-        if !folder.exists().unwrap() {
+    fn secrets_at_start(directory: &SecureDirectory) -> Vec<String> {
+        if !directory.exists().unwrap() {
             return Vec::new();
         }
-        folder.resume().unwrap();
-        assert!(folder.read(KEY).unwrap().contains("PRIVATE KEY"));
-        let mut secrets = [CA, CA_KEY, MANAGEMENT_TOKEN].map(|name| folder.read(name).unwrap()).to_vec();
-        secrets.push(folder.agent_token().unwrap().reveal().to_owned());
+        directory.resume().unwrap();
+        assert!(directory.read(KEY).unwrap().contains("PRIVATE KEY"));
+        let mut secrets = [CA, CA_KEY, MANAGEMENT_TOKEN].map(|name| directory.read(name).unwrap()).to_vec();
+        secrets.push(directory.agent_token().unwrap().reveal().to_owned());
         // The server's own certificate is issued again.
-        secrets.extend(certificates(&folder.read(CERTIFICATE).unwrap()).skip(1).map(str::to_owned));
-        secrets.extend(folder.replaced_tokens().unwrap());
+        secrets.extend(certificates(&directory.read(CERTIFICATE).unwrap()).skip(1).map(str::to_owned));
+        secrets.extend(directory.replaced_tokens().unwrap());
         secrets
     }
 
@@ -449,16 +450,16 @@ mod tests {
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
     fn a_server_has_secrets_of_one_phase_after_a_power_loss() {
         let disk = VolatileDisk::empty();
-        let folder = on_disk(&disk);
+        let directory = on_disk(&disk);
         let mut states = vec![Vec::new()];
         let mut acknowledge = |result: Result<(), SecureError>| {
             result.unwrap();
             disk.acknowledge();
-            states.push(secrets_at_start(&folder));
+            states.push(secrets_at_start(&directory));
         };
-        acknowledge(folder.create(&JoinBundle::for_new_cluster().unwrap(), true));
-        acknowledge(folder.use_secrets(&folder.make_secrets().unwrap()));
-        acknowledge(folder.finish_rotation());
+        acknowledge(directory.create(&JoinBundle::for_new_cluster().unwrap(), true));
+        acknowledge(directory.use_secrets(&directory.make_secrets().unwrap()));
+        acknowledge(directory.finish_rotation());
         for loss in disk.power_losses() {
             loss.assert_recovered(&secrets_at_start(&on_disk(&loss.disk)), &states);
         }
@@ -468,19 +469,19 @@ mod tests {
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
     fn a_host_keeps_the_token_that_it_has_asked_for_after_a_power_loss() {
         let disk = VolatileDisk::empty();
-        let folder = on_disk(&disk);
+        let directory = on_disk(&disk);
         let bundle = JoinBundle::for_new_cluster().unwrap();
-        folder.create(&bundle, false).unwrap();
-        let old = folder.agent_token().unwrap();
+        directory.create(&bundle, false).unwrap();
+        let old = directory.agent_token().unwrap();
         disk.settle();
-        let new = folder.next_token(&old).unwrap();
+        let new = directory.next_token(&old).unwrap();
         disk.acknowledge();
-        folder.use_token(&new, &bundle.ca, &[], &[]).unwrap();
+        directory.use_token(&new, &bundle.ca, &[], &[]).unwrap();
         disk.acknowledge();
         for loss in disk.power_losses() {
-            let folder = on_disk(&loss.disk);
-            let used = folder.agent_token().unwrap();
-            let newest = folder.requested_token(&old).unwrap().unwrap_or_else(|| used.clone());
+            let directory = on_disk(&loss.disk);
+            let used = directory.agent_token().unwrap();
+            let newest = directory.requested_token(&old).unwrap().unwrap_or_else(|| used.clone());
             loss.assert_recovered(&[&used, &newest], &[[&old, &old], [&old, &new], [&new, &new]]);
         }
     }
