@@ -4,6 +4,9 @@
 //!   session ─► acquire ─► start the program ─► exit, loss of the lock, or a signal ─► release ─► cleanup
 //!      └─ renewed in the background
 //! ```
+//!
+//! The holder gives up before another client can acquire the lock. When its session may have expired, the child is killed
+//! within 5 s, while others wait for the lock delay of 15 s.
 
 use std::{
     io::{self, IsTerminal as _},

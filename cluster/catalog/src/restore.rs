@@ -7,6 +7,9 @@
 //!
 //! Every step can be repeated, so a client that does not know the outcome of one sends it again. Raft snapshots contain the
 //! staged pieces as they were received.
+//!
+//! Afterwards an offset is added to the log's indexes: those that clients see must never decrease, and Raft's cannot jump
+//! ahead.
 
 use std::sync::Arc;
 

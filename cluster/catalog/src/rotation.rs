@@ -6,6 +6,8 @@
 //! ```
 //!
 //! A rotation of the gossip keys alone begins with the phase `Gossip`. Users' snapshots do not have this table.
+//!
+//! It has the new secrets, so a server that was down finds what it has missed. Every server has them on its disk anyway.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

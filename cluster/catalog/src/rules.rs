@@ -1,6 +1,9 @@
 //! Selects the rule that decides. An exact rule wins over every prefix and a longer prefix over a shorter one, whatever
 //! their access levels. Among rules for the same name `deny` wins, else the highest level. Without a matching rule the
 //! default policy applies.
+//!
+//! Each policy is compiled once, and a token's rules are cached until it, its roles or its policies change. So a query
+//! costs the same as without ACLs.
 
 use std::{
     collections::{BTreeSet, HashMap},

@@ -5,6 +5,10 @@
 //! | by an operator's `join` | always |
 //! | by its configuration | unless it brings live servers of another cluster; a server that does is admitted where all servers are lost |
 //! | because it remembers this address | if it is of this cluster, or of none |
+//!
+//! Only first contact needs a check, since later messages name a process. An agent sends its joins one at a time. The
+//! cluster's id is not in every message: agents of earlier releases read all messages, and a cluster may be rebuilt with
+//! another id.
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 

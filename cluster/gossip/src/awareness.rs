@@ -1,5 +1,7 @@
 //! Local health awareness (Lifeguard): a member whose own event loop runs late, or whose suspicions are refuted, raises
 //! its health score, and with it its probe and suspicion timeouts.
+//!
+//! With fixed timeouts a slow host would declare others failed by mistake.
 
 use std::time::Duration;
 

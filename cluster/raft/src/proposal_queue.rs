@@ -3,6 +3,8 @@
 //! Much of a write's cost is that of its batch: a round of openraft's core, a sync, a new version of the catalog. But the
 //! runtime runs a task as soon as it is woken, so the core would get each proposal alone, while other requests wait to be
 //! read. This queue lets those run first. It has no timer, and a lone proposal bypasses it.
+//!
+//! Waiting for the batch before would leave CPUs idle, and a Raft core that yields between writes would delay its ticks.
 
 use std::sync::Arc;
 

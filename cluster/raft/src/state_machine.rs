@@ -3,6 +3,9 @@
 //! A batch of entries makes one new version of the catalog, published before any proposer gets its response: a client
 //! that had its write acknowledged can read it. The state is in memory; after a restart it is rebuilt from the newest
 //! snapshot and the log. The effect of a command is the catalog's matter.
+//!
+//! Raft's runtime has one worker, which is handed to another thread while a large batch is applied. Each write would wake
+//! a second one, which costs a tenth more CPU time.
 
 use std::{
     io, iter,

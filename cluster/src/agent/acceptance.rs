@@ -10,6 +10,9 @@
 //! | without access control | every agent |
 //! | with it | an agent without a token, and one whose token it knows |
 //! | that is restored from a snapshot | every agent that it lets connect: a token that it lacks is revoked |
+//!
+//! An empty catalog would deny every name and every token. Without access control only the operator knows that a restore
+//! follows, and says so with `await_restore`.
 
 use std::{sync::Arc, time::Duration};
 

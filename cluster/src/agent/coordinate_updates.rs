@@ -6,6 +6,9 @@
 //! ```
 //!
 //! A lost report is not repeated: the next one replaces it.
+//!
+//! A node whose coordinates change constantly is written less and less often, unless they have moved by a full round-trip
+//! time. So the log hardly grows.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

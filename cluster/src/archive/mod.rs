@@ -8,6 +8,8 @@
 //! `state.bin` has the format of Raft's own snapshots; Consul's format can be read, too (`consul`). Neither direction
 //! holds the whole archive in memory: writing reads from an immutable version of the catalog, restoring from the file.
 //! All calls block.
+//!
+//! `meta.json` has a version that Consul's servers refuse: they would crash on a state that they cannot read.
 
 mod consul;
 mod read;

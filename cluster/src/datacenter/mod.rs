@@ -11,6 +11,9 @@
 //! - `shared_copies`: a server's copies of it for callers with their own tokens.
 //!
 //! Each remote datacenter has a catalog of its own. None of its data enters the local one.
+//!
+//! Servers that gossip has as failed are contacted if there are no others: gossip may notice half a minute late that a
+//! link is back.
 
 mod known_servers;
 mod remote_datacenter;

@@ -1,5 +1,8 @@
 //! Ends the tokens of hosts that have left or were pruned. Each gets a return ticket, so one that was only stopped comes
 //! back by itself, and those that are gone permanently leave nothing behind.
+//!
+//! A token ends an hour after its host has left, so that a restart of the agent needs no write, and works without a
+//! leader.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

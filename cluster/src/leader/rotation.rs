@@ -1,4 +1,7 @@
 //! Takes a rotation of secrets through its phases. Every step can be repeated, so a new leader goes on where the catalog is.
+//!
+//! The operator's command ends a rotation, and the leader only a minute later: the command's token ends with it, and
+//! could not read the result.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

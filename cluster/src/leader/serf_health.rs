@@ -1,4 +1,7 @@
 //! The check `serfHealth`: whether a node's agent is alive, as gossip knows it.
+//!
+//! The check also records that a node is only restored, so that every later leader can tell it from a node that is
+//! unreachable after a restart in a partition.
 
 use usher_catalog::NodeEntry;
 use usher_model::{Check, HealthStatus, SERF_HEALTH};

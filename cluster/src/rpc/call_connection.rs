@@ -8,6 +8,9 @@
 //! [`ClusterError::Busy`] at once, blocking queries the status 429.
 //! Responses wait for space in the outbox, and reading pauses meanwhile. So a caller that
 //! does not read its responses is not read from either, and is disconnected at the write deadline.
+//!
+//! The changes that a subscriber gets are the difference of two snapshots, so merged updates, permissions and relays need
+//! no log of changes. Equal updates are encoded once.
 
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 

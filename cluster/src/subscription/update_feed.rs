@@ -2,6 +2,9 @@
 //!
 //! The watch begins before the state is read, so that no change is lost. The subscriber sets the pace: changes that
 //! occur before it takes the next update are merged into one.
+//!
+//! A server tells its applied index to 64 client agents a second, in turn, because a large cluster's log advances
+//! constantly. With 1,000 on a server their SOA serial is up to 16 s behind. Their records are not.
 
 use std::{sync::Arc, time::Duration};
 

@@ -21,6 +21,9 @@
 //! | recursors that forward to this agent are left out | [`self_detection`], [`loop_detection`], [`loop_probe`] |
 //! | a query that still comes back waits for itself, and is not sent again | [`inflight`] |
 //! | a host name is resolved for the address types needed; in Consul mode only for A | [`Recursors::resolve_host`] |
+//!
+//! Replies are cached as bytes, and TTLs are changed in place: encoding them again would lose data that the library does
+//! not know.
 
 mod cache;
 mod exchange;

@@ -16,6 +16,9 @@
 //! | a query cancelled by its client | no response |
 //!
 //! Clients cannot migrate to another address, because permissions may depend on it. They have to connect again.
+//!
+//! Validating an address costs a round trip, so it is demanded only to bound the handshakes that forged addresses can
+//! start.
 
 use std::{
     io,

@@ -1,5 +1,7 @@
 //! Counters that other threads can read. Each UDP thread adds to its own; a task reads them regularly and reports the
 //! increase as metrics.
+//!
+//! A thread publishes once for each batch, so no query writes to a shared cache line.
 
 use std::{
     collections::HashMap,

@@ -6,6 +6,8 @@
 //!                            ├─► a user event ─► the agent of that node, which updates the catalog
 //!                            └─► the catalog, if that node has no live agent
 //! ```
+//!
+//! The request is a user event that only agents may send, because client agents accept no RPCs.
 
 use std::collections::HashMap;
 

@@ -7,6 +7,8 @@
 //!
 //! Tickets and revocations permit nothing. A server takes a ticket in exchange for a token that the host keeps, which may
 //! write the host's own node, and has the policies, roles and services of the ticket.
+//!
+//! As tokens they expire, are listed and are deleted like others, and servers of earlier releases store them.
 
 use uuid::Uuid;
 

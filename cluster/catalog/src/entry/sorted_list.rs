@@ -2,6 +2,8 @@
 //!
 //! It is a B-tree of shared items that is searched by their ids, so no key is stored beside an item. A persistent
 //! vector is far slower, because items are inserted and removed in the middle.
+//!
+//! With a map that has separate keys, registrations through three servers take 1.2 times as long.
 
 use std::{cmp::Ordering, fmt, marker::PhantomData, sync::Arc};
 

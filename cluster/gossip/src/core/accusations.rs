@@ -8,6 +8,9 @@
 //! ```
 //!
 //! The accused hears of the verdict and takes a new identity, with which it is alive for its accuser, too.
+//!
+//! Each receiver checks, because members of earlier releases, and those that did not notice their absence, keep their
+//! verdicts.
 
 use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr, time::Duration};
 

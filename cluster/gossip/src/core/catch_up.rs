@@ -9,6 +9,9 @@
 //!
 //! A pull lists fingerprints of what the member knows, and the reply has only the rest. So a member receives each record
 //! once, and gossip is at rest a few seconds after any number of updates.
+//!
+//! A fixed number of all pulls go to servers, which know new members first. That halves the time until all know each
+//! other, and a server gets no more pulls in a larger pool.
 
 use std::{net::SocketAddr, num::NonZeroU8, time::Duration};
 

@@ -1,5 +1,7 @@
 //! Slows gossip down when it could be the cause of its own updates. Busy hosts miss probes, each suspicion and its
 //! refutation make every member send datagrams, and those keep the hosts busy.
+//!
+//! The price is that a silent host is noticed later during a mass start.
 
 use std::time::Duration;
 

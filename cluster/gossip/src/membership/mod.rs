@@ -1,4 +1,7 @@
 //! Members of a pool as other crates see them: name, address, tags and status.
+//!
+//! The list is immutable, so every reader sees a consistent one. It is replaced within a second of a change, less often
+//! in a larger pool. Servers are listed apart, because only the leader needs more.
 
 mod member_list;
 mod tags;

@@ -4,6 +4,8 @@
 //! ```text
 //!   submit ─► unchanged results are dropped ─► waiting ─► taken by the writer ─► published ─► done
 //! ```
+//!
+//! Results bypass the queue of registrations: they are frequent, and need no sync.
 
 use std::{collections::BTreeMap, sync::Arc};
 

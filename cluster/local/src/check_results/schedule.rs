@@ -4,6 +4,8 @@
 //! The first [`CHANGES_AT_ONCE`] status changes of a check are sent at once, further ones once per [`CHANGE_INTERVAL`],
 //! so that a flapping check does not flood the catalog. Changes of output alone wait for about the update interval,
 //! except the first one of a failing check. A check is always sent with its latest result.
+//!
+//! One command updates many checks, and only one is in flight.
 
 use std::{
     collections::{HashMap, HashSet},

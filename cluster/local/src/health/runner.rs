@@ -7,6 +7,9 @@
 //!
 //! While runs or TTLs are pending it wakes at least every [`LOOK`], and so notices when this process was paused
 //! (stopped, starved). A run that failed during such a pause is repeated, and TTLs are extended by it.
+//!
+//! A run that fails because this host lacks file descriptors, memory or processes changes no status: it says nothing
+//! about the target.
 
 use std::{
     collections::{HashMap, HashSet},

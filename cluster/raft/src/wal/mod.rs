@@ -13,6 +13,8 @@
 //!
 //! A commit is one write and one sync, however many entries it has. All calls block. Does not depend on openraft's
 //! traits.
+//!
+//! The format is Usher's own, because a database rewrites pages of its tree: with redb a write takes 1.6 times as long.
 
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;

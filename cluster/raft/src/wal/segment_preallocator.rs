@@ -5,6 +5,8 @@
 //!   prepare ─► thread: file `unfinished`, allocated ─► take ─► written, renamed ─► prepare …
 //!                 └─ disk full: reported to `disk_space`, retried
 //! ```
+//!
+//! The server also detects a full disk while the current segment has space.
 
 use std::{fs::File, io, path::PathBuf, sync::Arc};
 

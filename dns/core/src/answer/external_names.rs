@@ -1,4 +1,7 @@
 //! External names that addresses in the catalog refer to, as recursors have resolved them.
+//!
+//! Resolvers that follow aliases themselves get these addresses instead of a CNAME. That cannot coexist with a service's
+//! SRV and TXT records (RFC 1034 section 3.6.2), which a resolver that asks for an address first would never see.
 
 use std::{
     collections::HashMap,

@@ -32,6 +32,9 @@
 //! | PTR: a node with the address, else a service; unknown addresses go to the recursors | [`mod@reverse`] |
 //! | names in zone files | [`zone_files`] |
 //! | external names go to the recursors; without any, in RFC mode also without RD, the answer is REFUSED | here |
+//!
+//! Whether a name exists does not depend on the queried type: after NXDOMAIN, resolvers conclude that no name exists
+//! below it (RFC 8020).
 
 mod apex;
 mod chase;

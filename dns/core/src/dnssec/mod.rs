@@ -7,6 +7,8 @@
 //!
 //! Each subset of a service's instances that is returned is an RRset of its own, so limits and load balancing work as
 //! they do without signatures. An unchanged RRset is signed once a day ([`signature_cache`]). Pure.
+//!
+//! A zone cannot be signed in advance: limits, permissions and random selection give one name many RRsets.
 
 pub(crate) mod canonical;
 pub(crate) mod denial;

@@ -6,6 +6,8 @@
 //! ```
 //!
 //! For people at a terminal: no other query passes through here. Pure, except for running the query itself.
+//!
+//! The query takes the normal path, so the explanation cannot differ from the answer.
 
 mod instances;
 

@@ -4,6 +4,9 @@
 //! So a signature follows from the revision alone. The catalog has the keys, and the time as of which the servers sign.
 //! The leader renews this time every few hours (`usher_cluster::leader`), and each time a part of the names gets new
 //! signatures.
+//!
+//! ECDSA signatures are deterministic (RFC 6979). The library that signs answers cannot do that, and this one takes
+//! several times as long, so each has its own.
 
 use std::hash::Hasher as _;
 

@@ -19,6 +19,8 @@
 //! Clients must expect an idle connection to be closed at any time (RFC 7766 6.2.4), and then open another, while a
 //! refused client gets no answer at all. So idle connections make room for new ones. The number of queries on a
 //! connection is not limited.
+//!
+//! Buffers belong to the thread, because thousands of idle connections are common.
 
 mod connection;
 mod https;

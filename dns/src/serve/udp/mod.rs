@@ -2,6 +2,14 @@
 //!
 //! Where the host refuses a call that batches need, hickory-server takes over: before the sockets are bound if a trial shows
 //! that, and otherwise on the socket that was refused.
+//!
+//! Batches use `recvmmsg` and `sendmmsg`. io_uring takes 0.9 to 1.15 of their CPU time, and its idle threads show as
+//! iowait. Replies of equal length to one client are one message (`UDP_SEGMENT`), since the kernel's path is most of an
+//! answer's cost. hickory-server takes a system call and a task for each datagram, and itself refuses queries that it
+//! cannot parse.
+//!
+//! The age of waiting queries indicates overload, not their number. A queue that is late once results from a pause, and
+//! is answered. One that stays late is shortened from its old end, because a late answer costs as much as a timely one.
 
 #[cfg(target_os = "linux")]
 mod batched;

@@ -1,4 +1,7 @@
 //! Registers the containers of Docker or Podman at the agent of their host, which runs their checks.
+//!
+//! A container without a check of its own gets a TTL check: a registrar in a container stops together with its engine,
+//! and cannot remove it.
 
 mod agent_store;
 mod container;

@@ -5,6 +5,11 @@
 //! ```
 //!
 //! Replicas need no leader: they derive the same instances from the same objects, and equal writes change nothing.
+//!
+//! They repair a foreign change only after a new list, so none undoes another's work from an old view.
+//!
+//! The HTTP client is that of auto-join. The crate `kube` would add the generated types of the whole API to every build,
+//! for three kinds of objects.
 
 mod annotations;
 mod api;

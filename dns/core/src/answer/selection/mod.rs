@@ -9,6 +9,12 @@
 //! A selection lists its instances in nested ranges. An answer comes from one *pool*, which is chosen at random. It has the
 //! *tiers* of that pool in their order, and the instances of a tier in random order by weight (RFC 2782). A tier consists of
 //! *weight classes*, so that drawing an instance takes constant time.
+//!
+//! Each thread caches its selections, so threads share nothing that they write. A new version takes the results for
+//! unchanged chunks from the former one.
+//!
+//! A zone's preference is in SRV priorities, and in weights only while answers spill over: clients take the weight 0 for
+//! draining, and use such instances after those of a worse priority.
 
 mod cache;
 mod criteria;

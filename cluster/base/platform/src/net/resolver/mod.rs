@@ -5,6 +5,8 @@
 //!        └► result of the last second ─► getaddrinfo, one call per name at a time ─► addresses
 //!                                        └► none, and the name is in the agent's domain ─► the agent's own DNS
 //! ```
+//!
+//! Only `getaddrinfo` follows all settings of the host; a resolver library does not.
 
 mod lookup_pool;
 
