@@ -434,4 +434,18 @@ mod tests {
         let job = tokio::time::timeout(3 * COMMITTED_SAVE_DELAY, queue.recv()).await;
         assert!(matches!(job, Ok(Some(WalJob::SaveCommitted))));
     }
+
+    #[test]
+    fn a_log_that_is_dropped_without_closing_saves_the_committed_index() {
+        let directory = tempfile::tempdir().unwrap();
+        let wal = Wal::create(RaftDirectory::open(directory.path()).unwrap().0, 1).unwrap();
+        // The runtime ends before the task that saves the index can run.
+        tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(async {
+            let mut store = LogStore::on_disk(wal, RecoveredLog::default(), FailureReport::new(), u64::MAX).unwrap();
+            store.blocking_append([blank(1, 0)]).await.unwrap();
+            store.save_committed(Some(log_id(1, 0))).await.unwrap();
+        });
+        let (unlocked, _) = usher_tests::poll::eventually("the writer ends", || RaftDirectory::open(directory.path()));
+        assert_eq!(Wal::open(unlocked, |_| Ok(())).unwrap().1.committed, Some(log_id(1, 0)));
+    }
 }
