@@ -237,7 +237,10 @@ impl CatalogState {
         let name = own.node.name.folded();
         // A cluster that has not accepted this agent hides the node from it.
         if !self.nodes.contains_key(&name) && (is_alone || self.node_entry(&name).is_loaded()) {
-            self.subscribed_mut().nodes.insert(name.clone(), SubscriptionMeta::default());
+            // A subscription would make a server's state partial, in which no other name is loaded.
+            if !self.is_complete() {
+                self.subscribed_mut().nodes.insert(name.clone(), SubscriptionMeta::default());
+            }
             self.nodes.insert(name, own.clone());
         }
         if let Some(address) =

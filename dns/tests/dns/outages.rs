@@ -9,7 +9,7 @@ use usher_catalog::{
     knowledge::HostKnowledge,
 };
 use usher_dns_core::policy::DnsPolicy;
-use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, SERF_HEALTH, Service};
+use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, Node, SERF_HEALTH, Service};
 
 use crate::common::{DnsFixture, NOW, service, tagged};
 
@@ -146,4 +146,17 @@ fn a_copy_from_before_a_long_downtime_denies_nothing() {
         );
         assert_eq!(state.may_lack_instances("web"), is_old_file);
     }
+}
+
+/// A server's catalog lacks the server itself after a restore, until the leader registers it again.
+#[test]
+fn a_complete_catalog_without_the_own_node_stays_complete() {
+    let mut fixture = fixture();
+    let before = nodes(&fixture, WEB);
+    let node = Node { name: "new".into(), address: "10.0.9.9".into(), ..Node::default() };
+    let own_node = Some(Arc::new(NodeEntry::new(Arc::new(node), [], [])));
+    fixture.state =
+        fixture.state.overruled_by(&Arc::new(HostKnowledge { own_node, ..HostKnowledge::default() }), false);
+    assert!(fixture.state.is_complete() && fixture.state.node_entry("new").is_found());
+    assert_eq!(nodes(&fixture, WEB), before);
 }
