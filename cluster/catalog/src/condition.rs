@@ -156,7 +156,9 @@ impl ConditionBuilder<'_> {
         for check in checks {
             self.add(node, "", &check.id, || check_removal(check));
         }
-        if let Some(service) = entry.service(service_id).filter(|_| !service_id.is_empty()) {
+        if !service_id.is_empty()
+            && let Some(service) = entry.service(service_id)
+        {
             let id = service.id.clone();
             let name = service.name.clone();
             let modify_index = service.modify_index;

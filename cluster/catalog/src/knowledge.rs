@@ -282,14 +282,16 @@ impl HostKnowledge {
             };
         }
         let is_among = |nodes: &BTreeSet<NodeName>| nodes.contains(&node.name);
-        let unreported = self.unreported.get(&node.name);
+        // A host's own word comes before what gossip says of that host.
+        if let Some(changes) = self.unreported.get(&node.name) {
+            if changes.unusable.contains(&service.id) {
+                return InstanceCorrection::Unusable;
+            }
+            if changes.retagged.contains(&service.id) {
+                return InstanceCorrection::UnknownTags;
+            }
+        }
         match instance.host_health() {
-            _ if unreported.is_some_and(|changes| changes.unusable.contains(&service.id)) => {
-                InstanceCorrection::Unusable
-            }
-            _ if unreported.is_some_and(|changes| changes.retagged.contains(&service.id)) => {
-                InstanceCorrection::UnknownTags
-            }
             Some(HealthStatus::Critical) if is_among(&self.living_nodes) => {
                 InstanceCorrection::HostHealth(HealthStatus::Passing, "Agent alive and reachable from this agent")
             }

@@ -173,7 +173,9 @@ impl Catalog {
 
     /// Makes `next` the state readers see, then wakes the watchers of `changes`. Only the single writer calls it.
     pub fn publish(&self, next: CatalogState, changes: ChangeSet) {
-        if let Some(revisions) = self.revisions.get().filter(|_| changes.is_everything()) {
+        if changes.is_everything()
+            && let Some(revisions) = self.revisions.get()
+        {
             revisions.mark_missed();
         }
         if let Some(newest) = &mut *self.withheld.lock() {

@@ -45,9 +45,12 @@ impl LocalRegistry {
             return self
                 .check_node_growth(|size| size.bytes += NodeSize::check_bytes(&node, &check).saturating_sub(before));
         }
-        let service_key = spec.service_id.clone();
-        let Some(service) = registrations.service(&service_key).filter(|_| known.is_none()) else { return Ok(()) };
-        let checks = registrations.checks_of(&service_key).count();
+        // Replacing a check does not change their number.
+        if known.is_some() {
+            return Ok(());
+        }
+        let Some(service) = registrations.service(&spec.service_id) else { return Ok(()) };
+        let checks = registrations.checks_of(&spec.service_id).count();
         InstanceSize::of(service, checks + 1).check_growth(InstanceSize::of(service, checks), &service.id)
     }
 

@@ -39,7 +39,7 @@ impl NodeWriter<'_> {
             self.touch_instances();
         }
         let renamed = old.is_some_and(|old| !old.service.name.is_spelled(&service.name));
-        if let Some(ip) = instance.own_ip().filter(|_| renamed) {
+        if renamed && let Some(ip) = instance.own_ip() {
             self.changes.add(Topic::Address(ip));
         }
         self.move_address(&name, service, old.and_then(ServiceInstance::own_ip), instance.own_ip());

@@ -109,7 +109,10 @@ fn last_changes(
         let is_new = |token: &&Arc<AclToken>| token.create_index > rotation.begin_index;
         let newest = tokens.iter().filter(is_new).max_by_key(|token| token.create_index).map(|token| token.accessor);
         ended.extend(tokens.iter().map(|token| token.accessor).filter(|accessor| Some(*accessor) != newest));
-        tickets.extend(tokens.iter().filter(|_| newest.is_none()).map(|token| token.return_ticket(host, now, until)));
+        // A host without a new token was away during the rotation.
+        if newest.is_none() {
+            tickets.extend(tokens.iter().map(|token| token.return_ticket(host, now, until)));
+        }
     }
     for former in secrets.former_tokens.iter().filter_map(|secret| state.token_by_secret(secret)) {
         ended.push(former.accessor);
@@ -120,8 +123,10 @@ fn last_changes(
         };
         tickets.extend(failed.iter().filter(shares_it).map(|host| former.return_ticket(host, now, until)));
     }
-    let tickets: BTreeMap<Uuid, AclToken> =
-        tickets.into_iter().filter(|_| rotation.grace_ms > 0).map(|ticket| (ticket.accessor, ticket)).collect();
+    if rotation.grace_ms == 0 {
+        tickets.clear();
+    }
+    let tickets: BTreeMap<Uuid, AclToken> = tickets.into_iter().map(|ticket| (ticket.accessor, ticket)).collect();
     let created = tickets.into_values().map(|ticket| AclChange::CreateToken(Box::new(ticket)));
     let others = [AclChange::DeleteTokens(ended), AclChange::ReplaceServerSecret(rotation.server_secret.clone())];
     others.into_iter().chain(created).collect()

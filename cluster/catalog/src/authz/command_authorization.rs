@@ -136,8 +136,10 @@ impl Authorizer {
                 .require(&permission)
                 .or_else(|denied| self.require_node_write(node).map_err(|_| denied))?);
         }
-        let service = entry.and_then(|entry| entry.service(&check.service_id));
-        match service.filter(|_| !check.service_id.is_empty()) {
+        if check.service_id.is_empty() {
+            return self.require_node_write(node);
+        }
+        match entry.and_then(|entry| entry.service(&check.service_id)) {
             Some(service) => self.require_service_write(&service.name),
             None => self.require_node_write(node),
         }
@@ -263,7 +265,10 @@ fn is_result_of(check: &Check, known: &Check) -> bool {
 /// The permission for the TXT record of an ACME challenge (RFC 8555 8.4): who writes it gets certificates for the name after
 /// it. `None` for other checks, and for names that belong to nobody.
 fn challenge_permission<'a>(node: &NodeName, id: &'a FoldedName) -> Option<Permission<'a>> {
-    let name = id.strip_prefix("_acme-challenge.").filter(|_| node == VirtualNode::DNS_TXT.name())?;
+    if node != VirtualNode::DNS_TXT.name() {
+        return None;
+    }
+    let name = id.strip_prefix("_acme-challenge.")?;
     Some(match name.rsplit_once('.').unwrap_or(("", name)) {
         // A wildcard for all of them.
         ("", "service") => Permission::write_service_prefix(""),
@@ -279,7 +284,10 @@ fn challenge_permission<'a>(node: &NodeName, id: &'a FoldedName) -> Option<Permi
 /// The permission for a TXT record at the very name of a node or a service, such as the mark of a DHCP server. `None` for
 /// other checks.
 fn own_text_permission<'a>(node: &NodeName, id: &'a FoldedName) -> Option<Permission<'a>> {
-    match id.rsplit_once('.').filter(|_| node == VirtualNode::DNS_TXT.name())? {
+    if node != VirtualNode::DNS_TXT.name() {
+        return None;
+    }
+    match id.rsplit_once('.')? {
         (node, "node") => Some(Permission::write(Resource::Node, node)),
         (service, "service") => Some(Permission::write(Resource::Service, service)),
         _ => None,

@@ -64,7 +64,9 @@ impl SyncComparison<'_> {
         let mut all = BTreeSet::from([SyncTarget::Node]);
         all.extend(self.records.service_keys().map(|key| SyncTarget::Service(key.clone())));
         all.extend(self.records.node_check_keys().map(|key| SyncTarget::Check(key.clone())));
-        if let Some(entry) = self.entry.filter(|_| self.owns_node()) {
+        if self.owns_node()
+            && let Some(entry) = self.entry
+        {
             all.extend(entry.services.iter().map(|service| SyncTarget::Service(service.id.clone())));
             all.extend(entry.checks_of("").map(|check| SyncTarget::Check(check.id.clone())));
         }

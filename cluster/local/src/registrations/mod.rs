@@ -462,7 +462,7 @@ impl RegistrationTable {
         if let Some(old) = &old {
             self.unlink_check(&key, old);
         }
-        if let Some(entry) = self.services.get_mut(&service_key).filter(|_| service.is_some()) {
+        if let Some(entry) = self.services.get_mut(&service_key) {
             entry.checks.push(key.clone());
         }
         Arc::make_mut(&mut self.state).checks.insert(check.id.to_string(), check.clone());
