@@ -147,7 +147,8 @@ fn changed_names(operations: &[TxnOp]) -> String {
         TxnOp::Register(it) => {
             let service = it.service.as_ref().map(|service| service.id.as_str());
             // The check that marks a node has its kind as ID.
-            let text = || it.checks.iter().find(|check| check.id != check.kind).map(|check| check.id.as_str());
+            let text =
+                || it.checks.iter().find(|check| !check.id.is_spelled(&check.kind)).map(|check| check.id.as_str());
             Some(path(&it.node, service.or_else(text).unwrap_or_default()))
         }
         TxnOp::Deregister(it) => {

@@ -54,7 +54,7 @@ impl Config {
         if before.services != after.services {
             changes.push(SettingChange::of_list("services", after.services.len()));
         }
-        if before.checks.iter().filter(|check| check.id != INVALID_DEFINITIONS).ne(&after.checks) {
+        if before.checks.iter().filter(|check| !check.id.is_spelled(INVALID_DEFINITIONS)).ne(&after.checks) {
             changes.push(SettingChange::of_list("checks", after.checks.len()));
         }
         Ok((next, changes))

@@ -62,7 +62,6 @@ pub struct CommandTooLarge(pub usize);
 
 /// One change of the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(clippy::large_enum_variant, reason = "most commands are registrations: a box would cost each an allocation")]
 pub enum Command {
     /// Adds or replaces a node, with at most one service instance and any number of checks.
     Register(Registration),

@@ -275,7 +275,7 @@ impl HostKnowledge {
         let ServiceInstance { node, service, .. } = instance;
         if let Some(own) = self.own_node.as_ref().filter(|own| own.node.name == node.name) {
             let is_registered = own.service(&service.id).is_some_and(|it| it.name == service.name);
-            return if is_registered || service.id == CONSUL_SERVICE {
+            return if is_registered || service.id.is_spelled(CONSUL_SERVICE) {
                 InstanceCorrection::None
             } else {
                 InstanceCorrection::Remove
@@ -304,7 +304,7 @@ impl HostKnowledge {
 }
 
 fn with_host_health(instance: &ServiceInstance, status: HealthStatus, output: &str) -> Arc<ServiceInstance> {
-    let corrected = |check: &Arc<Check>| match check.id == SERF_HEALTH {
+    let corrected = |check: &Arc<Check>| match check.id.is_spelled(SERF_HEALTH) {
         true => Arc::new(Check { status: status.clone(), output: output.to_owned(), ..Check::clone(check) }),
         false => check.clone(),
     };

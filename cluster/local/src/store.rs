@@ -1,5 +1,5 @@
 //! Registrations on disk: one file each, in `services/` and `checks/` of the data directory, named by the SHA-256 of
-//! the id.
+//! the id in lower case.
 //!
 //! A file has a line `usher <kind> <version> <crc32 of the rest>`, and JSON. A damaged file is an error that names it:
 //! starting without an acknowledged registration would be worse than not starting.

@@ -315,7 +315,7 @@ impl Datacenter {
                 PeerName::Address(address) => {
                     (peers.iter().find(|it| it.address == address), format!("address {address:?}"))
                 }
-                PeerName::Id(id) => (peers.iter().find(|it| it.node_id == id), format!("id {id:?}")),
+                PeerName::Id(id) => (peers.iter().find(|it| it.node_id.is_spelled(id)), format!("id {id:?}")),
             };
             let found = found.ok_or(PeerChangeError::UnknownPeer(description))?;
             Ok(consensus.remove_server(found.raft_id).await?)
@@ -328,7 +328,8 @@ impl Datacenter {
         async move {
             let consensus = self.inner.role.consensus().ok_or(ClusterError::NoLeader)?;
             let peers = consensus.status().peers;
-            let may_lead = |peer: &&RaftPeer| peer.voter && !peer.leader && to.is_none_or(|id| peer.node_id == id);
+            let may_lead =
+                |peer: &&RaftPeer| peer.voter && !peer.leader && to.is_none_or(|id| peer.node_id.is_spelled(id));
             let candidates: Vec<u64> = peers.iter().filter(may_lead).map(|peer| peer.raft_id).collect();
             if candidates.is_empty() {
                 return Err(to.map_or(PeerChangeError::NoOtherVoter, |id| PeerChangeError::UnknownVoter(id.to_owned())));

@@ -151,7 +151,7 @@ impl Write for ChunkWriter {
     }
 }
 
-/// Node ids of the live agents, by lower-case name.
+/// Node ids of the live agents.
 struct LiveNodeIds(BTreeMap<NodeName, NodeId>);
 
 impl LiveNodeIds {

@@ -274,7 +274,7 @@ pub(crate) fn plan_reconciliation(
     ReconciliationPlan { commands, missing, moved, awaits_registration }
 }
 
-/// The member that has each name, by lower-case name. Gossip distinguishes `Web` from `web`, the catalog does not. A
+/// The member that has each name. Gossip distinguishes `Web` from `web`, the catalog does not. A
 /// live member has priority, then the one in the catalog, so that the name does not alternate.
 fn name_holders<'a>(members: &'a [Member], state: &CatalogState) -> BTreeMap<NodeName, &'a Member> {
     let mut holders: BTreeMap<NodeName, &Member> = BTreeMap::new();

@@ -48,7 +48,7 @@ impl SessionGrace {
 }
 
 fn is_failed_host(check: &Check) -> bool {
-    check.id == SERF_HEALTH && check.status == HealthStatus::Critical
+    check.id.is_spelled(SERF_HEALTH) && check.status == HealthStatus::Critical
 }
 
 fn is_on_failed_host(session: &Session, state: &CatalogState) -> bool {

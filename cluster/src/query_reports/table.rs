@@ -14,7 +14,7 @@ use super::{limits::MAX_TABLE_BYTES, node_report::NodeReport};
 /// Time for which a report is kept. That of a host that has left or failed still shows who was hit.
 const KEEP_TIME: Duration = Duration::from_secs(3600);
 
-/// Reports with their sizes, by the node's name in lower case.
+/// Reports with their sizes.
 #[derive(Debug, Default)]
 pub struct QueryReportTable(Mutex<BTreeMap<NodeName, (Arc<NodeReport>, usize)>>);
 

@@ -160,3 +160,16 @@ fn a_complete_catalog_without_the_own_node_stays_complete() {
     assert!(fixture.state.is_complete() && fixture.state.node_entry("new").is_found());
     assert_eq!(nodes(&fixture, WEB), before);
 }
+
+#[test]
+fn only_the_servers_own_service_stays_without_a_local_registration() {
+    for (id, stays) in [("consul", true), ("Consul", false)] {
+        let mut fixture = fixture();
+        fixture.add("n2", "10.0.0.2", Service { id: id.into(), ..service("gone", "", 80) });
+        let node = fixture.state.node_entry("n2").found().unwrap().node.clone();
+        let own_node = Some(Arc::new(NodeEntry::new(node, [], [])));
+        let known =
+            fixture.state.overruled_by(&Arc::new(HostKnowledge { own_node, ..HostKnowledge::default() }), false);
+        assert_eq!(known.service_entry("gone").is_found(), stays, "{id}");
+    }
+}

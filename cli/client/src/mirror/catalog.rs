@@ -198,7 +198,7 @@ impl MirroredNode {
         let mut copy = self.clone();
         copy.meta.retain(|key, _| !key.starts_with(RESERVED));
         copy.meta.insert(ORIGIN_META_KEY.to_owned(), origin.to_owned());
-        copy.services.retain(|service| !service.has_kind && service.fields.id != CONSUL_SERVICE);
+        copy.services.retain(|service| !service.has_kind && !service.fields.id.is_spelled(CONSUL_SERVICE));
         if origin == ORIGIN_USHER {
             copy.services.iter_mut().for_each(MirroredService::keep_common_fields);
         }
@@ -512,5 +512,14 @@ mod tests {
         from[0].services[0].fields.id = old.to_uppercase().into();
         let planned = describe(&plan(&from, &to, "consul"));
         assert!(planned.contains(&format!("delete-cas Service {old}")), "{planned:?}");
+    }
+
+    #[test]
+    fn only_the_id_of_the_servers_own_service_is_not_copied() {
+        for (id, is_copied) in [("consul", false), ("Consul", true)] {
+            let mut from = nodes(json!([host("a", 80, "passing")]));
+            from[0].services[0].fields.id = id.into();
+            assert_eq!(from[0].to_copy("consul").services.iter().any(|it| it.fields.id == id), is_copied, "{id}");
+        }
     }
 }

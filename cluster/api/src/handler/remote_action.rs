@@ -263,11 +263,7 @@ async fn perform(agent: &Agent, action: &RemoteAction, authorizer: &Authorizer) 
 fn deregister_command(action: &RemoteAction) -> Command {
     let node = action.node.clone();
     let service_id = action.service_id.clone();
-    Command::Deregister(Deregistration {
-        node: node.into(),
-        service_id: service_id.into(),
-        ..Deregistration::default()
-    })
+    Command::Deregister(Deregistration { node, service_id: service_id.into(), ..Deregistration::default() })
 }
 
 #[cfg(test)]

@@ -40,7 +40,8 @@ impl InstanceFault {
         now: SystemTime,
     ) -> Option<Self> {
         let host = hosts.state(&instance.node.name);
-        let host_check = instance.checks.iter().find(|check| check.id == SERF_HEALTH).map(|check| &check.status);
+        let host_check =
+            instance.checks.iter().find(|check| check.id.is_spelled(SERF_HEALTH)).map(|check| &check.status);
         if host == Some(HostState::Failed) || host_check == Some(&HealthStatus::Critical) {
             return Some(Self::HostFailed);
         }
@@ -73,7 +74,8 @@ impl InstanceFault {
 
 /// Whether a check does not pass, and is not one that Usher writes about hosts or maintenance.
 pub(super) fn is_failing(check: &Check) -> bool {
-    let is_built_in = check.id == SERF_HEALTH || check.id.starts_with(UNREPORTED_PREFIX) || is_maintenance(&check.id);
+    let is_built_in =
+        check.id.is_spelled(SERF_HEALTH) || check.id.starts_with(UNREPORTED_PREFIX) || is_maintenance(&check.id);
     check.status != HealthStatus::Passing && !is_built_in
 }
 

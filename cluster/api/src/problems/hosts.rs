@@ -21,7 +21,6 @@ pub(super) enum HostState {
 
 /// The hosts with an agent that the caller may read, without those that have left.
 pub(super) struct HostTable<'a> {
-    /// By name in lower case.
     hosts: BTreeMap<AnyCase<'a>, (&'a str, HostState)>,
 }
 

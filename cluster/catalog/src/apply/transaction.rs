@@ -55,7 +55,7 @@ fn apply_operation(state: &mut CatalogState, index: u64, operation: TxnOp, chang
     match operation {
         TxnOp::Key(operation) => kv::apply(state, index, operation, changes),
         TxnOp::Node(verb, node) => apply_to_node(state, index, verb, *node, changes),
-        TxnOp::Service(verb, node, service) => apply_to_service(state, index, verb, node.into(), *service, changes),
+        TxnOp::Service(verb, node, service) => apply_to_service(state, index, verb, node, *service, changes),
         TxnOp::Check(verb, check) => apply_to_check(state, index, verb, *check, changes),
         TxnOp::Register(registration) => register(state, index, *registration, changes),
         TxnOp::Deregister(deregistration) => {

@@ -58,7 +58,7 @@ impl ServiceInstance {
 
     /// The status of its node's `serfHealth`; `None` on a node without an agent.
     pub(crate) fn host_health(&self) -> Option<&HealthStatus> {
-        self.checks.iter().find(|check| check.id == SERF_HEALTH).map(|check| &check.status)
+        self.checks.iter().find(|check| check.id.is_spelled(SERF_HEALTH)).map(|check| &check.status)
     }
 
     /// Whether its agent is gone, or has given it up without saying why.

@@ -206,6 +206,7 @@ impl CatalogSync {
         let state = self.catalog.state();
         let records = self.registrations.load();
         let node = self.node.load();
+        // While the node is not loaded, everything counts as missing. Sending it again changes nothing.
         let entry = state.node_entry(&node.name).found().map(AsRef::as_ref);
         let is_output_pending = |key: &CheckId| self.check_schedule.is_output_pending(key);
         let are_tags_pending = |key: &ServiceId| self.declared_tags.is_pending(key);

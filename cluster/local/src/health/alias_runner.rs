@@ -125,10 +125,10 @@ async fn watch_remote_node(shared: Arc<HealthShared>, key: CheckId, spec: Arc<Ch
     let _pin = subscribe_node(&shared.local, &node).await;
     let mut watch = catalog.watch(Topic::Node(node.folded()));
     loop {
-        let state = catalog.state();
-        let outcome = alias::evaluate_remote(state.node_entry(&node).found().map(AsRef::as_ref), &spec);
-        drop(state);
-        shared.submit(&mut shared.timers.lock(), &key, &spec, outcome);
+        if let Ok(entry) = catalog.state().node_entry(&node).loaded() {
+            let outcome = alias::evaluate_remote(entry.map(AsRef::as_ref), &spec);
+            shared.submit(&mut shared.timers.lock(), &key, &spec, outcome);
+        }
         watch.changed().await;
     }
 }

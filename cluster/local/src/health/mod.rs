@@ -168,8 +168,7 @@ impl HealthChecks {
 }
 
 impl HealthChecks {
-    /// Renews the TTLs of checks whose service was registered again, as Consul does, and its lease. `checks` are folded
-    /// ids.
+    /// Renews the TTLs of checks whose service was registered again, as Consul does, and its lease.
     pub async fn renew_ttls(&self, checks: &[CheckId]) {
         for key in checks {
             let Some(spec) = self.shared.local.spec(key).filter(|spec| spec.ttl.is_some()) else { continue };

@@ -371,7 +371,7 @@ impl CheckRunner {
     fn start_waiting(&mut self) {
         for queue in 0..self.queues.len() {
             while let Some((key, speed)) = self.queues.get_mut(queue).and_then(RunQueue::take) {
-                self.start(key.into(), speed, false);
+                self.start(key, speed, false);
             }
         }
     }
@@ -452,7 +452,7 @@ impl CheckRunner {
             self.shared.submit(&mut self.shared.timers.lock(), &key, &spec, outcome);
         }
         if is_given_up {
-            self.deregister_service_of(key.into());
+            self.deregister_service_of(key);
         }
     }
 

@@ -45,7 +45,7 @@ impl RegistrationTable {
             let entry = super::LocalCheck { check: check.clone(), has_result: true, has_new_output, ..entry.clone() };
             Arc::make_mut(&mut self.state).checks.insert(check.id.to_string(), check);
             self.checks.insert(key.clone(), entry);
-            changes.push(ResultChange { key: key.into(), is_urgent });
+            changes.push(ResultChange { key, is_urgent });
         }
         changes
     }

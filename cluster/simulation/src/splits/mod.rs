@@ -204,7 +204,7 @@ impl SplitSimulation {
             self.shared.set_now(self.sim.elapsed());
         }
         let mixed = apart::check(&self.shared, &self.present()).err();
-        one_quorum::check_logs().into_iter().chain(mixed).for_each(|violation| self.shared.violate(violation));
+        one_quorum::check_logs().chain(mixed).for_each(|violation| self.shared.violate(violation));
         if until.as_millis().is_multiple_of(10_000) {
             self.note_status();
         }

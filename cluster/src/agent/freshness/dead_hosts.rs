@@ -22,7 +22,7 @@ const SAMPLE_SIZE: usize = 8;
 /// Interval at which undecided hosts are probed again, and the copy is searched for further ones.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Keeps the names in `dead`, in lower case, up to date while the agent `is_stale`. Runs until it is dropped.
+/// Keeps the names in `dead` up to date while the agent `is_stale`. Runs until it is dropped.
 pub(super) async fn run(
     agent: &Inner,
     mut members: watch::Receiver<Arc<MemberList>>,

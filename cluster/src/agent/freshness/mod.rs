@@ -73,7 +73,7 @@ struct StalePeriod {
     began: Instant,
     /// The last look at which the copy was not current.
     last_seen: Instant,
-    /// Nodes of the copy that may have been healthy at first, in lower case.
+    /// Nodes of the copy that may have been healthy at first.
     healthy_nodes: BTreeSet<NodeName>,
 }
 

@@ -22,8 +22,11 @@ pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>, written:
     let failed = own.services.iter().filter(|service| own.checks_of(&service.id).any(is_critical));
     let mut unusable: BTreeSet<&str> = failed.map(|service| service.id.as_str()).collect();
     let mut retagged = BTreeSet::new();
-    for known in
-        copied.iter().flat_map(|entry| &entry.services).chain(written).filter(|known| known.id != CONSUL_SERVICE)
+    for known in copied
+        .iter()
+        .flat_map(|entry| &entry.services)
+        .chain(written)
+        .filter(|known| !known.id.is_spelled(CONSUL_SERVICE))
     {
         match own.service(&known.id).filter(|service| has_endpoint_of(service, known)) {
             None => _ = unusable.insert(&known.id),
@@ -75,5 +78,11 @@ mod tests {
         let changes = find_changes(&node(&[("retagged", 1, "b"), ("same", 1, "a")]), Some(&node(&[])), &written);
         assert_eq!(changes.unusable, InstanceSet::of(["gone"].into_iter()));
         assert_eq!(changes.retagged, InstanceSet::of(["retagged"].into_iter()));
+    }
+
+    #[test]
+    fn only_the_id_of_the_servers_own_service_is_left_out() {
+        let listed = |id| find_changes(&node(&[]), Some(&node(&[(id, 1, "a")])), &[]).unusable.contains(id);
+        assert_eq!(["consul", "Consul"].map(listed), [false, true]);
     }
 }

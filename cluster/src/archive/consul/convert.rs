@@ -43,7 +43,7 @@ struct StateConverter {
     index: u64,
     /// The node whose services and checks follow.
     node: Option<String>,
-    /// Its services that were skipped, by lower-case id.
+    /// Its services that were skipped.
     skipped_services: BTreeSet<ServiceId>,
     /// Lower-case names of services that have instances.
     services: BTreeSet<FoldedName>,

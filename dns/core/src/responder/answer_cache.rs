@@ -10,7 +10,7 @@ use std::{
 };
 
 use hashbrown::DefaultHashBuilder;
-use usher_catalog::{CatalogState, ServiceEntry};
+use usher_catalog::{CatalogState, Lookup, ServiceEntry};
 
 use super::reply::{WriteBuffers, name_style, reply_opt};
 use crate::{
@@ -222,10 +222,9 @@ impl CachedAnswer {
     /// partial catalog counts this as a use of the service.
     fn is_right(&self, context: &AnswerContext<'_>) -> bool {
         let (catalog, (name, _)) = (context.catalog, self.service_names());
-        catalog.service_entry(name).found().is_some_and(|entry| Arc::as_ptr(entry) == self.entry.as_ptr())
-            && !(self.may_fail_open && catalog.fail_open_rule(name, context.now.into()).is_some())
-            && !catalog.is_held_back()
-            && !catalog.is_overruled(name)
+        let Lookup::Found(entry) = catalog.service_entry(name) else { return false };
+        let has_rule = self.may_fail_open && catalog.fail_open_rule(name, context.now.into()).is_some();
+        Arc::as_ptr(entry) == self.entry.as_ptr() && !has_rule && !catalog.is_held_back() && !catalog.is_overruled(name)
     }
 
     fn is_for(&self, key: &CacheKey, request: &DnsRequest) -> bool {
