@@ -3,6 +3,9 @@
 //! Pure. [`parse`] returns a value; [`BodyFields`] takes the fields of an object one by one. Field names are compared
 //! without case and underscores (`NodeMeta`, `nodemeta` and `node_meta` are one), and `null` counts as absent. A field
 //! that was not taken is an error that names it, unless it has its zero value: newer clients always send all of theirs.
+//!
+//! Definitions at the agent are read by `usher_syntax::schema`, like files. Its rules are others: it accepts `80.0` as an
+//! integer, drops `null` from lists and maps, and refuses every unknown key. Clients rely on both sets of rules.
 
 use std::{borrow::Cow, collections::BTreeMap};
 

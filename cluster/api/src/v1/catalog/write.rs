@@ -362,6 +362,13 @@ mod tests {
                 r#"check node "c" does not match node "a""#,
             ),
             (r#"{"Node":"a","Unknown":1}"#, 400, "Request decode failed: json: unknown field \"Unknown\""),
+            (r#"{"Service":{"Weights":{"x":1}}}"#, 400, "Request decode failed: json: unknown field \"x\""),
+            (
+                r#"{"Service":{"Port":80.0}}"#,
+                400,
+                "Request decode failed: json: cannot unmarshal number into field RegisterRequest.Service.Port of type \
+                 int",
+            ),
             (
                 r#"{"Node":5}"#,
                 400,
