@@ -29,7 +29,7 @@ const TRIES: usize = 3;
 /// Lines of output that a failed test prints.
 const OUTPUT_LINES: usize = 60;
 /// Time limit of one readiness query.
-const LOOK: Duration = Duration::from_millis(500);
+const READINESS_TIMEOUT: Duration = Duration::from_millis(500);
 /// A query that any DNS server answers by itself, with whatever response code.
 const ANY_QUESTION: &str = "version.bind TXT CH";
 
@@ -69,7 +69,7 @@ impl ProgramPlace<'_> {
 
 /// Whether a DNS server responds at this address, with any response code.
 pub fn is_answering(place: &ProgramPlace<'_>) -> bool {
-    dns::ask_at(place.address, ANY_QUESTION, &QuestionOptions::default(), LOOK).is_ok()
+    dns::ask_at(place.address, ANY_QUESTION, &QuestionOptions::default(), READINESS_TIMEOUT).is_ok()
 }
 
 /// A running program.

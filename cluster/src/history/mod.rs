@@ -24,7 +24,7 @@ use self::packed::PackedTransition;
 pub use self::transition::InstanceTransition;
 
 /// Interval at which changes are read. Shorter changes may be missed.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval at which the changes of more than an hour ago are dropped.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -75,7 +75,7 @@ impl History {
                 }
             }
             before = after;
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -218,7 +218,7 @@ mod tests {
         let (history, now) = (History::new(), clock::now());
         let recording = history.clone().record_changes(Arc::new(Catalog::partial()));
         let add_changes = async {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             for (service, at) in [("old", now - HOUR), ("new", now)] {
                 history.log.lock().add(&FoldedName::from(service), vec![change(at, "")], at);
             }

@@ -26,7 +26,7 @@ use crate::secure::{
 };
 
 /// Pauses between two looks at the agents that a phase waits for.
-const LOOK_PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// Interval at which hosts are told to renew their secrets.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(15);
 /// Time in which the operator's command ends a rotation that is ready. That command's own token ends with it, so it could
@@ -106,7 +106,7 @@ async fn complete_phase(context: &LeaderContext, rotation: &RunningRotation) -> 
 async fn await_agents(context: &LeaderContext, rotation: &RunningRotation) {
     let authority = rotation.secrets.as_ref().map(|secrets| authority_hash(&secrets.ca)).unwrap_or_default();
     let mut ready = BTreeSet::new();
-    let mut pauses = LOOK_PAUSES;
+    let mut pauses = POLL_BACKOFF;
     let mut reminded = None::<Instant>;
     loop {
         if rotation.phase == RotationPhase::Hosts && reminded.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) {

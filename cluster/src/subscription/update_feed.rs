@@ -28,7 +28,7 @@ const DELAY_PER_ITEM: Duration = Duration::from_micros(20);
 const MAX_REST: Duration = Duration::from_millis(500);
 /// Pause after an update that has only changes, for each subscriber of its key. It is about what sending the update to one of
 /// them costs, so a key that changes constantly takes a limited share of the server's CPU.
-const REST_FOR_EACH_SUBSCRIBER: Duration = Duration::from_micros(40);
+const DELAY_PER_SUBSCRIBER: Duration = Duration::from_micros(40);
 /// Shortest pause after an update.
 const MIN_REST: Duration = Duration::from_millis(1);
 
@@ -242,7 +242,7 @@ impl CatalogUpdates {
         let (each, count) = match self.key {
             // Their snapshots share the catalog's memory, so their size costs nothing.
             SubscriptionKey::Service(_) | SubscriptionKey::Node(_) | SubscriptionKey::Services => {
-                (REST_FOR_EACH_SUBSCRIBER, self.watches.first().map_or(0, TopicWatch::watcher_count))
+                (DELAY_PER_SUBSCRIBER, self.watches.first().map_or(0, TopicWatch::watcher_count))
             }
             _ => (DELAY_PER_ITEM, update.content.item_count()),
         };

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use usher_dns_core::wire::{MAX_NAME, qname::QName};
 
 /// Interval of probes while a recursor loops.
-const LOOK_AGAIN: Duration = Duration::from_secs(30);
+const LOOPING_PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// Minimum interval of probes after failures.
 const SUSPECT: Duration = Duration::from_secs(10);
 /// How long a token is valid. Someone who reads it later in a log cannot use it to have a recursor left out.
@@ -66,7 +66,7 @@ impl LoopDetector {
         let is_new = !self.is_looping;
         self.has_returned = true;
         self.is_looping = true;
-        self.next_probe = Some(now + LOOK_AGAIN);
+        self.next_probe = Some(now + LOOPING_PROBE_INTERVAL);
         Some(is_new)
     }
 

@@ -15,9 +15,9 @@ use usher_platform::ticks::sleep_to_tick;
 use super::server_state::DnsServerState;
 
 /// Interval at which the list of these services is updated.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while no other datacenter is known, which spares most idle agents a wake-up each second.
-const IDLE_LOOK: Duration = Duration::from_secs(4);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(4);
 /// Maximum number of subscriptions, each for one service in one datacenter.
 const MAX_PREFETCHED: usize = 1024;
 /// Service and datacenter.
@@ -28,7 +28,7 @@ pub(super) async fn run(state: Arc<DnsServerState>) {
     let mut subscribed: HashMap<FailoverService, SubscriptionPin> = HashMap::new();
     loop {
         let is_federated = state.datacenters().is_some_and(|known| !known.names_by_distance().is_empty());
-        sleep_to_tick(if is_federated { LOOK } else { IDLE_LOOK }).await;
+        sleep_to_tick(if is_federated { POLL_INTERVAL } else { IDLE_POLL_INTERVAL }).await;
         let Some(datacenters) = state.datacenters().filter(|datacenters| datacenters.may_exist()) else { continue };
         let others = datacenters.names_by_distance();
         let services = {

@@ -15,7 +15,7 @@ use super::server_state::DnsServerState;
 /// Delay before the next attempt after a failure.
 const RETRY: Duration = Duration::from_secs(1);
 /// Maximum time between checks of the keys' schedule.
-const LOOK: Duration = Duration::from_secs(3600);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Updates the signer until the future is dropped.
 pub(super) async fn run(state: Arc<DnsServerState>) {
@@ -56,11 +56,11 @@ pub(super) async fn run(state: Arc<DnsServerState>) {
         let pause = signer
             .as_ref()
             .and_then(ZoneSigner::expires_at)
-            .map_or(LOOK, |expires_at| Duration::from_secs(expires_at - now));
+            .map_or(MAX_POLL_INTERVAL, |expires_at| Duration::from_secs(expires_at - now));
         state.set_signer(signer);
         tokio::select! {
             () = changed.changed() => {}
-            () = sleep(pause.min(LOOK)) => {}
+            () = sleep(pause.min(MAX_POLL_INTERVAL)) => {}
             reloaded = reloads.changed() => if reloaded.is_err() { return },
         }
     }

@@ -5,7 +5,7 @@
 //!   specs ─► added, changed, removed ─► schedule ─► due ─► run_queue (limits the runs) ─► status_thresholds ─► local
 //! ```
 //!
-//! While runs or TTLs are pending it wakes at least every [`LOOK`], and so notices when this process was paused
+//! While runs or TTLs are pending it wakes at least every [`MAX_SLEEP`], and so notices when this process was paused
 //! (stopped, starved). A run that failed during such a pause is repeated, and TTLs are extended by it.
 //!
 //! A run that fails because this host lacks file descriptors, memory or processes changes no status: it says nothing
@@ -34,7 +34,7 @@ use super::{
 use crate::CheckSpecs;
 
 /// Longest sleep of this task while runs or TTLs are pending.
-const LOOK: Duration = Duration::from_millis(500);
+const MAX_SLEEP: Duration = Duration::from_millis(500);
 /// Limit of network checks running at a time, if the process may have twice as many files open. Further ones wait in
 /// order, with one entry per check.
 const MAX_NETWORK_RUNS: usize = 2048;
@@ -169,7 +169,7 @@ impl CheckRunner {
         ];
         let idle = self.runs.is_empty() && timers.deadlines.is_empty();
         drop(timers);
-        let next_look = (!idle).then(|| Instant::now() + LOOK);
+        let next_look = (!idle).then(|| Instant::now() + MAX_SLEEP);
         times.into_iter().flatten().chain(next_look).min()
     }
 

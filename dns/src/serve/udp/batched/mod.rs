@@ -51,7 +51,7 @@ use crate::serve::{
 
 /// Receive timeout, after which a thread publishes its counters and sleeps until the next datagram or the stop signal.
 /// Shutdown also ends a receive call, but not on every system.
-const LOOK_UP: Duration = Duration::from_secs(1);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of datagrams received at once.
 const BATCH: usize = 64;
 /// Maximum number of bytes read of a request.

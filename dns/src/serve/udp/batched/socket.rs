@@ -13,7 +13,7 @@ use std::{
 
 use usher_platform::optional_call::SIOCGSTAMPNS;
 
-use super::{super::unbound_socket, LOOK_UP};
+use super::{super::unbound_socket, RECEIVE_TIMEOUT};
 
 /// `SIOCGSTAMPNS` of `linux/sockios.h`, which libc lacks.
 const ARRIVAL_TIME_REQUEST: u64 = 0x8907;
@@ -23,7 +23,7 @@ pub(in crate::serve::udp) fn bind(address: SocketAddr) -> io::Result<UdpSocket> 
     let socket = unbound_socket(address)?;
     // Threads share the address, and so does the socket for the next process.
     socket.set_reuse_port(true)?;
-    socket.set_read_timeout(Some(LOOK_UP))?;
+    socket.set_read_timeout(Some(RECEIVE_TIMEOUT))?;
     socket.bind(&address.into())?;
     let socket = UdpSocket::from(socket);
     request_local_address(&socket, address)?;

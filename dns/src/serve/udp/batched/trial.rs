@@ -14,7 +14,7 @@ use usher_platform::{
     optional_call::{DNS_PKTINFO, RECVMMSG, SENDMMSG, SO_RCVTIMEO, SO_REUSEPORT},
 };
 
-use super::{LOOK_UP, gso::send_nothing, mmsg::MmsgBatch, socket::request_local_address};
+use super::{RECEIVE_TIMEOUT, gso::send_nothing, mmsg::MmsgBatch, socket::request_local_address};
 
 /// Whether the host refuses a call that batches need at this address. Each refusal is logged.
 pub(in crate::serve::udp) fn is_refused(ip: IpAddr) -> bool {
@@ -23,7 +23,7 @@ pub(in crate::serve::udp) fn is_refused(ip: IpAddr) -> bool {
     let Ok(socket) = bind_nonblocking(address) else { return false };
     let results = [
         (&SO_REUSEPORT, SockRef::from(&socket).set_reuse_port(true)),
-        (&SO_RCVTIMEO, socket.set_read_timeout(Some(LOOK_UP))),
+        (&SO_RCVTIMEO, socket.set_read_timeout(Some(RECEIVE_TIMEOUT))),
         (&DNS_PKTINFO, request_local_address(&socket, address)),
         (&RECVMMSG, MmsgBatch::new(ip.is_unspecified()).receive(&socket).map(drop)),
         (&SENDMMSG, send_nothing(&socket)),
