@@ -178,6 +178,7 @@ mod tests {
         let path = directory.path().join("mark");
         let mark = CommitMarkFile::create(&path, 5).unwrap();
         assert_eq!(read_commit_mark(&path).unwrap(), CommitMark { raft_id: 5, sequence: 0 });
+        assert_eq!(fs::metadata(&path).unwrap().len(), 1024, "no commit changes the length");
         mark.write(1).unwrap();
         mark.write(2).unwrap();
         assert_eq!(read_commit_mark(&path).unwrap(), CommitMark { raft_id: 5, sequence: 2 });

@@ -96,8 +96,9 @@ mod tests {
             (9, HealthStatus::Critical, 0),
             (10, HealthStatus::Critical, 1),
         ] {
-            set_health(&mut state, status, Command::GENERATION);
+            set_health(&mut state, status.clone(), Command::GENERATION);
             assert_eq!(grace.expire(&state, start + Duration::from_secs(seconds)).len(), ended, "{seconds}");
+            assert_eq!(grace.is_running(), status == HealthStatus::Critical, "{seconds}");
         }
     }
 

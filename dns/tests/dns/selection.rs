@@ -10,6 +10,7 @@ use usher_catalog::{
 };
 use usher_dns_core::{
     client::{DnsClient, DnsTransport},
+    explain::ExplainQuery,
     instance_query::InstanceQuery,
     policy::DnsPolicy,
     responder::{Responder, ResponderOutcome},
@@ -239,5 +240,39 @@ fn cached_selections_follow_every_change() {
                 "{step}: {query_text}"
             );
         }
+    }
+}
+
+#[test]
+fn a_zone_without_addresses_of_the_family_gets_no_answers() {
+    for near in ["2001:db8::1", "web.example.com"] {
+        let mut fixture = zone_fixture(DnsPolicy::default());
+        fixture.add("near", "10.1.0.1", located(service("web", near, 80), "eu", "a"));
+        fixture.add("far", "10.2.0.1", located(service("web", "", 80), "eu", "b"));
+        assert_about(&percent_by_network(&fixture, "web.service.consul A", 0), &[(2, 100)]);
+    }
+}
+
+#[test]
+fn each_instance_has_the_reason_of_its_selection() {
+    let mut fixture = zone_fixture(DnsPolicy::default());
+    let usual = || located(tagged(service("web", "", 80), &["v1"]), "eu", "a");
+    let cases = [
+        ("draining", Service { draining: true, ..usual() }, "draining:"),
+        ("failing", usual(), "critical"),
+        ("far", located(usual(), "eu", "b"), "nearer zones"),
+        ("ipv6", Service { address: "2001:db8::1".into(), ..usual() }, "no IPv4 address"),
+        ("named", Service { address: "web.example.com".into(), ..usual() }, "no IPv4 address"),
+        ("reserve", Service { priority: Some(2), ..usual() }, "priority 2:"),
+        ("returned", usual(), "weight 1"),
+        ("untagged", tagged(usual(), &["v2"]), "its tags are"),
+    ];
+    cases.iter().for_each(|(node, service, _)| fixture.add(node, "10.1.0.1", service.clone()));
+    fixture.check("failing", "10.1.0.1", "web", "critical");
+    let query = ExplainQuery::new("v1.web.service.consul", "A").unwrap();
+    let explained = query.explain(&DnsClient::by(DnsTransport::Udp), &fixture.context(), &[]).instances;
+    for (node, _, reason) in cases {
+        let found = explained.iter().find(|instance| instance.node == node).unwrap();
+        assert!(found.why.contains(reason) && found.answerable == (node == "returned"), "{found:?}");
     }
 }

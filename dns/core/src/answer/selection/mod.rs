@@ -361,4 +361,25 @@ mod tests {
             [reserve(matches), reserve(instances), reserve(runs), reserve(classes), reserve(tiers), reserve(pools)];
         assert_eq!(selection.heap_bytes(), size_of::<InstanceSelection>() + lists.iter().sum::<usize>());
     }
+
+    #[test]
+    fn only_an_equal_run_is_taken_from_the_former_version() {
+        let InstanceSelection { instances, runs, .. } = selection(&[(0b101, 2)]);
+        let (same, former) = (runs[0], FormerList { instances, runs });
+        let reweighted = InstanceRun { rank: SrvRank { weight: 3, ..same.rank }, ..same };
+        let runs = [same, reweighted, InstanceRun { members: 0b011, ..same }];
+        assert_eq!(runs.map(|run| former.instances_of(&run).map(<[_]>::len)), [Some(2), None, None]);
+    }
+
+    #[test]
+    fn distances_keep_their_order_as_integers() {
+        let sorted = [f64::NEG_INFINITY, -2.0, -1.0, 0.0, 0.001, 1.0, f64::INFINITY].map(sortable);
+        assert!(sorted.is_sorted_by(|one, next| one < next), "{sorted:?}");
+    }
+
+    #[test]
+    fn only_a_single_class_of_equal_weights_is_uniform() {
+        assert!(selection(&[(0b01, 2), (0b10, 2)]).is_uniform());
+        assert!(!selection(&[(0b01, 2), (0b10, 3)]).is_uniform() && !InstanceSelection::default().is_uniform());
+    }
 }
