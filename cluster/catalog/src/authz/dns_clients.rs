@@ -105,6 +105,6 @@ mod tests {
     fn the_most_specific_matchers_come_first() {
         let sorted = ["key:a", "cert:web.b.test", "cert:*.b.test", "cert:*.test", "10.1.0.0/16", "10.0.0.0/8"];
         let ranks = sorted.map(|text| text.parse::<DnsClientMatcher>().unwrap().match_order());
-        assert!(ranks.is_sorted(), "{ranks:?}");
+        assert!(ranks.is_sorted_by(|one, next| one < next), "{ranks:?}");
     }
 }
