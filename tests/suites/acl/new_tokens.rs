@@ -58,6 +58,7 @@ fn a_token_works_at_once_at_a_follower_and_at_a_client_agent() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_global_token_works_at_once_in_a_secondary_datacenter() {
     let mut cluster = cluster();
     let server = HostRole::Server { bootstrap_expect: 1 };

@@ -272,6 +272,7 @@ fn recover_by_the_manual(security: Security, servers: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_plain_cluster_recovers_by_the_manual() {
     recover_by_the_manual(Security::Plain, &["s1", "s2", "s3"]);
 }

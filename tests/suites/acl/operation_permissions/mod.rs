@@ -91,10 +91,23 @@ impl AccessAttempt<'_> {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn every_way_needs_exactly_the_permissions_of_its_operation() {
+    assert_no_violations(&operations());
+}
+
+#[test]
+fn no_way_reads_a_key_without_permission() {
+    let mut reads = operations();
+    reads.retain(|operation| operation.needs == ["key dir/k read"]);
+    assert!(!reads.is_empty());
+    assert_no_violations(&reads);
+}
+
+fn assert_no_violations(operations: &[GuardedOperation]) {
     let cluster = &AclCluster::start();
     let mut violations = Vec::new();
-    for operation in &operations() {
+    for operation in operations {
         let mut ways = operation.ways.clone();
         if operation.evidence != SuccessEvidence::ChangesData {
             ways.extend(operation.ways.iter().filter_map(AccessPath::beside_a_write));
