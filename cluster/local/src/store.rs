@@ -18,8 +18,9 @@ use std::{
 use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 use usher_model::fold_case;
-use usher_platform::datadir::{
-    DataDirError, StagedFile, create_directory, data_dir_error, is_temporary, sync_directory,
+use usher_platform::{
+    datadir::{DataDirError, StagedFile, create_directory, data_dir_error, is_temporary, sync_directory},
+    fs::remove_file,
 };
 
 use super::{
@@ -174,7 +175,7 @@ fn publish(directory: &Path, all: &mut [StagedFile]) -> io::Result<()> {
 fn remove(directory: &Path, files: &FileContents) -> io::Result<()> {
     let mut removed = false;
     for (name, _) in files.iter().filter(|(_, bytes)| bytes.is_none()) {
-        match fs::remove_file(directory.join(name)) {
+        match remove_file(directory.join(name)) {
             Ok(()) => removed = true,
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(error),
@@ -193,7 +194,7 @@ fn load_directory<T: DeserializeOwned>(
     for entry in entries {
         let path = entry.map_err(|source| data_dir_error(directory, source.to_string()))?.path();
         if is_temporary(&path) {
-            fs::remove_file(&path).map_err(|source| data_dir_error(&path, source.to_string()))?;
+            remove_file(&path).map_err(|source| data_dir_error(&path, source.to_string()))?;
             continue;
         }
         let Some(name) = path.file_name().and_then(|name| name.to_str()).filter(|name| is_name(name)) else {

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use usher_catalog::CatalogState;
 use usher_platform::datadir::{create_file, create_private_directory, is_disk_full, sync_directory};
-use usher_platform::fs::{rename, sync_all};
+use usher_platform::fs::{remove_file, rename, sync_all};
 
 use super::{
     RaftStartError,
@@ -83,7 +83,7 @@ impl SnapshotStore {
             for entry in fs::read_dir(&path)? {
                 let entry = entry?.path();
                 if entry.extension().is_some_and(|extension| extension == UNFINISHED) {
-                    fs::remove_file(entry)?;
+                    remove_file(entry)?;
                 }
             }
             // A process that died may have renamed a snapshot without syncing the directory. Entries are purged because
@@ -245,7 +245,7 @@ fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
 fn remove_older(directory: &Path, keep: usize) -> io::Result<bool> {
     let files = files(directory)?;
     for path in files.iter().rev().skip(keep) {
-        fs::remove_file(path)?;
+        remove_file(path)?;
     }
     Ok(files.len() > keep)
 }
@@ -260,7 +260,7 @@ fn write(path: &Path, meta: &SnapshotMeta, state: &CatalogState) -> io::Result<(
     });
     if written.is_err() {
         // Frees the disk space. If this fails, the next start removes the file.
-        let _ = fs::remove_file(&unfinished);
+        let _ = remove_file(&unfinished);
     }
     written
 }

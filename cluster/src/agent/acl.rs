@@ -19,7 +19,9 @@ use usher_catalog::{
     proposal::{AppliedCommand, ClusterError},
 };
 use usher_local::Proposer as _;
-use usher_platform::datadir::{DataDirError, create_directory, data_dir_error, read_optional, write_atomically};
+use usher_platform::datadir::{
+    DataDirError, create_directory, data_dir_error, read_optional, remove_durably, write_atomically,
+};
 
 use super::{AclReplicationStatus, Agent, Datacenter, Inner};
 use crate::context::NodeContext;
@@ -287,7 +289,7 @@ impl Datacenter {
             let change = AclChange::Bootstrap { token: Box::new(token), reset };
             let applied = self.change_acl(change).await?;
             if let (Some(path), Ok(_), Some(_)) = (path, &applied.outcome, reset)
-                && let Err(error) = std::fs::remove_file(&path)
+                && let Err(error) = remove_durably(&path)
             {
                 tracing::warn!(
                     target: "agent.server", path = %path.display(), %error,

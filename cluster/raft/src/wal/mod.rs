@@ -25,7 +25,7 @@ use std::{collections::VecDeque, fs, io, path::Path, sync::Arc};
 
 use parking_lot::RwLock;
 use usher_platform::datadir::{create_directory, is_disk_full, restrict_to_owner, sync_directory};
-use usher_platform::fs::rename;
+use usher_platform::fs::{remove_file, rename};
 
 use self::{scan::WalScan, segment_preallocator::SegmentPreallocator};
 use super::{
@@ -358,7 +358,7 @@ fn create_first_segment(
 
 /// Removes a file that is no longer needed. A failure only costs disk space until the next start.
 fn remove(path: &Path) {
-    if let Err(error) = fs::remove_file(path) {
+    if let Err(error) = remove_file(path) {
         tracing::warn!(target: "agent.server.raft", "cannot remove {}: {error}", path.display());
     }
 }

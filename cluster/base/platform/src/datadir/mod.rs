@@ -182,7 +182,7 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Removes a file if it exists, so that a loss of power does not bring it back.
 pub fn remove_durably(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
+    match system::remove_file(path) {
         Ok(()) => sync_directory(directory_of(path)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error),
@@ -268,7 +268,7 @@ impl StagedFile {
     pub fn commit(mut self) {
         if self.placement == StagedPlacement::Exchanged {
             // If this fails the file is removed at the next start.
-            let _ = fs::remove_file(&self.temporary);
+            let _ = system::remove_file(&self.temporary);
         }
         self.placement = StagedPlacement::Kept;
     }
@@ -277,9 +277,9 @@ impl StagedFile {
 impl Drop for StagedFile {
     fn drop(&mut self) {
         let undone = match self.placement {
-            StagedPlacement::Beside => fs::remove_file(&self.temporary),
+            StagedPlacement::Beside => system::remove_file(&self.temporary),
             StagedPlacement::Exchanged => system::rename(&self.temporary, &self.path),
-            StagedPlacement::New => fs::remove_file(&self.path),
+            StagedPlacement::New => system::remove_file(&self.path),
             StagedPlacement::Kept => Ok(()),
         };
         if let Some(error) = undone.err().filter(|error| error.kind() != io::ErrorKind::NotFound) {

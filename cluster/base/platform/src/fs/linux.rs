@@ -4,11 +4,12 @@ use std::{fs::File, io, path::Path};
 
 use rustix::fs::{Advice, CWD, RenameFlags, fadvise, renameat_with};
 
-use super::fallback;
+use super::{fallback, names::mark_crash_point};
 use crate::optional_call::{FADVISE, RENAME_EXCHANGE};
 
 /// Swaps two files; `path` is never missing meanwhile. `Unsupported` if the file system cannot do that.
 pub(crate) fn exchange(temporary: &Path, path: &Path) -> io::Result<()> {
+    mark_crash_point(path);
     match RENAME_EXCHANGE.unless_refused(renameat_with(CWD, temporary, CWD, path, RenameFlags::EXCHANGE))? {
         Some(()) => Ok(()),
         None => fallback::exchange(temporary, path),

@@ -9,6 +9,7 @@ mod disk_usage;
 mod fallback;
 #[cfg(linux)]
 mod linux;
+mod names;
 #[cfg(any(windows, test))]
 mod retry;
 mod sync;
@@ -30,10 +31,10 @@ use self::unix as system;
 use self::windows as system;
 pub use self::{
     disk_usage::DiskUsage,
+    names::{remove_file, rename},
     sync::{sync_all, sync_data},
     system::{
-        FileExt, allocate, allocated_bytes, create_owner_only_directory, disk_usage, file_identity, rename, set_mode,
-        set_owner,
+        FileExt, allocate, allocated_bytes, create_owner_only_directory, disk_usage, file_identity, set_mode, set_owner,
     },
 };
 
@@ -51,6 +52,7 @@ pub enum IfExists {
 
 /// Opens a file for reading and writing. A new one has `mode` from its first moment.
 pub fn create(path: &Path, if_exists: IfExists, mode: u32) -> io::Result<File> {
+    names::mark_crash_point(path);
     let mut options = File::options();
     options.read(true).create(true).create_new(if_exists == IfExists::Fail).truncate(if_exists == IfExists::Truncate);
     options.write(if_exists != IfExists::Append).append(if_exists == IfExists::Append);

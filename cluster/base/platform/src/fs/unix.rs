@@ -42,8 +42,7 @@ pub(crate) fn restrict_to_owner(path: &Path) -> io::Result<()> {
     if mode & OTHERS == 0 { Ok(()) } else { set_mode(path, mode & !OTHERS) }
 }
 
-/// Renames a file or directory, replacing a file at `to`. That is durable once the directory is synced.
-pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
+pub(super) fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     fs::rename(from, to)
 }
 

@@ -12,6 +12,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+pub(crate) use self::volatile_disk::mark_crash_point;
 pub use self::{
     bug::Bug,
     volatile_disk::{PowerLoss, VolatileDisk},

@@ -144,9 +144,9 @@ pub(crate) fn restrict_to_owner(path: &Path) -> io::Result<()> {
     PrivateAccess::new()?.apply_to(&wide(path)?)
 }
 
-/// Renames a file or directory, replacing a file at `to`, and writes that through to the disk. A directory must have no
-/// open file. It waits briefly for other processes, such as virus scanners, that have one open.
-pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
+/// Writes the rename through to the disk. A directory must have no open file. It waits briefly for other processes, such as
+/// virus scanners, that have one open.
+pub(super) fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     retry_while(may_be_open, RENAME_TIMEOUT, || rename_once(from.as_ref(), to.as_ref()))
 }
 

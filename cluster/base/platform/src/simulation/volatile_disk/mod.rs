@@ -1,12 +1,12 @@
 //! A directory for tests that shows what a loss of power can leave of it.
 //!
 //! ```text
-//!   each sync, each acknowledgement ─► a moment: what is synced, what is visible ─► images ─► the test opens each
+//!   each step, each acknowledgement ─► a moment: what is synced, what is visible ─► images ─► the test opens each
 //! ```
 //!
-//! The product writes real files. Only a sync through [`crate::fs`] makes anything durable: that of a file its content, that
-//! of a directory its names. So a write that bypasses this layer counts as lost. A state that comes and goes between two
-//! moments is not seen. Needs Linux, which reports the path of an open file.
+//! The product writes real files. A step is each creation, rename, removal and sync through [`crate::fs`]. Only such a sync
+//! makes anything durable: that of a file its content, that of a directory its names. So a write that bypasses this layer
+//! counts as lost. Needs Linux, which reports the path of an open file.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "for tests only, which a panic fails")]
 
@@ -28,7 +28,7 @@ use crate::fs::file_identity;
 /// All disks of this process, by their paths.
 static DISKS: Mutex<BTreeMap<PathBuf, Arc<Mutex<SyncRecorder>>>> = Mutex::new(BTreeMap::new());
 
-/// A temporary directory that records its syncs, from any thread.
+/// A temporary directory that records the steps of its writes, from any thread.
 pub struct VolatileDisk {
     path: PathBuf,
     recorder: Arc<Mutex<SyncRecorder>>,
@@ -117,7 +117,7 @@ impl VolatileDisk {
 impl Drop for VolatileDisk {
     fn drop(&mut self) {
         DISKS.lock().unwrap().remove(&self.path);
-        // A thread of the product may be in a sync, which must not find the directory gone.
+        // A thread of the product may be in a step, which must not find the directory gone.
         if let Ok(mut recorder) = self.recorder.lock() {
             recorder.is_closed = true;
         }
@@ -148,7 +148,7 @@ impl Drop for PowerLoss {
 
 /// Syncs a file or directory on its volatile disk. Returns `false` if it is on none.
 pub(super) fn sync(file: &File) -> bool {
-    let Some(recorder) = find_recorder(file) else { return false };
+    let Some(recorder) = find_recorder_of(file) else { return false };
     let mut recorder = recorder.lock().unwrap();
     if !recorder.is_closed {
         let number = file_identity(&file.metadata().unwrap());
@@ -158,18 +158,30 @@ pub(super) fn sync(file: &File) -> bool {
     true
 }
 
-#[cfg(target_os = "linux")]
-fn find_recorder(file: &File) -> Option<Arc<Mutex<SyncRecorder>>> {
-    let disks = DISKS.lock().unwrap();
-    if disks.is_empty() {
-        return None;
+/// Records a moment, if `path` is on a volatile disk.
+pub(crate) fn mark_crash_point(path: &Path) {
+    let Some(recorder) = find_recorder(path) else { return };
+    let mut recorder = recorder.lock().unwrap();
+    if !recorder.is_closed {
+        recorder.record();
     }
-    let path = fs::read_link(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(file))).unwrap();
+}
+
+fn find_recorder(path: &Path) -> Option<Arc<Mutex<SyncRecorder>>> {
+    let disks = DISKS.lock().unwrap();
     path.ancestors().find_map(|directory| disks.get(directory).cloned())
 }
 
+#[cfg(target_os = "linux")]
+fn find_recorder_of(file: &File) -> Option<Arc<Mutex<SyncRecorder>>> {
+    if DISKS.lock().unwrap().is_empty() {
+        return None;
+    }
+    find_recorder(&fs::read_link(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(file))).unwrap())
+}
+
 #[cfg(not(target_os = "linux"))]
-fn find_recorder(_: &File) -> Option<Arc<Mutex<SyncRecorder>>> {
+fn find_recorder_of(_: &File) -> Option<Arc<Mutex<SyncRecorder>>> {
     None
 }
 
@@ -194,7 +206,7 @@ impl SyncRecorder {
         &self.moments.last().unwrap().1
     }
 
-    /// Reads all files. Other threads may change them meanwhile, but only until their next sync.
+    /// Reads all files. Other threads may change them meanwhile, but only until their next step.
     fn observe(&mut self) -> CrashPoint {
         loop {
             let mut visible = InodeTable::new();

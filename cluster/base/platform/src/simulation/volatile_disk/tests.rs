@@ -64,3 +64,15 @@ fn a_rename_is_one_change_and_a_new_directory_needs_the_sync_of_its_parent() {
     sync_path(&path("d"));
     assert_eq!(disk.unsynced(), ["name b", "name a c", "name d", "content d/e"]);
 }
+
+#[test]
+fn the_power_can_fail_between_two_steps_without_a_sync() {
+    let disk = VolatileDisk::empty();
+    let [path, temporary] = ["x", "x.tmp"].map(|name| disk.path().join(name));
+    fs::write(&path, "old").unwrap();
+    fs::write(&temporary, "new").unwrap();
+    disk.settle();
+    crate::fs::remove_file(&path).unwrap();
+    crate::fs::rename(temporary, path).unwrap();
+    assert!(disk.power_losses().any(|loss| !loss.disk.path().join("x").exists()));
+}
