@@ -1,5 +1,7 @@
 //! The changes that a host cannot report to the servers, as it lists them in gossip tags.
 
+use usher_model::fold_case;
+
 /// Stands for all instances of a host.
 const ALL: &str = "*";
 
@@ -41,5 +43,5 @@ pub struct UnreportedChanges {
 }
 
 fn checksum(service_id: &str) -> String {
-    format!("{:08x}", crc32fast::hash(service_id.to_ascii_lowercase().as_bytes()))
+    format!("{:08x}", crc32fast::hash(fold_case(service_id).as_bytes()))
 }

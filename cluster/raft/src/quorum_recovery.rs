@@ -36,6 +36,7 @@ use openraft::EntryPayload;
 use serde::Deserialize;
 use serde_json::Value;
 use usher_catalog::{CatalogState, ChangeSet};
+use usher_model::AnyCase;
 use usher_platform::datadir::{sync_directory, write_atomically};
 use usher_platform::fs::rename;
 
@@ -338,7 +339,7 @@ fn resolve(
         let number = position + 1;
         let raft_id = match named.id.parse::<u64>() {
             Ok(raft_id) => raft_id,
-            Err(_) if named.id.eq_ignore_ascii_case(own_node_id) => own_raft_id,
+            Err(_) if AnyCase(&named.id) == AnyCase(own_node_id) => own_raft_id,
             Err(_) => raft_id_of_node(&known.servers, &named.id).ok_or_else(|| {
                 format!(
                     "server {number}: id: {} does not match exactly one known server; give its Raft id, a number",

@@ -99,8 +99,8 @@ impl Inner {
         let report = QueryReport::new(stats, clock::now()).limited_to(limits::report_bytes(node.servers.agent_count()));
         let sent = SentReport { fingerprint, bytes: report.bytes(), at: Instant::now() };
         let request = QueryReportRequest {
-            node: node.options.node_name.clone(),
-            node_id: node.node_id.to_string(),
+            node: node.options.node_name.as_str().into(),
+            node_id: node.node_id.clone(),
             report,
             token: node.acl_resolver.agent_tokens().agent_token().clone(),
             is_relayed: false,
@@ -121,7 +121,7 @@ impl Inner {
         let max_bytes = limits::report_bytes(self.node.servers.agent_count());
         request.report = request.report.without_invalid_names().limited_to(max_bytes);
         if let Some(table) = &self.query_reporting.table {
-            table.insert(NodeReport::new(request.node.clone(), &request.report, clock::now()));
+            table.insert(NodeReport::new(request.node.to_string(), &request.report, clock::now()));
         }
         if request.is_relayed {
             return;

@@ -13,6 +13,7 @@ use futures_util::{
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
+use usher_model::{NodeId, NodeName};
 
 use crate::{outage::tags, server_member::ServerMember, subscription::server_selector::ServerSelector};
 
@@ -65,12 +66,9 @@ impl KnownServers {
     }
 
     /// Whether the agent with that node id is alive under that name.
-    pub(crate) fn has_member(&self, name: &str, node_id: &str) -> bool {
-        let is_it = |member: &Member| {
-            member.status == MemberStatus::Alive
-                && member.node_name() == name
-                && member.id().eq_ignore_ascii_case(node_id)
-        };
+    pub(crate) fn has_member(&self, name: &NodeName, node_id: &NodeId) -> bool {
+        let is_it =
+            |member: &Member| member.status == MemberStatus::Alive && *name == member.name && *node_id == member.id();
         let members = self.members.borrow();
         // Only a name in another case takes a search of all members.
         members.named(name).is_some_and(is_it) || members.iter().any(is_it)

@@ -25,6 +25,7 @@ use std::{
 use tokio::time::Instant;
 use usher_catalog::autopilot::AutopilotConfig;
 use usher_gossip::membership::MemberStatus;
+use usher_model::NodeName;
 use usher_raft::{PeerProgress, RaftPeer};
 
 use super::health_report::{ClusterHealth, ServerHealth};
@@ -220,10 +221,9 @@ impl AutopilotInput<'_> {
             let responds = |other: &RaftPeer| other.node_id == peer.node_id && !self.is_silent(other);
             return self.is_silent(peer) && self.peers.iter().any(responds);
         }
+        let name = NodeName::from(peer.node_name.as_str());
         let at = peer.address.parse::<SocketAddr>().ok();
-        self.members.iter().any(|member| {
-            member.is_alive() && (member.name.eq_ignore_ascii_case(&peer.node_name) || Some(member.address) == at)
-        })
+        self.members.iter().any(|member| member.is_alive() && (name == member.name || Some(member.address) == at))
     }
 
     /// Whether the server's node has a client agent, because its host was given another role.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use usher_model::{
-    AnyCase,
+    AnyCase, ServiceName,
     api::{
         ClientStatsView, ClientsView, MINUTES, NameStatsView, QueryCoverage, QueryOutcome, TopNamesView, format_time,
     },
@@ -65,7 +65,7 @@ impl QuerySummary<'_> {
         let entries: Vec<NameAtNode<'_>> = self
             .entries(|name| match subject {
                 QuerySubject::Name(wanted) => name.text() == wanted,
-                QuerySubject::Service(wanted) => !wanted.is_empty() && name.service().eq_ignore_ascii_case(wanted),
+                QuerySubject::Service(wanted) => !wanted.is_empty() && AnyCase(name.service()) == AnyCase(wanted),
             })
             .collect();
         let mut minutes = [0; MINUTES];
@@ -92,12 +92,13 @@ impl QuerySummary<'_> {
     }
 
     /// Queries per minute, the oldest first, by the name of the service in lower case.
-    pub fn minutes_by_service(&self) -> HashMap<String, [u32; MINUTES]> {
-        let mut by_service: HashMap<&str, [u32; MINUTES]> = HashMap::new();
+    pub fn minutes_by_service(&self) -> HashMap<ServiceName, [u32; MINUTES]> {
+        let mut by_service: HashMap<AnyCase<'_>, [u32; MINUTES]> = HashMap::new();
         for entry in self.entries(|name| !name.service().is_empty()) {
-            entry.add_to(by_service.entry(entry.name.service()).or_insert([0; MINUTES]), entry.name.minutes());
+            let minutes = by_service.entry(AnyCase(entry.name.service())).or_insert([0; MINUTES]);
+            entry.add_to(minutes, entry.name.minutes());
         }
-        by_service.into_iter().map(|(service, minutes)| (service.to_owned(), minutes)).collect()
+        by_service.into_iter().map(|(service, minutes)| (service.0.into(), minutes)).collect()
     }
 
     /// The wanted names of all reports that the caller may read, if they were queried in the last hour.

@@ -84,7 +84,7 @@ fn the_newest_reports_add_up_and_failing_names_come_first() {
     assert_eq!((pay.names, pay.minutes[58], pay.failed_minutes[58]), (vec!["pay".into(), "v2.pay".into()], 6, 2));
     assert_eq!(summary.clients_of(QuerySubject::Name("v2.pay")).questions, 3);
     assert_eq!(summary.clients_of(QuerySubject::Name("secret")).questions, 0);
-    assert_eq!(summary.minutes_by_service()["web"][58..], [13, 1]);
+    assert_eq!(summary.minutes_by_service()[&"Web".into()][58..], [13, 1]);
 }
 
 #[test]

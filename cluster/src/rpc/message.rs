@@ -12,6 +12,7 @@ use usher_catalog::{
     command::{Command, CommandOutcome, CommandRefusal},
 };
 use usher_gossip::event::NewEvent;
+use usher_model::{NodeId, NodeName};
 use usher_raft::ServerIdentity;
 use uuid::Uuid;
 
@@ -83,8 +84,8 @@ pub(crate) struct SubscribeRequest {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct QueryReportRequest {
-    pub(crate) node: String,
-    pub(crate) node_id: String,
+    pub(crate) node: NodeName,
+    pub(crate) node_id: NodeId,
     pub(crate) report: QueryReport,
     /// Secret of a token that may write the node: its agent's, or that of the servers.
     pub(crate) token: Secret,

@@ -8,6 +8,7 @@ use usher_catalog::{
     rotation::RotationTable,
 };
 use usher_gossip::membership::MemberStatus;
+use usher_model::AnyCase;
 use uuid::Uuid;
 
 use crate::rpc::admission::JoinRequest;
@@ -117,7 +118,7 @@ pub(crate) fn admit(
                  `usher secure ticket -node={node}`"
             ));
         }
-        Some(given) if !given.node.is_empty() && !given.node.eq_ignore_ascii_case(node) => {
+        Some(given) if !given.node.is_empty() && AnyCase(given.node) != AnyCase(node) => {
             return Err(format!("the ticket is for {}, and this host is {node} (node_name)", given.node));
         }
         Some(_) => {}

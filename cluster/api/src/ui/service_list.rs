@@ -5,7 +5,10 @@ use std::{cmp::Reverse, time::SystemTime};
 use maud::{Markup, html};
 use usher_catalog::KnownCatalog;
 use usher_cluster::{agent::Datacenter, history::History};
-use usher_model::api::{MINUTES, ProblemKind};
+use usher_model::{
+    ServiceName,
+    api::{MINUTES, ProblemKind},
+};
 
 use super::{
     chart::ChartWindow,
@@ -96,7 +99,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
         let counts = InstanceCounts::of_service(cx, entry);
         let state = ServiceState::new(counts, failing_open(state, entry).is_some());
         let is_flapping = flapping.contains(&name);
-        let queries = queries.get(&name.to_lowercase());
+        let queries = queries.get(&ServiceName::from(name));
         ServiceRow { name, tags: entry.tags().collect(), counts, state, is_flapping, queries }
     });
     let mut rows: Vec<ServiceRow<'_>> = rows.collect();

@@ -10,6 +10,7 @@
 //!
 //! As tokens they expire, are listed and are deleted like others, and servers of earlier releases store them.
 
+use usher_model::{AnyCase, FoldedName};
 use uuid::Uuid;
 
 use super::{AclPolicy, AclTemplatedPolicy, AclToken, NodeIdentity, Secret};
@@ -99,7 +100,7 @@ impl AclToken {
 
     /// Secret of the return ticket that a host's former token stands for.
     pub fn return_secret(node: &str, former: &Secret) -> Secret {
-        Secret::new(Secret::new(format!("return {} {}", node.to_ascii_lowercase(), former.reveal())).fingerprint())
+        Secret::new(Secret::new(format!("return {} {}", FoldedName::new(node), former.reveal())).fingerprint())
     }
 
     /// The record that a host was revoked.
@@ -161,7 +162,7 @@ impl AclToken {
 
     /// Whether it is the token of the agent on that node.
     pub fn is_for_host(&self, node: &str) -> bool {
-        self.host().is_some_and(|host| host.eq_ignore_ascii_case(node))
+        self.host().map(AnyCase) == Some(AnyCase(node))
     }
 
     /// The host whose token or revocation it is, or the one host that may use it as a ticket.

@@ -90,7 +90,7 @@ impl NodeDistances<'_> {
     /// coordinate.
     pub fn distance_to(&self, node: &str) -> f64 {
         match self {
-            Self::Measured { from, .. } if node.eq_ignore_ascii_case(from) => f64::NEG_INFINITY,
+            Self::Measured { from, .. } if AnyCase(node) == AnyCase(from) => f64::NEG_INFINITY,
             Self::Measured { state, coordinate, .. } => {
                 state.coordinate_of(node).map_or(f64::INFINITY, |other| coordinate.seconds_to(other))
             }

@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, sync::Arc};
 
+use usher_model::AnyCase;
 use uuid::Uuid;
 
 use super::Indexed;
@@ -38,7 +39,7 @@ impl CatalogState {
         match by_id().or_else(|| self.prepared_queries.named(name)) {
             Some(entry) if !entry.query.template.is_set() => return Some(Cow::Borrowed(&*entry.query)),
             // A template cannot be run by its id.
-            Some(entry) if !entry.query.name.eq_ignore_ascii_case(name) => return None,
+            Some(entry) if AnyCase(&entry.query.name) != AnyCase(name) => return None,
             _ => {}
         }
         let entry = self.prepared_queries.template_for(name)?;

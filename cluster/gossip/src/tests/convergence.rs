@@ -408,7 +408,7 @@ fn the_first_keeps_a_name_and_an_id_while_it_lives() {
 fn the_registered_owner_of_a_name_takes_it_back() {
     for_each_seed(5, |seed| {
         let mut pool = SimulatedPool::with_members(seed, 3);
-        let registry = NameRegistry::new(|name| (name == "n2").then(|| "id of n2".to_owned()));
+        let registry = NameRegistry::new(|name| (name == "n2").then(|| "id of n2".into()));
         pool.kill(0);
         pool.start_with(0, "n0", |it| it.names = registry);
         pool.join(0, 1);

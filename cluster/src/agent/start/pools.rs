@@ -95,7 +95,7 @@ fn member_names(options: &Options, catalog: &Arc<Catalog>) -> NameRegistry {
     NameRegistry::new(move |name| {
         let state = catalog.load();
         let entry = state.node_entry(name).found()?;
-        entry.check(SERF_HEALTH).map(|_| entry.node.id.to_string())
+        entry.check(SERF_HEALTH).map(|_| entry.node.id.clone())
     })
 }
 

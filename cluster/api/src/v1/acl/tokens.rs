@@ -8,7 +8,10 @@ use usher_catalog::{
     acl::{AclChange, AclToken, Secret},
     command::CommandRefusal,
 };
-use usher_model::permission::{Permission, Resource};
+use usher_model::{
+    ServiceName,
+    permission::{Permission, Resource},
+};
 use usher_syntax::duration;
 use uuid::Uuid;
 
@@ -36,13 +39,13 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     let policy = given("policy").map(parse_id).transpose()?;
     let role = given("role").map(parse_id).transpose()?;
     let method = given("authmethod");
-    let service = given("servicename");
+    let service = given("servicename").map(ServiceName::from);
     let with_secret = may_see_secrets(&cx);
     let is_wanted = |token: &AclToken| {
         policy.is_none_or(|policy| token.policies.contains(&policy))
             && role.is_none_or(|role| token.roles.contains(&role))
             && method.is_none_or(|method| token.method == method)
-            && service.is_none_or(|service| token.services.iter().any(|it| it.name.eq_ignore_ascii_case(service)))
+            && service.as_ref().is_none_or(|service| token.services.iter().any(|it| it.name == *service))
     };
     let (views, meta) = super::read(&cx, |state| {
         let Indexed { index, value } = state.tokens();

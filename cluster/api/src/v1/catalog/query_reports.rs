@@ -10,6 +10,7 @@ use http::StatusCode;
 use usher_cluster::query_reports::{NodeReport, QuerySubject, QuerySummary};
 use usher_gossip::membership::MemberStatus;
 use usher_model::{
+    AnyCase, ServiceName,
     api::{ClientsView, MINUTES},
     permission::{Permission, Resource},
 };
@@ -50,7 +51,7 @@ pub(crate) fn clients_of(cx: &RequestContext, subject: QuerySubject<'_>) -> Resu
 }
 
 /// Queries per minute in the whole datacenter, by the name of the service in lower case. `None` if they are not recorded.
-pub(crate) fn minutes_by_service(cx: &RequestContext) -> Option<HashMap<String, [u32; MINUTES]>> {
+pub(crate) fn minutes_by_service(cx: &RequestContext) -> Option<HashMap<ServiceName, [u32; MINUTES]>> {
     Some(cluster_summary(cx, "").ok()?.minutes_by_service())
 }
 
@@ -80,7 +81,7 @@ fn cluster_summary<'a>(cx: &'a RequestContext, only_node: &str) -> Result<QueryS
         reports.push(Arc::new(NodeReport::own(own, stats, now)));
     }
     let is_shown = |node: &str| {
-        (only_node.is_empty() || node.eq_ignore_ascii_case(only_node))
+        (only_node.is_empty() || AnyCase(node) == AnyCase(only_node))
             && cx.may_read_item(&ItemPermission::node(node))
             && cx.may_see(&Permission::read(Resource::Agent, node))
     };

@@ -9,7 +9,10 @@ use std::{
 
 use jiff::Timestamp;
 use usher_cluster::secure::MemberSecurity;
-use usher_model::api::{AgentSecurity, RotationStatus, SecurityDifference, SecuritySettings};
+use usher_model::{
+    AnyCase,
+    api::{AgentSecurity, RotationStatus, SecurityDifference, SecuritySettings},
+};
 use usher_platform::clock;
 
 use crate::handler::{
@@ -59,7 +62,7 @@ fn add_membership(
     let difference =
         |subject: &str, problem, advice| SecurityDifference { subject: subject.to_owned(), problem, advice };
     for (MemberSecurity { name, .. }, found) in members.iter().zip(differences) {
-        if status.revoked.iter().any(|revoked| revoked.eq_ignore_ascii_case(name)) {
+        if status.revoked.iter().any(|revoked| AnyCase(revoked) == AnyCase(name)) {
             let advice = format!("disconnect it from the network, and run usher force-leave {name}");
             *found = vec![difference("membership", "it is revoked, and still a member".to_owned(), advice)];
         }
