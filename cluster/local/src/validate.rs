@@ -162,7 +162,7 @@ fn validate_check_kind(check: &CheckSpec, by_client: bool) -> Result<(), LocalEr
         "Interval and TTL cannot both be specified"
     } else if has_consul_kind && !interval {
         "Interval must be > 0 for Script, HTTP, or TCP checks"
-    } else if let Some(kind) = polled.filter(|_| !interval) {
+    } else if !interval && let Some(kind) = polled {
         return Err(invalid(format!("Invalid check: Interval must be > 0 for {} checks", kind.name().to_uppercase())));
     } else if polled.is_some() && alias {
         "Interval cannot be set for Alias checks"

@@ -160,9 +160,10 @@ impl RegistrationWriter {
 
     /// Makes the changes of each operation durable, if this agent saves registrations.
     async fn write_files(&self, files: Vec<Vec<FileChange>>) -> io::Result<()> {
-        let Some(store) = self.store.as_ref().filter(|_| files.iter().any(|operation| !operation.is_empty())) else {
+        let Some(store) = &self.store else { return Ok(()) };
+        if files.iter().all(Vec::is_empty) {
             return Ok(());
-        };
+        }
         let store = store.clone();
         let under_way = self.conditions.guard(ConditionKind::DiskHung, SUBJECT);
         under_way.set(Some("a write of registrations is stalled".to_owned()));

@@ -130,8 +130,10 @@ impl DiskSpace {
 
     /// Reason to refuse that many bytes: the current segment is nearly full, and the disk has no space for the next.
     pub(super) fn rejection(&self, bytes: usize) -> Option<String> {
-        let fits = bytes.saturating_add(RESERVE) <= self.0.left.load(Ordering::Relaxed);
-        let reason = self.shortage().filter(|_| !fits)?;
+        if bytes.saturating_add(RESERVE) <= self.0.left.load(Ordering::Relaxed) {
+            return None;
+        }
+        let reason = self.shortage()?;
         Some(format!("the leader's disk is full, and writes are refused until there is free space: {reason}"))
     }
 

@@ -115,7 +115,7 @@ impl Consensus {
 
     fn handle_vote(&self, kind: u8, body: &[u8]) -> Result<PendingAnswer, RequestError> {
         let is_pre_vote = kind == wire::PRE_VOTE;
-        let own_vote = self.log.cache().lock().vote.filter(|_| !is_pre_vote);
+        let own_vote = if is_pre_vote { None } else { self.log.cache().lock().vote };
         let (request, to) = wire::decode_vote(body, own_vote)?;
         match to {
             Some(_) => self.addresses.check_recipient(to)?,

@@ -85,11 +85,13 @@ impl Consensus {
     /// Reason to refuse a command that adds data while this leader's disk is full.
     fn reject_when_disk_full(&self, command: &Command) -> Option<String> {
         let space = &self.log.shared().disk.space;
-        let adds_here = || latest_metrics(&mut self.raft.metrics()).state == ServerState::Leader && command.adds_data();
-        space
-            .shortage()
-            .filter(|_| adds_here())
-            .and_then(|_| space.rejection(usher_model::msgpack::encoded_length(command)))
+        // Every write comes here, so the cheapest condition is first.
+        space.shortage()?;
+        let is_leader = latest_metrics(&mut self.raft.metrics()).state == ServerState::Leader;
+        if !is_leader || !command.adds_data() {
+            return None;
+        }
+        space.rejection(usher_model::msgpack::encoded_length(command))
     }
 
     /// Read index for a linearizable read that begins now. Only the leader knows it, after contact with a quorum.

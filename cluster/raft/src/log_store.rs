@@ -114,9 +114,11 @@ impl LogStore {
 
     /// Saves the committed index once it rests. A server that restarts alone applies its log only up to there.
     fn save_committed_soon(&self) {
-        let Some(jobs) = self.jobs.as_ref().filter(|_| !self.is_save_pending.swap(true, Ordering::AcqRel)) else {
+        let Some(jobs) = &self.jobs else { return };
+        let was_pending = self.is_save_pending.swap(true, Ordering::AcqRel);
+        if was_pending {
             return;
-        };
+        }
         let jobs = jobs.downgrade();
         let log = Arc::downgrade(&self.shared);
         let is_pending = self.is_save_pending.clone();

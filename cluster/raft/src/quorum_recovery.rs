@@ -415,7 +415,10 @@ fn skipped_terms(membership: &Membership) -> u64 {
 /// Raft id of a node, if it is the only one: a node that was wiped has had more than one.
 fn raft_id_of_node(known: &BTreeMap<u64, RaftNode>, node_id: &str) -> Option<u64> {
     let mut ids = known.iter().filter(|(_, server)| server.node_id == node_id).map(|(id, _)| *id);
-    ids.next().filter(|_| ids.next().is_none())
+    match (ids.next(), ids.next()) {
+        (Some(only), None) => Some(only),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

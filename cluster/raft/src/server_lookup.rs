@@ -194,7 +194,10 @@ impl LookupState {
 
     /// The server to which a confirmed renaming gives a Raft id.
     fn renamed(&self, raft_id: u64) -> Option<&RaftNode> {
-        self.renaming.as_ref()?.servers.get(&raft_id).filter(|_| self.former_holders.contains_key(&raft_id))
+        if !self.former_holders.contains_key(&raft_id) {
+            return None;
+        }
+        self.renaming.as_ref()?.servers.get(&raft_id)
     }
 
     fn accept(&mut self, renaming: Option<Renaming>) {

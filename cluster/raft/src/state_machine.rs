@@ -193,10 +193,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             };
             let state = data.into_state(&expected)?;
             let is_kept = snapshots.newest()?.is_some_and(|(newest, _)| newest == expected);
-            match received {
-                _ if is_kept => {}
-                Some(path) => snapshots.save_received(&expected, &path, &state)?,
-                None => drop(snapshots.save(&expected, state.clone())?),
+            if !is_kept {
+                match received {
+                    Some(path) => snapshots.save_received(&expected, &path, &state)?,
+                    None => drop(snapshots.save(&expected, state.clone())?),
+                }
             }
             Ok(state)
         });

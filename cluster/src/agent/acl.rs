@@ -92,7 +92,10 @@ pub(super) fn new_acl_resolver(options: &super::Options) -> Result<Arc<AclResolv
         options.acl.clone();
     let settings = AclSettings { datacenter: options.datacenter.clone(), node: options.node_name.clone(), ..settings };
     let mut tokens = tokens;
-    if let Some(path) = directory.filter(|_| is_persistent && settings.enabled) {
+    if is_persistent
+        && settings.enabled
+        && let Some(path) = directory
+    {
         let stored = read(&path.join(TOKENS)).map_err(|error| data_dir_error(&path.join(TOKENS), error.to_string()))?;
         let replacements = [
             (&mut tokens.default, stored.default),
@@ -201,7 +204,7 @@ impl Agent {
             let NodeContext { acl_resolver, options, .. } = &*self.inner.node;
             acl_resolver.update_agent_tokens(|tokens| kind.of(tokens).clone_from(&secret));
             self.inner.local.request_full_sync();
-            let Some(path) = options.acl.tokens_dir.as_ref().filter(|_| options.acl.token_persistence) else {
+            let (true, Some(path)) = (options.acl.token_persistence, &options.acl.tokens_dir) else {
                 return Ok(());
             };
             let path = path.join(TOKENS);

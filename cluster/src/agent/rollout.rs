@@ -36,7 +36,10 @@ pub(super) struct RolloutGate {
 impl RolloutGate {
     pub(super) fn new(options: &Options) -> Self {
         let revision = options.rollout_revision.trim().to_owned();
-        let path = options.data_dir.as_ref().filter(|_| !revision.is_empty()).map(|directory| directory.join(FILE));
+        let path = match &options.data_dir {
+            Some(directory) if !revision.is_empty() => Some(directory.join(FILE)),
+            _ => None,
+        };
         Self { started: Instant::now(), has_caught_up: AtomicBool::new(false), revision, path }
     }
 

@@ -106,9 +106,9 @@ impl ClientRole {
 
     /// The reason why no server is reached, in words.
     pub(crate) fn describe_outage(&self) -> String {
-        match self.node.connections.outage().filter(|_| self.node.servers.has_alive()) {
-            Some(outage) => outage.error,
-            None => "gossip knows no live server".to_owned(),
+        match self.node.connections.outage() {
+            Some(outage) if self.node.servers.has_alive() => outage.error,
+            _ => "gossip knows no live server".to_owned(),
         }
     }
 

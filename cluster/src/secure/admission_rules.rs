@@ -105,14 +105,13 @@ pub(crate) fn admit(
     let proof = proof.ok_or(UNKNOWN_TICKET)?;
     let entry = state.node_entry(node).found();
     let has_token = known.iter().any(|it| it.host().is_some());
+    // A host that has just got its token is neither a member nor a node.
+    let is_name_taken = entry.is_some() || has_token && member != Some(MemberStatus::Left);
     let given = proof.as_ticket();
     match given {
         None if proof.is_for_host(node) || proof.is_shared_by_agents() && !has_token => {}
         None => return Err(UNKNOWN_TICKET.to_owned()),
-        // A host that has just got its token is neither a member nor a node.
-        Some(given)
-            if given.node.is_empty() && (entry.is_some() || has_token && member != Some(MemberStatus::Left)) =>
-        {
+        Some(given) if given.node.is_empty() && is_name_taken => {
             return Err(format!(
                 "the cluster has a host {node} already. If this is the same one, it needs a ticket for its name: \
                  `usher secure ticket -node={node}`"

@@ -70,7 +70,7 @@ impl HostSecrets {
             Some(Ok(JoinString::Ticket(ticket))) => Some(*ticket),
             _ => None,
         };
-        let own = OwnSecrets::of(node).filter(|_| !node.options.server);
+        let own = if node.options.server { None } else { OwnSecrets::of(node) };
         Self { node: node.clone(), local, own, ticket, one_at_a_time: Mutex::default() }
     }
 
@@ -99,7 +99,10 @@ impl HostSecrets {
     /// The same at the servers of this start's ticket. `None` without one, and if its authority is a former one, whose key
     /// others may have.
     pub(crate) async fn refresh_by_ticket(&self) -> Option<Result<JoinReply, SecureError>> {
-        let ticket = self.ticket.as_ref().filter(|_| self.is_renewable())?;
+        let ticket = self.ticket.as_ref()?;
+        if !self.is_renewable() {
+            return None;
+        }
         let newest_end = |authorities: &[_]| authorities.chunks(1).filter_map(certificate::expires_at).max();
         let of_ticket = pem::certificates_in(&ticket.ca).ok()?;
         let tls = self.node.transport.current();

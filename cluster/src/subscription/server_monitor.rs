@@ -44,7 +44,7 @@ pub(super) async fn run(context: Arc<SubscriptionContext>) {
         };
         let result = monitor.probe(server).await;
         let has_failed = matches!(result, Err(_) | Ok(Some(LeaderPresence::AbsentFor(_))));
-        failing_since = failing_since.or(Some(Instant::now())).filter(|_| has_failed);
+        failing_since = has_failed.then(|| failing_since.unwrap_or_else(Instant::now));
         match result {
             Ok(Some(leader)) => monitor.review_server(server, Some(leader)).await,
             Ok(None) => {}

@@ -104,8 +104,10 @@ impl SubscriberAcl {
 
     /// Whether the subscriber may read all data of `key`, whatever that is.
     pub(super) fn is_unfiltered(&self, key: &SubscriptionKey) -> bool {
+        if self.acl_resolver.is_none() {
+            return true;
+        }
         match key {
-            _ if self.acl_resolver.is_none() => true,
             SubscriptionKey::Rights(_) => true,
             SubscriptionKey::Query(_) | SubscriptionKey::Access | SubscriptionKey::Signing => false,
             SubscriptionKey::Services => self

@@ -71,7 +71,7 @@ impl SubscriptionTask {
             let began = Instant::now();
             let end = self.subscribe().await;
             let has_failed = matches!(end, SubscriptionEnd::Lost { had_update: false });
-            failing_since = failing_since.or(Some(began)).filter(|_| has_failed);
+            failing_since = has_failed.then(|| failing_since.unwrap_or(began));
             match end {
                 SubscriptionEnd::Unsubscribed => return,
                 SubscriptionEnd::Due => {

@@ -152,7 +152,10 @@ impl AclToken {
 
     /// The host whose agent has it.
     pub fn host(&self) -> Option<&str> {
-        self.nodes.first().filter(|_| self.method == Self::HOST_METHOD).map(|identity| identity.name.as_str())
+        if self.method != Self::HOST_METHOD {
+            return None;
+        }
+        self.nodes.first().map(|identity| identity.name.as_str())
     }
 
     /// Whether all agents may have it.

@@ -118,7 +118,11 @@ impl AclTables {
     pub(crate) fn by_secret(&self, secret: &Secret) -> Option<&Arc<TokenEntry>> {
         let digest = secret.digest();
         let (known, accessor) = self.by_secret.range((digest, Uuid::nil())..).next()?;
-        self.tokens.get(accessor).filter(|_| *known == digest)
+        // The range also has the secrets that sort after this one.
+        if *known != digest {
+            return None;
+        }
+        self.tokens.get(accessor)
     }
 
     /// The tokens of a host, the tickets for its name, and its revocation.

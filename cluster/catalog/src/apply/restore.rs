@@ -43,7 +43,9 @@ pub(crate) fn apply(
                 ..restored
             };
             changes.merge(ChangeSet::everything());
-            return Ok(notes.into_iter().filter(|_| wants_notes).map(OperationResult::Note).collect());
+            if wants_notes {
+                return Ok(notes.into_iter().map(OperationResult::Note).collect());
+            }
         }
         RestoreStep::Abandon { restore } => _ = state.staged_restore.take_if(|staged| staged.is(restore)),
     }

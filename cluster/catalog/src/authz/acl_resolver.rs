@@ -324,10 +324,9 @@ impl AclResolver {
 
     /// Resolves a secret while no server can be reached, by the down policy.
     pub fn resolve_token_offline(self: &Arc<Self>, secret: &str, entry_point: EntryPoint) -> Authorizer {
-        let status = match self.settings.down_policy {
-            _ if !self.settings.enabled => TokenStatus::Unrestricted,
-            DownPolicy::Allow => TokenStatus::Unrestricted,
-            DownPolicy::Deny | DownPolicy::Extend => {
+        let status = match (self.settings.enabled, self.settings.down_policy) {
+            (false, _) | (true, DownPolicy::Allow) => TokenStatus::Unrestricted,
+            (true, DownPolicy::Deny | DownPolicy::Extend) => {
                 TokenStatus::Unknown(PermissionDenied::with_reason("no server is reachable to resolve the token"))
             }
         };

@@ -315,7 +315,7 @@ fn has_only_owned_texts(registration: &Registration) -> bool {
 fn kv_permission(operation: &KvOperation) -> Permission<'_> {
     match operation.verb {
         KvVerb::DeleteTree => Permission::write_prefix(&operation.key),
-        _ if operation.verb.is_read_only() => Permission::read(Resource::Key, &operation.key),
+        verb if verb.is_read_only() => Permission::read(Resource::Key, &operation.key),
         _ => Permission::write(Resource::Key, &operation.key),
     }
 }

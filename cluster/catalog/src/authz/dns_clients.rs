@@ -28,7 +28,7 @@ impl FromStr for DnsClientMatcher {
     fn from_str(text: &str) -> Result<Self, DnsClientMatcherError> {
         let name = |name: &str| name.trim_end_matches('.').to_ascii_lowercase();
         if let Some(key) = text.strip_prefix("key:") {
-            return Some(Self::TsigKey(name(key))).filter(|_| !key.is_empty()).ok_or(DnsClientMatcherError);
+            return if key.is_empty() { Err(DnsClientMatcherError) } else { Ok(Self::TsigKey(name(key))) };
         }
         if let Some(certificate) = text.strip_prefix("cert:") {
             let certificate = name(certificate);

@@ -131,7 +131,7 @@ impl TemplateVariables<'_> {
             } else if let Some(inside) = rest.strip_prefix("${") {
                 let depth = depth.checked_sub(1).ok_or("templates are nested too deeply")?;
                 rest = self.render_expression(inside, out, depth)?;
-            } else if let Some(after) = rest.strip_prefix('"').filter(|_| quoted) {
+            } else if quoted && let Some(after) = rest.strip_prefix('"') {
                 return Ok(after);
             } else {
                 let mut characters = rest.chars();

@@ -60,6 +60,9 @@ impl CatalogState {
 
 /// The part of `key` up to and including the first `separator` behind its first `from` bytes.
 fn folder_of<'a>(key: &'a str, from: usize, separator: &str) -> Option<&'a str> {
-    let at = key.get(from..)?.find(separator).filter(|_| !separator.is_empty())?;
+    if separator.is_empty() {
+        return None;
+    }
+    let at = key.get(from..)?.find(separator)?;
     key.get(..from + at + separator.len())
 }

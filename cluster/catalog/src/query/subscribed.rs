@@ -96,7 +96,7 @@ impl CatalogState {
 
     /// The data that a partial state holds of a subscription, from which another one gives the same answers.
     pub fn held_snapshot(&self, key: &SubscriptionKey) -> Option<SubscriptionSnapshot> {
-        let subscribed = self.subscribed.as_ref().filter(|_| self.subscription_meta(key).is_some())?;
+        let (Some(subscribed), Some(_)) = (&self.subscribed, self.subscription_meta(key)) else { return None };
         Some(match key {
             SubscriptionKey::Address(address) => {
                 let (_, names) = subscribed.addresses.get(address)?;

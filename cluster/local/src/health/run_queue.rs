@@ -98,7 +98,10 @@ impl<Id> RunQueue<Id> {
     }
 
     fn slow_down_at(&self) -> Option<Instant> {
-        let (begun, _) = self.begun.front().filter(|_| self.slow.running < self.slow_max)?;
+        if self.slow.running >= self.slow_max {
+            return None;
+        }
+        let (begun, _) = self.begun.front()?;
         Some(*begun + SLOW)
     }
 

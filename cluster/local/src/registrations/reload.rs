@@ -66,7 +66,7 @@ impl RegistrationTable {
             }
             let is_running =
                 if spec.service_id.is_empty() { self.is_configured } else { running.contains(&service_key) };
-            let first_result = Some(&unchanged).filter(|_| is_running && self.is_undecided(&spec));
+            let first_result = (is_running && self.is_undecided(&spec)).then_some(&unchanged);
             self.put_check(spec, RegistrationSource::Config, first_result, effect);
         }
         self.adopt_orphaned_checks(effect);

@@ -178,7 +178,10 @@ impl Consensus {
 
     /// The server whose Raft id this one has, as long as the others have not accepted it in its place.
     pub fn awaited_predecessor(&self) -> Option<RaftNode> {
-        self.addresses.committed_entry(self.raft_id).filter(|_| self.addresses.check_own_holder().is_err())
+        if self.addresses.check_own_holder().is_ok() {
+            return None;
+        }
+        self.addresses.committed_entry(self.raft_id)
     }
 
     /// Copies of servers that have tried to start lately.

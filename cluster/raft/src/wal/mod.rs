@@ -231,7 +231,7 @@ impl Wal {
         if is_first {
             buffer.push(&codec::encode(RecordKind::LogIdentity, &LogIdentity { raft_id: self.raft_id })?)?;
         }
-        if let Some(vote) = self.vote.as_ref().filter(|_| has_vote) {
+        if has_vote && let Some(vote) = &self.vote {
             buffer.push(vote)?;
         }
         let position = LogPosition {

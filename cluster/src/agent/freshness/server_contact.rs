@@ -65,7 +65,11 @@ impl ServerContact {
     }
 
     pub(super) async fn save(&mut self) {
-        let Some(path) = self.path.clone().filter(|_| std::mem::take(&mut self.has_news)) else { return };
+        let Some(path) = self.path.clone() else { return };
+        if !self.has_news {
+            return;
+        }
+        self.has_news = false;
         self.saved = Some(Instant::now());
         let time = clock::unix_time().saturating_sub(self.age());
         let write = move || StagedFile::write_unsynced(&path, time.as_secs().to_string().as_bytes())?.publish();

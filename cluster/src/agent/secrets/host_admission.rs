@@ -109,8 +109,10 @@ impl HostAdmission for ServerAdmission {
             let is_server = |member: &&Member| ServerMember::of(member).is_some_and(|server| server.is_alive());
             let servers = members.servers().iter().filter(is_server);
             let tls = node.transport.current();
+            // A host gets the current key only with a current token.
+            let gossip_key = if must_renew { None } else { self.keyring.primary_key() };
             Ok(JoinReply {
-                gossip_key: self.keyring.primary_key().filter(|_| !must_renew).unwrap_or_default(),
+                gossip_key: gossip_key.unwrap_or_default(),
                 join: servers.map(|server| SocketAddr::new(server.address, server.port).to_string()).collect(),
                 authority: tls.signing_authority().map(pem::to_text).unwrap_or_default(),
                 must_renew,

@@ -160,7 +160,7 @@ impl Agent {
             let own_tokens: BTreeSet<String> = own_tokens.map(Secret::fingerprint).collect();
             let other_tokens = rotation_steps::other_tokens(&state, &own_tokens);
             let plan = RotationPlan { other_tokens, ..rotation_steps::plan(&state, &self.members_lan(), grace_ms > 0) };
-            let gossip_keys = self.next_gossip_keys(true).filter(|_| replaces_gossip_keys);
+            let gossip_keys = if replaces_gossip_keys { self.next_gossip_keys(true) } else { None };
             let rotation = RunningRotation { grace_ms, secrets: Some(secrets), gossip_keys, ..new_rotation() };
             let command = Command::Rotation(RotationChange::Begin(Box::new(rotation)));
             check_servers_know(&command, || self.inner.node.servers.all())?;
@@ -189,7 +189,7 @@ impl Agent {
         Box::pin(async move {
             let table = self.catalog().state().rotations().clone();
             let Some(rotation) = &table.current else { return Ok(true) };
-            let Some(secrets) = rotation.secrets.as_ref().filter(|_| rotation.phase == RotationPhase::Ready) else {
+            let (RotationPhase::Ready, Some(secrets)) = (rotation.phase, &rotation.secrets) else {
                 return Ok(false);
             };
             let finish = rotation_steps::finish(rotation, &self.members_lan(), clock::unix_millis());
@@ -263,7 +263,10 @@ impl Agent {
     }
 
     fn own_secrets(&self) -> Result<OwnSecrets, SecureError> {
-        OwnSecrets::of(&self.inner.node).filter(|_| self.is_server()).ok_or(SecureError::NotSecured)
+        if !self.is_server() {
+            return Err(SecureError::NotSecured);
+        }
+        OwnSecrets::of(&self.inner.node).ok_or(SecureError::NotSecured)
     }
 
     /// New keys; `None` if gossip is not encrypted. Pools that share a key go on sharing one. A key of its own between

@@ -68,7 +68,8 @@ pub(super) fn reveal_when_ready(server: &ServerRole, agreement: AclAgreement) {
 async fn wait_until_caught_up(consensus: &Consensus, agreement: &AclAgreement) {
     let mut has_warned = false;
     while !is_caught_up(&consensus.status(), consensus.raft_id()) {
-        if let Some(closed) = agreement.closed_server().filter(|_| !std::mem::replace(&mut has_warned, true)) {
+        if !has_warned && let Some(closed) = agreement.closed_server() {
+            has_warned = true;
             tracing::warn!(
                 target: "agent.server",
                 "This server has no access control, but {closed} has: a cluster with access control does not add it. \

@@ -109,8 +109,11 @@ impl ExplainQuery {
             }
             QueryTarget::Node { name: Some(name) } => {
                 let AnswerContext { catalog, read_scope, .. } = found.context;
-                let node = catalog.node_entry(name).found().filter(|_| read_scope.may_read_node(name));
-                explanation.steps.extend(node.into_iter().flat_map(|entry| describe_errors(&entry.node.meta)));
+                if read_scope.may_read_node(name)
+                    && let Some(entry) = catalog.node_entry(name).found()
+                {
+                    explanation.steps.extend(describe_errors(&entry.node.meta));
+                }
             }
             _ => {}
         }

@@ -45,5 +45,8 @@ pub(super) fn find_policy(state: &CatalogState, name: &str) -> Option<Uuid> {
 
 fn only_match<'a>(objects: impl Iterator<Item = (&'a str, Uuid)>, name: &str) -> Option<Uuid> {
     let mut matches = objects.filter(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, id)| id);
-    matches.next().filter(|_| matches.next().is_none())
+    match (matches.next(), matches.next()) {
+        (Some(only), None) => Some(only),
+        _ => None,
+    }
 }

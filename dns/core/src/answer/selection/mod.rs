@@ -286,7 +286,7 @@ impl InstanceSelection {
                 self.runs.push(run);
             }
         }
-        if let Some(added) = self.instances.get_mut(start..).filter(|_| !has_one_rank) {
+        if !has_one_rank && let Some(added) = self.instances.get_mut(start..) {
             added.sort_unstable_by_key(|instance| instance.location);
         }
         let max_weight = groups.iter().map(|group| group.rank.weight).max().unwrap_or_default();

@@ -91,8 +91,10 @@ impl SelectionRules {
         let has = |kind| rules.in_service(groups).any(|group| rules.address_kind(&group.traits) == kind);
         (rules.has_family, rules.has_other_family) = (has(AddressKind::Matching), has(AddressKind::OtherFamily));
         // No zone preference while failing open: check results then say nothing about a zone's capacity.
-        let zone = inputs.zone.filter(|_| inputs.purpose != SelectionPurpose::Metadata && rules.failing_open.is_none());
-        rules.zones = zone.and_then(|own| {
+        if inputs.purpose == SelectionPurpose::Metadata || rules.failing_open.is_some() {
+            return rules;
+        }
+        rules.zones = inputs.zone.and_then(|own| {
             let registered = groups.iter().filter(|group| rules.has_best_priority(&group.traits));
             let healthy = rules.in_service(groups).filter(|group| rules.counts_for_zones(&group.traits));
             ZoneShares::new(own, registered, healthy, localities)
@@ -122,8 +124,10 @@ impl SelectionRules {
 
     /// The instances with which this one shares its answers; `None` for all.
     pub(crate) fn pool_of(&self, traits: &InstanceTraits) -> Option<ZoneProximity> {
-        let zones = self.zones.as_ref().filter(|_| self.purpose != SelectionPurpose::Listing)?;
-        Some(zones.proximity_of(traits.locality))
+        if self.purpose == SelectionPurpose::Listing {
+            return None;
+        }
+        Some(self.zones.as_ref()?.proximity_of(traits.locality))
     }
 
     /// The groups that are meant to get new connections.
