@@ -141,7 +141,7 @@ impl ReferenceCatalog {
             new.modify_index = index;
         }
         for check in &mut self.checks {
-            let is_current = check.service_name == new.name && *check.service_tags == *new.tags;
+            let is_current = check.service_name.is_spelled(&new.name) && *check.service_tags == *new.tags;
             if eq_ignore_case(&check.node, node) && eq_ignore_case(&check.service_id, &new.id) && !is_current {
                 check.service_id = new.id.clone();
                 check.service_name = new.name.clone();
@@ -229,7 +229,7 @@ impl ReferenceCatalog {
         }
     }
 
-    /// The ids of a node's instances.
+    /// The folded ids of a node's instances.
     pub(super) fn ids_on(&self, node: &str) -> Vec<String> {
         self.services_on(node).iter().map(|service| lower_case(&service.id)).collect()
     }

@@ -395,9 +395,19 @@ fn names_are_compared_without_case_and_shown_as_registered() {
     log.register(node("Node-1", "10.0.0.1").service("Web-1", "Web", &["X"]).check("Check", "web-1", "passing"));
     log.register(node("node-1", "10.0.0.1").service("WEB-2", "web", &["x"]));
     let state = &log.state;
-    assert_eq!(state.nodes().value[0].name, "node-1", "the last to register it");
-    assert_eq!(state.services(&[]).value, [("Web".into(), vec!["X".to_owned(), "x".to_owned()])], "its first instance");
+    assert_eq!(state.nodes().value[0].name.as_str(), "node-1", "the last to register it");
+    let listed: Vec<_> = state.services(&[]).value.into_iter().map(|(name, tags)| format!("{name} {tags:?}")).collect();
+    assert_eq!(listed, [r#"Web ["X", "x"]"#], "its first instance");
     let entry = state.service("wEB").value.expect("web");
     assert_eq!(entry.instances.iter().map(|instance| &*instance.service.id).collect::<Vec<_>>(), ["Web-1", "WEB-2"]);
     assert_eq!(entry.instances.first().unwrap().checks[0].service_id.as_str(), "Web-1", "as the instance writes it");
+}
+
+#[test]
+fn a_check_follows_the_spelling_of_its_service() {
+    let mut log = TestLog::default();
+    log.register(node("n", "10.0.0.1").service("i", "web", &[]).check("c", "i", "passing"));
+    log.register(node("n", "10.0.0.1").service("i", "Web", &[]));
+    let entry = log.state.node_entry("n").found().expect("n");
+    assert_eq!(entry.check("c").expect("c").service_name.as_str(), "Web");
 }
