@@ -56,7 +56,7 @@ impl SegmentPreallocator {
         Ok(Self(shared))
     }
 
-    /// Takes the next segment; waits while the disk is full.
+    /// Takes the next segment; waits until it is created. Fails on a full disk once the log is closing.
     pub(super) fn take(&self) -> io::Result<File> {
         let mut next = self.0.next.lock();
         loop {
@@ -65,7 +65,7 @@ impl SegmentPreallocator {
                 NextSegment::Failed(error) => return Err(error),
                 other => *next = other,
             }
-            if self.0.space.is_given_up() {
+            if self.0.space.is_given_up() && self.0.space.shortage().is_some() {
                 return Err(usher_platform::error_codes::disk_full());
             }
             self.0.changed.wait_for(&mut next, RETRY);
@@ -118,5 +118,22 @@ impl PreallocatorInner {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_that_closes_waits_for_its_next_segment_unless_the_disk_is_full() {
+        let directory = tempfile::tempdir().unwrap();
+        let space = DiskSpace::of(directory.path().to_owned());
+        space.give_up();
+        let preallocator = SegmentPreallocator::start(directory.path().to_owned(), space.clone()).unwrap();
+        preallocator.take().unwrap();
+
+        space.set_next_segment_error(Some(&usher_platform::error_codes::disk_full()));
+        assert!(is_disk_full(&preallocator.take().unwrap_err()));
     }
 }
