@@ -64,3 +64,14 @@ fn the_key_of_a_lock_has_a_limited_length() {
         assert_eq!(log.apply(lock(&"k".repeat(length), FIRST)).0.is_ok(), is_valid, "{length}");
     }
 }
+
+#[test]
+fn a_failed_check_of_a_session_names_the_holder_and_the_caller() {
+    let mut log = log_with_node();
+    log.apply(create(FIRST)).0.unwrap();
+    log.apply(lock("k", FIRST)).0.unwrap();
+    let check =
+        KvOperation { verb: KvVerb::CheckSession, key: "k".into(), session: Some(SECOND), ..KvOperation::default() };
+    let refusal = log.apply(Command::Key(check)).0.unwrap_err().to_string();
+    assert!(refusal.ends_with(&format!(r#"current session "{FIRST}" != "{SECOND}""#)), "{refusal}");
+}

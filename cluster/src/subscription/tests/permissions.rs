@@ -87,3 +87,19 @@ fn a_subscriber_holds_its_result_where_others_find_it() {
     acl.filter(current_update(&server.catalog, key));
     assert_eq!(Arc::strong_count(&shared), 2);
 }
+
+/// Callers with equal rules share one copy of another datacenter.
+#[tokio::test(start_paused = true)]
+async fn read_rules_tell_apart_subscribers_that_see_different_data() {
+    let (server, mut acl) = server_and_subscriber();
+    let mut rules_with = async |rules: &[&str]| {
+        set_rules(&server, rules);
+        tokio::time::timeout(Duration::from_secs(60), acl.changed(&server.catalog)).await.unwrap();
+        let (rules, tokens) = acl.read_rules();
+        assert_eq!(tokens, ["secret".into()]);
+        rules
+    };
+    let web = rules_with(&[r#"service "web" read"#]).await;
+    assert_ne!(web, rules_with(&[r#"service "db" read"#]).await);
+    assert_eq!(web, rules_with(&[r#"service "web" read"#, r#"key "a" write"#]).await);
+}
