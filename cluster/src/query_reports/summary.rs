@@ -91,7 +91,7 @@ impl QuerySummary<'_> {
         }
     }
 
-    /// Queries per minute, the oldest first, by the name of the service in lower case.
+    /// Queries per minute, the oldest first, by service.
     pub fn minutes_by_service(&self) -> HashMap<ServiceName, [u32; MINUTES]> {
         let mut by_service: HashMap<AnyCase<'_>, [u32; MINUTES]> = HashMap::new();
         for entry in self.entries(|name| !name.service().is_empty()) {

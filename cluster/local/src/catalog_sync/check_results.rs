@@ -58,6 +58,7 @@ impl CatalogSync {
                 Err(error) => return Err(error),
                 Ok(()) if self.acl_resolver.agent_tokens().is_replaced(token) => return Ok(()),
                 Ok(()) => {
+                    let keys: Vec<_> = keys.iter().map(CheckId::folded).collect();
                     tracing::warn!(
                         target: "agent",
                         error = %denied,
@@ -78,7 +79,8 @@ impl CatalogSync {
                     tracing::warn!(
                         target: "agent",
                         error = %denied,
-                        "A check result is blocked by ACLs, so the catalog has a stale one: check={key}"
+                        "A check result is blocked by ACLs, so the catalog has a stale one: check={}",
+                        key.folded()
                     );
                     if let Some(target) = self.registrations.load().target_of_check(key) {
                         self.raise_refusal(&target, &denied);

@@ -10,6 +10,11 @@ use super::{LocalError, OperationEffect, RegistrationSource, RegistrationTable};
 /// Kind as shown in the catalog.
 pub(super) const KIND: &str = "maintenance";
 
+/// Whether `id` is that of a maintenance check, in any spelling.
+pub(super) fn is_maintenance_id(id: &CheckId) -> bool {
+    usher_model::is_maintenance(&id.folded())
+}
+
 impl RegistrationTable {
     /// Enables or disables maintenance mode for the service with this id, or for the node. If it is enabled already,
     /// its reason stays, as in Consul.

@@ -343,8 +343,7 @@ impl RegistrationTable {
         if replace {
             let declared: HashSet<CheckId> = specs.iter().map(|spec| spec.id.clone()).collect();
             let old = self.services.get(&key).map(|entry| entry.checks.clone()).unwrap_or_default();
-            for check in
-                old.iter().filter(|check| !declared.contains(*check) && !usher_model::is_maintenance(&check.folded()))
+            for check in old.iter().filter(|check| !declared.contains(*check) && !maintenance::is_maintenance_id(check))
             {
                 self.remove_check(check, effect);
             }
@@ -441,7 +440,7 @@ impl RegistrationTable {
         let kind = match spec.kind() {
             _ if source == RegistrationSource::Config && service.is_none() => "",
             Some(kind) => kind.name(),
-            None if usher_model::is_maintenance(&key.folded()) => maintenance::KIND,
+            None if maintenance::is_maintenance_id(&key) => maintenance::KIND,
             None => "",
         };
         let spec = Arc::new(spec);

@@ -7,6 +7,7 @@ use usher_model::{Check, HealthStatus, ServiceDefinition, check::CheckSpec};
 use super::{
     super::from_definition::{self},
     FileChange, OperationEffect, RegistrationSource, RegistrationTable,
+    maintenance::is_maintenance_id,
 };
 
 /// Initial output of a check that a reload adds to an existing service or node.
@@ -41,9 +42,7 @@ impl RegistrationTable {
         let removed: Vec<_> = self
             .checks
             .iter()
-            .filter(|(key, entry)| {
-                is_replaced(entry.source) && !checks_now.contains(*key) && !usher_model::is_maintenance(key)
-            })
+            .filter(|(key, entry)| is_replaced(entry.source) && !checks_now.contains(*key) && !is_maintenance_id(key))
             .map(|(key, _)| key.clone())
             .collect();
         for key in removed {

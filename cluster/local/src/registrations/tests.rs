@@ -392,3 +392,10 @@ fn a_registration_that_changes_only_the_token_is_stored_and_synced_with_it() {
         assert_eq!(records.token_of(&target), Some(("second".to_owned(), false)));
     }
 }
+
+#[test]
+fn a_reload_keeps_a_maintenance_check_in_any_spelling() {
+    let declared = vec![check("_Node_Maintenance", ""), check("other", "")];
+    let records = after(vec![reload(vec![], declared, false), reload(vec![], vec![], false)]);
+    assert_eq!(shown(&records), [":_Node_Maintenance"]);
+}

@@ -50,7 +50,7 @@ pub(crate) fn clients_of(cx: &RequestContext, subject: QuerySubject<'_>) -> Resu
     Ok(cluster_summary(cx, "")?.clients_of(subject))
 }
 
-/// Queries per minute in the whole datacenter, by the name of the service in lower case. `None` if they are not recorded.
+/// Queries per minute in the whole datacenter, by service. `None` if they are not recorded.
 pub(crate) fn minutes_by_service(cx: &RequestContext) -> Option<HashMap<ServiceName, [u32; MINUTES]>> {
     Some(cluster_summary(cx, "").ok()?.minutes_by_service())
 }
