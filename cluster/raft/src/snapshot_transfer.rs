@@ -198,7 +198,7 @@ struct UnfinishedFile(PathBuf);
 
 impl Drop for UnfinishedFile {
     fn drop(&mut self) {
-        match std::fs::remove_file(&self.0) {
+        match usher_platform::fs::remove_file(&self.0) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(target: "agent.server.raft", "{}: cannot be removed: {error}", self.0.display());
             }

@@ -21,11 +21,11 @@ pub(crate) mod fuzzing;
 mod scan;
 mod segment_preallocator;
 
-use std::{collections::VecDeque, fs, io, path::Path, sync::Arc};
+use std::{collections::VecDeque, io, path::Path, sync::Arc};
 
 use parking_lot::RwLock;
 use usher_platform::datadir::{create_directory, is_disk_full, restrict_to_owner, sync_directory};
-use usher_platform::fs::{remove_file, rename};
+use usher_platform::fs::{remove_directory, remove_file, rename};
 
 use self::{scan::WalScan, segment_preallocator::SegmentPreallocator};
 use super::{
@@ -107,7 +107,7 @@ impl Wal {
         let mark_sync = mark.start_syncer().map_err(|error| RaftStartError::io(&new_mark, error))?;
         with_path(&directory.commit_mark_path(), rename(&new_mark, directory.commit_mark_path()))?;
 
-        match fs::remove_dir_all(&new_log) {
+        match remove_directory(&new_log) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(RaftStartError::io(&new_log, error)),
             _ => {}
         }

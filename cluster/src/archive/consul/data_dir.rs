@@ -79,7 +79,7 @@ fn first_byte(path: &Path) -> Option<u8> {
 fn take_over(from: &Path, own: &Path) -> io::Result<()> {
     let unfinished = from.join(UNFINISHED);
     if unfinished.exists() {
-        fs::remove_dir_all(&unfinished)?;
+        usher_platform::fs::remove_directory(&unfinished)?;
     }
     create_private_directory(&unfinished)?;
     create_private_directory(&unfinished.join("serf"))?;

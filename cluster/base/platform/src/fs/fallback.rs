@@ -2,13 +2,14 @@
 
 use std::{fs, io, path::Path};
 
-use super::names::{remove_file, rename};
+use super::names::{mark_crash_point, remove_file, rename};
 
 /// Swaps two files; `path` is never missing meanwhile. `Unsupported` if the file system has no hard links. A crash may
 /// leave a third file, whose name ends as that of `temporary` does.
 pub(crate) fn exchange(temporary: &Path, path: &Path) -> io::Result<()> {
     let old = temporary.with_extension("old").with_added_extension(temporary.extension().unwrap_or_default());
     let _missing = remove_file(&old);
+    mark_crash_point(&old);
     match fs::hard_link(path, &old) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io::ErrorKind::Unsupported.into()),
         linked => linked?,

@@ -31,11 +31,9 @@ use self::unix as system;
 use self::windows as system;
 pub use self::{
     disk_usage::DiskUsage,
-    names::{remove_file, rename},
+    names::{create_owner_only_directory, remove_directory, remove_file, rename},
     sync::{sync_all, sync_data},
-    system::{
-        FileExt, allocate, allocated_bytes, create_owner_only_directory, disk_usage, file_identity, set_mode, set_owner,
-    },
+    system::{FileExt, allocate, allocated_bytes, disk_usage, file_identity, set_mode, set_owner},
 };
 
 /// The mode of a file that only its owner can read.

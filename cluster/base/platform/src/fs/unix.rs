@@ -18,8 +18,7 @@ pub(super) fn open(options: &mut OpenOptions, path: &Path, _is_new: bool, mode: 
     options.mode(mode).open(path)
 }
 
-/// Creates a directory that only its owner can open. It must not exist, and its parent must.
-pub fn create_owner_only_directory(path: &Path) -> io::Result<()> {
+pub(super) fn create_owner_only_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)
 }
 

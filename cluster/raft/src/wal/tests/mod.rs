@@ -3,7 +3,11 @@
 #[cfg(target_os = "linux")]
 mod power_loss;
 
-use std::{collections::BTreeMap, fs::File, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    path::PathBuf,
+};
 
 use super::*;
 use crate::types::{LogEntry, log_id};

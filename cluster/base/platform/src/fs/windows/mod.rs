@@ -115,8 +115,7 @@ fn create_private_file(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Creates a directory that only its owner can open. It must not exist, and its parent must.
-pub fn create_owner_only_directory(path: &Path) -> io::Result<()> {
+pub(super) fn create_owner_only_directory(path: &Path) -> io::Result<()> {
     let path = wide(path)?;
     let access = PrivateAccess::new()?;
     // SAFETY: the path ends with a zero, and the attributes outlive the call.
