@@ -343,6 +343,17 @@ mod tests {
         assert!(has_room(0, 0), "a segment that is allocated already is used on a full disk");
     }
 
+    /// A crash can leave one that was extended for a large batch.
+    #[test]
+    fn an_unfinished_segment_of_any_length_gets_that_of_a_new_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let expected = segment_bytes() as u64;
+        for length in [1, expected + 1] {
+            File::create(directory.path().join(UNFINISHED)).unwrap().set_len(length).unwrap();
+            assert_eq!(preallocate(directory.path()).unwrap().metadata().unwrap().len(), expected);
+        }
+    }
+
     /// A torn write of synced sectors could damage acknowledged entries.
     #[test]
     fn only_batches_after_the_mark_are_written_again() {
