@@ -111,10 +111,12 @@ async fn an_agent_puts_itself_and_its_configuration_into_the_catalog() {
 #[tokio::test]
 async fn everything_is_there_after_a_restart_and_nothing_is_written_again() {
     let directory = tempfile::tempdir().unwrap();
-    let agent = start(with_data_dir(&directory)).await;
+    // A port that the system has chosen could go to another test during the restart.
+    let server_port = usher_tests::ports::free_port();
+    let agent = start(Options { server_port, ..with_data_dir(&directory) }).await;
     agent.register_service(service("web", 80), false).await.unwrap();
     wait_for_n1(&agent, &["consul:server", "web:80", "+serfHealth", "+service:web"]).await;
-    let (node_id, ports) = (agent.node_id().to_owned(), agent.options().server_port);
+    let node_id = agent.node_id().to_owned();
     let indexes = |agent: &Agent| {
         let state = agent.catalog().state();
         let entry = state.node_entry("n1").found().unwrap().clone();
@@ -123,7 +125,7 @@ async fn everything_is_there_after_a_restart_and_nothing_is_written_again() {
     let before = indexes(&agent);
     agent.shutdown().await;
 
-    let again = start(Options { server_port: ports, ..with_data_dir(&directory) }).await;
+    let again = start(Options { server_port, ..with_data_dir(&directory) }).await;
     assert_eq!(again.node_id(), node_id);
     assert_eq!(n1_entries(&again), ["consul:server", "web:80", "+serfHealth", "+service:web"], "before any sync");
     assert_eq!(again.local().state().services.len(), 1);
