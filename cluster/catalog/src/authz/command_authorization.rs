@@ -333,6 +333,27 @@ mod tests {
     };
 
     #[test]
+    fn a_challenge_needs_the_permission_for_all_names_of_its_certificate() {
+        let node = VirtualNode::DNS_TXT.name().into();
+        for (name, expected) in [
+            ("service", Some(Permission::write_service_prefix(""))),
+            ("v1.web.service", Some(Permission::write(Resource::Service, "web"))),
+            ("n1.node", Some(Permission::write(Resource::Node, "n1"))),
+            ("node", None),
+            ("query", None),
+        ] {
+            let id = format!("_acme-challenge.{name}").into();
+            assert_eq!(challenge_permission(&node, &id), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn deleting_a_tree_needs_the_permission_for_all_its_keys() {
+        let operation = KvOperation { verb: KvVerb::DeleteTree, key: "app/".to_owned(), ..KvOperation::default() };
+        assert_eq!(kv_permission(&operation), Permission::write_prefix("app/"));
+    }
+
+    #[test]
     fn transactions_list_keys_with_the_permission_that_listing_needs() {
         let tree = KvOperation { verb: KvVerb::GetTree, key: "app/".to_owned(), ..KvOperation::default() };
         let command = Command::Transaction(vec![TxnOp::Key(tree)]);

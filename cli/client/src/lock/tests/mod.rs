@@ -35,6 +35,8 @@ async fn a_lock_is_kept_as_consul_keeps_it() {
     assert_eq!(clean_up(session, &session.keys).await, Ok(CleanupOutcome::Gone));
     assert_eq!(session.take_requests()[1..], ["delete jobs/backup/.lock at Some(3)"]);
     assert_eq!(store.pairs(), []);
+    assert_eq!(clean_up(session, &session.keys).await, Ok(CleanupOutcome::Gone));
+    assert_eq!(session.take_requests(), ["read jobs/backup/.lock"], "a key that is gone is not deleted");
 }
 
 #[tokio::test(start_paused = true)]
