@@ -29,7 +29,7 @@ use usher_platform::{
     conditions::ConditionKind,
     datadir::{read_optional, remove_durably, write_atomically},
 };
-use usher_raft::{Consensus, RaftStatus};
+use usher_raft::{Consensus, RaftPeer, RaftStatus};
 use uuid::{Builder, Uuid};
 
 use super::acceptance::ClusterAcceptance;
@@ -111,25 +111,37 @@ impl ClusterIdTracker {
                 (_, None) if self.may_miss_own_servers(current.servers(), Instant::now()) => self.id.clone(),
                 (_, None) => client_cluster_id(self.id.as_deref(), current.servers()),
             };
-            if id != self.id {
+            let has_changed = id != self.id;
+            if has_changed {
                 self.id = id;
                 // The id is that of a member, so no server of this cluster has to be waited for.
                 self.grace_until = Some(Instant::now());
-                let other = self.id.clone().filter(|id| stored_id.as_ref().is_some_and(|stored| stored != id));
-                #[cfg(feature = "simulation")]
-                let other = other.filter(|_| !usher_platform::simulation::Bug::FormerIndexes.is_reintroduced());
-                // Before the members are published, so that no data of the other cluster arrives earlier.
-                match (&acceptance, other) {
-                    (Some(acceptance), Some(other)) if !is_moving => accepting = Some(acceptance.begin(other)),
-                    (_, other) => {
-                        let has_other_cache = accepting.take().is_some() || other.is_some();
-                        if let Some(acceptance) = acceptance.as_ref().filter(|_| has_other_cache) {
-                            acceptance.release_cache();
-                        }
-                        stored_id.clone_from(&self.id);
-                        self.persist_id(other.is_some()).await;
-                    }
+            }
+            let other = self.id.clone().filter(|id| stored_id.as_ref().is_some_and(|stored| stored != id));
+            #[cfg(feature = "simulation")]
+            let other = other.filter(|_| !usher_platform::simulation::Bug::FormerIndexes.is_reintroduced());
+            // Before the members are published, so that no data of the other cluster arrives earlier.
+            let must_store = match (&acceptance, &status, &other) {
+                (Some(acceptance), _, Some(other)) if has_changed && !is_moving => {
+                    accepting = Some(acceptance.begin(other.clone()));
+                    false
                 }
+                (Some(acceptance), ..) if has_changed => {
+                    if accepting.take().is_some() || other.is_some() {
+                        acceptance.release_cache();
+                    }
+                    true
+                }
+                (_, Some(status), _) => {
+                    stored_id != self.id && is_settled(self.id.as_deref(), &node.node_id, status, current.servers())
+                }
+                _ => false,
+            };
+            if must_store {
+                stored_id.clone_from(&self.id);
+                self.persist_id(other.is_some()).await;
+            }
+            if has_changed {
                 gossip.set_tag(CLUSTER_TAG, self.id.clone());
             }
             is_moving &= !current.servers().iter().any(is_alive);
@@ -286,6 +298,15 @@ fn server_cluster_id(known: Option<&str>, status: &RaftStatus, members: &[Member
     id.map(str::to_owned)
 }
 
+/// Whether the next leader will have `id`, too: another server leads with it, or all other live voters have it. A server
+/// that stored an id earlier, and then left, could be refused for good by successors that have created another.
+fn is_settled(id: Option<&str>, own: &NodeId, status: &RaftStatus, members: &[Member]) -> bool {
+    let live_member = |peer: &RaftPeer| members.iter().find(|it| is_alive(it) && peer.node_id == it.id());
+    let others = status.peers.iter().filter(|peer| peer.voter && peer.node_id != *own);
+    let mut others = others.filter_map(|peer| Some((peer.leader, cluster_of(live_member(peer)?) == id)));
+    others.clone().any(|(is_leader, has_id)| is_leader && has_id) || others.all(|(_, has_id)| has_id)
+}
+
 /// Cluster id of a client agent: the known one while a server of that cluster may be a member, alive or failed; else
 /// the oldest.
 fn client_cluster_id(known: Option<&str>, members: &[Member]) -> Option<String> {
@@ -346,7 +367,6 @@ mod tests {
     //! Pools with servers of one, two and no clusters, as servers and client agents see them.
 
     use usher_gossip::membership::MemberInfo;
-    use usher_raft::RaftPeer;
 
     use super::*;
 
@@ -409,6 +429,23 @@ mod tests {
             "a former leader's"
         );
         assert_eq!(leader(None, &[alive("s1", ""), alive("s9", "b")]), None);
+    }
+
+    #[test]
+    fn an_id_is_stored_once_the_next_leader_will_have_it() {
+        let failed = member("s3", "", MemberStatus::Failed);
+        for (leader, others, expected) in [
+            ("s1", [alive("s2", ""), alive("s3", "")], false),
+            ("s1", [alive("s2", "a"), alive("s3", "")], false),
+            ("s1", [alive("s2", "a"), alive("s3", "a")], true),
+            ("s1", [alive("s2", "a"), failed], true),
+            ("s2", [alive("s2", "a"), alive("s3", "")], true),
+            ("s3", [alive("s2", "a"), alive("s3", "")], false),
+        ] {
+            let status = status(&["s1", "s2", "s3"], leader, leader == "s1");
+            assert_eq!(is_settled(Some("a"), &"s1".into(), &status, &others), expected, "{leader} {others:?}");
+        }
+        assert!(is_settled(Some("a"), &"s1".into(), &status(&["s1"], "s1", true), &[alive("s1", "")]), "alone");
     }
 
     #[test]

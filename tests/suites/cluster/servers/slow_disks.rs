@@ -1,4 +1,4 @@
-//! Servers whose syncs are slow elect a leader, with Raft's default timing.
+//! Servers whose syncs are slow elect a leader, with Raft's default timing, and stay one cluster.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
@@ -16,12 +16,27 @@ int fdatasync(int file) {
 }
 "#;
 
-/// Starts five servers with that library, slows down the disks of `slow_followers`, and kills the leader.
+/// A library that delays the sync of the cluster's id by 5 s.
+const SLOW_CLUSTER_ID: &str = r#"
+#include <stdio.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+int fsync(int file) {
+    char link[32], path[4096] = "";
+    snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+    if (readlink(link, path, sizeof path - 1) > 0 && strstr(path, "cluster-id")) sleep(5);
+    return syscall(SYS_fsync, file);
+}
+"#;
+
+/// Starts five servers with [`SLOW_SYNC`], slows down the disks of `slow_followers`, and kills the leader.
 fn a_leader_is_replaced(slow_followers: usize) {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = TestCluster::loopback()
         .with(json!({"performance": {"raft_multiplier": 5}}))
-        .with_binary(&write_launcher(directory.path()))
+        .with_binary(&write_launcher(directory.path(), SLOW_SYNC))
         .servers(5);
     cluster.wait_until_formed();
     let leader = cluster.wait_for_leader();
@@ -33,9 +48,9 @@ fn a_leader_is_replaced(slow_followers: usize) {
     eventually("a write", || cluster[&followers[0]].try_put("/v1/kv/after", &json!("x")));
 }
 
-fn write_launcher(directory: &Path) -> std::path::PathBuf {
+fn write_launcher(directory: &Path, library_source: &str) -> std::path::PathBuf {
     let [source, library, launcher] = ["slow.c", "slow.so", "usher"].map(|name| directory.join(name));
-    fs::write(&source, SLOW_SYNC).unwrap();
+    fs::write(&source, library_source).unwrap();
     let compiled = clean_command(find_program("cc"))
         .env("PATH", std::env::var_os("PATH").unwrap())
         .args(["-shared", "-fPIC", "-o"])
@@ -58,4 +73,28 @@ fn four_slow_servers_of_five_elect_a_leader() {
 #[ignore = "needs a C compiler"]
 fn a_fast_server_waits_for_slow_ones() {
     a_leader_is_replaced(3);
+}
+
+/// Its successor may not have heard of the cluster's id, and creates another.
+#[test]
+#[ignore = "needs a C compiler"]
+fn the_first_leader_returns_after_it_has_left_at_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster =
+        TestCluster::loopback().with_binary(&write_launcher(directory.path(), SLOW_CLUSTER_ID)).servers(3);
+    let leader = cluster.wait_for_leader();
+    eventually("the first sync of an id", || {
+        let names = ["cluster-id.tmp", "cluster-id"];
+        let mut files = cluster.hosts().iter().flat_map(|host| names.map(|name| host.data_dir().join(name)));
+        if files.any(|file| file.exists()) { Ok(()) } else { Err("there is no file") }
+    });
+    cluster[&leader].cli_ok(&["leave"]);
+    assert!(cluster[&leader].wait().success());
+    cluster.wait_for_voters(2);
+    eventually("the end of the others' syncs", || {
+        let has_id = |name: &String| cluster[name].data_dir().join("cluster-id").exists();
+        if cluster.running_servers().iter().all(has_id) { Ok(()) } else { Err("an id is not stored") }
+    });
+    cluster[&leader].start();
+    cluster.wait_until_formed();
 }
