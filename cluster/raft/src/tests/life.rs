@@ -157,7 +157,8 @@ async fn a_stop_answers_all_queued_proposals_and_keeps_those_acknowledged() {
     server.consensus.shutdown().await;
     let results = tokio::time::timeout(HOLD, futures_util::future::join_all(proposals)).await.unwrap();
     let acknowledged = results.iter().take_while(|result| result.is_ok()).count();
-    assert!((1..=proposal_queue::MAX_QUEUED).contains(&acknowledged), "{acknowledged}");
+    // The first proposal bypasses the queue.
+    assert!((1..=1 + proposal_queue::MAX_QUEUED).contains(&acknowledged), "{acknowledged}");
     assert!(results[acknowledged..].iter().all(|result| matches!(result, Err(ClusterError::Stopped(_)))));
 
     let server = start().await.unwrap();
