@@ -8,7 +8,7 @@
 //! The two kinds of rounds run side by side, so that a slow provider or a silent address delays no other. At the start the
 //! configuration goes first. Gossip decides which peers are known, and refuses a join that would link two clusters.
 //!
-//! What is missing is a state, not an event, so no outage is too long. An agent with an entirely new `retry_join` waits
+//! A missing peer is a state, not an event, so no outage is too long. An agent with an entirely new `retry_join` waits
 //! for it, however long that takes: it cannot tell a wrong address from a cluster that responds late, and its former
 //! peers may be the wrong cluster.
 
