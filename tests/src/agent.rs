@@ -16,6 +16,7 @@ use tempfile::TempDir;
 use crate::{
     agent_launcher::{AgentLauncher, config_flag, config_path, write_config},
     command::{self, Finished, RunOptions},
+    conditions::AgentConditions,
     dns,
     http::{HttpClient, Request, Response},
     poll::{MAX_WAIT, within},
@@ -183,6 +184,10 @@ impl TestAgent {
     /// A client of its HTTP API.
     pub fn http(&self) -> HttpClient {
         HttpClient::local(self.ports.http)
+    }
+
+    pub fn conditions(&self) -> AgentConditions {
+        AgentConditions::at(self.http())
     }
 
     /// Sends a GET. Panics without a response.

@@ -20,6 +20,7 @@ pub mod browser;
 pub mod cluster;
 pub mod code_blocks;
 pub mod command;
+pub mod conditions;
 pub mod conformance;
 pub mod dns;
 pub mod dns_frontend;

@@ -54,6 +54,14 @@ impl SmallDisk {
         }
     }
 
+    /// Changes the size of the disk. Only its files take memory.
+    pub fn resize(&self, mebibytes: u32) {
+        let mut command = clean_command("mount");
+        command.args(["-o", &format!("remount,size={mebibytes}m")]).arg(&self.0).stdin(Stdio::null());
+        let output = command.output().expect("mount runs");
+        assert!(output.status.success(), "the disk keeps its size: {}", String::from_utf8_lossy(&output.stderr));
+    }
+
     /// Frees the space taken by [`SmallDisk::fill`].
     pub fn free(&self) {
         fs::remove_file(self.0.join(FILLER)).expect("the filler is there");

@@ -15,6 +15,7 @@ use crate::{
     agent::merge,
     agent_launcher::{AgentLauncher, config_flag, write_config},
     command::{self, Finished, RunOptions},
+    conditions::AgentConditions,
     dns,
     http::{HttpClient, Request, Response},
     poll::{MAX_WAIT, eventually},
@@ -234,6 +235,10 @@ impl ClusterHost {
     /// A client of its HTTP API.
     pub fn http(&self) -> HttpClient {
         HttpClient::Tcp(SocketAddr::from((self.address, HTTP)))
+    }
+
+    pub fn conditions(&self) -> AgentConditions {
+        AgentConditions::at(self.http())
     }
 
     /// The address of its DNS server.

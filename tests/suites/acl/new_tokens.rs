@@ -62,9 +62,12 @@ fn a_token_works_at_once_at_a_follower_and_at_a_client_agent() {
 fn a_global_token_works_at_once_in_a_secondary_datacenter() {
     let mut cluster = cluster();
     let server = HostRole::Server { bootstrap_expect: 1 };
-    cluster.add("s1", server, json!({"retry_join": null}));
+    cluster.prepare("s1", server, json!({"retry_join": null}));
     let primary = cluster.address("s1").to_string();
     cluster.add("t1", server, json!({"retry_join": null, "datacenter": "dc2", "retry_join_wan": [primary]}));
+    cluster["t1"].conditions().wait_until_raised("replication-failing");
+    cluster["s1"].start();
+    cluster["t1"].conditions().wait_until_cleared("replication-failing");
     let secondary = cluster.address("t1").to_string();
     cluster.add("c1", HostRole::Client, json!({"retry_join": [secondary], "datacenter": "dc2"}));
     eventually("the primary datacenter is reached", || cluster["c1"].try_put("/v1/acl/token", &json!({})));

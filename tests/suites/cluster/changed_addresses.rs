@@ -71,11 +71,16 @@ fn servers_wait_for_their_addresses_also_through_a_restart() {
         let status = cluster["s1"].cli(&["status", LOCAL_API]).out().split_whitespace().collect::<Vec<_>>().join(" ");
         status.contains("remove advertise-address").then_some(()).ok_or(status)
     });
+    eventually("the condition", || {
+        let status = cluster["s2"].cli(&["status", LOCAL_API]).out();
+        status.contains("The agent's address is gone").then_some(()).ok_or(status)
+    });
     names.iter().for_each(|name| ip(&cluster, name, &["address add OWN dev lan0"]));
     for name in names {
         cluster[name].wait_for_output("assigned to this host again");
         eventually("a write", || cluster[name].try_put("/v1/kv/after", &json!("x")));
     }
+    cluster["s2"].conditions().wait_until_cleared("address-lost");
     assert_eq!(names.map(|name| starts(&cluster[name])), [2, 1, 1]);
 }
 

@@ -112,6 +112,7 @@ fn a_refused_copy_stays_refused_and_is_reported() {
     let leader = cluster.wait_for_leader();
     let reported = format!("{original} at {}:8300 has the data directory of {original}", cluster.address("copy"));
     wait_for_status(&cluster[&leader], &reported);
+    cluster[&leader].conditions().wait_until_raised("server-copied");
 
     cluster[&original].kill();
     let refusal = cluster["copy"].start_refused().err();
@@ -124,6 +125,7 @@ fn a_refused_copy_stays_refused_and_is_reported() {
         let peers = cluster[&other].try_json("/v1/status/peers")?.to_string();
         if peers.contains(&format!("{}:8300", cluster.address("copy"))) { Ok(()) } else { Err(peers) }
     });
+    cluster[&leader].conditions().wait_until_cleared("server-copied");
 }
 
 /// The copy starts behind a partition, and has never met its original.
@@ -296,11 +298,13 @@ fn a_majority_with_new_names_waits_for_the_operator() {
     ["new-s2", "new-s3"].into_iter().for_each(|server| cluster[server].start());
     wait_for_status(&cluster["s1"], "new-s2, new-s3");
     wait_for_status(&cluster["s1"], "usher operator raft accept-renamed");
+    cluster["new-s2"].conditions().wait_until_raised("server-renamed");
     assert!(cluster["s1"].try_put("/v1/kv/early", &json!("x")).is_err());
 
     let accepted = cluster["s1"].cli_ok(&accept);
     assert!(accepted.contains(&format!("Accepted new-s3 at {}:8300 in place of s3", cluster.address("new-s3"))));
     cluster.wait_until_formed();
+    cluster["new-s2"].conditions().wait_until_cleared("server-renamed");
     all_there(&cluster, &acknowledged);
 }
 

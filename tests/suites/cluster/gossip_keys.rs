@@ -41,6 +41,11 @@ fn a_wrong_key_or_none_is_refused() {
         let log = cluster["s1"].log();
         let count = log.lines().filter(|line| line.contains("[WARN]") && line.contains("is refused")).count();
         assert!((1..=6).contains(&count), "it tells {count} times of what it refused");
+
+        cluster["wrong"].conditions().wait_until_raised("join-refused");
+        cluster["s1"].cli_ok(&["keyring", "-install", &other]);
+        cluster["s1"].cli_ok(&["keyring", "-use", &other]);
+        cluster["wrong"].conditions().wait_until_cleared("join-refused");
     }
 }
 

@@ -218,9 +218,11 @@ fn a_datacenter_that_was_forgotten_is_reported_and_joined_again() {
         let status = cluster["near"].cli(&["status"]).out();
         if status.contains("retry_join_wan") { Ok(()) } else { Err(status) }
     });
+    cluster["near"].conditions().wait_until_raised("wan-join-failing");
     cluster["far"].wipe();
     cluster["far"].start();
     wait_for_wan(&cluster["near"], &["far.dc2", "near.dc1"]);
+    cluster["near"].conditions().wait_until_cleared("wan-join-failing");
 }
 
 #[test]

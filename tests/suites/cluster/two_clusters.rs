@@ -89,12 +89,14 @@ fn agents_keep_to_their_cluster() {
     }
     writes_to(&cluster, "c1", "one", "s1", "s2");
     writes_to(&cluster, "c2", "two", "s2", "s1");
+    cluster["s1"].conditions().wait_until_raised("foreign-cluster");
     // Agents leave a lost cluster once its last server is removed from the members.
     cluster["s2"].kill();
     cluster.wait_for_members(&["c2"], &[("s1", "alive"), ("s2", "failed"), ("c1", "alive"), ("c2", "alive")]);
     cluster["c2"].wait_for_output("No server of this agent's cluster");
     cluster["c2"].cli_ok(&["force-leave", "s2"]);
     cluster["s1"].wait_for_service("two", &["c2"]);
+    cluster["s1"].conditions().wait_until_cleared("foreign-cluster");
 }
 
 /// All servers lost their disks and bootstrap a new cluster under the old names: agents switch to it by themselves.

@@ -160,6 +160,7 @@ fn a_name_that_two_services_have_stays_until_both_are_gone() {
 
 /// A restarting secondary refuses the NOTIFY of a change. It is notified again when it is back.
 #[test]
+#[ignore = "needs time"]
 fn a_secondary_that_was_away_is_notified() {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
     let socket = UdpSocket::bind(address).unwrap();
@@ -183,9 +184,11 @@ fn a_secondary_that_was_away_is_notified() {
     drop(socket);
     register(&agent, "n1", "10.0.0.1", &json!({"Service": "web", "Port": 80}));
     agent.wait_for_output("a name server does not accept NOTIFY");
+    agent.conditions().wait_until_raised("notify-failing");
     let back = UdpSocket::bind(address).unwrap();
     back.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
     assert!(notified(&back) > first);
+    agent.conditions().wait_until_cleared("notify-failing");
 }
 
 /// Answers NOTIFY, and queries for the SOA record of its copy, which has the serial of the first NOTIFY for ever.

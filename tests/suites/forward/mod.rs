@@ -239,11 +239,13 @@ fn a_port_in_use_costs_only_its_forward_until_a_reload_finds_it_free() {
     assert!(agent.wait_for_output("Not forwarding").contains(&expected));
     assert_eq!(agent.cli(&["reload"]).code, 0);
     assert!(agent.cli(&["forward"]).out().contains(&expected));
+    agent.conditions().wait_until_raised("forward-down");
     drop(taken);
     eventually("the port is free", || TcpListener::bind(("127.0.0.1", port)));
     assert_eq!(agent.cli(&["reload"]).code, 0);
     becomes(port, "one");
     assert!(!agent.cli(&["forward"]).out().contains(&expected));
+    agent.conditions().wait_until_cleared("forward-down");
 }
 
 #[test]

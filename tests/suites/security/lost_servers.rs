@@ -266,8 +266,13 @@ fn recover_by_the_manual(security: Security, servers: &[&str]) {
         let is_tagged = |member: &Value| member["Tags"]["role"] == "consul" && member["Tags"]["cluster"].is_string();
         let members = recovery.cluster["s1"].json(&format!("/v1/agent/members?token={}", recovery.root));
         assert!(!members.as_array().unwrap().iter().any(is_tagged), "{members}");
+        let conditions = |server: &str| recovery.cluster[server].conditions().with_token(&recovery.root);
+        eventually("the condition", || {
+            servers.iter().any(|it| conditions(it).is_raised("awaiting-restore") == Ok(true)).then_some(()).ok_or(())
+        });
         recovery.restore("s1");
         recovery.wait_until_recovered();
+        servers.iter().for_each(|it| conditions(it).wait_until_cleared("awaiting-restore"));
     });
 }
 
