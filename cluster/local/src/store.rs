@@ -32,6 +32,8 @@ use super::{
 const VERSION: u32 = 1;
 /// Largest file that is read. Registrations by HTTP are far smaller, so a larger file is not one of Usher's.
 const MAX_FILE_BYTES: u64 = 16 * 1024 * 1024;
+/// Content of the files that test the disk: one block, since file systems store less in the inode.
+const PROBE_BYTES: &[u8] = &[b'\n'; 4096];
 
 /// Directories of the registration files.
 #[derive(Clone, Debug)]
@@ -92,9 +94,20 @@ impl RegistrationStore {
             for error in synced.into_iter().chain([removed]).filter_map(Result::err) {
                 tracing::debug!(target: "agent", %error, "cannot clean up after a failed write of registrations");
             }
-            let parent = self.services.parent().unwrap_or(&self.services);
-            io::Error::new(error.kind(), format!("{}: {error}", parent.display()))
+            self.with_path(&error)
         })
+    }
+
+    /// Writes, syncs and removes a temporary file in each directory that a commit writes to.
+    pub(crate) fn probe(&self) -> io::Result<()> {
+        let paths = [self.services.join("probe"), self.checks.join("probe"), self.journal.path().to_owned()];
+        let staged = StagedFile::write(paths.map(|path| (path, PROBE_BYTES)).into());
+        staged.map(drop).map_err(|error| self.with_path(&error))
+    }
+
+    fn with_path(&self, error: &io::Error) -> io::Error {
+        let parent = self.services.parent().unwrap_or(&self.services);
+        io::Error::new(error.kind(), format!("{}: {error}", parent.display()))
     }
 
     fn commit_inner(&self, operations: Vec<Vec<FileChange>>) -> io::Result<()> {

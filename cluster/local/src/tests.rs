@@ -11,7 +11,10 @@ use usher_catalog::{
     command::{CommandRefusal, Deregistration},
 };
 use usher_model::HealthStatus;
-use usher_platform::tasks::TaskSet;
+use usher_platform::{
+    conditions::{ConditionKind, ConditionRegistry},
+    tasks::TaskSet,
+};
 
 use super::*;
 
@@ -77,6 +80,7 @@ impl Proposer for FakeConsensus {
 struct Host {
     local: Arc<LocalRegistry>,
     consensus: Arc<FakeConsensus>,
+    conditions: ConditionRegistry,
     tasks: TaskSet,
     stop: CancellationToken,
 }
@@ -90,6 +94,7 @@ impl Host {
         let (tasks, stop) = (TaskSet::default(), CancellationToken::new());
         let node = OwnNode { name: "n1".into(), address: "10.0.0.1".to_owned(), ..OwnNode::default() };
         let scripts = ScriptPolicy::default();
+        let conditions = ConditionRegistry::default();
         let options = Options {
             node,
             server: true,
@@ -98,11 +103,11 @@ impl Host {
             update_interval: Duration::ZERO,
             acl_resolver: Arc::default(),
             source: None,
-            conditions: Default::default(),
+            conditions: conditions.clone(),
         };
         let local =
             LocalRegistry::start(options, consensus.catalog.clone(), consensus.clone(), &tasks, stop.clone()).await?;
-        Ok(Self { local, consensus: consensus.clone(), tasks, stop })
+        Ok(Self { local, consensus: consensus.clone(), conditions, tasks, stop })
     }
 
     async fn stop(self) {
@@ -342,15 +347,25 @@ async fn a_damaged_registration_keeps_the_agent_from_starting() {
     assert_eq!(std::fs::read(&path).unwrap(), b"damaged");
 }
 
-#[tokio::test]
-async fn a_registration_that_cannot_be_saved_is_refused() {
+#[tokio::test(start_paused = true)]
+async fn a_registration_that_cannot_be_saved_is_refused_and_reported_until_the_disk_works() {
     let directory = tempfile::tempdir().unwrap();
     let host = Host::start(Some(directory.path()), &Arc::default()).await;
-    std::fs::remove_dir_all(directory.path().join("services")).unwrap();
+    let services = directory.path().join("services");
+    std::fs::remove_dir_all(&services).unwrap();
     let refused = host.local.register_service(service("a", 1), RegistrationSource::Api, false).await.err();
     assert!(matches!(refused, Some(LocalError::Io(_))), "{refused:?}");
     assert!(host.local.state().services.is_empty());
     assert_eq!(host.writes(), 0);
+    let kinds_after_a_minute = async || {
+        // The time is virtual, and stands still during a write.
+        tokio::time::sleep(Duration::from_secs(61)).await;
+        host.conditions.active().into_iter().map(|condition| condition.kind).collect::<Vec<_>>()
+    };
+    assert_eq!(kinds_after_a_minute().await, [ConditionKind::DiskError]);
+    std::fs::create_dir(&services).unwrap();
+    assert_eq!(kinds_after_a_minute().await, []);
+    assert_eq!(std::fs::read_dir(&services).unwrap().count(), 0, "the probe leaves no file");
     host.stop().await;
 }
 

@@ -1,11 +1,15 @@
 //! The only task that changes the registrations: takes the queued requests, tries them on a clone, makes them durable
 //! in one batch, publishes the result and replies. Check results do not wait for the disk: they are published during a
-//! write, too.
+//! write, too. After a failed write it probes the disk until that works again.
 
-use std::{collections::BTreeMap, io, pin::pin, sync::Arc};
+use std::{collections::BTreeMap, io, pin::pin, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-use tokio::sync::{mpsc, oneshot, watch};
+use futures_util::future::OptionFuture;
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::{Instant, sleep_until},
+};
 use tokio_util::sync::CancellationToken;
 use usher_model::CheckId;
 use usher_platform::{
@@ -17,7 +21,7 @@ use super::{
     CheckSpecs, LocalError, LocalState,
     check_results::{queue::CheckResultQueue, schedule::CheckSchedule},
     declared_tags::DeclaredTags,
-    registrations::{CheckResult, FileChange, OperationEffect, RegistrationOperation, RegistrationTable},
+    registrations::{CheckResult, OperationEffect, RegistrationOperation, RegistrationTable},
     store::RegistrationStore,
 };
 
@@ -26,6 +30,9 @@ const MAX_BATCH: usize = 256;
 
 /// Requests queued for the writer; further callers wait.
 const MAX_REQUESTS: usize = 1024;
+
+/// Pause between a failed write and the next probe of the disk.
+const PROBE_PAUSE: Duration = Duration::from_secs(4);
 
 /// Subject of the writer's conditions.
 const SUBJECT: &str = "registrations";
@@ -84,18 +91,27 @@ impl RegistrationWriter {
     /// Runs until `stop`, and then until all queued requests have a reply.
     pub(crate) async fn run(self, WriteRequests(mut requests): WriteRequests, stop: CancellationToken) {
         let mut batch = Vec::new();
+        let mut next_probe = None;
         loop {
             tokio::select! {
                 biased;
                 received = requests.recv_many(&mut batch, MAX_BATCH) => if received == 0 { return },
+                Some(()) = OptionFuture::from(next_probe.map(sleep_until)) => {
+                    let probed = self.write(RegistrationStore::probe, drop).await;
+                    next_probe = probed.is_err().then(|| Instant::now() + PROBE_PAUSE);
+                    continue;
+                }
                 () = self.results.arrived() => {}
                 () = stop.cancelled(), if !requests.is_closed() => { requests.close(); continue }
             }
-            self.apply_batch(&mut batch).await;
+            if self.apply_batch(&mut batch).await.is_err() {
+                next_probe = Some(Instant::now() + PROBE_PAUSE);
+            }
         }
     }
 
-    async fn apply_batch(&self, batch: &mut Vec<WriteRequest>) {
+    /// Replies to each request, and returns the outcome of the write.
+    async fn apply_batch(&self, batch: &mut Vec<WriteRequest>) -> io::Result<()> {
         let mut next = RegistrationTable::clone(&self.records.load());
         let mut files = Vec::new();
         let mut declared_tags = Vec::new();
@@ -108,16 +124,9 @@ impl RegistrationWriter {
             }
             replies.push((reply, effect));
         }
-        let mut writing = pin!(self.write_files(files));
-        let written = loop {
-            tokio::select! {
-                biased;
-                written = &mut writing => break written,
-                () = self.results.arrived() => {
-                    let published = self.publish(RegistrationTable::clone(&self.records.load()));
-                    next.set_results(published);
-                }
-            }
+        let written = match files.iter().all(Vec::is_empty) {
+            true => Ok(()),
+            false => self.write(move |store| store.commit(files), |results| _ = next.set_results(results)).await,
         };
         match written {
             // Must precede publishing, or a concurrent comparison would overwrite the new tags with the catalog's.
@@ -133,6 +142,7 @@ impl RegistrationWriter {
             // Fails only if the caller was cancelled.
             let _ = reply.send(result);
         }
+        written
     }
 
     /// Publishes the table, with all results that have arrived until now. Returns these results.
@@ -158,23 +168,27 @@ impl RegistrationWriter {
         results
     }
 
-    /// Makes the changes of each operation durable, if this agent saves registrations.
-    async fn write_files(&self, files: Vec<Vec<FileChange>>) -> io::Result<()> {
-        let Some(store) = &self.store else { return Ok(()) };
-        if files.iter().all(Vec::is_empty) {
-            return Ok(());
-        }
-        let store = store.clone();
+    /// Runs `work` if this agent saves registrations, and sets the conditions by its outcome. Results that arrive
+    /// meanwhile are published, and passed to `on_results`.
+    async fn write(
+        &self,
+        work: impl FnOnce(&RegistrationStore) -> io::Result<()> + Send + 'static,
+        mut on_results: impl FnMut(BTreeMap<CheckId, CheckResult>),
+    ) -> io::Result<()> {
+        let Some(store) = self.store.clone() else { return Ok(()) };
         let under_way = self.conditions.guard(ConditionKind::DiskHung, SUBJECT);
         under_way.set(Some("a write of registrations is stalled".to_owned()));
-        let written = usher_platform::blocking::run(move || store.commit(files)).await?;
+        let mut writing = pin!(usher_platform::blocking::run(move || work(&store)));
+        let written = loop {
+            tokio::select! {
+                biased;
+                written = &mut writing => break written?,
+                () = self.results.arrived() => on_results(self.publish(RegistrationTable::clone(&self.records.load()))),
+            }
+        };
         for (kind, is_for_full) in [(ConditionKind::DiskFull, true), (ConditionKind::DiskError, false)] {
             let error = written.as_ref().err().filter(|error| is_disk_full(error) == is_for_full);
-            self.conditions.set(
-                kind,
-                SUBJECT,
-                error.map(|error| format!("the last registration was not stored: {error}")),
-            );
+            self.conditions.set(kind, SUBJECT, error.map(|error| format!("registrations cannot be stored: {error}")));
         }
         written
     }

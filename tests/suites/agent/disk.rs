@@ -80,7 +80,11 @@ fn a_full_disk_refuses_registrations_whole_and_ends_nothing() {
             agent = builder.start();
         }
     }
+    let kinds = ["disk-full", "disk-space-low"];
+    kinds.iter().for_each(|kind| agent.conditions().wait_until_raised(kind));
     disk.free();
+    disk.resize(512);
+    kinds.iter().for_each(|kind| agent.conditions().wait_until_cleared(kind));
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "late", "Port": 81}));
 }
 
@@ -134,8 +138,10 @@ fn a_leader_with_a_full_disk_has_another_one_lead() {
     assert!(refused.contains("No space left on device"), "{refused}");
     // Deregistration still works.
     cluster[&through].put("/v1/catalog/deregister", &json!({"Node": "nobody"}));
+    cluster[&first].conditions().wait_until_raised("disk-full");
     disks.iter().for_each(|(_, disk)| disk.free());
     eventually("writes go on", || cluster[&through].try_put("/v1/kv/after", &json!("x")));
+    cluster.hosts().iter().for_each(|host| host.conditions().wait_until_cleared("disk-full"));
     cluster.wait_until_formed();
 }
 
@@ -176,6 +182,8 @@ fn a_server_whose_disk_hangs_leaves_answering_to_the_others() {
     eventually("a second instance", || cluster[&leader].try_put("/v1/catalog/register", &second));
     let both = ["10.9.9.8", "10.9.9.9"];
     clients.iter().for_each(|name| cluster[*name].wait_for_answer("web.service.consul A", &both));
+    cluster[&follower].conditions().wait_until_raised("disk-hung");
     disk.thaw();
+    cluster[&follower].conditions().wait_until_cleared("disk-hung");
     cluster.wait_for_answer_everywhere("web.service.consul A", &both);
 }
