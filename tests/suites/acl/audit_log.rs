@@ -172,3 +172,24 @@ fn an_agent_does_not_start_without_the_audit_log_that_it_should_write() {
         assert!(refused.err().contains(expected), "{}", refused.err());
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "needs root and mount"]
+fn a_log_that_works_again_tells_its_gap_without_another_event() {
+    let directory = tempfile::tempdir().unwrap();
+    let disk = usher_tests::small_disk::SmallDisk::at(&directory.path().join("disk"), 1);
+    let log = disk.path().join("audit.json");
+    let agent = start(&log);
+    disk.fill();
+    eventually("a failed write", || {
+        agent.put_ok("/v1/kv/a", &json!("x"));
+        agent.output().contains("Cannot write the audit log").then_some(()).ok_or("the last block has room")
+    });
+    agent.conditions().wait_until_raised("audit-log-failing");
+    disk.free();
+    agent.conditions().wait_until_cleared("audit-log-failing");
+    let text = fs::read_to_string(&log).unwrap();
+    let last: Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();
+    assert!(last["payload"]["count"].as_u64().unwrap() > 0, "{last}");
+}

@@ -37,6 +37,8 @@ use crate::{
 
 /// Limit of events waiting for the writer.
 const QUEUE: usize = 8_192;
+/// Pause after which a sink that fails is tried again without an event, with the note about its gap.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// Time that events are collected before they are written.
 const BATCH_TIME: Duration = Duration::from_millis(20);
@@ -189,11 +191,16 @@ impl AuditLog {
 
 /// The writer thread. Writes the events of a moment together: waking it for each would cost more than the event.
 fn write_all(commands: &mpsc::Receiver<WriterCommand>, mut files: Vec<AuditFile>, dropped: &AtomicU64) {
-    while let Ok(first) = commands.recv() {
+    loop {
+        let pause = if files.iter().any(|file| file.fails) { RETRY_PAUSE } else { Duration::MAX };
+        let first = match commands.recv_timeout(pause) {
+            Err(mpsc::RecvTimeoutError::Disconnected) => return,
+            received => received.ok(),
+        };
         std::thread::sleep(BATCH_TIME);
         let mut lines = Vec::new();
         let mut flushes = Vec::new();
-        for command in std::iter::once(first).chain(commands.try_iter().take(QUEUE)) {
+        for command in first.into_iter().chain(commands.try_iter().take(QUEUE)) {
             match command {
                 WriterCommand::Event(time, event) => lines.push(render(&EventView::new(time, &event))),
                 WriterCommand::Flush(done) => flushes.push(done),
