@@ -233,13 +233,13 @@ impl CertificateUse {
         options.identity.is_none() && options.signing_key.is_none() && !has_authorities && self.expires_at().is_none()
     }
 
-    /// Reloads the files if they have changed.
+    /// Reloads the files if they have changed, or could not be loaded: their stamps do not show their permissions.
     fn reload_if_changed(&self) {
         let now = self.stamp();
         {
             let mut state = self.state.lock();
             let settled = now == std::mem::replace(&mut state.seen, now.clone());
-            if !settled || now == state.read {
+            if !settled || (now == state.read && state.reload_error.is_none()) {
                 return;
             }
         }
@@ -250,8 +250,10 @@ impl CertificateUse {
                 info!(target: "agent", %certificate, "Reloaded changed certificates");
             }
             Err(error) => {
-                error!(target: "agent", %error, "The changed certificates are invalid, keeping the current ones");
-                self.state.lock().reload_error = Some(error.to_string());
+                let text = error.to_string();
+                if self.state.lock().reload_error.replace(text.clone()) != Some(text) {
+                    error!(target: "agent", %error, "The changed certificates are invalid, keeping the current ones");
+                }
             }
         }
     }

@@ -119,6 +119,14 @@ fn files_that_change_are_read_by_themselves() {
     let log = eventually(told, || Some(agent.output()).filter(|log| log.contains(told)).ok_or(()));
     assert!(log.contains("cert_file, key_file: key ") && log.contains("server-key.pem does not belong to"), "{log}");
     assert_eq!(ask(port, &authority).1, new);
+    agent.conditions().wait_until_raised("certificate-invalid");
+
+    // The repair keeps the time and size of the file, as one of its permissions does.
+    let key = authority.file("server-key.pem");
+    let modified = fs::metadata(&key).unwrap().modified().unwrap();
+    fs::write(&key, fs::read(authority.file("dc1-server-consul-1-key.pem")).unwrap()).unwrap();
+    fs::File::options().write(true).open(&key).unwrap().set_modified(modified).unwrap();
+    agent.conditions().wait_until_cleared("certificate-invalid");
 }
 
 #[test]
