@@ -106,6 +106,7 @@ fn another_leader_goes_on_with_a_rotation_that_waits_for_a_server() {
         });
     };
     wait_for_status("Waiting for s3: it cannot install new secrets");
+    s3.conditions().with_token(&former).wait_until_raised("secrets-outdated");
     let checked = s3.cli(&["secure", "check", &format!("-token={former}")]);
     assert!(checked.code == 2 && checked.out().contains("are being replaced"), "{checked:?}");
 
@@ -121,9 +122,30 @@ fn another_leader_goes_on_with_a_rotation_that_waits_for_a_server() {
     let ended = s3.cli(&["secure", "rotate", &format!("-token={former}")]);
     assert_eq!(ended.code, 0, "{ended:?}");
     cluster.wait_until_all_agree(3);
+    s3.conditions().with_token(&cluster.token()).wait_until_cleared("secrets-outdated");
     assert!(
         !cluster.is_valid(&former) && cluster.run(&["secure", "rotate", "-status"]).contains("The last one completed")
     );
+}
+
+/// While the rotation waits for one host, the leader also reminds the other, which has nothing left to replace.
+#[test]
+#[ignore = "needs time"]
+fn hosts_report_failed_renewals_until_one_succeeds() {
+    let cluster = ClosedCluster::start();
+    let [late, early] = ["late", "early"].map(|node| cluster.join(node, &cluster.ticket(&[])));
+    let former = cluster.token();
+    let obstacles = ["late", "early"].map(|node| cluster.directory.path().join(node).join("secure/next-token"));
+    fs::create_dir(&obstacles[0]).unwrap();
+    cluster.server.put_ok(&format!("/v1/operator/rotation?token={former}"), &json!({}));
+    early.wait_for_output("This agent has a new token and a new certificate");
+    eventually("an obstacle", || fs::create_dir(&obstacles[1]));
+    let conditions = [&late, &early].map(|host| host.conditions().with_token(&cluster.token()));
+    conditions.iter().for_each(|host| host.wait_until_raised("secrets-outdated"));
+    for (obstacle, host) in obstacles.iter().zip(&conditions).rev() {
+        fs::remove_dir(obstacle).unwrap();
+        host.wait_until_cleared("secrets-outdated");
+    }
 }
 
 #[test]

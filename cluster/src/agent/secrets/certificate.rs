@@ -24,8 +24,10 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 const CLOCK_INTERVAL: Duration = Duration::from_secs(10);
 /// Hosts do not renew their secrets all at once, but within this time for each agent that there is.
 const SPREAD_PER_AGENT: Duration = Duration::from_millis(10);
-/// Attempts after one event. The leader repeats it.
-const MAX_RENEWALS: usize = 6;
+/// Pauses after a failed renewal.
+const RENEWAL_PAUSES: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
+/// Failed renewals in a row that are reported as a problem.
+const REPORTED_FAILURES: u64 = 6;
 
 /// Obtains a certificate for the agent's connections, and keeps renewing it.
 pub(super) async fn maintain(secrets: Arc<HostSecrets>) {
@@ -104,21 +106,33 @@ pub(super) async fn renew_when_told(secrets: Arc<HostSecrets>, mut events: broad
     }
 }
 
+/// Tries until a server has confirmed or replaced the secrets: the leader repeats its event only during the rotation.
 async fn renew(secrets: &HostSecrets) {
     let node = secrets.node();
     sleep(SPREAD_PER_AGENT.mul_f64(node.servers.agent_count() as f64 * rand::random::<f64>())).await;
-    let mut pauses = Backoff::new(4 * FIRST_PAUSE, LONGEST_PAUSE);
+    let mut pauses = RENEWAL_PAUSES;
     let mut error = "no server is known".to_owned();
-    for _ in 0..MAX_RENEWALS {
+    let mut reported = String::new();
+    for attempt in 1.. {
         if let Some(server) = node.servers.pick() {
             match secrets.refresh(server).await {
-                Ok(_) => return,
+                Ok(_) => break,
                 Err(failure) => error = failure.to_string(),
             }
             node.servers.notify_failed(server);
         }
+        if attempt == REPORTED_FAILURES {
+            tracing::error!(target: "agent.client", error, "The secrets of this agent cannot be renewed");
+        }
+        if attempt >= REPORTED_FAILURES {
+            reported = format!("it cannot renew its secrets: {error}");
+            node.secrets_problem.lock().clone_from(&reported);
+        }
         pauses.wait().await;
     }
-    tracing::error!(target: "agent.client", error, "The secrets of this agent cannot be renewed");
-    *node.secrets_problem.lock() = format!("it cannot renew its secrets: {error}");
+    // A problem of the certificate stays.
+    let mut problem = node.secrets_problem.lock();
+    if *problem == reported {
+        problem.clear();
+    }
 }

@@ -20,6 +20,7 @@ pub(super) async fn follow_rotations(server: Arc<ServerRole>, own: OwnSecrets) {
     loop {
         let table = own.node.catalog.state().rotations().clone();
         if table.replaced.is_empty() {
+            own.node.secrets_problem.lock().clear();
             changes.changed().await;
         // A server that replays the log passes rotations whose secrets are older than its own.
         } else if server.linearize().await.is_err() {
