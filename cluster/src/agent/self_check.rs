@@ -45,9 +45,10 @@ pub fn published_conditions(member: &Member) -> impl Iterator<Item = ConditionKi
 /// Runs until it is dropped.
 pub(super) async fn run(agent: Arc<Inner>) {
     let testing_tokens = async {
+        let mut unknown = Vec::new();
         while agent.node.acl_resolver.settings().enabled {
             sleep_to_tick(INTERVAL).await;
-            test_tokens(&agent).await;
+            unknown = test_tokens(&agent, &unknown).await;
         }
     };
     let testing_leader = async {
@@ -107,11 +108,10 @@ fn observe_parts(agent: &Inner, conditions: &ConditionRegistry) {
     conditions.set(ConditionKind::ReplicationFailing, "", is_failing.then_some(replication.error));
 }
 
-/// Looks up the agent's own tokens in a current catalog.
-async fn test_tokens(agent: &Inner) {
-    if agent.node.catalog.staleness().is_some_and(|staleness| staleness.age.is_some()) {
-        return;
-    }
+/// Looks up the agent's own tokens, and returns the unknown ones. Without a current catalog, these are the tokens of
+/// `unknown_before` that the agent still has.
+async fn test_tokens(agent: &Inner, unknown_before: &[Secret]) -> Vec<Secret> {
+    let is_stale = agent.node.catalog.staleness().is_some_and(|staleness| staleness.age.is_some());
     let tokens = Arc::clone(&agent.node.acl_resolver.agent_tokens());
     let own = [
         ("agent", &tokens.agent),
@@ -121,13 +121,17 @@ async fn test_tokens(agent: &Inner) {
     ];
     let of_clients = tokens.dns_clients.iter().map(|(_, secret)| ("dns_clients", secret));
     let mut invalid = BTreeSet::new();
-    for (name, secret) in own.into_iter().chain(of_clients) {
-        if !secret.is_empty() && is_unknown(agent, secret).await {
+    let mut unknown = Vec::new();
+    for (name, secret) in own.into_iter().chain(of_clients).filter(|(_, secret)| !secret.is_empty()) {
+        let is_invalid = if is_stale { unknown_before.contains(secret) } else { is_unknown(agent, secret).await };
+        if is_invalid {
             invalid.insert(name);
+            unknown.push(secret.clone());
         }
     }
     let detail = (!invalid.is_empty()).then(|| format!("acl.tokens: {}", Vec::from_iter(invalid).join(", ")));
     agent.node.conditions.set(ConditionKind::TokenInvalid, "", detail);
+    unknown
 }
 
 /// Whether the servers are known not to have the token. One that is not held here is subscribed to for the next test.
