@@ -48,7 +48,11 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
             "Start the other servers. If the former ones are permanently gone, run usher operator raft accept-renamed.",
         ),
         SyncRefused => (Critical, "The servers refuse registrations", "Check their tokens, and the agent's own."),
-        TaskEnded => (Critical, "A task has panicked", "Report the bug. Restart the agent to clear this condition."),
+        TaskEnded => (
+            Critical,
+            "A task has panicked",
+            "Report the bug with the log. This clears after 10 minutes without a panic.",
+        ),
         TokenInvalid => {
             (Critical, "A token of the agent does not exist", "Set a valid one with usher acl set-agent-token.")
         }

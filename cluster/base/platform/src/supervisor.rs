@@ -1,7 +1,7 @@
 //! Supervises the tasks and threads that last as long as the agent, so that none dies unnoticed.
 //!
 //! ```text
-//!   panic in a `restarting` task ─► runs again after a pause; `panic_locations` ─► a condition
+//!   panic in a `restarting` task ─► runs again after a pause; `last_panics` ─► a condition
 //!   panic in an `essential` task or in a thread ─► `wait_for_fatal_panic` ─► the agent exits with a message
 //! ```
 //!
@@ -9,7 +9,7 @@
 //! panic unwinds as usual.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     io,
     panic::{self, AssertUnwindSafe},
     sync::{
@@ -17,7 +17,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, JoinHandle},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use futures_util::{FutureExt as _, future::BoxFuture};
@@ -29,7 +29,7 @@ use crate::backoff::Backoff;
 const RESTART_PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 
 static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
-static LOCATIONS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+static LAST_PANICS: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
 static FATAL_PANIC: LazyLock<watch::Sender<Option<FatalPanic>>> = LazyLock::new(watch::Sender::default);
 
 /// A panic that the agent cannot recover from.
@@ -39,21 +39,21 @@ pub struct FatalPanic {
     task: String,
 }
 
-/// Has tasks restart after a panic, and records where panics occur.
+/// Has tasks restart after a panic, and records where and when panics occur.
 pub fn install() {
     IS_INSTALLED.store(true, Ordering::Relaxed);
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         // Without the message, which may have data of users.
-        let location = panic.location().map(ToString::to_string);
-        LOCATIONS.lock().unwrap_or_else(PoisonError::into_inner).extend(location);
+        let location = panic.location().map(|location| (location.to_string(), Instant::now()));
+        LAST_PANICS.lock().unwrap_or_else(PoisonError::into_inner).extend(location);
         print(panic);
     }));
 }
 
-/// The source locations of all panics since [`install`], supervised or not.
-pub fn panic_locations() -> Vec<String> {
-    LOCATIONS.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+/// The time of the last panic at each source location since [`install`], supervised or not.
+pub fn last_panics() -> BTreeMap<String, Instant> {
+    LAST_PANICS.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
 /// Waits until an essential task or a thread has panicked.
