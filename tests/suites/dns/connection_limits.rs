@@ -97,3 +97,32 @@ async fn connections_of_tls_and_quic_have_places_among_the_others() {
     }
     panic!("this host never opens {CONNECTIONS} connections within {SILENCE:?}");
 }
+
+/// The last connection takes the last descriptor, so none waits in the listener's queue when there are free ones again.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_listener_without_descriptors_is_reported_until_there_are_some() {
+    use std::io::{BufReader, Write as _};
+
+    use usher_tests::{conditions::is_raised_in, http::read_response, open_files::limit_open_files};
+
+    let agent = AgentBuilder::dev().start();
+    let mut http = BufReader::new(agent.http().connect(TIMEOUT).unwrap());
+    let mut is_raised = || {
+        http.get_mut().write_all(b"GET /v1/agent/metrics HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        is_raised_in(&read_response(&mut http, false).unwrap().json(), "listener-down")
+    };
+    eventually("the gauge", &mut is_raised);
+    let is_free = |descriptor: &u64| std::fs::read_link(format!("/proc/{}/fd/{descriptor}", agent.id())).is_err();
+    let limit = (0..).filter(is_free).nth(16).unwrap();
+    let former_limit = limit_open_files(agent.id(), limit);
+    let mut streams = Vec::new();
+    eventually("the condition", || {
+        if (0..limit).any(|descriptor| is_free(&descriptor)) {
+            streams.push(dns::connect(([127, 0, 0, 1], agent.ports.dns).into(), TIMEOUT).unwrap());
+        }
+        is_raised()?.then_some(()).ok_or(format!("none with {} connections", streams.len()))
+    });
+    limit_open_files(agent.id(), former_limit);
+    agent.conditions().wait_until_cleared("listener-down");
+}

@@ -35,7 +35,11 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         }
         LeaderUnreachable => (Critical, "Requests do not reach the leader", "Check the firewall of the server port."),
         LeasesHeld => (Critical, "No lease expires, since nearly all renewals have stopped", "Check the network."),
-        ListenerDown => (Critical, "A DNS listener has stopped serving", "Restart the agent."),
+        ListenerDown => (
+            Critical,
+            "A DNS listener has stopped serving",
+            "For TCP, raise the limit on open files. Otherwise restart the agent.",
+        ),
         NotifyFailing => (Warning, "A secondary name server does not accept NOTIFY", "Check that server."),
         RecursorsUnreachable => (Critical, "No recursor responds", "Check the recursors and the network path to them."),
         ReloadFailed => (Warning, "The last reload has failed", "Correct the files, and run usher reload."),

@@ -141,7 +141,18 @@ impl TcpAcceptor {
         let subject = listener.local_addr().map(|address| format!("tcp {address}")).unwrap_or_default();
         let down = self.state.conditions().guard(ConditionKind::ListenerDown, &subject);
         let mut has_failed = false;
-        while let Some(accepted) = ending.run_until_cancelled(listener.accept()).await {
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                () = ending.cancelled() => return,
+                accepted = listener.accept() => accepted,
+                // Without a free descriptor, `accept` fails even if no client waits. If it blocks, it works again.
+                () = tokio::time::sleep(ACCEPT_PAUSE), if has_failed => {
+                    has_failed = false;
+                    down.set(None);
+                    continue;
+                }
+            };
             if std::mem::replace(&mut has_failed, accepted.is_err()) {
                 down.set(accepted.as_ref().err().map(|error| format!("{subject}: {error}")));
             }
