@@ -233,6 +233,33 @@ fn a_lost_lock_ends_the_program_and_all_it_has_started() {
     }
 }
 
+#[test]
+#[cfg(unix)]
+fn the_slot_of_an_ended_session_is_free_after_its_lock_delay() {
+    let agent = AgentBuilder::dev().start();
+    let flags = "flags=16210313421097356768";
+    // Holds a slot as Consul's client libraries do.
+    let contend = |delay: &str| {
+        let session = agent.put("/v1/session/create", &json!({"Behavior": "delete", "LockDelay": delay})).json();
+        let session = session["ID"].as_str().unwrap().to_owned();
+        agent.put_ok(&format!("/v1/kv/jobs/{session}?acquire={session}&{flags}"), &Value::Null);
+        session
+    };
+    let [slow, also_slow, quick] = ["60s", "60s", "1s"].map(contend);
+    for session in [&slow, &also_slow, &quick] {
+        agent.put_ok(&format!("/v1/session/destroy/{session}"), &Value::Null);
+    }
+    let list = |holders| agent.put_ok(&format!("/v1/kv/jobs/.lock?{flags}"), &json!({"Limit": 2, "Holders": holders}));
+    list(json!({&slow: true, &also_slow: true}));
+    let refused = agent.cli(&["lock", "-n=2", "-timeout=100ms", "jobs", "echo ran"]);
+    assert_eq!((refused.code, refused.out().as_str()), (1, ""));
+
+    list(json!({&slow: true, &quick: true}));
+    assert_eq!(agent.cli(&["lock", "-n=2", "jobs", "echo ran"]).out(), "ran\n");
+    assert_eq!(agent.get("/v1/kv/jobs/?keys").json(), json!(["jobs/.lock"]));
+    assert_eq!(agent.get("/v1/kv/jobs/.lock?raw").json()["Holders"], json!({&slow: true}));
+}
+
 /// The session lives on, so its renewals notice nothing.
 #[test]
 #[cfg(unix)]

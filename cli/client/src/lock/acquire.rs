@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    keys::{LockKeyError, LockKeys},
+    keys::{LockKeyError, LockKeys, LockState},
     store::{LockStore, ReadRequest, StoreFailure},
 };
 
@@ -55,15 +55,16 @@ pub async fn acquire(
     loop {
         let response = store.read(request).await.map_err(AcquireError::Read)?;
         request = ReadRequest::current(keys.read_target());
-        let state = keys.parse_state(&response.pairs)?;
+        let mut state = keys.parse_state(&response.pairs)?;
         if state.is_mine {
             return Ok(AcquireOutcome::Held);
         }
-        if state.has_room && !was_refused {
+        vacate_lapsed(store, keys, &mut state).await.map_err(AcquireError::Take)?;
+        if keys.has_room(&state) && !was_refused {
             if store.change(keys.acquire_request(state)).await.map_err(AcquireError::Take)? {
                 return Ok(AcquireOutcome::Held);
             }
-            // A semaphore has no lock delay: another contender has changed its holders, so it is tried again at once.
+            // Another contender has changed the holders of a semaphore, so it is tried again at once.
             was_refused = !keys.is_semaphore();
             continue;
         }
@@ -72,7 +73,7 @@ pub async fn acquire(
         if time_left.is_zero() {
             return Ok(AcquireOutcome::TimedOut);
         }
-        if state.has_room {
+        if keys.has_room(&state) || !state.lapsed.is_empty() {
             // The end of a lock delay changes no index.
             sleep(time_left.min(REFUSAL_PAUSE)).await;
         } else {
@@ -80,4 +81,15 @@ pub async fn acquire(
             request.wait = time_left.min(MAX_WAIT);
         }
     }
+}
+
+/// Frees the slots of those lapsed holders whose lock delay is over. The API shows that only by granting their keys.
+async fn vacate_lapsed(store: &impl LockStore, keys: &LockKeys, state: &mut LockState) -> Result<(), StoreFailure> {
+    for holder in state.lapsed.clone() {
+        if store.change(keys.acquire_key_of(&holder)).await? {
+            store.change(keys.delete_key_of(&holder)).await?;
+            state.vacate(&holder);
+        }
+    }
+    Ok(())
 }

@@ -26,15 +26,28 @@ pub struct LockKeys {
 }
 
 /// State of a lock.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LockState {
     pub is_mine: bool,
-    pub has_room: bool,
-    /// Whether no session holds it.
-    pub is_unheld: bool,
+    /// Holders of a semaphore whose sessions have ended. Their commands may still run, so they occupy their slots.
+    pub lapsed: Vec<String>,
     /// Modify index of the key. 0 if it does not exist.
     index: u64,
+    /// The sessions that occupy a slot, including the lapsed ones.
     holders: BTreeMap<String, bool>,
+}
+
+impl LockState {
+    /// Whether no slot is occupied.
+    pub fn is_unheld(&self) -> bool {
+        self.holders.is_empty()
+    }
+
+    /// Frees the slot of a lapsed holder.
+    pub fn vacate(&mut self, holder: &str) {
+        self.holders.remove(holder);
+        self.lapsed.retain(|lapsed| lapsed != holder);
+    }
 }
 
 /// Reason why a key cannot be used.
@@ -74,11 +87,6 @@ impl LockKeys {
         self.below(LOCK)
     }
 
-    /// Key that marks this session as a contender for a semaphore.
-    fn contender_key(&self) -> Option<String> {
-        self.is_semaphore().then(|| self.below(&self.session))
-    }
-
     fn below(&self, name: &str) -> String {
         if self.prefix.is_empty() { name.to_owned() } else { format!("{}/{name}", self.prefix) }
     }
@@ -99,52 +107,57 @@ impl LockKeys {
 
     /// First request for a semaphore: adds the contender's key. `None` for a lock.
     pub fn add_contender(&self) -> Option<StoreRequest> {
-        self.contender_key().map(|key| StoreRequest::Acquire { key, flags: self.flags() })
+        self.is_semaphore().then(|| self.acquire_key_of(&self.session))
     }
 
     /// Last request for a semaphore: deletes the contender's key. `None` for a lock.
     pub fn remove_contender(&self) -> Option<StoreRequest> {
-        self.contender_key().map(|key| StoreRequest::Delete { key, index: None })
+        self.is_semaphore().then(|| self.delete_key_of(&self.session))
+    }
+
+    /// Request that acquires the key of a contender. It is refused during the lock delay of the contender's session.
+    pub fn acquire_key_of(&self, contender: &str) -> StoreRequest {
+        StoreRequest::Acquire { key: self.below(contender), flags: self.flags() }
+    }
+
+    pub fn delete_key_of(&self, contender: &str) -> StoreRequest {
+        StoreRequest::Delete { key: self.below(contender), index: None }
     }
 
     /// Parses the state in the store.
     pub fn parse_state(&self, pairs: &[ApiKvPair]) -> Result<LockState, LockKeyError> {
         let key = self.lock_key();
-        let Some(lock) = pairs.iter().find(|pair| pair.key == key) else {
-            return Ok(LockState {
-                is_mine: false,
-                has_room: true,
-                is_unheld: true,
-                index: 0,
-                holders: BTreeMap::new(),
-            });
-        };
+        let Some(lock) = pairs.iter().find(|pair| pair.key == key) else { return Ok(LockState::default()) };
         if lock.flags != self.flags() {
             return Err(LockKeyError::Conflict(if self.is_semaphore() { "semaphore" } else { "lock" }));
         }
         let index = lock.modify_index;
         if !self.is_semaphore() {
-            let unused = lock.session.is_empty();
-            let mine = lock.session == self.session;
-            return Ok(LockState {
-                is_mine: mine,
-                has_room: unused,
-                is_unheld: unused,
-                index,
-                holders: BTreeMap::new(),
-            });
+            let holders = (!lock.session.is_empty()).then(|| (lock.session.clone(), true)).into_iter().collect();
+            return Ok(LockState { is_mine: lock.session == self.session, lapsed: Vec::new(), index, holders });
         }
+        let is_alive = |holder: &str| pairs.iter().any(|pair| pair.key != key && pair.session == holder);
+        // The key of a lapsed holder gets deleted, so a name that leads to any other kind of key does not count.
+        let is_foreign = |name: String| name == key || pairs.iter().any(|it| it.key == name && it.flags != lock.flags);
         let mut holders = self.holders(lock)?;
-        // A holder without a contender's key does not count: its session has ended.
-        holders.retain(|holder, _| pairs.iter().any(|pair| pair.key != key && pair.session == *holder));
-        let free = u64::try_from(holders.len()).is_ok_and(|count| count < self.limit);
+        holders.retain(|holder, _| is_alive(holder) || !is_foreign(self.below(holder)));
+        let lapsed = holders.keys().filter(|holder| !is_alive(holder)).cloned().collect();
         Ok(LockState {
-            is_mine: holders.contains_key(&self.session),
-            has_room: free,
-            is_unheld: holders.is_empty(),
+            is_mine: holders.contains_key(&self.session) && is_alive(&self.session),
+            lapsed,
             index,
             holders,
         })
+    }
+
+    /// Whether a slot is free in this state.
+    pub fn has_room(&self, state: &LockState) -> bool {
+        u64::try_from(state.holders.len()).is_ok_and(|count| count < self.limit)
+    }
+
+    /// Whether the session occupies a slot in this state, even as a lapsed holder.
+    pub fn occupies_slot(&self, state: &LockState) -> bool {
+        state.holders.contains_key(&self.session)
     }
 
     fn holders(&self, lock: &ApiKvPair) -> Result<BTreeMap<String, bool>, LockKeyError> {

@@ -9,7 +9,8 @@
 //! dropped at any time.
 //!
 //! A lock is a key that a session holds. A semaphore is a key with the list of its holders, changed only by
-//! compare-and-set, and one key for each contender that lives as long as its session.
+//! compare-and-set, and one key for each contender that lives as long as its session. A holder whose session has
+//! ended keeps its slot until the lock delay on its own key is over.
 
 pub mod acquire;
 pub mod hold;

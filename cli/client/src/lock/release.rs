@@ -9,13 +9,13 @@ use super::{
 #[error("failed to release lock: {0}")]
 pub struct ReleaseError(#[from] StoreFailure);
 
-/// Releases the lock if the session holds it, and stops contending for it.
+/// Frees the session's slot if it has one, and stops contending for the lock.
 pub async fn release(store: &impl LockStore, keys: &LockKeys) -> Result<(), ReleaseError> {
     loop {
         let response = store.read(ReadRequest::current(keys.read_target())).await?;
         let is_released = match keys.parse_state(&response.pairs) {
             // Refused if the lock was lost meanwhile, or another contender has changed the list of holders.
-            Ok(state) if state.is_mine => store.change(keys.release_request(state)).await?,
+            Ok(state) if keys.occupies_slot(&state) => store.change(keys.release_request(state)).await?,
             // A lock that is not held, or a key with another use, needs no release.
             _ => true,
         };
@@ -49,7 +49,7 @@ pub enum CleanupError {
 pub async fn clean_up(store: &impl LockStore, keys: &LockKeys) -> Result<CleanupOutcome, CleanupError> {
     let response = store.read(ReadRequest::current(keys.read_target())).await?;
     let state = keys.parse_state(&response.pairs)?;
-    if !state.is_unheld {
+    if !state.is_unheld() {
         return Ok(CleanupOutcome::InUse);
     }
     let Some(request) = keys.delete_request(&state) else { return Ok(CleanupOutcome::Gone) };

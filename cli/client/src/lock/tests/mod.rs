@@ -6,7 +6,7 @@ use std::{cell::Cell, time::Duration};
 
 use futures_util::future::join_all;
 use proptest::{collection::vec, prelude::*};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use self::fake_store::{
     FakeSession, FakeStore,
@@ -53,18 +53,49 @@ async fn a_semaphore_is_kept_as_consul_keeps_it() {
     hold(second).await;
     assert_eq!(clean_up(second, &second.keys).await, Ok(CleanupOutcome::InUse));
 
-    // The end of a holder's session makes room.
+    // The end of a holder's session makes room after its lock delay.
     first.lose();
-    hold(third).await;
-    assert!(third.take_requests()[2].contains(r#"{"s2":true,"s3":true}"#));
     wait_until_lost(first, &first.keys, 3).await;
     assert_eq!(first.timeline("consistent"), [0, 0]);
+    hold(third).await;
+    assert!(third.take_requests().pop().unwrap().contains(r#"{"s2":true,"s3":true}"#));
+    assert_eq!(third.timeline(""), [15_000]);
 
     for session in [second, third] {
         assert_eq!(release(session, &session.keys).await, Ok(()));
     }
     assert_eq!(clean_up(third, &third.keys).await, Ok(CleanupOutcome::Gone));
     assert_eq!(store.pairs(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lapsed_holder_keeps_its_slot_while_others_come_and_go() {
+    let store = FakeStore::with([]);
+    let [lapsed, passing, next, last] = &["s1", "s2", "s3", "s4"].map(|id| store.session("sem", 2, id));
+    hold(lapsed).await;
+    lapsed.lose();
+    hold(passing).await;
+    assert_eq!(release(passing, &passing.keys).await, Ok(()));
+    assert_eq!(clean_up(passing, &passing.keys).await, Ok(CleanupOutcome::InUse));
+    hold(next).await;
+    assert_eq!(acquire(last, &last.keys, Some(Duration::from_secs(5))).await, Ok(AcquireOutcome::TimedOut));
+
+    // Its own word that it has stopped makes room before the lock delay ends.
+    assert_eq!(release(lapsed, &lapsed.keys).await, Ok(()));
+    hold(last).await;
+    assert_eq!(last.timeline("write"), [5000, 5000]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_list_of_holders_cannot_have_other_keys_deleted() {
+    let value = r#"{"Limit":2,"Holders":{".lock":true,"data":true}}"#.into();
+    let lock = ApiKvPair { key: "a/.lock".into(), flags: 16_210_313_421_097_356_768, value, ..ApiKvPair::default() };
+    let data = ApiKvPair { key: "a/data".into(), value: "x".into(), ..ApiKvPair::default() };
+    let store = FakeStore::with([lock, data.clone()]);
+    let session = &store.session("a", 2, "s1");
+    hold(session).await;
+    assert_eq!(session.timeline("delete"), [0]);
+    assert!(store.pairs().contains(&data));
 }
 
 #[tokio::test(start_paused = true)]
@@ -143,11 +174,13 @@ async fn contend(session: FakeSession<'_>, time: Duration, is_lost: bool, free: 
     hold(&session).await;
     free.set(free.get().checked_sub(1).expect("no more holders than the limit"));
     assert!(timeout(time, wait_until_lost(&session, &session.keys, 0)).await.is_err(), "nobody takes it away");
-    free.set(free.get() + 1);
     if is_lost {
         session.lose();
         wait_until_lost(&session, &session.keys, 0).await;
+        // Its command takes most of the lock delay to stop.
+        sleep(Duration::from_secs(14)).await;
     }
+    free.set(free.get() + 1);
     release(&session, &session.keys).await.unwrap();
     clean_up(&session, &session.keys).await.unwrap();
 }
