@@ -36,7 +36,10 @@ pub mod tls;
 pub mod watch;
 pub mod yaml;
 
-use std::time::Duration;
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -47,13 +50,13 @@ use hyper::{
 };
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use usher_model::api::{AgentMember, AgentSelf, WARNING_HEADER, WARNING_SEPARATOR};
 use usher_net::http::{OWN_USER_AGENT, ResponseBody};
 
 use self::{
-    address::ApiAddress, connect::Connector, json_list::JsonListParser, long_wait::WaitObserver,
-    request_target::RequestTarget, settings::ClientSettings,
+    address::ApiAddress, connect::Connector, json_list::JsonListParser, lock::stop_notice::StopObserver,
+    long_wait::WaitObserver, request_target::RequestTarget, settings::ClientSettings,
 };
 pub use self::{error::ClientError, result_version::ResultVersion};
 
@@ -97,6 +100,7 @@ pub struct ApiClient {
     datacenter: String,
     stale: bool,
     wait_observer: Option<WaitObserver>,
+    stop_observer: Mutex<StopObserver>,
 }
 
 impl ApiClient {
@@ -114,6 +118,7 @@ impl ApiClient {
             datacenter: settings.datacenter,
             stale: settings.stale,
             wait_observer: None,
+            stop_observer: Mutex::default(),
         })
     }
 
@@ -366,11 +371,13 @@ impl ApiClient {
     {
         let url = self.url(request);
         let failed = |source| ClientError::Http { url: url.clone(), source };
+        let sent_at = Instant::now();
         let io = match timeout(CONNECT_TIMEOUT, self.connector.connect()).await {
             Ok(io) => io?,
             Err(_) => return Err(ClientError::Timeout { url, seconds: CONNECT_TIMEOUT.as_secs() }),
         };
         let response = usher_net::http::exchange(io, message).await.map_err(failed)?;
+        self.stop_observer().observe(response.headers(), sent_at, Instant::now());
         let is_missing = response.status() == StatusCode::NOT_FOUND && response.body().is_end_stream();
         if response.status().is_success() || (is_missing && request.may_be_missing()) {
             return Ok(response);
@@ -409,6 +416,10 @@ impl ApiClient {
             message = message.header(AUTHORIZATION, credentials);
         }
         message
+    }
+
+    fn stop_observer(&self) -> MutexGuard<'_, StopObserver> {
+        self.stop_observer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn url(&self, request: &RequestTarget) -> String {

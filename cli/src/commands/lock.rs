@@ -5,8 +5,7 @@
 //!      └─ renewed in the background
 //! ```
 //!
-//! The holder gives up before another client can acquire the lock. When its session may have expired, the child is killed
-//! within 5 s, while others wait for the lock delay of 15 s.
+//! The holder gives up before another client can acquire the lock: see [`usher_client::lock::hold`].
 
 use std::{
     io::{self, IsTerminal as _},
@@ -15,16 +14,18 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 use usher_client::{
     ApiClient,
     flags::ClusterFlags,
     lock::{
         acquire::{AcquireOutcome, acquire},
-        hold::{SessionEnd, keep_session, wait_until_lost},
+        hold::{RETRY_PAUSE, STOP_TIME, SessionEnd, keep_session, wait_until_lost},
         keys::LockKeys,
         release::{CleanupOutcome, clean_up, release},
         session::LockSession,
+        stop_notice::StopNotice,
+        store::LockStore as _,
     },
     subprocess::{ChildCommand, ChildProcess, Signal, describe_exit, listen_for_signals},
 };
@@ -38,8 +39,6 @@ use crate::output::{Output, progress::waiting_for};
 const SESSION_TTL: Duration = Duration::from_secs(15);
 /// Maximum time for the release. After that, the lock ends with its session.
 const RELEASE_TIMEOUT: Duration = SESSION_TTL;
-/// Time between SIGTERM and SIGKILL. Others get the lock 15 s after its holder was lost.
-const TERMINATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Exit code for a failed child process with `-child-exit-code`.
 const CHILD_FAILED: u8 = 2;
 
@@ -61,9 +60,10 @@ pub struct Args {
     /// Name of the session. The default contains the command and the prefix.
     #[arg(long, value_name = "name", default_value = "", hide_default_value = true)]
     name: String,
-    /// Number of consecutive failed requests, one second apart, after which the lock is considered lost.
-    #[arg(long, value_name = "number", value_parser = go_int, default_value = "3")]
-    monitor_retry: i64,
+    /// Number of consecutive failed requests, one second apart, after which the lock is considered lost. By default it is
+    /// kept for as long as nobody else can get it.
+    #[arg(long, value_name = "number", value_parser = go_int)]
+    monitor_retry: Option<i64>,
     /// Maximum time to wait for the lock, such as 30s. The default is no limit.
     #[arg(long, alias = "try", value_name = "time", value_parser = nanoseconds, default_value = "0",
           hide_default_value = true)]
@@ -98,7 +98,7 @@ struct LockOptions {
     child: Vec<String>,
     name: String,
     holders: u64,
-    retries: u32,
+    retries: Option<u32>,
     timeout: Option<Duration>,
 }
 
@@ -114,7 +114,7 @@ impl LockOptions {
         if args.timeout < 0 {
             return usage("Timeout must be positive");
         }
-        let Ok(retries) = u32::try_from(args.monitor_retry) else {
+        let Ok(retries) = args.monitor_retry.map(u32::try_from).transpose() else {
             return usage("Number for 'monitor-retry' must be >= 0");
         };
         let prefix = prefix.strip_prefix('/').unwrap_or(prefix).to_owned();
@@ -131,32 +131,36 @@ impl LockOptions {
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let options = LockOptions::from_args(args)?;
     let _agent = client.agent_self().await.context("Error querying agent")?;
-    let signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
-    let open_result = LockSession::open(client, &options.name, SESSION_TTL, options.holders > 1).await;
-    let store = open_result.context("Lock acquisition failed: failed to create session")?;
-    let keys = LockKeys::new(&options.prefix, options.holders, store.id());
-    let mut lock_run = LockRun { args, plan: &options, keys: &keys, store: &store, signals, out };
-    lock_run.print_verbose(match options.holders {
-        1 => format!("Setting up lock at path: {}", keys.lock_key()),
-        more => format!("Setting up semaphore (limit {more}) at prefix: {}", options.prefix),
-    })?;
-    let held = lock_run.acquire_and_run().await;
-    let released = lock_run.release(held.is_ok()).await;
-    let code = held?;
-    released?;
-    Ok(code)
+    let mut signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
+    let started = Instant::now();
+    loop {
+        let open_result = LockSession::open(client, &options.name, SESSION_TTL, options.holders > 1).await;
+        let store = open_result.context("Lock acquisition failed: failed to create session")?;
+        let keys = LockKeys::new(&options.prefix, options.holders, store.id());
+        let mut lock_run = LockRun { args, plan: &options, keys: &keys, store: &store, signals: &mut signals, out };
+        lock_run.print_verbose(match options.holders {
+            1 => format!("Setting up lock at path: {}", keys.lock_key()),
+            more => format!("Setting up semaphore (limit {more}) at prefix: {}", options.prefix),
+        })?;
+        let time_left = options.timeout.map(|limit| limit.saturating_sub(started.elapsed()));
+        let Some(held) = lock_run.acquire_and_run(time_left).await.transpose() else { continue };
+        let released = lock_run.release(held.is_ok()).await;
+        let code = held?;
+        released?;
+        return Ok(code);
+    }
 }
 
 /// Future that completes when the session ends unexpectedly.
 type SessionEndFuture<'a> = Pin<&'a mut (dyn Future<Output = SessionEnd> + 'a)>;
 
-/// One run of the command.
+/// The part of the command that uses one session.
 struct LockRun<'a> {
     args: &'a Args,
     plan: &'a LockOptions,
     keys: &'a LockKeys,
     store: &'a LockSession<'a>,
-    signals: SignalListener,
+    signals: &'a mut SignalListener,
     out: &'a mut Output,
 }
 
@@ -168,21 +172,25 @@ impl LockRun<'_> {
         Ok(())
     }
 
-    /// Acquires the lock and runs the child process.
-    async fn acquire_and_run(&mut self) -> Result<ExitCode, CommandError> {
+    /// Acquires the lock and runs the child process. `None` if the cluster has ended the session before that.
+    async fn acquire_and_run(&mut self, limit: Option<Duration>) -> Result<Option<ExitCode>, CommandError> {
         self.print_verbose("Attempting lock acquisition")?;
         let store = self.store;
-        let mut renewing = pin!(keep_session(store, store.opened_at(), SESSION_TTL));
+        let mut renewing = pin!(keep_session(store, self.keys, store.opened_at()));
         let subject = format!("the lock at {}", self.plan.prefix);
         let acquired = tokio::select! {
-            acquired = waiting_for(&subject, acquire(store, self.keys, self.plan.timeout)) => {
+            acquired = waiting_for(&subject, acquire(store, self.keys, limit)) => {
                 acquired.map_err(|error| error.to_string())
             }
-            _ = &mut renewing => Err("the session has ended".to_owned()),
-            _ = next_shutdown_signal(&mut self.signals) => Ok(AcquireOutcome::TimedOut),
+            end = &mut renewing => match end {
+                SessionEnd::Unknown => return Ok(None),
+                SessionEnd::Expired => Err("the session cannot be renewed".to_owned()),
+                SessionEnd::AgentGone => Err("the agent is shutting down".to_owned()),
+            },
+            _ = next_shutdown_signal(self.signals) => Ok(AcquireOutcome::TimedOut),
         };
         match acquired {
-            Ok(AcquireOutcome::Held) => self.run_child(renewing).await,
+            Ok(AcquireOutcome::Held) => self.run_child(renewing).await.map(Some),
             Ok(AcquireOutcome::TimedOut) => {
                 Err(CommandError::Other("Shutdown triggered or timeout during lock acquisition".into()))
             }
@@ -221,16 +229,14 @@ impl LockRun<'_> {
         // The child process is terminated even if messages cannot be printed.
         let _ignored = self.print_verbose(reason);
         let _ignored = self.print_verbose(format!("Terminating child pid {}", program.id()));
-        let ended = match program.terminate(TERMINATE_TIMEOUT).await {
+        let ended = match program.terminate(STOP_TIME).await {
             Some(ended) => {
                 let _ignored = self.print_verbose("Child terminated");
                 ended
             }
             None => {
-                let _ignored = self.print_verbose(format!(
-                    "Child did not exit after grace period of {}s",
-                    TERMINATE_TIMEOUT.as_secs()
-                ));
+                let _ignored =
+                    self.print_verbose(format!("Child did not exit after grace period of {}s", STOP_TIME.as_secs()));
                 let _ignored = self.print_verbose(format!("Killing child pid {}", program.id()));
                 program.kill().await
             }
@@ -258,7 +264,13 @@ impl LockRun<'_> {
     async fn release(&mut self, held: bool) -> Result<(), CommandError> {
         let store = self.store;
         let releasing = async {
-            release(store, self.keys).await.map_err(|error| format!("Lock release failed: {error}"))?;
+            while let Err(error) = release(store, self.keys).await {
+                // Only an agent that restarts is worth waiting for.
+                if store.stop_notice().is_none_or(StopNotice::ends_sessions) {
+                    return Err(format!("Lock release failed: {error}"));
+                }
+                sleep(RETRY_PAUSE).await;
+            }
             store.close().await.map_err(|error| format!("Lock release failed: {error}"))?;
             if !held {
                 return Ok(None);

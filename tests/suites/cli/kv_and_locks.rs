@@ -14,6 +14,7 @@ use usher_tests::{
     command::{self, Finished, RunOptions},
     environment::clean_command,
     poll::{MAX_WAIT, eventually, within},
+    ports::Ports,
     process::{ChildProcess, Signal, exit_code, is_running},
 };
 
@@ -306,6 +307,56 @@ fn an_agent_that_says_nothing_is_not_believed_for_long() {
     gone(&running, LOST);
     agent.signal(Signal::CONT);
     assert!(process.wait(LOST).is_some());
+}
+
+fn sessions(agent: &TestAgent, count: usize) -> Vec<String> {
+    eventually("sessions", || {
+        let list = agent.get("/v1/session/list").json();
+        let mut ids: Vec<_> = list.as_array().unwrap().iter().map(|it| it["ID"].as_str().unwrap().to_owned()).collect();
+        ids.sort();
+        if ids.len() == count { Ok(ids) } else { Err(ids) }
+    })
+}
+
+#[test]
+#[cfg(unix)]
+fn a_standby_replaces_its_lost_session() {
+    let (directory, file) = directory();
+    let agent = AgentBuilder::dev().start();
+    let mut first = start(&agent, directory.path(), "first", &["lock", "jobs/g", &two_idle(&file)]);
+    let holder = held(&agent, "jobs/g/.lock");
+    let mut standby = start(&agent, directory.path(), "standby", &["lock", "jobs/g", "echo ran"]);
+    let lost = sessions(&agent, 2).into_iter().find(|session| *session != holder).unwrap();
+    agent.put_ok(&format!("/v1/session/destroy/{lost}"), &Value::Null);
+    first.signal(Signal::TERM);
+    assert_eq!((standby.wait(MAX_WAIT).map(exit_code), standby.output().as_str()), (Some(0), "ran\n"));
+}
+
+/// The agent is away for longer than the lock delay and the TTL of the sessions.
+#[test]
+#[ignore = "needs time"]
+#[cfg(unix)]
+fn a_holder_and_a_standby_last_through_a_restart_of_their_agent() {
+    let (directory, file) = directory();
+    let builder = AgentBuilder::server(&directory.path().join("data"))
+        .config(json!({"restart_grace": "5m", "leave_on_terminate": false}))
+        .ports(Ports::free());
+    let mut agent = builder.start();
+    let mut first = start(&agent, directory.path(), "first", &["lock", "jobs/h", &two_idle(&file)]);
+    let running = ids(&file, 2);
+    let mut standby = start(&agent, directory.path(), "standby", &["lock", "jobs/h", "echo ran"]);
+    let before = sessions(&agent, 2);
+
+    agent.signal(Signal::TERM);
+    agent.wait();
+    assert_eq!(first.wait(Duration::from_secs(21)), None, "{}", first.output());
+    let agent = builder.start();
+    assert_eq!(sessions(&agent, 2), before);
+    assert!(running.iter().all(|id| is_running(*id)), "{}", first.output());
+    assert_eq!(standby.output(), "");
+
+    first.signal(Signal::TERM);
+    assert_eq!((standby.wait(MAX_WAIT).map(exit_code), standby.output().as_str()), (Some(0), "ran\n"));
 }
 
 #[test]

@@ -1,4 +1,7 @@
 //! Keeps a lock: renews its session, and detects its loss.
+//!
+//! There is one deadline. A session that is confirmed to exist at some time cannot lose its lock to another until
+//! [`LOCK_DELAY`] later, so the holder gives up then. Until then no error matters.
 
 use std::time::Duration;
 
@@ -6,29 +9,42 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::{
     keys::LockKeys,
-    store::{LockStore, ReadRequest},
+    stop_notice::StopNotice,
+    store::{FailureKind, LockStore, ReadRequest, ReadTarget, StoreFailure},
 };
 
+/// Time after the end of a session in which nobody can acquire its keys.
+pub(super) const LOCK_DELAY: Duration = Duration::from_secs(15);
+/// Time that a holder may take to stop after its deadline. The sessions of a host that has failed last that long.
+pub const STOP_TIME: Duration = Duration::from_secs(5);
+/// Pause between two renewals. Shorter than [`STOP_TIME`], as [`confirmed_by_absence`] requires.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
+/// Pause after a renewal has failed. It is short, so that an agent cannot return unnoticed.
+const RENEWAL_RETRY_PAUSE: Duration = Duration::from_millis(250);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for which a query waits for a change.
 const MAX_WAIT: Duration = Duration::from_secs(300);
-/// Pause before the next attempt if the agent or the leader is not available.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Pause before any other request is repeated.
+pub const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Returns when the lock is lost or its state is unknown. Tolerates `retries` temporary errors in a row.
-pub async fn wait_until_lost(store: &impl LockStore, keys: &LockKeys, retries: u32) {
+/// Returns when a response shows that the lock is lost, or after more than `retries` errors in a row.
+///
+/// Its query is open nearly all the time, so an agent that stops has a response to put its notice in.
+pub async fn wait_until_lost(store: &impl LockStore, keys: &LockKeys, retries: Option<u32>) {
     let mut after = 0;
-    let mut retries_left = retries;
+    let mut failures = 0_u32;
     loop {
-        match store.read(ReadRequest { target: keys.read_target(), after, wait: MAX_WAIT, is_consistent: true }).await {
+        let request = ReadRequest { target: keys.read_target(), after, wait: MAX_WAIT, is_consistent: true };
+        match store.read(request).await {
+            _ if store.stop_notice().is_some_and(StopNotice::ends_sessions) => return,
             Ok(response) if keys.parse_state(&response.pairs).is_ok_and(|state| state.is_mine) => {
                 after = response.index;
-                retries_left = retries;
+                failures = 0;
             }
-            Err(failure) if failure.is_temporary && retries_left > 0 => {
+            Err(_) if retries.is_none_or(|retries| failures < retries) => {
                 // A read that does not wait shows at once whether the store is back.
                 after = 0;
-                retries_left -= 1;
+                failures = failures.saturating_add(1);
                 sleep(RETRY_PAUSE).await;
             }
             _ => return,
@@ -41,28 +57,54 @@ pub async fn wait_until_lost(store: &impl LockStore, keys: &LockKeys, retries: u
 pub enum SessionEnd {
     /// The cluster does not know the session.
     Unknown,
-    /// The session could not be renewed within its TTL, so others may hold its locks.
+    /// The session was not confirmed in time, so others may get its locks.
     Expired,
+    /// The agent leaves, or its host shuts down.
+    AgentGone,
 }
 
-/// Renews the session until it may have ended. `opened_at` is a time before its creation.
-pub async fn keep_session(store: &impl LockStore, opened_at: Instant, ttl: Duration) -> SessionEnd {
-    let mut expires_at = opened_at + ttl;
-    let mut pause = ttl / 2;
+/// Renews the session until its locks may pass to others. `opened_at` is a time before its creation.
+pub async fn keep_session(store: &impl LockStore, keys: &LockKeys, opened_at: Instant) -> SessionEnd {
+    let mut confirmed_at = opened_at;
+    let mut pause = RENEWAL_INTERVAL;
     loop {
-        sleep_until(expires_at.min(Instant::now() + pause)).await;
+        let deadline = confirmed_at + LOCK_DELAY;
+        sleep_until(deadline.min(Instant::now() + pause)).await;
         let sent_at = Instant::now();
-        if sent_at >= expires_at {
+        if sent_at >= deadline {
             return SessionEnd::Expired;
         }
-        match timeout_at(expires_at.min(sent_at + RENEWAL_TIMEOUT), store.renew()).await {
-            Ok(Ok(true)) => {
-                // The leader counts from a later moment, so this side gives up first.
-                expires_at = sent_at + ttl;
-                pause = ttl / 2;
+        let result = timeout_at(deadline.min(sent_at + RENEWAL_TIMEOUT), confirm(store, keys)).await;
+        pause = RENEWAL_RETRY_PAUSE;
+        match (result, store.stop_notice()) {
+            (_, Some(notice)) if notice.ends_sessions() => return SessionEnd::AgentGone,
+            // The session may have ended while the response was on its way.
+            (Ok(Ok(true)), _) => (confirmed_at, pause) = (sent_at, RENEWAL_INTERVAL),
+            (Ok(Ok(false)), _) => return SessionEnd::Unknown,
+            (Ok(Err(StoreFailure { kind: FailureKind::AgentAway, .. })), Some(notice)) => {
+                confirmed_at = confirmed_by_absence(confirmed_at, notice, sent_at);
             }
-            Ok(Ok(false)) => return SessionEnd::Unknown,
-            Ok(Err(_)) | Err(_) => pause = RETRY_PAUSE,
+            _ => {}
         }
+    }
+}
+
+/// Renews the session, and returns whether it exists.
+async fn confirm(store: &impl LockStore, keys: &LockKeys) -> Result<bool, StoreFailure> {
+    // A leader that has lost its quorum may still accept a renewal, but answers no consistent read.
+    store.read(ReadRequest { is_consistent: true, ..ReadRequest::current(ReadTarget::Key(keys.lock_key())) }).await?;
+    store.renew().await
+}
+
+/// The time of the last confirmation, given that the agent was away at `away_at` after this notice.
+///
+/// The servers keep the session for the grace while the agent is away. An agent that is back can fail like any other, so
+/// the notice alone confirms nothing.
+fn confirmed_by_absence(confirmed_at: Instant, notice: StopNotice, away_at: Instant) -> Instant {
+    // The grace does not help a session that had the time to end before the announcement.
+    let has_lasted = notice.heard_at <= confirmed_at + STOP_TIME;
+    match notice.grace.checked_sub(STOP_TIME) {
+        Some(covered) if has_lasted => confirmed_at.max(away_at.min(notice.announced_after + covered)),
+        _ => confirmed_at,
     }
 }

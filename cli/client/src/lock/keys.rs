@@ -150,6 +150,11 @@ impl LockKeys {
         })
     }
 
+    /// Whether these pairs show that the session contends. A lock needs no key for that.
+    pub fn is_contender(&self, pairs: &[ApiKvPair]) -> bool {
+        !self.is_semaphore() || pairs.iter().any(|pair| pair.session == self.session)
+    }
+
     /// Whether a slot is free in this state.
     pub fn has_room(&self, state: &LockState) -> bool {
         u64::try_from(state.holders.len()).is_ok_and(|count| count < self.limit)

@@ -17,6 +17,7 @@ pub mod hold;
 pub mod keys;
 pub mod release;
 pub mod session;
+pub mod stop_notice;
 pub mod store;
 
 #[cfg(test)]

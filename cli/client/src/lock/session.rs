@@ -1,13 +1,17 @@
 //! A session that holds locks, and its requests to the HTTP API.
 
-use std::time::Duration;
+use std::{io::ErrorKind, time::Duration};
 
 use bytes::Bytes;
 use serde_json::json;
 use tokio::time::Instant;
 use usher_model::api::CreatedSession;
 
-use super::store::{LockStore, ReadRequest, ReadResponse, ReadTarget, StoreFailure, StoreRequest};
+use super::{
+    hold::LOCK_DELAY,
+    stop_notice::StopNotice,
+    store::{FailureKind, LockStore, ReadRequest, ReadResponse, ReadTarget, StoreFailure, StoreRequest},
+};
 use crate::{ApiClient, ClientError, ResultVersion, kv_pair::ApiKvPair, request_target::RequestTarget};
 
 /// A session that holds locks.
@@ -27,7 +31,8 @@ impl<'a> LockSession<'a> {
     ) -> Result<Self, ClientError> {
         let started = Instant::now();
         let behavior = if delete_keys { "delete" } else { "release" };
-        let body = json!({ "Name": name, "TTL": format!("{}s", ttl.as_secs()), "Behavior": behavior });
+        let [ttl, lock_delay] = [ttl, LOCK_DELAY].map(|time| format!("{}s", time.as_secs()));
+        let body = json!({ "Name": name, "TTL": ttl, "LockDelay": lock_delay, "Behavior": behavior });
         let CreatedSession { id } = client.put_and_read(client.leader_request("/v1/session/create"), &body).await?;
         Ok(Self { client, id, opened_at: started })
     }
@@ -66,7 +71,7 @@ impl LockStore for LockSession<'_> {
             self.client.get_blocking(request.allow_missing(), &ResultVersion::at_index(after), wait).await?;
         if index == 0 {
             // Without an index the next read would not wait, and there would be requests without end.
-            return Err(StoreFailure { text: "the response has no index".to_owned(), is_temporary: false });
+            return Err(StoreFailure { text: "the response has no index".to_owned(), kind: FailureKind::Permanent });
         }
         Ok(ReadResponse { index, pairs: pairs.unwrap_or_default() })
     }
@@ -98,16 +103,30 @@ impl LockStore for LockSession<'_> {
             Err(error) => Err(error.into()),
         }
     }
+
+    fn stop_notice(&self) -> Option<StopNotice> {
+        self.client.stop_observer().notice()
+    }
 }
 
 impl From<ClientError> for StoreFailure {
     fn from(error: ClientError) -> Self {
-        let is_temporary = match error {
-            ClientError::Status { code, .. } => code >= 500,
-            ClientError::Unreachable { .. } | ClientError::Timeout { .. } | ClientError::Http { .. } => true,
-            _ => false,
+        let kind = match &error {
+            // A unix socket is removed when its agent stops.
+            ClientError::Unreachable { source, .. }
+                if matches!(source.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound) =>
+            {
+                FailureKind::AgentAway
+            }
+            // An agent that stops also breaks off TLS handshakes.
+            ClientError::Status { code: 500.., .. }
+            | ClientError::Unreachable { .. }
+            | ClientError::Timeout { .. }
+            | ClientError::Http { .. }
+            | ClientError::Tls(_) => FailureKind::Temporary,
+            _ => FailureKind::Permanent,
         };
-        Self { text: error.to_string(), is_temporary }
+        Self { text: error.to_string(), kind }
     }
 }
 
@@ -127,9 +146,11 @@ mod tests {
         let session = LockSession::open(&client, "", Duration::from_secs(15), false).await.unwrap();
         assert_eq!(session.id(), "s1");
 
-        for (status, expected) in [(200, Ok(true)), (404, Ok(false)), (403, Err(false)), (500, Err(true))] {
+        for (status, expected) in
+            [(200, Ok(true)), (404, Ok(false)), (403, Err(FailureKind::Permanent)), (500, Err(FailureKind::Temporary))]
+        {
             respond(status, "");
-            assert_eq!(session.renew().await.map_err(|failure| failure.is_temporary), expected, "{status}");
+            assert_eq!(session.renew().await.map_err(|failure| failure.kind), expected, "{status}");
         }
         for is_granted in [true, false] {
             respond(200, &is_granted.to_string());
@@ -142,7 +163,15 @@ mod tests {
         assert!(last_target().contains("consistent"));
         session.close().await.unwrap();
         assert!(last_target().starts_with("/v1/session/destroy/s1"));
+
+        assert_eq!(session.stop_notice(), None);
+        agent.set(HttpBehavior::WithHeader(500, ("X-Usher-Restart-Grace", "20".into()), String::new()));
+        assert_eq!(session.renew().await.unwrap_err().kind, FailureKind::Temporary);
         agent.down();
-        assert!(session.renew().await.unwrap_err().is_temporary);
+        assert_eq!(session.renew().await.unwrap_err().kind, FailureKind::AgentAway);
+        assert_eq!(session.stop_notice().unwrap().grace, Duration::from_secs(20));
+        agent.up();
+        respond(200, "");
+        assert_eq!((session.renew().await, session.stop_notice()), (Ok(true), None));
     }
 }

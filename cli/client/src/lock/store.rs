@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::stop_notice::StopNotice;
 use crate::kv_pair::ApiKvPair;
 
 /// The key-value store, as one session uses it.
@@ -13,6 +14,9 @@ pub trait LockStore {
 
     /// Renews the session. Returns whether it exists.
     fn renew(&self) -> impl Future<Output = Result<bool, StoreFailure>>;
+
+    /// What the latest responses have said about a stop of the agent.
+    fn stop_notice(&self) -> Option<StopNotice>;
 }
 
 /// Error of a request.
@@ -20,8 +24,17 @@ pub trait LockStore {
 #[error("{text}")]
 pub struct StoreFailure {
     pub text: String,
-    /// Whether a retry may succeed: there was no response or no leader.
-    pub is_temporary: bool,
+    pub kind: FailureKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// Nothing listens at the agent's address.
+    AgentAway,
+    /// There was no response or no leader.
+    Temporary,
+    /// A retry would fail in the same way.
+    Permanent,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

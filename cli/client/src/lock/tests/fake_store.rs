@@ -15,7 +15,8 @@ use crate::{
     kv_pair::ApiKvPair,
     lock::{
         keys::LockKeys,
-        store::{LockStore, ReadRequest, ReadResponse, ReadTarget, StoreFailure, StoreRequest},
+        stop_notice::StopNotice,
+        store::{FailureKind, LockStore, ReadRequest, ReadResponse, ReadTarget, StoreFailure, StoreRequest},
     },
 };
 
@@ -50,6 +51,7 @@ impl FakeStore {
             keys: LockKeys::new(prefix, limit, id),
             is_alive: Cell::new(true),
             opened_at: Instant::now(),
+            notice: Cell::new(None),
             faults: RefCell::default(),
             requests: RefCell::default(),
         }
@@ -118,6 +120,7 @@ impl StoreContent {
 #[derive(Clone, Copy)]
 pub(super) enum RequestFault {
     DelayMillis(u64),
+    AgentAway,
     Temporary,
     Permanent,
 }
@@ -128,6 +131,7 @@ pub(super) struct FakeSession<'a> {
     pub(super) keys: LockKeys,
     is_alive: Cell<bool>,
     pub(super) opened_at: Instant,
+    notice: Cell<Option<StopNotice>>,
     faults: RefCell<VecDeque<RequestFault>>,
     /// Each with the milliseconds since the session was opened.
     requests: RefCell<Vec<(u128, String)>>,
@@ -137,6 +141,12 @@ impl FakeSession<'_> {
     /// Sets the faults of the next requests, one for each.
     pub(super) fn inject(&self, faults: impl IntoIterator<Item = RequestFault>) {
         self.faults.borrow_mut().extend(faults);
+    }
+
+    /// Has the agent announce its stop, with a grace of this many seconds.
+    pub(super) fn announce_stop(&self, seconds: u64) {
+        let now = Instant::now();
+        self.notice.set(Some(StopNotice { grace: Duration::from_secs(seconds), announced_after: now, heard_at: now }));
     }
 
     /// Ends the session without notice. Its keys are released, and those of a semaphore are deleted.
@@ -159,17 +169,17 @@ impl FakeSession<'_> {
         self.requests.borrow_mut().push((self.opened_at.elapsed().as_millis(), text));
         assert!(self.requests.borrow().len() < MAX_REQUESTS, "it never ends");
         let fault = self.faults.borrow_mut().pop_front();
-        match fault {
-            None => {}
-            Some(RequestFault::DelayMillis(time)) => sleep(Duration::from_millis(time)).await,
-            Some(fault) => {
-                return Err(StoreFailure {
-                    text: "away".into(),
-                    is_temporary: matches!(fault, RequestFault::Temporary),
-                });
+        let kind = match fault {
+            None => return Ok(()),
+            Some(RequestFault::DelayMillis(time)) => {
+                sleep(Duration::from_millis(time)).await;
+                return Ok(());
             }
-        }
-        Ok(())
+            Some(RequestFault::AgentAway) => FailureKind::AgentAway,
+            Some(RequestFault::Temporary) => FailureKind::Temporary,
+            Some(RequestFault::Permanent) => FailureKind::Permanent,
+        };
+        Err(StoreFailure { text: "away".into(), kind })
     }
 }
 
@@ -197,6 +207,10 @@ impl LockStore for FakeSession<'_> {
     async fn renew(&self) -> Result<bool, StoreFailure> {
         self.transmit("renew".to_owned()).await?;
         Ok(self.is_alive.get())
+    }
+
+    fn stop_notice(&self) -> Option<StopNotice> {
+        self.notice.get()
     }
 }
 

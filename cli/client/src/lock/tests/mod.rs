@@ -4,13 +4,13 @@ mod fake_store;
 
 use std::{cell::Cell, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use proptest::{collection::vec, prelude::*};
 use tokio::time::{sleep, timeout};
 
 use self::fake_store::{
     FakeSession, FakeStore,
-    RequestFault::{DelayMillis, Permanent, Temporary},
+    RequestFault::{AgentAway, DelayMillis, Permanent, Temporary},
 };
 use super::{
     acquire::{AcquireOutcome, acquire},
@@ -55,7 +55,7 @@ async fn a_semaphore_is_kept_as_consul_keeps_it() {
 
     // The end of a holder's session makes room after its lock delay.
     first.lose();
-    wait_until_lost(first, &first.keys, 3).await;
+    wait_until_lost(first, &first.keys, None).await;
     assert_eq!(first.timeline("consistent"), [0, 0]);
     hold(third).await;
     assert!(third.take_requests().pop().unwrap().contains(r#"{"s2":true,"s3":true}"#));
@@ -138,45 +138,108 @@ async fn the_time_limit_holds_for_a_held_lock_and_for_a_lock_delay() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_may_be_away_for_a_moment() {
+async fn errors_end_the_watch_only_if_their_number_is_limited() {
     let store = FakeStore::with([]);
     let session = &store.session("a", 1, "s1");
     hold(session).await;
-    session.inject([DelayMillis(0), Temporary, Temporary, DelayMillis(0), Temporary, Temporary, Temporary]);
-    wait_until_lost(session, &session.keys, 2).await;
+    session.inject([DelayMillis(0), Temporary, AgentAway, DelayMillis(0), Temporary, Temporary, Temporary]);
+    wait_until_lost(session, &session.keys, Some(2)).await;
     assert_eq!(session.timeline("consistent"), [0, 0, 1000, 2000, 2000, 3000, 4000, 4000]);
-    session.inject([Permanent]);
-    wait_until_lost(session, &session.keys, 2).await;
-    assert_eq!(session.timeline("consistent"), [4000, 4000]);
+    session.inject([[Permanent, Temporary, AgentAway]; 20].concat());
+    assert!(timeout(Duration::from_secs(100), wait_until_lost(session, &session.keys, None)).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_cannot_be_renewed_ends_in_time() {
-    let (store, ttl) = (FakeStore::with([]), Duration::from_secs(15));
+async fn a_session_that_is_not_confirmed_is_given_up_after_the_lock_delay() {
+    let store = FakeStore::with([]);
+    let keep = async |session: &FakeSession<'_>| keep_session(session, &session.keys, session.opened_at).await;
     let session = &store.session("a", 1, "s1");
-    session.inject([DelayMillis(60_000), DelayMillis(1000), Temporary, DelayMillis(60_000)]);
-    assert_eq!(keep_session(session, session.opened_at, ttl).await, SessionEnd::Expired);
-    // The TTL counts from the successful request at 13.5 s, not from its response.
-    assert_eq!(session.timeline("renew"), [7500, 13_500, 22_000, 23_000, 28_500]);
+    session.inject([DelayMillis(60_000), DelayMillis(0), DelayMillis(1000), Temporary]);
+    session.inject([DelayMillis(60_000); 3]);
+    assert_eq!(keep(session).await, SessionEnd::Expired);
+    // The time counts from the successful request at 7.25 s, not from its response, and no request outlasts it.
+    assert_eq!(session.timeline("consistent"), [2000, 7250, 10_250, 10_500, 15_750, 21_000, 22_250]);
 
     let session = &store.session("a", 1, "s2");
-    session.inject([Temporary; 3].into_iter().chain([DelayMillis(60_000)]));
-    assert_eq!(keep_session(session, session.opened_at, ttl).await, SessionEnd::Expired);
-    assert_eq!(session.timeline("renew"), [7500, 8500, 9500, 10_500, 15_000], "no request outlasts the TTL");
-
-    let session = &store.session("a", 1, "s3");
     session.lose();
-    assert_eq!(keep_session(session, session.opened_at, ttl).await, SessionEnd::Unknown);
+    assert_eq!(keep(session).await, SessionEnd::Unknown);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_that_is_away_within_its_grace_confirms_the_session() {
+    let store = FakeStore::with([]);
+    // The renewals begin at 2 s, and four fail in each second.
+    for (case, notice, faults, seconds) in [
+        ("a crash", None, vec![AgentAway; 400], Some(15)),
+        ("a long restart", Some((1, 60)), vec![AgentAway; 200], None),
+        ("no return: 5 s before the grace and the lock delay end", Some((1, 20)), vec![AgentAway; 400], Some(31)),
+        ("a grace shorter than the time to stop", Some((1, 3)), vec![AgentAway; 400], Some(15)),
+        ("back at 10 s, but cut off", Some((1, 60)), [vec![AgentAway; 33], vec![Temporary; 400]].concat(), Some(25)),
+        ("cut off before the stop", Some((6, 60)), [vec![Temporary; 17], vec![AgentAway; 400]].concat(), Some(15)),
+    ] {
+        let session = &store.session("a", 1, "s1");
+        session.inject(faults);
+        let announce = async {
+            if let Some((at, grace)) = notice {
+                sleep(Duration::from_secs(at)).await;
+                session.announce_stop(grace);
+            }
+        };
+        let keep = timeout(Duration::from_secs(200), keep_session(session, &session.keys, session.opened_at));
+        let (end, ()) = join(keep, announce).await;
+        let expected = seconds.map(|seconds| (SessionEnd::Expired, Duration::from_secs(seconds)));
+        assert_eq!(end.ok().map(|end| (end, session.opened_at.elapsed())), expected, "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_that_leaves_ends_the_lock_at_once() {
+    let store = FakeStore::with([]);
+    let session = &store.session("a", 1, "s1");
+    hold(session).await;
+    session.announce_stop(0);
+    wait_until_lost(session, &session.keys, None).await;
+    assert_eq!(session.timeline("consistent"), [0, 0]);
+    assert_eq!(keep_session(session, &session.keys, session.opened_at).await, SessionEnd::AgentGone);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_waits_through_temporary_errors() {
+    for limit in [1, 2] {
+        let store = FakeStore::with([]);
+        let session = &store.session("a", limit, "s1");
+        session.inject([Permanent]);
+        assert!(acquire(session, &session.keys, None).await.is_err());
+        session.inject([AgentAway; 3]);
+        assert!(acquire(session, &session.keys, Some(Duration::from_secs(2))).await.is_err());
+        session.inject([[DelayMillis(0), AgentAway, Temporary]; 10].concat());
+        hold(session).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_whose_session_has_ended_takes_no_slot() {
+    let store = FakeStore::with([]);
+    let [first, second, standby] = &["s1", "s2", "s3"].map(|id| store.session("sem", 2, id));
+    hold(first).await;
+    hold(second).await;
+    let make_room = async {
+        sleep(Duration::from_secs(1)).await;
+        standby.lose();
+        release(first, &first.keys).await.unwrap();
+    };
+    let (acquired, ()) = join(acquire(standby, &standby.keys, Some(Duration::from_secs(5))), make_room).await;
+    assert_eq!(acquired.unwrap_err().to_string(), "failed to make contender entry: it is held");
 }
 
 /// Holds the lock for a time, and then releases it or loses its session. `free` counts the places that nobody uses.
 async fn contend(session: FakeSession<'_>, time: Duration, is_lost: bool, free: &Cell<u64>) {
     hold(&session).await;
     free.set(free.get().checked_sub(1).expect("no more holders than the limit"));
-    assert!(timeout(time, wait_until_lost(&session, &session.keys, 0)).await.is_err(), "nobody takes it away");
+    assert!(timeout(time, wait_until_lost(&session, &session.keys, None)).await.is_err(), "nobody takes it away");
     if is_lost {
         session.lose();
-        wait_until_lost(&session, &session.keys, 0).await;
+        wait_until_lost(&session, &session.keys, None).await;
         // Its command takes most of the lock delay to stop.
         sleep(Duration::from_secs(14)).await;
     }
