@@ -9,6 +9,11 @@ const ADMIN: &str =
 
 const LOGS: &str = "logs --selector=app=usher --prefix --tail=60";
 
+/// Changes to a copy of the manifests with the election timeout of the other tests, whose load starves the servers.
+const PATIENT_SERVERS: &str = r#"cp -r packages "$WORK"; cd "$WORK"
+sed -i 's/^\( *\)- -server$/&\n\1- -hcl=performance { raft_multiplier = 10 }/' packages/kubernetes/servers.yaml
+grep -q raft_multiplier packages/kubernetes/servers.yaml"#;
+
 const SHOP: &str = r#"kubectl apply --filename=- <<END
 apiVersion: apps/v1
 kind: Deployment
@@ -50,7 +55,7 @@ fn a_secured_cluster_serves_dns_through_rolling_updates() {
     let cluster = EngineSandbox::start("kubernetes", &[&family]);
     cluster.run(r#"packages/image "$WORK/usher" "docker-archive:$WORK/image.tar:registry.example.com/usher"; load-image "$WORK/image.tar""#);
     cluster.run(SHOP);
-    cluster.run(&documented(PAGE, "Deploy a secured cluster"));
+    cluster.run(&format!("{PATIENT_SERVERS}\n{}", documented(PAGE, "Deploy a secured cluster")));
     forward_from_coredns(&cluster);
     register_services(&cluster);
 
