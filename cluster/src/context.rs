@@ -92,6 +92,11 @@ impl NodeContext {
         self.failure.send_if_modified(|first| first.is_none() && first.replace(reason).is_none());
     }
 
+    /// Whether only a token, and not gossip, can give a node another id or address.
+    pub(crate) fn has_closed_catalog(&self) -> bool {
+        self.acl_resolver.settings().enabled && !self.catalog.load().server_secret().is_empty()
+    }
+
     /// The agent's node with its current token.
     pub(crate) fn identity(&self) -> AgentIdentity {
         let token = self.acl_resolver.agent_tokens().agent_token().clone();

@@ -13,6 +13,7 @@
 //! - [`subscription`]: the parts of the catalog that a client agent keeps.
 //! - [`history`]: changes of service instances in the last hour. [`query_reports`]: the DNS queries of all nodes.
 //! - `leader`: duties of the leader, such as members in the catalog and servers in the Raft configuration.
+//! - [`liveness`]: whether a host counts as alive. `deposed_leader`: tells client agents of an election.
 //! - [`archive`]: snapshots as files. [`datacenter`]: routes to datacenters. [`acl_rules`]: parser for ACL policies.
 //! - [`secure`]: the secrets of an agent that was started with `-secure`.
 //! - `reintroduced_bugs`: for simulations.
@@ -26,12 +27,13 @@ pub mod agent;
 pub mod archive;
 mod context;
 pub mod datacenter;
+mod deposed_leader;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod history;
 mod leader;
+pub mod liveness;
 mod options;
-mod outage;
 pub mod query_reports;
 #[cfg(feature = "simulation")]
 mod reintroduced_bugs;

@@ -19,7 +19,7 @@ use usher_net::{AddressProvider, tls::TlsConfigurator};
 use usher_platform::thread_group::ThreadGroup;
 use usher_raft::RaftTuning;
 
-use crate::outage::hold_back::HoldBackOptions;
+use crate::liveness::hold_back::HoldBackOptions;
 
 /// Start options of an agent. The configuration builds them, already validated.
 #[derive(Clone)]
@@ -51,6 +51,8 @@ pub struct Options {
     pub advertise_reconnect_timeout: Option<Duration>,
     /// How long the instances and sessions of this agent stay after it has stopped without leaving.
     pub restart_grace: Duration,
+    /// A text that differs after each boot of the host; empty if there is none.
+    pub boot_id: String,
     /// Revision of the deployment that has started this agent; empty if it has none.
     pub rollout_revision: String,
     /// When a leader leaves silent hosts unmarked.
@@ -144,6 +146,7 @@ impl Default for Options {
             disable_keyring_file: false,
             advertise_reconnect_timeout: None,
             restart_grace: Duration::from_secs(20),
+            boot_id: String::new(),
             rollout_revision: String::new(),
             hold_back: HoldBackOptions::default(),
             autopilot: AutopilotConfig::default(),

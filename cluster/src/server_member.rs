@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use usher_catalog::command::{Command, CommandRefusal};
-use usher_gossip::membership::{self, Member, MemberStatus};
+use usher_gossip::membership::{self, Member, MemberPhase, MemberStatus};
 use usher_model::NodeId;
 
 /// A server as gossip knows it.
@@ -46,7 +46,7 @@ impl ServerMember {
             has_acl: !matches!(tag("acls"), "" | "0"),
             acl_allows: tag("acl_allows") == "1",
             status: member.status,
-            is_restarting: member.is_restarting(),
+            is_restarting: matches!(member.phase(), MemberPhase::Restarting(_)),
         })
     }
 

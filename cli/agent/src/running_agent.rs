@@ -106,6 +106,7 @@ impl RunningAgent {
             secure,
             raft_threads,
             gossip_threads,
+            boot_id: usher_platform::host::boot_id(),
             ..config.agent.clone()
         };
         let (agent, server_port) = Agent::start(options).await?;

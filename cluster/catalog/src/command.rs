@@ -17,7 +17,7 @@ use super::{
     prepared_query::{QueryChange, QueryTemplate},
     restore::RestoreStep,
     rotation::RotationChange,
-    session::SessionChange,
+    session::{Session, SessionChange},
     signing_keys::{self, SigningChange},
     state::CatalogState,
     transaction::TxnOp,
@@ -25,7 +25,7 @@ use super::{
 };
 pub use super::{
     outcome::{CommandOutcome, CommandRefusal, FailedOperation, OperationResult},
-    registration::{Deregistration, Registration},
+    registration::{Deregistration, Registration, StopNotice},
 };
 
 /// Maximum size of a command, in bytes. Every command in the log has to reach every server: in an RPC (8 MiB) when the
@@ -144,14 +144,22 @@ impl fmt::Display for Command {
 }
 
 impl Registration {
-    fn has_dotted_meta(&self) -> bool {
-        self.service.as_ref().is_some_and(usher_model::Service::has_dotted_meta)
+    fn generation(&self) -> u32 {
+        if self.stop.is_some() {
+            Self::STOPS_SINCE
+        } else if self.keeps_sessions {
+            Self::KEEPS_SESSIONS_SINCE
+        } else if self.service.as_ref().is_some_and(usher_model::Service::has_dotted_meta) {
+            5
+        } else {
+            1
+        }
     }
 }
 
 impl Command {
     /// Version of the command set that this build reads. Servers announce it to each other; it grows with every new kind.
-    pub const GENERATION: u32 = 6;
+    pub const GENERATION: u32 = 7;
 
     /// The lowest [`Command::GENERATION`] of a server that can have this command in its log.
     pub fn generation(&self) -> u32 {
@@ -160,14 +168,13 @@ impl Command {
             Self::Access(AclChange::ReplaceServerSecret(_)) => return 3,
             Self::FailOpen(_) => return 4,
             Self::Rotation(_) | Self::Access(AclChange::ExchangeTokens { .. } | AclChange::RevokeHost(_)) => return 5,
-            Self::Register(registration) if registration.keeps_sessions => return Registration::KEEPS_SESSIONS_SINCE,
-            Self::Register(registration) if registration.has_dotted_meta() => return 5,
+            Self::Register(registration) => return registration.generation(),
+            Self::Session(SessionChange::Create(session)) if !session.boot.is_empty() => return Session::BOOTS_SINCE,
             Self::Restore(RestoreStep::Finish { keeps_members: true, .. }) => return RestoreStep::KEEPS_MEMBERS_SINCE,
             Self::Query(QueryChange::Create(query) | QueryChange::Update(query)) if query.template.has_go_rules => {
                 return QueryTemplate::GO_RULES_SINCE;
             }
-            Self::Register(_)
-            | Self::Deregister(_)
+            Self::Deregister(_)
             | Self::Autopilot(_)
             | Self::Key(_)
             | Self::Session(_)
@@ -178,8 +185,7 @@ impl Command {
             | Self::Signing(_) => return 1,
         };
         let generation = |operation: &TxnOp| match operation {
-            TxnOp::Register(registration) if registration.keeps_sessions => Registration::KEEPS_SESSIONS_SINCE,
-            TxnOp::Register(registration) if registration.has_dotted_meta() => 5,
+            TxnOp::Register(registration) => registration.generation(),
             TxnOp::Service(_, _, service) if service.has_dotted_meta() => 5,
             TxnOp::Key(operation) if operation.verb == KvVerb::GetOrEmpty => 2,
             TxnOp::Unchanged { .. } => 2,

@@ -7,17 +7,24 @@ use std::{
 };
 
 use imbl::HashSet;
-use usher_model::{FoldedName, NodeName};
+use usher_model::{FoldedName, Node, NodeId, NodeName};
 
-use super::{entry::NodeEntry, unreported::UnreportedChanges};
+use super::{
+    entry::{HostAddress, NodeEntry},
+    unreported::UnreportedChanges,
+};
 
 /// An agent's knowledge besides its copy of the catalog.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HostKnowledge {
     /// Its own node, with its registrations and the results of its checks.
     pub own_node: Option<Arc<NodeEntry>>,
-    /// Nodes whose agents are gone.
-    pub dead_nodes: BTreeSet<NodeName>,
+    /// Nodes whose agents are gone, each with the output for its `serfHealth`.
+    pub dead_nodes: BTreeMap<NodeName, String>,
+    /// Where gossip has the agents of nodes.
+    pub locations: BTreeMap<NodeName, AgentLocation>,
+    /// Whether only a token, and not gossip, can give a node another address.
+    pub has_closed_catalog: bool,
     /// Nodes that gossip has as alive and that may have been healthy when the staleness began. Servers that
     /// were cut off from them may have marked them as failed.
     pub living_nodes: BTreeSet<NodeName>,
@@ -31,6 +38,45 @@ pub struct HostKnowledge {
     pub is_cut_off: bool,
     /// Whether the leader suspects a network partition, and so does not mark unreachable hosts as failed.
     pub is_held_back: bool,
+}
+
+/// The agent that has the name of a node in gossip.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AgentLocation {
+    pub id: NodeId,
+    pub address: IpAddr,
+}
+
+/// Where a node of the copy is.
+pub(crate) enum Whereabouts {
+    AsCopied,
+    /// At the address of this node.
+    Moved(Arc<Node>),
+    /// Not at the copy's address, and the new one is not proven.
+    Uncertain,
+}
+
+impl HostKnowledge {
+    pub(crate) fn locate(&self, node: &Node, address: &HostAddress) -> Whereabouts {
+        if let Some(own) = self.own_node.as_ref().filter(|own| own.node.name == node.name) {
+            return if own.address == *address { Whereabouts::AsCopied } else { Whereabouts::Moved(own.node.clone()) };
+        }
+        match self.locations.get(&node.name) {
+            Some(agent) if address.ip() == Some(agent.address) => Whereabouts::AsCopied,
+            Some(agent) if self.has_closed_catalog || agent.id != node.id => Whereabouts::Uncertain,
+            Some(agent) => Whereabouts::Moved(Arc::new(moved_to(node, agent.address))),
+            None => Whereabouts::AsCopied,
+        }
+    }
+}
+
+/// The node with `address` wherever it had its former one.
+fn moved_to(node: &Node, address: IpAddr) -> Node {
+    let mut moved = Node { address: address.to_string(), ..node.clone() };
+    for tagged in moved.tagged_addresses.values_mut().filter(|tagged| **tagged == node.address) {
+        tagged.clone_from(&moved.address);
+    }
+    moved
 }
 
 /// The corrections in a [`KnownCatalog`](crate::KnownCatalog).

@@ -9,7 +9,6 @@
 //! While the cache is current there is no [`CatalogStaleness`], and readers get the copy itself.
 
 use std::{
-    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -21,11 +20,11 @@ use arc_swap::ArcSwapOption;
 use tokio::sync::watch::Sender;
 use usher_model::{CONSUL_SERVICE, Check, HealthStatus, NodeName, SERF_HEALTH, Service, UNREPORTED_PREFIX};
 
-pub use super::host_knowledge::{HostKnowledge, network_of};
+pub use super::host_knowledge::{AgentLocation, HostKnowledge, network_of};
 use super::{
     Catalog,
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
-    host_knowledge::CopyCorrections,
+    host_knowledge::{CopyCorrections, Whereabouts},
     known_catalog::KnownCatalog,
     state::CatalogState,
     subscription::{AddressNames, SubscriptionMeta},
@@ -125,6 +124,7 @@ impl CatalogState {
         if knowledge.is_old_file {
             state.forget_absences();
         }
+        state.correct_addresses(&mut corrections);
         state.correct_instances(&mut corrections);
         if let Some(own) = &knowledge.own_node {
             let is_alone = knowledge.is_cut_off || is_too_old;
@@ -145,6 +145,42 @@ impl CatalogState {
         subscribed.nodes.retain(|name, _| nodes.contains_key(name) || **name == *VirtualNode::DNS_TXT.name());
         subscribed.addresses.retain(|_, (_, names)| **names != AddressNames::default());
         subscribed.queries.retain(|_, (_, held)| held.query.is_some());
+    }
+
+    /// Gives the nodes of hosts that have moved their new addresses. Where that cannot be done, their instances fail.
+    fn correct_addresses(&mut self, corrections: &mut CopyCorrections) {
+        let knowledge = corrections.knowledge.clone();
+        for (name, entry) in self.nodes.clone().iter().filter(|(_, entry)| entry.check(SERF_HEALTH).is_some()) {
+            match knowledge.locate(&entry.node, &entry.address) {
+                Whereabouts::Moved(node) => {
+                    self.nodes.entry(name.clone()).and_modify(|entry| NodeEntry::make_mut(entry).set_node(node));
+                }
+                // A complete catalog has no way to leave a name open.
+                Whereabouts::Uncertain if !self.is_complete() => {
+                    self.nodes.remove(name);
+                    self.subscribed_mut().nodes.remove(name);
+                }
+                Whereabouts::AsCopied | Whereabouts::Uncertain => {}
+            }
+        }
+        for (name, copied) in &self.services.clone() {
+            for instance in copied.instances.iter().filter(|instance| instance.host_health().is_some()) {
+                let is_at_node = instance.address == instance.node_address;
+                let corrected = match knowledge.locate(&instance.node, &instance.node_address) {
+                    Whereabouts::AsCopied => continue,
+                    Whereabouts::Moved(node) if instance.service.address.is_empty() || !is_at_node => {
+                        Arc::new(ServiceInstance::from_parts(node, instance.service.clone(), instance.checks.to_vec()))
+                    }
+                    Whereabouts::Uncertain if !is_at_node => continue,
+                    Whereabouts::Moved(_) | Whereabouts::Uncertain => {
+                        corrections.uncertain.insert(name.clone());
+                        with_unreported_check(instance)
+                    }
+                };
+                ServiceEntry::make_mut(self.services.entry(name.clone()).or_default()).instances.put(corrected);
+                corrections.overruled.insert(name.clone());
+            }
+        }
     }
 
     /// Removes instances that were deregistered locally, and applies the gossiped status of other hosts.
@@ -259,11 +295,11 @@ impl CatalogState {
 }
 
 /// The change that an instance of the copy needs.
-enum InstanceCorrection {
+enum InstanceCorrection<'k> {
     None,
     Remove,
     /// Another status and output of `serfHealth`.
-    HostHealth(HealthStatus, &'static str),
+    HostHealth(HealthStatus, &'k str),
     /// Its host says that it has failed, is gone or has moved.
     Unusable,
     /// Its host says that it has other tags.
@@ -271,7 +307,7 @@ enum InstanceCorrection {
 }
 
 impl HostKnowledge {
-    fn judge(&self, instance: &ServiceInstance) -> InstanceCorrection {
+    fn judge(&self, instance: &ServiceInstance) -> InstanceCorrection<'_> {
         let ServiceInstance { node, service, .. } = instance;
         if let Some(own) = self.own_node.as_ref().filter(|own| own.node.name == node.name) {
             let is_registered = own.service(&service.id).is_some_and(|it| it.name == service.name);
@@ -281,9 +317,8 @@ impl HostKnowledge {
                 InstanceCorrection::Remove
             };
         }
-        let is_among = |nodes: &BTreeSet<NodeName>| nodes.contains(&node.name);
-        // A host's own word comes before what gossip says of that host.
-        if let Some(changes) = self.unreported.get(&node.name) {
+        // A host's own word comes before the claim that it lives.
+        if let Some(changes) = self.unreported.get(&node.name).filter(|_| !self.dead_nodes.contains_key(&node.name)) {
             if changes.unusable.contains(&service.id) {
                 return InstanceCorrection::Unusable;
             }
@@ -291,12 +326,12 @@ impl HostKnowledge {
                 return InstanceCorrection::UnknownTags;
             }
         }
-        match instance.host_health() {
-            Some(HealthStatus::Critical) if is_among(&self.living_nodes) => {
+        match (instance.host_health(), self.dead_nodes.get(&node.name)) {
+            (Some(HealthStatus::Critical), _) if self.living_nodes.contains(&node.name) => {
                 InstanceCorrection::HostHealth(HealthStatus::Passing, "Agent alive and reachable from this agent")
             }
-            Some(HealthStatus::Passing | HealthStatus::Warning) if is_among(&self.dead_nodes) => {
-                InstanceCorrection::HostHealth(HealthStatus::Critical, "Agent not live or unreachable from this agent")
+            (Some(HealthStatus::Passing | HealthStatus::Warning), Some(output)) => {
+                InstanceCorrection::HostHealth(HealthStatus::Critical, output)
             }
             _ => InstanceCorrection::None,
         }

@@ -1,6 +1,6 @@
 //! Registrations of nodes, instances and checks, and their removal.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use usher_model::{Check, CheckId, Node, NodeId, NodeName, Service, ServiceId};
@@ -25,11 +25,24 @@ pub struct Registration {
     /// A critical `serfHealth` ends no session. The leader ends them later, unless the agent returns.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_sessions: bool,
+    /// The last word of the node's agent. The leader stores it, since gossip is lost when all agents stop.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop: Option<StopNotice>,
+}
+
+/// A change of [`CatalogState::announced_stop`](crate::CatalogState::announced_stop).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StopNotice {
+    /// The agent has announced its stop, with this restart grace.
+    Announced(Duration),
+    Returned,
 }
 
 impl Registration {
     /// The generation of commands that has [`Registration::keeps_sessions`].
     pub const KEEPS_SESSIONS_SINCE: u32 = 6;
+    /// The generation of commands that has [`Registration::stop`].
+    pub const STOPS_SINCE: u32 = 7;
 
     /// Whether the registration leaves `node` as it is, to the letter. Without an id the node keeps its own.
     pub(super) fn leaves_unchanged(&self, node: &Node) -> bool {

@@ -3,10 +3,10 @@
 //! Every table is a persistent map: a clone of the state shares all of it, and a change copies only the path to the
 //! changed entry. `apply` writes the tables, `query` reads them.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use imbl::{HashMap, OrdMap, OrdSet};
-use usher_model::{Check, FoldedName};
+use usher_model::{AnyCase, Check, FoldedName};
 
 use super::{
     acl::AclTables,
@@ -48,6 +48,8 @@ pub struct CatalogState {
     /// Lease checks, by [`super::lease::instance_key`].
     pub(super) leases: OrdMap<FoldedName, Arc<Check>>,
     pub(super) coordinates: HashMap<FoldedName, SegmentCoordinates>,
+    /// The restart graces of the nodes whose agents have announced their stop. No query or subscription has them.
+    pub(super) announced_stops: HashMap<FoldedName, Duration>,
     pub(super) node_tombstones: Tombstones<FoldedName>,
     pub(super) service_tombstones: Tombstones<FoldedName>,
     pub(super) table_indexes: TableIndexes,
@@ -98,7 +100,13 @@ impl CatalogState {
     /// The catalog without data that is tied to this cluster and its log.
     #[must_use]
     pub fn portable(&self) -> Self {
-        Self { index_offset: IndexOffset::default(), staged_restore: None, rotations: Arc::default(), ..self.clone() }
+        Self {
+            index_offset: IndexOffset::default(),
+            staged_restore: None,
+            rotations: Arc::default(),
+            announced_stops: HashMap::new(),
+            ..self.clone()
+        }
     }
 }
 
@@ -111,6 +119,11 @@ impl CatalogState {
     /// Sets the index of the last log entry applied, whether or not that changed anything.
     pub fn set_applied_index(&mut self, index: u64) {
         self.applied_index = AppliedIndex(index);
+    }
+
+    /// The restart grace of a node whose agent has announced its stop, and has not returned.
+    pub fn announced_stop(&self, node: &str) -> Option<Duration> {
+        self.announced_stops.get(&AnyCase(node)).copied()
     }
 
     /// The settings of autopilot.

@@ -1,5 +1,7 @@
 //! The changes that a host cannot report to the servers, as it lists them in gossip tags.
 
+use std::collections::BTreeSet;
+
 use usher_model::fold_case;
 
 /// Stands for all instances of a host.
@@ -29,7 +31,13 @@ impl InstanceSet {
 
     pub fn contains(&self, service_id: &str) -> bool {
         let checksum = checksum(service_id);
-        self.0 == ALL || self.0.split(',').any(|item| item == checksum)
+        self.0.split(',').any(|item| item == checksum || item == ALL)
+    }
+
+    fn union(&self, other: &Self) -> Self {
+        let items: BTreeSet<&str> =
+            self.0.split(',').chain(other.0.split(',')).filter(|item| !item.is_empty()).collect();
+        Self(Vec::from_iter(items).join(","))
     }
 }
 
@@ -40,6 +48,13 @@ pub struct UnreportedChanges {
     pub unusable: InstanceSet,
     /// Those that have other tags.
     pub retagged: InstanceSet,
+}
+
+impl UnreportedChanges {
+    #[must_use]
+    pub fn union(&self, other: &Self) -> Self {
+        Self { unusable: self.unusable.union(&other.unusable), retagged: self.retagged.union(&other.retagged) }
+    }
 }
 
 fn checksum(service_id: &str) -> String {

@@ -49,6 +49,7 @@ pub mod membership;
 mod name_registry;
 mod record;
 mod restart;
+mod restart_grace;
 mod security_reporter;
 mod server_signature;
 #[cfg(any(test, feature = "simulation"))]
@@ -110,7 +111,7 @@ use self::{
 };
 use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
-    membership::{CLUSTER_TAG, Member, MemberList, MemberStatus},
+    membership::{CLUSTER_TAG, Member, MemberList, MemberPhase, MemberStatus, STARTING_TAG, STOPPING},
 };
 
 #[cfg(test)]
@@ -187,6 +188,8 @@ pub struct Options {
 pub enum ProbeResult {
     /// The member lives.
     Answered,
+    /// The member confirms that it stops, or has not come up. Its record alone could be anybody's word.
+    Confirmed,
     /// Another member responds at its address, or the same one for another cluster.
     Replaced,
     /// The request is refused: the member is not running, or a firewall rejects the connection.
@@ -403,26 +406,44 @@ impl Gossip {
     /// Asks a member over TCP who it is, whatever its status.
     pub fn probe<'a>(&'a self, member: &'a Member, deadline: Duration) -> BoxFuture<'a, ProbeResult> {
         Box::pin(async move {
-            let address = member.gossip_address();
-            let transport = &self.shared.transport;
-            let read_cluster = ExchangeRequest::ReadTag(CLUSTER_TAG.to_owned());
-            let (identity, cluster) = tokio::join!(
-                transport.exchange(address, &ExchangeRequest::Identify, deadline),
-                transport.exchange(address, &read_cluster, deadline),
-            );
-            let has_moved = match (cluster, member.tags.get(CLUSTER_TAG)) {
-                (Ok(ExchangeReply::Tag(now)), Some(before)) => !now.is_empty() && now != before,
-                _ => false,
+            let is_confirmed = async {
+                let tag = match member.phase() {
+                    MemberPhase::Stopped => STOPPING,
+                    MemberPhase::Looping => STARTING_TAG,
+                    MemberPhase::Starting | MemberPhase::Up | MemberPhase::Restarting(_) => return false,
+                };
+                self.read_tag(member, tag, deadline).await.is_some()
             };
+            let (identity, cluster, is_confirmed) = tokio::join!(
+                self.shared.transport.exchange(member.gossip_address(), &ExchangeRequest::Identify, deadline),
+                self.read_tag(member, CLUSTER_TAG, deadline),
+                is_confirmed,
+            );
+            let has_moved = cluster.zip(member.tags.get(CLUSTER_TAG)).is_some_and(|(now, before)| now != before);
             match identity {
                 Ok(ExchangeReply::Identity { name, id }) if name == member.name && id == member.id() && !has_moved => {
-                    ProbeResult::Answered
+                    if is_confirmed {
+                        ProbeResult::Confirmed
+                    } else {
+                        ProbeResult::Answered
+                    }
                 }
                 Ok(_) => ProbeResult::Replaced,
                 Err(ExchangeError::ConnectionRefused | ExchangeError::Refused(_) | ExchangeError::Unopened(_)) => {
                     ProbeResult::Refused
                 }
                 Err(ExchangeError::NoConnection(_) | ExchangeError::NoReply(_)) => ProbeResult::Silent,
+            }
+        })
+    }
+
+    /// Asks the process at a member's address for the current value of a tag; `None` if it has none, or does not reply.
+    pub fn read_tag<'a>(&'a self, member: &'a Member, key: &str, deadline: Duration) -> BoxFuture<'a, Option<String>> {
+        let request = ExchangeRequest::ReadTag(key.to_owned());
+        Box::pin(async move {
+            match self.shared.transport.exchange(member.gossip_address(), &request, deadline).await {
+                Ok(ExchangeReply::Tag(value)) if !value.is_empty() => Some(value),
+                _ => None,
             }
         })
     }

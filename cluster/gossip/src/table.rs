@@ -9,8 +9,8 @@
 //!   foca down   + pruned                -> hidden, kept as a tombstone
 //! ```
 //!
-//! A live member that reports itself as unreachable is failed. One that has announced its stop is restarting until its
-//! grace has passed since it failed.
+//! A live member that reports itself as unreachable is failed. The tags of a published member tell what is left of its
+//! restart grace.
 //!
 //! If record and liveness belong to different processes, the member keeps its status until the missing counterpart
 //! arrives. A refresh works out only the members that have changed.
@@ -36,8 +36,9 @@ use super::{
     liveness::{Liveness, LivenessTracker},
     name_registry::NameRegistry,
     record::{LeaveIntent, MemberRecord},
+    restart_grace::RestartGrace,
 };
-use crate::membership::{Member, MemberInfo, MemberStatus, RECONNECT_TIMEOUT, STOPPING};
+use crate::membership::{Member, MemberPhase, MemberStatus, RECONNECT_TIMEOUT};
 
 /// Members in the table; records of further ones are refused.
 pub(super) const MAX_MEMBERS: usize = 20_000;
@@ -95,6 +96,8 @@ pub(super) struct MemberEntry {
     pub(super) since: Instant,
     /// Whether `since` was reported by another member, which knew this one before.
     since_is_reported: bool,
+    /// `None` while the member is up, as nearly all are.
+    grace: Option<Box<RestartGrace>>,
 }
 
 impl HasAddress for MemberEntry {
@@ -105,24 +108,41 @@ impl HasAddress for MemberEntry {
 
 impl MemberEntry {
     fn new(record: Arc<MemberRecord>, since: Instant) -> Self {
-        let status = MemberStatus::None;
-        Self { record, status, published: None, owns_name: false, has_left: None, since, since_is_reported: false }
+        let mut entry = Self {
+            record: record.clone(),
+            status: MemberStatus::None,
+            published: None,
+            owns_name: false,
+            has_left: None,
+            since,
+            since_is_reported: false,
+            grace: None,
+        };
+        entry.set_record(record, since);
+        entry
+    }
+
+    fn set_record(&mut self, record: Arc<MemberRecord>, now: Instant) {
+        if record.alive.phase() == MemberPhase::Up {
+            self.grace = None;
+        } else {
+            self.grace.get_or_insert_default().on_record(&record, now);
+        }
+        self.record = record;
+        self.has_left = None;
     }
 
     /// End of the restart grace of a failed member that has one.
     fn grace_end(&self) -> Option<Instant> {
-        let grace = self.record.alive.restart_grace().filter(|_| self.status == MemberStatus::Failed)?;
-        Some(self.since + grace)
+        self.grace.as_ref().filter(|_| self.status == MemberStatus::Failed)?.end()
     }
 
     /// The member as it is published at `now`.
     fn member(&self, now: Instant) -> Member {
         let member = self.record.member(self.status);
-        match self.grace_end() {
-            Some(end) if end <= now => {
-                MemberInfo { tags: member.tags.with(STOPPING, "0s"), ..(*member).clone() }.into()
-            }
-            _ => member,
+        match &self.grace {
+            Some(grace) => grace.applied_to(member, now),
+            None => member,
         }
     }
 
@@ -311,7 +331,7 @@ impl MemberTable {
                 entry.owns_name &= entry.record.name() == record.name();
                 self.claims.remove(&entry.record);
                 self.claims.add(&record);
-                (entry.record, entry.has_left) = (record, None);
+                entry.set_record(record, self.now);
             }
             None if is_full => return false,
             None => {
@@ -415,13 +435,13 @@ impl MemberTable {
             MemberStatus::Alive if entry.record.alive.is_unreachable() => MemberStatus::Failed,
             status => status,
         };
-        if status == entry.status {
-            return;
-        }
-        if !std::mem::take(&mut entry.since_is_reported) || is_active(status) {
+        let has_changed = std::mem::replace(&mut entry.status, status) != status;
+        if has_changed && (!std::mem::take(&mut entry.since_is_reported) || is_active(status)) {
             entry.since = self.now;
         }
-        entry.status = status;
+        if let (MemberStatus::Failed, Some(grace)) = (status, &mut entry.grace) {
+            grace.on_failure(if has_changed { entry.since } else { self.now });
+        }
     }
 
     /// Returns the claimants that own their name, and the conflicts not logged yet. Of several members with one name

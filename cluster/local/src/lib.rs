@@ -490,6 +490,16 @@ impl LocalRegistry {
         state.node_entry(&self.sync.node().name).found().map(|entry| entry.node.create_index)
     }
 
+    /// Whether a full sync has succeeded since the start.
+    pub fn has_synced(&self) -> bool {
+        self.sync.first_sync.is_cancelled()
+    }
+
+    /// Waits until [`Self::has_synced`].
+    pub async fn wait_for_first_sync(&self) {
+        self.sync.first_sync.cancelled().await;
+    }
+
     /// Requests a full sync.
     pub fn request_full_sync(&self) {
         self.sync.request_full_sync();

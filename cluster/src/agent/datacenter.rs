@@ -28,7 +28,7 @@ use super::{
 use crate::{
     archive::SnapshotStream,
     history::History,
-    outage::tags,
+    liveness::record,
     query_reports::QueryReportTable,
     role::{AgentRole, LeaderForwarder},
     rpc::message::{ApiRequest, ApiResponse},
@@ -220,7 +220,7 @@ impl Datacenter {
 
     /// Whether the leader leaves silent hosts unmarked, because nearly all have fallen silent at once.
     pub fn is_held_back(&self) -> bool {
-        tags::is_held_back(&self.inner.lan.members())
+        record::is_held_back(&self.inner.lan.members())
     }
 
     /// The reason why this client agent reaches no server; `None` if it does, and on a server.
@@ -236,7 +236,7 @@ impl Datacenter {
     /// Names of the client agents that gossip, but reach no server.
     pub fn cut_off_agents(&self) -> Vec<String> {
         let members = self.inner.lan.members();
-        members.iter().filter(|it| tags::has_tag(it, tags::CUT_OFF)).map(|it| it.name.clone()).collect()
+        members.iter().filter(|it| record::has_tag(it, record::CUT_OFF)).map(|it| it.name.clone()).collect()
     }
 
     /// Forwards commands with the caller's token.

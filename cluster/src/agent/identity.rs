@@ -6,12 +6,13 @@ use std::{
 };
 
 use usher_catalog::command::Command;
-use usher_gossip::membership::{API_VERSION, RECONNECT_TIMEOUT, protocol};
+use usher_gossip::membership::{API_VERSION, RECONNECT_TIMEOUT, STARTING_TAG, protocol};
 use usher_local::node::{OwnNode, with_segment};
 use usher_raft::ServerIdentity;
 use usher_syntax::duration;
 
 use super::Options;
+use crate::liveness::record::BOOT;
 
 /// The catalog node of an agent with these options.
 pub(super) fn own_node(options: &Options, id: &str) -> OwnNode {
@@ -51,6 +52,10 @@ fn tag(addresses: &mut BTreeMap<String, String>, purpose: &str, address: IpAddr)
 pub(super) fn lan_tags(options: &Options, node_id: &str) -> BTreeMap<String, String> {
     let mut tags = wan_tags(options, node_id);
     tags.insert(usher_gossip::ANNOUNCEMENT_TAG.to_owned(), "1".to_owned());
+    tags.insert(STARTING_TAG.to_owned(), duration::format(options.restart_grace));
+    if !options.boot_id.is_empty() {
+        tags.insert(BOOT.to_owned(), options.boot_id.clone());
+    }
     if let Some(port) = options.serf_wan_port.filter(|_| options.server) {
         tags.insert("wan_join_port".to_owned(), port.to_string());
     }

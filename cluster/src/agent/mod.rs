@@ -94,8 +94,8 @@ use crate::{
 };
 pub use crate::{
     leader::{AclReplicationStatus, ClusterHealth, ServerHealth, is_only_restored},
+    liveness::hold_back::HoldBackOptions,
     options::{DnssecAlgorithm, DnssecOptions, Options, PoolOptions, RetryJoinOptions, SecureOptions},
-    outage::hold_back::HoldBackOptions,
 };
 
 /// How long a reload waits until the catalog has its changes.

@@ -15,7 +15,7 @@ use tokio::{sync::watch, time::Instant};
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
 use usher_model::{NodeId, NodeName};
 
-use crate::{outage::tags, server_member::ServerMember, subscription::server_selector::ServerSelector};
+use crate::{deposed_leader::is_deposed, server_member::ServerMember, subscription::server_selector::ServerSelector};
 
 /// How long an agent stays with one server, at least.
 const KEEP: Duration = Duration::from_secs(120);
@@ -78,7 +78,7 @@ impl KnownServers {
     fn alive(&self) -> Vec<SocketAddr> {
         let alive = self.all().into_iter().filter(ServerMember::is_alive).map(|server| server.address);
         let members = self.members.borrow();
-        alive.filter(|server| !tags::is_deposed(&members, *server)).collect()
+        alive.filter(|server| !is_deposed(&members, *server)).collect()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The leader's duty of keeping the catalog in line with the members.
 //!
 //! ```text
-//!   members ─► host_census (whom to doubt) ─► reconcile (pure) ─► commands ─► catalog
+//!   members ─► host_survey (pure) ─► host_census (probes) ─► reconcile (pure), host_sessions ─► commands ─► catalog
 //! ```
 
 use std::{sync::Arc, time::Duration};
@@ -11,28 +11,30 @@ use tokio::{sync::watch, time::Instant};
 use usher_catalog::{
     NodeEntry, Topic,
     autopilot::AutopilotChange,
-    command::{Command, CommandRefusal},
+    command::{Command, CommandRefusal, Registration, StopNotice},
 };
-use usher_gossip::membership::{Member, MemberList};
+use usher_gossip::membership::MemberList;
 use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH};
 use usher_raft::RaftPeer;
 
-use super::duty_error::DutyError;
 use super::{
-    LeaderContext, RETRY_PAUSES, first_seen::FirstSeen, host_census::HostCensus, reconcile,
-    serf_health::RESTORED_OUTPUT, session_grace::SessionGrace,
+    LeaderContext, RETRY_PAUSES,
+    duty_error::DutyError,
+    host_census::HostCensus,
+    host_sessions::SessionEnds,
+    host_survey::{ABSENT_AFTER, HostSurvey, SurveyedHost, is_registered_as},
+    reconcile::{self, ReconciliationPlanner},
+    serf_health::RESTORED_OUTPUT,
 };
-use crate::server_member::ServerMember;
+use crate::{liveness::Verdict, server_member::ServerMember};
 
 /// Interval at which the catalog is compared with the members again, as in Consul.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
 /// The same while a member has to register its node, or the decision about a host is open. Also the delay after a change
 /// of the catalog's nodes.
 const SHORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Time that a node may be in the catalog without being a member before it counts as failed: a new leader may not know
-/// all members yet.
-const ABSENT_AFTER: Duration = Duration::from_secs(30);
-/// The same before it is removed. With access control its name stays taken for as long as that of a failed member.
+/// Time until a node that is no member is removed. With access control its name stays taken for as long as that of a
+/// failed member.
 const REMOVED_AFTER: Duration = Duration::from_secs(60);
 /// Commands in flight at once.
 const MAX_WRITES: usize = 32;
@@ -44,10 +46,7 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
     let mut restored = context.node.catalog.watch(Topic::Restored);
     let mut before: Arc<MemberList> = Arc::default();
     let mut nodes = context.node.catalog.watch(Topic::Nodes);
-    let mut absent = FirstSeen::default();
-    let mut moved = FirstSeen::default();
     let mut census = HostCensus::new(context, holds_back);
-    let mut session_grace = SessionGrace::default();
     let takeover = reconcile::free_own_name(&context.local_server, &members.borrow(), &context.node.catalog.state());
     if let Some(command) = takeover
         && let Err(reason) = MemberWrite::new(context.local_server.name.clone(), command).propose(context).await
@@ -62,19 +61,14 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
     let mut pauses = RETRY_PAUSES;
     loop {
         let current = members.borrow_and_update().clone();
-        let written = reconcile(context, &before, &current, &mut absent, &mut moved, &mut census).await;
-        let written = match written {
-            Ok(outcome) => end_sessions(context, &mut session_grace).await.map(|ended| outcome.max(ended)),
-            Err(error) => Err(error),
-        };
-        let pause = match written {
+        let pause = match reconcile(context, &before, &current, &mut census).await {
             Ok(ReconcileOutcome::Overtaken) => continue,
             Ok(outcome) => {
                 before = current;
                 pauses.reset();
                 match outcome {
                     ReconcileOutcome::Pending => SHORT_INTERVAL,
-                    _ if !absent.is_empty() => ABSENT_AFTER / 4,
+                    ReconcileOutcome::HasAbsent => ABSENT_AFTER / 4,
                     _ => RECONCILE_INTERVAL,
                 }
             }
@@ -125,22 +119,16 @@ async fn mark_restored_nodes(context: &LeaderContext) {
     loop {
         let members = context.node.members.borrow().clone();
         let state = context.node.catalog.state();
-        let missing = reconcile::plan_reconciliation(&context.local_server, &members, &state, false, |_| false).missing;
-        let mark = |entry: &Arc<NodeEntry>| {
-            Some(MemberWrite::new(entry.node.name.to_string(), reconcile::mark_restored(&context.local_server, entry)?))
+        let hosts = HostSurvey::default().survey(&members, &state, |_| false, Instant::now());
+        let mark = |host: &SurveyedHost| {
+            let command = reconcile::mark_restored(&context.local_server, host.entry.as_ref()?)?;
+            Some(MemberWrite::new(host.name.to_string(), command))
         };
-        let writes = missing.iter().filter_map(mark).collect();
+        let writes = hosts.iter().filter(|host| host.member.is_none()).filter_map(mark).collect();
         let Err(error) = propose_all(context, writes).await else { return };
         tracing::warn!(target: "agent.server", %error, "cannot mark the restored nodes yet, retrying");
         pauses.wait().await;
     }
-}
-
-/// Ends the sessions of failed hosts whose grace is over.
-async fn end_sessions(context: &LeaderContext, grace: &mut SessionGrace) -> Result<ReconcileOutcome, DutyError> {
-    let expired = grace.expire(&context.node.catalog.state(), Instant::now());
-    propose_all(context, expired.into_iter().map(|(node, command)| MemberWrite::new(node, command)).collect()).await?;
-    Ok(if grace.is_running() { ReconcileOutcome::Pending } else { ReconcileOutcome::Done })
 }
 
 async fn propose_all(context: &LeaderContext, writes: Vec<MemberWrite>) -> Result<ReconcileOutcome, DutyError> {
@@ -156,6 +144,8 @@ async fn propose_all(context: &LeaderContext, writes: Vec<MemberWrite>) -> Resul
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ReconcileOutcome {
     Done,
+    /// A node is no member.
+    HasAbsent,
     /// A member has to register its node before that is shown as healthy, or the decision about a host is open.
     Pending,
     /// A node has changed since it was read, so the commands have to be planned again.
@@ -165,83 +155,49 @@ enum ReconcileOutcome {
 /// Writes the differences between members and catalog. `before` are the members of the last successful run.
 async fn reconcile(
     context: &LeaderContext,
-    before: &[Member],
+    before: &MemberList,
     members: &MemberList,
-    absent: &mut FirstSeen,
-    moved: &mut FirstSeen,
     census: &mut HostCensus<'_>,
 ) -> Result<ReconcileOutcome, DutyError> {
-    let mut commands = Vec::new();
-    let review = census.review(members, absent.longest(Instant::now()) >= ABSENT_AFTER).await?;
-    let mut outcome = if review.is_pending { ReconcileOutcome::Pending } else { ReconcileOutcome::Done };
-    let commands: Vec<MemberWrite> = {
-        let state = context.node.catalog.state();
-        let consul_is_taken = context.local.has_service(CONSUL_SERVICE);
-        let is_closed = context.node.acl_resolver.settings().enabled && !state.server_secret().is_empty();
-        let peers = context.consensus.status().peers;
-        // With access control gossip's word is enough only for servers, which have proved that they are of this
-        // cluster.
-        let may_take_over = |member: &Member| {
-            let is_peer = |server: ServerMember| {
-                let address = server.address.to_string();
-                peers.iter().any(|peer| peer.node_id == server.node_id && peer.address == address)
-            };
-            !is_closed || ServerMember::of(member).is_some_and(is_peer)
-        };
-        let plan = reconcile::plan_reconciliation(
-            &context.local_server,
-            &review.members,
-            &state,
-            consul_is_taken,
-            may_take_over,
-        );
-        let now = Instant::now();
-        moved.observe(plan.moved.iter().map(String::as_str), now);
-        // With access control only the agent can register its new address, and a pod gets one at each restart.
-        let grace = context.node.options.restart_grace;
-        let is_moving = |name: &String| plan.moved.contains(name) && moved.elapsed(name, now) < grace;
-        commands.extend(plan.commands.into_iter().filter(|(name, _)| review.may_change(name) && !is_moving(name)));
-        if plan.awaits_registration {
-            outcome = ReconcileOutcome::Pending;
-        }
-        // Names are compared only with the few members that were reaped since the last run.
-        let is_reaped = |old: &&Member| !plan.missing.is_empty() && members.named(&old.name).is_none();
-        let reaped: Vec<&Member> = before.iter().filter(is_reaped).collect();
-        let was_member = |entry: &NodeEntry| {
-            let mut namesakes = reaped.iter().filter(|old| entry.node.name == old.name);
-            namesakes.any(|old| !is_closed || reconcile::is_registered_as(old, entry))
-        };
-        absent.observe(plan.missing.iter().map(|entry| entry.node.name.as_str()), now);
-        let removed_after = if is_closed {
-            context.node.options.lan.gossip.reconnect_timeout.max(REMOVED_AFTER)
-        } else {
-            REMOVED_AFTER
-        };
-        for entry in plan.missing.iter().filter(|_| !review.is_holding) {
-            let name = &entry.node.name;
-            let command = match absent.elapsed(name, now) {
-                time if time >= removed_after || was_member(entry) => {
-                    reconcile::deregister_reaped(&context.local_server, name, &state)
-                }
-                time if time >= ABSENT_AFTER && review.has_counted => {
-                    reconcile::mark_critical(&context.local_server, entry)
-                }
-                _ => None,
-            };
-            commands.extend(command.map(|command| (name.to_string(), command)));
-        }
-        let generation = known_generation(&peers, members);
-        let with_conditions = |(name, mut command): (String, Command)| {
-            // One that has announced its stop has had its grace.
-            if !members.named(&name).is_some_and(|member| member.has_announced_stop() && !member.is_restarting()) {
-                SessionGrace::grant(&mut command, &state, generation);
-            }
-            let write = MemberWrite::new(name, command);
-            MemberWrite { command: reconcile::with_conditions(write.command, &state, generation), ..write }
-        };
-        commands.into_iter().map(with_conditions).collect()
+    let (hosts, state) = census.review(members).await?;
+    let planner = ReconciliationPlanner {
+        own: &context.local_server,
+        state: &state,
+        generation: known_generation(&context.consensus.status().peers, members),
+        consul_is_taken: context.local.has_service(CONSUL_SERVICE),
     };
-    Ok(outcome.max(propose_all(context, commands).await?))
+    let mut writes = Vec::new();
+    for host in &hosts {
+        let absent = host.entry.as_deref().filter(|_| host.member.is_none() && !census.is_holding());
+        let gone = absent.filter(|entry| is_gone(context, host, entry, before));
+        let commands = match gone.and_then(|entry| reconcile::deregister(planner.own, entry)) {
+            Some(removal) => vec![removal],
+            None => planner.plan(host),
+        };
+        writes.extend(commands.into_iter().map(|command| {
+            let write = MemberWrite::new(host.name.to_string(), command);
+            MemberWrite { command: reconcile::with_conditions(write.command, &state, planner.generation), ..write }
+        }));
+    }
+    let written = propose_all(context, writes).await?;
+    let ends = SessionEnds::find(&hosts, &context.node.catalog.state(), &context.gossip).await;
+    let writes = ends.commands.into_iter().map(|(node, command)| MemberWrite::new(node.to_string(), command));
+    let written = written.max(propose_all(context, writes.collect()).await?);
+    Ok(written.max(if census.is_holding() || ends.is_open || hosts.iter().any(|host| host.evidence.is_open()) {
+        ReconcileOutcome::Pending
+    } else if hosts.iter().any(|host| host.member.is_none()) {
+        ReconcileOutcome::HasAbsent
+    } else {
+        ReconcileOutcome::Done
+    }))
+}
+
+/// Whether a node that is no member is removed: gossip has just reaped it, or it has been out for long.
+fn is_gone(context: &LeaderContext, host: &SurveyedHost, entry: &NodeEntry, before: &MemberList) -> bool {
+    let is_closed = context.node.has_closed_catalog();
+    let reserved = if is_closed { context.node.options.lan.gossip.reconnect_timeout } else { Duration::ZERO };
+    before.named(&host.name).is_some_and(|old| !is_closed || is_registered_as(old, entry))
+        || matches!(host.evidence.judge(), Verdict::Out(_)) && host.evidence.lasted >= reserved.max(REMOVED_AFTER)
 }
 
 /// The generation of commands that all servers know. One that gossip does not show may be of the first version.
@@ -266,7 +222,9 @@ impl MemberWrite {
                 "member is a different host than the previous one with this name, replacing its node"
             }
             Command::Deregister(removal) if !removal.check_id.is_empty() => "member's instance has recovered",
-            Command::Session(_) => "member has not returned, ending its session",
+            Command::Session(_) => "member is gone or has rebooted, ending its session",
+            Command::Register(Registration { stop: Some(StopNotice::Announced(_)), .. }) => "member is restarting",
+            Command::Register(Registration { stop: Some(StopNotice::Returned), .. }) => "member has returned",
             Command::Deregister(_) => "member is gone, deregistering",
             Command::Register(registration) => match registration.checks.first() {
                 Some(check) if check.id != SERF_HEALTH => {

@@ -24,7 +24,7 @@ use usher_platform::deadline_queue::DeadlineQueue;
 use uuid::Uuid;
 
 use super::lease_preservation::LeasePreservation;
-use crate::outage::hold_back::{HoldBackOptions, HoldChange};
+use crate::liveness::hold_back::{HoldBackOptions, HoldChange};
 
 /// Multiple of its TTL that a session lives without a renewal, as in Consul: clients renew at half the TTL or later.
 const TTL_MULTIPLIER: u32 = 2;

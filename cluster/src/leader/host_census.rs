@@ -1,23 +1,27 @@
 //! Before the leader marks hosts as failed, it checks that the fault is not its own: by a roll call of the hosts, and
 //! by the number of those that cannot reach it.
 
-use std::{
-    collections::{BTreeSet, HashSet},
-    time::Duration,
-};
+use std::sync::Arc;
 
 use tokio::{sync::watch, time::Instant};
-use usher_catalog::NodeEntry;
-use usher_gossip::membership::{Member, MemberInfo, MemberList, MemberStatus};
-use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH};
+use usher_catalog::CatalogState;
+use usher_gossip::membership::{Member, MemberList};
 use usher_syntax::duration;
 
-use super::duty_error::DutyError;
-use super::{LeaderContext, first_seen::FirstSeen, serf_health::is_only_restored};
-use crate::outage::{
-    hold_back::{HoldBack, HoldChange, HostCount},
-    roll_call::RollCall,
-    tags::{self, CUT_OFF, HOLDS_BACK},
+use super::{
+    LeaderContext,
+    duty_error::DutyError,
+    host_survey::{HostSurvey, SurveyedHost},
+    serf_health::is_only_restored,
+};
+use crate::{
+    liveness::{
+        Sighting, UnknownReason, Verdict,
+        hold_back::{HoldChange, HoldPhase, HostCount},
+        record::HOLDS_BACK,
+        roll_call::RollCall,
+    },
+    server_member::ServerMember,
 };
 
 /// Number of silent hosts that the leader leaves unmarked; at least 1 while it holds back.
@@ -26,129 +30,114 @@ pub(super) const HELD_BACK_GAUGE: &str = "usher.members.held_back";
 const CUT_OFF_GAUGE: &str = "usher.members.cut_off";
 /// Hosts in a roll call. With a third of all hosts dead, one sample in a million has three quarters of them.
 const SAMPLE_SIZE: usize = 32;
-/// Time until a host that reaches no server is marked. Others with the same fault have said so by then.
-const CUT_OFF_DELAY: Duration = Duration::from_secs(5);
 
-/// The leader's checks of its own view, during one leadership.
+/// The leader's evidence about the hosts, during one leadership.
 pub(super) struct HostCensus<'c> {
     context: &'c LeaderContext,
-    rule: HoldBack,
+    survey: HostSurvey,
+    phase: HoldPhase,
     holds_back: watch::Sender<bool>,
-    /// Failed members that were silent in a roll call. Others are probed first.
-    probed: BTreeSet<String>,
-    cut_off: FirstSeen,
-}
-
-/// The changes that the leader may write.
-pub(super) struct HostReview {
-    /// The members, without the tags that have no effect yet.
-    pub(super) members: Vec<Member>,
-    /// Failed members whose nodes stay as they are.
-    spared: BTreeSet<String>,
-    /// Whether the leader holds back.
-    pub(super) is_holding: bool,
-    /// Whether there was a roll call.
-    pub(super) has_counted: bool,
-    /// Whether a decision is open, so that the review has to be repeated soon.
-    pub(super) is_pending: bool,
-}
-
-impl HostReview {
-    /// Whether the node of the member with this name may be changed.
-    pub(super) fn may_change(&self, name: &str) -> bool {
-        !self.spared.contains(name)
-    }
-}
-
-/// The nodes that the catalog has as healthy, by what gossip says of them.
-#[derive(Default)]
-struct HealthyHosts {
-    /// Client agents that are members, and have not announced a stop.
-    clients: Vec<Member>,
-    /// Members that have failed, servers too.
-    failed: Vec<Member>,
-    /// Names of the members that are within their restart grace.
-    restarting: Vec<String>,
-    /// Number of client agents that are not members, without those that only a snapshot has brought.
-    absent: usize,
+    /// Whether there was a review. Members that failed before it may have done so only in this server's eyes.
+    has_reviewed: bool,
 }
 
 impl<'c> HostCensus<'c> {
     pub(super) fn new(context: &'c LeaderContext, holds_back: watch::Sender<bool>) -> Self {
-        let members = context.node.members.borrow().clone();
-        let failed = members.iter().filter(|it| it.status == MemberStatus::Failed).map(|it| it.name.clone());
-        let rule = HoldBack::new(context.node.options.hold_back, failed.collect());
-        Self { context, rule, holds_back, probed: BTreeSet::new(), cut_off: FirstSeen::default() }
+        let survey = HostSurvey::new(context.node.options.restart_grace);
+        Self { context, survey, phase: HoldPhase::Watching, holds_back, has_reviewed: false }
     }
 
-    /// Decides what may be written of these members. `has_absent` tells whether nodes without a member are to be marked.
-    pub(super) async fn review(&mut self, members: &MemberList, has_absent: bool) -> Result<HostReview, DutyError> {
-        let mut hosts = self.healthy_hosts(members);
-        let count = HostCount { members: hosts.clients.len(), absent: hosts.absent };
-        let failed: BTreeSet<String> = hosts.failed.iter().map(|member| member.name.clone()).collect();
-        let has_counted = !failed.is_empty() || has_absent || self.rule.is_holding();
+    pub(super) fn is_holding(&self) -> bool {
+        self.phase.is_holding()
+    }
+
+    /// All hosts, with the complete evidence about them, and the state of the catalog that they were read from.
+    pub(super) async fn review(
+        &mut self,
+        members: &MemberList,
+    ) -> Result<(Vec<SurveyedHost>, Arc<CatalogState>), DutyError> {
+        let options = self.context.node.options.hold_back;
+        let began = Instant::now();
+        let mut state = self.context.node.catalog.state();
+        let mut hosts = self.survey(members, &state, began);
+        let (witnesses, count) = witnesses(&hosts);
+        let suspects: Vec<&SurveyedHost> = hosts.iter().filter(|host| is_suspect(host)).collect();
         let mut roll_call = RollCall::default();
-        if has_counted {
-            hosts.failed.sort_by_key(|member| self.probed.contains(&member.name));
-            let is_enough = |roll_call: &RollCall| self.rule.is_decided(count, roll_call, &failed);
-            let calling = RollCall::hold(&self.context.gossip, &hosts.clients, SAMPLE_SIZE, &hosts.failed, is_enough);
+        if !suspects.is_empty() || self.is_holding() {
+            let doubted: Vec<Member> = suspects.iter().filter_map(|host| host.member.clone()).collect();
+            let is_settled = |host: &&SurveyedHost, roll_call: &RollCall| {
+                !self.needs_probe(host)
+                    || host.member.as_ref().is_some_and(|it| roll_call.doubted.contains_key(&it.name))
+            };
+            let is_enough = |roll_call: &RollCall| {
+                !count.is_mass_silence(roll_call, &options) && suspects.iter().all(|host| is_settled(host, roll_call))
+            };
+            roll_call = RollCall::hold(&self.context.gossip, &witnesses, SAMPLE_SIZE, &doubted, is_enough).await;
             // A leader without a quorum would leave its verdicts in the log, where they may be committed much later.
-            let (called, confirmed) = tokio::join!(calling, self.context.consensus.read_index());
-            confirmed?;
-            roll_call = called;
+            self.context.consensus.read_index().await?;
+            // Agents may have registered their nodes meanwhile.
+            state = self.context.node.catalog.state();
+            hosts = self.survey(members, &state, began);
         }
-        let change = self.rule.review(Instant::now(), count, &roll_call, &failed);
-        self.probed.retain(|name| failed.contains(name));
-        self.probed.extend(roll_call.doubted.keys().cloned());
-        let is_spared = |member: &&Member| !self.rule.may_mark(member, roll_call.doubted.get(&member.name).copied());
-        let mut spared: BTreeSet<String> = hosts.failed.iter().filter(is_spared).map(|it| it.name.clone()).collect();
+        let change = self.phase.advance(count.is_mass_silence(&roll_call, &options), options.max_time, Instant::now());
         self.report(change, count.silent(&roll_call), count.total());
-        let (members, is_waiting) = self.without_early_tags(members, count.total());
-        let is_holding = self.rule.is_holding();
-        let is_pending = is_holding || is_waiting || !spared.is_empty();
-        spared.extend(hosts.restarting);
-        Ok(HostReview { members, spared, is_holding, has_counted, is_pending })
+        self.add_results(&mut hosts, &roll_call, count);
+        self.has_reviewed = true;
+        Ok((hosts, state))
     }
 
-    fn healthy_hosts(&self, members: &MemberList) -> HealthyHosts {
-        let state = self.context.node.catalog.state();
-        let mut hosts = HealthyHosts::default();
-        let is_healthy =
-            |entry: &NodeEntry| entry.check(SERF_HEALTH).is_some_and(|it| it.status != HealthStatus::Critical);
-        let mut names = HashSet::with_capacity(members.len());
-        for member in members.iter() {
-            let name = member.node_name();
-            let is_staying = matches!(member.status, MemberStatus::Alive | MemberStatus::Failed);
-            if is_staying && state.node_entry(&name).found().is_some_and(|entry| is_healthy(entry)) {
-                hosts.clients.extend((!member.is_server() && !member.has_announced_stop()).then(|| member.clone()));
-                match member.status {
-                    MemberStatus::Failed if member.is_restarting() => hosts.restarting.push(member.name.clone()),
-                    MemberStatus::Failed => hosts.failed.push(member.clone()),
-                    _ => {}
-                }
-            }
-            names.insert(name);
-        }
-        let clients = state.agent_nodes().filter(|entry| is_healthy(entry) && entry.service(CONSUL_SERVICE).is_none());
-        let clients = clients.filter(|entry| !is_only_restored(entry));
-        hosts.absent = clients.filter(|entry| !names.contains(&entry.node.name)).count();
-        hosts
-    }
-
-    /// The members without the tag of those that reach no server, if it is new, or if nearly all of `hosts` have it: the
-    /// fault is at the servers then. Also returns whether a tag is new.
-    fn without_early_tags(&mut self, members: &MemberList, hosts: usize) -> (Vec<Member>, bool) {
-        let now = Instant::now();
-        let cut_off = members.iter().filter(|member| tags::has_tag(member, CUT_OFF));
-        self.cut_off.observe(cut_off.clone().map(|member| member.name.as_str()), now);
-        metrics::gauge!(CUT_OFF_GAUGE).set(cut_off.clone().count() as f64);
-        let is_common = self.context.node.options.hold_back.is_nearly_all(cut_off.clone().count(), hosts);
-        let is_new = |member: &Member| self.cut_off.elapsed(&member.name, now) < CUT_OFF_DELAY;
-        let effective = |member: &Member| match tags::has_tag(member, CUT_OFF) && (is_common || is_new(member)) {
-            true => MemberInfo { tags: member.tags.with(CUT_OFF, ""), ..MemberInfo::clone(member) }.into(),
-            false => member.clone(),
+    fn survey(&mut self, members: &MemberList, state: &CatalogState, now: Instant) -> Vec<SurveyedHost> {
+        let context = self.context;
+        let is_closed = context.node.has_closed_catalog();
+        let peers = context.consensus.status().peers;
+        let is_peer = |server: ServerMember| {
+            let address = server.address.to_string();
+            peers.iter().any(|peer| peer.node_id == server.node_id && peer.address == address)
         };
-        (members.iter().map(effective).collect(), cut_off.clone().any(is_new))
+        // With access control gossip's word is enough only for servers, which have proved that they are of this cluster.
+        let may_take_over = |member: &Member| {
+            !is_closed
+                || member.node_name() == context.local_server.name
+                || ServerMember::of(member).is_some_and(is_peer)
+        };
+        self.survey.survey(members, state, may_take_over, now)
+    }
+
+    /// Whether gossip's word is not enough to mark a host. A failure that gossip has just found counts as a probe.
+    fn needs_probe(&self, host: &SurveyedHost) -> bool {
+        #[cfg(feature = "simulation")]
+        if usher_platform::simulation::Bug::ReturningHostsAreBelieved.is_reintroduced() {
+            return false;
+        }
+        match (host.evidence.sighting, self.phase) {
+            _ if !host.is_in() => false,
+            (Sighting::Absent, _) | (Sighting::Failed, HoldPhase::Expired) => false,
+            (Sighting::Failed, HoldPhase::Watching) => !self.has_reviewed || !host.evidence.lasted.is_zero(),
+            _ => true,
+        }
+    }
+
+    /// Completes the evidence with the results of the roll call, and with the doubts that follow from it.
+    fn add_results(&self, hosts: &mut [SurveyedHost], roll_call: &RollCall, count: HostCount) {
+        let cut_off = hosts.iter().filter(|host| host.evidence.sighting == Sighting::CutOff).count();
+        metrics::gauge!(CUT_OFF_GAUGE).set(cut_off as f64);
+        let are_all_cut_off = self.context.node.options.hold_back.is_nearly_all(cut_off, count.total());
+        for host in hosts {
+            host.evidence.probe = host.member.as_ref().and_then(|it| roll_call.doubted.get(&it.name)).copied();
+            host.evidence.is_doubted = match host.evidence.sighting {
+                Sighting::CutOff => are_all_cut_off,
+                _ => self.is_holding() && host.is_in(),
+            };
+            #[cfg(feature = "simulation")]
+            if usher_platform::simulation::Bug::ReturningHostsAreBelieved.is_reintroduced()
+                && host.evidence.sighting == Sighting::Failed
+            {
+                (host.evidence.probe, host.evidence.is_doubted) = (None, false);
+            }
+            if !self.needs_probe(host) {
+                host.evidence = host.evidence.trusting_gossip();
+            }
+        }
     }
 
     /// Tells the log, the metrics and all agents whether this leader holds back.
@@ -170,7 +159,7 @@ impl<'c> HostCensus<'c> {
             ),
             None => {}
         }
-        self.publish(self.rule.is_holding().then_some(silent.max(1)));
+        self.publish(self.is_holding().then_some(silent.max(1)));
     }
 
     fn publish(&self, held: Option<usize>) {
@@ -185,4 +174,18 @@ impl Drop for HostCensus<'_> {
         self.publish(None);
         metrics::gauge!(CUT_OFF_GAUGE).set(0.0);
     }
+}
+
+/// Whether the catalog has the host as healthy, while it seems to be out.
+fn is_suspect(host: &SurveyedHost) -> bool {
+    host.is_in() && host.evidence.judge() == Verdict::Unknown(UnknownReason::Unprobed)
+}
+
+/// The client agents that are expected to respond: the members among them, and the number of all.
+fn witnesses(hosts: &[SurveyedHost]) -> (Vec<Member>, HostCount) {
+    let clients = hosts.iter().filter(|host| host.is_in() && !host.is_server() && host.evidence.is_witness());
+    let members: Vec<Member> = clients.clone().filter_map(|host| host.member.clone()).collect();
+    let absent = clients.filter(|host| host.member.is_none() && !host.entry.as_deref().is_some_and(is_only_restored));
+    let count = HostCount { members: members.len(), absent: absent.count() };
+    (members, count)
 }

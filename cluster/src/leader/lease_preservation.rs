@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use usher_model::FoldedName;
 use usher_platform::deadline_queue::DeadlineQueue;
 
-use crate::outage::hold_back::{HoldBackOptions, HoldChange, HoldPhase};
+use crate::liveness::hold_back::{HoldBackOptions, HoldChange, HoldPhase};
 
 /// Finds the leases whose renewals have stopped, and decides whether all are held.
 #[derive(Debug, Default)]

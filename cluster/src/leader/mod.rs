@@ -2,8 +2,7 @@
 //! removes expired records.
 //!
 //! ```text
-//!   members ─► catalog_maintenance ─► host_census ─► reconcile, node_takeover (pure) ─► commands ─► catalog
-//!   sessions of failed hosts ─► session_grace (pure) ─► commands ─► catalog
+//!   members ─► catalog_maintenance: the verdicts on hosts, and their sessions ─► commands ─► catalog
 //!   members, progress ─► autopilot (pure) ─► steps ─► Raft configuration
 //!   sessions, leases, lock delays ─► expiration_timers, lease_preservation (pure) ─► commands ─► catalog
 //!   a full disk ─► leader_loop ─► another leader
@@ -26,16 +25,16 @@ mod dnssec_keys;
 mod dnssec_rollover;
 mod duty_error;
 mod expiration_timers;
-mod first_seen;
 mod health_report;
 mod host_census;
+mod host_sessions;
+mod host_survey;
 mod leader_loop;
 mod lease_preservation;
 pub(crate) mod node_takeover;
 pub(crate) mod reconcile;
 mod rotation;
 mod serf_health;
-mod session_grace;
 mod sessions;
 
 use std::{sync::Arc, time::Duration};

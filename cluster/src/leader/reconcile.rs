@@ -1,44 +1,37 @@
 //! Reconciliation: the commands that bring the catalog in line with the members. Pure.
 //!
-//! ```text
-//!   members (gossip) × CatalogState ─► for each member: nothing, or a command
-//! ```
-//!
-//! | member | its node in the catalog |
+//! | verdict on a host | its node in the catalog |
 //! |---|---|
-//! | alive | exists, with `serfHealth` passing; a server also has the `consul` service |
-//! | alive, but the node is another agent's | is replaced with everything on it (see `node_takeover`) |
-//! | alive, but the node is another agent's or has another address, with access control | has `serfHealth` critical until |
-//! | | the agent has registered the node with a token that may write it: gossip alone proves neither id nor address |
-//! | alive, but it reaches no server | has `serfHealth` warning, and a critical check on each instance that it lists |
-//! | failed | has `serfHealth` critical, so that DNS omits its instances |
-//! | left, reaped | is removed with everything on it |
-//! | leaving | stays until the member has left |
+//! | in | exists, with `serfHealth` passing; a server also has the `consul` service |
+//! | in, but the node is another agent's | is replaced with everything on it (see `node_takeover`) |
+//! | cut off | has `serfHealth` warning, and a critical check on each instance that it lists |
+//! | out | has `serfHealth` critical, so that DNS omits its instances; is removed if the member has left |
+//! | unknown | stays as it is |
 //!
-//! Node names ignore case, so only one of several members whose names differ in case counts. An agent registers further
-//! addresses and metadata of its node itself; here only gossip's data is written. Nodes without `serfHealth` were
-//! registered by hand and are not changed.
+//! An agent registers further addresses and metadata of its node itself; here only gossip's data is written. Nodes
+//! without `serfHealth` were registered by hand and are not changed.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::BTreeMap;
 
 use usher_catalog::{
     CatalogState, NodeEntry,
-    command::{Command, Deregistration, Registration, split_into_batches},
+    command::{Command, Deregistration, Registration, StopNotice, split_into_batches},
     knowledge::unreported_check,
     transaction::TxnOp,
 };
-use usher_gossip::membership::{Member, MemberStatus, protocol};
+use usher_gossip::membership::{Member, MemberPhase, protocol};
 use usher_local::catalog_sync::comparison::checks_match;
-use usher_model::{CONSUL_SERVICE, HealthStatus, NodeName, SERF_HEALTH, Service, UNREPORTED_PREFIX};
+use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX};
 
 use super::{
+    host_survey::{SurveyedHost, is_registered_as},
     node_takeover::{is_other_agents_node, remove_node},
-    serf_health::{RESTORED_OUTPUT, alive_check, cut_off_check, serf_health_check},
+    serf_health::{RESTORED_OUTPUT, alive_check, cut_off_check, out_check, serf_health_check},
 };
-use crate::{outage::tags, server_member::ServerMember};
+use crate::{
+    liveness::{OutReason, Sighting, Verdict, record},
+    server_member::ServerMember,
+};
 
 /// This server's own node.
 #[derive(Clone, Debug)]
@@ -50,50 +43,78 @@ pub(crate) struct LocalServer {
     pub(crate) meta: BTreeMap<String, String>,
 }
 
-/// The command that brings the catalog in line with `member`, if it differs.
-///
-/// `consul_is_taken`: a user has registered another service with the id `consul` on the member's node, which stays.
-pub(crate) fn reconcile_member(
-    own: &LocalServer,
-    member: &Member,
-    state: &CatalogState,
-    consul_is_taken: bool,
-) -> Option<Command> {
-    let entry = state.node_entry(&member.name).found().map(AsRef::as_ref);
-    match member.status {
-        MemberStatus::Alive => register_alive(own, member, entry, consul_is_taken),
-        MemberStatus::Failed => mark_critical(own, entry?),
-        MemberStatus::Left => deregister_left(own, entry?),
-        MemberStatus::Leaving | MemberStatus::None => None,
+/// Plans the commands of one reconciliation.
+pub(super) struct ReconciliationPlanner<'a> {
+    pub(super) own: &'a LocalServer,
+    pub(super) state: &'a CatalogState,
+    /// The generation of commands that all servers know.
+    pub(super) generation: u32,
+    /// Whether a user has registered another service with the id `consul` on this server, which stays.
+    pub(super) consul_is_taken: bool,
+}
+
+impl ReconciliationPlanner<'_> {
+    /// The commands that bring the catalog in line with the verdict on a host.
+    pub(super) fn plan(&self, host: &SurveyedHost) -> Vec<Command> {
+        let entry = host.entry.as_deref();
+        let verdict = host.evidence.judge();
+        let register = |health: Check| {
+            let consul_is_taken = self.consul_is_taken && host.name == self.own.name;
+            register_alive(self.own, host.member.as_ref()?, entry, health, consul_is_taken)
+        };
+        let mut commands = Vec::from_iter(match verdict {
+            Verdict::In => register(alive_check(&host.name)),
+            Verdict::CutOff => register(cut_off_check(&host.name)),
+            Verdict::Out(OutReason::Left) => entry.and_then(|entry| deregister(self.own, entry)),
+            Verdict::Out(reason) => self.mark_out(host, reason),
+            Verdict::Unknown(_) => None,
+        });
+        if let (Some(member), Some(entry)) = (&host.member, entry)
+            && is_registered_as(member, entry)
+        {
+            commands.extend(self.record_stop(host, verdict, entry));
+            // Any other agent is about to report by itself.
+            if host.evidence.sighting == Sighting::CutOff || matches!(member.phase(), MemberPhase::Restarting(_)) {
+                commands.extend(mark_unreported(self.own, member, entry));
+            }
+        }
+        commands
     }
-}
 
-/// The command that removes the node of a reaped member, which gossip does not know any more.
-pub(crate) fn deregister_reaped(own: &LocalServer, name: &str, state: &CatalogState) -> Option<Command> {
-    deregister_left(own, state.node_entry(name).found()?)
-}
+    fn mark_out(&self, host: &SurveyedHost, reason: OutReason) -> Option<Command> {
+        let entry = host.entry.as_deref().filter(|_| host.is_in())?;
+        let keeps_sessions = self.generation >= Registration::KEEPS_SESSIONS_SINCE
+            && !host.evidence.ends_sessions()
+            && !self.state.sessions_of_node(&host.name).value.is_empty();
+        let checks = vec![out_check(&entry.node.name, reason)];
+        Some(Command::Register(Registration { checks, keeps_sessions, ..node_as_it_is(self.own, entry) }))
+    }
 
-/// The command that marks the node of an unreachable agent as critical, if an agent had registered it.
-pub(crate) fn mark_critical(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
-    set_health(own, entry, HealthStatus::Critical, "Agent not live or unreachable")
+    /// Keeps an announced stop in the catalog, where a leader finds it that has never seen the member.
+    fn record_stop(&self, host: &SurveyedHost, verdict: Verdict, entry: &NodeEntry) -> Option<Command> {
+        let stop = match (verdict, host.evidence.phase, self.state.announced_stop(&host.name)) {
+            (Verdict::In | Verdict::CutOff, _, Some(_)) => StopNotice::Returned,
+            (Verdict::Unknown(_), MemberPhase::Restarting(grace), None) if host.is_in() => StopNotice::Announced(grace),
+            _ => return None,
+        };
+        let command = Command::Register(Registration { stop: Some(stop), ..node_as_it_is(self.own, entry) });
+        Some(command).filter(|command| command.generation() <= self.generation)
+    }
 }
 
 /// The command that records that a healthy node is in the catalog only by a snapshot. Every leader then knows that its
 /// absence says nothing about the network.
-pub(crate) fn mark_restored(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
-    let status = Some(&entry.check(SERF_HEALTH)?.status).filter(|status| **status != HealthStatus::Critical)?;
-    set_health(own, entry, status.clone(), RESTORED_OUTPUT)
+pub(super) fn mark_restored(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
+    let shown = entry.check(SERF_HEALTH).filter(|check| check.status != HealthStatus::Critical)?;
+    let check = serf_health_check(&entry.node.name, shown.status.clone(), RESTORED_OUTPUT);
+    let is_shown = checks_match(&check, shown);
+    (!is_shown).then(|| Command::Register(Registration { checks: vec![check], ..node_as_it_is(own, entry) }))
 }
 
-fn set_health(own: &LocalServer, entry: &NodeEntry, status: HealthStatus, output: &str) -> Option<Command> {
+/// A registration that changes nothing.
+fn node_as_it_is(own: &LocalServer, entry: &NodeEntry) -> Registration {
     let node = &entry.node;
-    let check = serf_health_check(&node.name, status, output);
-    if checks_match(&check, entry.check(SERF_HEALTH)?) {
-        return None;
-    }
-    let mut registration = registration(own, &node.name, &node.id, &node.address);
-    registration.skip_node_update = true;
-    Some(Command::Register(Registration { checks: vec![check], ..registration }))
+    Registration { skip_node_update: true, ..registration(own, &node.name, &node.id, &node.address) }
 }
 
 /// The command that removes this server's own node if the catalog has it as another agent's: the host was reinstalled,
@@ -122,16 +143,18 @@ fn register_alive(
     own: &LocalServer,
     member: &Member,
     entry: Option<&NodeEntry>,
+    health: Check,
     consul_is_taken: bool,
 ) -> Option<Command> {
     let id = member.id();
     if let Some(former) = entry.filter(|it| is_other_agents_node(it, id)) {
-        let Command::Register(registration) = register_alive(own, member, None, consul_is_taken)? else { return None };
+        let Command::Register(registration) = register_alive(own, member, None, health, consul_is_taken)? else {
+            return None;
+        };
         return Some(Command::Transaction(vec![remove_node(former), TxnOp::Register(Box::new(registration))]));
     }
     // Of a known node only id and address are compared, since its agent registers the rest.
     let node_shown = entry.is_some_and(|it| it.node.id == id && it.node.address == member.address.to_string());
-    let health = if tags::has_tag(member, tags::CUT_OFF) { cut_off_check } else { alive_check }(&member.name);
     let health_shown = entry.and_then(|it| it.check(SERF_HEALTH)).is_some_and(|check| checks_match(&health, check));
     let service = ServerMember::of(member).map(|server| consul_service(&server)).filter(|_| !consul_is_taken);
     let service = service.filter(|service| {
@@ -154,19 +177,19 @@ fn register_alive(
     Some(Command::Register(Registration { service, checks, ..registration }))
 }
 
-/// The commands for the instances of an agent that reaches no server: a critical check for each that it lists in gossip as
+/// The commands for the instances of an agent that cannot report: a critical check for each that it lists in gossip as
 /// failed, changed or gone. The agent removes these checks when it has reported the real ones.
 fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry) -> Vec<Command> {
     let node = &entry.node;
     let mut checks = Vec::new();
     let mut commands = Vec::new();
-    let changes = tags::unreported_changes(member).unwrap_or_default();
+    let changes = record::unreported_changes(member);
     for service in &entry.services {
         let is_listed = changes.unusable.contains(&service.id) || changes.retagged.contains(&service.id);
         let check_id = format!("{UNREPORTED_PREFIX}{}", service.id);
         match (is_listed, entry.check(&check_id)) {
             (true, None) => checks.push(unreported_check(&node.name, &service.id)),
-            (false, Some(_)) => {
+            (false, Some(_)) if member.phase() == MemberPhase::Up => {
                 let removal =
                     Deregistration { node: node.name.clone(), check_id: check_id.into(), ..Deregistration::default() };
                 commands.push(Command::Deregister(removal));
@@ -174,14 +197,13 @@ fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry) -> Vec
             _ => {}
         }
     }
-    let registration =
-        Registration { skip_node_update: true, ..registration(own, &node.name, &node.id, &node.address) };
     let batches = split_into_batches(checks, usize::MAX).into_iter();
-    commands.extend(batches.map(|checks| Command::Register(Registration { checks, ..registration.clone() })));
+    commands.extend(batches.map(|checks| Command::Register(Registration { checks, ..node_as_it_is(own, entry) })));
     commands
 }
 
-fn deregister_left(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
+/// The command that removes the node of an agent with everything on it. This server never removes itself.
+pub(super) fn deregister(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
     let name = &entry.node.name;
     let is_agent_node = entry.check(SERF_HEALTH).is_some();
     if !is_agent_node || *name == own.name {
@@ -219,101 +241,21 @@ fn consul_service(server: &ServerMember) -> Service {
     }
 }
 
-/// Whether the member is the agent that registered the node, as far as gossip shows.
-pub(crate) fn is_registered_as(member: &Member, entry: &NodeEntry) -> bool {
-    entry.node.id == member.id() && entry.node.address == member.address.to_string()
-}
-
-/// Plans all writes of the leader, and lists nodes without a member.
-///
-/// `consul_is_taken` says whether the user has registered another `consul` service on this server. `may_take_over` says
-/// whether gossip alone gives a member the node of another agent that had its name, and its own node another address. The
-/// `missing` nodes were registered by an agent that gossip does not know; the caller decides about them.
-pub(crate) fn plan_reconciliation(
-    own: &LocalServer,
-    members: &[Member],
-    state: &CatalogState,
-    consul_is_taken: bool,
-    may_take_over: impl Fn(&Member) -> bool,
-) -> ReconciliationPlan {
-    let holders = name_holders(members, state);
-    let mut commands = Vec::new();
-    let mut awaits_registration = false;
-    let mut moved = BTreeSet::new();
-    for member in holders.values() {
-        let is_own = member.node_name() == own.name;
-        let is_claimed = |entry: &NodeEntry| {
-            let has_moved = member.status == MemberStatus::Alive
-                && entry.check(SERF_HEALTH).is_some()
-                && !is_registered_as(member, entry);
-            is_other_agents_node(entry, member.id()) || has_moved
-        };
-        let former = state
-            .node_entry(&member.name)
-            .found()
-            .filter(|entry| is_claimed(entry) && !is_own && !may_take_over(member));
-        awaits_registration |= former.is_some() && member.status == MemberStatus::Alive;
-        if former.is_some_and(|entry| !is_other_agents_node(entry, member.id())) {
-            moved.insert(member.name.clone());
-        }
-        let command = match former {
-            Some(former) => mark_critical(own, former),
-            None => reconcile_member(own, member, state, is_own && consul_is_taken),
-        };
-        commands.extend(command.map(|command| (member.name.clone(), command)));
-        if member.status == MemberStatus::Alive
-            && member.tags.contains_key(tags::CUT_OFF)
-            && let Some(entry) = state.node_entry(&member.name).found()
-            && is_registered_as(member, entry)
-        {
-            commands.extend(mark_unreported(own, member, entry).into_iter().map(|it| (member.name.clone(), it)));
-        }
-    }
-    let known = |entry: &NodeEntry| holders.contains_key(&entry.node.name);
-    let missing = state.agent_nodes().filter(|entry| !known(entry)).cloned().collect();
-    ReconciliationPlan { commands, missing, moved, awaits_registration }
-}
-
-/// The member that has each name. Gossip distinguishes `Web` from `web`, the catalog does not. A
-/// live member has priority, then the one in the catalog, so that the name does not alternate.
-fn name_holders<'a>(members: &'a [Member], state: &CatalogState) -> BTreeMap<NodeName, &'a Member> {
-    let mut holders: BTreeMap<NodeName, &Member> = BTreeMap::new();
-    for member in members {
-        let name = member.node_name();
-        let is_in_catalog = |it: &Member| state.node_entry(&name).found().is_some_and(|entry| entry.node.id == it.id());
-        let priority =
-            |it: &Member| (it.status == MemberStatus::Alive, it.status == MemberStatus::Leaving, is_in_catalog(it));
-        match holders.get(&name) {
-            Some(holder) if priority(holder) >= priority(member) => {}
-            _ => {
-                holders.insert(name, member);
-            }
-        }
-    }
-    holders
-}
-
-/// Result of [`plan_reconciliation`].
-#[derive(Debug, Default)]
-pub(crate) struct ReconciliationPlan {
-    /// Commands with the member's name.
-    pub(crate) commands: Vec<(String, Command)>,
-    /// Nodes with `serfHealth` that are not members.
-    pub(crate) missing: Vec<Arc<NodeEntry>>,
-    /// Live members that have their node's id but another address, and have yet to register that.
-    pub(crate) moved: BTreeSet<String>,
-    /// Whether a live member has to register its node before that is shown as healthy.
-    pub(crate) awaits_registration: bool,
-}
-
 #[cfg(test)]
 mod tests {
     //! Reconciliation for members in every status, with various catalogs.
 
-    use usher_catalog::ChangeSet;
-    use usher_gossip::membership::MemberInfo;
+    use std::time::Duration;
+
+    use tokio::time::Instant;
+    use usher_catalog::{
+        ChangeSet,
+        session::{Session, SessionChange},
+    };
+    use usher_gossip::membership::{MemberInfo, MemberStatus};
 
     use super::*;
+    use crate::leader::host_survey::{ABSENT_AFTER, HostSurvey};
 
     fn own() -> LocalServer {
         let tagged_addresses = BTreeMap::from([("lan".to_owned(), "10.0.0.1".to_owned())]);
@@ -336,11 +278,21 @@ mod tests {
         })
     }
 
-    /// A catalog, and the index of its last command.
+    fn with_tag(member: &Member, key: &str, value: &str) -> Member {
+        MemberInfo { tags: member.tags.with(key, value), ..MemberInfo::clone(member) }.into()
+    }
+
+    /// A catalog, the index of its last command, and the circumstances of its leader.
     #[derive(Default)]
     struct CatalogFixture {
         state: CatalogState,
         index: u64,
+        is_closed: bool,
+        consul_is_taken: bool,
+        /// The generation of commands of an older server.
+        generation: Option<u32>,
+        /// Time for which each sighting has lasted.
+        lasted: Duration,
     }
 
     impl CatalogFixture {
@@ -349,11 +301,26 @@ mod tests {
             self.state.apply(self.index, command, &mut ChangeSet::default()).unwrap();
         }
 
-        /// Plans the command for `member` and applies it.
+        fn plan(&self, members: &[Member]) -> Vec<Command> {
+            let planner = ReconciliationPlanner {
+                own: &own(),
+                state: &self.state,
+                generation: self.generation.unwrap_or(Command::GENERATION),
+                consul_is_taken: self.consul_is_taken,
+            };
+            let hosts = HostSurvey::default().survey(members, &self.state, |_| !self.is_closed, Instant::now());
+            let plan = |mut host: SurveyedHost| {
+                host.evidence.lasted = self.lasted;
+                planner.plan(&SurveyedHost { evidence: host.evidence.trusting_gossip(), ..host })
+            };
+            hosts.into_iter().flat_map(plan).collect()
+        }
+
+        /// Plans the commands for `member` and applies them. Returns the last.
         fn reconcile(&mut self, member: &Member) -> Option<Command> {
-            let command = reconcile_member(&own(), member, &self.state, false)?;
-            self.apply(command.clone());
-            Some(command)
+            let commands = self.plan(std::slice::from_ref(member));
+            commands.iter().for_each(|command| self.apply(command.clone()));
+            commands.into_iter().next_back()
         }
 
         fn health(&self, name: &str) -> Option<(HealthStatus, String)> {
@@ -403,10 +370,8 @@ mod tests {
 
     #[test]
     fn a_service_of_the_users_own_named_consul_is_left_alone() {
-        let mut fixture = CatalogFixture::default();
-        let server = member("n1", MemberStatus::Alive, true);
-        let command = reconcile_member(&own(), &server, &fixture.state, true).unwrap();
-        fixture.apply(command);
+        let mut fixture = CatalogFixture { consul_is_taken: true, ..CatalogFixture::default() };
+        fixture.reconcile(&member("n1", MemberStatus::Alive, true)).unwrap();
         assert!(fixture.state.service_entry("consul").is_absent());
     }
 
@@ -428,9 +393,9 @@ mod tests {
     fn nodes_registered_by_hand_are_not_changed() {
         let mut fixture = CatalogFixture::default();
         fixture.apply(Command::Register(registration(&own(), "ext", "", "10.0.0.5")));
-        assert_eq!(plan_reconciliation(&own(), &[], &fixture.state, false, |_| true).missing.len(), 0);
-        assert!(deregister_reaped(&own(), "ext", &fixture.state).is_none());
-        assert!(reconcile_member(&own(), &member("ext", MemberStatus::Left, false), &fixture.state, false).is_none());
+        fixture.lasted = ABSENT_AFTER;
+        assert_eq!(fixture.plan(&[]), []);
+        assert_eq!(fixture.plan(&[member("ext", MemberStatus::Left, false)]), []);
     }
 
     /// The same host reinstalled: same name, other node id.
@@ -447,8 +412,7 @@ mod tests {
         let web = Service { id: "web".into(), name: "web".into(), ..Service::default() };
         let registration = Registration { service: Some(web), ..registration(&own(), "n2", "id-n2", "10.0.0.1") };
         fixture.apply(Command::Register(registration));
-        let second_command =
-            reconcile_member(&own(), &reinstalled("n2", MemberStatus::Alive), &fixture.state, false).unwrap();
+        let second_command = fixture.plan(&[reinstalled("n2", MemberStatus::Alive)]).remove(0);
         fixture.reconcile(&reinstalled("n2", MemberStatus::Alive));
         let entry = fixture.state.node_entry("n2").found().unwrap().clone();
         assert_eq!((entry.node.id.as_str(), entry.services.is_empty()), ("new-id-n2", true));
@@ -477,8 +441,7 @@ mod tests {
         for other in [MemberStatus::Failed, MemberStatus::Left, MemberStatus::Leaving, MemberStatus::Alive] {
             // The order of the members does not matter: a live one has the name, and of two the one in the catalog.
             for members in [[reinstalled("N2", other), alive.clone()], [alive.clone(), reinstalled("N2", other)]] {
-                let plan = plan_reconciliation(&own(), &members, &fixture.state, false, |_| true);
-                assert!(plan.commands.is_empty() && plan.missing.is_empty(), "{other:?}: {plan:?}");
+                assert_eq!(fixture.plan(&members), [], "{other:?}");
             }
         }
     }
@@ -508,66 +471,114 @@ mod tests {
     fn this_server_never_removes_itself() {
         let mut fixture = CatalogFixture::default();
         fixture.reconcile(&member("n1", MemberStatus::Alive, true));
-        assert!(reconcile_member(&own(), &member("n1", MemberStatus::Left, true), &fixture.state, false).is_none());
-        assert!(deregister_reaped(&own(), "n1", &fixture.state).is_none());
+        assert_eq!(fixture.plan(&[member("n1", MemberStatus::Left, true)]), []);
     }
 
     #[test]
-    fn missing_nodes_are_listed_and_can_be_made_critical_or_removed() {
+    fn a_node_that_is_no_member_is_awaited_for_the_grace_that_it_has_announced() {
+        for (grace, seconds) in [(None, 30), (Some("20s"), 30), (Some("5m"), 300)] {
+            let mut fixture = CatalogFixture::default();
+            let alive = member("n2", MemberStatus::Alive, false);
+            fixture.reconcile(&alive);
+            if let Some(grace) = grace {
+                fixture.reconcile(&with_tag(&alive, "stopping", grace)).unwrap();
+            }
+            fixture.lasted = Duration::from_secs(seconds - 1);
+            assert_eq!(fixture.plan(&[]), [], "{grace:?}");
+            fixture.lasted = Duration::from_secs(seconds);
+            fixture.apply(fixture.plan(&[]).remove(0));
+            assert_eq!(fixture.health("n2").unwrap().0, HealthStatus::Critical);
+            assert_eq!(fixture.plan(&[]), []);
+            fixture.reconcile(&alive);
+            assert_eq!(fixture.state.announced_stop("n2"), None);
+        }
+    }
+
+    #[test]
+    fn the_changes_that_an_agent_lists_stay_valid_after_its_stop() {
         let mut fixture = CatalogFixture::default();
-        fixture.reconcile(&member("n2", MemberStatus::Alive, false));
-        let missing =
-            plan_reconciliation(&own(), &[member("n1", MemberStatus::Alive, true)], &fixture.state, false, |_| true)
-                .missing;
-        let [entry] = missing.as_slice() else { panic!("not one is missing") };
-        fixture.apply(mark_critical(&own(), entry).unwrap());
-        assert_eq!(fixture.health("n2").map(|(status, _)| status), Some(HealthStatus::Critical));
-        let entry = fixture.state.node_entry("n2").found().unwrap().clone();
-        assert!(mark_critical(&own(), &entry).is_none());
-        fixture.apply(deregister_reaped(&own(), "n2", &fixture.state).unwrap());
-        assert!(fixture.state.node_entry("n2").is_absent());
+        let alive = member("n2", MemberStatus::Alive, false);
+        fixture.reconcile(&alive);
+        let service = Some(Service { id: "web".into(), name: "web".into(), ..Service::default() });
+        fixture.apply(Command::Register(Registration { service, ..registration(&own(), "n2", "id-n2", "10.0.0.1") }));
+        let stopping = with_tag(&alive, "stopping", "20s");
+        for member in [with_tag(&stopping, record::UNREPORTED, "*"), with_tag(&stopping, "starting", "20s")] {
+            fixture.reconcile(&member);
+            assert!(fixture.state.service_entry("web").found().unwrap().non_critical().is_empty(), "{member:?}");
+        }
+    }
+
+    #[test]
+    fn older_servers_get_no_notice_of_a_stop() {
+        let mut fixture = CatalogFixture { generation: Some(Registration::STOPS_SINCE - 1), ..Default::default() };
+        let alive = member("n2", MemberStatus::Alive, false);
+        fixture.reconcile(&alive);
+        assert_eq!(fixture.plan(&[with_tag(&alive, "stopping", "20s")]), []);
+    }
+
+    #[test]
+    fn a_start_adds_a_new_host_and_revives_none() {
+        let mut fixture = CatalogFixture::default();
+        let alive = member("n2", MemberStatus::Alive, false);
+        let (starting, failed) = (with_tag(&alive, "starting", "20s"), member("n2", MemberStatus::Failed, false));
+        for (member, expected) in [
+            (&starting, HealthStatus::Passing),
+            (&failed, HealthStatus::Critical),
+            (&starting, HealthStatus::Critical),
+            (&alive, HealthStatus::Passing),
+            (&starting, HealthStatus::Passing),
+        ] {
+            fixture.reconcile(member);
+            assert_eq!(fixture.health("n2").unwrap().0, expected, "{member:?}");
+        }
+    }
+
+    #[test]
+    fn sessions_outlast_only_an_unannounced_failure_and_only_if_all_servers_can() {
+        let failed = member("n2", MemberStatus::Failed, false);
+        for (gone, generation, remaining) in [
+            (failed.clone(), None, 1),
+            (with_tag(&failed, "stopping", "0s"), None, 0),
+            (failed.clone(), Some(Registration::KEEPS_SESSIONS_SINCE - 1), 0),
+        ] {
+            let mut fixture = CatalogFixture { generation, ..CatalogFixture::default() };
+            fixture.reconcile(&member("n2", MemberStatus::Alive, false));
+            let session = Session { node: "n2".into(), node_checks: vec![SERF_HEALTH.into()], ..Session::default() };
+            fixture.apply(Command::Session(SessionChange::Create(session)));
+            fixture.reconcile(&gone);
+            assert_eq!(fixture.state.session_table().len(), remaining, "{gone:?} {generation:?}");
+        }
     }
 
     #[test]
     fn with_access_control_gossip_alone_does_not_replace_a_node() {
-        let mut fixture = CatalogFixture::default();
-        fixture.reconcile(&member("n2", MemberStatus::Alive, false)).unwrap();
-        let stranger = |status| {
-            let mut info = MemberInfo::clone(&member("n2", status, false));
-            info.tags = info.tags.with("id", "id-of-another");
-            Member::from(info)
-        };
+        let mut fixture = CatalogFixture { is_closed: true, ..CatalogFixture::default() };
         for status in [MemberStatus::Alive, MemberStatus::Failed, MemberStatus::Left] {
-            let plan = plan_reconciliation(&own(), &[stranger(status)], &fixture.state, false, |_| false);
-            plan.commands.into_iter().for_each(|(_, command)| fixture.apply(command));
+            fixture.reconcile(&member("n2", MemberStatus::Alive, false)).unwrap();
+            assert_eq!(fixture.health("n2").unwrap().0, HealthStatus::Passing);
+            fixture.reconcile(&reinstalled("n2", status));
             assert_eq!(fixture.health("n2").unwrap().0, HealthStatus::Critical, "{status:?}");
             assert_eq!(fixture.state.node_entry("n2").found().unwrap().node.id, "id-n2", "{status:?}");
         }
-        let back = [member("n2", MemberStatus::Alive, false)];
-        let plan = plan_reconciliation(&own(), &back, &fixture.state, false, |_| false);
-        plan.commands.into_iter().for_each(|(_, command)| fixture.apply(command));
-        assert_eq!(fixture.health("n2").unwrap().0, HealthStatus::Passing);
     }
 
     #[test]
     fn with_access_control_gossip_alone_does_not_move_a_node() {
-        let mut fixture = CatalogFixture::default();
+        let mut fixture = CatalogFixture { is_closed: true, ..CatalogFixture::default() };
         fixture.reconcile(&member("n2", MemberStatus::Alive, false)).unwrap();
         let moved = Member::from(MemberInfo {
             address: "10.0.0.9".parse().unwrap(),
             ..MemberInfo::clone(&member("n2", MemberStatus::Alive, false))
         });
-        let members = [moved];
         let reconcile = |fixture: &mut CatalogFixture| {
-            let plan = plan_reconciliation(&own(), &members, &fixture.state, false, |_| false);
-            plan.commands.into_iter().for_each(|(_, command)| fixture.apply(command));
+            fixture.reconcile(&moved);
             let address = fixture.state.node_entry("n2").found().unwrap().node.address.clone();
-            (plan.awaits_registration, address, fixture.health("n2").unwrap().0)
+            (address, fixture.health("n2").unwrap().0)
         };
-        assert_eq!(reconcile(&mut fixture), (true, "10.0.0.1".to_owned(), HealthStatus::Critical));
+        assert_eq!(reconcile(&mut fixture), ("10.0.0.1".to_owned(), HealthStatus::Critical));
         // Its agent registers the node.
         let node = fixture.state.node_entry("n2").found().unwrap().node.clone();
         fixture.apply(Command::Register(registration(&own(), "n2", &node.id, "10.0.0.9")));
-        assert_eq!(reconcile(&mut fixture), (false, "10.0.0.9".to_owned(), HealthStatus::Passing));
+        assert_eq!(reconcile(&mut fixture), ("10.0.0.9".to_owned(), HealthStatus::Passing));
     }
 }

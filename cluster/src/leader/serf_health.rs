@@ -6,6 +6,8 @@
 use usher_catalog::NodeEntry;
 use usher_model::{Check, HealthStatus, SERF_HEALTH};
 
+use crate::liveness::OutReason;
+
 /// Output for a node from a snapshot whose agent has not been a member since.
 pub(super) const RESTORED_OUTPUT: &str = "Restored from a snapshot, and its agent has not joined yet";
 
@@ -26,6 +28,11 @@ pub(super) fn cut_off_check(node: &str) -> Check {
         HealthStatus::Warning,
         "Agent alive, but it reaches no server: its services may have changed",
     )
+}
+
+/// The check of a node that is out.
+pub(super) fn out_check(node: &str, reason: OutReason) -> Check {
+    serf_health_check(node, HealthStatus::Critical, &reason.output("Agent not live or unreachable"))
 }
 
 /// The check that gossip updates on each node with an agent.

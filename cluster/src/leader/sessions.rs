@@ -16,7 +16,7 @@ use super::{
     LeaderContext,
     expiration_timers::{ExpirationTimers, removed_instance},
 };
-use crate::outage::hold_back::{HoldBackOptions, HoldChange};
+use crate::liveness::hold_back::{HoldBackOptions, HoldChange};
 
 /// Pause before a failed command is repeated.
 const RETRY: Duration = Duration::from_millis(500);

@@ -9,6 +9,7 @@ use usher_catalog::{
     prepared_query::{QueryChange, QueryTemplate},
     proposal::{AppliedCommand, ClusterError},
     restore::RestoreStep,
+    session::{Session, SessionChange},
 };
 use usher_raft::Consensus;
 
@@ -150,7 +151,12 @@ impl ServerRole {
 
     /// Commits a command if this server leads.
     async fn commit(&self, mut command: Arc<Command>) -> Result<AppliedCommand, ClusterError> {
-        if matches!(*command, Command::Restore(RestoreStep::Finish { .. }) | Command::Query(_)) {
+        if matches!(
+            *command,
+            Command::Restore(RestoreStep::Finish { .. })
+                | Command::Query(_)
+                | Command::Session(SessionChange::Create(_))
+        ) {
             self.enable_known_features(Arc::make_mut(&mut command));
         }
         if let Err(refusal) = check_servers_know(&command, || self.node.servers.all()) {
@@ -191,6 +197,9 @@ impl ServerRole {
             Command::Query(QueryChange::Create(query) | QueryChange::Update(query)) => {
                 query.template.has_go_rules =
                     !query.template.regexp.is_empty() && all_know(QueryTemplate::GO_RULES_SINCE, &servers);
+            }
+            Command::Session(SessionChange::Create(session)) if !all_know(Session::BOOTS_SINCE, &servers) => {
+                session.boot.clear();
             }
             _ => {}
         }

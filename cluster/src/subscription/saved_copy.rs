@@ -22,7 +22,7 @@ use usher_catalog::{
     acl::{AclToken, Secret},
     authz::AclResolver,
 };
-use usher_model::msgpack;
+use usher_model::{Service, msgpack};
 use usher_platform::{blocking, clock, datadir::write_atomically};
 
 use super::{
@@ -45,6 +45,9 @@ struct SavedCopy {
     /// The permissions of other tokens than the agent's own. Each key has a [`rights_key`] in place of the secret.
     #[serde(default)]
     caller_rights: Vec<SavedPart>,
+    /// The agent's own services as the catalog had them, so that it can list its changes after a start without servers.
+    #[serde(default)]
+    own_services: Vec<Arc<Service>>,
 }
 
 /// The data of one subscription.
@@ -72,6 +75,7 @@ pub(crate) struct CopyFile {
     saved_updates: u64,
     /// The services that had a usable instance at the last write.
     saved_services: HashSet<String>,
+    own_services: Vec<Arc<Service>>,
     has_warned: bool,
 }
 
@@ -95,12 +99,14 @@ impl CopyFile {
             reserve: None,
             saved_updates: 0,
             saved_services: HashSet::new(),
+            own_services: Vec::new(),
             has_warned: false,
         };
         let path = file.path.clone();
         let parts = match blocking::run(move || read(&path)).await.and_then(|read| read) {
             Ok(saved) if saved.fetched_with == file.digest() => {
                 file.cache.saved_rights.replace(saved.caller_rights.into_iter().map(|part| part.into_stored(false)));
+                file.own_services = saved.own_services;
                 saved.parts
             }
             Ok(_) => {
@@ -154,8 +160,13 @@ impl CopyFile {
         usable_services(&state).any(|name| !self.saved_services.contains(name))
     }
 
-    /// Writes the file, unless it is better than what this agent has.
-    pub(crate) async fn save(&mut self) {
+    /// The agent's own services in the file.
+    pub(crate) fn own_services(&self) -> &[Arc<Service>] {
+        &self.own_services
+    }
+
+    /// Writes the file, unless it is better than what this agent has. Without `own_services` it keeps those that it has.
+    pub(crate) async fn save(&mut self, own_services: Option<Vec<Arc<Service>>>) {
         let catalog = &self.cache.context.catalog;
         if catalog.update_count() == 0 || self.reserve_age().is_some() || self.tokens != tokens_of(&self.acl_resolver) {
             return;
@@ -176,6 +187,8 @@ impl CopyFile {
                 (None, _) => {}
             }
         }
+        let own_services = own_services.unwrap_or_else(|| self.own_services.clone());
+        self.own_services.clone_from(&own_services);
         let path = self.path.clone();
         let fetched_with = self.digest();
         let written = blocking::run(move || {
@@ -186,7 +199,7 @@ impl CopyFile {
             let parts = dated.into_iter().filter_map(part).collect();
             let caller_rights =
                 dated_rights.into_iter().filter_map(part).filter(|it| !it.content.is_absent()).collect();
-            write(&path, &SavedCopy { fetched_with, parts, caller_rights })
+            write(&path, &SavedCopy { fetched_with, parts, caller_rights, own_services })
         });
         match written.await.and_then(|written| written) {
             Ok(()) => self.has_warned = false,

@@ -121,7 +121,7 @@ fn an_agent_corrects_an_old_copy_by_what_it_knows() {
         (own_with(&services, Some(failed)), false, "23"),
         (own_with(&[], None), false, "23"),
         (own_with(&services, None), true, "1"),
-        (HostKnowledge { dead_nodes: ["n2".into()].into(), ..HostKnowledge::default() }, false, "13"),
+        (HostKnowledge { dead_nodes: [("n2".into(), String::new())].into(), ..HostKnowledge::default() }, false, "13"),
         (HostKnowledge { living_nodes: ["n4".into()].into(), ..HostKnowledge::default() }, false, "1234"),
     ] {
         let knowledge = Arc::new(knowledge);

@@ -9,6 +9,7 @@ use usher_tests::{
     binary::other_build,
     cluster::{HostRole, TestCluster},
     poll::eventually,
+    process::Signal,
 };
 
 /// The token with all permissions, in a cluster with access control.
@@ -104,6 +105,41 @@ fn agents_of_two_releases_work_in_one_large_pool() {
     }
     wait_for_states(&cluster, &running(&cluster), &[]);
     cluster.wait_for_answer_everywhere(&format!("of-{old}.service.consul A"), &[&cluster.address(old).to_string()]);
+}
+
+#[test]
+#[ignore = "needs the release before in USHER_BEFORE"]
+fn restarts_keep_locks_and_deaths_end_them_under_a_leader_of_either_release() {
+    let settings = json!({"leave_on_terminate": false, "restart_grace": "10m"});
+    for (first, second) in [(Some(release_before()), None), (None, Some(release_before()))] {
+        let mut cluster = TestCluster::loopback().with(settings.clone());
+        let roles = [
+            HostRole::Server { bootstrap_expect: 1 },
+            HostRole::Server { bootstrap_expect: 0 },
+            HostRole::Client,
+            HostRole::Client,
+        ];
+        for (name, (role, binary)) in
+            ["s1", "s2", "c1", "c2"].into_iter().zip(roles.into_iter().zip([first, second].iter().cycle()))
+        {
+            let host = cluster.prepare(name, role, json!({}));
+            host.run_binary(binary.clone());
+            host.start();
+        }
+        cluster.wait_until_formed();
+        let sessions = |cluster: &TestCluster| cluster["s2"].json("/v1/session/list").as_array().unwrap().len();
+        for name in ["c1", "c2"] {
+            cluster[name].send("PUT", "/v1/session/create", &json!({}));
+            cluster[name].stop(Signal::TERM);
+            wait_for_states(&cluster, &["s1"], &[(name, "failed")]);
+            cluster[name].start();
+            wait_for_states(&cluster, &["s1", name], &[]);
+            assert_reaches_all(&cluster, name, &format!("of-{name}"));
+        }
+        assert_eq!(sessions(&cluster), 2);
+        ["c1", "c2"].iter().for_each(|name| cluster[*name].kill());
+        eventually("the sessions end", || if sessions(&cluster) == 0 { Ok(()) } else { Err(()) });
+    }
 }
 
 /// With access control a member has left only if a server has signed that. Servers of each release sign for members of

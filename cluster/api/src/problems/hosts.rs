@@ -4,7 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use usher_gossip::membership::MemberStatus;
+use usher_cluster::liveness::{HostEvidence, OutReason, UnknownReason, Verdict};
+use usher_gossip::membership::MemberPhase;
 use usher_model::{AnyCase, HealthStatus, SERF_HEALTH, api::HealthCounts};
 
 use super::facts::ClusterFacts;
@@ -22,11 +23,13 @@ pub(super) enum HostState {
 /// The hosts with an agent that the caller may read, without those that have left.
 pub(super) struct HostTable<'a> {
     hosts: BTreeMap<AnyCase<'a>, (&'a str, HostState)>,
+    /// What is known about failed hosts besides that they do not respond.
+    causes: BTreeMap<AnyCase<'a>, &'static str>,
 }
 
 impl<'a> HostTable<'a> {
     pub(super) fn of(facts: &'a ClusterFacts<'_>) -> Self {
-        let mut hosts = BTreeMap::new();
+        let (mut hosts, mut causes) = (BTreeMap::new(), BTreeMap::new());
         for entry in facts.state.agent_nodes() {
             let has_failed = entry.check(SERF_HEALTH).is_some_and(|check| check.status == HealthStatus::Critical);
             let state = if has_failed { HostState::Failed } else { HostState::Alive };
@@ -36,12 +39,17 @@ impl<'a> HostTable<'a> {
             let key = AnyCase(&member.name);
             let name = member.name.as_str();
             let is_marked = hosts.get(&key).is_some_and(|(_, state)| *state == HostState::Failed);
-            match member.status {
-                MemberStatus::Alive | MemberStatus::Failed if member.is_restarting() && !is_marked => {
+            let evidence = HostEvidence::of(member).trusting_gossip();
+            match evidence.judge() {
+                Verdict::Out(OutReason::Left) => hosts.remove(&key),
+                Verdict::Out(reason) => {
+                    causes.extend(reason.cause().map(|cause| (key, cause)));
+                    hosts.insert(key, (name, HostState::Failed))
+                }
+                Verdict::Unknown(UnknownReason::Restarting) if is_marked => None,
+                Verdict::Unknown(_) if matches!(evidence.phase, MemberPhase::Restarting(_)) => {
                     hosts.insert(key, (name, HostState::Restarting))
                 }
-                MemberStatus::Failed => hosts.insert(key, (name, HostState::Failed)),
-                MemberStatus::Left => hosts.remove(&key),
                 // A current catalog has the leader's view, by which DNS answers.
                 _ if facts.age.is_none() && hosts.contains_key(&key) => None,
                 _ => hosts.insert(key, (name, HostState::Alive)),
@@ -51,12 +59,17 @@ impl<'a> HostTable<'a> {
             hosts.insert(AnyCase(name), (name.as_str(), HostState::CutOff));
         }
         hosts.retain(|_, (name, _)| facts.may_read_node(name));
-        Self { hosts }
+        Self { hosts, causes }
     }
 
     /// The state of a node; `None` if it has no agent.
     pub(super) fn state(&self, node: &str) -> Option<HostState> {
         self.hosts.get(&AnyCase(node)).map(|(_, state)| *state)
+    }
+
+    /// Why a node has failed; empty if it just does not respond.
+    pub(super) fn cause(&self, node: &str) -> &'static str {
+        self.causes.get(&AnyCase(node)).copied().unwrap_or_default()
     }
 
     pub(super) fn names_in(&self, wanted: HostState) -> impl Iterator<Item = &'a str> {

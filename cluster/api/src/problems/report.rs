@@ -39,7 +39,7 @@ pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
         groups.entry(Notice, ProblemKind::RestartingHosts, "", "").nodes.insert(name);
     }
     for name in hosts.names_in(HostState::Failed) {
-        groups.entry(Critical, ProblemKind::FailedHosts, "", "").nodes.insert(name);
+        groups.entry(Critical, ProblemKind::FailedHosts, hosts.cause(name), hosts.cause(name)).nodes.insert(name);
     }
     for name in hosts.names_in(HostState::CutOff) {
         groups.entry(Warning, ProblemKind::CutOffHosts, "", "").nodes.insert(name);

@@ -1,6 +1,6 @@
 //! The leader, the quorum, and the problems of servers. Pure.
 
-use usher_gossip::membership::MemberStatus;
+use usher_gossip::membership::{Member, MemberPhase, MemberStatus};
 use usher_model::api::{
     ProblemKind,
     ProblemSeverity::{Critical, Warning},
@@ -58,7 +58,8 @@ fn quorum(voters: usize) -> usize {
 
 fn is_alive(facts: &ClusterFacts<'_>, peer: &RaftPeer) -> bool {
     let mut servers = facts.members.iter().filter(|member| member.is_server());
-    servers.any(|member| member.status == MemberStatus::Alive && peer.node_id == member.id())
+    let is_running = |member: &Member| member.status == MemberStatus::Alive && member.phase() != MemberPhase::Looping;
+    servers.any(|member| is_running(member) && peer.node_id == member.id())
 }
 
 fn describe_quorum(voters: usize, living: usize) -> String {

@@ -42,7 +42,7 @@ pub(super) fn examine<'a>(
         count(&mut report.instances, &instance.status);
         if let Some(fault) = InstanceFault::of(instance, hosts, &timeline, facts.now) {
             is_flapping |= matches!(fault, InstanceFault::Flapping(_));
-            add_instance(name, instance, &fault, &timeline, groups);
+            add_instance(name, instance, &fault, hosts, &timeline, groups);
         }
     }
     let healthy = counts.passing + counts.warning;
@@ -89,11 +89,15 @@ fn add_instance<'a>(
     service: &'a str,
     instance: &'a ServiceInstance,
     fault: &InstanceFault,
+    hosts: &HostTable<'_>,
     timeline: &ServiceTimeline,
     groups: &mut ProblemGroups<'a>,
 ) {
     let group = match fault {
-        InstanceFault::HostFailed => groups.entry(Critical, ProblemKind::FailedHosts, "", ""),
+        InstanceFault::HostFailed => {
+            let cause = hosts.cause(&instance.node.name);
+            groups.entry(Critical, ProblemKind::FailedHosts, cause, cause)
+        }
         InstanceFault::HostCutOff => groups.entry(Warning, ProblemKind::CutOffHosts, "", ""),
         InstanceFault::Maintenance(reason) => groups.entry(Notice, ProblemKind::Maintenance, reason, reason),
         InstanceFault::Flapping(record) => groups.entry(Warning, ProblemKind::Flapping, service, &record.cause),

@@ -43,10 +43,14 @@ pub(crate) async fn create(cx: RequestContext) -> Result<Reply, ApiError> {
         session.node = cx.source_node.as_str().into();
     }
     session.id = Uuid::new_v4();
+    let options = cx.datacenter()?.options();
+    if session.node == options.node_name {
+        session.boot.clone_from(&options.boot_id);
+    }
     let created = CreatedSession { id: session.id.to_string() };
     let own = session.node == cx.source_node;
     let change = SessionChange::Create(session);
-    let deadline = Instant::now() + cx.datacenter()?.options().rpc_hold;
+    let deadline = Instant::now() + options.rpc_hold;
     while let Err(refusal) = cx.datacenter()?.write(Command::Session(change.clone())).await?.outcome {
         // After its start an agent is in the catalog shortly before the leader adds its `serfHealth` check.
         if !own || refusal != Session::missing_check(SERF_HEALTH) || Instant::now() >= deadline {

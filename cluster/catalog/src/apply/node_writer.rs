@@ -10,7 +10,7 @@ use usher_model::{Check, FoldedName, HealthStatus, Node, Service, ServiceId, Ser
 use super::{node_coordinates, session};
 use crate::{
     entry::{HostAddress, NodeEntry},
-    registration::Registration,
+    registration::{Registration, StopNotice},
     state::CatalogState,
     watch::{ChangeSet, Topic},
 };
@@ -102,6 +102,14 @@ impl<'a> NodeWriter<'a> {
         self.rebuild = RebuildSet::All;
     }
 
+    /// Records the last word of the node's agent. It moves no index, so that a restart wakes nobody.
+    pub(super) fn put_stop(&mut self, stop: StopNotice) {
+        match stop {
+            StopNotice::Announced(grace) => self.state.announced_stops.insert(self.node.clone(), grace),
+            StopNotice::Returned => self.state.announced_stops.remove(&self.node),
+        };
+    }
+
     /// Removes a node with everything on it. Returns its create index.
     pub(super) fn remove_node(&mut self, name: &FoldedName) -> Option<u64> {
         let entry = self.state.nodes.remove(name)?;
@@ -117,6 +125,7 @@ impl<'a> NodeWriter<'a> {
         let ancestors = self.state.node_ancestors.remove(name);
         ancestors.into_iter().for_each(|name| self.changes.add(Topic::NodesBelow(name)));
         node_coordinates::remove_coordinates(self.state, self.index, name, self.changes);
+        self.state.announced_stops.remove(name);
         self.state.node_tombstones.insert(name.clone(), self.index);
         self.touch_node_list();
         self.changes.add(Topic::Node(name.clone()));

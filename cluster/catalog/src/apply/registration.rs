@@ -20,6 +20,7 @@ pub(crate) fn register(
     let action = validate_registration(state, &registration)?;
     let service = registration.service.take();
     let checks = std::mem::take(&mut registration.checks);
+    let stop = registration.stop;
     let mut writer = NodeWriter::new(state, index, changes, registration.node.folded());
     writer.keeps_sessions = registration.keeps_sessions;
     match action {
@@ -29,6 +30,9 @@ pub(crate) fn register(
             let create_index = writer.remove_node(&from);
             writer.put_node(registration, create_index);
         }
+    }
+    if let Some(stop) = stop {
+        writer.put_stop(stop);
     }
     if let Some(service) = service {
         writer.put_service(service);

@@ -81,6 +81,9 @@ impl Authorizer {
         if !entry.is_some_and(is_unchanged) && !has_only_owned_texts(registration) {
             self.authorize_node_change(node, &registration.node_id, state)?;
         }
+        if registration.stop.is_some() {
+            self.require_node_write(node)?;
+        }
         if let Some(service) = service {
             self.require_service_write(&service.name)?;
             let id = &service.effective_id();

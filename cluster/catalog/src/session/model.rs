@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
-use usher_model::{CheckId, NodeName};
+use usher_model::{CheckId, NodeName, SERF_HEALTH};
 use uuid::Uuid;
 
 use crate::outcome::CommandRefusal;
@@ -27,6 +27,9 @@ pub struct Session {
     pub node_checks: Vec<CheckId>,
     /// Ids of the service checks it depends on.
     pub service_checks: Vec<CheckId>,
+    /// The boot of its host in which it was created; empty if that is unknown. The leader ends it after another boot.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub boot: String,
     pub create_index: u64,
     /// The Raft index that last changed it.
     pub modify_index: u64,
@@ -35,6 +38,13 @@ pub struct Session {
 impl Session {
     /// Maximum lock delay (Consul's); longer ones are shortened to it.
     pub const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
+    /// The generation of commands that has [`Session::boot`]. Its leaders also stop a session's TTL during a restart.
+    pub const BOOTS_SINCE: u32 = 7;
+
+    /// Whether it ends with its host.
+    pub fn depends_on_host(&self) -> bool {
+        self.check_ids().any(|id| id == SERF_HEALTH)
+    }
 
     /// Ids of all checks it depends on.
     pub(crate) fn check_ids(&self) -> impl Iterator<Item = &CheckId> {

@@ -15,7 +15,7 @@ mod error;
 mod piece;
 mod staging;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use usher_model::{Check, FoldedName, Node, NodeName, Service};
@@ -68,6 +68,11 @@ pub enum SnapshotRecord {
     GoneNode {
         name: FoldedName,
         index: u64,
+    },
+    /// The restart grace of a node whose agent has announced its stop.
+    AnnouncedStop {
+        node: FoldedName,
+        grace: Duration,
     },
     /// A service without instances, whose last one was removed.
     GoneService {
@@ -135,6 +140,7 @@ impl CatalogState {
             staged_restore,
             prepared_queries,
             coordinates,
+            announced_stops,
             acl,
             signing_keys,
             fail_open,
@@ -170,6 +176,9 @@ impl CatalogState {
             [SnapshotRecord::Restoring(staged.id())].into_iter().chain(pieces)
         });
         let coordinates = sorted_by_name(coordinates).into_iter().flat_map(|(_, entries)| entries.iter().cloned());
+        let stops = sorted_by_name(announced_stops)
+            .into_iter()
+            .map(|(node, grace)| SnapshotRecord::AnnouncedStop { node: node.clone(), grace: *grace });
         let last = SnapshotRecord::Indexes {
             lists: table_indexes.clone(),
             unknown_node: node_tombstones.floor(),
@@ -182,6 +191,7 @@ impl CatalogState {
             .into_iter()
             .flat_map(|(_, entry)| node_records(entry))
             .chain(service_indexes)
+            .chain(stops)
             .chain(gone_nodes)
             .chain(gone_services)
             .chain((autopilot.modify_index > 0).then(|| SnapshotRecord::Autopilot(autopilot.clone())))
@@ -226,6 +236,10 @@ impl StateBuilder {
                 refuse_second(known.is_some(), &format!("indexes of service {name:?}"))?;
             }
             SnapshotRecord::GoneNode { name, index } => state.node_tombstones.insert(name, index),
+            SnapshotRecord::AnnouncedStop { node, grace } => {
+                let what = format!("the stop of node {node:?}");
+                refuse_second(state.announced_stops.insert(node, grace).is_some(), &what)?;
+            }
             SnapshotRecord::GoneService { name, index } => state.service_tombstones.insert(name, index),
             SnapshotRecord::Autopilot(autopilot) => {
                 refuse_second(state.autopilot.modify_index > 0, "the settings of autopilot")?;
@@ -304,6 +318,7 @@ impl SnapshotRecord {
             Self::Check(_) => "Check",
             Self::ServiceIndexes { .. } => "ServiceIndexes",
             Self::GoneNode { .. } => "GoneNode",
+            Self::AnnouncedStop { .. } => "AnnouncedStop",
             Self::GoneService { .. } => "GoneService",
             Self::Autopilot(_) => "Autopilot",
             Self::Key(_) => "Key",

@@ -53,8 +53,13 @@ pub const RECONNECT_TIMEOUT: &str = "rc_tm";
 /// Tag with the id of the cluster to which a member belongs.
 pub const CLUSTER_TAG: &str = "cluster";
 
-/// Tag of a member that has announced its stop, with its restart grace. It is published as `0s` once that is over.
+/// Tag of a member that has announced its stop, with its restart grace. It is `0s` if there is none, and is published so
+/// once the grace is over.
 pub(crate) const STOPPING: &str = "stopping";
+/// Tag of a process until it has come up, with its restart grace.
+pub const STARTING_TAG: &str = "starting";
+/// The value with which that tag is published for [`MemberPhase::Looping`].
+pub(crate) const LOOPING: &str = "looping";
 /// Longest restart grace that counts.
 pub const MAX_RESTART_GRACE: Duration = Duration::from_secs(30 * 60);
 
@@ -108,19 +113,21 @@ impl MemberInfo {
         self.tags.get("role").is_some_and(|role| role == "consul")
     }
 
-    /// Whether it has announced that it stops without leaving.
-    pub fn has_announced_stop(&self) -> bool {
-        self.tags.contains_key(STOPPING)
+    /// The phase of its agent, by its latest record.
+    pub fn phase(&self) -> MemberPhase {
+        match (self.tags.get(STARTING_TAG), self.grace_in(STOPPING)) {
+            (Some(LOOPING), _) => MemberPhase::Looping,
+            (_, Some(Duration::ZERO)) => MemberPhase::Stopped,
+            (_, Some(grace)) => MemberPhase::Restarting(grace),
+            (Some(_), None) => MemberPhase::Starting,
+            (None, None) => MemberPhase::Up,
+        }
     }
 
-    /// Whether it has announced its stop, and may still return within its restart grace.
-    pub fn is_restarting(&self) -> bool {
-        self.restart_grace().is_some()
-    }
-
-    pub(crate) fn restart_grace(&self) -> Option<Duration> {
-        let nanos = duration::parse(self.tags.get(STOPPING)?).ok().filter(|nanos| *nanos > 0)?;
-        Some(duration::from_nanos(nanos).min(MAX_RESTART_GRACE))
+    /// The grace in a tag, if the member has that. Any other text grants none.
+    pub(crate) fn grace_in(&self, tag: &str) -> Option<Duration> {
+        let nanos = duration::parse(self.tags.get(tag)?).unwrap_or_default();
+        Some(duration::from_nanos(nanos.max(0)).min(MAX_RESTART_GRACE))
     }
 
     /// Whether it reports that nobody reaches it at its advertised address.
@@ -138,6 +145,21 @@ impl MemberInfo {
         let port = port.parse().ok().filter(|port| *port != 0)?;
         Some(SocketAddr::new(self.address, port))
     }
+}
+
+/// The phase of a member's agent. It is that agent's own word, and stays valid after the process has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberPhase {
+    /// It has started, and has not reported on its host yet.
+    Starting,
+    /// It reports on its host.
+    Up,
+    /// It has announced its stop, and may still return within this restart grace.
+    Restarting(Duration),
+    /// It has stopped without a grace, as its host shuts down, or has not returned within its grace.
+    Stopped,
+    /// It has started again and again for its whole grace, and has not come up.
+    Looping,
 }
 
 /// Serf's member statuses. The numbers are those of Consul's HTTP API.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::for_each_seed;
 use crate::{
-    membership::{MemberStatus, STOPPING},
+    membership::{MemberPhase, MemberStatus, STOPPING},
     simulation::pool::{SimulatedPool, name},
 };
 
@@ -21,8 +21,8 @@ fn a_stopped_member_is_restarting_until_its_grace_is_over() {
         pool.kill(1);
         pool.until("it has failed", |pool| pool.all_see(&name(1), Some(MemberStatus::Failed)));
         pool.run_for(19 * SECOND);
-        assert!(pool.members(0)[1].is_restarting());
+        assert_eq!(pool.members(0)[1].phase(), MemberPhase::Restarting(20 * SECOND));
         pool.run_for(2 * SECOND);
-        assert!(pool.members(0)[1].has_announced_stop() && !pool.members(0)[1].is_restarting());
+        assert_eq!(pool.members(0)[1].phase(), MemberPhase::Stopped);
     });
 }

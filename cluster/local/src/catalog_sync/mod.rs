@@ -25,6 +25,7 @@ use std::{collections::BTreeSet, fmt::Display, sync::Arc};
 use arc_swap::ArcSwap;
 use futures_util::{StreamExt, stream};
 use tokio::sync::{MutexGuard, Notify};
+use tokio_util::sync::CancellationToken;
 use usher_catalog::{
     Catalog,
     acl::Secret,
@@ -90,6 +91,8 @@ pub(crate) struct CatalogSync {
     full_sync_requested: Notify,
     /// The error of the last change that could not be sent, until one can.
     unsent_reason: parking_lot::Mutex<Option<String>>,
+    /// Cancelled by the first full sync that succeeds.
+    pub(crate) first_sync: CancellationToken,
     conditions: ConditionRegistry,
 }
 
@@ -123,6 +126,7 @@ impl CatalogSync {
             writes: OwnWrites::default(),
             full_sync_requested: Notify::new(),
             unsent_reason: parking_lot::Mutex::default(),
+            first_sync: CancellationToken::new(),
             conditions: options.conditions,
         }
     }
@@ -198,6 +202,7 @@ impl CatalogSync {
         self.conditions.retain(ConditionKind::SyncRefused, |subject| differing.contains(subject));
         self.push_targets(targets, SyncMode::AntiEntropy).await?;
         *self.unsent_reason.lock() = None;
+        self.first_sync.cancel();
         Ok(())
     }
 

@@ -5,12 +5,13 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use usher_catalog::knowledge::{CatalogStaleness, HostKnowledge};
+use usher_model::Service;
 use usher_platform::backoff::Backoff;
 
-use super::LeaderContact;
+use super::{LeaderContact, unreported::ReportedNode};
 use crate::{
     agent::Inner,
-    outage::tags::CUT_OFF,
+    liveness::record::CUT_OFF,
     role::ClientRole,
     subscription::{CopyFile, server_selector::ServerSelector as _},
 };
@@ -29,7 +30,7 @@ const ANNOUNCE_AFTER: Duration = Duration::from_secs(5);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Pauses between writes of a copy that has changed. A new agent learns most of its names at first.
 const SAVE_PAUSES: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(300));
-/// The longest of these pauses while the file lacks a service that the agent returns.
+/// The longest of these pauses while the file lacks a service that the agent returns, or a change of its own ones.
 const MAX_PAUSE_WHILE_LACKING: Duration = Duration::from_secs(30);
 
 /// Follows a client agent's contact with the servers.
@@ -151,18 +152,30 @@ impl ClientContact {
         }
     }
 
-    pub(super) async fn save_if_due(&mut self) {
+    /// This agent's services as the catalog had them when the file was written.
+    pub(super) fn reported_before_start(&self) -> &[Arc<Service>] {
+        #[cfg(feature = "simulation")]
+        if usher_platform::simulation::Bug::RestartsForgetChanges.is_reintroduced() {
+            return &[];
+        }
+        self.file.as_ref().map_or(&[], CopyFile::own_services)
+    }
+
+    pub(super) async fn save_if_due(&mut self, agent: &Inner) {
         let Some(file) = self.file.as_ref().filter(|file| file.has_news()) else { return };
         let now = Instant::now();
-        if now >= self.next_save || now >= self.last_save + MAX_PAUSE_WHILE_LACKING && file.lacks_a_service() {
+        let is_lacking = || {
+            file.lacks_a_service() || ReportedNode::of(agent).services().is_some_and(|own| own != file.own_services())
+        };
+        if now >= self.next_save || now >= self.last_save + MAX_PAUSE_WHILE_LACKING && is_lacking() {
             (self.last_save, self.next_save) = (now, now + self.save_pauses.next_pause());
-            self.save().await;
+            self.save(agent).await;
         }
     }
 
-    pub(super) async fn save(&mut self) {
+    pub(super) async fn save(&mut self, agent: &Inner) {
         if let Some(file) = &mut self.file {
-            file.save().await;
+            file.save(ReportedNode::of(agent).services()).await;
         }
     }
 }

@@ -3,13 +3,14 @@
 //! ```text
 //!   client_contact | server_contact: the age of the copy ─┐
 //!   local registrations and check results ────────────────┼─► CatalogStaleness ─► Catalog::known ─► DNS, forwards, page
-//!   gossip ─► dead_hosts, the changes that hosts list ────┘
+//!   gossip ─► dead_hosts, host_records ───────────────────┘
 //!
-//!   local registrations × the copy ─► unreported ─► gossip
+//!   local registrations × the copy ─► unreported ─► gossip, and the end of the phase `Starting`
 //! ```
 
 mod client_contact;
 mod dead_hosts;
+mod host_records;
 mod server_contact;
 mod unreported;
 
@@ -17,19 +18,22 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::Instant};
 use usher_catalog::{
-    Catalog, NodeEntry, SubscriptionKey,
+    Catalog, NodeEntry,
     knowledge::{CatalogStaleness, HostKnowledge, network_of},
     unreported::UnreportedChanges,
 };
-use usher_gossip::membership::{Member, MemberList, MemberStatus};
+use usher_gossip::membership::{MemberList, MemberStatus, STARTING_TAG};
 use usher_local::LocalState;
-use usher_model::NodeName;
+use usher_model::{NodeName, Service};
 use usher_platform::ticks::sleep_to_tick;
 use usher_raft::Leadership;
 
-use self::{client_contact::ClientContact, server_contact::ServerContact};
+use self::{
+    client_contact::ClientContact, dead_hosts::DeadHosts, host_records::HostRecords, server_contact::ServerContact,
+    unreported::ReportedNode,
+};
 use super::Inner;
-use crate::{outage::tags, role::AgentRole};
+use crate::{liveness::record, role::AgentRole};
 
 /// Interval between looks while all is well, and otherwise or just after the start.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -40,8 +44,10 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 const AFTERMATH: Duration = Duration::from_secs(10);
 /// A shorter time without a leader is an election, and has no aftermath.
 const MIN_OUTAGE: Duration = Duration::from_secs(2);
-/// Duration of an outage after which the agent lists its unreported changes in gossip.
-const ANNOUNCE_CHANGES_AFTER: Duration = Duration::from_secs(5);
+/// Time after joining in which an agent tries to report to a live server, before it counts as up without that.
+const REPORT_TIME: Duration = Duration::from_secs(10);
+/// Output of `serfHealth` for a host that this agent finds to be out.
+const DEAD_OUTPUT: &str = "Agent not live or unreachable from this agent";
 /// Seconds since the copy of the catalog was last known to be current; 0 while it is.
 const AGE_GAUGE: &str = "usher.catalog.stale_seconds";
 
@@ -75,6 +81,7 @@ struct StalePeriod {
     last_seen: Instant,
     /// Nodes of the copy that may have been healthy at first.
     healthy_nodes: BTreeSet<NodeName>,
+    records: HostRecords,
 }
 
 struct FreshnessTracker<'a> {
@@ -82,6 +89,9 @@ struct FreshnessTracker<'a> {
     outage: Option<StalePeriod>,
     /// The agent's registrations, and its node with them.
     own_node: Option<(Arc<LocalState>, Arc<NodeEntry>)>,
+    /// When the agent first saw another live member.
+    joined: Option<Instant>,
+    is_up: bool,
 }
 
 /// Runs until the agent stops. `members` are those of its cluster.
@@ -93,11 +103,11 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
         }
     };
     let ((stale_sender, is_stale), (dead_sender, mut dead_nodes)) =
-        (watch::channel(false), watch::channel(BTreeSet::new()));
+        (watch::channel(false), watch::channel(DeadHosts::new()));
     let finding = dead_hosts::run(&agent, members.clone(), is_stale, dead_sender);
     let tracking = async {
         let started = Instant::now();
-        let mut tracker = FreshnessTracker { agent: &agent, outage: None, own_node: None };
+        let mut tracker = FreshnessTracker { agent: &agent, outage: None, own_node: None, joined: None, is_up: false };
         loop {
             let current = members.borrow_and_update().clone();
             let local = agent.local.state();
@@ -107,12 +117,17 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             };
             let dead = dead_nodes.borrow_and_update().clone();
             agent.node.catalog.set_staleness(tracker.staleness(contact, &current, &local, dead));
-            tracker.announce_changes(contact, &local);
+            let reported = match &source {
+                ContactSource::Client(client) => client.reported_before_start(),
+                ContactSource::Server(_) => &[],
+            };
+            tracker.announce_changes(contact, &local, reported);
+            tracker.come_up(contact, &current);
             metrics::gauge!(AGE_GAUGE).set(contact.age.unwrap_or_default().as_secs() as f64);
             let has_outage = tracker.outage.is_some();
             stale_sender.send_if_modified(|is_stale| std::mem::replace(is_stale, has_outage) != has_outage);
             match &mut source {
-                ContactSource::Client(client) => client.save_if_due().await,
+                ContactSource::Client(client) => client.save_if_due(&agent).await,
                 ContactSource::Server(server) => server.save_if_due().await,
             }
             let looked = Instant::now();
@@ -122,6 +137,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
                 () = sleep_to_tick(pause) => {}
                 Ok(()) = members.changed() => {}
                 Ok(()) = dead_nodes.changed() => {}
+                () = agent.local.wait_for_first_sync(), if !tracker.is_up => {}
                 _ = agent.local.wait_for_change(&local), if has_outage => {}
                 () = agent.node.catalog.wait_for_index(next_index), if contact.age.is_some() => {}
             }
@@ -130,7 +146,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
     };
     agent.node.stop.run_until_cancelled(async { tokio::join!(finding, tracking) }).await;
     match &mut source {
-        ContactSource::Client(client) => client.save().await,
+        ContactSource::Client(client) => client.save(&agent).await,
         ContactSource::Server(server) => server.save().await,
     }
 }
@@ -154,51 +170,65 @@ impl FreshnessTracker<'_> {
         contact: LeaderContact,
         members: &MemberList,
         local: &Arc<LocalState>,
-        dead_nodes: BTreeSet<NodeName>,
+        dead_nodes: DeadHosts,
     ) -> Option<CatalogStaleness> {
         self.follow_outage(contact, Instant::now());
-        let mut knowledge = HostKnowledge { is_held_back: tags::is_held_back(members), ..HostKnowledge::default() };
+        let mut knowledge = HostKnowledge { is_held_back: record::is_held_back(members), ..HostKnowledge::default() };
         if self.outage.is_none() && !knowledge.is_held_back {
             return None;
         }
-        if let Some(outage) = &self.outage {
-            let alive = members.iter().filter(|it| it.status == MemberStatus::Alive).map(|it| it.node_name());
-            knowledge.living_nodes = alive.filter(|name| outage.healthy_nodes.contains(name)).collect();
+        if let Some(StalePeriod { healthy_nodes, records, .. }) = &mut self.outage {
+            records.observe(members);
+            knowledge.living_nodes = records.living.intersection(healthy_nodes).cloned().collect();
             knowledge.networks = members.iter().map(|member| network_of(member.address)).collect();
-            (knowledge.dead_nodes, knowledge.is_cut_off) = (dead_nodes, contact.is_cut_off);
-            knowledge.own_node = Some(self.own_node(local));
+            let outputs = dead_nodes.into_iter().map(|(name, reason)| (name, reason.output(DEAD_OUTPUT)));
+            (knowledge.dead_nodes, knowledge.is_cut_off) = (outputs.collect(), contact.is_cut_off);
             knowledge.is_old_file = contact.is_old_file;
             // A current copy has these changes from the leader.
             if contact.age.is_some() {
-                let listed = |member: &Member| Some((member.node_name(), tags::unreported_changes(member)?));
-                knowledge.unreported = members.iter().filter_map(listed).collect();
+                (knowledge.unreported, knowledge.locations) = (records.unreported.clone(), records.locations.clone());
+                knowledge.has_closed_catalog = self.agent.node.has_closed_catalog();
             }
+            knowledge.own_node = Some(self.own_node(local));
         }
         #[cfg(feature = "simulation")]
         if usher_platform::simulation::Bug::OldCopyIsTrusted.is_reintroduced() {
-            (knowledge.dead_nodes, knowledge.own_node) = (BTreeSet::new(), None);
+            knowledge.own_node = None;
+            knowledge.dead_nodes.clear();
             knowledge.unreported.clear();
         }
         Some(CatalogStaleness { age: contact.age, is_outdated: contact.is_outdated, knowledge: Arc::new(knowledge) })
     }
 
-    /// Lists in gossip what this agent cannot report, once its outage has lasted.
-    fn announce_changes(&mut self, contact: LeaderContact, local: &Arc<LocalState>) {
-        let has_lasted = self.outage.as_ref().is_some_and(|outage| outage.began.elapsed() >= ANNOUNCE_CHANGES_AFTER);
+    /// Lists in gossip what this agent cannot report. `reported` are its services in the catalog before the start.
+    fn announce_changes(&mut self, contact: LeaderContact, local: &Arc<LocalState>, reported: &[Arc<Service>]) {
         let mut changes = UnreportedChanges::default();
-        if has_lasted && contact.age.is_some() {
-            let own = self.own_node(local);
-            let state = self.agent.node.catalog.state();
-            let name = &own.node.name;
-            let copied = state.node_entry(name).found().map(AsRef::as_ref);
-            let index = match self.agent.role {
-                AgentRole::Server(_) => state.applied_index(),
-                AgentRole::Client(_) => state.subscription_index(&SubscriptionKey::node(name)).unwrap_or(0),
-            };
-            changes = unreported::find_changes(&own, copied, &self.agent.local.services_written_after(index));
+        if contact.age.is_some() {
+            let ReportedNode { copied, mut written } = ReportedNode::of(self.agent);
+            if copied.is_none() {
+                written.extend_from_slice(reported);
+            }
+            changes = unreported::find_changes(&self.own_node(local), copied.as_deref(), &written);
         }
-        self.agent.lan.set_tag(tags::UNREPORTED, changes.unusable.into_tag());
-        self.agent.lan.set_tag(tags::RETAGGED, changes.retagged.into_tag());
+        self.agent.lan.set_tag(record::UNREPORTED, changes.unusable.into_tag());
+        self.agent.lan.set_tag(record::RETAGGED, changes.retagged.into_tag());
+    }
+
+    /// Ends the phase `Starting` once the agent has reported on its host: to the leader, or without servers in gossip.
+    fn come_up(&mut self, contact: LeaderContact, members: &MemberList) {
+        if self.is_up {
+            return;
+        }
+        let own_name = &self.agent.node.options.node_name;
+        let mut others =
+            members.iter().filter(|it| it.status == MemberStatus::Alive && it.name != *own_name).peekable();
+        let joined = others.peek().map(|_| *self.joined.get_or_insert_with(Instant::now));
+        let has_listed = contact.age.is_some() && !others.any(|member| member.is_server());
+        self.is_up =
+            self.agent.local.has_synced() || joined.is_some_and(|it| has_listed || it.elapsed() >= REPORT_TIME);
+        if self.is_up {
+            self.agent.lan.set_tag(STARTING_TAG, None);
+        }
     }
 
     fn follow_outage(&mut self, contact: LeaderContact, now: Instant) {
@@ -214,6 +244,7 @@ impl FreshnessTracker<'_> {
             began: now,
             last_seen: now,
             healthy_nodes: BTreeSet::new(),
+            records: HostRecords::default(),
         });
         outage.last_seen = now;
         // After a start the copy comes later than the outage.

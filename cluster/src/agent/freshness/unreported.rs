@@ -1,15 +1,42 @@
-//! Compares this host's registrations with its copy of the catalog, for the gossip tags that list the differences. Pure.
+//! Compares this host's registrations with its copy of the catalog, for the gossip tags that list the differences.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use usher_catalog::{
-    NodeEntry,
+    NodeEntry, SubscriptionKey,
     unreported::{InstanceSet, UnreportedChanges},
 };
 use usher_model::{CONSUL_SERVICE, Check, HealthStatus, Service, UNREPORTED_PREFIX};
 
+use crate::{agent::Inner, role::AgentRole};
+
 /// Instances that both tags list together. With them a member's record still fits into a datagram.
 const MAX_LISTED: usize = 64;
+
+/// What the catalog has of this agent's node.
+pub(super) struct ReportedNode {
+    /// The entry in the copy.
+    pub(super) copied: Option<Arc<NodeEntry>>,
+    /// The services that the catalog has accepted since.
+    pub(super) written: Vec<Arc<Service>>,
+}
+
+impl ReportedNode {
+    pub(super) fn of(agent: &Inner) -> Self {
+        let state = agent.node.catalog.state();
+        let name = &agent.node.options.node_name;
+        let index = match agent.role {
+            AgentRole::Server(_) => state.applied_index(),
+            AgentRole::Client(_) => state.subscription_index(&SubscriptionKey::node(name)).unwrap_or(0),
+        };
+        Self { copied: state.node_entry(name).found().cloned(), written: agent.local.services_written_after(index) }
+    }
+
+    /// All its services; `None` if the copy lacks the node.
+    pub(super) fn services(self) -> Option<Vec<Arc<Service>>> {
+        Some(self.copied?.services.iter().cloned().chain(self.written).collect())
+    }
+}
 
 /// The instances that others may return wrongly. `copied` is the catalog's entry of the `own` node, as far as it is known.
 /// `written` are the services that the catalog has accepted since.

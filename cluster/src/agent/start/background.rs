@@ -21,8 +21,8 @@ use crate::{
         pool_join::PoolJoin,
         revisions, self_check,
     },
+    deposed_leader,
     leader::{self, LeaderContext, reconcile::LocalServer},
-    outage::takeover,
     role::{AgentRole, ServerRole},
     server_member::ServerMember,
 };
@@ -82,7 +82,7 @@ impl Inner {
         let state = (self.node.members.clone(), consensus.clone());
         self.node.spawn(restarting("live-servers", state, |(lan, consensus)| track_live_servers(lan, consensus)));
         let state = (consensus.clone(), self.lan.clone());
-        self.node.spawn(restarting("takeovers", state, |(raft, lan)| takeover::announce_takeovers(raft, lan)));
+        self.node.spawn(restarting("takeovers", state, |(raft, lan)| deposed_leader::announce_takeovers(raft, lan)));
         if options.bootstrap_expect > 0 && consensus.is_pristine() {
             let join_targets = self.join_targets();
             let bootstrap = Bootstrap {

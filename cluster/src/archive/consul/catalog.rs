@@ -130,6 +130,7 @@ pub(super) fn session(fields: &RecordFields<'_>) -> Result<Session, String> {
         ttl,
         node_checks,
         service_checks: fields.objects("ServiceChecks").map(|check| check.text("ID").into()).collect(),
+        boot: String::new(),
         create_index: fields.number("CreateIndex"),
         modify_index: fields.number("ModifyIndex"),
     })

@@ -1,4 +1,4 @@
-//! Agents that stop and start again: their instances stay in DNS, and their locks are kept.
+//! Agents that stop and start again: a restart keeps instances and locks, a shutdown and a reboot do not.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -68,8 +68,23 @@ fn the_locks_of_a_killed_agent_end_after_its_instances() {
     take_lock(&cluster["c1"]);
     cluster["c1"].kill();
     wait_for_reply(&cluster["s1"], WEB, (NXDomain, 0), "");
-    cluster["s1"].wait_for_output("member has not returned, ending its session");
+    cluster["s1"].wait_for_output("member is gone or has rebooted, ending its session");
     assert_eq!(holder(&cluster["s1"], "c1"), Value::Null);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn announced_stops_outlast_a_restart_of_all_servers() {
+    let settings = json!({"leave_on_terminate": false, "restart_grace": "30s"});
+    let mut cluster = with_web(TestCluster::loopback().with(settings).servers(1).clients(4));
+    for name in ["c1", "c2", "c3", "c4"] {
+        cluster[name].stop(Signal::TERM);
+        cluster["s1"].wait_for_output(&format!("member is restarting: member={name}"));
+    }
+    cluster["s1"].stop(Signal::TERM);
+    ["s1", "c1"].iter().for_each(|name| cluster[*name].start());
+    wait_for_reply(&cluster["s1"], WEB, (NoError, 1), "");
+    assert!(!cluster["s1"].log().contains("holds back"));
 }
 
 #[test]
@@ -79,7 +94,7 @@ fn hosts_that_are_shut_down_cause_no_hold_back() {
     let mut cluster = with_web(TestCluster::loopback().with(settings).servers(1).clients(4));
     ["c1", "c2", "c3"].iter().for_each(|name| _ = cluster[*name].stop(Signal::TERM));
     wait_for_reply(&cluster["s1"], WEB, (NoError, 1), "");
-    assert!(!cluster["s1"].log().contains("fallen silent at once"));
+    assert!(!cluster["s1"].log().contains("holds back"));
 }
 
 #[test]

@@ -225,6 +225,7 @@ fn a_tag_that_moves_is_on_one_instance_and_stale_reads_agree() {
     register(&cluster["c1"], "primary");
     register(&cluster["c2"], "replica");
     cluster.hosts().iter().for_each(|host| wait_for_reply(host, "db.service.consul A", (NoError, 2), ""));
+    wait_for_saved_copy(&cluster["c1"], &["primary"]);
     cluster["s1"].kill();
     register(&cluster["c1"], "replica");
     register(&cluster["c2"], "primary");
@@ -235,6 +236,19 @@ fn a_tag_that_moves_is_on_one_instance_and_stale_reads_agree() {
     }
     let listed = cluster["c2"].json("/v1/health/service/db?stale&tag=primary");
     assert_eq!(listed.as_array().unwrap().iter().map(|it| &it["Node"]["Node"]).collect::<Vec<_>>(), ["c2"]);
+
+    // The new process lists the change, too. It has done so when it has dropped the tag `starting`.
+    cluster["c1"].kill();
+    cluster["c1"].change_settings(json!({"advertise_reconnect_timeout": "99h"}));
+    cluster["c1"].start();
+    eventually("c1 has come up", || {
+        let members = cluster["c3"].try_json("/v1/agent/members")?;
+        let tags = &members.as_array().unwrap().iter().find(|member| member["Name"] == "c1").unwrap()["Tags"];
+        if tags["rc_tm"].is_string() && tags["starting"].is_null() { Ok(tags.clone()) } else { Err(tags.to_string()) }
+    })["retagged"]
+        .as_str()
+        .expect("it lists its instance");
+    wait_for_reply(&cluster["c3"], PRIMARY, (ServFail, 0), "");
 }
 
 #[test]

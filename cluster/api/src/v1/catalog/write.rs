@@ -157,6 +157,7 @@ fn decode_registration(bytes: &[u8]) -> Result<(Registration, Option<String>), B
         service: fields.object("Service")?.map(decode_service).transpose()?,
         checks,
         keeps_sessions: false,
+        stop: None,
     };
     fields.ignore(&["WriteRequest", "Locality"]);
     fields.finish()?;

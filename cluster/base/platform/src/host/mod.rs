@@ -33,6 +33,13 @@ pub fn kernel_report(name: &str) -> io::Result<PathBuf> {
     if IS_LINUX { Ok(PathBuf::from("/proc").join(name)) } else { Err(unavailable("this report of the kernel")) }
 }
 
+/// A short text that differs after each boot of the host. Only Linux has one; it is empty elsewhere.
+pub fn boot_id() -> String {
+    // Without it a reboot counts as a restart of the agent.
+    let uuid = kernel_report("sys/kernel/random/boot_id").and_then(std::fs::read_to_string).unwrap_or_default();
+    uuid.chars().take_while(char::is_ascii_hexdigit).collect()
+}
+
 /// Keeps all freed memory within reach of [`release_free_memory`]. Must be called before other threads allocate.
 ///
 /// glibc shortens the heap of a thread only if its free end exceeds a threshold, whatever `malloc_trim` asks for. Unless
@@ -64,6 +71,7 @@ mod tests {
     #[test]
     fn the_process_knows_its_host_and_its_usage() {
         assert!(!name().is_empty() && !kernel_version().is_empty());
+        assert_eq!(boot_id().len(), if IS_LINUX { 8 } else { 0 });
         let usage = process_usage();
         assert!(usage.processor_time.is_some() && usage.open_files.is_some(), "{usage:?}");
         assert_eq!(user_id("no such user"), None);

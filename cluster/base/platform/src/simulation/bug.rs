@@ -87,6 +87,14 @@ bugs! {
     OldCopyIsTrusted,
     /// An agent stops without announcing it.
     UnannouncedStops,
+    /// Each start of an agent gives it a new restart grace.
+    StartsRenewTheGrace,
+    /// Each start of an agent gives the results of its checks their full time.
+    StartsRenewResults,
+    /// A session outlasts the reboot of its host.
+    SessionsOutlastBoots,
+    /// An agent forgets at a restart what it has changed without a server.
+    RestartsForgetChanges,
     /// A refused connection proves that an agent is gone.
     RefusalsAreBelieved,
     /// An agent whose address is away takes any other one of its host at once, and stays there.

@@ -1,4 +1,4 @@
-//! A roll call: probes of a sample of hosts, and of those that gossip has as failed.
+//! A roll call: probes of a sample of hosts, and of those that seem to be out.
 //!
 //! Gossip reports deaths one by one, and the first of a thousand looks like any other. A sample tells at once whether the
 //! rest responds: in a healthy network that takes one round trip.
@@ -29,7 +29,7 @@ pub(crate) struct RollCall {
 }
 
 impl RollCall {
-    /// Probes `sample_size` of `hosts` and the first of `doubted`, until all have a result or that `is_enough`.
+    /// Probes `sample_size` of `hosts` and a sample of `doubted`, until all have a result or that `is_enough`.
     pub(crate) async fn hold(
         gossip: &Gossip,
         hosts: &[Member],
@@ -44,7 +44,7 @@ impl RollCall {
             called.insert(&host.name, (host, true, false));
         }
         let mut roll_call = Self { asked: called.len(), silent: called.len(), doubted: BTreeMap::new() };
-        for member in doubted.iter().take(MAX_DOUBTED) {
+        for member in doubted.sample(&mut rand::rng(), MAX_DOUBTED) {
             called.entry(&member.name).or_insert((member, false, false)).2 = true;
         }
         let mut probes = FuturesUnordered::new();
@@ -64,7 +64,7 @@ impl RollCall {
             };
             let Some((member, is_sampled, is_doubted, result)) = next else { return roll_call };
             roll_call.silent -=
-                usize::from(is_sampled && matches!(result, ProbeResult::Answered | ProbeResult::Replaced));
+                usize::from(is_sampled && !matches!(result, ProbeResult::Refused | ProbeResult::Silent));
             if is_doubted {
                 roll_call.doubted.insert(member.name.clone(), result);
             }

@@ -4,15 +4,23 @@
 use std::{net::SocketAddr, time::Duration};
 
 use tokio::time::{Instant, sleep};
-use usher_gossip::Gossip;
+use usher_gossip::{Gossip, membership::MemberList};
 use usher_raft::Consensus;
 
-use super::tags::DEPOSED;
+use crate::liveness::record::has_tag;
 
+/// Tag of a new leader, with the server address of the former one while that is silent.
+const DEPOSED: &str = "deposed";
 /// Time in which a former leader that is running responds to the new one, and the interval of further checks.
 const RESPONSE_TIME: Duration = Duration::from_millis(250);
 /// Longest announcement. Gossip lists a dead server as failed by then.
 const MAX_ANNOUNCEMENT: Duration = Duration::from_secs(30);
+
+/// Whether a new leader says that it has replaced the server with this address.
+pub(crate) fn is_deposed(members: &MemberList, server: SocketAddr) -> bool {
+    let mut announcers = members.servers().iter().filter(|member| has_tag(member, DEPOSED));
+    announcers.any(|member| member.tags.get(DEPOSED).and_then(|address| address.parse().ok()) == Some(server))
+}
 
 /// Runs on every server, until it is dropped.
 pub(crate) async fn announce_takeovers(consensus: Consensus, gossip: Gossip) {

@@ -1,0 +1,75 @@
+//! What the records of other hosts have said during an outage. A record stays valid after its author has died, and a
+//! new process replaces it only once it has come up. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use usher_catalog::{knowledge::AgentLocation, unreported::UnreportedChanges};
+use usher_gossip::membership::{MemberList, STARTING_TAG};
+use usher_model::NodeName;
+
+use crate::liveness::{HostEvidence, UnknownReason, Verdict, record};
+
+#[derive(Debug, Default)]
+pub(super) struct HostRecords {
+    /// The hosts whose last verdict was "in".
+    pub(super) living: BTreeSet<NodeName>,
+    /// The changes of the hosts that list any.
+    pub(super) unreported: BTreeMap<NodeName, UnreportedChanges>,
+    /// The addresses of the hosts that are in or restarting.
+    pub(super) locations: BTreeMap<NodeName, AgentLocation>,
+}
+
+impl HostRecords {
+    pub(super) fn observe(&mut self, members: &MemberList) {
+        let were_living = std::mem::take(&mut self.living);
+        self.locations.clear();
+        for member in members.iter() {
+            let name = member.node_name();
+            let mut changes = record::unreported_changes(member);
+            if let Some(earlier) = self.unreported.remove(&name).filter(|_| member.tags.contains_key(STARTING_TAG)) {
+                changes = changes.union(&earlier);
+            }
+            if changes != UnreportedChanges::default() {
+                self.unreported.insert(name.clone(), changes);
+            }
+            let is_living = match HostEvidence::of(member).trusting_gossip().judge() {
+                Verdict::In | Verdict::CutOff => true,
+                Verdict::Unknown(UnknownReason::Restarting) => were_living.contains(&name),
+                Verdict::Unknown(_) | Verdict::Out(_) => continue,
+            };
+            self.living.extend(is_living.then(|| name.clone()));
+            self.locations.insert(name, AgentLocation { id: member.id().into(), address: member.address });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use usher_catalog::unreported::InstanceSet;
+    use usher_gossip::membership::{Member, MemberInfo, MemberStatus};
+
+    use super::*;
+
+    #[test]
+    fn nothing_returns_before_a_process_has_come_up() {
+        let [a, b] = ["a", "b"].map(|id| InstanceSet::of([id].into_iter()).into_tag().unwrap());
+        let (stopping, starting) = (("stopping", "20s"), (STARTING_TAG, "20s"));
+        let mut records = HostRecords::default();
+        // The status and the tags of the member, whether it is living, and whether each instance is unusable.
+        for (status, tags, is_living, unusable) in [
+            (MemberStatus::Alive, vec![(record::UNREPORTED, a.as_str())], true, [true, false]),
+            (MemberStatus::Failed, vec![(record::UNREPORTED, &a), stopping], true, [true, false]),
+            (MemberStatus::Alive, vec![starting], true, [true, false]),
+            (MemberStatus::Failed, vec![(record::UNREPORTED, &b), starting], false, [true, true]),
+            (MemberStatus::Alive, vec![starting], false, [true, true]),
+            (MemberStatus::Alive, vec![(record::UNREPORTED, &b)], true, [false, true]),
+        ] {
+            let (address, tags) = ([10, 0, 0, 1].into(), tags.into_iter().collect());
+            let member = Member::from(MemberInfo { name: "n".to_owned(), address, port: 1, tags, status });
+            records.observe(&[member.clone()].into_iter().collect());
+            let changes = &records.unreported[&member.node_name()];
+            let found = (!records.living.is_empty(), ["a", "b"].map(|id| changes.unusable.contains(id)));
+            assert_eq!(found, (is_living, unusable), "{member:?}");
+        }
+    }
+}

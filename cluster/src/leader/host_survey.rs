@@ -1,0 +1,140 @@
+//! Pairs the members with the nodes of the catalog, and collects the evidence about each host. Pure.
+//!
+//! Node names ignore case, so only one of several members whose names differ in case counts. Nodes without `serfHealth`
+//! were registered by hand, and are no hosts.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+use usher_catalog::{CatalogState, NodeEntry};
+use usher_gossip::membership::{Member, MemberPhase, MemberStatus};
+use usher_model::{CONSUL_SERVICE, HealthStatus, NodeName, SERF_HEALTH};
+
+use super::node_takeover::is_other_agents_node;
+use crate::liveness::{HostEvidence, Sighting};
+
+/// Time for which a node that is no member is awaited: a new leader may not know all members yet.
+pub(super) const ABSENT_AFTER: Duration = Duration::from_secs(30);
+
+/// A member, the node of an agent, or both.
+#[derive(Clone, Debug)]
+pub(super) struct SurveyedHost {
+    pub(super) name: NodeName,
+    pub(super) member: Option<Member>,
+    pub(super) entry: Option<Arc<NodeEntry>>,
+    pub(super) evidence: HostEvidence,
+}
+
+impl SurveyedHost {
+    /// Whether the catalog has it as healthy.
+    pub(super) fn is_in(&self) -> bool {
+        self.entry.as_deref().is_some_and(is_healthy)
+    }
+
+    pub(super) fn is_server(&self) -> bool {
+        match &self.member {
+            Some(member) => member.is_server(),
+            None => self.entry.as_ref().is_some_and(|entry| entry.service(CONSUL_SERVICE).is_some()),
+        }
+    }
+}
+
+/// The leader's one clock for each host.
+#[derive(Debug, Default)]
+pub(super) struct HostSurvey {
+    /// Time for which an agent at a new address is awaited. A pod gets one at each restart.
+    restart_grace: Duration,
+    /// The sighting of each host that is not plainly alive, and its beginning.
+    sightings: BTreeMap<NodeName, (Sighting, Instant)>,
+}
+
+impl HostSurvey {
+    pub(super) fn new(restart_grace: Duration) -> Self {
+        Self { restart_grace, sightings: BTreeMap::new() }
+    }
+
+    /// All hosts, without probes. `may_take_over` tells whether gossip alone gives a member the node of another agent
+    /// that had its name, and its own node another address.
+    pub(super) fn survey(
+        &mut self,
+        members: &[Member],
+        state: &CatalogState,
+        may_take_over: impl Fn(&Member) -> bool,
+        now: Instant,
+    ) -> Vec<SurveyedHost> {
+        let holders = name_holders(members, state);
+        let absent = state.agent_nodes().filter(|entry| !holders.contains_key(&entry.node.name));
+        let mut hosts: Vec<SurveyedHost> = absent.map(|entry| absent_host(entry, state)).collect();
+        hosts.extend(holders.into_iter().map(|(name, member)| {
+            let entry = state.node_entry(&name).found().cloned();
+            let evidence = member_evidence(member, entry.as_deref(), &may_take_over);
+            let evidence = HostEvidence { awaited: self.restart_grace, ..evidence };
+            SurveyedHost { name, member: Some(member.clone()), entry, evidence }
+        }));
+        let before = std::mem::take(&mut self.sightings);
+        for host in hosts.iter_mut().filter(|host| host.evidence.sighting != Sighting::Alive) {
+            let sighting = host.evidence.sighting;
+            let since = before.get(&host.name).filter(|(known, _)| *known == sighting).map_or(now, |(_, since)| *since);
+            host.evidence.lasted = now - since;
+            self.sightings.insert(host.name.clone(), (sighting, since));
+        }
+        hosts
+    }
+}
+
+/// Whether the member is the agent that registered the node, as far as gossip shows.
+pub(super) fn is_registered_as(member: &Member, entry: &NodeEntry) -> bool {
+    entry.node.id == member.id() && entry.node.address == member.address.to_string()
+}
+
+fn is_healthy(entry: &NodeEntry) -> bool {
+    entry.check(SERF_HEALTH).is_some_and(|check| check.status != HealthStatus::Critical)
+}
+
+/// A host of which only the catalog has the last word.
+fn absent_host(entry: &Arc<NodeEntry>, state: &CatalogState) -> SurveyedHost {
+    let grace = state.announced_stop(&entry.node.name);
+    let evidence = HostEvidence {
+        awaited: grace.unwrap_or_default().max(ABSENT_AFTER),
+        ..HostEvidence::new(Sighting::Absent, grace.map_or(MemberPhase::Up, MemberPhase::Restarting))
+    };
+    SurveyedHost { name: entry.node.name.clone(), member: None, entry: Some(entry.clone()), evidence }
+}
+
+fn member_evidence(
+    member: &Member,
+    entry: Option<&NodeEntry>,
+    may_take_over: impl Fn(&Member) -> bool,
+) -> HostEvidence {
+    let mut evidence = HostEvidence::of(member);
+    let is_foreign = entry.is_some_and(|entry| is_other_agents_node(entry, member.id()));
+    let own_entry = entry.filter(|entry| !is_foreign && entry.check(SERF_HEALTH).is_some());
+    let has_moved = member.status == MemberStatus::Alive && own_entry.is_some_and(|it| !is_registered_as(member, it));
+    // A new node, and the new address of a healthy one, revive nothing.
+    if evidence.phase == MemberPhase::Starting && own_entry.is_none_or(|entry| has_moved && is_healthy(entry)) {
+        evidence.phase = MemberPhase::Up;
+    }
+    if (has_moved || is_foreign && member.status != MemberStatus::Failed) && !may_take_over(member) {
+        evidence.sighting = if is_foreign { Sighting::Replaced } else { Sighting::Moved };
+    }
+    evidence
+}
+
+/// The member that has each name. Gossip distinguishes `Web` from `web`, the catalog does not. A live member has
+/// priority, then the one in the catalog, so that the name does not alternate.
+fn name_holders<'a>(members: &'a [Member], state: &CatalogState) -> BTreeMap<NodeName, &'a Member> {
+    let mut holders: BTreeMap<NodeName, &Member> = BTreeMap::new();
+    for member in members {
+        let name = member.node_name();
+        let is_in_catalog = |it: &Member| state.node_entry(&name).found().is_some_and(|entry| entry.node.id == it.id());
+        let priority =
+            |it: &Member| (it.status == MemberStatus::Alive, it.status == MemberStatus::Leaving, is_in_catalog(it));
+        match holders.get(&name) {
+            Some(holder) if priority(holder) >= priority(member) => {}
+            _ => {
+                holders.insert(name, member);
+            }
+        }
+    }
+    holders
+}
