@@ -8,7 +8,11 @@
 //! A new leader does not know the last renewals, so every timer starts again with its full time: after a change of
 //! leaders sessions and instances may live longer, but never expire early.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use imbl::{OrdMap, ordmap::DiffItem};
 use tokio::time::Instant;
@@ -19,34 +23,30 @@ use usher_catalog::{
     session::{LockDelay, Session, SessionChange},
     transaction::TxnOp,
 };
-use usher_model::{Check, FoldedName};
+use usher_model::{Check, NodeName};
 use usher_platform::deadline_queue::DeadlineQueue;
 use uuid::Uuid;
 
-use super::lease_preservation::LeasePreservation;
+use super::lease_timers::LeaseTimers;
 use crate::liveness::hold_back::{HoldBackOptions, HoldChange};
 
 /// Multiple of its TTL that a session lives without a renewal, as in Consul: clients renew at half the TTL or later.
 const TTL_MULTIPLIER: u32 = 2;
 /// Sessions and instances expired, and lock delays ended, at once.
 const BATCH: usize = 256;
-/// Interval at which held leases are reviewed.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Timers for the records of the catalog.
 #[derive(Debug, Default)]
 pub(super) struct ExpirationTimers {
     sessions: OrdMap<Uuid, Arc<Session>>,
     delays: OrdMap<Arc<str>, LockDelay>,
-    leases: OrdMap<FoldedName, Arc<Check>>,
     session_ends: DeadlineQueue<Uuid>,
     delay_ends: DeadlineQueue<Arc<str>>,
-    lease_ends: DeadlineQueue<FoldedName>,
-    /// Whether no lease ends, because their holders may be cut off.
-    holds_leases: bool,
-    preservation: LeasePreservation,
-    /// Time of the next review, while leases are held.
-    next_review: Option<Instant>,
+    leases: LeaseTimers,
+    /// The restart graces of the hosts whose agents have announced a stop.
+    restarts: BTreeMap<NodeName, Duration>,
+    /// Sessions that a restart has extended since their last renewal.
+    extended: HashSet<Uuid>,
 }
 
 /// The instance that a command of [`ExpirationTimers::expire`] removes, if it is the end of a lease.
@@ -58,21 +58,20 @@ pub(super) fn removed_instance(command: &Command) -> Option<&Deregistration> {
 
 impl ExpirationTimers {
     pub(super) fn new(hold_back: HoldBackOptions) -> Self {
-        Self { preservation: LeasePreservation::new(hold_back), ..Self::default() }
+        Self { leases: LeaseTimers::new(hold_back), ..Self::default() }
     }
 
     /// Takes over changes of the catalog. New records get their full time from `now` on.
     pub(super) fn observe(&mut self, state: &CatalogState, now: Instant) {
-        let sessions = state.session_table().clone();
+        let sessions = state.session_table();
         let delays = state.lock_delays().clone();
-        for item in self.sessions.diff(&sessions) {
+        for item in std::mem::replace(&mut self.sessions, sessions.clone()).diff(sessions) {
             match item {
-                DiffItem::Add(id, session) | DiffItem::Update { new: (id, session), .. } => {
-                    if !session.ttl_time.is_zero() {
-                        self.session_ends.set(*id, now + session.ttl_time * TTL_MULTIPLIER);
-                    }
+                DiffItem::Add(_, session) | DiffItem::Update { new: (_, session), .. } => self.start(session, now),
+                DiffItem::Remove(id, _) => {
+                    self.session_ends.remove(id);
+                    self.extended.remove(id);
                 }
-                DiffItem::Remove(id, _) => self.session_ends.remove(id),
             }
         }
         for item in self.delays.diff(&delays) {
@@ -83,77 +82,58 @@ impl ExpirationTimers {
                 DiffItem::Remove(key, _) => self.delay_ends.remove(key),
             }
         }
-        let leases = state.leases().clone();
-        for item in self.leases.diff(&leases) {
-            match item {
-                DiffItem::Add(name, check) | DiffItem::Update { new: (name, check), .. } => {
-                    let duration = lease::duration(check).unwrap_or_default();
-                    self.lease_ends.set(name.clone(), now + duration);
-                    self.preservation.renew(name, duration, now);
-                }
-                DiffItem::Remove(name, _) => {
-                    self.lease_ends.remove(name);
-                    self.preservation.remove(name);
-                }
-            }
+        self.delays = delays;
+        self.leases.observe(state.leases(), now);
+    }
+
+    /// Takes the hosts whose agents restart. Nobody can renew there, so the grace extends their sessions.
+    pub(super) fn observe_restarts(&mut self, restarts: BTreeMap<NodeName, Duration>) {
+        if self.restarts != restarts {
+            self.restarts = restarts;
+            self.sessions.clone().values().for_each(|session| self.extend_once(session));
         }
-        (self.sessions, self.delays, self.leases) = (sessions, delays, leases);
+    }
+
+    fn start(&mut self, session: &Session, now: Instant) {
+        if !session.ttl_time.is_zero() {
+            self.session_ends.set(session.id, now + session.ttl_time * TTL_MULTIPLIER);
+            self.extended.remove(&session.id);
+            self.extend_once(session);
+        }
+    }
+
+    fn extend_once(&mut self, session: &Session) {
+        if let (Some(grace), Some(end)) = (self.restarts.get(&session.node), self.session_ends.get(&session.id))
+            && self.extended.insert(session.id)
+        {
+            self.session_ends.set(session.id, end + *grace);
+        }
     }
 
     /// Renews a session; `None` if there is none, or its removal is being written.
     pub(super) fn renew_session(&mut self, id: &Uuid, now: Instant) -> Option<Arc<Session>> {
-        let session = self.sessions.get(id)?.clone();
-        if session.ttl_time.is_zero() {
-            return Some(session);
-        }
-        self.session_ends.get(id)?;
-        self.session_ends.set(*id, now + session.ttl_time * TTL_MULTIPLIER);
-        Some(session)
+        let session = self.sessions.get(id).filter(|it| it.ttl_time.is_zero() || self.session_ends.get(id).is_some());
+        session.cloned().inspect(|session| self.start(session, now))
     }
 
     /// Renews an instance's lease; `None` if there is none, or its removal is being written.
     pub(super) fn renew_lease(&mut self, node: &str, service_id: &str, now: Instant) -> Option<Arc<Check>> {
-        let name = lease::instance_key(node, service_id);
-        let check = self.leases.get(&name)?.clone();
-        self.lease_ends.get(&name)?;
-        let duration = lease::duration(&check)?;
-        self.lease_ends.set(name.clone(), now + duration);
-        self.preservation.renew(&name, duration, now);
-        Some(check)
+        self.leases.renew(&lease::instance_key(node, service_id), now)
     }
 
     /// Time of the next expiry.
-    pub(super) fn next(&self) -> Option<Instant> {
-        [
-            self.session_ends.next_due(),
-            self.delay_ends.next_due(),
-            if self.holds_leases { self.next_review } else { self.lease_ends.next_due() },
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+    pub(super) fn next(&self, now: Instant) -> Option<Instant> {
+        [self.session_ends.next_due(), self.delay_ends.next_due(), self.leases.next(now)].into_iter().flatten().min()
     }
 
-    /// Decides whether leases are kept beyond their time: while the leader `holds_hosts`, or nearly all renewals have
-    /// stopped. Once these return, each lease has its full time again. Call it before [`Self::expire`].
+    /// See [`LeaseTimers::review`]. Call it before [`Self::expire`].
     pub(super) fn review_leases(&mut self, holds_hosts: bool, now: Instant) -> Option<HoldChange> {
-        let is_expiring = self.lease_ends.next_due().is_some_and(|end| end <= now);
-        let change = self.preservation.review(self.leases.len(), is_expiring, now);
-        let holds = holds_hosts || self.preservation.held().is_some();
-        self.next_review = Some(now + REVIEW_INTERVAL);
-        if std::mem::replace(&mut self.holds_leases, holds) && !holds && change != Some(HoldChange::Expired) {
-            for (name, check) in &self.leases {
-                if self.lease_ends.get(name).is_some() {
-                    self.lease_ends.set(name.clone(), now + lease::duration(check).unwrap_or_default());
-                }
-            }
-        }
-        change
+        self.leases.review(holds_hosts, now)
     }
 
     /// Describes the missing renewals, while leases are held because of them.
     pub(super) fn describe_held_leases(&self) -> Option<String> {
-        self.preservation.held().map(|overdue| format!("{overdue} of {} leases are not renewed", self.leases.len()))
+        self.leases.describe_held()
     }
 
     /// Postpones every timer, after a time in which this process stood still and nobody could renew.
@@ -164,7 +144,7 @@ impl ExpirationTimers {
         }
         self.session_ends.postpone(time);
         self.delay_ends.postpone(time);
-        self.lease_ends.postpone(time);
+        self.leases.postpone(time);
     }
 
     /// Commands for the sessions, instances and lock delays that have expired, a limited number at once.
@@ -175,12 +155,7 @@ impl ExpirationTimers {
         {
             commands.push(Command::Session(SessionChange::Destroy(id)));
         }
-        while commands.len() < BATCH
-            && !self.holds_leases
-            && let Some((_, name)) = self.lease_ends.pop(now)
-        {
-            commands.extend(self.leases.get(&name).map(|check| lease::expire(check)));
-        }
+        commands.extend(std::iter::from_fn(|| self.leases.expire()).take(BATCH - commands.len()));
         let mut keys = Vec::new();
         while keys.len() < BATCH
             && let Some((_, key)) = self.delay_ends.pop(now)
@@ -205,11 +180,7 @@ impl ExpirationTimers {
             }
             Command::Transaction(_) => {
                 let Some(removal) = removed_instance(command) else { return };
-                let name = lease::instance_key(&removal.node, &removal.service_id);
-                // One that has a timer again was registered anew meanwhile.
-                if self.leases.contains_key(&name) && self.lease_ends.get(&name).is_none() {
-                    self.lease_ends.set(name.clone(), at);
-                }
+                self.leases.retry_at(lease::instance_key(&removal.node, &removal.service_id), at);
             }
             _ => {}
         }
@@ -256,7 +227,7 @@ mod tests {
         let at = |seconds| now + Duration::from_secs(seconds);
         let mut timers = ExpirationTimers::default();
         timers.observe(&state, now);
-        assert_eq!(timers.next(), Some(at(20)));
+        assert_eq!(timers.next(now), Some(at(20)));
         assert!(timers.renew_session(&Uuid::from_u128(1), at(15)).is_some());
         assert!(timers.renew_session(&Uuid::from_u128(3), at(15)).is_some(), "one without a TTL can be renewed");
         assert!(timers.renew_session(&Uuid::from_u128(9), at(15)).is_none());
@@ -266,7 +237,7 @@ mod tests {
         timers.retry_at(&destroyed(1), at(36));
         assert_eq!(timers.expire(at(36)), [destroyed(1)]);
         assert_eq!(timers.expire(at(40)), [destroyed(2)]);
-        assert_eq!(timers.next(), None);
+        assert_eq!(timers.next(now), None);
     }
 
     #[test]
@@ -277,9 +248,14 @@ mod tests {
         applied(&mut state, 5, destroyed(1));
         timers.observe(&state, now + Duration::from_secs(1));
         timers.retry_at(&destroyed(1), now);
-        assert_eq!(timers.next(), Some(now + Duration::from_secs(40)));
+        assert_eq!(timers.next(now), Some(now + Duration::from_secs(40)));
         timers.postpone(Duration::from_secs(5));
-        assert_eq!(timers.next(), Some(now + Duration::from_secs(45)));
+        assert_eq!(timers.next(now), Some(now + Duration::from_secs(45)));
+    }
+
+    fn expire(timers: &mut ExpirationTimers, now: Instant) -> Vec<Command> {
+        timers.review_leases(false, now);
+        timers.expire(now)
     }
 
     #[test]
@@ -295,18 +271,18 @@ mod tests {
         let expired = |state: &CatalogState, id: &str| lease::expire(state.lease_of("n", id).unwrap());
         let mut timers = ExpirationTimers::default();
         timers.observe(&state, now);
-        assert_eq!(timers.expire(at(80)), [destroyed(1), destroyed(2)]);
+        assert_eq!(expire(&mut timers, at(80)), [destroyed(1), destroyed(2)]);
         assert!(timers.renew_lease("N", "b", at(80)).is_some());
         assert!(timers.renew_lease("n", "c", at(80)).is_none());
         let removal = expired(&state, "a");
-        assert_eq!(timers.expire(at(90)), std::slice::from_ref(&removal));
+        assert_eq!(expire(&mut timers, at(90)), std::slice::from_ref(&removal));
         assert!(timers.renew_lease("n", "a", at(90)).is_none(), "it is being removed");
         timers.retry_at(&removal, at(91));
-        assert_eq!(timers.next(), Some(at(91)));
+        assert_eq!(timers.next(now), Some(at(91)));
         applied(&mut state, 7, removal);
         timers.observe(&state, at(91));
-        assert_eq!(timers.next(), Some(at(170)));
-        assert_eq!(timers.expire(at(170)), [expired(&state, "B")]);
+        assert_eq!(timers.next(now), Some(at(170)));
+        assert_eq!(expire(&mut timers, at(170)), [expired(&state, "B")]);
     }
 
     #[test]
@@ -323,12 +299,12 @@ mod tests {
         let mut timers = ExpirationTimers::default();
         register(&mut state, 1, "first");
         timers.observe(&state, now);
-        let removals = timers.expire(at(90));
+        let removals = expire(&mut timers, at(90));
         register(&mut state, 2, "again");
         timers.observe(&state, at(91));
         assert_eq!(removals.len(), 1);
         timers.retry_at(&removals[0], at(92));
-        assert_eq!(timers.next(), Some(at(181)));
+        assert_eq!(timers.next(now), Some(at(181)));
     }
 
     #[test]
@@ -344,38 +320,22 @@ mod tests {
         timers.review_leases(true, at(10));
         assert_eq!(timers.expire(at(500)), [destroyed(1), destroyed(2)]);
         timers.review_leases(false, at(500));
-        assert_eq!(timers.next(), Some(at(590)));
-    }
-
-    /// The second at which the lease `0` of four expires, if the first `stopped` are not renewed from second 30 to `until`.
-    fn expiry_of_first_lease(stopped: usize, until: u64) -> Option<u64> {
-        let mut state = CatalogState::default();
-        let start = Instant::now();
-        let ids = ["0", "1", "2", "3"];
-        for (index, id) in (1..).zip(ids) {
-            let service = Some(Service { id: id.into(), name: "web".into(), ..Service::default() });
-            let checks = vec![lease::new_check(id, Duration::from_secs(90))];
-            let node = Registration { node: "n".into(), address: "10.0.0.1".into(), ..Registration::default() };
-            applied(&mut state, index, Command::Register(Registration { service, checks, ..node }));
-        }
-        let mut timers = ExpirationTimers::default();
-        timers.observe(&state, start);
-        (1..3_000).find(|second| {
-            let now = start + Duration::from_secs(*second);
-            let silent = if (31..until).contains(second) { stopped } else { usize::from(*second > 30) };
-            for id in ids.iter().skip(silent).filter(|_| second % 30 == 0) {
-                timers.renew_lease("n", id, now).unwrap();
-            }
-            timers.review_leases(false, now);
-            !timers.expire(now).is_empty()
-        })
+        assert_eq!(timers.next(now), Some(at(590)));
     }
 
     #[test]
-    fn no_lease_expires_while_nearly_all_renewals_have_stopped() {
-        assert_eq!(expiry_of_first_lease(2, 3_000), Some(120));
-        assert_eq!(expiry_of_first_lease(3, 3_000), Some(120 + 30 * 60));
-        assert_eq!(expiry_of_first_lease(4, 600), Some(599 + 10 + 90));
+    fn a_restart_of_its_host_extends_a_session_once() {
+        let (state, now) = (with_sessions(), Instant::now());
+        let at = |seconds| now + Duration::from_secs(seconds);
+        let restarting = || BTreeMap::from([("n".into(), Duration::from_secs(5))]);
+        let mut timers = ExpirationTimers::default();
+        timers.observe(&state, now);
+        for restarts in [restarting(), BTreeMap::new(), restarting()] {
+            timers.observe_restarts(restarts);
+            assert_eq!(timers.next(now), Some(at(25)));
+        }
+        timers.renew_session(&Uuid::from_u128(1), at(1)).unwrap();
+        assert_eq!(timers.next(now), Some(at(26)));
     }
 
     #[test]
@@ -392,7 +352,7 @@ mod tests {
         timers.observe(&state, now);
         applied(&mut state, 6, destroyed(1));
         timers.observe(&state, now);
-        assert_eq!(timers.next(), Some(now + Duration::from_secs(10)));
+        assert_eq!(timers.next(now), Some(now + Duration::from_secs(10)));
         let ended = timers.expire(now + Duration::from_secs(10));
         assert_eq!(ended, [Command::Session(SessionChange::EndDelays(vec![("k".into(), 6)]))]);
     }

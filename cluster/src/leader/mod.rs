@@ -4,7 +4,7 @@
 //! ```text
 //!   members ─► catalog_maintenance: the verdicts on hosts, and their sessions ─► commands ─► catalog
 //!   members, progress ─► autopilot (pure) ─► steps ─► Raft configuration
-//!   sessions, leases, lock delays ─► expiration_timers, lease_preservation (pure) ─► commands ─► catalog
+//!   sessions, leases, lock delays ─► expiration_timers, lease_timers (pure) ─► commands ─► catalog
 //!   a full disk ─► leader_loop ─► another leader
 //!   fail-open rules that have ended ─► leader_loop ─► command ─► catalog
 //!   a restore that stands still ─► leader_loop ─► command ─► catalog
@@ -30,7 +30,7 @@ mod host_census;
 mod host_sessions;
 mod host_survey;
 mod leader_loop;
-mod lease_preservation;
+mod lease_timers;
 pub(crate) mod node_takeover;
 pub(crate) mod reconcile;
 mod rotation;

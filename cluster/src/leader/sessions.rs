@@ -2,13 +2,14 @@
 //!
 //! [`ExpirationTimers`] decides when; this module writes its commands and passes renewals to it.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 use usher_catalog::{Catalog, CatalogState, Topic, command::Command, session::Session};
-use usher_model::Check;
+use usher_gossip::membership::{Member, MemberList, MemberPhase};
+use usher_model::{Check, NodeName};
 use usher_platform::{clock, conditions::ConditionKind};
 use uuid::Uuid;
 
@@ -96,12 +97,14 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
     let mut leases = context.node.catalog.watch(Topic::Leases);
     let guard = context.renewals.begin(context.node.options.hold_back);
     let leases_held = context.node.conditions.guard(ConditionKind::LeasesHeld, "");
+    let mut members = context.node.members.clone();
+    members.mark_changed();
     loop {
         let planned = Instant::now();
         let next = {
             let mut timers = guard.timers.lock();
             timers.observe(&context.node.catalog.state(), planned);
-            timers.next()
+            timers.next(planned)
         };
         let wake_up = next.map(|next| next.clamp(planned, planned + LONGEST_SLEEP));
         let expiry = async {
@@ -115,6 +118,7 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
             () = delays.changed() => {}
             () = leases.changed() => {}
             Ok(()) = holds_back.changed() => {}
+            Ok(()) = members.changed() => guard.timers.lock().observe_restarts(restart_graces(&members.borrow())),
             () = expiry => {}
         }
         let now = Instant::now();
@@ -145,6 +149,15 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
             }
         }
     }
+}
+
+/// The hosts whose agents have announced a stop, with their restart graces.
+fn restart_graces(members: &MemberList) -> BTreeMap<NodeName, Duration> {
+    let grace = |member: &Member| match member.phase() {
+        MemberPhase::Restarting(grace) => Some((member.node_name(), grace)),
+        _ => None,
+    };
+    members.iter().filter_map(grace).collect()
 }
 
 /// Whether the command removes an instance that fail-open returns.

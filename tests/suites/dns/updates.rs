@@ -205,6 +205,25 @@ fn what_is_registered_outlives_the_agent_and_a_lease_does_not_last() {
     assert_eq!(agent.get("/v1/health/service/web").json()[0]["Checks"].as_array().map(Vec::len), Some(1));
 }
 
+#[test]
+fn leases_that_all_run_out_are_held_until_most_are_renewed() {
+    let directory = TempDir::new().unwrap();
+    let agent = AgentBuilder::server(directory.path()).config(settings()).start();
+    let addresses = ["10.0.0.1", "10.0.0.2", "10.0.0.3"];
+    // The second round is quick, however long the first one waits for a leader.
+    for seconds in [3600, 4] {
+        addresses.iter().for_each(|address| assert_eq!(leased(&agent, address, seconds), Some(seconds)));
+    }
+    agent.conditions().wait_until_raised("leases-held");
+    assert_eq!(agent.dns_answers("web.service.consul A").len(), 3);
+    leased(&agent, addresses[0], 3600);
+    agent.conditions().wait_until_cleared("leases-held");
+    eventually("the others expire", || match agent.dns_answers("web.service.consul A").len() {
+        1 => Ok(()),
+        more => Err(more),
+    });
+}
+
 /// Adds an address with a lease, which `nsupdate` does not support, and returns the granted lease.
 fn leased(agent: &TestAgent, address: &str, seconds: u32) -> Option<u32> {
     let octets = address.split('.').map(|octet| octet.parse::<u8>().unwrap());
