@@ -16,6 +16,7 @@
 
 mod alias;
 mod alias_runner;
+mod inheritance;
 mod options;
 mod output;
 mod reaper;
@@ -27,28 +28,28 @@ mod status_thresholds;
 mod ttl_deadlines;
 
 use std::{
-    collections::HashSet,
-    path::PathBuf,
+    collections::{HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 use usher_model::{Check, CheckId, HealthStatus, check::CheckSpec};
-use usher_platform::{supervisor, tasks::TaskSet};
+use usher_platform::{clock, supervisor, tasks::TaskSet};
 use usher_probe::CheckOutcome;
 
-pub use self::options::Options;
 use self::{
+    inheritance::Downtime,
     reaper::Reaper,
     result_file::{ResultSaver, SavedResult},
     ttl_deadlines::TtlDeadlines,
 };
+pub use self::{inheritance::ResultStorage, options::Options};
 use crate::{LocalRegistry, ResultTicket, lease_check_id};
 
 /// Reason why the report of a TTL check was refused. Clients match the texts.
@@ -73,8 +74,8 @@ struct HealthShared {
     options: Options,
     /// The only option that a reload changes.
     discard_output: AtomicBool,
-    /// Whether the agent's ports are open. Checks may be of these, so none runs before.
-    may_run: AtomicBool,
+    /// Cancelled when the agent's ports are open. Checks may be of these, so none runs before.
+    ports_open: CancellationToken,
     timers: Mutex<CheckTimers>,
     /// Signals that a timer is due earlier than the runner knows.
     timers_changed: Notify,
@@ -85,37 +86,39 @@ struct HealthShared {
 struct CheckTimers {
     deadlines: TtlDeadlines,
     reaper: Reaper,
+    /// The deadlines of the results from before the start that nothing has confirmed since.
+    inherited: HashMap<CheckId, SystemTime>,
 }
 
 impl HealthChecks {
     /// Runs the checks of `local` on `tasks`, from [`Self::allow_runs`] until `stop`. When this returns, checks from before
-    /// the restart have the results that were saved in `data_dir`.
+    /// the restart have the results that were saved in `storage`.
     pub async fn start(
         local: Arc<LocalRegistry>,
         options: Options,
-        data_dir: Option<PathBuf>,
+        storage: Option<ResultStorage>,
         tasks: &TaskSet,
         stop: CancellationToken,
     ) -> Self {
-        let result_saver = Arc::new(if data_dir.is_some() { ResultSaver::default() } else { ResultSaver::disabled() });
+        let result_saver = Arc::new(if storage.is_some() { ResultSaver::default() } else { ResultSaver::disabled() });
         let shared = HealthShared {
             local,
             discard_output: AtomicBool::new(options.discard_output),
             options,
-            may_run: AtomicBool::new(false),
+            ports_open: CancellationToken::new(),
             timers: Mutex::default(),
             timers_changed: Notify::new(),
             result_saver: result_saver.clone(),
         };
         let shared = Arc::new(shared);
         let mut restored = HashSet::new();
-        if let Some(data_dir) = data_dir {
-            let path = data_dir.clone();
+        if let Some(storage) = storage {
+            let path = storage.data_dir.clone();
             let saved = usher_platform::blocking::run(move || result_file::read(&path)).await.unwrap_or_default();
-            restored = shared.restore(saved).await;
+            restored = shared.restore(saved, &storage).await;
             tasks.spawn(supervisor::essential(
                 "check-results-file",
-                result_saver.run(shared.clone(), data_dir, stop.clone()),
+                result_saver.run(shared.clone(), storage, stop.clone()),
             ));
         }
         tasks.spawn(supervisor::essential(
@@ -128,7 +131,7 @@ impl HealthChecks {
 
     /// Lets the first runs begin.
     pub fn allow_runs(&self) {
-        self.shared.may_run.store(true, Ordering::Relaxed);
+        self.shared.ports_open.cancel();
         self.shared.timers_changed.notify_one();
     }
 
@@ -151,7 +154,7 @@ impl HealthChecks {
         let (ticket, is_new) = {
             // One lock for the report and its deadline: an expiry comes either before or after both.
             let mut timers = shared.timers.lock();
-            timers.deadlines.renew(&key, &spec, Instant::now());
+            shared.renew(&mut timers, &key, &spec);
             let is_new = shared.local.latest(&key).is_none_or(|(known, _)| known != status);
             if is_new {
                 log_status(&spec, &status, &output);
@@ -172,7 +175,7 @@ impl HealthChecks {
     pub async fn renew_ttls(&self, checks: &[CheckId]) {
         for key in checks {
             let Some(spec) = self.shared.local.spec(key).filter(|spec| spec.ttl.is_some()) else { continue };
-            self.shared.timers.lock().deadlines.renew(key, &spec, Instant::now());
+            self.shared.renew(&mut self.shared.timers.lock(), key, &spec);
             if *key == lease_check_id(&spec.service_id) {
                 // A check that was removed just now needs no renewal.
                 let _gone = self.report(&spec.id, HealthStatus::Passing, String::new()).await;
@@ -193,36 +196,59 @@ impl HealthShared {
         let CheckOutcome { status, output, .. } = outcome;
         self.track_critical(timers, key, spec, &status);
         let output = if self.discard_output.load(Ordering::Relaxed) { String::new() } else { output };
+        let has_failed = status == HealthStatus::Critical && self.local.latest(key).is_some_and(|(it, _)| it != status);
         let ticket = self.local.submit(key, spec, status, output)?;
         self.result_saver.mark_changed(key);
+        if has_failed {
+            // A crash must not bring back the former status.
+            self.result_saver.hurry();
+        }
         Some(ticket)
     }
 
-    /// Restores the results that checks had before this agent started. Returns the ids of these checks.
-    async fn restore(&self, saved: result_file::SavedResults) -> HashSet<CheckId> {
-        // Shortest possible downtime; zero if the clock was set back.
-        let downtime = saved.heard.map_or(Duration::ZERO, |heard| {
-            usher_platform::clock::now()
-                .duration_since(heard)
-                .unwrap_or_default()
-                .saturating_sub(result_file::MAX_HEARD_ERROR)
-        });
+    /// Gives a TTL check its whole time, after its application has called.
+    fn renew(&self, timers: &mut CheckTimers, key: &CheckId, spec: &Arc<CheckSpec>) {
+        timers.deadlines.renew(key, spec, Instant::now());
+        self.confirm(timers, key);
+    }
+
+    /// Records that the status of a check has new evidence, or that the check is gone.
+    fn confirm(&self, timers: &mut CheckTimers, key: &CheckId) {
+        if !timers.inherited.is_empty() && timers.inherited.remove(key).is_some() {
+            self.result_saver.mark_changed(key);
+        }
+    }
+
+    /// Restores the results that checks had before this agent started. Returns the ids of those that still count.
+    async fn restore(&self, saved: result_file::SavedResults, storage: &ResultStorage) -> HashSet<CheckId> {
+        let now = clock::now();
+        let downtime = Downtime {
+            began: saved.heard.map_or(now, |heard| heard + result_file::MAX_HEARD_ERROR),
+            now,
+            restart_grace: storage.restart_grace,
+            has_booted: !saved.boot_id.is_empty() && saved.boot_id != storage.boot_id,
+        };
         let specs = self.local.watch_specs().borrow().clone();
         let mut restored = HashSet::new();
         let mut last = None;
-        for (key, SavedResult { status, output }) in saved.results {
+        for (key, result) in saved.results {
             let Some(spec) = specs.get(&key) else { continue };
-            // The application may have ended meanwhile, as in a reboot. The check starts as a new one.
-            if spec.interval.is_some_and(|interval| downtime > (interval * MAX_MISSED_RUNS).max(MIN_LONG_DOWNTIME)) {
-                continue;
+            let time_left = downtime.time_left(spec, result.deadline());
+            let SavedResult { mut status, mut output, .. } = result;
+            if time_left == Some(Duration::ZERO) {
+                status = HealthStatus::Critical;
+                output = if spec.ttl.is_some() { output::expired(&output) } else { String::new() };
+            } else {
+                restored.insert(key.clone());
             }
-            // An application that could not report for longer than its TTL has missed the deadline, as if this agent
-            // had run.
-            let has_expired = spec.ttl.is_some_and(|ttl| downtime > ttl);
-            let result =
-                if has_expired { (HealthStatus::Critical, output::expired(&output)) } else { (status, output) };
-            last = self.local.submit(&key, spec, result.0, result.1).or(last);
-            restored.insert(key);
+            if let Some(time_left) = time_left.filter(|left| !left.is_zero()) {
+                let mut timers = self.timers.lock();
+                timers.inherited.extend(now.checked_add(time_left).map(|deadline| (key.clone(), deadline)));
+                if spec.ttl.is_some() {
+                    timers.deadlines.set(&key, spec, Instant::now() + time_left);
+                }
+            }
+            last = self.local.submit(&key, spec, status, output).or(last);
         }
         if let Some(last) = last {
             // This fails only if the agent is stopping already.
@@ -247,11 +273,6 @@ impl HealthShared {
         }
     }
 }
-
-/// Runs of a check that an agent may miss while it is down, before the last result counts for nothing.
-const MAX_MISSED_RUNS: u32 = 3;
-/// A shorter downtime is a restart, however short the interval of a check is.
-const MIN_LONG_DOWNTIME: Duration = Duration::from_secs(10);
 
 /// Shortest pause of this process for which deadlines are extended.
 const STALL: Duration = Duration::from_millis(250);

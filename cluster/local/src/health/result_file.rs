@@ -3,11 +3,11 @@
 //!
 //! ```text
 //!   changed results ─► soon: one line each, and the time ─► <data dir>/check-results ─► read at the next start
-//!                         └─► at once, if a caller waits for it
+//!                         └─► at once, if a check fails or a caller waits
 //! ```
 //!
-//! A line has the CRC-32 of the rest, and JSON: a result, or a time at which this process ran its checks. Output that
-//! changes without the status is written when the file is rewritten, and at shutdown.
+//! A line has the CRC-32 of the rest, and JSON: a result, the boot of the host, or a time at which this process ran its
+//! checks. Output that changes without the status is written when the file is rewritten, and at shutdown.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 use usher_model::{CheckId, FoldedName, HealthStatus};
 use usher_platform::{clock, datadir::StagedFile};
 
-use super::HealthShared;
+use super::{HealthShared, ResultStorage};
 
 /// File name.
 const FILE: &str = "check-results";
@@ -58,6 +58,8 @@ enum ResultLine {
     Result { check: FoldedName, result: Option<SavedResult> },
     /// Time until which reports were accepted, in milliseconds since 1970.
     Heard(u64),
+    /// Id of the boot in which the file was begun.
+    Boot(String),
 }
 
 /// Last result of a check.
@@ -66,6 +68,20 @@ pub(super) struct SavedResult {
     pub(super) status: HealthStatus,
     #[serde(default)]
     pub(super) output: String,
+    /// The deadline of a result from an earlier process, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    until: Option<u64>,
+}
+
+impl SavedResult {
+    pub(super) fn deadline(&self) -> Option<SystemTime> {
+        UNIX_EPOCH.checked_add(Duration::from_millis(self.until?))
+    }
+
+    /// The parts whose changes are written at once.
+    fn essence(&self) -> (HealthStatus, Option<u64>) {
+        (self.status.clone(), self.until)
+    }
 }
 
 /// Contents of the file.
@@ -75,6 +91,8 @@ pub(super) struct SavedResults {
     pub(super) results: HashMap<CheckId, SavedResult>,
     /// Time until which reports were accepted, if it is known.
     pub(super) heard: Option<SystemTime>,
+    /// Empty if it is unknown.
+    pub(super) boot_id: String,
 }
 
 /// Reads the file. Incomplete and damaged lines are skipped.
@@ -104,6 +122,7 @@ fn decode(bytes: &[u8]) -> SavedResults {
     for line in bytes.split(|byte| *byte == b'\n').filter_map(decode_line) {
         match line {
             ResultLine::Heard(at) => restored.heard = UNIX_EPOCH.checked_add(Duration::from_millis(at)),
+            ResultLine::Boot(id) => restored.boot_id = id,
             ResultLine::Result { check, result: Some(saved) } => {
                 drop(restored.results.insert(check.as_str().into(), saved))
             }
@@ -136,7 +155,7 @@ fn encode_line(line: &ResultLine, buffer: &mut Vec<u8>) {
 pub(super) struct ResultSaver {
     unsaved: Mutex<UnsavedChecks>,
     arrived: Notify,
-    /// Signals that a caller waits for the next write.
+    /// Signals that the next write must not wait.
     urgent: Notify,
     /// Number of the last change that was written or could not be; [`u64::MAX`] if nothing is saved any more.
     done: watch::Sender<u64>,
@@ -172,9 +191,14 @@ impl ResultSaver {
         number
     }
 
+    /// Has the changes written without waiting for further ones.
+    pub(super) fn hurry(&self) {
+        self.urgent.notify_one();
+    }
+
     /// Waits until the change with this number was written or could not be, for [`MAX_WAIT`] at most.
     pub(super) async fn wait_saved(&self, number: u64) {
-        self.urgent.notify_one();
+        self.hurry();
         let mut done = self.done.subscribe();
         if tokio::time::timeout(MAX_WAIT, done.wait_for(|done| *done >= number)).await.is_err() {
             tracing::debug!(target: "agent", "A check result is in effect, but not on disk yet");
@@ -186,11 +210,25 @@ impl ResultSaver {
         (std::mem::take(&mut unsaved.checks), unsaved.last)
     }
 
-    /// Saves results in `data_dir` until `stop`, and then the remaining ones.
-    pub(super) async fn run(self: Arc<Self>, shared: Arc<HealthShared>, data_dir: PathBuf, stop: CancellationToken) {
+    /// Saves results until `stop`, and then the remaining ones. A process that never opens its ports changes nothing.
+    pub(super) async fn run(
+        self: Arc<Self>,
+        shared: Arc<HealthShared>,
+        storage: ResultStorage,
+        stop: CancellationToken,
+    ) {
+        tokio::select! {
+            biased;
+            () = shared.ports_open.cancelled() => {}
+            () = stop.cancelled() => {
+                self.done.send_replace(u64::MAX);
+                return;
+            }
+        }
         let mut file = ResultFile {
             shared,
-            path: data_dir.join(FILE),
+            path: storage.data_dir.join(FILE),
+            boot_id: storage.boot_id,
             statuses: HashMap::new(),
             output_changed: BTreeSet::new(),
             file: None,
@@ -234,8 +272,9 @@ impl ResultSaver {
 struct ResultFile {
     shared: Arc<HealthShared>,
     path: PathBuf,
-    /// Last status written for each check, by id.
-    statuses: HashMap<CheckId, HealthStatus>,
+    boot_id: String,
+    /// Last status and deadline written for each check, by id.
+    statuses: HashMap<CheckId, (HealthStatus, Option<u64>)>,
     /// Checks of which only the output has changed since.
     output_changed: BTreeSet<CheckId>,
     file: Option<OpenResultFile>,
@@ -260,6 +299,12 @@ impl ResultFile {
         if has_ttl_checks { Some(INTERVAL) } else { (!self.statuses.is_empty()).then_some(LONG_INTERVAL) }
     }
 
+    fn current(&self, check: &CheckId) -> Option<SavedResult> {
+        let (status, output) = self.shared.local.latest(check)?;
+        let until = self.shared.timers.lock().inherited.get(check).copied().map(milliseconds);
+        Some(SavedResult { status, output, until })
+    }
+
     /// Stops writing for a while.
     fn suspend(&mut self, error: &io::Error) -> Option<Instant> {
         if !std::mem::replace(&mut self.failed, true) {
@@ -282,8 +327,8 @@ impl ResultFile {
         }
         let mut bytes = Vec::new();
         for check in changed {
-            let known = self.shared.local.latest(&check);
-            let status = known.as_ref().map(|(status, _)| status.clone());
+            let result = self.current(&check);
+            let status = result.as_ref().map(SavedResult::essence);
             if !include_output && status.is_some() && status.as_ref() == self.statuses.get(&check) {
                 self.output_changed.insert(check);
                 continue;
@@ -293,7 +338,7 @@ impl ResultFile {
                 None => drop(self.statuses.remove(&check)),
             }
             self.output_changed.remove(&check);
-            encode_line(&result(check, known), &mut bytes);
+            encode_line(&ResultLine::Result { check: check.folded(), result }, &mut bytes);
         }
         let is_due = |interval| interval == INTERVAL || include_output || self.time_written.elapsed() >= interval;
         if self.time_interval().is_some_and(is_due) {
@@ -316,10 +361,11 @@ impl ResultFile {
         self.statuses.clear();
         self.output_changed.clear();
         for check in self.shared.local.check_keys() {
-            let Some(known) = self.shared.local.latest(&check) else { continue };
-            self.statuses.insert(check.clone(), known.0.clone());
-            encode_line(&result(check, Some(known)), &mut bytes);
+            let Some(result) = self.current(&check) else { continue };
+            self.statuses.insert(check.clone(), result.essence());
+            encode_line(&ResultLine::Result { check: check.folded(), result: Some(result) }, &mut bytes);
         }
+        encode_line(&ResultLine::Boot(self.boot_id.clone()), &mut bytes);
         encode_line(&heard_now(), &mut bytes);
         let path = self.path.clone();
         let first = bytes.len() as u64;
@@ -334,13 +380,12 @@ impl ResultFile {
     }
 }
 
-fn result(check: CheckId, known: Option<(HealthStatus, String)>) -> ResultLine {
-    ResultLine::Result { check: check.folded(), result: known.map(|(status, output)| SavedResult { status, output }) }
+fn heard_now() -> ResultLine {
+    ResultLine::Heard(milliseconds(clock::now()))
 }
 
-fn heard_now() -> ResultLine {
-    let since = clock::unix_time();
-    ResultLine::Heard(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+fn milliseconds(time: SystemTime) -> u64 {
+    u64::try_from(clock::since_1970(time).as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -356,8 +401,11 @@ pub(super) mod tests {
     }
 
     fn line(check: &str, status: Option<&str>) -> ResultLine {
-        let saved =
-            |status: &str| SavedResult { status: HealthStatus::from(status), output: format!("{check}\n is {status}") };
+        let saved = |status: &str| SavedResult {
+            status: HealthStatus::from(status),
+            output: format!("{check}\n is {status}"),
+            until: None,
+        };
         ResultLine::Result { check: check.into(), result: status.map(saved) }
     }
 
@@ -379,7 +427,7 @@ pub(super) mod tests {
         ]);
         let restored = decode(&bytes);
         assert_eq!(restored.heard, Some(UNIX_EPOCH + Duration::from_secs(2)));
-        let saved = SavedResult { status: HealthStatus::Warning, output: "a\n is warning".to_owned() };
+        let saved = SavedResult { status: HealthStatus::Warning, output: "a\n is warning".to_owned(), until: None };
         assert_eq!(restored.results, HashMap::from([("a".into(), saved)]));
     }
 

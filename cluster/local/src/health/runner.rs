@@ -13,7 +13,7 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     time::Duration,
 };
 
@@ -153,7 +153,7 @@ impl CheckRunner {
     }
 
     fn may_run(&self) -> bool {
-        self.shared.may_run.load(Ordering::Relaxed)
+        self.shared.ports_open.is_cancelled()
     }
 
     /// Time at which there is something to do, or a pause to detect.
@@ -267,6 +267,7 @@ impl CheckRunner {
         let mut timers = self.shared.timers.lock();
         timers.deadlines.remove(key, spec);
         timers.reaper.remove(key);
+        self.shared.confirm(&mut timers, key);
         drop(timers);
         self.due.remove(key);
         let Some(active) = self.checks.remove(key) else { return };
@@ -435,6 +436,9 @@ impl CheckRunner {
         let (known, _) = self.shared.local.latest(&key).unwrap_or_default();
         if outcome.inconclusive {
             return self.note_inconclusive(&key, &spec, known, outcome);
+        }
+        if outcome.status != HealthStatus::Critical {
+            self.shared.confirm(&mut self.shared.timers.lock(), &key);
         }
         let is_first = !std::mem::replace(&mut active.has_run, true);
         let new_status = active.thresholds.apply(&spec, &known, outcome.status.clone());

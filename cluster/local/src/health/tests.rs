@@ -38,7 +38,9 @@ impl Host {
         let catalog = consensus.catalog().clone();
         let local =
             LocalRegistry::start(local_options, catalog, consensus.clone(), &tasks, stop.clone()).await.unwrap();
-        let health = HealthChecks::start(local.clone(), options, data_dir, &tasks, stop.clone()).await;
+        let restart_grace = Duration::from_secs(20);
+        let storage = data_dir.map(|data_dir| ResultStorage { data_dir, restart_grace, boot_id: String::new() });
+        let health = HealthChecks::start(local.clone(), options, storage, &tasks, stop.clone()).await;
         health.allow_runs();
         tasks.spawn(local::run_check_sync(local.clone(), stop.clone()));
         Self { local, health, consensus: consensus.clone(), tasks, stop }
@@ -400,6 +402,25 @@ async fn a_ttl_that_ended_during_a_restart_has_expired() {
     host.report("short", HealthStatus::Passing, "").await;
     assert_eq!(host.shown("short"), "passing");
     host.stop().await;
+}
+
+#[tokio::test]
+async fn only_a_report_removes_the_deadline_of_a_restored_result() {
+    let (directory, consensus) = (tempfile::tempdir().unwrap(), Arc::default());
+    let start = || Host::start(Some(directory.path()), &consensus, Options::default());
+    let deadline = || result_file::read(directory.path()).results[&"c".into()].deadline();
+    let host = start().await;
+    host.register("a", vec![ttl("c", 1000)]).await;
+    host.report("c", HealthStatus::Passing, "").await;
+    host.stop().await;
+    start().await.stop().await;
+    let first = deadline().unwrap();
+    start().await.stop().await;
+    assert_eq!(deadline(), Some(first));
+    let host = start().await;
+    host.report("c", HealthStatus::Passing, "").await;
+    host.stop().await;
+    assert_eq!(deadline(), None);
 }
 
 #[tokio::test]

@@ -33,7 +33,7 @@ impl TtlDeadlines {
         if self.entries.get(key).is_some_and(|entry| Arc::ptr_eq(&entry.spec, spec)) {
             return;
         }
-        self.set(key, spec, now);
+        self.set(key, spec, now + ttl(spec));
     }
 
     /// Renews the deadline of a check after a report.
@@ -46,7 +46,7 @@ impl TtlDeadlines {
                     self.due.set(key.clone(), entry.at);
                 }
             }
-            None => self.set(key, spec, now),
+            None => self.set(key, spec, now + ttl(spec)),
         }
     }
 
@@ -86,8 +86,7 @@ impl TtlDeadlines {
         self.entries.is_empty()
     }
 
-    fn set(&mut self, key: &CheckId, spec: &Arc<CheckSpec>, now: Instant) {
-        let at = now + ttl(spec);
+    pub(super) fn set(&mut self, key: &CheckId, spec: &Arc<CheckSpec>, at: Instant) {
         self.entries.insert(key.clone(), TtlDeadline { spec: spec.clone(), at, stalled: self.stalled });
         self.due.set(key.clone(), at);
     }

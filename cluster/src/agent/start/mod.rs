@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use usher_local::{
     self as local, LocalRegistry,
-    health::HealthChecks,
+    health::{HealthChecks, ResultStorage},
     validate::{ScriptPolicy, is_dns_label},
 };
 use usher_platform::{
@@ -83,8 +83,13 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
         node.spawn(supervisor::essential("history", history.record_changes(node.catalog.clone())));
     }
     let checks = node.options.health.clone();
-    let data_path = node.options.data_dir.clone();
-    let health = HealthChecks::start(local.clone(), checks, data_path, &node.tasks, node.stop.clone()).await;
+    let Options { data_dir: data_path, restart_grace, boot_id, .. } = &node.options;
+    let storage = data_path.clone().map(|data_dir| ResultStorage {
+        data_dir,
+        restart_grace: *restart_grace,
+        boot_id: boot_id.clone(),
+    });
+    let health = HealthChecks::start(local.clone(), checks, storage, &node.tasks, node.stop.clone()).await;
     let inner = Arc::new(Inner {
         leaving: node.stop.child_token(),
         rollout_gate: RolloutGate::new(&node.options),

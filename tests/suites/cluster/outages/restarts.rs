@@ -1,6 +1,7 @@
 //! Agents that stop and start again: a restart keeps instances and locks, a shutdown and a reboot do not.
 
 use std::{
+    fs,
     sync::atomic::{AtomicBool, Ordering},
     thread,
     time::{Duration, Instant},
@@ -9,10 +10,12 @@ use std::{
 use hickory_proto::op::ResponseCode::{NXDomain, NoError};
 use serde_json::{Value, json};
 use usher_tests::{
+    binary::usher,
     cluster::{ClusterHost, TestCluster},
     dns::{self, QuestionOptions},
     poll::eventually,
-    process::Signal,
+    process::{Signal, write_script},
+    programs::{find_program, require_root},
 };
 
 use super::{WEB, ask, wait_for_command, wait_for_reply, with_web};
@@ -70,6 +73,34 @@ fn the_locks_of_a_killed_agent_end_after_its_instances() {
     wait_for_reply(&cluster["s1"], WEB, (NXDomain, 0), "");
     cluster["s1"].wait_for_output("member is gone or has rebooted, ending its session");
     assert_eq!(holder(&cluster["s1"], "c1"), Value::Null);
+}
+
+#[test]
+#[ignore = "needs root and unshare"]
+fn a_reboot_ends_the_sessions_and_check_results_of_its_host() {
+    require_root();
+    let mut cluster = with_web(TestCluster::loopback().with(staying()).servers(1).clients(1));
+    take_lock(&cluster["c1"]);
+    cluster["c1"].stop(Signal::TERM);
+    let [boot_id, rebooted] = ["boot_id", "rebooted"].map(|name| cluster["c1"].directory().join(name));
+    fs::write(&boot_id, "00000000-0000-4000-8000-000000000000\n").unwrap();
+    let script = format!(
+        "#!/bin/sh\nexec {} --mount sh -c 'mount --bind {} /proc/sys/kernel/random/boot_id && exec \"$@\"' sh {} \"$@\"\n",
+        find_program("unshare").display(),
+        boot_id.display(),
+        usher().display()
+    );
+    write_script(&rebooted, &script);
+    cluster["c1"].run_binary(Some(rebooted));
+    cluster["c1"].start();
+    wait_for_reply(&cluster["s1"], WEB, (NXDomain, 0), "");
+    cluster["s1"].wait_for_output("ending its session");
+    assert_eq!(holder(&cluster["s1"], "c1"), Value::Null);
+
+    let session = cluster["c1"].send("PUT", "/v1/session/create", &json!({}))["ID"].clone();
+    cluster["c1"].put("/v1/agent/check/pass/service:web", &Value::Null);
+    wait_for_reply(&cluster["s1"], WEB, (NoError, 1), "");
+    assert_eq!(cluster["s1"].json("/v1/session/node/c1")[0]["ID"], session);
 }
 
 #[test]

@@ -138,7 +138,7 @@ fn own_checks_and_gossip_overrule_an_old_copy() {
 #[test]
 #[ignore = "needs time"]
 fn a_result_from_before_a_long_downtime_counts_for_nothing() {
-    let mut cluster = with_web(TestCluster::loopback().servers(1).clients(2));
+    let mut cluster = with_web(TestCluster::loopback().with(json!({"restart_grace": "5s"})).servers(1).clients(2));
     let backend = HttpBackend::start();
     let check = json!({"HTTP": backend.url("/"), "Interval": "1s", "Timeout": "1h"});
     cluster["c1"].put("/v1/agent/service/register", &json!({"Name": "database", "Check": check}));
