@@ -78,12 +78,14 @@ pub struct CheckOutcome {
     pub output: String,
     /// Whether the run failed for lack of a resource on this host, which says nothing about the service.
     pub inconclusive: bool,
+    /// Whether SIGTERM has ended the program. A supervisor that stops the agent may send that to all its processes.
+    pub was_terminated: bool,
 }
 
 impl CheckOutcome {
     /// The outcome of a run that says something about the service.
     pub fn new(status: HealthStatus, output: String) -> Self {
-        Self { status, output, inconclusive: false }
+        Self { status, output, inconclusive: false, was_terminated: false }
     }
 }
 

@@ -93,6 +93,21 @@ fn ends_are_judged() {
 }
 
 #[test]
+#[cfg(unix)]
+fn a_script_that_sigterm_ends_is_run_once_more() {
+    let agent = enabled();
+    for (name, commands, status) in [
+        ("once", r#"[ -e "$0.ran" ] || { : >"$0.ran"; kill -TERM $$; }"#, "passing"),
+        ("always", "kill -TERM $$", "critical"),
+    ] {
+        let script = CheckScript::new(commands);
+        register(&agent, name, json!({"Args": [script.path()], "Interval": "1h", "Status": "warning"}));
+        becomes(&agent, name, status);
+        assert_eq!(script.runs(), 2);
+    }
+}
+
+#[test]
 #[cfg(target_os = "linux")]
 fn nothing_of_a_script_outlives_its_time() {
     let agent = enabled();

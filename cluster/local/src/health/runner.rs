@@ -418,10 +418,10 @@ impl CheckRunner {
         active.run = None;
         if let Some(outcome) = &outcome
             && outcome.status != HealthStatus::Passing
-            && stalls != self.stalls
+            && (stalls != self.stalls || outcome.was_terminated)
             && !repeated
         {
-            // The failure may come from the pause of this process, and tells nothing about the target.
+            // The failure may come from the pause or the stop of this process, and tells nothing about the target.
             return self.start(key, speed, true);
         }
         queue_of(&mut self.queues, &spec).ended(speed);

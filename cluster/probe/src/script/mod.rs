@@ -26,7 +26,7 @@ use tokio::{
 };
 use usher_model::check::CheckSpec;
 use usher_net::{dial::TimeLimit, error_text};
-use usher_platform::process::{OutputPipe, ProcessGroup, Signal};
+use usher_platform::process::{OutputPipe, ProcessGroup, Signal, exit_signal};
 
 use super::{
     CheckOutcome, ProbeError, ProbeOptions, ProbeRunner, critical, error_outcome,
@@ -36,6 +36,8 @@ use super::{
 
 /// Time for a killed program to disappear. The kernel may hold it longer, for example while a disk does not respond.
 pub(super) const REAPED_WITHIN: Duration = Duration::from_secs(1);
+/// The number of SIGTERM on all systems that have it.
+const SIGTERM: i32 = 15;
 /// Bytes read at once.
 const CHUNK: usize = 8 * 1024;
 /// Programs that all checks start at the same time. A file system that does not respond blocks the starting thread, and
@@ -199,7 +201,11 @@ impl RunningProgram {
         match status.code() {
             Some(0) => passing(text),
             Some(1) => warning(text),
-            _ => critical(text),
+            // A shell exits with 128 plus the signal that has ended its command.
+            code => CheckOutcome {
+                was_terminated: exit_signal(status) == Some(SIGTERM) || code == Some(128 + SIGTERM),
+                ..critical(text)
+            },
         }
     }
 
