@@ -70,6 +70,7 @@ pub(crate) struct RunningAgent {
     stop_http: CancellationToken,
     control: mpsc::Receiver<Control>,
     signals: SignalListener,
+    host_shuts_down: bool,
     watches: RunningWatches,
     _socket_files: Vec<listeners::UnixSocketFile>,
     _pid_file: Option<PidFile>,
@@ -175,6 +176,7 @@ impl RunningAgent {
             stop_http,
             control,
             signals,
+            host_shuts_down: false,
             watches: RunningWatches::default(),
             _socket_files: http_sockets.socket_files,
             _pid_file: pid_file,
@@ -252,6 +254,10 @@ impl RunningAgent {
                             error!(target: "agent", %error, "Failed to reload the configuration");
                         }
                     }
+                    signals::HOST_SHUTS_DOWN => {
+                        info!(target: "agent", "The host shuts down: the next stop has no restart grace");
+                        self.host_shuts_down = true;
+                    }
                     request => return AgentEnd::Exit(self.handle_termination(request).await),
                 },
                 Some(request) = self.control.recv() => match request {
@@ -318,14 +324,16 @@ impl RunningAgent {
         }
     }
 
-    /// Stops every part, the HTTP API first. A signal ends the wait.
+    /// Announces the stop, and stops every part, the HTTP API first. A signal ends the wait.
     async fn stop(self) {
         notify_service_manager(OwnState::Stopping);
         info!(target: "agent", "Requesting shutdown");
-        self.stop_http.cancel();
-        let Self { dns, forwards, agent, http, mut signals, watches, .. } = self;
+        let Self { dns, forwards, agent, http, stop_http, mut signals, host_shuts_down, watches, .. } = self;
         drop(watches);
         let ending = async {
+            // The last responses tell holders of locks what becomes of their sessions.
+            agent.announce_stop(host_shuts_down).await;
+            stop_http.cancel();
             if tokio::time::timeout(DRAIN_TIME, http).await.is_err() {
                 warn!(target: "agent", "requests in progress did not finish in time");
             }

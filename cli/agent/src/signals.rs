@@ -4,9 +4,13 @@ use std::io;
 
 use usher_platform::process::{Signal, SignalListener};
 
-/// Listens for SIGINT (Ctrl-C) and SIGTERM, which shut the agent down, and for SIGHUP, which reloads its configuration.
+/// Tells that the next stop is part of the host's shutdown, and no restart.
+pub(crate) const HOST_SHUTS_DOWN: Signal = Signal::User2;
+
+/// Listens for SIGINT (Ctrl-C) and SIGTERM, which shut the agent down, for SIGHUP, which reloads its configuration, and
+/// for [`HOST_SHUTS_DOWN`]. Of several that have arrived, that one comes first.
 pub(crate) fn listen() -> io::Result<SignalListener> {
-    SignalListener::listen(&[Signal::Interrupt, Signal::Terminate, Signal::Hangup])
+    SignalListener::listen(&[HOST_SHUTS_DOWN, Signal::Interrupt, Signal::Terminate, Signal::Hangup])
 }
 
 /// Name of a signal in the log.
@@ -22,7 +26,7 @@ pub(crate) fn name(signal: Signal) -> &'static str {
 pub(crate) async fn next_termination(signals: &mut SignalListener) -> Signal {
     loop {
         let request = signals.next().await;
-        if request != Signal::Hangup {
+        if !matches!(request, Signal::Hangup | HOST_SHUTS_DOWN) {
             return request;
         }
     }

@@ -1,14 +1,17 @@
-//! Graceful leave: the agent leaves both gossip pools. A server meanwhile transfers leadership and leaves the Raft
-//! configuration.
+//! The two ways out: the agent announces a stop, or leaves both gossip pools. A server that leaves also transfers
+//! leadership and leaves the Raft configuration.
 
 use std::time::Duration;
 
-use usher_catalog::acl::Secret;
+use usher_catalog::{acl::Secret, session::Session};
 use usher_platform::backoff::{Backoff, Retries};
 use usher_raft::Consensus;
 
 use super::Inner;
-use crate::rpc::{ServerConnections, message::RpcRequest};
+use crate::{
+    rpc::{ServerConnections, message::RpcRequest},
+    server_member::all_know,
+};
 
 /// Time limit for a leadership transfer.
 const HAND_ON_TIME: Duration = Duration::from_secs(2);
@@ -18,10 +21,23 @@ const LEAVE_CONSENSUS_TIME: Duration = Duration::from_secs(5);
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// See [`Agent::announce_stop`](super::Agent::announce_stop).
+pub(super) async fn announce_stop(inner: &Inner, host_shuts_down: bool) {
+    if inner.stop_promise.get().is_some() {
+        return;
+    }
+    let grace = if host_shuts_down { Duration::ZERO } else { inner.node.options.restart_grace };
+    let is_known = inner.lan.announce_stop(grace).await;
+    // A process that has not come up gets no new grace.
+    let is_sure = is_known && inner.local.has_synced() && all_know(Session::BOOTS_SINCE, &inner.node.servers.all());
+    inner.stop_promise.get_or_init(|| (is_sure || grace.is_zero()).then_some(grace));
+}
+
 /// Leaves the Raft configuration and both gossip pools.
 pub(super) async fn leave(inner: &Inner) {
     // Stops anti-entropy: the leader removes this node from the catalog, and a sync would put it back.
     inner.leaving.cancel();
+    inner.stop_promise.get_or_init(|| Some(Duration::ZERO));
     let leave_gossip = async {
         let wan = async {
             if let Some(wan) = &inner.wan {

@@ -39,7 +39,7 @@ mod start;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -223,6 +223,8 @@ struct Inner {
     data_dir: Mutex<Option<DataDir>>,
     /// Ends anti-entropy; a child of `stop`.
     leaving: CancellationToken,
+    /// Set when the agent has announced its stop, or leaves. See [`Agent::promised_grace`].
+    stop_promise: OnceLock<Option<Duration>>,
 }
 
 impl Agent {
@@ -611,14 +613,24 @@ impl Agent {
         self.inner.lan.plan_return();
     }
 
-    /// Stops everything; acknowledged writes are on disk. The data directory is free afterwards. An agent that has not
-    /// left announces its stop first. A leader transfers leadership, which spares the others an election timeout.
+    /// Tells the cluster that this agent stops, unless it has done so or has left. Its instances and sessions stay for its
+    /// restart grace, or end at once if its `host_shuts_down`.
+    pub fn announce_stop(&self, host_shuts_down: bool) -> BoxFuture<'_, ()> {
+        leave::announce_stop(&self.inner, host_shuts_down).boxed()
+    }
+
+    /// The time for which the servers are sure to keep the sessions of this agent's host, once it stops. It is zero if
+    /// they end, and `None` if that is open.
+    pub fn promised_grace(&self) -> Option<Duration> {
+        *self.inner.stop_promise.get()?
+    }
+
+    /// Stops everything; acknowledged writes are on disk. The data directory is free afterwards. The stop is announced
+    /// first. A leader transfers leadership, which spares the others an election timeout.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         async move {
             let inner = &self.inner;
-            if !inner.leaving.is_cancelled() {
-                inner.lan.announce_stop(inner.node.options.restart_grace).await;
-            }
+            self.announce_stop(false).await;
             if let Some(consensus) = inner.role.consensus() {
                 leave::transfer_leadership(consensus).await;
             }

@@ -183,6 +183,10 @@ impl ClusterHost {
         self.running().signal(Signal::CONT);
     }
 
+    pub fn signal(&mut self, signal: Signal) {
+        self.running().signal(signal);
+    }
+
     /// Sends a signal and waits until the process ends.
     pub fn stop(&mut self, signal: Signal) -> ExitStatus {
         self.running().signal(signal);

@@ -16,7 +16,7 @@ mod catalog_readiness;
 mod pools;
 mod role;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -92,6 +92,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
     let health = HealthChecks::start(local.clone(), checks, storage, &node.tasks, node.stop.clone()).await;
     let inner = Arc::new(Inner {
         leaving: node.stop.child_token(),
+        stop_promise: OnceLock::new(),
         rollout_gate: RolloutGate::new(&node.options),
         node,
         data_dir: Mutex::new(data_dir),

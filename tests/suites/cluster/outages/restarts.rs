@@ -76,6 +76,18 @@ fn the_locks_of_a_killed_agent_end_after_its_instances() {
 }
 
 #[test]
+fn a_shutdown_has_no_grace() {
+    let mut cluster = with_web(TestCluster::loopback().with(staying()).servers(1).clients(1));
+    take_lock(&cluster["c1"]);
+    cluster["c1"].signal(Signal::USR2);
+    cluster["c1"].stop(Signal::TERM);
+    wait_for_reply(&cluster["s1"], WEB, (NXDomain, 0), "");
+    assert_eq!(holder(&cluster["s1"], "c1"), Value::Null);
+    wait_for_command(&cluster["s1"], "status", 2, &["Host c1 does not respond", "the host was shut down"]);
+    wait_for_command(&cluster["s1"], "dns explain web.service.consul", 0, &["the host was shut down"]);
+}
+
+#[test]
 #[ignore = "needs root and unshare"]
 fn a_reboot_ends_the_sessions_and_check_results_of_its_host() {
     require_root();

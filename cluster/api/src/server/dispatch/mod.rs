@@ -65,6 +65,8 @@ use crate::{
 const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
 /// Response header: the policy that applies where no ACL rule does.
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
+/// Seconds for which the sessions of this host are sure to last, once the agent stops.
+const RESTART_GRACE: HeaderName = HeaderName::from_static("x-usher-restart-grace");
 
 /// Handles a client's request. The head is dropped before the handler runs: a blocking query may take minutes, and a
 /// single header keeps the connection's whole read buffer alive.
@@ -106,6 +108,9 @@ pub(crate) async fn answer_client(
     if acl_settings.enabled {
         let policy = if acl_settings.allow_by_default { "allow" } else { "deny" };
         response.headers_mut().insert(DEFAULT_POLICY, HeaderValue::from_static(policy));
+    }
+    if let Some(grace) = api.agent.promised_grace() {
+        response.headers_mut().insert(RESTART_GRACE, grace.as_secs().into());
     }
     response
 }
