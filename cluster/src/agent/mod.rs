@@ -18,6 +18,7 @@ mod auto_join;
 mod bootstrap;
 mod cluster_id;
 mod coordinate_updates;
+mod crash_loop;
 mod datacenter;
 mod events;
 mod freshness;
@@ -631,6 +632,9 @@ impl Agent {
         async move {
             let inner = &self.inner;
             self.announce_stop(false).await;
+            if self.wait_for_failure().now_or_never().is_none() {
+                crash_loop::record_stop(inner.node.options.data_dir.clone()).await;
+            }
             if let Some(consensus) = inner.role.consensus() {
                 leave::transfer_leadership(consensus).await;
             }

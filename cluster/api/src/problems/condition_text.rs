@@ -18,6 +18,7 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         AuditLogFailing => (Critical, "Audit events are dropped", "Make the audit log writable."),
         AwaitingRestore => (Critical, "The cluster is waiting for a snapshot", "Run usher snapshot restore."),
         CertificateInvalid => (Warning, "A certificate has expired or cannot be loaded", "Replace its files."),
+        CrashLoop => (Critical, "The agent is in a crash loop", "See its log, and the kernel's for a lack of memory."),
         DiskError => (Critical, "A write to the data directory has failed", "Check the disk and its permissions."),
         DiskFull => (Critical, "The disk is full", "Free space in the data directory's file system."),
         DiskHung => (Critical, "The disk does not respond", "Check the disk of the data directory."),

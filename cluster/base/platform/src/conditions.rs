@@ -46,6 +46,7 @@ condition_kinds! {
     AuditLogFailing = "audit-log-failing", LASTING;
     AwaitingRestore = "awaiting-restore", AT_ONCE;
     CertificateInvalid = "certificate-invalid", AT_ONCE;
+    CrashLoop = "crash-loop", AT_ONCE;
     DiskError = "disk-error", AT_ONCE;
     DiskFull = "disk-full", AT_ONCE;
     DiskHung = "disk-hung", LASTING;

@@ -33,7 +33,7 @@ use uuid::Uuid;
 
 use self::pools::PoolKeyrings;
 use super::{
-    Agent, AgentStartError, Inner, Options, ServerPort, acl, identity, listen::AgentSockets,
+    Agent, AgentStartError, Inner, Options, ServerPort, acl, crash_loop, identity, listen::AgentSockets,
     query_reporting::QueryReporting, rollout::RolloutGate, server_approval::ServerApproval,
     snapshot_service::SnapshotService,
 };
@@ -90,6 +90,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
         boot_id: boot_id.clone(),
     });
     let health = HealthChecks::start(local.clone(), checks, storage, &node.tasks, node.stop.clone()).await;
+    crash_loop::record_start(&node).await;
     let inner = Arc::new(Inner {
         leaving: node.stop.child_token(),
         stop_promise: OnceLock::new(),

@@ -117,6 +117,29 @@ fn a_reboot_ends_the_sessions_and_check_results_of_its_host() {
 
 #[test]
 #[ignore = "needs time"]
+fn a_crash_loop_renews_no_ttl_and_is_reported_until_it_ends() {
+    let mut cluster = TestCluster::loopback().with(staying()).servers(1).clients(1);
+    cluster.wait_until_formed();
+    let check = json!({"TTL": "10s", "Status": "passing"});
+    cluster["c1"].put("/v1/agent/service/register", &json!({"Name": "web", "Check": check}));
+    cluster["c1"].put("/v1/agent/check/warn/service:web", &Value::Null);
+    eventually("the TTL has run out", || {
+        cluster["c1"].kill();
+        cluster["c1"].start();
+        let started = Instant::now();
+        let checks = eventually("it has run for a second", || match started.elapsed().as_secs() {
+            0 => Err(String::new()),
+            _ => cluster["c1"].try_json("/v1/agent/checks"),
+        });
+        if checks["service:web"]["Status"] == "critical" { Ok(()) } else { Err(checks) }
+    });
+    wait_for_command(&cluster["s1"], "status", 2, &["The agent is in a crash loop on c1"]);
+    wait_for_reply(&cluster["s1"], WEB, (NXDomain, 0), "");
+    cluster["c1"].conditions().wait_until_cleared("crash-loop");
+}
+
+#[test]
+#[ignore = "needs time"]
 fn announced_stops_outlast_a_restart_of_all_servers() {
     let settings = json!({"leave_on_terminate": false, "restart_grace": "30s"});
     let mut cluster = with_web(TestCluster::loopback().with(settings).servers(1).clients(4));
