@@ -15,7 +15,7 @@ use usher_cluster::agent::Agent;
 use usher_gossip::{Gossip, membership::Member};
 use usher_tests::linearizability::{CallHistory, CallResult, RegisterKey, RegisterOperation, RegisterValue};
 
-use super::{faults::Host, shared_names::SharedEntry};
+use super::{application::Application, faults::Host, shared_names::SharedEntry};
 
 /// The shared state. Clones share it.
 #[derive(Clone, Default)]
@@ -56,6 +56,8 @@ struct BoardState {
     is_rotating: Cell<bool>,
     /// The catalog that an operator has saved.
     snapshot: RefCell<Option<CatalogState>>,
+    /// The applications, in a scenario that has them.
+    applications: RefCell<BTreeMap<Host, Application>>,
     /// Agents that ended by themselves, with the reason.
     ended: RefCell<Vec<(Host, String)>>,
 }
@@ -69,6 +71,8 @@ pub(super) enum HostCommand {
     Leave,
     /// Its agent stops without leaving.
     Stop,
+    /// Its agent stops, and knows that the host shuts down.
+    Shutdown,
     /// Its agent restores [`SimulationBoard::snapshot`].
     Restore,
     /// Its agent writes and reads every register.
@@ -283,6 +287,14 @@ impl SimulationBoard {
     /// The entries of shared names that must exist, and those that must not.
     pub(super) fn shared_entries(&self) -> (BTreeSet<SharedEntry>, BTreeSet<SharedEntry>) {
         (self.0.kept.borrow().clone(), self.0.removed.borrow().clone())
+    }
+
+    pub(super) fn application(&self, host: Host) -> Option<Application> {
+        self.0.applications.borrow().get(&host).copied()
+    }
+
+    pub(super) fn set_application(&self, host: Host, application: Application) {
+        self.0.applications.borrow_mut().insert(host, application);
     }
 
     pub(super) fn save_snapshot(&self, state: CatalogState) {

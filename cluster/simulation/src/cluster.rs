@@ -25,6 +25,7 @@ use usher_raft::simulated::{DiskHealth, SimulatedDisk};
 
 use super::{
     ClusterSetup, Software,
+    application::Application,
     board::{HostCommand, SimulationBoard},
     closed_cluster::AgentCertificates,
     driver::{CLOSING, LinkState, MAX_DELAY, SimulationDriver, TICK, host_pairs},
@@ -312,6 +313,15 @@ impl ClusterSimulation {
             self.active.push(planned);
         }
         self.apply_network();
+        self.apply_to_applications();
+    }
+
+    fn apply_to_applications(&self) {
+        let is_active = |fault: Fault| self.active.iter().any(|it| it.fault == fault);
+        for host in (0..self.hosts()).filter(|host| self.shared.application(*host).is_some()) {
+            let (works, is_demoted) = (!is_active(Fault::Death(host)), is_active(Fault::Demotion(host)));
+            self.shared.set_application(host, Application { works, is_demoted });
+        }
     }
 
     /// The running leader with the latest term.
@@ -328,14 +338,13 @@ impl ClusterSimulation {
                 let others: Vec<Host> = (0..self.hosts()).filter(|other| *other != host).collect();
                 others.iter().for_each(|other| self.sim.partition(self.address(host), self.address(*other)));
                 self.crash(host);
+                self.end_boot(host);
             }
-            Fault::Leave(host) | Fault::Stop(host) => {
-                if !self.is_down(host) && !self.leaving.contains(&host) {
-                    self.leaving.push(host);
-                    self.shared.agent_gone(host);
-                    let leaves = planned.fault == Fault::Leave(host);
-                    self.shared.send_command(host, if leaves { HostCommand::Leave } else { HostCommand::Stop });
-                }
+            Fault::Leave(host) => self.stop(host, HostCommand::Leave),
+            Fault::Stop(host) => self.stop(host, HostCommand::Stop),
+            Fault::Shutdown(host) => {
+                self.stop(host, HostCommand::Shutdown);
+                self.end_boot(host);
             }
             Fault::SlowDisk(host, longest) => self.disks[host].set_sync_time(longest / 4, longest),
             Fault::ClockJump(host, by) => self.shared.send_command(host, HostCommand::Jump(by)),
@@ -350,8 +359,22 @@ impl ClusterSimulation {
             Fault::ForgetGuard(host, guard) => self.forget_guard(host, guard),
             Fault::Maintenance(host) => self.shared.send_command(host, HostCommand::Maintenance(true)),
             Fault::Split(_) | Fault::OneWay(..) | Fault::Firewall(..) | Fault::Reject(..) => {}
-            Fault::Loss(_) | Fault::Delay(_) => {}
+            Fault::Loss(_) | Fault::Delay(_) | Fault::Death(_) | Fault::Demotion(_) => {}
         }
+    }
+
+    /// Has a host's agent end by a command.
+    fn stop(&mut self, host: Host, command: HostCommand) {
+        if !self.is_down(host) && !self.leaving.contains(&host) {
+            self.leaving.push(host);
+            self.shared.agent_gone(host);
+            self.shared.send_command(host, command);
+        }
+    }
+
+    /// Has the next agent of a host start in another boot.
+    fn end_boot(&self, host: Host) {
+        self.options[host].borrow_mut().boot_id = self.sim.elapsed().as_millis().to_string();
     }
 
     fn end(&mut self, fault: &Fault) {
@@ -365,7 +388,7 @@ impl ClusterSimulation {
             Fault::Recover | Fault::Renumber | Fault::Exchange => self.start_servers(),
             Fault::SetBack(host) => self.set_back(host),
             Fault::Disk(host, _) => self.disks[host].set_health(DiskHealth::Good),
-            Fault::Leave(host) | Fault::Stop(host) if self.leaving.contains(&host) => {
+            Fault::Leave(host) | Fault::Stop(host) | Fault::Shutdown(host) if self.leaving.contains(&host) => {
                 self.crash(host);
                 self.restart(host);
             }

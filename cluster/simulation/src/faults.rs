@@ -26,6 +26,12 @@ pub(super) enum Fault {
     Leave(Host),
     /// The agent stops without leaving, as on SIGTERM. It restarts at the fault's end.
     Stop(Host),
+    /// The host shuts down in order. It boots at the fault's end.
+    Shutdown(Host),
+    /// The host's application does not run.
+    Death(Host),
+    /// The host's application has another tag.
+    Demotion(Host),
     /// Network partition between these hosts and the others. Streams continue afterwards.
     Split(Vec<Host>),
     /// Partition in one direction only. Bytes sent in the meantime are lost, and with them their streams.
@@ -80,9 +86,10 @@ impl Fault {
             Self::Split(_) | Self::OneWay(..) | Self::Firewall(..) | Self::ClockJump(..) => true,
             Self::Wipe(..) | Self::Clone(..) | Self::Recover | Self::Disk(_, DiskHealth::Failing) => true,
             Self::SetBack(_) | Self::Move(_) | Self::Renumber | Self::Exchange | Self::ForgetGuard(..) => true,
+            Self::Shutdown(_) => true,
             Self::Loss(rate) => *rate > 0.1,
             Self::Delay(longest) => *longest > Duration::from_millis(200),
-            Self::SlowDisk(..) | Self::Disk(..) | Self::Maintenance(_) => false,
+            Self::SlowDisk(..) | Self::Disk(..) | Self::Maintenance(_) | Self::Death(_) | Self::Demotion(_) => false,
         }
     }
 
@@ -140,6 +147,9 @@ impl PlannedFault {
             Fault::Kill(host)
             | Fault::PowerLoss(host)
             | Fault::Leave(host)
+            | Fault::Shutdown(host)
+            | Fault::Death(host)
+            | Fault::Demotion(host)
             | Fault::Stop(host)
             | Fault::OneWay(host, _)
             | Fault::SlowDisk(host, _)

@@ -20,7 +20,7 @@ use usher_platform::{
 };
 
 use super::{
-    ClusterSetup, anonymous,
+    ClusterSetup, anonymous, application,
     board::{HostCommand, SimulationBoard},
     closed_cluster::{self, MANAGEMENT},
     faults::{FaultIntensity, Host},
@@ -54,6 +54,7 @@ pub(super) fn options(setup: &ClusterSetup, host: Host) -> Options {
             trailing_logs: setup.snapshot_threshold / 4,
         },
         version: "0.1.0".to_owned(),
+        boot_id: "0".to_owned(),
         ..Options::default()
     }
 }
@@ -88,7 +89,10 @@ async fn run_agent(shared: SimulationBoard, host: Host, options: Options, setup:
     };
     shared.agent_started(host, agent.clone());
     tokio::task::spawn_local(watch_for_failure(shared.clone(), host, agent.clone()));
-    tokio::task::spawn_local(register_own(shared.clone(), agent.clone()));
+    match shared.application(host) {
+        Some(_) => tokio::task::spawn_local(application::run(shared.clone(), host, agent.clone())),
+        None => tokio::task::spawn_local(register_own(shared.clone(), agent.clone())),
+    };
     workload::begin(&shared, host, &agent);
     if setup.intensity == FaultIntensity::Outages {
         for other in 0..setup.servers + setup.clients {
@@ -109,7 +113,8 @@ async fn run_agent(shared: SimulationBoard, host: Host, options: Options, setup:
                 shared.note(format_args!("host {host} has left"));
                 return Ok(());
             }
-            Some(HostCommand::Stop) => {
+            Some(command @ (HostCommand::Stop | HostCommand::Shutdown)) => {
+                agent.announce_stop(matches!(command, HostCommand::Shutdown)).await;
                 agent.shutdown().await;
                 shared.note(format_args!("host {host} has stopped"));
                 return Ok(());

@@ -17,7 +17,8 @@
 //!   updates and Eureka's clients make them, and what lasts only while it is renewed. `replacement`: crashes within
 //!   a registration.
 //! - `outages`: a run in which hosts lose their servers, and have to go on answering.
-//! - `routine`: a run with restarts, scale-ins, new addresses and restores, also during an outage.
+//! - `routine`: a run with restarts, crash loops, reboots, shutdowns, new addresses and restores, also during an outage.
+//!   `routine_plan`: its faults. `application`: what really runs on its hosts.
 //! - `splits`: a run with copies of servers, lost addresses, a second cluster, slow disks and long cuts.
 //! - `secrets`: a run with tickets, rotations, revocations and restores.
 //! - `closed_cluster`: access control, TLS and gossip keys of some clusters. `anonymous`: requests without a token.
@@ -31,6 +32,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "a panic fails a simulation")]
 
 mod anonymous;
+mod application;
 mod board;
 mod closed_cluster;
 mod cluster;
@@ -51,6 +53,7 @@ mod outages;
 mod renewals;
 mod replacement;
 mod routine;
+mod routine_plan;
 mod run;
 mod secrets;
 mod shared_names;

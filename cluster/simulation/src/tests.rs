@@ -23,7 +23,7 @@ const DATACENTER_SEEDS: Range<u64> = 3..6;
 const SECRETS_SEEDS: Range<u64> = 0..4;
 const OUTAGE_SEEDS: Range<u64> = 0..4;
 /// One for each operation.
-const ROUTINE_SEEDS: Range<u64> = 0..6;
+const ROUTINE_SEEDS: Range<u64> = 0..12;
 /// Each episode comes first in one of them.
 const SPLIT_SEEDS: Range<u64> = 0..8;
 /// Seeds of which one must find a reintroduced bug. Few bugs need more than three.
@@ -71,20 +71,44 @@ fn no_outage_takes_a_working_service_away() {
 }
 
 #[test]
-fn routine_operations_never_make_dns_wrong_in_silence() {
+fn routine_operations_never_make_dns_wrong_for_long() {
     first_seed_passes(Scenario::Routine, ROUTINE_SEEDS);
 }
 
 #[test]
 #[ignore = "needs time"]
 fn a_scale_in_that_looks_like_a_cut_is_found() {
-    finds_by(Scenario::Routine, Bug::UnannouncedStops, &["hold-back: "]);
+    finds_by(Scenario::Routine, Bug::UnannouncedStops, &["truth: DeadInstance"]);
 }
 
 #[test]
 #[ignore = "needs time"]
 fn a_firewall_that_empties_dns_is_found() {
     finds_by(Scenario::Routine, Bug::RefusalsAreBelieved, &["availability: ", "denies the working"]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn failing_starts_that_keep_a_host_in_are_found() {
+    finds_by(Scenario::Routine, Bug::StartsRenewTheGrace, &["truth: DeadInstance"]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_crash_loop_that_keeps_a_check_passing_is_found() {
+    finds_by(Scenario::Routine, Bug::StartsRenewResults, &["truth: DeadInstance"]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_lock_that_outlasts_a_reboot_is_found() {
+    finds_by(Scenario::Routine, Bug::SessionsOutlastBoots, &["sessions: ", " lasts"]);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_restart_that_revives_a_former_tag_is_found() {
+    finds_by(Scenario::Routine, Bug::RestartsForgetChanges, &["truth: FormerTag", "has come back"]);
 }
 
 #[test]

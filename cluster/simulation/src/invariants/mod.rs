@@ -8,7 +8,6 @@ pub(super) mod availability;
 pub(super) mod closed;
 pub(super) mod completeness;
 pub(super) mod convergence;
-pub(super) mod explained;
 pub(super) mod false_death;
 pub(super) mod healed;
 pub(super) mod linearizable;
@@ -19,6 +18,7 @@ pub(super) mod one_holder;
 pub(super) mod one_leader;
 pub(super) mod one_quorum;
 pub(super) mod state_machine;
+pub(super) mod truth;
 pub(super) mod watchers;
 
 use super::board::SimulationBoard;

@@ -1,0 +1,116 @@
+//! Every answer is compared with what really runs, and each kind of wrong answer may last only for a bounded time. An
+//! answer that was corrected stays so.
+//!
+//! Neither an outage nor a hold-back is an excuse. The time stands still only while no packet passes between the two hosts.
+
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+
+use usher_cluster::agent::Agent;
+
+use super::availability::{InstanceAnswer, answer};
+use crate::{
+    application::{Application, PRIMARY},
+    board::SimulationBoard,
+    faults::Host,
+    layout::{self, name, own_service},
+};
+
+/// The ways in which an answer can be wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Mistake {
+    DeadInstance,
+    FormerAddress,
+    FormerTag,
+    DeniedInstance,
+}
+
+/// The time for which each kind of mistake may last.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct MistakeBounds {
+    pub(crate) dead: Duration,
+    pub(crate) former_address: Duration,
+    pub(crate) former_tag: Duration,
+    pub(crate) denied: Duration,
+    /// Whether an operator brings back former data.
+    pub(crate) allows_relapse: bool,
+}
+
+/// An agent's answers since a mistake became possible.
+#[derive(Clone, Copy, Debug)]
+enum Course {
+    WrongSince(Duration),
+    Corrected,
+}
+
+pub(crate) struct TruthCheck {
+    bounds: MistakeBounds,
+    /// By the host that is asked, and the one that it is asked for.
+    courses: BTreeMap<(Host, Host, Mistake), Course>,
+}
+
+impl TruthCheck {
+    pub(crate) fn new(bounds: MistakeBounds) -> Self {
+        Self { bounds, courses: BTreeMap::new() }
+    }
+
+    /// Asks all running agents for the instances of all hosts, which are at these `addresses`.
+    pub(crate) fn look(
+        &mut self,
+        shared: &SimulationBoard,
+        addresses: &[IpAddr],
+        are_connected: impl Fn(Host, Host) -> bool,
+    ) -> Vec<String> {
+        let mut violations = Vec::new();
+        for (asked, agent) in shared.agents() {
+            for (host, address) in addresses.iter().enumerate().filter(|(host, _)| are_connected(asked, *host)) {
+                for (mistake, is_made) in mistakes(&agent, host, *address, shared.application(host).unwrap()) {
+                    let fault = self.record((asked, host, mistake), is_made, shared.now());
+                    violations
+                        .extend(fault.map(|it| format!("truth: {mistake:?} of host {host} at host {asked} {it}")));
+                }
+            }
+        }
+        violations
+    }
+
+    fn record(&mut self, key: (Host, Host, Mistake), is_made: Option<bool>, now: Duration) -> Option<String> {
+        let MistakeBounds { dead, former_address, former_tag, denied, allows_relapse } = self.bounds;
+        let (bound, may_relapse) = match key.2 {
+            Mistake::DeadInstance => (dead, allows_relapse),
+            Mistake::FormerAddress => (former_address, allows_relapse),
+            Mistake::FormerTag => (former_tag, allows_relapse),
+            Mistake::DeniedInstance => (denied, true),
+        };
+        let before = self.courses.remove(&key);
+        let course = match (is_made?, before) {
+            (false, _) => Course::Corrected,
+            (true, Some(Course::WrongSince(since))) if now - since > bound => {
+                return Some(format!("lasts for {bound:?}"));
+            }
+            (true, Some(Course::WrongSince(since))) => Course::WrongSince(since),
+            (true, Some(Course::Corrected)) if !may_relapse => return Some("has come back".to_owned()),
+            (true, _) => Course::WrongSince(now),
+        };
+        self.courses.insert(key, course);
+        None
+    }
+}
+
+/// Whether the agent makes each mistake; `None` for those that are not possible. An agent that has no data makes none.
+fn mistakes(agent: &Agent, host: Host, address: IpAddr, application: Application) -> Vec<(Mistake, Option<bool>)> {
+    let state = agent.catalog().known(Duration::MAX);
+    let entry = state.service_entry(&own_service(&name(host)));
+    if !entry.is_loaded() {
+        return Vec::new();
+    }
+    let returned = entry.found().and_then(|entry| entry.non_critical().iter().next());
+    let has_moved = address != layout::address(host);
+    let has_former_address = returned.is_some_and(|instance| instance.address.ip() != Some(address));
+    let has_former_tag = returned.is_some_and(|instance| instance.service.tags == [PRIMARY]);
+    vec![
+        (Mistake::DeadInstance, (!application.works).then_some(returned.is_some())),
+        (Mistake::FormerAddress, has_moved.then_some(has_former_address)),
+        (Mistake::FormerTag, application.is_demoted.then_some(has_former_tag)),
+        (Mistake::DeniedInstance, application.works.then(|| answer(agent, host) == InstanceAnswer::Denied)),
+    ]
+}
