@@ -25,7 +25,7 @@ pub struct Registration {
     /// A critical `serfHealth` ends no session. The leader ends them later, unless the agent returns.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_sessions: bool,
-    /// The last word of the node's agent. The leader stores it, since gossip is lost when all agents stop.
+    /// The last word of the node's agent. It is stored, since gossip is lost when all agents stop.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop: Option<StopNotice>,
 }
@@ -35,7 +35,8 @@ pub struct Registration {
 pub enum StopNotice {
     /// The agent has announced its stop, with this restart grace.
     Announced(Duration),
-    Returned,
+    /// The agent has returned, or its grace is over.
+    Ended,
 }
 
 impl Registration {

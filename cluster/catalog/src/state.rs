@@ -126,6 +126,11 @@ impl CatalogState {
         self.announced_stops.get(&AnyCase(node)).copied()
     }
 
+    /// All of them, for comparison with a later version.
+    pub fn announced_stops(&self) -> &HashMap<FoldedName, Duration> {
+        &self.announced_stops
+    }
+
     /// The settings of autopilot.
     pub fn autopilot(&self) -> &StoredAutopilotConfig {
         &self.autopilot

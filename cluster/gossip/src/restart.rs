@@ -37,32 +37,23 @@ const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Gossip {
     /// Announces that this member stops without leaving. It counts as restarting for `grace` after it has failed.
-    ///
-    /// Returns whether the servers are sure to know it: all live ones, and most of all.
-    pub fn announce_stop(&self, grace: Duration) -> BoxFuture<'_, bool> {
+    pub fn announce_stop(&self, grace: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             #[cfg(feature = "simulation")]
             if usher_platform::simulation::Bug::UnannouncedStops.is_reintroduced() {
-                return false;
+                return;
             }
             self.set_tag(STOPPING, Some(duration::format(grace)));
             let (sender, request) = oneshot::channel();
             self.command(DriverCommand::SpreadOwnRecord(sender)).await;
-            let Ok(request) = request.await else { return false };
+            let Ok(request) = request.await else { return };
             let members = self.members();
             let is_other = |member: &&Member| member.status == MemberStatus::Alive && *member.name != *self.name;
             let clients = members.iter().filter(is_other).filter(|member| !member.is_server());
             let mut candidates: Vec<Member> = clients.cloned().sample(&mut rng(), MAX_STOP_CANDIDATES);
             candidates.shuffle(&mut rng());
             let servers = members.servers().iter().filter(is_other).take(MAX_SERVERS);
-            let mut is_known = false;
-            let to_servers = async {
-                let replies = join_all(servers.map(|server| self.deliver_stop(server, &request))).await;
-                let informed = replies.len() + usize::from(self.is_server);
-                let staying = members.servers().iter().filter(|server| server.status != MemberStatus::Left);
-                is_known = 2 * informed > staying.count()
-                    && replies.iter().all(|reply| matches!(reply, Some(ExchangeReply::PushPull(_))));
-            };
+            let to_servers = join_all(servers.map(|server| self.deliver_stop(server, &request)));
             let to_witnesses = stream::iter(candidates)
                 .map(|candidate| self.ask_to_witness(candidate, &request))
                 .buffer_unordered(STOP_WITNESSES)
@@ -72,7 +63,6 @@ impl Gossip {
             if timeout(ANNOUNCE_TIMEOUT, join(to_servers, to_witnesses)).await.is_err() {
                 pool_log!(self.shared.pool, debug, "announcing the stop: some members did not respond in time");
             }
-            is_known
         })
     }
 

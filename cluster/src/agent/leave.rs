@@ -3,7 +3,13 @@
 
 use std::time::Duration;
 
-use usher_catalog::{acl::Secret, session::Session};
+use tokio::time::timeout;
+use usher_catalog::{
+    acl::Secret,
+    command::{Command, Registration, StopNotice},
+    proposal::AppliedCommand,
+};
+use usher_local::Proposer as _;
 use usher_platform::backoff::{Backoff, Retries};
 use usher_raft::Consensus;
 
@@ -13,8 +19,8 @@ use crate::{
     server_member::all_know,
 };
 
-/// Time limit for a leadership transfer.
-const HAND_ON_TIME: Duration = Duration::from_secs(2);
+/// Time limit for the leader to record a stop, or to transfer its leadership.
+const LEADER_TIME: Duration = Duration::from_secs(2);
 /// Time limit for leaving the Raft configuration. Afterwards the server leaves gossip all the same, and the others
 /// remove it.
 const LEAVE_CONSENSUS_TIME: Duration = Duration::from_secs(5);
@@ -27,10 +33,35 @@ pub(super) async fn announce_stop(inner: &Inner, host_shuts_down: bool) {
         return;
     }
     let grace = if host_shuts_down { Duration::ZERO } else { inner.node.options.restart_grace };
-    let is_known = inner.lan.announce_stop(grace).await;
+    inner.lan.announce_stop(grace).await;
+    let is_sure = grace.is_zero() || record_stop(inner, grace).await;
+    inner.stop_promise.get_or_init(|| is_sure.then_some(grace));
+}
+
+/// Writes the stop to the catalog, and returns whether that has it. From then on no lock of this host passes to another
+/// holder within the grace, whatever ends its session.
+async fn record_stop(inner: &Inner, grace: Duration) -> bool {
+    let node = &inner.node;
+    let is_stale = node.catalog.staleness().is_some_and(|staleness| staleness.age.is_some());
     // A process that has not come up gets no new grace.
-    let is_sure = is_known && inner.local.has_synced() && all_know(Session::BOOTS_SINCE, &inner.node.servers.all());
-    inner.stop_promise.get_or_init(|| (is_sure || grace.is_zero()).then_some(grace));
+    if is_stale || !inner.local.has_synced() || !all_know(Registration::STOPS_SINCE, &node.servers.all()) {
+        return false;
+    }
+    let notice = Registration {
+        node: node.options.node_name.as_str().into(),
+        node_id: node.node_id.clone(),
+        address: node.options.advertise.to_string(),
+        datacenter: node.options.datacenter.clone(),
+        skip_node_update: true,
+        stop: Some(StopNotice::Announced(grace)),
+        ..Registration::default()
+    };
+    let written = timeout(LEADER_TIME, inner.role.forwarder().propose(Command::Register(notice))).await;
+    if !matches!(written, Ok(Ok(AppliedCommand { outcome: Ok(_), .. }))) {
+        tracing::warn!(target: "agent", "The servers have not confirmed the stop: locks on this host may be lost");
+        return false;
+    }
+    true
 }
 
 /// Leaves the Raft configuration and both gossip pools.
@@ -65,7 +96,7 @@ pub(super) async fn leave(inner: &Inner) {
 pub(super) async fn transfer_leadership(consensus: &Consensus) {
     let status = consensus.status();
     let others = status.peers.iter().filter(|peer| peer.voter && !peer.leader).count();
-    if status.is_leader && others > 0 && !consensus.transfer_leadership(HAND_ON_TIME, |_| true).await {
+    if status.is_leader && others > 0 && !consensus.transfer_leadership(LEADER_TIME, |_| true).await {
         tracing::warn!(target: "agent.server.raft", "could not transfer leadership");
     }
 }

@@ -620,8 +620,8 @@ impl Agent {
         leave::announce_stop(&self.inner, host_shuts_down).boxed()
     }
 
-    /// The time for which the servers are sure to keep the sessions of this agent's host, once it stops. It is zero if
-    /// they end, and `None` if that is open.
+    /// The time for which the locks of this agent's host pass to nobody else, once it stops. It is zero if its
+    /// sessions end, and `None` if that is open.
     pub fn promised_grace(&self) -> Option<Duration> {
         *self.inner.stop_promise.get()?
     }

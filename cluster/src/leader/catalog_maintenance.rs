@@ -26,7 +26,7 @@ use super::{
     reconcile::{self, ReconciliationPlanner},
     serf_health::RESTORED_OUTPUT,
 };
-use crate::{liveness::Verdict, server_member::ServerMember};
+use crate::server_member::ServerMember;
 
 /// Interval at which the catalog is compared with the members again, as in Consul.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
@@ -197,7 +197,7 @@ fn is_gone(context: &LeaderContext, host: &SurveyedHost, entry: &NodeEntry, befo
     let is_closed = context.node.has_closed_catalog();
     let reserved = if is_closed { context.node.options.lan.gossip.reconnect_timeout } else { Duration::ZERO };
     before.named(&host.name).is_some_and(|old| !is_closed || is_registered_as(old, entry))
-        || matches!(host.evidence.judge(), Verdict::Out(_)) && host.evidence.lasted >= reserved.max(REMOVED_AFTER)
+        || !host.is_in() && host.evidence.lasted >= reserved.max(REMOVED_AFTER)
 }
 
 /// The generation of commands that all servers know. One that gossip does not show may be of the first version.
@@ -224,7 +224,6 @@ impl MemberWrite {
             Command::Deregister(removal) if !removal.check_id.is_empty() => "member's instance has recovered",
             Command::Session(_) => "member is gone or has rebooted, ending its session",
             Command::Register(Registration { stop: Some(StopNotice::Announced(_)), .. }) => "member is restarting",
-            Command::Register(Registration { stop: Some(StopNotice::Returned), .. }) => "member has returned",
             Command::Deregister(_) => "member is gone, deregistering",
             Command::Register(registration) => match registration.checks.first() {
                 Some(check) if check.id != SERF_HEALTH => {
@@ -235,6 +234,7 @@ impl MemberWrite {
                 Some(check) if check.status == HealthStatus::Warning => {
                     "member reaches no server, marking health warning"
                 }
+                None if registration.stop.is_some() => "member has returned",
                 _ => "member joined, marking health alive",
             },
             _ => "member joined, marking health alive",

@@ -8,11 +8,7 @@
 //! A new leader does not know the last renewals, so every timer starts again with its full time: after a change of
 //! leaders sessions and instances may live longer, but never expire early.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use imbl::{OrdMap, ordmap::DiffItem};
 use tokio::time::Instant;
@@ -23,7 +19,7 @@ use usher_catalog::{
     session::{LockDelay, Session, SessionChange},
     transaction::TxnOp,
 };
-use usher_model::{Check, NodeName};
+use usher_model::{AnyCase, Check, FoldedName};
 use usher_platform::deadline_queue::DeadlineQueue;
 use uuid::Uuid;
 
@@ -44,7 +40,7 @@ pub(super) struct ExpirationTimers {
     delay_ends: DeadlineQueue<Arc<str>>,
     leases: LeaseTimers,
     /// The restart graces of the hosts whose agents have announced a stop.
-    restarts: BTreeMap<NodeName, Duration>,
+    restarts: imbl::HashMap<FoldedName, Duration>,
     /// Sessions that a restart has extended since their last renewal.
     extended: HashSet<Uuid>,
 }
@@ -84,12 +80,9 @@ impl ExpirationTimers {
         }
         self.delays = delays;
         self.leases.observe(state.leases(), now);
-    }
-
-    /// Takes the hosts whose agents restart. Nobody can renew there, so the grace extends their sessions.
-    pub(super) fn observe_restarts(&mut self, restarts: BTreeMap<NodeName, Duration>) {
-        if self.restarts != restarts {
-            self.restarts = restarts;
+        // Nobody can renew a session while its agent restarts.
+        if !self.restarts.ptr_eq(state.announced_stops()) {
+            self.restarts = state.announced_stops().clone();
             self.sessions.clone().values().for_each(|session| self.extend_once(session));
         }
     }
@@ -103,7 +96,8 @@ impl ExpirationTimers {
     }
 
     fn extend_once(&mut self, session: &Session) {
-        if let (Some(grace), Some(end)) = (self.restarts.get(&session.node), self.session_ends.get(&session.id))
+        if let (Some(grace), Some(end)) =
+            (self.restarts.get(&AnyCase(&session.node)), self.session_ends.get(&session.id))
             && self.extended.insert(session.id)
         {
             self.session_ends.set(session.id, end + *grace);
@@ -191,7 +185,7 @@ impl ExpirationTimers {
 mod tests {
     use usher_catalog::{
         ChangeSet,
-        command::Registration,
+        command::{Registration, StopNotice},
         kv::{KvOperation, KvVerb},
     };
     use usher_model::Service;
@@ -325,13 +319,16 @@ mod tests {
 
     #[test]
     fn a_restart_of_its_host_extends_a_session_once() {
-        let (state, now) = (with_sessions(), Instant::now());
+        let (mut state, now) = (with_sessions(), Instant::now());
         let at = |seconds| now + Duration::from_secs(seconds);
-        let restarting = || BTreeMap::from([("n".into(), Duration::from_secs(5))]);
+        let announced = StopNotice::Announced(Duration::from_secs(5));
         let mut timers = ExpirationTimers::default();
         timers.observe(&state, now);
-        for restarts in [restarting(), BTreeMap::new(), restarting()] {
-            timers.observe_restarts(restarts);
+        for (index, stop) in (5..).zip([announced, StopNotice::Ended, announced]) {
+            let notice =
+                Registration { node: "n".into(), skip_node_update: true, stop: Some(stop), ..Default::default() };
+            applied(&mut state, index, Command::Register(notice));
+            timers.observe(&state, now);
             assert_eq!(timers.next(now), Some(at(25)));
         }
         timers.renew_session(&Uuid::from_u128(1), at(1)).unwrap();

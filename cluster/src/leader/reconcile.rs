@@ -87,13 +87,15 @@ impl ReconciliationPlanner<'_> {
             && !host.evidence.ends_sessions()
             && !self.state.sessions_of_node(&host.name).value.is_empty();
         let checks = vec![out_check(&entry.node.name, reason)];
-        Some(Command::Register(Registration { checks, keeps_sessions, ..node_as_it_is(self.own, entry) }))
+        let is_grace_over = matches!(reason, OutReason::Stopped | OutReason::Looping);
+        let stop = self.state.announced_stop(&host.name).filter(|_| is_grace_over).map(|_| StopNotice::Ended);
+        Some(Command::Register(Registration { checks, keeps_sessions, stop, ..node_as_it_is(self.own, entry) }))
     }
 
-    /// Keeps an announced stop in the catalog, where a leader finds it that has never seen the member.
+    /// Keeps the catalog's notice of a stop in line with gossip. An agent writes it too, if it can.
     fn record_stop(&self, host: &SurveyedHost, verdict: Verdict, entry: &NodeEntry) -> Option<Command> {
         let stop = match (verdict, host.evidence.phase, self.state.announced_stop(&host.name)) {
-            (Verdict::In | Verdict::CutOff, _, Some(_)) => StopNotice::Returned,
+            (Verdict::In | Verdict::CutOff, _, Some(_)) => StopNotice::Ended,
             (Verdict::Unknown(_), MemberPhase::Restarting(grace), None) if host.is_in() => StopNotice::Announced(grace),
             _ => return None,
         };
@@ -250,6 +252,7 @@ mod tests {
     use tokio::time::Instant;
     use usher_catalog::{
         ChangeSet,
+        kv::{KvOperation, KvVerb},
         session::{Session, SessionChange},
     };
     use usher_gossip::membership::{MemberInfo, MemberStatus};
@@ -489,8 +492,27 @@ mod tests {
             fixture.apply(fixture.plan(&[]).remove(0));
             assert_eq!(fixture.health("n2").unwrap().0, HealthStatus::Critical);
             assert_eq!(fixture.plan(&[]), []);
-            fixture.reconcile(&alive);
             assert_eq!(fixture.state.announced_stop("n2"), None);
+        }
+    }
+
+    #[test]
+    fn the_lock_delay_covers_a_grace_that_is_cut_short() {
+        let alive = member("n2", MemberStatus::Alive, false);
+        let overdue = with_tag(&member("n2", MemberStatus::Failed, false), "stopping", "0s");
+        let left = member("n2", MemberStatus::Left, false);
+        for (later, seconds) in [(vec![&overdue], 15), (vec![&left], 35), (vec![&alive, &left], 15)] {
+            let mut fixture = CatalogFixture::default();
+            fixture.reconcile(&alive);
+            let (node_checks, lock_delay) = (vec![SERF_HEALTH.into()], Duration::from_secs(15));
+            let session = Session { node: "n2".into(), node_checks, lock_delay, ..Session::default() };
+            let lock =
+                KvOperation { verb: KvVerb::Lock, key: "k".into(), session: Some(session.id), ..Default::default() };
+            fixture.apply(Command::Session(SessionChange::Create(session)));
+            fixture.apply(Command::Key(lock));
+            fixture.reconcile(&with_tag(&alive, "stopping", "20s"));
+            later.iter().for_each(|member| _ = fixture.reconcile(member));
+            assert_eq!(fixture.state.lock_delays()["k"].time, Duration::from_secs(seconds), "{later:?}");
         }
     }
 

@@ -2,14 +2,13 @@
 //!
 //! [`ExpirationTimers`] decides when; this module writes its commands and passes renewals to it.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 use usher_catalog::{Catalog, CatalogState, Topic, command::Command, session::Session};
-use usher_gossip::membership::{Member, MemberList, MemberPhase};
-use usher_model::{Check, NodeName};
+use usher_model::Check;
 use usher_platform::{clock, conditions::ConditionKind};
 use uuid::Uuid;
 
@@ -97,8 +96,6 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
     let mut leases = context.node.catalog.watch(Topic::Leases);
     let guard = context.renewals.begin(context.node.options.hold_back);
     let leases_held = context.node.conditions.guard(ConditionKind::LeasesHeld, "");
-    let mut members = context.node.members.clone();
-    members.mark_changed();
     loop {
         let planned = Instant::now();
         let next = {
@@ -118,7 +115,6 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
             () = delays.changed() => {}
             () = leases.changed() => {}
             Ok(()) = holds_back.changed() => {}
-            Ok(()) = members.changed() => guard.timers.lock().observe_restarts(restart_graces(&members.borrow())),
             () = expiry => {}
         }
         let now = Instant::now();
@@ -128,6 +124,7 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
             if late >= PAUSE_THRESHOLD {
                 timers.postpone(late);
             }
+            timers.observe(&context.node.catalog.state(), now);
             log_preservation(timers.review_leases(*holds_back.borrow_and_update(), now));
             leases_held.set(timers.describe_held_leases());
             let state = context.node.catalog.state();
@@ -149,15 +146,6 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
             }
         }
     }
-}
-
-/// The hosts whose agents have announced a stop, with their restart graces.
-fn restart_graces(members: &MemberList) -> BTreeMap<NodeName, Duration> {
-    let grace = |member: &Member| match member.phase() {
-        MemberPhase::Restarting(grace) => Some((member.node_name(), grace)),
-        _ => None,
-    };
-    members.iter().filter_map(grace).collect()
 }
 
 /// Whether the command removes an instance that fail-open returns.

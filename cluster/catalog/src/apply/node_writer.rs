@@ -106,7 +106,7 @@ impl<'a> NodeWriter<'a> {
     pub(super) fn put_stop(&mut self, stop: StopNotice) {
         match stop {
             StopNotice::Announced(grace) => self.state.announced_stops.insert(self.node.clone(), grace),
-            StopNotice::Returned => self.state.announced_stops.remove(&self.node),
+            StopNotice::Ended => self.state.announced_stops.remove(&self.node),
         };
     }
 
@@ -125,13 +125,13 @@ impl<'a> NodeWriter<'a> {
         let ancestors = self.state.node_ancestors.remove(name);
         ancestors.into_iter().for_each(|name| self.changes.add(Topic::NodesBelow(name)));
         node_coordinates::remove_coordinates(self.state, self.index, name, self.changes);
-        self.state.announced_stops.remove(name);
         self.state.node_tombstones.insert(name.clone(), self.index);
         self.touch_node_list();
         self.changes.add(Topic::Node(name.clone()));
         self.changes.add(Topic::NodeServices(name.clone()));
         self.changes.add(Topic::NodeChecks(name.clone()));
         session::end_sessions_of_node(self.state, self.index, name, self.changes);
+        self.state.announced_stops.remove(name);
         Some(entry.node.create_index)
     }
 

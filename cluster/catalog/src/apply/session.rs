@@ -85,13 +85,15 @@ fn end_session(state: &mut CatalogState, index: u64, id: &Uuid, changes: &mut Ch
     touch_session(&session, changes);
     prepared_query::remove_queries_of_session(state, index, *id, changes);
     let time = session.lock_delay.min(Session::MAX_LOCK_DELAY);
+    // A holder whose agent restarts learns of nothing, and relies on the grace.
+    let grace = state.announced_stop(&session.node).unwrap_or_default();
     for key in keys {
         match session.behavior {
             SessionBehavior::Release => kv::release_lock(state, index, &key, changes),
             SessionBehavior::Delete => kv::remove_key(state, index, &key, changes),
         }
         if !time.is_zero() {
-            state.sessions.delay_lock(key, LockDelay { since: index, time });
+            state.sessions.delay_lock(key, LockDelay { since: index, time: time.saturating_add(grace) });
             changes.add(Topic::LockDelays);
         }
     }

@@ -38,7 +38,7 @@ pub struct Session {
 impl Session {
     /// Maximum lock delay (Consul's); longer ones are shortened to it.
     pub const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
-    /// The generation of commands that has [`Session::boot`]. Its leaders also stop a session's TTL during a restart.
+    /// The generation of commands that has [`Session::boot`].
     pub const BOOTS_SINCE: u32 = 7;
 
     /// Whether it ends with its host.

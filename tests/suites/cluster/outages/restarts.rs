@@ -143,11 +143,7 @@ fn a_crash_loop_renews_no_ttl_and_is_reported_until_it_ends() {
 fn announced_stops_outlast_a_restart_of_all_servers() {
     let settings = json!({"leave_on_terminate": false, "restart_grace": "30s"});
     let mut cluster = with_web(TestCluster::loopback().with(settings).servers(1).clients(4));
-    for name in ["c1", "c2", "c3", "c4"] {
-        cluster[name].stop(Signal::TERM);
-        cluster["s1"].wait_for_output(&format!("member is restarting: member={name}"));
-    }
-    cluster["s1"].stop(Signal::TERM);
+    ["c1", "c2", "c3", "c4", "s1"].iter().for_each(|name| _ = cluster[*name].stop(Signal::TERM));
     ["s1", "c1"].iter().for_each(|name| cluster[*name].start());
     wait_for_reply(&cluster["s1"], WEB, (NoError, 1), "");
     assert!(!cluster["s1"].log().contains("holds back"));

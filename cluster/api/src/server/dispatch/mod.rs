@@ -65,7 +65,7 @@ use crate::{
 const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
 /// Response header: the policy that applies where no ACL rule does.
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
-/// Seconds for which the sessions of this host are sure to last, once the agent stops.
+/// Seconds for which the locks of this host pass to nobody else, once the agent stops.
 const RESTART_GRACE: HeaderName = HeaderName::from_static("x-usher-restart-grace");
 
 /// Handles a client's request. The head is dropped before the handler runs: a blocking query may take minutes, and a
