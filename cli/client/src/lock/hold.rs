@@ -1,7 +1,7 @@
 //! Keeps a lock: renews its session, and detects its loss.
 //!
 //! There is one deadline. A session that is confirmed to exist at some time cannot lose its lock to another until
-//! [`LOCK_DELAY`] later, so the holder gives up then. Until then no error matters.
+//! [`LOCK_DELAY`] later, so the holder has stopped by then. Until then no error matters.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::{
 
 /// Time after the end of a session in which nobody can acquire its keys.
 pub(super) const LOCK_DELAY: Duration = Duration::from_secs(15);
-/// Time that a holder may take to stop after its deadline. The sessions of a host that has failed last that long.
+/// Time that a holder may take to stop after its deadline. The sessions of a host that has failed last as long.
 pub const STOP_TIME: Duration = Duration::from_secs(5);
 /// Pause between two renewals. Shorter than [`STOP_TIME`], as [`confirmed_by_absence`] requires.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
@@ -68,7 +68,7 @@ pub async fn keep_session(store: &impl LockStore, keys: &LockKeys, opened_at: In
     let mut confirmed_at = opened_at;
     let mut pause = RENEWAL_INTERVAL;
     loop {
-        let deadline = confirmed_at + LOCK_DELAY;
+        let deadline = confirmed_at + LOCK_DELAY - STOP_TIME;
         sleep_until(deadline.min(Instant::now() + pause)).await;
         let sent_at = Instant::now();
         if sent_at >= deadline {
@@ -98,13 +98,10 @@ async fn confirm(store: &impl LockStore, keys: &LockKeys) -> Result<bool, StoreF
 
 /// The time of the last confirmation, given that the agent was away at `away_at` after this notice.
 ///
-/// The servers keep the session for the grace while the agent is away. An agent that is back can fail like any other, so
-/// the notice alone confirms nothing.
+/// The servers keep the lock from others for the grace while the agent is away. An agent that is back can fail like any
+/// other, so the notice alone confirms nothing.
 fn confirmed_by_absence(confirmed_at: Instant, notice: StopNotice, away_at: Instant) -> Instant {
     // The grace does not help a session that had the time to end before the announcement.
     let has_lasted = notice.heard_at <= confirmed_at + STOP_TIME;
-    match notice.grace.checked_sub(STOP_TIME) {
-        Some(covered) if has_lasted => confirmed_at.max(away_at.min(notice.announced_after + covered)),
-        _ => confirmed_at,
-    }
+    if has_lasted { confirmed_at.max(away_at.min(notice.announced_after + notice.grace)) } else { confirmed_at }
 }

@@ -150,7 +150,7 @@ async fn errors_end_the_watch_only_if_their_number_is_limited() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_is_not_confirmed_is_given_up_after_the_lock_delay() {
+async fn a_session_that_is_not_confirmed_is_given_up_within_the_lock_delay() {
     let store = FakeStore::with([]);
     let keep = async |session: &FakeSession<'_>| keep_session(session, &session.keys, session.opened_at).await;
     let session = &store.session("a", 1, "s1");
@@ -158,7 +158,7 @@ async fn a_session_that_is_not_confirmed_is_given_up_after_the_lock_delay() {
     session.inject([DelayMillis(60_000); 3]);
     assert_eq!(keep(session).await, SessionEnd::Expired);
     // The time counts from the successful request at 7.25 s, not from its response, and no request outlasts it.
-    assert_eq!(session.timeline("consistent"), [2000, 7250, 10_250, 10_500, 15_750, 21_000, 22_250]);
+    assert_eq!(session.timeline("consistent"), [2000, 7250, 10_250, 10_500, 15_750, 17_250]);
 
     let session = &store.session("a", 1, "s2");
     session.lose();
@@ -170,12 +170,12 @@ async fn an_agent_that_is_away_within_its_grace_confirms_the_session() {
     let store = FakeStore::with([]);
     // The renewals begin at 2 s, and four fail in each second.
     for (case, notice, faults, seconds) in [
-        ("a crash", None, vec![AgentAway; 400], Some(15)),
+        ("a crash", None, vec![AgentAway; 400], Some(10)),
         ("a long restart", Some((1, 60)), vec![AgentAway; 200], None),
         ("no return: 5 s before the grace and the lock delay end", Some((1, 20)), vec![AgentAway; 400], Some(31)),
-        ("a grace shorter than the time to stop", Some((1, 3)), vec![AgentAway; 400], Some(15)),
-        ("back at 10 s, but cut off", Some((1, 60)), [vec![AgentAway; 33], vec![Temporary; 400]].concat(), Some(25)),
-        ("cut off before the stop", Some((6, 60)), [vec![Temporary; 17], vec![AgentAway; 400]].concat(), Some(15)),
+        ("a short grace", Some((1, 3)), vec![AgentAway; 400], Some(14)),
+        ("back at 10 s, but cut off", Some((1, 60)), [vec![AgentAway; 33], vec![Temporary; 400]].concat(), Some(20)),
+        ("cut off before the stop", Some((6, 60)), [vec![Temporary; 17], vec![AgentAway; 400]].concat(), Some(10)),
     ] {
         let session = &store.session("a", 1, "s1");
         session.inject(faults);
