@@ -16,7 +16,7 @@ use std::{
 
 use tokio::time::{Instant, sleep, timeout};
 use usher_client::{
-    ApiClient,
+    ApiClient, ClientError,
     flags::ClusterFlags,
     lock::{
         acquire::{AcquireOutcome, acquire},
@@ -39,6 +39,8 @@ use crate::output::{Output, progress::waiting_for};
 const SESSION_TTL: Duration = Duration::from_secs(15);
 /// Maximum time for the release. After that, the lock ends with its session.
 const RELEASE_TIMEOUT: Duration = SESSION_TTL;
+/// The error after a signal or a timeout, as Consul words it.
+const NOT_ACQUIRED: &str = "Shutdown triggered or timeout during lock acquisition";
 /// Exit code for a failed child process with `-child-exit-code`.
 const CHILD_FAILED: u8 = 2;
 
@@ -133,17 +135,27 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let _agent = client.agent_self().await.context("Error querying agent")?;
     let mut signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     let started = Instant::now();
+    let time_left = || options.timeout.map(|limit| limit.saturating_sub(started.elapsed()));
+    let mut is_waiting = false;
     loop {
-        let open_result = LockSession::open(client, &options.name, SESSION_TTL, options.holders > 1).await;
-        let store = open_result.context("Lock acquisition failed: failed to create session")?;
+        let store = match LockSession::open(client, &options.name, SESSION_TTL, options.holders > 1).await {
+            // A standby outlasts a time without a leader.
+            Err(ClientError::Status { code: 500.., .. }) if is_waiting && time_left() != Some(Duration::ZERO) => {
+                match timeout(RETRY_PAUSE, next_shutdown_signal(&mut signals)).await {
+                    Ok(_) => return Err(CommandError::Other(NOT_ACQUIRED.into())),
+                    Err(_) => continue,
+                }
+            }
+            opened => opened.context("Lock acquisition failed: failed to create session")?,
+        };
+        is_waiting = true;
         let keys = LockKeys::new(&options.prefix, options.holders, store.id());
         let mut lock_run = LockRun { args, plan: &options, keys: &keys, store: &store, signals: &mut signals, out };
         lock_run.print_verbose(match options.holders {
             1 => format!("Setting up lock at path: {}", keys.lock_key()),
             more => format!("Setting up semaphore (limit {more}) at prefix: {}", options.prefix),
         })?;
-        let time_left = options.timeout.map(|limit| limit.saturating_sub(started.elapsed()));
-        let Some(held) = lock_run.acquire_and_run(time_left).await.transpose() else { continue };
+        let Some(held) = lock_run.acquire_and_run(time_left()).await.transpose() else { continue };
         let released = lock_run.release(held.is_ok()).await;
         let code = held?;
         released?;
@@ -172,7 +184,7 @@ impl LockRun<'_> {
         Ok(())
     }
 
-    /// Acquires the lock and runs the child process. `None` if the cluster has ended the session before that.
+    /// Acquires the lock and runs the child process. `None` if the session is lost before that.
     async fn acquire_and_run(&mut self, limit: Option<Duration>) -> Result<Option<ExitCode>, CommandError> {
         self.print_verbose("Attempting lock acquisition")?;
         let store = self.store;
@@ -183,17 +195,14 @@ impl LockRun<'_> {
                 acquired.map_err(|error| error.to_string())
             }
             end = &mut renewing => match end {
-                SessionEnd::Unknown => return Ok(None),
-                SessionEnd::Expired => Err("the session cannot be renewed".to_owned()),
+                SessionEnd::Unknown | SessionEnd::Expired => return Ok(None),
                 SessionEnd::AgentGone => Err("the agent is shutting down".to_owned()),
             },
             _ = next_shutdown_signal(self.signals) => Ok(AcquireOutcome::TimedOut),
         };
         match acquired {
             Ok(AcquireOutcome::Held) => self.run_child(renewing).await.map(Some),
-            Ok(AcquireOutcome::TimedOut) => {
-                Err(CommandError::Other("Shutdown triggered or timeout during lock acquisition".into()))
-            }
+            Ok(AcquireOutcome::TimedOut) => Err(CommandError::Other(NOT_ACQUIRED.into())),
             Err(error) => Err(CommandError::Other(format!("Lock acquisition failed: {error}"))),
         }
     }

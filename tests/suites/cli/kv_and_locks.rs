@@ -360,6 +360,29 @@ fn a_holder_and_a_standby_last_through_a_restart_of_their_agent() {
 }
 
 #[test]
+#[ignore = "needs time"]
+#[cfg(target_os = "linux")]
+fn a_standby_lasts_through_a_time_without_a_leader() {
+    let (directory, _) = directory();
+    let mut cluster = usher_tests::cluster::TestCluster::loopback().servers(1).clients(1);
+    cluster.wait_until_formed();
+    let holder = cluster["s1"].send("PUT", "/v1/session/create", &json!({"NodeChecks": []}))["ID"].clone();
+    let key =
+        |action: &str| format!("/v1/kv/jobs/i/.lock?flags=3304740253564472344&{action}={}", holder.as_str().unwrap());
+    cluster["s1"].put(&key("acquire"), &Value::Null);
+    let mut command = clean_command(binary::usher());
+    command.args(["lock", "-verbose", &format!("-http-addr={}:8500", cluster.address("c1")), "jobs/i", "echo ran"]);
+    let mut standby = ChildProcess::spawn(&mut command, &directory.path().join("standby")).unwrap();
+    standby.wait_for_output("Attempting lock acquisition");
+
+    cluster["s1"].kill();
+    assert_eq!(standby.wait(Duration::from_secs(20)), None, "{}", standby.output());
+    cluster["s1"].start();
+    eventually("the lock is released", || cluster["s1"].try_put(&key("release"), &Value::Null));
+    assert_eq!(standby.wait(MAX_WAIT).map(exit_code), Some(0), "{}", standby.output());
+}
+
+#[test]
 #[cfg(unix)]
 fn a_program_does_not_outlive_the_command_that_holds_its_lock() {
     let (directory, file) = directory();
