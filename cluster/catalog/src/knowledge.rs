@@ -155,12 +155,14 @@ impl CatalogState {
                 Whereabouts::Moved(node) => {
                     self.nodes.entry(name.clone()).and_modify(|entry| NodeEntry::make_mut(entry).set_node(node));
                 }
-                // A complete catalog has no way to leave a name open.
-                Whereabouts::Uncertain if !self.is_complete() => {
+                Whereabouts::Uncertain => {
                     self.nodes.remove(name);
-                    self.subscribed_mut().nodes.remove(name);
+                    // A complete catalog cannot leave a name open, and denies it.
+                    if !self.is_complete() {
+                        self.subscribed_mut().nodes.remove(name);
+                    }
                 }
-                Whereabouts::AsCopied | Whereabouts::Uncertain => {}
+                Whereabouts::AsCopied => {}
             }
         }
         for (name, copied) in &self.services.clone() {

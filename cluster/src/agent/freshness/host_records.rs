@@ -15,14 +15,13 @@ pub(super) struct HostRecords {
     pub(super) living: BTreeSet<NodeName>,
     /// The changes of the hosts that list any.
     pub(super) unreported: BTreeMap<NodeName, UnreportedChanges>,
-    /// The addresses of the hosts that are in or restarting.
+    /// The last address at which each host was in or restarting.
     pub(super) locations: BTreeMap<NodeName, AgentLocation>,
 }
 
 impl HostRecords {
     pub(super) fn observe(&mut self, members: &MemberList) {
         let were_living = std::mem::take(&mut self.living);
-        self.locations.clear();
         for member in members.iter() {
             let name = member.node_name();
             let mut changes = record::unreported_changes(member);
@@ -70,6 +69,7 @@ mod tests {
             let changes = &records.unreported[&member.node_name()];
             let found = (!records.living.is_empty(), ["a", "b"].map(|id| changes.unusable.contains(id)));
             assert_eq!(found, (is_living, unusable), "{member:?}");
+            assert_eq!(records.locations[&member.node_name()].address, address);
         }
     }
 }

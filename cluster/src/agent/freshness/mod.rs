@@ -187,7 +187,7 @@ impl FreshnessTracker<'_> {
             // A current copy has these changes from the leader.
             if contact.age.is_some() {
                 (knowledge.unreported, knowledge.locations) = (records.unreported.clone(), records.locations.clone());
-                knowledge.has_closed_catalog = self.agent.node.has_closed_catalog();
+                knowledge.has_closed_catalog = self.agent.approval.has_access_control();
             }
             knowledge.own_node = Some(self.own_node(local));
         }

@@ -214,6 +214,28 @@ fn failover_to_a_silent_datacenter_gives_what_is_known_and_denies_nothing() {
 
 #[test]
 #[ignore = "needs time"]
+fn a_host_that_moves_is_followed_unless_only_a_token_proves_its_address() {
+    let tokens = json!({"initial_management": "root", "agent": "root", "default": "root"});
+    for acl in [json!({}), json!({"enabled": true, "default_policy": "deny", "tokens": tokens})] {
+        let settings = json!({"acl": acl, "leave_on_terminate": false, "restart_grace": "10m"});
+        let mut cluster = TestCluster::loopback().with(settings).servers(1).clients(2);
+        cluster.wait_until_formed();
+        register_checked(&cluster["c1"], "web");
+        wait_for_reply(&cluster["c2"], WEB, (NoError, 1), "");
+        let address = cluster.prepare("unused", HostRole::Client, json!({})).address.to_string();
+        cluster["s1"].kill();
+        cluster["c1"].stop(Signal::TERM);
+        cluster["c1"].change_settings(json!({"bind_addr": address}));
+        cluster["c1"].start();
+        match acl["enabled"] == true {
+            true => wait_for_reply(&cluster["c2"], WEB, (ServFail, 0), ""),
+            false => cluster["c2"].wait_for_answer(WEB, &[&address]),
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs time"]
 fn a_tag_that_moves_is_on_one_instance_and_stale_reads_agree() {
     const PRIMARY: &str = "primary.db.service.consul A";
     let mut cluster =
