@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
 use usher_model::fold_case;
 
 /// Stands for all instances of a host.
 const ALL: &str = "*";
 
 /// Instances of one host, by the checksums of their ids.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceSet(String);
 
 impl InstanceSet {
@@ -42,7 +43,7 @@ impl InstanceSet {
 }
 
 /// The instances of one host that the catalog has wrong.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnreportedChanges {
     /// Those that have failed, are gone, or have another name, address or port.
     pub unusable: InstanceSet,

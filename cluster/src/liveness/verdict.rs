@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use usher_gossip::{
     ProbeResult,
     membership::{Member, MemberPhase, MemberStatus},
@@ -58,7 +59,7 @@ pub enum Verdict {
     Unknown(UnknownReason),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OutReason {
     Failed,
     Left,

@@ -11,6 +11,7 @@
 mod client_contact;
 mod dead_hosts;
 mod host_records;
+mod outage_file;
 mod server_contact;
 mod unreported;
 
@@ -29,7 +30,11 @@ use usher_platform::ticks::sleep_to_tick;
 use usher_raft::Leadership;
 
 use self::{
-    client_contact::ClientContact, dead_hosts::DeadHosts, host_records::HostRecords, server_contact::ServerContact,
+    client_contact::ClientContact,
+    dead_hosts::DeadHosts,
+    host_records::HostRecords,
+    outage_file::{OutageFile, OutageFindings},
+    server_contact::ServerContact,
     unreported::ReportedNode,
 };
 use super::Inner;
@@ -81,12 +86,12 @@ struct StalePeriod {
     last_seen: Instant,
     /// Nodes of the copy that may have been healthy at first.
     healthy_nodes: BTreeSet<NodeName>,
-    records: HostRecords,
 }
 
 struct FreshnessTracker<'a> {
     agent: &'a Inner,
     outage: Option<StalePeriod>,
+    records: HostRecords,
     /// The agent's registrations, and its node with them.
     own_node: Option<(Arc<LocalState>, Arc<NodeEntry>)>,
     /// When the agent first saw another live member.
@@ -102,12 +107,16 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             ContactSource::Server(Box::new(ServerContact::new(&agent, server.consensus.clone()).await))
         }
     };
-    let ((stale_sender, is_stale), (dead_sender, mut dead_nodes)) =
-        (watch::channel(false), watch::channel(DeadHosts::new()));
+    let mut file = OutageFile::open(agent.node.options.data_dir.as_deref()).await;
+    let OutageFindings { dead, unreported } = file.saved.clone();
+    let (stale_sender, is_stale) = watch::channel(true);
+    let (dead_sender, mut dead_nodes) = watch::channel(dead);
     let finding = dead_hosts::run(&agent, members.clone(), is_stale, dead_sender);
     let tracking = async {
         let started = Instant::now();
-        let mut tracker = FreshnessTracker { agent: &agent, outage: None, own_node: None, joined: None, is_up: false };
+        let records = HostRecords { unreported, ..HostRecords::default() };
+        let mut tracker =
+            FreshnessTracker { records, agent: &agent, outage: None, own_node: None, joined: None, is_up: false };
         loop {
             let current = members.borrow_and_update().clone();
             let local = agent.local.state();
@@ -116,7 +125,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
                 ContactSource::Server(server) => server.look(),
             };
             let dead = dead_nodes.borrow_and_update().clone();
-            agent.node.catalog.set_staleness(tracker.staleness(contact, &current, &local, dead));
+            agent.node.catalog.set_staleness(tracker.staleness(contact, &current, &local, &dead));
             let reported = match &source {
                 ContactSource::Client(client) => client.reported_before_start(),
                 ContactSource::Server(_) => &[],
@@ -125,7 +134,13 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             tracker.come_up(contact, &current);
             metrics::gauge!(AGE_GAUGE).set(contact.age.unwrap_or_default().as_secs() as f64);
             let has_outage = tracker.outage.is_some();
-            stale_sender.send_if_modified(|is_stale| std::mem::replace(is_stale, has_outage) != has_outage);
+            // After a start the outage counts as lasting until the agent has reached a leader.
+            let may_be_stale = has_outage || !agent.local.has_synced();
+            stale_sender.send_if_modified(|is_stale| std::mem::replace(is_stale, may_be_stale) != may_be_stale);
+            if !may_be_stale {
+                tracker.records = HostRecords::default();
+            }
+            file.save(OutageFindings { dead, unreported: tracker.records.unreported.clone() }).await;
             match &mut source {
                 ContactSource::Client(client) => client.save_if_due(&agent).await,
                 ContactSource::Server(server) => server.save_if_due().await,
@@ -170,18 +185,19 @@ impl FreshnessTracker<'_> {
         contact: LeaderContact,
         members: &MemberList,
         local: &Arc<LocalState>,
-        dead_nodes: DeadHosts,
+        dead_nodes: &DeadHosts,
     ) -> Option<CatalogStaleness> {
         self.follow_outage(contact, Instant::now());
         let mut knowledge = HostKnowledge { is_held_back: record::is_held_back(members), ..HostKnowledge::default() };
         if self.outage.is_none() && !knowledge.is_held_back {
             return None;
         }
-        if let Some(StalePeriod { healthy_nodes, records, .. }) = &mut self.outage {
+        if let Some(StalePeriod { healthy_nodes, .. }) = &self.outage {
+            let records = &mut self.records;
             records.observe(members);
             knowledge.living_nodes = records.living.intersection(healthy_nodes).cloned().collect();
             knowledge.networks = members.iter().map(|member| network_of(member.address)).collect();
-            let outputs = dead_nodes.into_iter().map(|(name, reason)| (name, reason.output(DEAD_OUTPUT)));
+            let outputs = dead_nodes.iter().map(|(name, reason)| (name.clone(), reason.output(DEAD_OUTPUT)));
             (knowledge.dead_nodes, knowledge.is_cut_off) = (outputs.collect(), contact.is_cut_off);
             knowledge.is_old_file = contact.is_old_file;
             // A current copy has these changes from the leader.
@@ -244,7 +260,6 @@ impl FreshnessTracker<'_> {
             began: now,
             last_seen: now,
             healthy_nodes: BTreeSet::new(),
-            records: HostRecords::default(),
         });
         outage.last_seen = now;
         // After a start the copy comes later than the outage.

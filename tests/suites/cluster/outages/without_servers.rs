@@ -214,6 +214,26 @@ fn failover_to_a_silent_datacenter_gives_what_is_known_and_denies_nothing() {
 
 #[test]
 #[ignore = "needs time"]
+fn a_host_that_was_out_stays_out_when_its_last_witness_restarts() {
+    let settings = json!({"leave_on_terminate": false, "restart_grace": "10m"});
+    let mut cluster = with_web(TestCluster::loopback().with(settings).servers(1).clients(2));
+    wait_for_saved_copy(&cluster["c2"], &["service:web"]);
+    cluster["s1"].kill();
+    cluster["c1"].signal(Signal::USR2);
+    cluster["c1"].stop(Signal::TERM);
+    wait_for_reply(&cluster["c2"], WEB, (NoError, 1), OLD);
+    cluster["c2"].stop(Signal::TERM);
+    cluster["c2"].start();
+    wait_for_reply(&cluster["c2"], WEB, (NoError, 1), OLD);
+
+    cluster["s1"].start();
+    eventually("the file is removed", || {
+        if cluster["c2"].data_dir().join("outage.json").exists() { Err(()) } else { Ok(()) }
+    });
+}
+
+#[test]
+#[ignore = "needs time"]
 fn a_host_that_moves_is_followed_unless_only_a_token_proves_its_address() {
     let tokens = json!({"initial_management": "root", "agent": "root", "default": "root"});
     for acl in [json!({}), json!({"enabled": true, "default_policy": "deny", "tokens": tokens})] {
