@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use usher_syntax::duration;
 
 use crate::{
-    membership::{LOOPING, Member, MemberInfo, MemberStatus, STARTING_TAG, STOPPING},
+    membership::{LOOPING, Member, MemberInfo, MemberStatus, OVERDUE, STARTING_TAG, STOPPING},
     record::MemberRecord,
 };
 
@@ -73,7 +73,8 @@ impl RestartGrace {
         }
         let mut tags = member.tags.clone();
         if let Some(grace) = stop {
-            tags = tags.with(STOPPING, &duration::format(if is_over { Duration::ZERO } else { grace }));
+            let left = if is_over && !grace.is_zero() { OVERDUE.to_owned() } else { duration::format(grace) };
+            tags = tags.with(STOPPING, &left);
         }
         if self.is_looping {
             tags = tags.with(STARTING_TAG, LOOPING);

@@ -53,9 +53,10 @@ pub const RECONNECT_TIMEOUT: &str = "rc_tm";
 /// Tag with the id of the cluster to which a member belongs.
 pub const CLUSTER_TAG: &str = "cluster";
 
-/// Tag of a member that has announced its stop, with its restart grace. It is `0s` if there is none, and is published so
-/// once the grace is over.
+/// Tag of a member that has announced its stop, with its restart grace. It is `0s` if there is none.
 pub(crate) const STOPPING: &str = "stopping";
+/// The value with which that tag is published once the grace is over.
+pub(crate) const OVERDUE: &str = "overdue";
 /// Tag of a process until it has come up, with its restart grace.
 pub const STARTING_TAG: &str = "starting";
 /// The value with which that tag is published for [`MemberPhase::Looping`].
@@ -122,6 +123,11 @@ impl MemberInfo {
             (Some(_), None) => MemberPhase::Starting,
             (None, None) => MemberPhase::Up,
         }
+    }
+
+    /// Whether it has stopped without a grace, as its host shuts down.
+    pub fn has_shut_down(&self) -> bool {
+        self.phase() == MemberPhase::Stopped && self.tags.get(STOPPING) != Some(OVERDUE)
     }
 
     /// The grace in a tag, if the member has that. Any other text grants none.

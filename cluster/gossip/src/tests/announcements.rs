@@ -24,5 +24,6 @@ fn a_stopped_member_is_restarting_until_its_grace_is_over() {
         assert_eq!(pool.members(0)[1].phase(), MemberPhase::Restarting(20 * SECOND));
         pool.run_for(2 * SECOND);
         assert_eq!(pool.members(0)[1].phase(), MemberPhase::Stopped);
+        assert!(!pool.members(0)[1].has_shut_down());
     });
 }

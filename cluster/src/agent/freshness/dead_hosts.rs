@@ -1,7 +1,7 @@
 //! Finds the hosts in an old copy of the catalog that have died since.
 //!
-//! Gossip's word is not enough: an agent that is cut off takes all others for dead. Servers never count, since their absence
-//! is the outage itself, and what is registered with them may well run.
+//! Gossip's word is not enough: an agent that is cut off takes all others for dead. A server counts only if its host has
+//! shut down: its absence is the outage itself, and what is registered with it may well run.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -54,7 +54,12 @@ pub(super) async fn run(
 }
 
 async fn review(agent: &Inner, members: &MemberList, dead: &watch::Sender<DeadHosts>) {
-    let others = members.iter().filter(|member| !member.is_server() && member.name != agent.node.options.node_name);
+    let counts = |member: &&Member| {
+        !member.is_server() || member.has_shut_down() || dead.borrow().contains_key(&member.node_name())
+    };
+    let others: Vec<&Member> =
+        members.iter().filter(|it| it.name != agent.node.options.node_name).filter(counts).collect();
+    let others = others.into_iter();
     apply(dead, others.clone().map(|member| (member, HostEvidence::of(member))));
     let is_suspect = |member: &&Member| {
         HostEvidence::of(member).judge() == Verdict::Unknown(UnknownReason::Unprobed)

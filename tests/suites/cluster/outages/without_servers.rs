@@ -233,6 +233,17 @@ fn a_host_that_was_out_stays_out_when_its_last_witness_restarts() {
 }
 
 #[test]
+fn the_instances_of_a_server_leave_when_its_host_shuts_down() {
+    let mut cluster = with_web(TestCluster::loopback().servers(2).clients(1));
+    register_checked(&cluster["s2"], "web");
+    wait_for_reply(&cluster["c1"], WEB, (NoError, 2), "");
+    cluster["s1"].kill();
+    cluster["s2"].signal(Signal::USR2);
+    cluster["s2"].stop(Signal::TERM);
+    wait_for_reply(&cluster["c1"], WEB, (NoError, 1), OLD);
+}
+
+#[test]
 #[ignore = "needs time"]
 fn a_host_that_moves_is_followed_unless_only_a_token_proves_its_address() {
     let tokens = json!({"initial_management": "root", "agent": "root", "default": "root"});
