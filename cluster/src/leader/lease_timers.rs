@@ -101,21 +101,31 @@ impl LeaseTimers {
         self.run_out.extend(std::iter::from_fn(|| self.ends.pop(now)).map(|(_, name)| name));
         let is_waiting = !self.run_out.is_empty() && self.options.is_nearly_all(self.late.len(), self.leases.len());
         self.waiting_since = is_waiting.then(|| self.waiting_since.unwrap_or(now));
-        let is_over = self.waiting_since.is_some_and(|since| now - since >= self.options.max_time);
+        let has_lost_all = self.is_alarmed || self.options.is_nearly_all(self.run_out.len(), self.leases.len());
+        let is_over = self.waiting_since.is_some_and(|since| now - since >= self.patience(has_lost_all));
         let holds = holds_hosts || is_waiting && !is_over;
         let was_holding = std::mem::replace(&mut self.held_until, holds.then(|| now + REVIEW_INTERVAL)).is_some();
-        // A single lease that has run out among timely ones is no sign of an outage.
-        let was_outage =
-            std::mem::replace(&mut self.holds_hosts, holds_hosts) || self.is_alarmed || self.run_out.len() > 1;
+        // A few leases that have run out among timely ones are no sign of an outage.
+        let was_outage = std::mem::replace(&mut self.holds_hosts, holds_hosts)
+            || self.is_alarmed
+            || self.run_out.len() >= self.options.min_hosts;
         if was_holding && !holds && was_outage && !is_over {
             self.extend_once(now);
         }
-        let has_lost_all = self.is_alarmed || self.options.is_nearly_all(self.run_out.len(), self.leases.len());
         match (std::mem::replace(&mut self.is_alarmed, is_waiting && !is_over && has_lost_all), self.is_alarmed) {
             (false, true) => Some(HoldChange::Began),
             (true, false) => Some(if is_over { HoldChange::Expired } else { HoldChange::Ended }),
             _ => None,
         }
+    }
+
+    /// The longest wait. Much longer leases would take too long to tell anything, so the own time limits it.
+    fn patience(&self, has_lost_all: bool) -> Duration {
+        if has_lost_all {
+            return self.options.max_time;
+        }
+        let times = self.run_out.iter().filter_map(|name| lease::duration(self.leases.get(name)?));
+        times.max().unwrap_or_default().min(self.options.max_time)
     }
 
     /// Gives each lease its full time again, so that all clients can return after an outage.
@@ -188,6 +198,24 @@ mod tests {
             };
             assert_eq!(first_expiry(is_renewed), expected, "{stopped} {until}");
         }
+    }
+
+    #[test]
+    fn a_short_lease_waits_for_long_ones_no_longer_than_its_own_time() {
+        let start = Instant::now();
+        let lease =
+            |id: &str, seconds| (FoldedName::from(id), Arc::new(lease::new_check(id, Duration::from_secs(seconds))));
+        let mut leases: OrdMap<FoldedName, Arc<Check>> =
+            ["a", "b", "c"].map(|id| lease(id, 10_000)).into_iter().collect();
+        let mut timers = LeaseTimers::default();
+        timers.observe(&leases, start);
+        leases.extend([lease("short", 30)]);
+        timers.observe(&leases, start + Duration::from_secs(6_000));
+        let expiry = (6_000..9_000).find(|second| {
+            timers.review(false, start + Duration::from_secs(*second));
+            timers.expire().is_some()
+        });
+        assert_eq!(expiry, Some(6_060));
     }
 
     #[test]
