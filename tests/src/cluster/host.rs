@@ -183,8 +183,11 @@ impl ClusterHost {
         self.running().signal(Signal::CONT);
     }
 
-    pub fn signal(&mut self, signal: Signal) {
-        self.running().signal(signal);
+    /// Stops the agent as the shutdown of its host does.
+    pub fn shut_down(&mut self) {
+        self.running().signal(Signal::USR2);
+        self.wait_for_output("The host shuts down");
+        self.stop(Signal::TERM);
     }
 
     /// Sends a signal and waits until the process ends.

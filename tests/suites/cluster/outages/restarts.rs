@@ -79,8 +79,7 @@ fn the_locks_of_a_killed_agent_end_after_its_instances() {
 fn a_shutdown_has_no_grace() {
     let mut cluster = with_web(TestCluster::loopback().with(staying()).servers(1).clients(1));
     take_lock(&cluster["c1"]);
-    cluster["c1"].signal(Signal::USR2);
-    cluster["c1"].stop(Signal::TERM);
+    cluster["c1"].shut_down();
     wait_for_reply(&cluster["s1"], WEB, (NXDomain, 0), "");
     assert_eq!(holder(&cluster["s1"], "c1"), Value::Null);
     wait_for_command(&cluster["s1"], "status", 2, &["Host c1 does not respond", "the host was shut down"]);

@@ -219,8 +219,7 @@ fn a_host_that_was_out_stays_out_when_its_last_witness_restarts() {
     let mut cluster = with_web(TestCluster::loopback().with(settings).servers(1).clients(2));
     wait_for_saved_copy(&cluster["c2"], &["service:web"]);
     cluster["s1"].kill();
-    cluster["c1"].signal(Signal::USR2);
-    cluster["c1"].stop(Signal::TERM);
+    cluster["c1"].shut_down();
     wait_for_reply(&cluster["c2"], WEB, (NoError, 1), OLD);
     cluster["c2"].stop(Signal::TERM);
     cluster["c2"].start();
@@ -238,8 +237,7 @@ fn the_instances_of_a_server_leave_when_its_host_shuts_down() {
     register_checked(&cluster["s2"], "web");
     wait_for_reply(&cluster["c1"], WEB, (NoError, 2), "");
     cluster["s1"].kill();
-    cluster["s2"].signal(Signal::USR2);
-    cluster["s2"].stop(Signal::TERM);
+    cluster["s2"].shut_down();
     wait_for_reply(&cluster["c1"], WEB, (NoError, 1), OLD);
 }
 
