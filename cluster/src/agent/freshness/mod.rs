@@ -47,7 +47,7 @@ const OUTAGE_INTERVAL: Duration = Duration::from_millis(250);
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 /// Time after an outage in which the agent's own knowledge still goes first: the servers have not heard of it yet.
 const AFTERMATH: Duration = Duration::from_secs(10);
-/// A shorter time without a leader is an election, and has no aftermath.
+/// A shorter time without a leader is an election, and has no aftermath unless a host has died in it.
 const MIN_OUTAGE: Duration = Duration::from_secs(2);
 /// Time after joining in which an agent tries to report to a live server, before it counts as up without that.
 const REPORT_TIME: Duration = Duration::from_secs(10);
@@ -187,7 +187,7 @@ impl FreshnessTracker<'_> {
         local: &Arc<LocalState>,
         dead_nodes: &DeadHosts,
     ) -> Option<CatalogStaleness> {
-        self.follow_outage(contact, Instant::now());
+        self.follow_outage(contact, dead_nodes, Instant::now());
         let mut knowledge = HostKnowledge { is_held_back: record::is_held_back(members), ..HostKnowledge::default() };
         if self.outage.is_none() && !knowledge.is_held_back {
             return None;
@@ -247,10 +247,12 @@ impl FreshnessTracker<'_> {
         }
     }
 
-    fn follow_outage(&mut self, contact: LeaderContact, now: Instant) {
+    fn follow_outage(&mut self, contact: LeaderContact, dead_nodes: &DeadHosts, now: Instant) {
         if contact.age.is_none() && !contact.has_stalled_writes {
-            let has_aftermath =
-                |it: &StalePeriod| it.last_seen - it.began >= MIN_OUTAGE && !it.healthy_nodes.is_empty();
+            let has_aftermath = |it: &StalePeriod| {
+                it.last_seen - it.began >= MIN_OUTAGE && !it.healthy_nodes.is_empty()
+                    || dead_nodes.keys().any(|name| it.healthy_nodes.contains(name))
+            };
             self.outage =
                 self.outage.take().filter(|outage| has_aftermath(outage) && now < outage.last_seen + AFTERMATH);
             self.own_node = self.own_node.take().filter(|_| self.outage.is_some());
