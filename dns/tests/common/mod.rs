@@ -299,6 +299,15 @@ fn named(text: &str) -> Name {
     Name::from_labels(labels.iter().map(Vec::as_slice)).unwrap()
 }
 
+/// A rendered response with [`NOW`] as the zone's serial, which a running server takes from the clock.
+pub fn with_fixed_serial(text: &str) -> String {
+    let words = text.split(' ').map(|word| match word.parse::<u32>() {
+        Ok(serial) if serial > NOW => NOW.to_string(),
+        _ => word.to_owned(),
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
 /// The response as text.
 pub fn render(message: &Message) -> String {
     let header = &message.metadata;

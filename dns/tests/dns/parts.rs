@@ -26,7 +26,9 @@ use usher_dns_core::{
     responder::{Responder, ResponderOutcome},
 };
 
-use crate::common::{DnsFixture, NOW, free_address, instance, query, render, service, tagged, with_meta};
+use crate::common::{
+    DnsFixture, NOW, free_address, instance, query, render, service, tagged, with_fixed_serial, with_meta,
+};
 
 fn fixture() -> DnsFixture {
     fixture_with(DnsPolicy::consul_defaults())
@@ -244,13 +246,7 @@ async fn ask_server(server: SocketAddr, query_text: &str, tcp: bool) -> String {
         reply.truncate(length);
         reply
     });
-    // The zone's serial is the current time.
-    let text = render(&Message::from_vec(&reply_task.await.unwrap()).unwrap());
-    let words = text.split(' ').map(|word| match word.parse::<u32>() {
-        Ok(serial) if serial > NOW => NOW.to_string(),
-        _ => word.to_owned(),
-    });
-    words.collect::<Vec<_>>().join(" ")
+    with_fixed_serial(&render(&Message::from_vec(&reply_task.await.unwrap()).unwrap()))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

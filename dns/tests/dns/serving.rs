@@ -14,7 +14,7 @@ use usher_catalog::{Catalog, ChangeSet};
 use usher_dns::serve::{DatagramBackend, DnsListeners, DnsServer, InheritedSockets};
 use usher_dns_core::policy::DnsPolicy;
 
-use crate::common::{DnsFixture, free_address, query, render, service};
+use crate::common::{DnsFixture, free_address, query, render, service, with_fixed_serial};
 
 /// Maximum time to wait for a response before the test fails.
 const MAX_TEST_WAIT: Duration = Duration::from_secs(10);
@@ -115,7 +115,7 @@ async fn both_transports_answer_alike_and_stop(backend: DatagramBackend) {
         "9.9.9.9.in-addr.arpa PTR",
     ] {
         let (one, other) = (ask(address, query_text).await, ask_tcp(address, query_text).await);
-        assert_eq!(one, other.replace("tcp", ""), "{query_text}");
+        assert_eq!(with_fixed_serial(&one), with_fixed_serial(&other.replace("tcp", "")), "{query_text}");
     }
     assert_eq!(ask(address, "web.service.consul A").await, WEB);
     stop(server, backend).await;
