@@ -1,4 +1,4 @@
-//! What a member says about itself in gossip, besides its address and its phase. Gossip may still work where the server
+//! The gossip tags of a member's record, besides its address and its phase. Gossip may still work where the server
 //! port does not. Pure.
 
 use usher_catalog::unreported::{InstanceSet, UnreportedChanges};

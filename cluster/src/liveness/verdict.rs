@@ -164,7 +164,7 @@ impl HostEvidence {
 }
 
 impl OutReason {
-    /// What an operator has to know besides that the agent is not alive.
+    /// The cause for operators; `None` if the agent just does not respond.
     pub fn cause(self) -> Option<&'static str> {
         match self {
             Self::Failed | Self::Left | Self::Unregistered => None,

@@ -1,4 +1,4 @@
-//! What an agent that stops says about the sessions of its node, in a header of each response. Pure.
+//! A stopping agent's notice about the sessions of its node, in a header of each response. Pure.
 
 use std::time::Duration;
 

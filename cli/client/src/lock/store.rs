@@ -15,7 +15,7 @@ pub trait LockStore {
     /// Renews the session. Returns whether it exists.
     fn renew(&self) -> impl Future<Output = Result<bool, StoreFailure>>;
 
-    /// What the latest responses have said about a stop of the agent.
+    /// The stop notice in the latest responses.
     fn stop_notice(&self) -> Option<StopNotice>;
 }
 

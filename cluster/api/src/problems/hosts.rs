@@ -23,7 +23,7 @@ pub(super) enum HostState {
 /// The hosts with an agent that the caller may read, without those that have left.
 pub(super) struct HostTable<'a> {
     hosts: BTreeMap<AnyCase<'a>, (&'a str, HostState)>,
-    /// What is known about failed hosts besides that they do not respond.
+    /// The causes of the failed hosts that have a known one.
     causes: BTreeMap<AnyCase<'a>, &'static str>,
 }
 

@@ -1,4 +1,4 @@
-//! What the records of other hosts have said during an outage. A record stays valid after its author has died, and a
+//! The records of other hosts, as collected during an outage. A record stays valid after its author has died, and a
 //! new process replaces it only once it has come up. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};

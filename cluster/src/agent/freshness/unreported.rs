@@ -13,7 +13,7 @@ use crate::{agent::Inner, role::AgentRole};
 /// Instances that both tags list together. With them a member's record still fits into a datagram.
 const MAX_LISTED: usize = 64;
 
-/// What the catalog has of this agent's node.
+/// This agent's node as the catalog has it.
 pub(super) struct ReportedNode {
     /// The entry in the copy.
     pub(super) copied: Option<Arc<NodeEntry>>,
