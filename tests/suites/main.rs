@@ -24,6 +24,8 @@ mod docs;
 mod forward;
 mod health;
 #[cfg(target_os = "linux")]
+mod hosts;
+#[cfg(target_os = "linux")]
 mod interop;
 #[cfg(target_os = "linux")]
 mod packages;

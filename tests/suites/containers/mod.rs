@@ -2,4 +2,4 @@
 
 mod docker;
 mod kubernetes;
-mod sandbox;
+pub(crate) mod sandbox;

@@ -1,4 +1,4 @@
-//! A real Docker engine or Kubernetes cluster from `tests/engines`, with the image of the program under test.
+//! A real Docker engine, a Kubernetes cluster or machines with systemd from `tests/engines`, with the program under test.
 //!
 //! The engine has its own namespaces. A loop inside them runs the shell scripts that a test passes through a FIFO.
 
@@ -31,7 +31,7 @@ while read -r job; do
 done <"$1/jobs"
 "#;
 
-pub(super) struct EngineSandbox {
+pub(crate) struct EngineSandbox {
     process: ChildProcess,
     jobs: File,
     job_count: Cell<usize>,
@@ -40,7 +40,7 @@ pub(super) struct EngineSandbox {
 
 impl EngineSandbox {
     /// Starts `tests/engines/ENGINE`. Scripts find the program under test as `usher`, and an empty directory in `$WORK`.
-    pub(super) fn start(engine: &str, flags: &[&str]) -> Self {
+    pub(crate) fn start(engine: &str, flags: &[&str]) -> Self {
         require_root();
         let programs = std::env::var_os("USHER_ENGINES").filter(|path| Path::new(path).is_dir());
         let programs =
@@ -54,6 +54,7 @@ impl EngineSandbox {
         let jobs = File::options().read(true).write(true).open(path.join("jobs")).unwrap();
         let mut command = clean_command(workspace().join("tests/engines").join(engine));
         command.current_dir(workspace()).env("USHER_ENGINES", programs).env("HOME", path);
+        command.envs(std::env::vars().filter(|(name, _)| name == "USHER_MACHINES" || name == "USHER_TEST_DEBIAN"));
         command.args(flags).args(["bash", "-c", JOB_LOOP, "bash"]).arg(path);
         let process = ChildProcess::spawn(&mut command, &path.join("engine.log")).unwrap();
         let mut sandbox = Self { process, jobs, job_count: Cell::new(0), directory };
@@ -71,7 +72,7 @@ impl EngineSandbox {
         sandbox
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         self.directory.path()
     }
 
@@ -84,20 +85,20 @@ impl EngineSandbox {
     }
 
     /// Runs a Bash script, and returns all that it has printed.
-    pub(super) fn try_run(&self, script: &str) -> Result<String, String> {
+    pub(crate) fn try_run(&self, script: &str) -> Result<String, String> {
         let job = self.submit(script);
         let result = within(2 * MAX_WAIT, || read_result(&job).ok_or(()));
         result.unwrap_or_else(|()| Err(format!("it does not end: {:?}", fs::read_to_string(format!("{job}.out")))))
     }
 
     #[track_caller]
-    pub(super) fn run(&self, script: &str) -> String {
+    pub(crate) fn run(&self, script: &str) -> String {
         self.try_run(script).unwrap_or_else(|output| panic!("{script}\n{output}"))
     }
 
     /// Repeats a script until it succeeds with this output.
     #[track_caller]
-    pub(super) fn wait_for(&self, script: &str, expected: &str) {
+    pub(crate) fn wait_for(&self, script: &str, expected: &str) {
         eventually(script, || {
             self.try_run(script).and_then(|output| if output == expected { Ok(()) } else { Err(output) })
         });
@@ -119,7 +120,7 @@ fn read_result(job: &str) -> Option<Result<String, String>> {
 }
 
 /// The commands in a section of the manual, as one script.
-pub(super) fn documented(page: &str, heading: &str) -> String {
+pub(crate) fn documented(page: &str, heading: &str) -> String {
     let blocks = code_blocks::of_section(page, heading);
     assert!(!blocks.is_empty(), "{page} has no commands under {heading:?}");
     blocks.join("\n")

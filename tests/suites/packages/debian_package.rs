@@ -1,10 +1,9 @@
 //! The Debian package: installed, run, upgraded and removed on copies of this system, with and without systemd.
 
-use std::{fs, path::Path, sync::LazyLock};
+use std::{fs, path::Path};
 
 use tempfile::{NamedTempFile, TempDir};
 use usher_tests::{
-    binary::usher,
     code_blocks,
     command::run,
     environment::clean_command,
@@ -13,7 +12,7 @@ use usher_tests::{
     programs::{find_program, require_root},
 };
 
-use super::scripts::{long_timeout, output_of, package, stripped};
+use super::scripts::{PACKAGE, long_timeout, output_of};
 
 /// Installs the package `$1` on a temporary overlay of this system, with its own network.
 const ON_A_COPY: &str = r#"
@@ -243,14 +242,6 @@ systemctl restart usher
 until first members | grep --quiet '^web1 .*alive'; do sleep 0.1; done
 echo "needs no ticket again"
 "#;
-
-/// The package of the binary under test. Packing takes seconds, so the tests share one.
-static PACKAGE: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    let directory = TempDir::new().unwrap();
-    let packages = directory.path().join("packages");
-    package("deb", &[&stripped(usher(), directory.path()), &packages], &[]);
-    fs::read(packages.read_dir().unwrap().next().unwrap().unwrap().path()).unwrap()
-});
 
 /// Runs a script on a copy of this system that has the package as `/usher.deb`, and returns its output.
 fn run_on_a_copy(script: &str) -> String {

@@ -2,12 +2,15 @@
 
 use std::{
     ffi::OsString,
+    fs,
     path::{Path, PathBuf},
     process::Command,
+    sync::LazyLock,
 };
 
+use tempfile::TempDir;
 use usher_tests::{
-    binary::other_build,
+    binary::{other_build, usher},
     command::{RunOptions, run},
     environment::{clean_command, inherit_toolchain},
     podman::Podman,
@@ -15,6 +18,14 @@ use usher_tests::{
     programs::find_program,
     workspace,
 };
+
+/// The Debian package of the binary under test. Packing takes seconds, so the tests share one.
+pub(crate) static PACKAGE: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let directory = TempDir::new().unwrap();
+    let packages = directory.path().join("packages");
+    package("deb", &[&stripped(usher(), directory.path()), &packages], &[]);
+    fs::read(packages.read_dir().unwrap().next().unwrap().unwrap().path()).unwrap()
+});
 
 /// Runs a script of `packages/` with these arguments, and returns its output. Panics if it fails.
 pub(super) fn package(script: &str, arguments: &[&Path], environment: &[(&str, OsString)]) -> String {
