@@ -116,7 +116,10 @@ impl CatalogSync {
                 tracing::warn!(target: "agent", %error, "The catalog refused check results: checks={ids:?}");
                 continue;
             }
-            let applied = self.proposer.try_propose_with_token(token, command).await?;
+            let applied = self.proposer.try_propose_with_token(token, command).await;
+            let failure = applied.as_ref().err().filter(|error| !matches!(error, ClusterError::Denied(_)));
+            *self.unsent_reason.lock() = failure.map(ToString::to_string);
+            let applied = applied?;
             self.writes.record_write(&targets, applied.index);
             if changing.is_ok() {
                 targets.iter().for_each(|target| self.record_service(target));
