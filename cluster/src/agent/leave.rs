@@ -77,7 +77,12 @@ pub(super) async fn leave(inner: &Inner) {
         };
         let lan = async {
             let started = inner.lan.started().await;
-            inner.lan.leave(inner.approval.leave_signature(&inner.node.node_id, started).await).await;
+            let signature = inner.approval.leave_signature(&inner.node.node_id, started).await;
+            // The servers take a leave that they have not signed for a failure, and doubt many of those at once.
+            if signature.is_none() && inner.approval.has_access_control() {
+                inner.lan.announce_stop(Duration::ZERO).await;
+            }
+            inner.lan.leave(signature).await;
         };
         tokio::join!(wan, lan);
     };
