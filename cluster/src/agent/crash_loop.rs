@@ -13,7 +13,7 @@ use usher_platform::{
 };
 use usher_syntax::duration;
 
-use crate::context::NodeContext;
+use crate::{context::NodeContext, liveness::times::SETTLING_TIME};
 
 /// File with the times of the starts since the last orderly stop, in seconds since 1970.
 const FILE: &str = "recent-starts";
@@ -21,9 +21,8 @@ const FILE: &str = "recent-starts";
 const LOOP_CRASHES: usize = 3;
 /// A process that has run for longer was in no loop.
 const MAX_PERIOD: Duration = Duration::from_secs(5 * 60);
-/// The loop has ended when a process has run for this many of its periods, and at least for [`MIN_RECOVERY`].
+/// The loop has ended when a process has run for this many of its periods, and at least for [`SETTLING_TIME`].
 const RECOVERY_PERIODS: u32 = 3;
-const MIN_RECOVERY: Duration = Duration::from_secs(10);
 
 /// Records this start. If it is part of a loop, raises the condition until this process has outlasted that.
 pub(super) async fn record_start(node: &NodeContext) {
@@ -42,7 +41,7 @@ pub(super) async fn record_start(node: &NodeContext) {
     node.conditions.raise(ConditionKind::CrashLoop, "", detail);
     let conditions = node.conditions.clone();
     node.spawn(async move {
-        tokio::time::sleep((period * RECOVERY_PERIODS).max(MIN_RECOVERY)).await;
+        tokio::time::sleep((period * RECOVERY_PERIODS).max(SETTLING_TIME)).await;
         conditions.clear(ConditionKind::CrashLoop, "");
     });
 }

@@ -22,20 +22,17 @@ use super::{
     duty_error::DutyError,
     host_census::HostCensus,
     host_sessions::SessionEnds,
-    host_survey::{ABSENT_AFTER, HostSurvey, SurveyedHost, is_registered_as},
+    host_survey::{HostSurvey, SurveyedHost, is_registered_as},
     reconcile::{self, ReconciliationPlanner},
     serf_health::RESTORED_OUTPUT,
 };
-use crate::server_member::ServerMember;
+use crate::{
+    liveness::times::{ABSENCE_TIME, REVIEW_INTERVAL},
+    server_member::ServerMember,
+};
 
 /// Interval at which the catalog is compared with the members again, as in Consul.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
-/// The same while a member has to register its node, or the decision about a host is open. Also the delay after a change
-/// of the catalog's nodes.
-const SHORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Time until a node that is no member is removed. With access control its name stays taken for as long as that of a
-/// failed member.
-const REMOVED_AFTER: Duration = Duration::from_secs(60);
 /// Commands in flight at once.
 const MAX_WRITES: usize = 32;
 
@@ -67,8 +64,8 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
                 before = current;
                 pauses.reset();
                 match outcome {
-                    ReconcileOutcome::Pending => SHORT_INTERVAL,
-                    ReconcileOutcome::HasAbsent => ABSENT_AFTER / 4,
+                    ReconcileOutcome::Pending => REVIEW_INTERVAL,
+                    ReconcileOutcome::HasAbsent => ABSENCE_TIME / 4,
                     _ => RECONCILE_INTERVAL,
                 }
             }
@@ -89,7 +86,7 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
             }
             changed = members.changed() => if changed.is_err() { return std::future::pending().await },
             // Somebody may have removed the node of a live member.
-            () = async { nodes.changed().await; tokio::time::sleep(SHORT_INTERVAL).await } => {}
+            () = async { nodes.changed().await; tokio::time::sleep(REVIEW_INTERVAL).await } => {}
             () = tokio::time::sleep(pause) => {}
         }
     }
@@ -192,12 +189,13 @@ async fn reconcile(
     }))
 }
 
-/// Whether a node that is no member is removed: gossip has just reaped it, or it has been out for long.
+/// Whether a node that is no member is removed: gossip has just reaped it, or it has been out for a whole
+/// interval. With access control its name stays taken for as long as that of a failed member.
 fn is_gone(context: &LeaderContext, host: &SurveyedHost, entry: &NodeEntry, before: &MemberList) -> bool {
     let is_closed = context.node.has_closed_catalog();
     let reserved = if is_closed { context.node.options.lan.gossip.reconnect_timeout } else { Duration::ZERO };
     before.named(&host.name).is_some_and(|old| !is_closed || is_registered_as(old, entry))
-        || !host.is_in() && host.evidence.lasted >= reserved.max(REMOVED_AFTER)
+        || !host.is_in() && host.evidence.lasted >= reserved.max(RECONCILE_INTERVAL)
 }
 
 /// The generation of commands that all servers know. One that gossip does not show may be of the first version.

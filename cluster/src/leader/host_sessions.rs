@@ -1,7 +1,5 @@
 //! Ends the sessions that depend on a host: when that is out, or has booted since.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
 use usher_catalog::{
     CatalogState,
@@ -12,10 +10,7 @@ use usher_gossip::Gossip;
 use usher_model::NodeName;
 
 use super::host_survey::SurveyedHost;
-use crate::liveness::{Verdict, record::BOOT};
-
-/// Deadline for a host to confirm its boot.
-const CONFIRMATION_TIME: Duration = Duration::from_secs(1);
+use crate::liveness::{Verdict, record::BOOT, times::PROBE_TIME};
 
 /// The sessions that end.
 #[derive(Debug, Default)]
@@ -67,6 +62,6 @@ fn new_boot<'h>(host: &'h SurveyedHost, state: &CatalogState) -> Option<&'h str>
 /// The same if the host itself says so: its record may be older than its newest session.
 async fn confirmed_boot<'h>(host: &'h SurveyedHost, state: &CatalogState, gossip: &Gossip) -> Option<&'h str> {
     let boot = new_boot(host, state)?;
-    let current = gossip.read_tag(host.member.as_ref()?, BOOT, CONFIRMATION_TIME).await?;
+    let current = gossip.read_tag(host.member.as_ref()?, BOOT, PROBE_TIME).await?;
     (current == boot).then_some(boot)
 }

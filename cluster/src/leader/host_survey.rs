@@ -11,10 +11,7 @@ use usher_gossip::membership::{Member, MemberPhase, MemberStatus};
 use usher_model::{CONSUL_SERVICE, HealthStatus, NodeName, SERF_HEALTH};
 
 use super::node_takeover::is_other_agents_node;
-use crate::liveness::{HostEvidence, Sighting};
-
-/// Time for which a node that is no member is awaited: a new leader may not know all members yet.
-pub(super) const ABSENT_AFTER: Duration = Duration::from_secs(30);
+use crate::liveness::{HostEvidence, Sighting, times::ABSENCE_TIME};
 
 /// A member, the node of an agent, or both.
 #[derive(Clone, Debug)]
@@ -95,7 +92,7 @@ fn is_healthy(entry: &NodeEntry) -> bool {
 fn absent_host(entry: &Arc<NodeEntry>, state: &CatalogState) -> SurveyedHost {
     let grace = state.announced_stop(&entry.node.name);
     let evidence = HostEvidence {
-        awaited: grace.unwrap_or_default().max(ABSENT_AFTER),
+        awaited: grace.unwrap_or_default().max(ABSENCE_TIME),
         ..HostEvidence::new(Sighting::Absent, grace.map_or(MemberPhase::Up, MemberPhase::Restarting))
     };
     SurveyedHost { name: entry.node.name.clone(), member: None, entry: Some(entry.clone()), evidence }

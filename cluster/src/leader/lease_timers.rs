@@ -16,10 +16,10 @@ use usher_catalog::{command::Command, lease};
 use usher_model::{Check, FoldedName};
 use usher_platform::deadline_queue::DeadlineQueue;
 
-use crate::liveness::hold_back::{HoldBackOptions, HoldChange};
-
-/// Interval at which held leases are reviewed.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+use crate::liveness::{
+    hold_back::{HoldBackOptions, HoldChange},
+    times::REVIEW_INTERVAL,
+};
 
 /// The timers of all leases. One that is neither in `ends` nor in `run_out` is being removed.
 #[derive(Debug, Default)]

@@ -258,7 +258,7 @@ mod tests {
     use usher_gossip::membership::{MemberInfo, MemberStatus};
 
     use super::*;
-    use crate::leader::host_survey::{ABSENT_AFTER, HostSurvey};
+    use crate::{leader::host_survey::HostSurvey, liveness::times::ABSENCE_TIME};
 
     fn own() -> LocalServer {
         let tagged_addresses = BTreeMap::from([("lan".to_owned(), "10.0.0.1".to_owned())]);
@@ -396,7 +396,7 @@ mod tests {
     fn nodes_registered_by_hand_are_not_changed() {
         let mut fixture = CatalogFixture::default();
         fixture.apply(Command::Register(registration(&own(), "ext", "", "10.0.0.5")));
-        fixture.lasted = ABSENT_AFTER;
+        fixture.lasted = ABSENCE_TIME;
         assert_eq!(fixture.plan(&[]), []);
         assert_eq!(fixture.plan(&[member("ext", MemberStatus::Left, false)]), []);
     }

@@ -16,7 +16,10 @@ use super::{
     LeaderContext,
     expiration_timers::{ExpirationTimers, removed_instance},
 };
-use crate::liveness::hold_back::{HoldBackOptions, HoldChange};
+use crate::liveness::{
+    hold_back::{HoldBackOptions, HoldChange},
+    times::ELECTION_TIME,
+};
 
 /// Pause before a failed command is repeated.
 const RETRY: Duration = Duration::from_millis(500);
@@ -28,8 +31,6 @@ const PAUSE_THRESHOLD: Duration = Duration::from_secs(1);
 const LONGEST_SLEEP: Duration = Duration::from_millis(500);
 /// Commands in flight at once.
 const MAX_WRITES: usize = 32;
-/// Maximum time that a renewal waits for this server to become the leader.
-const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Renews sessions and leases while this server is the leader. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -61,7 +62,7 @@ impl RenewalService {
         renew: impl FnOnce(&mut ExpirationTimers, Instant) -> T,
     ) -> Result<T, NotLeading> {
         let mut receiver = self.0.subscribe();
-        let timers = tokio::time::timeout(LEADERSHIP_TIMEOUT, receiver.wait_for(Option::is_some)).await;
+        let timers = tokio::time::timeout(ELECTION_TIME, receiver.wait_for(Option::is_some)).await;
         let timers = timers.ok().and_then(Result::ok).and_then(|timers| timers.clone()).ok_or(NotLeading)?;
         let now = Instant::now();
         let mut timers = timers.lock();

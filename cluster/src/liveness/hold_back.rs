@@ -9,10 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::roll_call::RollCall;
-
-/// Time for which the leader goes on holding back when most hosts respond again. Gossip has all of them back by then.
-const SETTLING_TIME: Duration = Duration::from_secs(10);
+use super::{roll_call::RollCall, times::SETTLING_TIME};
 
 /// When the leader holds back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,6 +12,7 @@
 pub(crate) mod hold_back;
 pub(crate) mod record;
 pub(crate) mod roll_call;
+pub(crate) mod times;
 mod verdict;
 
 pub use self::verdict::{HostEvidence, OutReason, Sighting, UnknownReason, Verdict};

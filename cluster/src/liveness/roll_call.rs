@@ -10,8 +10,8 @@ use rand::seq::IndexedRandom;
 use tokio::time::{Instant, timeout_at};
 use usher_gossip::{Gossip, ProbeResult, membership::Member};
 
-/// Time after which a host counts as silent. TCP repeats a lost first packet after a second.
-const PROBE_TIME: Duration = Duration::from_millis(1250);
+use super::times::PROBE_TIME;
+
 /// Time that a failed member has to answer in any case. A verdict may be false, and then the member answers at once.
 const MIN_PROBE_TIME: Duration = Duration::from_millis(50);
 /// Failed members probed in one roll call.

@@ -7,13 +7,12 @@ use usher_gossip::{
     ProbeResult,
     membership::{Member, MemberPhase, MemberStatus},
 };
+use usher_model::SESSION_GRACE;
 
-use super::record::{self, CUT_OFF};
-
-/// Time until a host that reaches no server is marked. Others with the same fault have said so by then.
-const CUT_OFF_DELAY: Duration = Duration::from_secs(5);
-/// Time for which the sessions of a host outlast an unannounced failure, so that a crash of the agent loses no lock.
-const SESSION_GRACE: Duration = Duration::from_secs(5);
+use super::{
+    record::{self, CUT_OFF},
+    times::SPREADING_TIME,
+};
 
 /// Where gossip has the agent of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +116,8 @@ impl HostEvidence {
             (_, Stopped) | (Absent, Restarting(_)) => self.weigh_probe(OutReason::Stopped),
             (_, Restarting(_)) | (Alive | CutOff, Starting) => Verdict::Unknown(UnknownReason::Restarting),
             (Absent | Failed, Starting | Up) => self.weigh_probe(OutReason::Failed),
-            (CutOff, Up) if self.lasted >= CUT_OFF_DELAY && !self.is_doubted => Verdict::CutOff,
+            // Others with the same fault have said so by then.
+            (CutOff, Up) if self.lasted >= SPREADING_TIME && !self.is_doubted => Verdict::CutOff,
             (Alive | CutOff, Up) => Verdict::In,
         }
     }
@@ -153,7 +153,7 @@ impl HostEvidence {
     pub(crate) fn is_open(&self) -> bool {
         matches!(self.judge(), Verdict::Unknown(UnknownReason::Unprobed | UnknownReason::Unconfirmed))
             || matches!(self.sighting, Sighting::Moved | Sighting::Replaced)
-            || self.sighting == Sighting::CutOff && self.lasted < CUT_OFF_DELAY
+            || self.sighting == Sighting::CutOff && self.lasted < SPREADING_TIME
     }
 
     /// Whether its silence would say something about the network. That of a host that has announced its stop does not.

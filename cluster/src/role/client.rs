@@ -25,6 +25,7 @@ use super::{
 use crate::{
     archive::SnapshotStream,
     context::NodeContext,
+    liveness::times::ELECTION_TIME,
     rpc::{
         self,
         message::{RpcRequest, RpcResponse},
@@ -219,9 +220,6 @@ impl ClientRole {
     }
 }
 
-/// Pending writes are considered stalled if none has completed for this long.
-const STALL_TIME: Duration = Duration::from_secs(2);
-
 /// The number of waiting writes, and the time at which the first began or the last ended.
 #[derive(Debug, Default)]
 pub(crate) struct PendingWrites(Mutex<Option<(usize, Instant)>>);
@@ -237,7 +235,7 @@ impl PendingWrites {
 
     /// Whether writes wait, and none has ended for a while.
     pub(crate) fn are_stalled(&self) -> bool {
-        self.0.lock().is_some_and(|(_, progress)| progress.elapsed() >= STALL_TIME)
+        self.0.lock().is_some_and(|(_, progress)| progress.elapsed() >= ELECTION_TIME)
     }
 }
 

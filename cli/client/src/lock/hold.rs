@@ -15,8 +15,8 @@ use super::{
 
 /// Time after the end of a session in which nobody can acquire its keys.
 pub(super) const LOCK_DELAY: Duration = Duration::from_secs(15);
-/// Time that a holder may take to stop after its deadline. The sessions of a host that has failed last as long.
-pub const STOP_TIME: Duration = Duration::from_secs(5);
+/// Time that a holder may take to stop after its deadline.
+pub const STOP_TIME: Duration = usher_model::SESSION_GRACE;
 /// Pause between two renewals. Shorter than [`STOP_TIME`], as [`confirmed_by_absence`] requires.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 /// Pause after a renewal has failed. It is short, so that an agent cannot return unnoticed.

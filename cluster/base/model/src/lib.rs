@@ -30,6 +30,10 @@ pub use self::{
     service::{Locality, NamedPort, Service, ServiceAddress, ServiceDefinition, Weights},
 };
 
+/// Time for which the sessions of a host outlast an unannounced failure: a crashed agent returns in it, and the holder of a
+/// lock stops.
+pub const SESSION_GRACE: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// Id of the check that the leader writes for every agent's node, from gossip membership.
 pub const SERF_HEALTH: &str = "serfHealth";
 /// Prefix of the ids of the checks that the leader writes for instances that have failed on an agent which reaches no

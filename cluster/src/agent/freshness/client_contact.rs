@@ -11,21 +11,16 @@ use usher_platform::backoff::Backoff;
 use super::{LeaderContact, unreported::ReportedNode};
 use crate::{
     agent::Inner,
-    liveness::record::CUT_OFF,
+    liveness::{
+        record::CUT_OFF,
+        times::{ELECTION_TIME, RECONNECT_TIME, SPREADING_TIME},
+    },
     role::ClientRole,
     subscription::{CopyFile, server_selector::ServerSelector as _},
 };
 
-/// Time after the start in which queries wait for a server, before the copy on disk answers them.
-const START_GRACE: Duration = Duration::from_secs(1);
-/// A copy that is younger counts as current: the agent changes servers.
-const MIN_AGE: Duration = Duration::from_secs(1);
 /// A copy on disk that is older at the start proves no absence.
 const OLD_FILE_AGE: Duration = Duration::from_secs(600);
-/// Time in which all calls fail, after which queries do not wait for a server.
-const CUT_OFF_AFTER: Duration = Duration::from_secs(2);
-/// Further time after which the agent says so in gossip. Servers that are dead have failed there by then.
-const ANNOUNCE_AFTER: Duration = Duration::from_secs(5);
 /// Interval at which the log says so again.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Pauses between writes of a copy that has changed. A new agent learns most of its names at first.
@@ -69,7 +64,7 @@ impl ClientContact {
             is_stale: false,
             save_pauses: SAVE_PAUSES,
             last_save: started,
-            next_save: started + START_GRACE,
+            next_save: started + RECONNECT_TIME,
             is_from_file: false,
             is_old_file: false,
             half_dead: None,
@@ -77,7 +72,8 @@ impl ClientContact {
     }
 
     pub(super) fn look(&mut self, agent: &Inner) -> LeaderContact {
-        let has_started = self.started.elapsed() >= START_GRACE;
+        // Until then queries wait for a server, before the copy on disk answers them.
+        let has_started = self.started.elapsed() >= RECONNECT_TIME;
         if let Some(file) = self.file.as_mut().filter(|_| has_started) {
             if let Some(age) = file.reserve_age() {
                 self.is_old_file = age >= OLD_FILE_AGE;
@@ -93,10 +89,11 @@ impl ClientContact {
             file.fall_back();
         }
         let has_server = self.client.node.servers.has_alive();
-        let is_failing = agent.node.connections.outage().is_some_and(|outage| outage.since.elapsed() >= CUT_OFF_AFTER);
+        let is_failing = agent.node.connections.outage().is_some_and(|outage| outage.since.elapsed() >= ELECTION_TIME);
         let copy_age = self.client.cache.copy_age();
         let is_cut_off = has_started && (!has_server || is_failing && copy_age.is_none_or(|age| !age.is_zero()));
-        let age = copy_age.or(is_cut_off.then(|| self.started.elapsed())).filter(|age| is_cut_off || *age >= MIN_AGE);
+        let age =
+            copy_age.or(is_cut_off.then(|| self.started.elapsed())).filter(|age| is_cut_off || *age >= RECONNECT_TIME);
         if let Some(file) = self.file.as_mut().filter(|_| copy_age == Some(Duration::ZERO)) {
             file.mark_current();
             self.is_from_file = false;
@@ -131,7 +128,8 @@ impl ClientContact {
             return;
         }
         let (since, logged) = self.half_dead.get_or_insert((now, None));
-        if now - *since < ANNOUNCE_AFTER {
+        // Servers that are dead have failed in gossip by then.
+        if now - *since < SPREADING_TIME {
             return;
         }
         if logged.is_none_or(|logged| now - logged >= WARNING_INTERVAL) {

@@ -38,19 +38,19 @@ use self::{
     unreported::ReportedNode,
 };
 use super::Inner;
-use crate::{liveness::record, role::AgentRole};
+use crate::{
+    liveness::{
+        record,
+        times::{ELECTION_TIME, SETTLING_TIME},
+    },
+    role::AgentRole,
+};
 
 /// Interval between looks while all is well, and otherwise or just after the start.
 const INTERVAL: Duration = Duration::from_secs(1);
 const OUTAGE_INTERVAL: Duration = Duration::from_millis(250);
 /// Shortest pause between looks, however often members and checks change.
 const MIN_PAUSE: Duration = Duration::from_millis(20);
-/// Time after an outage in which the agent's own knowledge still goes first: the servers have not heard of it yet.
-const AFTERMATH: Duration = Duration::from_secs(10);
-/// A shorter time without a leader is an election, and has no aftermath unless a host has died in it.
-const MIN_OUTAGE: Duration = Duration::from_secs(2);
-/// Time after joining in which an agent tries to report to a live server, before it counts as up without that.
-const REPORT_TIME: Duration = Duration::from_secs(10);
 /// Output of `serfHealth` for a host that this agent finds to be out.
 const DEAD_OUTPUT: &str = "Agent not live or unreachable from this agent";
 /// Seconds since the copy of the catalog was last known to be current; 0 while it is.
@@ -79,7 +79,8 @@ enum ContactSource {
     Server(Box<ServerContact>),
 }
 
-/// A time in which the copy is not current, with its aftermath.
+/// A time in which the copy is not current, with its aftermath: the agent's own knowledge goes first until the servers
+/// have it, too.
 struct StalePeriod {
     began: Instant,
     /// The last look at which the copy was not current.
@@ -231,6 +232,7 @@ impl FreshnessTracker<'_> {
     }
 
     /// Ends the phase `Starting` once the agent has reported on its host: to the leader, or without servers in gossip.
+    /// It ends, too, when the agent has tried that in vain.
     fn come_up(&mut self, contact: LeaderContact, members: &MemberList) {
         if self.is_up {
             return;
@@ -241,7 +243,7 @@ impl FreshnessTracker<'_> {
         let joined = others.peek().map(|_| *self.joined.get_or_insert_with(Instant::now));
         let has_listed = contact.age.is_some() && !others.any(|member| member.is_server());
         self.is_up =
-            self.agent.local.has_synced() || joined.is_some_and(|it| has_listed || it.elapsed() >= REPORT_TIME);
+            self.agent.local.has_synced() || joined.is_some_and(|it| has_listed || it.elapsed() >= SETTLING_TIME);
         if self.is_up {
             self.agent.lan.set_tag(STARTING_TAG, None);
         }
@@ -250,11 +252,11 @@ impl FreshnessTracker<'_> {
     fn follow_outage(&mut self, contact: LeaderContact, dead_nodes: &DeadHosts, now: Instant) {
         if contact.age.is_none() && !contact.has_stalled_writes {
             let has_aftermath = |it: &StalePeriod| {
-                it.last_seen - it.began >= MIN_OUTAGE && !it.healthy_nodes.is_empty()
+                it.last_seen - it.began >= ELECTION_TIME && !it.healthy_nodes.is_empty()
                     || dead_nodes.keys().any(|name| it.healthy_nodes.contains(name))
             };
             self.outage =
-                self.outage.take().filter(|outage| has_aftermath(outage) && now < outage.last_seen + AFTERMATH);
+                self.outage.take().filter(|outage| has_aftermath(outage) && now < outage.last_seen + SETTLING_TIME);
             self.own_node = self.own_node.take().filter(|_| self.outage.is_some());
             return;
         }
