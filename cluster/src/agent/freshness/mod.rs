@@ -41,7 +41,7 @@ use super::Inner;
 use crate::{
     liveness::{
         record,
-        times::{ELECTION_TIME, SETTLING_TIME},
+        times::{ABSENCE_TIME, ELECTION_TIME, SETTLING_TIME},
     },
     role::AgentRole,
 };
@@ -251,12 +251,8 @@ impl FreshnessTracker<'_> {
 
     fn follow_outage(&mut self, contact: LeaderContact, dead_nodes: &DeadHosts, now: Instant) {
         if contact.age.is_none() && !contact.has_stalled_writes {
-            let has_aftermath = |it: &StalePeriod| {
-                it.last_seen - it.began >= ELECTION_TIME && !it.healthy_nodes.is_empty()
-                    || dead_nodes.keys().any(|name| it.healthy_nodes.contains(name))
-            };
-            self.outage =
-                self.outage.take().filter(|outage| has_aftermath(outage) && now < outage.last_seen + SETTLING_TIME);
+            let outage = self.outage.take();
+            self.outage = outage.filter(|outage| now < outage.last_seen + self.aftermath(outage, dead_nodes));
             self.own_node = self.own_node.take().filter(|_| self.outage.is_some());
             return;
         }
@@ -271,6 +267,19 @@ impl FreshnessTracker<'_> {
             let state = self.agent.node.catalog.state();
             let healthy = state.instance_hosts().filter(|(_, has_failed)| !has_failed || contact.is_from_file);
             outage.healthy_nodes = healthy.map(|(name, _)| name.clone()).collect();
+        }
+    }
+
+    /// The time that the servers may need to learn what this agent knows.
+    fn aftermath(&self, outage: &StalePeriod, dead_nodes: &DeadHosts) -> Duration {
+        let state = self.agent.node.catalog.state();
+        let is_unmarked = |(name, has_failed): (&NodeName, bool)| !has_failed && dead_nodes.contains_key(name);
+        if !dead_nodes.is_empty() && state.instance_hosts().any(is_unmarked) {
+            ABSENCE_TIME + SETTLING_TIME
+        } else if outage.last_seen - outage.began >= ELECTION_TIME && !outage.healthy_nodes.is_empty() {
+            SETTLING_TIME
+        } else {
+            Duration::ZERO
         }
     }
 

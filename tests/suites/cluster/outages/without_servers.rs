@@ -225,8 +225,10 @@ fn a_host_that_was_out_stays_out_when_its_last_witness_restarts() {
     cluster["c2"].start();
     wait_for_reply(&cluster["c2"], WEB, (NoError, 1), OLD);
 
+    // The new leader has no word of that host, and awaits it.
     cluster["s1"].start();
     eventually("the file is removed", || {
+        assert_eq!(ask(&cluster["c2"], WEB).map(|reply| reply.records), Ok(1));
         if cluster["c2"].data_dir().join("outage.json").exists() { Err(()) } else { Ok(()) }
     });
 }
