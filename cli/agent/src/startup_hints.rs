@@ -13,6 +13,7 @@ const LEADERLESS: Duration = Duration::from_secs(5);
 const LEADERLESS_AGAIN: Duration = Duration::from_secs(60);
 /// Lower ports need a privilege (`ip_unprivileged_port_start`).
 const FIRST_FREE_PORT: u16 = 1024;
+const DNS_PORT: u16 = 53;
 
 /// Advice if the agent cannot listen at `endpoint`, an address with its port.
 pub(crate) fn listen_error_hint(endpoint: &str, error: &io::Error, config: &Config) -> Option<String> {
@@ -23,6 +24,10 @@ pub(crate) fn listen_error_hint(endpoint: &str, error: &io::Error, config: &Conf
         None => key.to_owned(),
     };
     Some(match error.kind() {
+        io::ErrorKind::AddrInUse if port == DNS_PORT => format!(
+            "another name server has the port, such as systemd-resolved or dnsmasq: set a different one with \
+             {other_port}, and run 'usher dns install'; or listen on a single address with addresses.dns"
+        ),
         io::ErrorKind::AddrInUse => {
             format!("the port is in use, maybe by another agent: set a different one with {other_port}")
         }
