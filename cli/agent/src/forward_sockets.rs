@@ -10,7 +10,7 @@ use usher_platform::net::{bind_tcp, bind_udp, check_tcp_port, check_udp_port, lo
 
 use super::{
     listeners::{BindError, UnixSocketFile, bind_unix, own_socket_file},
-    socket_handover::leave_forward_sockets,
+    socket_handover::{binding_of, leave_forward_sockets},
 };
 
 /// Length of the queue of connections that are not accepted yet. It holds those of a restart.
@@ -21,19 +21,21 @@ const BACKLOG: i32 = 4096;
 pub struct InheritedForwardSockets(Vec<Socket>);
 
 impl InheritedForwardSockets {
-    /// Keeps the sockets of these forwards. The others are closed, because they may be in the way of new ones.
-    pub(crate) fn new<'a>(mut sockets: Vec<Socket>, forwards: impl Iterator<Item = &'a ListenAddress> + Clone) -> Self {
-        let is_of = |socket: &Socket, listen: &ListenAddress| match listen {
-            ListenAddress::Unix(path) => local::is_bound_at(socket, path),
-            _ => bindings(listen).into_iter().any(|binding| is_bound_at(socket, binding)),
-        };
-        sockets.retain(|socket| forwards.clone().any(|listen| is_of(socket, listen)));
+    pub(crate) fn new(sockets: Vec<Socket>) -> Self {
         Self(sockets)
     }
 
     fn take(&mut self, is_wanted: impl Fn(&Socket) -> bool) -> Option<Socket> {
         let index = self.0.iter().position(is_wanted)?;
         Some(self.0.swap_remove(index))
+    }
+}
+
+/// Whether the socket is one of the forward at `listen`.
+pub(crate) fn belongs_to(socket: &Socket, listen: &ListenAddress) -> bool {
+    match listen {
+        ListenAddress::Unix(path) => local::is_bound_at(socket, path),
+        _ => binding_of(socket).is_some_and(|binding| bindings(listen).contains(&binding)),
     }
 }
 
@@ -45,10 +47,6 @@ fn bindings(listen: &ListenAddress) -> Vec<(Type, SocketAddr)> {
         ListenAddress::Udp(address) => all(Type::DGRAM, *address),
         ListenAddress::Unix(_) => Vec::new(),
     }
-}
-
-fn is_bound_at(socket: &Socket, (kind, address): (Type, SocketAddr)) -> bool {
-    socket.r#type().ok() == Some(kind) && socket.local_addr().is_ok_and(|own| own.as_socket() == Some(address))
 }
 
 /// The open sockets of one forward. The file of a unix socket is removed when this is dropped.
@@ -80,7 +78,7 @@ impl ForwardSockets {
             return Ok(());
         }
         for (kind, address) in bindings(&self.listen) {
-            let socket = match inherited.take(|socket| is_bound_at(socket, (kind, address))) {
+            let socket = match inherited.take(|socket| binding_of(socket) == Some((kind, address))) {
                 Some(socket) => socket,
                 None if kind == Type::DGRAM => check_udp_port(address).and_then(|()| bind_udp(address))?,
                 None => check_tcp_port(address).and_then(|()| bind_tcp(address, BACKLOG))?,

@@ -57,7 +57,7 @@ impl AgentForwards {
     /// previous process. A port in use is an error only for a forward that a reload adds: its author is there to read it.
     pub(crate) fn open(&self, config: &Config, inherited: Vec<socket2::Socket>) -> Result<OpenedSockets, BindError> {
         let new = config.forward.forwards.iter().filter(|forward| !self.sockets.contains_key(&forward.listen));
-        let mut inherited = InheritedForwardSockets::new(inherited, new.clone().map(|forward| &forward.listen));
+        let mut inherited = InheritedForwardSockets::new(inherited);
         let mut sockets = OpenedSockets::default();
         for ForwardSpec { listen, target, .. } in new {
             let may_be_blocked = !self.has_started || self.blocked.load().contains_key(listen);

@@ -23,8 +23,10 @@ mod listeners;
 pub mod open_files;
 mod pid_file;
 mod process_conditions;
+pub mod reload_socket;
 mod running_agent;
 mod secure_setup;
+mod service_manager;
 mod signals;
 mod socket_handover;
 mod startup_hints;
@@ -35,12 +37,13 @@ use usher_client::settings::process_environment;
 use usher_config::{self as config, AddressSettings, AgentFlags, AgentVariables, Config, ConfigError, ConfigFiles};
 use usher_net::tls::TlsError;
 use usher_platform::{
+    service,
     supervisor::{self, FatalPanic},
     user::{NeededFiles, ProcessUser, UnknownUser},
 };
 use usher_telemetry::{
     audit::{AuditError, AuditGaps, AuditLog},
-    logging::LogHub,
+    logging::{JOURNAL_ERROR, LogHub},
 };
 
 use self::{
@@ -48,6 +51,8 @@ use self::{
     listeners::BindError,
     running_agent::{AgentEnd, RunningAgent},
     secure_setup::SecuredAgent,
+    service_manager::ServiceManager,
+    socket_handover::HandedSockets,
 };
 
 #[cfg(test)]
@@ -137,33 +142,31 @@ pub fn check_files(config: &Config) -> Result<Vec<String>, UnusableFile> {
 
 /// Runs an agent until it ends.
 pub fn run(flags: AgentFlags) -> ExitCode {
-    usher_platform::service::run(|| run_to_end(flags)).into()
+    service::run(|| run_to_end(flags).unwrap_or_else(|error| fail(&error))).into()
 }
 
-fn run_to_end(mut flags: AgentFlags) -> u8 {
+/// Returns the exit code.
+fn run_to_end(mut flags: AgentFlags) -> Result<u8, AgentError> {
     supervisor::install();
+    let handover = service::take_handover()?;
+    let mut sockets = HandedSockets::take(handover.sockets)?;
+    let manager = ServiceManager::take_from_environment(handover.watchdog_timeout);
     flags.variables = AgentVariables::read(process_environment);
-    let (config, secured, mut addresses) = match load_config(&mut flags) {
-        Ok(loaded) => loaded,
-        Err(error) => return fail(&error),
-    };
-    let config = match wait_for_address(&mut flags, config, &mut addresses) {
-        Ok(Some(config)) => config,
-        Ok(None) => return 0,
-        Err(error) => return fail(&error),
-    };
-    let user = match change_user(&config) {
-        Ok(user) => user,
-        Err(error) => return fail(&error),
-    };
-    if let Err(error) = keep_default_node_name(&config) {
-        return fail(&error);
+    let (mut config, secured, mut addresses) = load_config(&mut flags)?;
+    if addresses.obstacle().is_some() {
+        // Nobody reads them for an unknown time.
+        sockets.retain(|_| false, |_| false);
+        if !addresses.wait_for_start(&manager)? {
+            return Ok(manager.exit_code_after_signal(0));
+        }
+        flags.addresses = addresses.own();
+        config = config::load(&flags)?;
     }
+    close_unused(&mut sockets, &config);
+    let user = change_user(&config)?;
+    keep_default_node_name(&config)?;
     let audit_gaps = Arc::default();
-    let log = match open_log(&config, &audit_gaps) {
-        Ok(log) => log,
-        Err(error) => return fail(&error),
-    };
+    let log = open_log(&config, &audit_gaps)?;
     log.print("==> Starting Usher agent...");
     user.iter().for_each(|user| log.print(format!("==> Running as the user {user}")));
     flags.variables.names().for_each(|name| log.print(format!("==> Using the settings in {name}")));
@@ -172,14 +175,10 @@ fn run_to_end(mut flags: AgentFlags) -> u8 {
     }
     open_files::raise_limit();
     let secure = secured.map(|secured| secured.options);
-    let result = run_with(
-        RunningAgent::start(flags, config.clone(), secure, log.clone(), audit_gaps.clone()),
-        addresses,
-        &log,
-        &audit_gaps,
-    );
+    let start = RunningAgent::start(flags, config.clone(), secure, log.clone(), audit_gaps.clone(), manager, sockets);
+    let result = run_with(start, addresses, &log, &audit_gaps);
     log.flush();
-    match result {
+    Ok(match result {
         Ok(AgentEnd::Exit(code)) => code,
         Ok(AgentEnd::AddressChanged(address)) => restart_at(address),
         Err(error) => {
@@ -187,12 +186,21 @@ fn run_to_end(mut flags: AgentFlags) -> u8 {
             print_error(&format!("{error}{}", advice.unwrap_or_default()));
             1
         }
-    }
+    })
+}
+
+/// Closes the sockets of the previous process that this configuration does not have.
+fn close_unused(sockets: &mut HandedSockets, config: &Config) {
+    let dns = usher_dns::serve::expand_wildcard(&config.dns.addrs);
+    sockets.retain(
+        |socket| socket_handover::binding_of(socket).is_some_and(|(_, address)| dns.contains(&address)),
+        |socket| config.forward.forwards.iter().any(|forward| forward_sockets::belongs_to(socket, &forward.listen)),
+    );
 }
 
 /// Starts the agent again, or exits with an error so that the service manager does.
 fn restart_at(address: IpAddr) -> u8 {
-    if usher_platform::service::is_run_by_systemd() {
+    if service::is_run_by_systemd() {
         print_error(&format!("The address of this host has changed to {address}: exiting, to be restarted by systemd"));
     } else {
         let Err(error) = usher_platform::process::restart_in_place();
@@ -216,23 +224,6 @@ fn load_config(flags: &mut AgentFlags) -> Result<(Config, Option<SecuredAgent>, 
     let addresses = HostAddresses::recall(AddressSettings::of(&merged, flags.dev)?);
     flags.addresses = addresses.own();
     Ok((config::build(merged, flags)?, secured_by, addresses))
-}
-
-/// Waits until the host has an address with which the agent can start, and returns the configuration with it. `None` after
-/// a signal.
-fn wait_for_address(
-    flags: &mut AgentFlags,
-    config: Config,
-    addresses: &mut HostAddresses,
-) -> Result<Option<Config>, AgentError> {
-    if addresses.obstacle().is_none() {
-        return Ok(Some(config));
-    }
-    if !addresses.wait_for_start()? {
-        return Ok(None);
-    }
-    flags.addresses = addresses.own();
-    Ok(Some(config::load(flags)?))
 }
 
 /// Changes to the user that the environment asks for, and returns it. A container that forbids this keeps working as root.
@@ -261,7 +252,9 @@ fn fail(error: &AgentError) -> u8 {
 
 /// Prints one line on standard error. If that fails, nothing else can be done.
 fn print_error(text: &str) {
-    let _closed = writeln!(std::io::stderr(), "==> {}", usher_client::error::without_os_codes(text).replace('\n', " "));
+    let priority = if service::is_journal(std::io::stderr()) { JOURNAL_ERROR } else { "" };
+    let text = usher_client::error::without_os_codes(text).replace('\n', " ");
+    let _closed = writeln!(std::io::stderr(), "{priority}==> {text}");
 }
 
 fn open_log(config: &Config, audit_gaps: &Arc<AuditGaps>) -> Result<LogHub, AgentError> {

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use socket2::Socket;
+use socket2::{Socket, Type};
 use usher_api::{HttpListener, ListenSocket};
 use usher_config::{Config, EncryptedDns, HttpListenAddr, SocketPermissions};
 use usher_dns::serve::{InheritedSockets, expand_wildcard};
@@ -20,8 +20,8 @@ use usher_platform::{
 
 /// Length of the queue of connections that are not accepted yet.
 const BACKLOG: i32 = 512;
-/// Maximum wait for a UDP port in use. After a kill, a port was seen in use for 0.1 s.
-const UDP_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum wait for the release of ports. After a kill, a port was seen in use for 0.1 s.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between attempts to bind a port in use.
 const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -125,7 +125,10 @@ pub(crate) fn probe_dns(
     inherited: &InheritedSockets,
 ) -> Result<(), BindError> {
     for address in expand_wildcard(addresses).into_iter().filter(|address| !inherited.has(*address)) {
-        wait_for_udp(address).map_err(BindError::at("udp", address))?;
+        // The system takes a while to release the sockets of a killed agent, above all those of releases that use
+        // io_uring, and a socket opened beside one of them would share its datagrams.
+        wait_for_ports(&[(Type::DGRAM, address)]);
+        bind_udp(address).map_err(BindError::at("udp", address))?;
         bind_tcp(address).map_err(BindError::at("tcp", address))?;
     }
     for address in [&encrypted.tls, &encrypted.https].into_iter().flat_map(|addresses| expand_wildcard(addresses)) {
@@ -137,19 +140,15 @@ pub(crate) fn probe_dns(
     Ok(())
 }
 
-/// Waits up to [`UDP_RELEASE_TIMEOUT`] until UDP can be bound at `address`. The system takes a while to release the
-/// sockets of a killed agent, above all those of releases that use io_uring, and a socket opened beside one of them would
-/// share its datagrams.
-fn wait_for_udp(address: SocketAddr) -> io::Result<()> {
-    let end = Instant::now() + UDP_RELEASE_TIMEOUT;
-    loop {
-        match bind_udp(address) {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < end => {
-                thread::sleep(BIND_RETRY_INTERVAL)
-            }
-            Err(error) => return Err(error),
-            Ok(_) => return Ok(()),
-        }
+/// Waits up to [`RELEASE_TIMEOUT`] until none of these ports is in use.
+pub(crate) fn wait_for_ports(ports: &[(Type, SocketAddr)]) {
+    let end = Instant::now() + RELEASE_TIMEOUT;
+    let is_in_use = |&(kind, address): &(Type, SocketAddr)| {
+        let bound = if kind == Type::DGRAM { bind_udp(address) } else { bind_tcp(address) };
+        bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+    };
+    while ports.iter().any(is_in_use) && Instant::now() < end {
+        thread::sleep(BIND_RETRY_INTERVAL);
     }
 }
 

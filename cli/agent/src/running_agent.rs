@@ -7,7 +7,7 @@ use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinHandle,
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::{error, info, warn};
 use usher_api::{
     self as http, ApiState, Control, EurekaDeltas, EventBuffer, LivePages, ReloadedSettings, RequestLimiter,
@@ -22,7 +22,7 @@ use usher_platform::net::resolver;
 use usher_platform::{
     conditions::ConditionKind,
     process::{Signal, SignalListener},
-    service::{self, OwnState},
+    service::OwnState,
     supervisor::{essential, restarting},
     tasks,
     thread_group::ThreadGroup,
@@ -34,9 +34,20 @@ use usher_telemetry::{
 };
 
 use super::{
-    AgentError, ReloadError, auto_reload, banner, certificates::AgentCertificates, dns_updates,
-    file_stamps::FileStamps, forwards::AgentForwards, free_memory, host_address::HostAddresses, listeners,
-    pid_file::PidFile, print_error, process_conditions, signals, socket_handover, startup_hints,
+    AgentError, ReloadError, auto_reload, banner,
+    certificates::AgentCertificates,
+    dns_updates,
+    file_stamps::FileStamps,
+    forwards::AgentForwards,
+    free_memory,
+    host_address::HostAddresses,
+    listeners,
+    pid_file::PidFile,
+    print_error, process_conditions, reload_socket,
+    service_manager::{self, ServiceManager},
+    signals,
+    socket_handover::{self, HandedSockets},
+    startup_hints,
 };
 
 /// Maximum number of queued control requests from the HTTP API. Further senders wait.
@@ -70,7 +81,7 @@ pub(crate) struct RunningAgent {
     stop_http: CancellationToken,
     control: mpsc::Receiver<Control>,
     signals: SignalListener,
-    host_shuts_down: bool,
+    manager: ServiceManager,
     watches: RunningWatches,
     _socket_files: Vec<listeners::UnixSocketFile>,
     _pid_file: Option<PidFile>,
@@ -84,15 +95,19 @@ impl RunningAgent {
         secure: Option<SecureOptions>,
         log: LogHub,
         audit_gaps: Arc<AuditGaps>,
+        manager: ServiceManager,
+        sockets: HandedSockets,
     ) -> Result<Self, AgentError> {
-        let signals = signals::listen()?;
+        let signals = signals::listen(&manager)?;
+        // After a late network the watchdog runs already.
+        let _starting = AbortOnDropHandle::new(tasks::spawn(manager.clone().feed_watchdog(Vec::new())));
         let stamps = FileStamps::read(config_files(&flags));
         config.agent.health.probe.tls.check().map_err(AgentError::Certificates)?;
         let certificates = AgentCertificates::load(&config)?;
         let mut forwards = AgentForwards::default();
-        let forward_sockets = forwards.open(&config, socket_handover::inherited_forward_sockets()?)?;
+        let forward_sockets = forwards.open(&config, sockets.forward)?;
         let http_sockets = listeners::open_http(&config, &certificates.https)?;
-        let inherited = socket_handover::inherited_sockets()?;
+        let inherited = InheritedSockets::new(sockets.dns);
         listeners::probe_dns(&config.dns.addrs, &config.dns.encrypted, &inherited)?;
         let metrics = AgentMetrics::new(config.http.metrics.clone());
         metrics.install()?;
@@ -102,6 +117,7 @@ impl RunningAgent {
             false => ThreadGroup::default(),
         };
         let gossip_threads = ThreadGroup::start("gossip")?;
+        let watchdog = manager.clone().feed_watchdog(vec![raft_threads.clone(), gossip_threads.clone()]);
         let options = Options {
             tls: certificates.internal_rpc.clone(),
             secure,
@@ -122,12 +138,8 @@ impl RunningAgent {
                     .map_err(|source| AgentError::PidFile { path: path.display().to_string(), source })?,
             ),
         };
-        let is_handover = !inherited.is_empty();
         let dns = start_dns(&config, certificates.dns_identity(), inherited, &agent, &log).await?;
         resolver::set_own_domain(dns.as_ref().map(|dns| Arc::new(dns.handle()) as _));
-        if is_handover {
-            socket_handover::forget_inherited();
-        }
         forwards.replace(&config, forward_sockets, dns.as_ref().map(DnsServer::handle).as_ref(), conditions)?;
         let (control_sender, control) = mpsc::channel(CONTROL_QUEUE);
         let stop_http = CancellationToken::new();
@@ -157,6 +169,11 @@ impl RunningAgent {
         let observe = |(conditions, dns, audit_gaps)| process_conditions::observe(conditions, dns, audit_gaps);
         tasks::spawn(stop_http.clone().run_until_cancelled_owned(restarting("conditions", observed, observe)));
         tasks::spawn(restarting("free-memory", stop_http.clone(), free_memory::release_regularly));
+        tasks::spawn(essential("watchdog", watchdog));
+        if let Some(path) = manager.reload_socket.clone() {
+            let serving = essential("reload-socket", reload_socket::serve(path, control_sender.clone()));
+            tasks::spawn(stop_http.clone().run_until_cancelled_owned(serving));
+        }
         if config.process.auto_reload {
             let reloading = auto_reload::reload_on_change(flags.clone(), stamps, control_sender, stop_http.clone());
             tasks::spawn(essential("auto-reload", reloading));
@@ -176,7 +193,7 @@ impl RunningAgent {
             stop_http,
             control,
             signals,
-            host_shuts_down: false,
+            manager,
             watches: RunningWatches::default(),
             _socket_files: http_sockets.socket_files,
             _pid_file: pid_file,
@@ -229,7 +246,8 @@ impl RunningAgent {
         }
         self.log.print("==> Usher agent running!");
         banner::next_steps(&self.config).into_iter().for_each(|line| self.log.print(line));
-        notify_service_manager(OwnState::Ready);
+        let ready = self.manager.clone().report_ready(service_manager::wait_until_registered(self.agent.clone()));
+        tasks::spawn(self.stop_http.clone().run_until_cancelled_owned(ready));
     }
 
     /// Runs until the agent has to end, and stops every part.
@@ -255,8 +273,8 @@ impl RunningAgent {
                         }
                     }
                     signals::HOST_SHUTS_DOWN => {
-                        info!(target: "agent", "The host shuts down: the next stop has no restart grace");
-                        self.host_shuts_down = true;
+                        info!(target: "agent", "The host shuts down: its instances leave DNS, and its sessions end");
+                        self.agent.announce_stop(true).await;
                     }
                     request => return AgentEnd::Exit(self.handle_termination(request).await),
                 },
@@ -287,6 +305,7 @@ impl RunningAgent {
         info!(target: "agent", signal = signals::name(request), "Caught");
         let graceful = match request {
             Signal::Interrupt => !self.config.process.skip_leave_on_interrupt,
+            Signal::Terminate if self.manager.restarts_on_terminate => false,
             _ => self.config.process.leave_on_terminate,
         };
         if !graceful {
@@ -296,7 +315,8 @@ impl RunningAgent {
         info!(target: "agent", "Gracefully shutting down agent...");
         // A signal is how agents are restarted. `usher leave` is how they are removed.
         self.agent.plan_return();
-        self.leave().await
+        let code = self.leave().await;
+        self.manager.exit_code_after_signal(code)
     }
 
     /// Leaves the cluster. A signal or the timeout ends the attempt.
@@ -326,13 +346,13 @@ impl RunningAgent {
 
     /// Announces the stop, and stops every part, the HTTP API first. A signal ends the wait.
     async fn stop(self) {
-        notify_service_manager(OwnState::Stopping);
+        service_manager::notify(OwnState::Stopping);
         info!(target: "agent", "Requesting shutdown");
-        let Self { dns, forwards, agent, http, stop_http, mut signals, host_shuts_down, watches, .. } = self;
+        let Self { dns, forwards, agent, http, stop_http, mut signals, watches, .. } = self;
         drop(watches);
         let ending = async {
             // The last responses tell holders of locks what becomes of their sessions.
-            agent.announce_stop(host_shuts_down).await;
+            agent.announce_stop(false).await;
             stop_http.cancel();
             if tokio::time::timeout(DRAIN_TIME, http).await.is_err() {
                 warn!(target: "agent", "requests in progress did not finish in time");
@@ -356,10 +376,10 @@ impl RunningAgent {
 
     /// Reloads the configuration, and notifies the service manager before and after.
     async fn reload(&mut self) -> Result<ReloadedSettings, ReloadError> {
-        notify_service_manager(OwnState::Reloading);
+        service_manager::notify(OwnState::Reloading);
         let result = self.apply_changed_config().await;
         self.agent.conditions().set(ConditionKind::ReloadFailed, "", result.as_ref().err().map(ToString::to_string));
-        notify_service_manager(OwnState::Ready);
+        service_manager::notify(OwnState::Ready);
         result
     }
 
@@ -441,13 +461,6 @@ fn keep_audit_gaps(log: &LogHub, agent: &Agent) {
     let Some((audit, data_dir)) = log.audit_log().zip(agent.options().data_dir.as_ref()) else { return };
     if let Err(error) = tokio::task::block_in_place(|| audit.keep_gaps_in(&data_dir.join("audit-gaps.json"))) {
         warn!(target: "agent", %error, "Gaps in the audit log will not be reported after a restart");
-    }
-}
-
-/// Notifies the service manager, if there is one that expects it.
-fn notify_service_manager(state: OwnState) {
-    if let Err(error) = service::notify(state) {
-        warn!(target: "agent", %error, "cannot notify the service manager");
     }
 }
 

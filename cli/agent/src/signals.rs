@@ -4,13 +4,17 @@ use std::io;
 
 use usher_platform::process::{Signal, SignalListener};
 
-/// Tells that the next stop is part of the host's shutdown, and no restart.
+use super::service_manager::ServiceManager;
+
+/// Tells that the host shuts down, so that its instances leave DNS.
 pub(crate) const HOST_SHUTS_DOWN: Signal = Signal::User2;
 
 /// Listens for SIGINT (Ctrl-C) and SIGTERM, which shut the agent down, for SIGHUP, which reloads its configuration, and
 /// for [`HOST_SHUTS_DOWN`]. Of several that have arrived, that one comes first.
-pub(crate) fn listen() -> io::Result<SignalListener> {
-    SignalListener::listen(&[HOST_SHUTS_DOWN, Signal::Interrupt, Signal::Terminate, Signal::Hangup])
+pub(crate) fn listen(manager: &ServiceManager) -> io::Result<SignalListener> {
+    let mut signals = vec![HOST_SHUTS_DOWN, Signal::Interrupt, Signal::Terminate, Signal::Hangup];
+    signals.extend(manager.restarts_on_terminate.then_some(Signal::Quit));
+    SignalListener::listen(&signals)
 }
 
 /// Name of a signal in the log.
@@ -18,6 +22,7 @@ pub(crate) fn name(signal: Signal) -> &'static str {
     match signal {
         Signal::Interrupt => "interrupt",
         Signal::Hangup => "hangup",
+        Signal::Quit => "quit",
         _ => "terminated",
     }
 }

@@ -226,7 +226,7 @@ impl Command {
             Self::Operator(command) => command.run(out),
             Self::Registrar(command) => command.run(out),
             Self::Rtt(args) => block_on(rtt::run(&args, &agent_client(&args.http)?, out)),
-            Self::Reload(args) => block_on(reload::run(&args, &agent_client(&args.http)?, out)),
+            Self::Reload(args) => block_on(reload::run(&args, out)),
             Self::Secure(command) => command.run(out),
             Self::Services(command) => command.run(out),
             Self::Snapshot(command) => command.run(out),

@@ -1,12 +1,16 @@
 //! `usher reload`: makes the agent reload its configuration.
 
-use std::process::ExitCode;
+use std::{path::Path, process::ExitCode};
 
 use serde::Deserialize;
-use usher_client::{ApiClient, flags::HttpFlags};
+use usher_agent::reload_socket;
+use usher_client::{ApiClient, flags::HttpFlags, settings::process_environment};
 
-use super::{CommandError, error::ErrorContext};
+use super::{CommandError, agent_client, error::ErrorContext};
 use crate::output::Output;
+
+/// Exit code of a reload that fails under a service manager. The agent's unit counts 1 as success.
+const FAILED_IN_UNIT: u8 = 2;
 
 /// Tell the agent to reload its configuration
 ///
@@ -18,7 +22,7 @@ use crate::output::Output;
 #[command(verbatim_doc_comment)]
 pub struct Args {
     #[command(flatten)]
-    pub(super) http: HttpFlags,
+    http: HttpFlags,
 }
 
 /// Names of changed settings.
@@ -32,7 +36,16 @@ struct ChangedSettings {
 }
 
 /// Runs the command.
-pub async fn run(_args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
+pub async fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
+    let Some(path) = process_environment(reload_socket::VARIABLE) else {
+        return reload_by_api(&agent_client(&args.http)?, out).await;
+    };
+    let Err(failure) = reload_socket::request(Path::new(&path)).await else { return Ok(ExitCode::SUCCESS) };
+    out.problem(format!("Error reloading: {failure}"));
+    Ok(ExitCode::from(FAILED_IN_UNIT))
+}
+
+async fn reload_by_api(client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     // Agents that do not report changes send an empty body.
     let request = client.agent_request("/v1/agent/reload").with_flag("changes");
     let changed: Option<ChangedSettings> = client.put_for_optional(request).await.context("Error reloading")?;

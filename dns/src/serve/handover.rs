@@ -22,11 +22,6 @@ impl InheritedSockets {
         Self(sockets.into_iter().filter_map(describe).collect())
     }
 
-    /// Whether there are no sockets.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// Whether there is a socket at this address. It is no other program's then.
     pub fn has(&self, address: SocketAddr) -> bool {
         self.0.iter().any(|(_, inherited, _)| *inherited == address)

@@ -14,10 +14,11 @@ use usher_config::{AddressRole, AddressSettings, AgentFlags, OwnAddresses};
 use usher_platform::{
     conditions::ConditionKind,
     net::{HostInterface, InterfaceChanges, interfaces, own_address::AddressDecision},
+    tasks,
 };
 
 use self::{address_files::AddressFiles, followed_address::FollowedAddress};
-use super::{AgentError, ReloadError, print_error, signals};
+use super::{AgentError, ReloadError, print_error, service_manager::ServiceManager, signals};
 
 /// Interval at which an agent without its address looks for one.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -54,9 +55,12 @@ impl HostAddresses {
     }
 
     /// Waits until the agent can start. `false` after a signal.
-    pub(crate) fn wait_for_start(&mut self) -> Result<bool, AgentError> {
+    pub(crate) fn wait_for_start(&mut self, manager: &ServiceManager) -> Result<bool, AgentError> {
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-            let mut signals = signals::listen()?;
+            let mut signals = signals::listen(manager)?;
+            // The boot goes on without the network.
+            tasks::spawn(manager.clone().report_ready(std::future::pending()));
+            tasks::spawn(manager.clone().feed_watchdog(Vec::new()));
             let mut printed: Option<(String, Instant)> = None;
             while let Some(obstacle) = self.obstacle() {
                 if printed.as_ref().is_none_or(|(text, at)| *text != obstacle || at.elapsed() >= REMINDER_INTERVAL) {

@@ -1,18 +1,26 @@
 //! In place of what only systemd has.
 
+use std::io;
+
+use super::states::ManagerHandover;
+
+pub fn take_handover() -> io::Result<ManagerHandover> {
+    Ok(ManagerHandover::default())
+}
+
+pub fn is_run_by_systemd() -> bool {
+    false
+}
+
+pub fn is_journal<S>(_stream: S) -> bool {
+    false
+}
+
 /// No service manager keeps sockets here: during a restart clients are refused.
 pub mod socket_store {
     use std::io;
 
     use socket2::Socket;
-
-    pub fn exists() -> bool {
-        false
-    }
-
-    pub fn take(_name: &'static str) -> io::Result<Vec<Socket>> {
-        Ok(Vec::new())
-    }
 
     pub fn forget(_name: &str) -> io::Result<()> {
         Ok(())

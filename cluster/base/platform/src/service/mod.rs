@@ -14,18 +14,13 @@ mod unix;
 mod windows;
 
 #[cfg(not(linux))]
-pub use self::fallback::socket_store;
+pub use self::fallback::{is_journal, is_run_by_systemd, socket_store, take_handover};
 #[cfg(all(unix, not(linux)))]
 pub use self::launchd::{notify, status_of};
-pub use self::states::{OwnState, ServiceStatus};
+pub use self::states::{ManagerHandover, OwnState, ServiceStatus};
 #[cfg(linux)]
-pub use self::systemd::{notify, socket_store, status_of};
+pub use self::systemd::{is_journal, is_run_by_systemd, notify, socket_store, status_of, take_handover};
 #[cfg(unix)]
 pub use self::unix::{SyslogSocket, run};
 #[cfg(windows)]
 pub use self::windows::{SyslogSocket, notify, run, status_of};
-
-/// Whether systemd runs this process. It may keep its sockets, and passes them only to a process that it starts itself.
-pub fn is_run_by_systemd() -> bool {
-    std::env::var_os("NOTIFY_SOCKET").is_some()
-}

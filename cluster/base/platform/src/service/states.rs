@@ -1,9 +1,23 @@
 //! The states of this service and of others.
 
+use std::time::Duration;
+
+use socket2::Socket;
+
+/// What the service manager passes to a process that it starts.
+#[derive(Debug, Default)]
+pub struct ManagerHandover {
+    /// The sockets that the previous process has left, each with its name.
+    pub sockets: Vec<(String, Socket)>,
+    /// Time without [`OwnState::Responsive`] after which the manager kills the process.
+    pub watchdog_timeout: Option<Duration>,
+}
+
 /// A notification to the service manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnState {
     Ready,
+    Responsive,
     Reloading,
     Stopping,
 }

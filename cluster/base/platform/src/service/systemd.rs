@@ -2,28 +2,62 @@
 
 use std::{
     env,
+    ffi::OsString,
     io::{self, IoSlice},
     mem::MaybeUninit,
     os::{
-        fd::BorrowedFd,
+        fd::{AsFd, BorrowedFd, FromRawFd as _},
         unix::{ffi::OsStrExt as _, net::UnixDatagram},
     },
     process::Stdio,
+    sync::OnceLock,
 };
 
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix};
 use sd_notify::NotifyState;
+use socket2::Socket;
 use tokio::process::Command;
 
-use super::states::{OwnState, ServiceStatus};
+use super::states::{ManagerHandover, OwnState, ServiceStatus};
+use crate::process::forget_variable;
 
-/// Variable with the address of the manager's socket: a path, or `@` and a name in the abstract namespace (sd_notify(3)).
-const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
+/// The variables that are meant for this process alone (sd_notify(3), sd_listen_fds(3), sd_watchdog_enabled(3)).
+const OWN_VARIABLES: [&str; 7] =
+    ["NOTIFY_SOCKET", "LISTEN_FDS", "LISTEN_FDNAMES", "LISTEN_PID", "LISTEN_PIDFDID", "WATCHDOG_USEC", "WATCHDOG_PID"];
+
+/// The address of the manager's socket: a path, or `@` and a name in the abstract namespace.
+static MANAGER: OnceLock<OsString> = OnceLock::new();
+
+/// Takes all that the manager has passed, so that no child inherits it. Must be called before a second thread starts, and
+/// before the other functions.
+pub fn take_handover() -> io::Result<ManagerHandover> {
+    if let Some(address) = env::var_os("NOTIFY_SOCKET") {
+        MANAGER.get_or_init(|| address);
+    }
+    let watchdog_timeout = sd_notify::watchdog_enabled();
+    let descriptors = sd_notify::listen_fds_with_names();
+    OWN_VARIABLES.into_iter().for_each(forget_variable);
+    // SAFETY: the manager has passed these descriptors to this process. Without the variables no other call finds them.
+    let sockets = descriptors?.map(|(descriptor, name)| (name, unsafe { Socket::from_raw_fd(descriptor) })).collect();
+    Ok(ManagerHandover { sockets, watchdog_timeout })
+}
+
+/// Whether systemd runs this process. It may keep its sockets, and passes them only to a process that it starts itself.
+pub fn is_run_by_systemd() -> bool {
+    MANAGER.get().is_some()
+}
+
+/// Whether the journal reads this stream, and so takes the priority of a line from its start (sd-daemon(3)).
+pub fn is_journal(stream: impl AsFd) -> bool {
+    let Ok(journal) = env::var("JOURNAL_STREAM") else { return false };
+    rustix::fs::fstat(stream).is_ok_and(|own| journal == format!("{}:{}", own.st_dev, own.st_ino))
+}
 
 /// Does nothing unless the unit has `Type=notify`.
 pub fn notify(state: OwnState) -> io::Result<()> {
     match state {
         OwnState::Ready => send("READY=1\n", &[]),
+        OwnState::Responsive => send("WATCHDOG=1\n", &[]),
         OwnState::Reloading => send(&format!("RELOADING=1\n{}\n", NotifyState::monotonic_usec_now()?), &[]),
         OwnState::Stopping => send("STOPPING=1\n", &[]),
     }
@@ -31,7 +65,7 @@ pub fn notify(state: OwnState) -> io::Result<()> {
 
 /// Sends a message to the manager, if there is one. The crate `sd_notify` cannot reach an abstract address.
 fn send(message: &str, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
-    let Some(name) = env::var_os(NOTIFY_SOCKET) else { return Ok(()) };
+    let Some(name) = MANAGER.get() else { return Ok(()) };
     let address = match name.as_bytes() {
         [b'@', name @ ..] => SocketAddrUnix::new_abstract_name(name)?,
         path => SocketAddrUnix::new(path)?,
@@ -58,33 +92,13 @@ pub async fn status_of(unit: &str) -> io::Result<ServiceStatus> {
 /// Sockets that the service manager keeps for the next process, by a name. The unit needs `FileDescriptorStoreMax`
 /// (systemd.service(5)). If the service is stopped permanently, they are closed.
 pub mod socket_store {
-    use std::{
-        collections::BTreeSet,
-        io,
-        os::fd::{AsFd as _, FromRawFd as _},
-        sync::{Mutex, PoisonError},
-    };
+    use std::{io, os::fd::AsFd as _};
 
     use socket2::Socket;
 
-    use super::{NOTIFY_SOCKET, send};
+    use super::send;
 
-    pub fn exists() -> bool {
-        std::env::var_os(NOTIFY_SOCKET).is_some()
-    }
-
-    /// The sockets that the previous process has left. A second call returns none.
-    pub fn take(name: &'static str) -> io::Result<Vec<Socket>> {
-        static TAKEN: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-        if !TAKEN.lock().unwrap_or_else(PoisonError::into_inner).insert(name) {
-            return Ok(Vec::new());
-        }
-        let named = sd_notify::listen_fds_with_names()?.filter(|(_, its)| its == name);
-        // SAFETY: the service manager has passed these descriptors to this process, and each name is taken once.
-        Ok(named.map(|(descriptor, _)| unsafe { Socket::from_raw_fd(descriptor) }).collect())
-    }
-
-    /// Has the service manager close its duplicates.
+    /// Has the service manager close its duplicates. It does so a moment later.
     pub fn forget(name: &str) -> io::Result<()> {
         send(&format!("FDSTOREREMOVE=1\nFDNAME={name}\n"), &[])
     }

@@ -43,6 +43,9 @@ const WRITER_QUEUE: usize = 4_096;
 const MONITOR_QUEUE: usize = 512;
 /// Limit of concurrent monitors; further ones are refused.
 const MAX_MONITORS: usize = 64;
+/// The starts of lines from which the journal takes their priority, by [`verbosity`].
+const JOURNAL_PREFIXES: [&str; 5] = [JOURNAL_ERROR, "<4>", "<6>", "<7>", "<7>"];
+pub const JOURNAL_ERROR: &str = "<3>";
 
 /// Options of the log.
 #[derive(Clone, Debug)]
@@ -324,6 +327,11 @@ fn write_all(commands: &std_mpsc::Receiver<WriterCommand>, mut sinks: Vec<LogSin
     let mut out = BufWriter::new(io::stdout());
     // A failure of standard output cannot be reported anywhere, so it is ignored.
     let print = |out: &mut BufWriter<_>, line: &str| drop(out.write_all([line, "\n"].concat().as_bytes()));
+    let is_journal = usher_platform::service::is_journal(io::stdout());
+    let with_priority = |rank: usize, line: String| match JOURNAL_PREFIXES.get(rank).filter(|_| is_journal) {
+        Some(prefix) => [*prefix, &line].concat(),
+        None => line,
+    };
     let next = |out: &mut BufWriter<_>| {
         commands.try_recv().or_else(|_| {
             let _closed = out.flush();
@@ -344,7 +352,8 @@ fn write_all(commands: &std_mpsc::Receiver<WriterCommand>, mut sinks: Vec<LogSin
                 sinks
                     .iter_mut()
                     .filter_map(|sink| sink.write_line(rank, &line))
-                    .for_each(|report| print(&mut out, &report));
+                    .for_each(|report| print(&mut out, &with_priority(verbosity(Level::ERROR), report)));
+                let line = with_priority(rank, line);
                 match &mut buffered {
                     Some(buffered) if buffered.len() < WRITER_QUEUE => buffered.push(line),
                     Some(_) => {}
