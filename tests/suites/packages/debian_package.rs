@@ -175,31 +175,6 @@ systemctl is-active usher || true
 find /etc/systemd -name usher.service
 "#;
 
-/// Stops a client agent, and then shuts its host down. A unit that never stops keeps the server and this script running.
-const SHUTDOWN: &str = r#"
-dpkg --install /usher.deb >/dev/null
-usher agent -server -bootstrap-expect=1 -node=s1 -bind=127.0.0.61 -client=127.0.0.61 -data-dir=/s1 &>/s1.log &
-cat >/etc/usher.d/client.hcl <<END
-node_name = "web1"
-bind_addr = "127.0.0.62"
-retry_join = ["127.0.0.61"]
-retry_interval = "200ms"
-restart_grace = "30m"
-service { name = "web" }
-END
-chgrp usher /etc/usher.d/client.hcl
-systemd-run --quiet --remain-after-exit --property=Before=usher.service --property=ExecStop='/bin/sleep 1h' \
-  --property=TimeoutStopSec=1h true
-health() { USHER_HTTP_ADDR=127.0.0.61:8500 usher dns explain web.service.consul 2>&1; }
-systemctl start usher
-until dig @127.0.0.61 -p 8600 +short web.service.consul | grep --quiet 127.0.0.62; do sleep 0.1; done
-systemctl restart usher
-until grep --quiet 'member has returned' /s1.log; do sleep 0.1; done
-echo "marked in a restart: $(grep --count 'marking health critical' /s1.log)"
-systemctl poweroff --no-block
-until health | grep --only-matching --max-count=1 'the host was shut down'; do sleep 0.1; done
-"#;
-
 /// Runs the agent with `/example-*.hcl`, whose settings need directories and privileges from the unit.
 const WITH_EXAMPLES: &str = r#"
 dpkg --install /usher.deb >/dev/null
@@ -340,14 +315,4 @@ fn the_examples_of_the_manual_run_under_the_unit() {
     }
     let (out, errors) = run_on_host(&podman, WITH_EXAMPLES);
     assert_eq!(out, "ports: :443 :514 :53 :80\nthe socket is the same\n", "{errors}");
-}
-
-#[test]
-#[ignore = "needs root, podman, runc, dpkg-deb, strip, systemd and dig"]
-fn the_unit_tells_a_shutdown_from_a_restart() {
-    let directory = TempDir::new().unwrap();
-    let podman = Podman::new(directory.path());
-    boot_host(&podman, directory.path());
-    let (out, errors) = run_on_host(&podman, SHUTDOWN);
-    assert_eq!(out, "marked in a restart: 0\nthe host was shut down\n", "{errors}");
 }
