@@ -63,6 +63,12 @@ impl TestMachine<'_> {
         self.run(&format!("printf %s {} | install -D --mode=644 /dev/stdin {}", quoted(text), quoted(path)));
     }
 
+    /// Creates a file outside `/run` and `/tmp`.
+    pub(super) fn copy(&self, path: &str, content: &[u8]) {
+        fs::write(self.sandbox.path().join("copied"), content).unwrap();
+        self.sandbox.run(&format!(r#"mv "$WORK/copied" "$(machine root {}){path}""#, self.name));
+    }
+
     /// Installs the package, and starts the agent with these settings beside those of the package.
     pub(super) fn start_agent(&self, settings: &str) {
         self.run("dpkg --install /srv/usher.deb");

@@ -2,3 +2,4 @@
 
 mod life_cycle;
 mod machines;
+mod unit;
