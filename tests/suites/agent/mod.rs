@@ -17,4 +17,6 @@ mod refused_calls;
 mod refused_starts;
 mod registration_warnings;
 mod service_fields;
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+mod service_manager;
 mod variables;
