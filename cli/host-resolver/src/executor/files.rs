@@ -1,0 +1,189 @@
+//! The steps that change files. A reader of a file never sees half of a change.
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+};
+
+use serde::{Deserialize, Serialize};
+use usher_platform::{
+    datadir::sync_directory,
+    fs::{self as platform_fs, IfExists},
+};
+
+use crate::{name_server_line, step::PlanStep};
+
+/// Resolvers read their files as other users than root, whatever the umask of the caller is.
+const FILE_MODE: u32 = 0o644;
+const DIRECTORY_MODE: u32 = 0o755;
+
+/// What the undo of a step has to know about the time before it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct FormerState {
+    /// The number of directories above the path that were missing.
+    missing_directories: usize,
+    existed: bool,
+    link_target: Option<PathBuf>,
+    /// The number of lines for the same name server.
+    line_count: usize,
+}
+
+/// The state of a step's path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PathState {
+    /// It has the step's change.
+    Applied,
+    NotApplied,
+    /// It has content that is neither the former one nor the step's.
+    Foreign,
+}
+
+pub(super) fn former_state(path: &Path, step: &PlanStep) -> io::Result<FormerState> {
+    Ok(FormerState {
+        missing_directories: path.ancestors().skip(1).take_while(|directory| !directory.exists()).count(),
+        existed: if_found(fs::symlink_metadata(path))?.is_some(),
+        link_target: link_target(path)?,
+        line_count: match step {
+            PlanStep::AddNameServer { address, .. } => {
+                name_server_line::count(&read(path)?.unwrap_or_default(), *address)
+            }
+            _ => 0,
+        },
+    })
+}
+
+pub(super) fn state(path: &Path, step: &PlanStep, former: &FormerState) -> io::Result<PathState> {
+    if if_found(fs::symlink_metadata(path))?.is_none() {
+        return Ok(PathState::NotApplied);
+    }
+    Ok(match step {
+        PlanStep::CreateFile { content, .. } if read(path)?.as_deref() == Some(content.as_bytes()) => {
+            PathState::Applied
+        }
+        PlanStep::SetLink { target, .. } => match link_target(path)? {
+            Some(present) if present == *target => PathState::Applied,
+            Some(present) if former.link_target.as_ref() == Some(&present) => PathState::NotApplied,
+            _ => PathState::Foreign,
+        },
+        PlanStep::AddNameServer { address, .. } => {
+            let count = name_server_line::count(&read(path)?.unwrap_or_default(), *address);
+            if count > former.line_count { PathState::Applied } else { PathState::NotApplied }
+        }
+        _ => PathState::Foreign,
+    })
+}
+
+pub(super) fn apply(path: &Path, step: &PlanStep) -> io::Result<()> {
+    create_directories(parent(path))?;
+    match step {
+        PlanStep::CreateFile { content, .. } => replace(path, content.as_bytes()),
+        PlanStep::SetLink { target, .. } => set_link(path, target),
+        PlanStep::AddNameServer { address, .. } => match read(path)? {
+            Some(old) => overwrite(path, &name_server_line::add(&old, *address), old.len()),
+            None => replace(path, &name_server_line::add(&[], *address)),
+        },
+        PlanStep::Run(_) | PlanStep::RunAtUndo(_) => Ok(()),
+    }
+}
+
+/// Returns the state in which it has found the path. A foreign one is left as it is.
+pub(super) fn undo(path: &Path, step: &PlanStep, former: &FormerState) -> io::Result<PathState> {
+    if_found(platform_fs::remove_file(temporary_path(path)))?;
+    let found = state(path, step, former)?;
+    match (step, found, &former.link_target) {
+        (PlanStep::AddNameServer { address, .. }, ..) => {
+            let old = read(path)?.unwrap_or_default();
+            let new = name_server_line::remove(&old, *address, former.line_count);
+            if new.is_empty() && !former.existed {
+                remove(path)?;
+            } else if new != old {
+                overwrite(path, &new, old.len())?;
+            }
+        }
+        (PlanStep::SetLink { .. }, PathState::Applied, Some(target)) => set_link(path, target)?,
+        (_, PathState::Applied, _) => remove(path)?,
+        _ => {}
+    }
+    for directory in path.ancestors().skip(1).take(former.missing_directories) {
+        match if_found(fs::remove_dir(directory)) {
+            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => break,
+            result => result?,
+        };
+    }
+    Ok(found)
+}
+
+pub(super) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    if_found(fs::read(path))
+}
+
+pub(super) fn remove(path: &Path) -> io::Result<()> {
+    if_found(platform_fs::remove_file(path))?.map_or(Ok(()), |()| sync_directory(parent(path)))
+}
+
+/// Creates or replaces a file atomically.
+pub(super) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+    let temporary = temporary_path(path);
+    let mut file = platform_fs::create(&temporary, IfExists::Truncate, FILE_MODE)?;
+    file.write_all(content)?;
+    platform_fs::set_mode(&temporary, FILE_MODE)?;
+    platform_fs::sync_all(&file)?;
+    drop(file);
+    platform_fs::rename(&temporary, path)?;
+    sync_directory(parent(path))
+}
+
+/// Changes a file with one write. It keeps its owner and labels, and may be a mount point, as in a container.
+fn overwrite(path: &Path, content: &[u8], old_length: usize) -> io::Result<()> {
+    let mut file = platform_fs::create(path, IfExists::Keep, FILE_MODE)?;
+    let mut padded = content.to_vec();
+    padded.resize(old_length.max(content.len()), b'\n');
+    file.write_all(&padded)?;
+    file.set_len(content.len() as u64)?;
+    platform_fs::sync_all(&file)
+}
+
+pub(super) fn create_directories(path: &Path) -> io::Result<()> {
+    let missing: Vec<&Path> = path.ancestors().take_while(|directory| !directory.exists()).collect();
+    for directory in missing.into_iter().rev() {
+        fs::create_dir(directory)?;
+        platform_fs::set_mode(directory, DIRECTORY_MODE)?;
+        sync_directory(parent(directory))?;
+    }
+    Ok(())
+}
+
+fn link_target(path: &Path) -> io::Result<Option<PathBuf>> {
+    path.is_symlink().then(|| fs::read_link(path)).transpose()
+}
+
+#[cfg(unix)]
+fn set_link(path: &Path, target: &Path) -> io::Result<()> {
+    let temporary = temporary_path(path);
+    if_found(platform_fs::remove_file(&temporary))?;
+    std::os::unix::fs::symlink(target, &temporary)?;
+    platform_fs::rename(&temporary, path)?;
+    sync_directory(parent(path))
+}
+
+#[cfg(not(unix))]
+fn set_link(_path: &Path, _target: &Path) -> io::Result<()> {
+    Err(usher_platform::system::unavailable("a symbolic link"))
+}
+
+/// A name that programs skip when they read a directory of settings.
+pub(super) fn temporary_path(path: &Path) -> PathBuf {
+    path.with_file_name(".usher-dns~")
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().unwrap_or(path)
+}
+
+fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}

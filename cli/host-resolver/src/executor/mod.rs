@@ -1,0 +1,177 @@
+//! Applies and undoes the steps of a plan.
+//!
+//! Each step is added to the record on disk before it changes anything, and removed from it after its undo. An undo does
+//! nothing if its step has not happened. So whenever the process ends, the record leads back to the former state.
+
+mod files;
+mod record;
+#[cfg(test)]
+#[cfg(unix)]
+pub(crate) mod tests;
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+pub use self::record::{InstallRecord, StateLocation};
+use self::{
+    files::{FormerState, PathState},
+    record::{RecordStore, RecordedStep},
+};
+use crate::{
+    plan::ResolverPlan,
+    step::{HostCommand, PlanStep},
+};
+
+/// Runs the commands of a plan.
+pub trait CommandRunner {
+    fn run(&mut self, command: &HostCommand) -> Result<(), CommandFailure>;
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum CommandFailure {
+    #[error("cannot run {program}: {source}")]
+    NotStarted { program: String, source: io::Error },
+    #[error("{command} has failed: {output}")]
+    Failed { command: String, output: String },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ExecutorError {
+    #[error("this needs root, or an administrator on Windows: cannot write to {}", .0.display())]
+    NotPrivileged(PathBuf),
+    #[error("another 'usher dns install' or 'uninstall' is running")]
+    Locked,
+    #[error("{}: {source}", path.display())]
+    Io { path: PathBuf, source: io::Error },
+    #[error("{} is not a record of this version: {source}", path.display())]
+    InvalidRecord { path: PathBuf, source: serde_json::Error },
+    #[error("{} has content that 'usher dns install' did not write: move it away first", .0.display())]
+    ForeignFile(PathBuf),
+    #[error(transparent)]
+    Command(#[from] CommandFailure),
+}
+
+impl ExecutorError {
+    pub(crate) fn at(path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::Io { path: path.to_owned(), source }
+    }
+}
+
+/// What an undo has left behind.
+#[derive(Debug, Default)]
+pub struct UndoReport {
+    /// Files and links that somebody has changed.
+    pub kept: Vec<PathBuf>,
+    /// The undo continues after these, so that a broken service cannot make the changes permanent.
+    pub failures: Vec<CommandFailure>,
+}
+
+/// The exclusive right to change a host's resolver.
+pub(crate) struct PlanExecutor<'l> {
+    location: &'l StateLocation,
+    store: RecordStore<'l>,
+    record: Option<InstallRecord>,
+}
+
+impl<'l> PlanExecutor<'l> {
+    pub(crate) fn open(location: &'l StateLocation) -> Result<Self, ExecutorError> {
+        let store = RecordStore::lock(location)?;
+        Ok(Self { location, store, record: location.read_record()? })
+    }
+
+    pub(crate) fn close(self) -> Result<(), ExecutorError> {
+        self.store.close()
+    }
+
+    pub(crate) fn record(&self) -> Option<&InstallRecord> {
+        self.record.as_ref()
+    }
+
+    /// Applies a plan to a host that has no record. It stops at the first error, and leaves the undo to the caller.
+    pub(crate) fn apply(&mut self, plan: &ResolverPlan, runner: &mut impl CommandRunner) -> Result<(), ExecutorError> {
+        for step in &plan.steps {
+            self.begin(plan, step)?;
+            self.perform(step, runner)?;
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, plan: &ResolverPlan, step: &PlanStep) -> Result<(), ExecutorError> {
+        let former = self.at_path(step, |path| files::former_state(path, step))?.unwrap_or_default();
+        self.is_applied(step, &former)?;
+        let record = self.record.get_or_insert_with(|| InstallRecord::new(plan));
+        record.steps.push(RecordedStep { step: step.clone(), former });
+        self.store.write(record)
+    }
+
+    fn perform(&self, step: &PlanStep, runner: &mut impl CommandRunner) -> Result<(), ExecutorError> {
+        match step {
+            PlanStep::Run(command) => Ok(runner.run(command)?),
+            _ => self.at_path(step, |path| files::apply(path, step)).map(drop),
+        }
+    }
+
+    /// Notes that the plan has been applied and verified.
+    pub(crate) fn complete(&mut self) -> Result<(), ExecutorError> {
+        let Some(record) = &mut self.record else { return Ok(()) };
+        record.is_complete = true;
+        self.store.write(record)
+    }
+
+    /// Undoes all recorded steps, and removes the record.
+    pub(crate) fn undo(&mut self, runner: &mut impl CommandRunner) -> Result<UndoReport, ExecutorError> {
+        let mut report = UndoReport::default();
+        while self.undo_last(runner, &mut report)? {}
+        self.store.remove()?;
+        self.record = None;
+        Ok(report)
+    }
+
+    /// Returns whether there was a step.
+    fn undo_last(&mut self, runner: &mut impl CommandRunner, report: &mut UndoReport) -> Result<bool, ExecutorError> {
+        let Some(mut record) = self.record.clone() else { return Ok(false) };
+        let Some(RecordedStep { step, former }) = record.steps.pop() else { return Ok(false) };
+        match &step {
+            PlanStep::RunAtUndo(command) => match runner.run(command) {
+                // The program has been removed, and with it the state that it kept.
+                Err(CommandFailure::NotStarted { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
+                result => report.failures.extend(result.err()),
+            },
+            _ => {
+                if self.at_path(&step, |path| files::undo(path, &step, &former))? == Some(PathState::Foreign) {
+                    report.kept.extend(step.path().map(Path::to_owned));
+                }
+            }
+        }
+        record.is_complete = false;
+        self.store.write(&record)?;
+        self.record = Some(record);
+        Ok(true)
+    }
+
+    /// Whether the changes of all recorded steps are in place. It fails if one of the files has been edited.
+    pub(crate) fn is_intact(&self) -> Result<bool, ExecutorError> {
+        let mut steps = self.record.iter().flat_map(|record| &record.steps);
+        steps.try_fold(true, |all, recorded| Ok(self.is_applied(&recorded.step, &recorded.former)? && all))
+    }
+
+    /// Fails if the step's path has foreign content.
+    fn is_applied(&self, step: &PlanStep, former: &FormerState) -> Result<bool, ExecutorError> {
+        match (self.at_path(step, |path| files::state(path, step, former))?, step.path()) {
+            (Some(PathState::Foreign), Some(path)) => Err(ExecutorError::ForeignFile(path.to_owned())),
+            (state, _) => Ok(state != Some(PathState::NotApplied)),
+        }
+    }
+
+    /// Runs an operation on the step's path, if it has one.
+    fn at_path<T>(
+        &self,
+        step: &PlanStep,
+        run: impl FnOnce(&Path) -> io::Result<T>,
+    ) -> Result<Option<T>, ExecutorError> {
+        let path = step.path().map(|path| self.location.resolve(path));
+        path.map(|path| run(&path).map_err(ExecutorError::at(&path))).transpose()
+    }
+}

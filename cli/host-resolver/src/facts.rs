@@ -1,0 +1,58 @@
+//! What is known about a host's name resolution. Only data: `local_host` gathers it, and `detection` judges it.
+
+use std::{collections::BTreeSet, net::IpAddr, path::PathBuf};
+
+pub(crate) const RESOLV_CONF: &str = "/etc/resolv.conf";
+/// Exists if systemd is the service manager (sd_booted(3)).
+pub(crate) const SYSTEMD_RUNTIME: &str = "/run/systemd/system";
+pub(crate) const DHCLIENT_HOOKS: &str = "/etc/dhcp/dhclient-enter-hooks.d";
+/// Debian's resolvconf has this directory, and openresolv has not.
+pub(crate) const RESOLVCONF_DIRECTORY: &str = "/etc/resolvconf/resolv.conf.d";
+pub(crate) const DNSMASQ_DIRECTORY: &str = "/etc/dnsmasq.d";
+pub(crate) const UNBOUND_DIRECTORY: &str = "/etc/unbound/unbound.conf.d";
+/// Where a hand-made set-up has the agent as a global server of systemd-resolved.
+pub(crate) const GLOBAL_DROP_IN: &str = "/etc/systemd/resolved.conf.d/usher.conf";
+
+/// The paths and programs whose existence matters.
+pub(crate) const KNOWN_PATHS: [&str; 6] =
+    [SYSTEMD_RUNTIME, DHCLIENT_HOOKS, RESOLVCONF_DIRECTORY, DNSMASQ_DIRECTORY, UNBOUND_DIRECTORY, GLOBAL_DROP_IN];
+pub(crate) const KNOWN_PROGRAMS: [&str; 5] = ["dnsmasq", "ip", "nmcli", "resolvconf", "sudo"];
+
+/// A host's name resolution at one moment. On macOS and Windows only `system` is set.
+#[derive(Clone, Debug, Default)]
+pub struct ResolverFacts {
+    /// The operating system, as in [`std::env::consts::OS`].
+    pub(crate) system: &'static str,
+    /// The content of [`RESOLV_CONF`], if it exists.
+    pub(crate) resolv_conf: Option<String>,
+    /// The file that it leads to, if it is a symbolic link.
+    pub(crate) resolv_conf_target: Option<PathBuf>,
+    pub(crate) listeners: Vec<DnsListener>,
+    /// Names of the running processes outside of containers. Linux cuts them to 15 bytes.
+    pub(crate) processes: BTreeSet<String>,
+    /// Those of [`KNOWN_PATHS`] that exist.
+    pub(crate) paths: BTreeSet<&'static str>,
+    /// Those of [`KNOWN_PROGRAMS`] that are installed.
+    pub(crate) programs: BTreeSet<&'static str>,
+}
+
+impl ResolverFacts {
+    pub fn has_sudo(&self) -> bool {
+        self.programs.contains("sudo")
+    }
+}
+
+/// A UDP socket on port 53.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DnsListener {
+    pub(crate) address: IpAddr,
+    /// `None` if this user may not see it.
+    pub(crate) process: Option<ListeningProcess>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ListeningProcess {
+    pub(crate) name: String,
+    /// The last part of its cgroup, which under systemd is its unit.
+    pub(crate) unit: String,
+}

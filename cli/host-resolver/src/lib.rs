@@ -1,0 +1,29 @@
+//! Makes the host's resolver send the agent's domains to the agent, and undoes that.
+//!
+//! ```text
+//!   local_host ─► ResolverFacts ─► detection ─► HostResolver ─► plan, with a DnsRoute ─► steps ─► executor
+//! ```
+//!
+//! Detection and plan are pure. `executor` changes files and keeps the record from which they are restored. `installation`
+//! puts these in order, verifies the result, and rolls back. Only `local_host` runs programs and looks up names.
+
+mod detection;
+mod executor;
+mod facts;
+mod installation;
+mod local_host;
+mod name_server_line;
+mod plan;
+mod route;
+mod step;
+
+pub use self::{
+    detection::{HostResolver, ResolverRefusal, ResolverWarning, detect, warnings},
+    executor::{CommandFailure, ExecutorError, InstallRecord, StateLocation, UndoReport},
+    facts::ResolverFacts,
+    installation::{ExpectedNames, InstallError, InstallOutcome, install, preview, uninstall},
+    local_host::LocalHost,
+    plan::ResolverPlan,
+    route::{DNS_PORT, DnsRoute, DomainName, InvalidDomain},
+    step::PlanStep,
+};

@@ -1,0 +1,223 @@
+//! The steps that give each kind of resolver a route. Pure.
+//!
+//! Every prefix of a plan leaves name resolution working: a forwarder runs before applications are sent to it, and a file
+//! is complete before its reader restarts. The same holds for the undo, which takes the steps in reverse.
+
+#[cfg(test)]
+mod tests;
+mod units;
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    detection::{FORWARDER, HostResolver, ResolvConfOwner, ResolverKind, StubListener},
+    facts::{DHCLIENT_HOOKS, DNSMASQ_DIRECTORY, RESOLV_CONF, RESOLVCONF_DIRECTORY, UNBOUND_DIRECTORY},
+    route::{DnsRoute, DomainName},
+    step::{
+        HostCommand, MARK,
+        PlanStep::{self, AddNameServer, Run, RunAtUndo, SetLink},
+    },
+};
+
+const UNIT: &str = "usher-dns.service";
+/// Exit codes of `systemctl` for a unit that is not installed, and for one whose state it has forgotten.
+const NO_SUCH_UNIT: i32 = 5;
+const NOT_LOADED: i32 = 1;
+/// Exit code of `ip` for a link that does not exist.
+const NO_SUCH_LINK: i32 = 1;
+/// Of several files with a setting the last one counts.
+const NETWORK_MANAGER_FILE: &str = "/etc/NetworkManager/conf.d/zz-usher-dns.conf";
+const RESOLVED_FILE: &str = "/etc/systemd/resolved.conf.d/zz-usher-dns.conf";
+const PID_FILE: &str = "/run/usher-dns.pid";
+
+/// The changes that give a resolver a route.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResolverPlan {
+    pub resolver: HostResolver,
+    pub route: DnsRoute,
+    pub steps: Vec<PlanStep>,
+}
+
+impl ResolverPlan {
+    pub(crate) fn new(resolver: HostResolver, route: &DnsRoute) -> Self {
+        let mut steps = match resolver.kind {
+            ResolverKind::SystemdResolved { stub, has_network_manager } => {
+                systemd_resolved(route, stub, has_network_manager)
+            }
+            ResolverKind::NetworkManager => network_manager(route),
+            ResolverKind::Dnsmasq { owner } => {
+                let file = file(format!("{DNSMASQ_DIRECTORY}/usher-dns.conf"), &dnsmasq_file(route));
+                [followed_by(restart("dnsmasq"), [file]), owner.map(first_name_server).unwrap_or_default()].concat()
+            }
+            ResolverKind::Unbound => unbound(route),
+            ResolverKind::NewDnsmasq { owner, has_systemd } => {
+                [new_dnsmasq(route, has_systemd), first_name_server(owner)].concat()
+            }
+            ResolverKind::AgentItself => Vec::new(),
+            ResolverKind::MacOs => macos(route),
+            ResolverKind::Windows => windows(route),
+        };
+        if resolver.has_nscd && !steps.is_empty() {
+            // It remembers that a name did not exist.
+            steps = followed_by(HostCommand::new("nscd", &["-i", "hosts"]).with_absent_code(1), steps);
+        }
+        Self { resolver, route: route.clone(), steps }
+    }
+}
+
+/// Steps with a command that follows them, and also their undo.
+fn followed_by(command: HostCommand, steps: impl IntoIterator<Item = PlanStep>) -> Vec<PlanStep> {
+    [RunAtUndo(command.clone())].into_iter().chain(steps).chain([Run(command)]).collect()
+}
+
+fn file(path: impl Into<PathBuf>, content: &str) -> PlanStep {
+    PlanStep::CreateFile { path: path.into(), content: format!("# {MARK}\n{content}") }
+}
+
+/// Restarts a service of the host, also one that has failed or reached its limit of starts, but none that was stopped.
+fn restart(unit: &str) -> HostCommand {
+    let script = format!(
+        "systemctl is-active {unit} | grep -qx inactive || {{ systemctl reset-failed {unit}; systemctl restart {unit}; }}"
+    );
+    HostCommand::new("sh", &["-c", &script]).with_absent_code(NO_SUCH_UNIT)
+}
+
+/// Installs and starts [`UNIT`], which then starts whenever `wanted_by` does.
+fn service(content: &str, wanted_by: &str) -> Vec<PlanStep> {
+    let path = format!("/etc/systemd/system/{UNIT}");
+    let link = SetLink { path: format!("/etc/systemd/system/{wanted_by}.wants/{UNIT}").into(), target: (&path).into() };
+    let mut steps = followed_by(HostCommand::new("systemctl", &["daemon-reload"]), [file(path, content), link]);
+    steps.push(RunAtUndo(HostCommand::new("systemctl", &["reset-failed", UNIT]).with_absent_code(NOT_LOADED)));
+    steps.push(RunAtUndo(HostCommand::new("systemctl", &["stop", UNIT]).with_absent_code(NO_SUCH_UNIT)));
+    steps.push(Run(HostCommand::new("systemctl", &["start", UNIT])));
+    steps
+}
+
+fn systemd_resolved(route: &DnsRoute, stub: StubListener, has_network_manager: bool) -> Vec<PlanStep> {
+    let mut steps = Vec::new();
+    if stub == StubListener::Disabled {
+        steps.extend(followed_by(
+            restart("systemd-resolved"),
+            [file(RESOLVED_FILE, "[Resolve]\nDNSStubListener=yes\n")],
+        ));
+    }
+    if has_network_manager {
+        // It would replace the link's settings with its own.
+        let content = format!("[device-usher-dns]\nmatch-device=interface-name:{}\nmanaged=0\n", units::LINK);
+        steps.extend(followed_by(reload_network_manager(&["conf"]), [file(NETWORK_MANAGER_FILE, &content)]));
+    }
+    steps.push(RunAtUndo(HostCommand::new("ip", &["link", "delete", units::LINK]).with_absent_code(NO_SUCH_LINK)));
+    steps.extend(service(&units::resolved_link(route), "systemd-resolved.service"));
+    if stub != StubListener::InUse {
+        steps.push(SetLink { path: RESOLV_CONF.into(), target: "/run/systemd/resolve/stub-resolv.conf".into() });
+    }
+    steps
+}
+
+fn reload_network_manager(parts: &[&str]) -> HostCommand {
+    const NOT_RUNNING: i32 = 8;
+    HostCommand::new("nmcli", &[&["general", "reload"], parts].concat()).with_absent_code(NOT_RUNNING)
+}
+
+fn network_manager(route: &DnsRoute) -> Vec<PlanStep> {
+    let files = [
+        file("/etc/NetworkManager/dnsmasq.d/usher-dns.conf", &dnsmasq_file(route)),
+        file(NETWORK_MANAGER_FILE, "[main]\ndns=dnsmasq\n"),
+    ];
+    let service = service(&units::network_manager_forwarder(), "NetworkManager.service");
+    [followed_by(reload_network_manager(&[]), files), service].concat()
+}
+
+/// dnsmasq's options for a route, without their dashes.
+fn dnsmasq_options(route: &DnsRoute) -> impl Iterator<Item = String> {
+    let (ip, port) = (route.server.ip(), route.server.port());
+    // Protection against DNS rebinding would drop private addresses.
+    let options = move |domain| [format!("server=/{domain}/{ip}#{port}"), format!("rebind-domain-ok=/{domain}/")];
+    route.domains.iter().flat_map(options)
+}
+
+fn dnsmasq_file(route: &DnsRoute) -> String {
+    dnsmasq_options(route).map(|option| option + "\n").collect()
+}
+
+/// A dnsmasq that passes all other queries on as the C library would: to the servers of `resolv.conf`, in their order.
+fn new_dnsmasq(route: &DnsRoute, has_systemd: bool) -> Vec<PlanStep> {
+    let general =
+        ["conf-file=/dev/null", "bind-interfaces", "no-hosts", "cache-size=0", "strict-order", "proxy-dnssec"];
+    let own = [format!("listen-address={FORWARDER}"), format!("pid-file={PID_FILE}")];
+    let options = general.map(str::to_owned).into_iter().chain(own).chain(dnsmasq_options(route));
+    let arguments: Vec<String> = options.map(|option| format!("--{option}")).collect();
+    if has_systemd {
+        return service(&units::dnsmasq(&arguments, PID_FILE), "multi-user.target");
+    }
+    // After a restart of a container, another process may have the ID.
+    let stop = format!(
+        "test -e {PID_FILE} || exit 0; pid=$(cat {PID_FILE}); \
+         while grep -qs -e --pid-file={PID_FILE} /proc/$pid/cmdline && test $pid != $$; \
+         do kill $pid || break; sleep 0.1; done; rm {PID_FILE}"
+    );
+    let start = HostCommand { arguments, ..HostCommand::new("dnsmasq", &[]) };
+    vec![RunAtUndo(HostCommand::new("sh", &["-c", &stop])), Run(start)]
+}
+
+/// Puts the forwarder before the host's name servers. These stay, and take over if it fails.
+fn first_name_server(owner: ResolvConfOwner) -> Vec<PlanStep> {
+    let add = |path: &str| AddNameServer { path: path.into(), address: FORWARDER };
+    let update = HostCommand::new("resolvconf", &["-u"]);
+    match owner {
+        ResolvConfOwner::Dhclient => {
+            // Without new servers dhclient keeps the former lines, and so the forwarder.
+            let prepend = |name| format!("[ -z \"${name}\" ] || {name}=\"{FORWARDER} ${name}\"\n");
+            let hook = ["new_domain_name_servers", "new_dhcp6_name_servers"].map(prepend).concat();
+            // The line is what the hook writes at the next renewal. It is removed last, when no renewal brings it back.
+            vec![add(RESOLV_CONF), file(format!("{DHCLIENT_HOOKS}/usher-dns"), &hook)]
+        }
+        // A loopback address that is added by `resolvconf -a` would hide the other servers, also from dnsmasq.
+        ResolvConfOwner::Resolvconf => followed_by(update, [add(&format!("{RESOLVCONF_DIRECTORY}/head"))]),
+        ResolvConfOwner::Openresolv => followed_by(update, [add("/etc/resolv.conf.head")]),
+        ResolvConfOwner::Nobody => vec![add(RESOLV_CONF)],
+    }
+}
+
+fn unbound(route: &DnsRoute) -> Vec<PlanStep> {
+    let (ip, port) = (route.server.ip(), route.server.port());
+    // `transparent` overrides the built-in empty zones, such as `test` and those of private addresses.
+    let zone = |domain: &DomainName| {
+        format!(
+            "server:\n    domain-insecure: \"{domain}\"\n    private-domain: \"{domain}\"\n    \
+             local-zone: \"{domain}.\" transparent\nstub-zone:\n    name: \"{domain}\"\n    stub-addr: {ip}@{port}\n"
+        )
+    };
+    let general = if ip.is_loopback() { "server:\n    do-not-query-localhost: no\n" } else { "" };
+    let content: String = [general.to_owned()].into_iter().chain(route.domains.iter().map(zone)).collect();
+    let check = Run(HostCommand::new("unbound-checkconf", &[]));
+    followed_by(restart("unbound"), [file(format!("{UNBOUND_DIRECTORY}/usher-dns.conf"), &content), check])
+}
+
+/// A file for each domain (resolver(5)).
+fn macos(route: &DnsRoute) -> Vec<PlanStep> {
+    let content = format!("nameserver {}\nport {}\n", route.server.ip(), route.server.port());
+    let files = route.domains.iter().map(|domain| file(format!("/etc/resolver/{domain}"), &content));
+    followed_by(HostCommand::new("killall", &["-HUP", "mDNSResponder"]).with_absent_code(1), files)
+}
+
+/// One rule in the Name Resolution Policy Table.
+fn windows(route: &DnsRoute) -> Vec<PlanStep> {
+    let powershell = |script: &str| {
+        let script = format!("$ErrorActionPreference = 'Stop'; {script}; Clear-DnsClientCache");
+        HostCommand::new("powershell", &["-NoProfile", "-NonInteractive", "-Command", &script])
+    };
+    let namespaces: Vec<String> = route.domains.iter().map(|domain| format!("'.{domain}'")).collect();
+    let (namespaces, ip) = (namespaces.join(","), route.server.ip());
+    vec![
+        RunAtUndo(powershell(&format!(
+            "Get-DnsClientNrptRule | Where-Object Comment -eq '{MARK}' | \
+             ForEach-Object {{ Remove-DnsClientNrptRule -Name $_.Name -Force }}"
+        ))),
+        Run(powershell(&format!(
+            "Add-DnsClientNrptRule -Namespace {namespaces} -NameServers '{ip}' -Comment '{MARK}'"
+        ))),
+    ]
+}

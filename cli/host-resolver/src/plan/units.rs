@@ -1,0 +1,72 @@
+//! The contents of `usher-dns.service` for each kind of resolver. Pure.
+//!
+//! No unit refers to the agent or to this program: the route exists whether or not the agent runs.
+
+use crate::route::DnsRoute;
+
+/// The network link that carries the route for systemd-resolved.
+pub(super) const LINK: &str = "usher0";
+/// systemd-resolved ignores a link without an address of global scope. The agent never selects a link-local one as its own.
+const LINK_ADDRESS: &str = "169.254.86.1/32";
+
+/// Units that resolve names start after this one, and wait for it no longer than its timeout.
+fn unit(dependencies: &str, service: &str) -> String {
+    format!(
+        "[Unit]
+Description=Usher, DNS route to the agent
+Before=nss-lookup.target
+Wants=nss-lookup.target
+{dependencies}StartLimitIntervalSec=0
+
+[Service]
+TimeoutStartSec=30
+{service}"
+    )
+}
+
+/// A unit that runs commands after each start of another.
+fn unit_after(other: &str, commands: &str) -> String {
+    unit(&format!("After={other}\nPartOf={other}\n"), &format!("Type=oneshot\nRemainAfterExit=yes\n{commands}"))
+}
+
+/// The link outlasts the unit, so that no query for the domains goes to another server while systemd-resolved restarts.
+pub(super) fn resolved_link(route: &DnsRoute) -> String {
+    let domains: String = route.domains.iter().map(|domain| format!(" ~{domain}")).collect();
+    let server = route.server;
+    let commands = format!(
+        "# Some kernels have no dummy links.
+ExecStart=sh -c '(ip link show {LINK} || ip link add {LINK} type dummy) >/dev/null 2>&1 || \
+    ip link add {LINK} type bridge'
+ExecStart=ip link set {LINK} up
+ExecStart=ip address replace {LINK_ADDRESS} scope global dev {LINK}
+ExecStart=resolvectl domain {LINK}{domains}
+ExecStart=resolvectl default-route {LINK} no
+ExecStart=resolvectl llmnr {LINK} no
+ExecStart=resolvectl mdns {LINK} no
+ExecStart=resolvectl dnsovertls {LINK} no
+# Strict DNSSEC keeps EDNS on while the agent is down, and with it complete answers afterwards.
+# The negative trust anchor turns off validation on this link.
+ExecStart=resolvectl nta {LINK} .
+ExecStart=resolvectl dnssec {LINK} yes
+ExecStart=resolvectl dns {LINK} {server}
+"
+    );
+    unit_after("systemd-resolved.service", &commands)
+}
+
+pub(super) fn network_manager_forwarder() -> String {
+    let commands = "# By itself NetworkManager starts dnsmasq only with the first connection.
+# It takes requests a moment after its start.
+ExecStart=sh -c 'until nmcli general reload dns-full; do sleep 0.2; done'
+";
+    unit_after("NetworkManager.service", commands)
+}
+
+/// dnsmasq forks when it listens.
+pub(super) fn dnsmasq(arguments: &[String], pid_file: &str) -> String {
+    let arguments = arguments.join(" \\\n    ");
+    unit(
+        "",
+        &format!("Type=forking\nPIDFile={pid_file}\nExecStart=dnsmasq {arguments}\nRestart=always\nRestartSec=1\n"),
+    )
+}
