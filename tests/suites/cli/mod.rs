@@ -2,8 +2,7 @@
 
 #[cfg(unix)]
 mod completion;
-#[cfg(target_os = "linux")]
-mod dns_check;
+mod dns_install;
 mod first_steps;
 mod follow;
 mod input;

@@ -10,6 +10,7 @@ use usher_model::api::AgentSelf;
 
 use crate::commands::typo::closest_name;
 
+pub(super) const DEFAULT_DOMAIN: &str = "consul";
 /// Maximum time to wait for the list of services, which an agent without servers does not get.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Labels of names that are not those of services.
@@ -17,7 +18,7 @@ const OTHER_KINDS: [&str; 3] = ["node", "query", "addr"];
 
 /// The agent's domain without its last dot. The default one if the agent has not told it.
 pub(super) fn domain_of(agent: &AgentSelf) -> &str {
-    agent.debug_config.get("DNSDomain").and_then(Value::as_str).unwrap_or("consul").trim_end_matches('.')
+    agent.debug_config.get("DNSDomain").and_then(Value::as_str).unwrap_or(DEFAULT_DOMAIN).trim_end_matches('.')
 }
 
 /// The name to query. For a service's name it is the one that applications use.

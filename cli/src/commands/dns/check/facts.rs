@@ -2,8 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-/// Port to which `resolv.conf` and Windows send all queries.
-pub(super) const DNS_PORT: u16 = 53;
+use usher_host_resolver::{DnsRoute, HostResolver, ResolverRefusal, ResolverWarning};
+
+use crate::commands::dns::lookups::NameRecords;
 
 /// Results of all probes.
 #[derive(Clone, Debug)]
@@ -28,53 +29,23 @@ pub(super) struct HostFacts {
 #[derive(Clone, Debug)]
 pub(super) struct AgentDns {
     pub(super) address: SocketAddr,
-    pub(super) is_dev: bool,
     /// `None` if it is not known.
     pub(super) has_recursors: Option<bool>,
     /// Its records for the name, or why it did not respond.
     pub(super) answer: Result<NameRecords, String>,
 }
 
-/// Records of a name.
-#[derive(Clone, Debug, Default)]
-pub(super) struct NameRecords {
-    pub(super) addresses: Vec<IpAddr>,
-    /// Target of a CNAME record.
-    pub(super) alias: Option<String>,
-    /// Ports of the SRV records, in order and each once.
-    pub(super) ports: Vec<u16>,
-}
-
-impl NameRecords {
-    /// Whether an application gets nothing to connect to.
-    pub(super) fn is_empty(&self) -> bool {
-        self.addresses.is_empty() && self.alias.is_none()
-    }
-}
-
-/// The kind of resolver that applications use.
+/// The resolver that applications use.
 #[derive(Clone, Debug)]
-pub(super) enum SystemResolver {
-    /// `has_file` tells whether the file of the remedy exists.
-    SystemdResolved {
-        has_file: bool,
-    },
-    MacOs {
-        has_file: bool,
-    },
-    Windows,
-    /// The name servers of `resolv.conf`. The first is probed if it is on this host.
-    ResolvConf {
-        servers: Vec<IpAddr>,
-        first: FirstServer,
-    },
-}
-
-/// Behaviour of the first name server in `resolv.conf`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FirstServer {
-    /// It was not asked, or does not respond.
-    Unknown,
-    LacksName,
-    HasName,
+pub(super) struct SystemResolver {
+    pub(super) detected: Result<HostResolver, ResolverRefusal>,
+    pub(super) warnings: Vec<ResolverWarning>,
+    /// The route that `usher dns install` has set up.
+    pub(super) installed: Option<DnsRoute>,
+    /// The name servers of `resolv.conf`.
+    pub(super) servers: Vec<IpAddr>,
+    /// Whether the first of them is on this host, and has the name that applications miss.
+    pub(super) first_has_name: bool,
+    /// The words of a shell that run this program as root.
+    pub(super) privileged_usher: String,
 }

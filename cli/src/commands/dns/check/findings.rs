@@ -3,11 +3,13 @@
 use std::net::IpAddr;
 
 use serde::Serialize;
+use usher_host_resolver::DNS_PORT;
 
 use super::{
-    facts::{AgentDns, DNS_PORT, HostFacts, NameRecords, SystemResolver},
+    facts::{AgentDns, HostFacts},
     remedy::{self, RemedyStep},
 };
+use crate::commands::dns::lookups::NameRecords;
 
 /// The service that every cluster has.
 pub(super) const SERVERS: &str = "consul";
@@ -63,6 +65,7 @@ pub(super) fn of(facts: &HostFacts) -> Vec<ResolverFinding> {
     let is_found = system.status == FindingStatus::Ok;
     let mut findings = vec![FindingStatus::Ok.finding(text, []), system];
     if is_found {
+        findings.extend(facts.resolver.warnings.iter().map(|it| FindingStatus::Warning.finding(it.to_string(), [])));
         findings.extend(
             [recursor_warning(facts, agent), proxy_warning(facts), port_advice(facts, records)].into_iter().flatten(),
         );
@@ -110,6 +113,7 @@ fn judge_system(facts: &HostFacts, agent: &AgentDns, records: &NameRecords) -> R
     }
     let is_agents =
         |addresses: &[IpAddr]| records.alias.is_some() || addresses.iter().any(|it| records.addresses.contains(it));
+    let remedy = remedy::step(&facts.resolver, agent.address, &facts.domain);
     let text = match &facts.system_answer {
         Ok(addresses) if is_agents(addresses) => {
             return FindingStatus::Ok.finding("The system's resolver finds it, so curl and other applications do.", []);
@@ -120,21 +124,22 @@ fn judge_system(facts: &HostFacts, agent: &AgentDns, records: &NameRecords) -> R
                 "If the hosts file has the name, remove it there. Otherwise another name server answers.",
                 [],
             );
-            return FindingStatus::Failed
-                .finding(text, [hosts].into_iter().chain(remedy::steps(&facts.resolver, agent, &facts.domain)));
+            return FindingStatus::Failed.finding(text, [hosts, remedy]);
         }
         Err(reason) => format!("The system's resolver does not find it, so curl cannot: {reason}."),
     };
-    FindingStatus::Failed.finding(text, remedy::steps(&facts.resolver, agent, &facts.domain))
+    FindingStatus::Failed.finding(text, [remedy])
 }
 
 /// Warns if the agent gets all queries of the host, and refuses the others.
 fn recursor_warning(facts: &HostFacts, agent: &AgentDns) -> Option<ResolverFinding> {
-    let SystemResolver::ResolvConf { servers, .. } = &facts.resolver else { return None };
-    let is_first = servers.first().is_some_and(|server| agent.address == (*server, DNS_PORT).into());
+    let is_first = facts.resolver.servers.first().is_some_and(|server| agent.address == (*server, DNS_PORT).into());
     (is_first && agent.has_recursors == Some(false)).then(|| {
         let text = format!("The agent is the first name server, and refuses all names outside of {}.", facts.domain);
-        FindingStatus::Warning.finding(text, [remedy::restart_with_recursor("It needs a recursor.", servers, agent)])
+        FindingStatus::Warning.finding(
+            text,
+            [RemedyStep::new("Start it with -recursor=ADDRESS, and give it the address of your name server.", [])],
+        )
     })
 }
 
@@ -172,7 +177,9 @@ fn list(addresses: &[IpAddr]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::facts::FirstServer, *};
+    use usher_host_resolver::{DnsRoute, ResolverRefusal, ResolverWarning};
+
+    use super::{super::facts::SystemResolver, *};
 
     const LOOPBACK: [u8; 4] = [127, 0, 0, 1];
     const ROUTER: [u8; 4] = [192, 0, 2, 1];
@@ -183,7 +190,7 @@ mod tests {
         HostFacts {
             name: "web.service.corp".into(),
             domain: "corp".into(),
-            agent: Some(AgentDns { address, is_dev: true, has_recursors: Some(false), answer: Ok(records) }),
+            agent: Some(AgentDns { address, has_recursors: Some(false), answer: Ok(records) }),
             similar_name: None,
             system_answer: Err("unknown".into()),
             resolver,
@@ -192,8 +199,15 @@ mod tests {
         }
     }
 
-    fn plain(servers: &[[u8; 4]], first: FirstServer) -> SystemResolver {
-        SystemResolver::ResolvConf { servers: servers.iter().map(|it| (*it).into()).collect(), first }
+    fn local_resolver() -> SystemResolver {
+        SystemResolver {
+            detected: Err(ResolverRefusal::HiddenListener(LOOPBACK.into())),
+            warnings: Vec::new(),
+            installed: None,
+            servers: vec![LOOPBACK.into(), ROUTER.into()],
+            first_has_name: false,
+            privileged_usher: "sudo usher".into(),
+        }
     }
 
     fn words(facts: &HostFacts) -> String {
@@ -205,34 +219,26 @@ mod tests {
     }
 
     #[test]
-    fn each_resolver_has_its_remedy() {
+    fn the_install_command_is_advised_where_it_helps() {
+        let refused = |refusal| SystemResolver { detected: Err(refusal), ..local_resolver() };
+        let route = DnsRoute { domains: vec!["consul".parse().unwrap()], server: (LOOPBACK, 53).into() };
         let table = [
-            (
-                8600,
-                SystemResolver::SystemdResolved { has_file: false },
-                r"DNS=127.0.0.1:8600\nDomains=~corp\n",
-                "-dns-port",
-            ),
-            (8600, SystemResolver::MacOs { has_file: false }, r"port 8600\n' | sudo tee /etc/resolver/corp", "exists"),
-            (8600, SystemResolver::MacOs { has_file: true }, "/etc/resolver/corp exists", "-dns-port"),
-            (8600, SystemResolver::Windows, "\nusher agent -dev -dns-port=53\n", "sudo"),
-            (53, SystemResolver::Windows, "-Namespace .corp -NameServers 127.0.0.1", "-dns-port"),
-            (8600, plain(&[ROUTER], FirstServer::Unknown), "agent -dev -dns-port=53 -recursor=192.0.2.1", "dnsmasq"),
-            (53, plain(&[ROUTER, LOOPBACK], FirstServer::Unknown), "Put the agent before the others", "name a port"),
-            (8600, plain(&[LOOPBACK, ROUTER], FirstServer::Unknown), "-recursor=192.0.2.1", "Put the agent"),
-            (8600, plain(&[LOOPBACK], FirstServer::LacksName), "server=/corp/127.0.0.1#8600", "-dns-port"),
-            (53, plain(&[LOOPBACK], FirstServer::HasName), "nsswitch.conf", "-dns-port"),
-            (8600, plain(&[[127, 0, 0, 11]], FirstServer::LacksName), "Docker", "dnsmasq"),
+            (local_resolver(), "Configure it once", true),
+            (SystemResolver { installed: Some(route), ..local_resolver() }, "consul to 127.0.0.1:53", true),
+            (refused(ResolverRefusal::WindowsPort(8600)), "-dns-port=53", true),
+            (refused(ResolverRefusal::UnknownResolver("named".into())), "named", false),
+            (SystemResolver { first_has_name: true, ..local_resolver() }, "nsswitch.conf", false),
         ];
-        for (port, resolver, expected, absent) in table {
-            let text = words(&facts(port, resolver));
-            assert!(text.contains("\nfailed: ") && text.contains(expected) && !text.contains(absent), "{text}");
+        for (resolver, expected, is_advised) in table {
+            let text = words(&facts(8600, resolver));
+            assert!(text.contains("\nfailed: ") && text.contains(expected), "{text}");
+            assert_eq!(text.ends_with("\nsudo usher dns install -domain=corp -dns-port=8600"), is_advised, "{text}");
         }
     }
 
     #[test]
     fn rotation_fails_even_if_the_lookup_succeeded() {
-        let facts = facts(53, plain(&[LOOPBACK, ROUTER], FirstServer::Unknown));
+        let facts = facts(53, local_resolver());
         let rotating_servers = vec![ROUTER.into()];
         let text = words(&HostFacts { system_answer: Ok(vec![LOOPBACK.into()]), rotating_servers, ..facts });
         assert!(
@@ -243,11 +249,11 @@ mod tests {
 
     #[test]
     fn only_the_agents_addresses_count() {
-        let facts = facts(53, plain(&[LOOPBACK, ROUTER], FirstServer::HasName));
+        let facts = facts(53, SystemResolver { warnings: vec![ResolverWarning::Nscd], ..local_resolver() });
         let text = words(&HostFacts { system_answer: Ok(vec![ROUTER.into()]), ..facts.clone() });
         assert!(text.contains("failed: The system's resolver returns 192.0.2.1"), "{text}");
         let text = words(&HostFacts { system_answer: Ok(vec![LOOPBACK.into()]), ..facts });
         assert!(!text.contains("failed") && text.contains("warning: The agent is the first name server"), "{text}");
-        assert!(text.contains("curl http://web.service.corp:3000/"), "{text}");
+        assert!(text.contains("warning: nscd") && text.contains("curl http://web.service.corp:3000/"), "{text}");
     }
 }

@@ -36,7 +36,7 @@ const STATUS_WIDTH: usize = 9;
 /// Check that this host's resolver finds services
 ///
 /// Looks up a name at the agent, and then through the system's resolver, as applications do. If that fails, explains
-/// why and prints the commands that configure this system, without running them. The exit code is 0 if the name
+/// why and prints the command that configures this system, without running it. The exit code is 0 if the name
 /// resolves, 2 if it does not, and 1 if the agent is unreachable.
 ///
 /// Examples:
@@ -78,7 +78,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
             "{text:?} is not a host name. Give a name such as web.service.consul."
         )));
     }
-    let findings = findings::of(&probes::gather(&name, &agent, client).await);
+    let findings = findings::of(&probes::gather(&name, &agent, client).await?);
     let is_found = findings.iter().all(|finding| finding.status != FindingStatus::Failed);
     if !args.format.print_if_json(out, &json!({"Name": name, "Found": is_found, "Findings": findings}))? {
         out.styled(&StyledText::from_lines(findings.iter().map(render)))?;

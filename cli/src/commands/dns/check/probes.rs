@@ -1,50 +1,41 @@
 //! Queries to the agent and to the system's resolver, and a look at the resolver's settings.
 
 use std::{
-    io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    env,
+    net::{IpAddr, SocketAddr},
     path::Path,
-    time::Duration,
 };
 
-use hickory_proto::{
-    op::{Message, Query},
-    rr::{Name, RData, RecordType},
-};
 use serde_json::Value;
-use tokio::{net::UdpSocket, time::timeout};
-use usher_client::{ApiClient, address::ApiAddress, settings::process_environment};
+use usher_client::{ApiClient, settings::process_environment};
+use usher_host_resolver::{DNS_PORT, LocalHost, StateLocation, detect, warnings};
 use usher_model::api::AgentSelf;
 use usher_net::error_text;
-use usher_platform::{host, net::resolver};
+use usher_platform::host;
 
-use super::{
-    facts::{AgentDns, DNS_PORT, FirstServer, HostFacts, NameRecords, SystemResolver},
-    remedy,
+use super::facts::{AgentDns, HostFacts, SystemResolver};
+use crate::{
+    commands::{
+        CommandError,
+        dns::{
+            lookups::{DEFAULT_PORT, NameRecords, agent_host, dns_address, records_at, system_lookup},
+            names,
+        },
+    },
+    output::progress::waiting_for,
 };
-use crate::{commands::dns::names, output::progress::waiting_for};
 
-/// Port of an agent that does not tell its settings.
-const DEFAULT_PORT: u16 = 8600;
-/// Time to wait for a reply, and number of attempts.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-const QUERY_ATTEMPTS: usize = 3;
-/// Maximum time for the system's resolver: glibc tries three servers twice, for 5 s each.
-const SYSTEM_TIMEOUT: Duration = Duration::from_secs(35);
 /// Maximum number of further queries for the addresses that the system has returned. Each reply may have only a few.
 const MAX_SAMPLES: usize = 50;
 /// Number of name servers in `resolv.conf` that the C library uses.
 const MAX_NAME_SERVERS: usize = 3;
-/// Addresses at which systemd-resolved listens.
-const SYSTEMD_RESOLVED: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 0, 53), Ipv4Addr::new(127, 0, 0, 54)];
 
 /// Runs all probes for a name.
-pub(super) async fn gather(name: &str, settings: &AgentSelf, client: &ApiClient) -> HostFacts {
+pub(super) async fn gather(name: &str, settings: &AgentSelf, client: &ApiClient) -> Result<HostFacts, CommandError> {
     let domain = names::domain_of(settings);
     let mut agent = match dns_address(&settings.debug_config, agent_host(client).await) {
         Some(address) => Some(AgentDns {
             address,
-            is_dev: settings.debug_config.get("DevMode") == Some(&Value::Bool(true)),
             has_recursors: settings
                 .debug_config
                 .get("DNSRecursors")
@@ -68,53 +59,17 @@ pub(super) async fn gather(name: &str, settings: &AgentSelf, client: &ApiClient)
             sample_until_common(*address, name, records, system_answer.as_deref().unwrap_or_default()).await;
         }
     }
-    HostFacts {
+    let server = agent.as_ref().map_or(([127, 0, 0, 1], DEFAULT_PORT).into(), |agent| agent.address);
+    Ok(HostFacts {
         name: name.to_owned(),
         domain: domain.to_owned(),
         agent,
         similar_name,
-        resolver: system_resolver(domain, system_answer.is_err().then_some(name)).await,
+        resolver: system_resolver(server, system_answer.is_err().then_some(name)).await?,
         system_answer,
         rotating_servers,
         proxy_variable: proxy_variable(name, &process_environment),
-    }
-}
-
-/// Address of the host whose HTTP API the client uses.
-async fn agent_host(client: &ApiClient) -> IpAddr {
-    let addresses = match client.address() {
-        ApiAddress::Tcp { host, .. } => system_lookup(host).await.unwrap_or_default(),
-        ApiAddress::Unix(_) => Vec::new(),
-    };
-    // IPv4 sorts first, and is what agents listen on by default.
-    addresses.into_iter().min().unwrap_or(Ipv4Addr::LOCALHOST.into())
-}
-
-/// Address at which an agent on `host` takes queries, by its settings. `None` if its DNS is off.
-fn dns_address(settings: &Value, host: IpAddr) -> Option<SocketAddr> {
-    let Some(listeners) = settings.get("DNSAddrs").and_then(Value::as_array) else {
-        return Some((host, DEFAULT_PORT).into());
-    };
-    let listeners = listeners.iter().filter_map(|it| it.as_str()?.strip_prefix("udp://")?.parse::<SocketAddr>().ok());
-    let reachable = listeners.map(|it| if it.ip().is_unspecified() { (host, it.port()).into() } else { it });
-    reachable.min_by_key(|address| address.ip() != host)
-}
-
-/// The records that a name server has for a name.
-async fn records_at(server: SocketAddr, name: &str) -> io::Result<NameRecords> {
-    let mut records = NameRecords::default();
-    for qtype in [RecordType::A, RecordType::AAAA, RecordType::SRV] {
-        for record in query(server, name, qtype).await?.answers {
-            match record.data {
-                RData::CNAME(target) => records.alias = Some(target.to_string()),
-                RData::SRV(srv) if srv.port != 0 => records.ports.push(srv.port),
-                data => records.addresses.extend(data.ip_addr()),
-            }
-        }
-    }
-    records.ports.sort_unstable();
-    records.ports.dedup();
-    Ok(records)
+    })
 }
 
 /// Adds addresses from further replies, until one of them is among `others`.
@@ -126,34 +81,6 @@ async fn sample_until_common(server: SocketAddr, name: &str, records: &mut NameR
         let Ok(more) = records_at(server, name).await else { return };
         let new: Vec<IpAddr> = more.addresses.into_iter().filter(|it| !records.addresses.contains(it)).collect();
         records.addresses.extend(new);
-    }
-}
-
-async fn query(server: SocketAddr, name: &str, qtype: RecordType) -> io::Result<Message> {
-    let mut message = Message::query();
-    message.metadata.recursion_desired = true;
-    message.add_query(Query::query(Name::from_ascii(format!("{name}.")).map_err(io::Error::other)?, qtype));
-    let packet = message.to_vec().map_err(io::Error::other)?;
-    let any: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).await?;
-    socket.connect(server).await?;
-    let mut buffer = vec![0; usize::from(u16::MAX)];
-    for _ in 0..QUERY_ATTEMPTS {
-        socket.send(&packet).await?;
-        if let Ok(length) = timeout(QUERY_TIMEOUT, socket.recv(&mut buffer)).await {
-            buffer.truncate(length?);
-            return Message::from_vec(&buffer).map_err(io::Error::other);
-        }
-    }
-    Err(io::ErrorKind::TimedOut.into())
-}
-
-/// Resolves a name as other applications do.
-async fn system_lookup(name: &str) -> Result<Vec<IpAddr>, String> {
-    match timeout(SYSTEM_TIMEOUT, resolver::resolve(name, 0)).await {
-        Ok(Ok(addresses)) => Ok(addresses.iter().map(SocketAddr::ip).collect()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no response within {} s", SYSTEM_TIMEOUT.as_secs())),
     }
 }
 
@@ -173,29 +100,37 @@ async fn rotating_servers_without(name: &str) -> Vec<IpAddr> {
     if lacking.len() < settings.servers.len().min(MAX_NAME_SERVERS) { lacking } else { Vec::new() }
 }
 
-/// The kind of resolver. A name server on this host is asked for the name that applications miss.
-async fn system_resolver(domain: &str, missed: Option<&str>) -> SystemResolver {
-    match std::env::consts::OS {
-        "windows" => return SystemResolver::Windows,
-        "macos" => return SystemResolver::MacOs { has_file: Path::new(remedy::MACOS_DIRECTORY).join(domain).exists() },
-        _ => {}
-    }
+/// A first name server on this host is queried for the name that applications miss.
+async fn system_resolver(server: SocketAddr, missed: Option<&str>) -> Result<SystemResolver, CommandError> {
+    let unreadable = |error| CommandError::Other(format!("Error reading the resolver's settings: {error}"));
+    let facts = LocalHost::gather_facts().map_err(unreadable)?;
+    let record = StateLocation::of_this_host().read_record().map_err(unreadable)?;
+    let detected = record.as_ref().map_or_else(|| detect(&facts, server), |record| Ok(record.resolver));
     let servers = host::resolver_settings().map(|settings| settings.servers).unwrap_or_default();
-    let first = match (servers.first(), missed) {
-        (Some(IpAddr::V4(server)), _) if SYSTEMD_RESOLVED.contains(server) => {
-            let has_file = Path::new(remedy::RESOLVED_DIRECTORY).join(remedy::RESOLVED_FILE).exists();
-            return SystemResolver::SystemdResolved { has_file };
+    let first_has_name = match (servers.first(), missed) {
+        (Some(first), Some(name)) if first.is_loopback() => {
+            records_at((*first, DNS_PORT).into(), name).await.is_ok_and(|records| !records.is_empty())
         }
-        (Some(server), Some(name)) if server.is_loopback() => {
-            match records_at((*server, DNS_PORT).into(), name).await {
-                Ok(records) if records.is_empty() => FirstServer::LacksName,
-                Ok(_) => FirstServer::HasName,
-                Err(_) => FirstServer::Unknown,
-            }
-        }
-        _ => FirstServer::Unknown,
+        _ => false,
     };
-    SystemResolver::ResolvConf { servers, first }
+    Ok(SystemResolver {
+        warnings: detected.as_ref().map(|resolver| warnings(&facts, *resolver, &[])).unwrap_or_default(),
+        detected,
+        installed: record.map(|record| record.route),
+        servers,
+        first_has_name,
+        privileged_usher: privileged_usher(facts.has_sudo() || cfg!(target_os = "macos")),
+    })
+}
+
+/// The words that run this program as root. The `PATH` of sudo lacks the directories of users.
+fn privileged_usher(has_sudo: bool) -> String {
+    let is_on_path =
+        |path: &Path| ["/usr/bin/usher", "/usr/local/bin/usher"].iter().any(|known| path == Path::new(known));
+    let path = env::current_exe().ok().filter(|path| cfg!(unix) && !is_on_path(path));
+    let program =
+        path.map_or_else(|| "usher".to_owned(), |it| format!("'{}'", it.to_string_lossy().replace('\'', r"'\''")));
+    if has_sudo { format!("sudo {program}") } else { program }
 }
 
 /// The variable that names curl's proxy for `http://NAME`, unless the name is exempt from it.
@@ -211,19 +146,7 @@ fn proxy_variable(name: &str, variable: &dyn Fn(&str) -> Option<String>) -> Opti
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-
-    #[test]
-    fn the_agent_is_queried_where_it_listens() {
-        let address = |settings: Value| dns_address(&settings, [10, 0, 0, 5].into()).map(|it| it.to_string());
-        let at = |listeners: &[&str]| address(json!({"DNSAddrs": listeners}));
-        assert_eq!(at(&["tcp://0.0.0.0:1", "udp://0.0.0.0:53"]).as_deref(), Some("10.0.0.5:53"));
-        assert_eq!(at(&["udp://127.0.0.1:53", "udp://10.0.0.5:53"]).as_deref(), Some("10.0.0.5:53"));
-        assert_eq!(at(&[]), None);
-        assert_eq!(address(Value::Null).as_deref(), Some("10.0.0.5:8600"));
-    }
 
     #[test]
     fn a_proxy_counts_unless_the_name_is_exempt() {

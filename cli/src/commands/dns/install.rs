@@ -1,0 +1,177 @@
+//! `usher dns install`: finds out which route the host's resolver needs, and has `usher_host_resolver` set it up.
+
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    process::ExitCode,
+    time::Duration,
+};
+
+use serde_json::Value;
+use tokio::time::timeout;
+use usher_client::{ApiClient, ClientError, flags::HttpFlags};
+use usher_host_resolver::{
+    DnsRoute, DomainName, ExpectedNames, InstallError, InvalidDomain, LocalHost, PlanStep, ResolverPlan, StateLocation,
+    install, preview, warnings,
+};
+use usher_model::api::AgentSelf;
+
+use super::{
+    lookups::{agent_host, dns_address, records_at, system_lookup},
+    names,
+};
+use crate::{
+    commands::error::CommandError,
+    output::{Output, progress::waiting_for},
+};
+
+/// A name outside of the agent's domains, which exists on the Internet (RFC 2606).
+const OTHER_NAME: &str = "www.example.com";
+/// Time after which the agent counts as down, or the host as offline.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Make this host's resolver send the agent's domains to the agent
+///
+/// Afterwards every application on this host resolves services, also after a reboot. Other names are resolved as before.
+/// The command detects the resolver, changes its settings, looks up a service and another name, and undoes the changes if
+/// that fails. It replaces an earlier installation, installs no packages, and needs root.
+///
+/// Examples:
+///     sudo usher dns install
+///     usher dns install -dry-run
+///     sudo usher dns install -domain=consul -dns-port=8600
+#[derive(clap::Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub struct Args {
+    /// Domain to send to the agent. Can be repeated. The default is the agent's domain and alt_domain.
+    #[arg(long, value_name = "name")]
+    domain: Vec<DomainName>,
+    /// Reverse zone to send to the agent as well, such as 10.in-addr.arpa. Can be repeated.
+    #[arg(long, value_name = "name", value_parser = reverse_zone)]
+    reverse_zone: Vec<DomainName>,
+    /// IP address of the agent's DNS. The default is the agent's setting, or 127.0.0.1.
+    #[arg(long, value_name = "ip")]
+    dns_address: Option<IpAddr>,
+    /// Port of the agent's DNS. The default is the agent's setting. With this flag and -domain the agent need not run.
+    #[arg(long, value_name = "port", value_parser = clap::value_parser!(u16).range(1..))]
+    dns_port: Option<u16>,
+    /// Print the changes without making them.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    pub(super) http: HttpFlags,
+}
+
+fn reverse_zone(text: &str) -> Result<DomainName, String> {
+    let zone = text.parse().ok().filter(DomainName::is_reverse_zone);
+    zone.ok_or_else(|| "must be a zone such as 10.in-addr.arpa or d.f.ip6.arpa".to_owned())
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
+    let failed = |error: InstallError| CommandError::Other(format!("Error configuring the resolver: {error}"));
+    let route = route(args, client, out).await?;
+    out.step(format!("Route: {route}"))?;
+    let location = StateLocation::of_this_host();
+    let facts = LocalHost::gather_facts().map_err(|error| failed(error.into()))?;
+    let plan = if args.dry_run {
+        let plan = preview(&location, &facts, &route).map_err(failed)?;
+        if let Some(former) = location.read_record().map_err(|error| failed(error.into()))? {
+            out.step(format!("Replaces: {}", former.route))?;
+        }
+        print_plan(&plan, true, out)?;
+        out.step("This was a dry run: nothing has been changed.")?;
+        plan
+    } else {
+        let expected = expected_names(&route).await;
+        let outcome = install(&location, &mut LocalHost, &route, &expected).map_err(failed)?;
+        if outcome.is_changed {
+            print_plan(&outcome.plan, false, out)?;
+        } else {
+            out.step(format!("Resolver: {}, which has this route already", outcome.plan.resolver))?;
+        }
+        match &expected.service {
+            Some(name) => out.step(format!("{name} resolves. To undo the changes: usher dns uninstall"))?,
+            None => {
+                out.problem("Warning: the agent does not answer. When it runs, test the route with: usher dns check")
+            }
+        }
+        outcome.plan
+    };
+    for warning in warnings(&facts, plan.resolver, &route.domains) {
+        out.problem(format!("Warning: {warning}"));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The route by the flags, and by the agent's settings for what they leave open.
+async fn route(args: &Args, client: &ApiClient, out: &mut Output) -> Result<DnsRoute, CommandError> {
+    let (mut domains, server) = match args.dns_port {
+        Some(port) if !args.domain.is_empty() => (Vec::new(), (Ipv4Addr::LOCALHOST, port).into()),
+        _ => agent_route(client, out).await?,
+    };
+    if !args.domain.is_empty() {
+        domains.clear();
+    }
+    for domain in args.domain.iter().chain(&args.reverse_zone) {
+        if !domains.contains(domain) {
+            domains.push(domain.clone());
+        }
+    }
+    let server = SocketAddr::new(args.dns_address.unwrap_or(server.ip()), args.dns_port.unwrap_or(server.port()));
+    if server.ip().is_unspecified() || server.ip().is_multicast() {
+        return Err(CommandError::Usage(format!("{} is not the address of one host. Try 127.0.0.1.", server.ip())));
+    }
+    Ok(DnsRoute { domains, server })
+}
+
+async fn agent_route(client: &ApiClient, out: &mut Output) -> Result<(Vec<DomainName>, SocketAddr), CommandError> {
+    let agent = match client.agent_self().await {
+        Ok(agent) => agent,
+        Err(ClientError::Status { code: 403, .. }) => {
+            out.problem("Without agent:read the agent's settings cannot be read, so their defaults are assumed.");
+            AgentSelf::default()
+        }
+        Err(error @ ClientError::Unreachable { .. }) => {
+            let hint = "Start it, or give its settings: -domain=consul -dns-port=8600";
+            return Err(CommandError::Other(format!("Error querying agent: {error}. {hint}")));
+        }
+        Err(source) => return Err(CommandError::Request { context: "Error querying agent".to_owned(), source }),
+    };
+    let server = dns_address(&agent.debug_config, agent_host(client).await)
+        .ok_or_else(|| CommandError::Other("DNS is disabled on the agent. Start it with -dns-port=8600.".to_owned()))?;
+    let alternative = agent.debug_config.get("DNSAltDomain").and_then(Value::as_str).filter(|it| !it.is_empty());
+    let domains: Result<_, InvalidDomain> =
+        [names::domain_of(&agent)].into_iter().chain(alternative).map(str::parse).collect();
+    Ok((domains.map_err(|error| CommandError::Other(format!("Error in the agent's settings: {error}")))?, server))
+}
+
+/// The names that can show whether the route works.
+async fn expected_names(route: &DnsRoute) -> ExpectedNames {
+    let service = async {
+        let domain = route.domains.first()?;
+        // The name of an address needs neither servers nor a token.
+        for name in [format!("consul.service.{domain}"), format!("7f000001.addr.{domain}")] {
+            if records_at(route.server, &name).await.is_ok_and(|records| !records.addresses.is_empty()) {
+                return Some(name);
+            }
+        }
+        None
+    };
+    let is_routed = route.domains.iter().any(|domain| format!(".{OTHER_NAME}").ends_with(&format!(".{domain}")));
+    let other = async { !is_routed && system_lookup(&format!("{OTHER_NAME}.")).await.is_ok() };
+    let both = async { tokio::join!(timeout(PROBE_TIMEOUT, service), timeout(PROBE_TIMEOUT, other)) };
+    let (service, other) = waiting_for("the name servers", both).await;
+    ExpectedNames { service: service.unwrap_or_default(), other: (other == Ok(true)).then(|| OTHER_NAME.to_owned()) }
+}
+
+fn print_plan(plan: &ResolverPlan, has_contents: bool, out: &mut Output) -> Result<(), CommandError> {
+    out.step(format!("Resolver: {}", plan.resolver))?;
+    for step in &plan.steps {
+        let Some(summary) = step.summary() else { continue };
+        out.step(format!("  {summary}"))?;
+        if let (PlanStep::CreateFile { content, .. }, true) = (step, has_contents) {
+            content.lines().try_for_each(|line| out.step(format!("      {line}").trim_end()))?;
+        }
+    }
+    Ok(())
+}

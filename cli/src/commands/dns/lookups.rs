@@ -1,0 +1,123 @@
+//! Lookups of a name at the agent's DNS, and through the system's resolver.
+
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    time::Duration,
+};
+
+use hickory_proto::{
+    op::{Message, Query},
+    rr::{Name, RData, RecordType},
+};
+use serde_json::Value;
+use tokio::{net::UdpSocket, time::timeout};
+use usher_client::{ApiClient, address::ApiAddress};
+use usher_platform::net::resolver;
+
+/// Port of an agent that does not tell its settings.
+pub(super) const DEFAULT_PORT: u16 = 8600;
+/// Time to wait for a reply, and number of attempts.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const QUERY_ATTEMPTS: usize = 3;
+/// Maximum time for the system's resolver: glibc tries three servers twice, for 5 s each.
+const SYSTEM_TIMEOUT: Duration = Duration::from_secs(35);
+
+/// Records of a name.
+#[derive(Clone, Debug, Default)]
+pub(super) struct NameRecords {
+    pub(super) addresses: Vec<IpAddr>,
+    /// Target of a CNAME record.
+    pub(super) alias: Option<String>,
+    /// Ports of the SRV records, in order and each once.
+    pub(super) ports: Vec<u16>,
+}
+
+impl NameRecords {
+    /// Whether an application gets nothing to connect to.
+    pub(super) fn is_empty(&self) -> bool {
+        self.addresses.is_empty() && self.alias.is_none()
+    }
+}
+
+/// Address of the host whose HTTP API the client uses.
+pub(super) async fn agent_host(client: &ApiClient) -> IpAddr {
+    let addresses = match client.address() {
+        ApiAddress::Tcp { host, .. } => system_lookup(host).await.unwrap_or_default(),
+        ApiAddress::Unix(_) => Vec::new(),
+    };
+    // IPv4 sorts first, and is what agents listen on by default.
+    addresses.into_iter().min().unwrap_or(Ipv4Addr::LOCALHOST.into())
+}
+
+/// Address at which an agent on `host` takes queries, by its settings. `None` if its DNS is off.
+pub(super) fn dns_address(settings: &Value, host: IpAddr) -> Option<SocketAddr> {
+    let Some(listeners) = settings.get("DNSAddrs").and_then(Value::as_array) else {
+        return Some((host, DEFAULT_PORT).into());
+    };
+    let listeners = listeners.iter().filter_map(|it| it.as_str()?.strip_prefix("udp://")?.parse::<SocketAddr>().ok());
+    let reachable = listeners.map(|it| if it.ip().is_unspecified() { (host, it.port()).into() } else { it });
+    reachable.min_by_key(|address| address.ip() != host)
+}
+
+/// The records that a name server has for a name.
+pub(super) async fn records_at(server: SocketAddr, name: &str) -> io::Result<NameRecords> {
+    let mut records = NameRecords::default();
+    for qtype in [RecordType::A, RecordType::AAAA, RecordType::SRV] {
+        for record in query(server, name, qtype).await?.answers {
+            match record.data {
+                RData::CNAME(target) => records.alias = Some(target.to_string()),
+                RData::SRV(srv) if srv.port != 0 => records.ports.push(srv.port),
+                data => records.addresses.extend(data.ip_addr()),
+            }
+        }
+    }
+    records.ports.sort_unstable();
+    records.ports.dedup();
+    Ok(records)
+}
+
+async fn query(server: SocketAddr, name: &str, qtype: RecordType) -> io::Result<Message> {
+    let mut message = Message::query();
+    message.metadata.recursion_desired = true;
+    message.add_query(Query::query(Name::from_ascii(format!("{name}.")).map_err(io::Error::other)?, qtype));
+    let packet = message.to_vec().map_err(io::Error::other)?;
+    let any: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).await?;
+    socket.connect(server).await?;
+    let mut buffer = vec![0; usize::from(u16::MAX)];
+    for _ in 0..QUERY_ATTEMPTS {
+        socket.send(&packet).await?;
+        if let Ok(length) = timeout(QUERY_TIMEOUT, socket.recv(&mut buffer)).await {
+            buffer.truncate(length?);
+            return Message::from_vec(&buffer).map_err(io::Error::other);
+        }
+    }
+    Err(io::ErrorKind::TimedOut.into())
+}
+
+/// Resolves a name as other applications do.
+pub(super) async fn system_lookup(name: &str) -> Result<Vec<IpAddr>, String> {
+    match timeout(SYSTEM_TIMEOUT, resolver::resolve(name, 0)).await {
+        Ok(Ok(addresses)) => Ok(addresses.iter().map(SocketAddr::ip).collect()),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("no response within {} s", SYSTEM_TIMEOUT.as_secs())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_agent_is_queried_where_it_listens() {
+        let address = |settings: Value| dns_address(&settings, [10, 0, 0, 5].into()).map(|it| it.to_string());
+        let at = |listeners: &[&str]| address(json!({"DNSAddrs": listeners}));
+        assert_eq!(at(&["tcp://0.0.0.0:1", "udp://0.0.0.0:53"]).as_deref(), Some("10.0.0.5:53"));
+        assert_eq!(at(&["udp://127.0.0.1:53", "udp://10.0.0.5:53"]).as_deref(), Some("10.0.0.5:53"));
+        assert_eq!(at(&[]), None);
+        assert_eq!(address(Value::Null).as_deref(), Some("10.0.0.5:8600"));
+    }
+}
