@@ -2,4 +2,5 @@
 
 mod life_cycle;
 mod machines;
+mod resolver;
 mod unit;

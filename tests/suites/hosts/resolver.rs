@@ -1,0 +1,294 @@
+//! `usher dns install` and `uninstall` on each kind of Linux host.
+
+use super::machines::{MachineNetwork, SERVER, TestMachine, WEB};
+
+/// Prints all that an installation may change.
+const HOST_STATE: &str = r"
+    find /etc /var/lib/usher-dns* -printf '%p %y %m %l\n' 2>/dev/null | sort || true
+    find /etc -type f -exec cksum {} + | sort
+    cat /etc/resolv.conf
+    ip -brief link | cut -d' ' -f1 | cut -d@ -f1
+    ss -Hnul sport = 53 | awk '{ print $4 }' | sort
+    systemctl list-units --all --plain --no-legend 'usher-dns*'";
+/// Prints whether queries wait at a stopped agent.
+const AGENT_QUEUE: &str = r#"ss -Hnul sport = 8600 | awk '{ sum += $2 } END { print sum ? "queries" : "empty" }'"#;
+const OTHER_NAMES: &str = "wiki.corp.example www.example.com nosuch.example";
+const OTHER_ADDRESSES: &str = "10.251.0.80\n192.0.2.80";
+
+/// A script that prints the addresses that applications get.
+fn lookup(names: &str) -> String {
+    format!("for name in {names}; do getent ahosts $name | awk '/STREAM/ {{ print $1 }}'; done")
+}
+
+/// A host whose agent is the only server, and has the service `web`.
+fn host_with_agent<'n>(network: &'n MachineNetwork, kind: &str) -> TestMachine<'n> {
+    let host = network.boot("one", kind);
+    host.start_agent(&format!("{SERVER}{WEB}"));
+    host.wait_for_service("web", &host.address);
+    host
+}
+
+#[track_caller]
+fn assert_resolves(host: &TestMachine<'_>) {
+    host.wait_for(&lookup("web.service.consul"), &host.address);
+}
+
+/// Other names resolve while the agent hangs, and none of their queries reaches it.
+#[track_caller]
+fn assert_other_names_avoid_agent(host: &TestMachine<'_>) {
+    host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
+    host.run("pkill -STOP -x usher");
+    host.wait_for("ps -L -C usher -o state= | sort -u", "T");
+    assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
+    assert_eq!(host.run(AGENT_QUEUE), "empty");
+    host.run("getent ahostsv4 web.service.consul &>/dev/null &");
+    host.wait_for(AGENT_QUEUE, "queries");
+    assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
+    host.run("pkill -CONT -x usher");
+}
+
+#[track_caller]
+fn assert_state(host: &TestMachine<'_>, expected: &str) {
+    let state = host.run(HOST_STATE);
+    let only_in = |one: &str, other: &str| -> Vec<String> {
+        one.lines().filter(|line| other.lines().all(|it| it != *line)).map(str::to_owned).collect()
+    };
+    assert!(state == expected, "new: {:#?}\ngone: {:#?}", only_in(&state, expected), only_in(expected, &state));
+}
+
+/// Follows the advice of `usher dns check`, after one attempt that is killed. Then runs `installed`, reboots, and uninstalls.
+#[track_caller]
+fn assert_life_cycle(host: &TestMachine<'_>, resolver: &str, installed: impl FnOnce()) {
+    host.wait_for_service("web", &host.address);
+    host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
+    let before = host.run(HOST_STATE);
+    let advice = host.try_run("usher dns check web").unwrap_err();
+    assert!(advice.ends_with(" sudo usher dns install"), "{advice}");
+    host.run("usher dns install -dry-run");
+    assert_state(host, &before);
+
+    // The first command that a plan runs kills the installation.
+    host.write("/srv/kill", "#!/bin/bash\nrm /usr/local/sbin/*; pkill -KILL -f '^usher dns'\n");
+    host.run("for name in systemctl nmcli unbound-checkconf; do install /srv/kill /usr/local/sbin/$name; done");
+    host.try_run("usher dns install").unwrap_err();
+    assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
+
+    let output = host.run("umask 077; usher dns install");
+    assert!(output.contains(&format!("Resolver: {resolver}\n")), "{output}");
+    assert!(output.contains("consul.service.consul resolves"), "{output}");
+    assert_eq!(host.run(&lookup("web.service.consul")), host.address);
+    host.run("curl --silent --fail http://7f000001.addr.consul:8500/v1/status/leader");
+    assert!(host.run("usher dns install").contains("has this route already"));
+    assert_other_names_avoid_agent(host);
+    installed();
+    host.wait_for("systemctl show --value --property=Result --property=Job usher-dns | xargs", "success");
+
+    host.control("reboot");
+    assert_resolves(host);
+    host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
+    host.run("setpriv --reuid=nobody usher dns check web");
+
+    host.run("usher dns uninstall");
+    assert_state(host, &before);
+    assert_eq!(host.run(&lookup(&format!("web.service.consul {OTHER_NAMES}"))), OTHER_ADDRESSES);
+    assert_eq!(host.run("usher dns uninstall"), "");
+}
+
+/// Boots without a network, in which state services resolve and the route can be installed.
+#[track_caller]
+fn assert_works_offline(host: &TestMachine<'_>) {
+    host.write("/etc/usher.d/offline.hcl", "bind_addr = \"127.0.0.1\"\ndata_dir = \"/var/lib/usher/offline\"\n");
+    host.run("systemctl mask systemd-networkd-wait-online NetworkManager-wait-online");
+    host.control("poweroff");
+    host.control("unplug");
+    host.control("boot");
+    host.wait_for_service("web", "127.0.0.1");
+    host.wait_for(&lookup("web.service.consul"), "127.0.0.1");
+    host.run("usher dns uninstall; usher dns install");
+    assert_eq!(host.run(&lookup("web.service.consul")), "127.0.0.1");
+}
+
+#[test]
+#[ignore = "needs root, and the machines of .ci/install-programs"]
+fn systemd_resolved_gets_a_link() {
+    let network = MachineNetwork::start();
+    let host = host_with_agent(&network, "resolved");
+    let configure = |settings: &str| {
+        host.write("/etc/systemd/resolved.conf.d/site.conf", &format!("[Resolve]\n{settings}\n"));
+        host.run("systemctl reset-failed; systemctl restart systemd-resolved");
+    };
+    let refusal = host.try_run("setpriv --reuid=nobody usher dns install").unwrap_err();
+    assert!(refusal.contains("needs root"), "{refusal}");
+
+    configure("DNS=10.251.0.1");
+    assert_life_cycle(&host, "systemd-resolved", || {
+        for strict in ["DNSOverTLS=yes", "DNSSEC=yes"] {
+            configure(strict);
+            assert_resolves(&host);
+            // The upstream server can do neither, so the setting still holds for other names.
+            host.try_run("resolvectl query www.example.com").unwrap_err();
+        }
+        configure("DNS=10.251.0.1");
+        host.run("systemctl restart systemd-networkd; pkill -KILL -x systemd-resolve");
+        assert_resolves(&host);
+
+        // A VPN that claims all names.
+        host.run(
+            "systemd-run --service-type=forking dnsmasq --port=5300 --no-resolv --address=/#/198.51.100.7
+            ip link add vpn0 up type bridge; ip address add 169.254.7.1/32 scope global dev vpn0
+            resolvectl dns vpn0 127.0.0.1:5300; resolvectl domain vpn0 '~.'",
+        );
+        host.wait_for(&lookup("www.example.com"), "198.51.100.7");
+        assert_eq!(host.run(&lookup("web.service.consul")), host.address);
+    });
+
+    host.run("ln -sf /run/systemd/resolve/resolv.conf /etc/resolv.conf");
+    assert_life_cycle(&host, "systemd-resolved", || {});
+    configure("DNSStubListener=no");
+    assert_life_cycle(&host, "systemd-resolved", || {});
+    host.run("usher dns install");
+    assert_works_offline(&host);
+}
+
+#[test]
+#[ignore = "needs root, and the machines of .ci/install-programs"]
+fn an_agent_that_was_down_returns_all_addresses() {
+    let network = MachineNetwork::start();
+    let host = network.boot("one", "resolved");
+    let instance = |number| format!("services {{ name = \"many\" id = \"{number}\" address = \"10.0.0.{number}\" }}\n");
+    host.start_agent(&format!("{SERVER}{}", (1..=12).map(instance).collect::<String>()));
+    let count = format!("{} | wc -l", lookup("many.service.consul"));
+    let query_before_start = || {
+        assert_eq!(host.run(&format!("for _ in 1 2 3; do {count}; done")), "0\n0\n0");
+        assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
+        host.run("systemctl start usher");
+        host.wait_for("dig @127.0.0.1 -p 8600 +short many.service.consul | wc -l", "12");
+        assert_eq!(host.run(&count), "12");
+    };
+
+    host.run("systemctl disable --now usher");
+    let output = host.run("usher dns install -domain=consul -dns-port=8600");
+    assert!(output.contains("the agent does not answer"), "{output}");
+    query_before_start();
+    host.control("reboot");
+    host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
+    query_before_start();
+    host.run("systemctl stop usher");
+    query_before_start();
+
+    host.write("/etc/usher.d/moved.hcl", "ports { dns = 8653 }\nalt_domain = \"other\"\n");
+    host.run("systemctl restart usher");
+    let output = host.run("usher dns install -reverse-zone=0.0.10.in-addr.arpa");
+    assert!(output.contains("Warning: Addresses in 0.0.10.in-addr.arpa"), "{output}");
+    host.wait_for(&format!("{} | wc -l", lookup("many.service.consul many.service.other")), "24");
+    assert!(host.run("getent hosts 10.0.0.1").contains("many.service"));
+}
+
+#[test]
+#[ignore = "needs root, and the machines of .ci/install-programs"]
+fn network_manager_leaves_the_link_alone() {
+    let network = MachineNetwork::start();
+    let host = host_with_agent(&network, "resolved");
+    host.run("systemctl disable systemd-networkd; systemctl enable NetworkManager");
+    host.run(
+        "nmcli --offline connection add type ethernet ifname eth0 ipv6.method disabled |
+        install --mode=600 /dev/stdin /etc/NetworkManager/system-connections/eth0.nmconnection",
+    );
+    host.control("reboot");
+    assert_life_cycle(&host, "systemd-resolved", || {
+        host.run("systemctl restart NetworkManager; nm-online --wait-for-startup; nmcli general reload");
+        assert_resolves(&host);
+    });
+}
+
+#[test]
+#[ignore = "needs root, and the machines of .ci/install-programs"]
+fn network_manager_runs_the_forwarder() {
+    let network = MachineNetwork::start();
+    let host = host_with_agent(&network, "NetworkManager");
+    assert_life_cycle(&host, "NetworkManager's dnsmasq", || {
+        host.run("systemctl restart NetworkManager");
+        assert_resolves(&host);
+    });
+    host.run("usher dns install");
+    assert_works_offline(&host);
+}
+
+#[test]
+#[ignore = "needs root, and the machines of .ci/install-programs"]
+fn dhclient_and_resolvconf_keep_the_forwarder_first() {
+    let network = MachineNetwork::start();
+    let host = host_with_agent(&network, "ifupdown");
+    assert_life_cycle(&host, "a dedicated dnsmasq", || {
+        host.run("systemctl stop usher-dns");
+        assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
+    });
+    for package in ["openresolv", "resolvconf"] {
+        host.run(&format!("dpkg --purge openresolv; dpkg --install /var/cache/apt/archives/{package}_*.deb"));
+        host.control("reboot");
+        assert_life_cycle(&host, "a dedicated dnsmasq", || {});
+    }
+}
+
+#[test]
+#[ignore = "needs root, and the machines of .ci/install-programs"]
+fn a_resolver_of_the_host_gets_the_route() {
+    let network = MachineNetwork::start();
+    let host = host_with_agent(&network, "ifupdown");
+    host.run("apt-get -qy install dnsmasq");
+    assert_life_cycle(&host, "the host's dnsmasq", || {});
+
+    // With a wrong upstream server it must not become the host's name server.
+    host.write("/etc/dnsmasq.d/site.conf", "no-resolv\nlocal=/#/\n");
+    host.run("systemctl restart dnsmasq");
+    host.write("/etc/resolv.conf", "nameserver 10.251.0.1\n");
+    let before = host.run(HOST_STATE);
+    let failure = host.try_run("usher dns install").unwrap_err();
+    assert!(failure.contains("www.example.com does not resolve") && failure.contains("undone"), "{failure}");
+    assert_state(&host, &before);
+
+    host.run("dpkg --purge dnsmasq; apt-get -qy install unbound; rm /etc/unbound/unbound.conf.d/root-auto*");
+    let settings = "server:\n  module-config: iterator\nforward-zone:\n  name: .\n  forward-addr: 10.251.0.1\n";
+    host.write("/etc/unbound/unbound.conf.d/site.conf", settings);
+    host.run("systemctl reset-failed; systemctl restart unbound");
+    let refusal = host.try_run("usher dns install").unwrap_err();
+    assert!(refusal.contains("unbound has port 53"), "{refusal}");
+    host.write("/etc/dhcp/dhclient.conf", "supersede domain-name-servers 127.0.0.1;\n");
+    host.control("reboot");
+    assert_life_cycle(&host, "Unbound", || {});
+}
+
+#[test]
+#[ignore = "needs root, and the machines of .ci/install-programs"]
+fn a_plain_resolv_conf_gets_a_line() {
+    let network = MachineNetwork::start();
+    let host = host_with_agent(&network, "ifupdown");
+    host.write("/etc/network/interfaces", &format!("auto eth0\niface eth0 inet static\naddress {}/24\n", host.address));
+    host.control("reboot");
+    host.run("dpkg --purge isc-dhcp-client; rm -rf /etc/dhcp");
+    assert_life_cycle(&host, "a dedicated dnsmasq", || {});
+
+    // As in a container: without systemd, and with a mount point as resolv.conf.
+    let before = host.run(HOST_STATE);
+    host.write("/srv/resolv.conf", "nameserver 10.251.0.1\n");
+    let in_container = |script: &str| {
+        host.write("/srv/script", script);
+        let mounts = "mount -t tmpfs none /run/systemd; mount --bind /srv/resolv.conf /etc/resolv.conf";
+        host.try_run(&format!("unshare --mount bash -euc '{mounts}; . /srv/script'"))
+    };
+    let refusal = in_container("mount -t tmpfs none /usr/sbin; usher dns install").unwrap_err();
+    assert!(refusal.contains("install dnsmasq-base"), "{refusal}");
+    for _start in 0..2 {
+        assert!(in_container("usher dns install").unwrap().contains("at each start"));
+        let addresses = in_container(&lookup(&format!("web.service.consul {OTHER_NAMES}")));
+        assert_eq!(addresses, Ok(format!("{}\n{OTHER_ADDRESSES}", host.address)));
+        host.run("pkill -KILL -x dnsmasq");
+    }
+    in_container("usher dns install; usher dns uninstall").unwrap();
+    assert_eq!(host.run("cat /srv/resolv.conf"), "nameserver 10.251.0.1");
+    assert_state(&host, &before);
+
+    // nscd remembers the failed lookup.
+    host.run("apt-get -qy install nscd; systemctl start nscd; ! getent ahostsv4 consul.service.consul");
+    assert!(host.run("usher dns install").contains("Warning: nscd"));
+}
