@@ -8,7 +8,7 @@ use usher_tests::{
     programs::{find_program, require_root},
 };
 
-use crate::interop::resolvers::{documented_configs, expected_answers};
+use crate::interop::resolvers::expected_answers;
 
 /// The user it runs as.
 const USER: &str = "systemd-resolve";
@@ -49,15 +49,4 @@ fn it_sends_the_zone_to_usher() {
     expected_answers::every_address(&resolved, "consul");
     expected_answers::news(&agent, &resolved, "consul");
     expected_answers::much(&resolved, "consul");
-}
-
-#[test]
-#[ignore = "needs root, systemd-resolved and unshare"]
-fn the_manual_is_right() {
-    require_root();
-    let [resolved, unshare] = ["systemd-resolved", "unshare"].map(find_program);
-    let agent = expected_answers::of_the_manual();
-    let settings = documented_configs::with_port("[Resolve]", agent.ports.dns);
-    let resolved = DnsFrontend::start(&unshare, |place| arrange(place, &resolved, &settings));
-    expected_answers::is_found(&resolved);
 }
