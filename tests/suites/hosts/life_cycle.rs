@@ -70,15 +70,20 @@ fn applications_resolve_services_from_the_boot_to_the_shutdown() {
     assert_eq!(client.run("systemctl is-system-running"), "running");
     server.wait_for_service("web", &client.address);
 
+    // The next boot never ends.
+    client.write("/etc/systemd/system/application.service", "[Service]\nType=oneshot\nExecStart=sleep 1h");
     client.control("poweroff");
-    assert!(server.run("usher dns explain web.service.consul || :").contains("the host was shut down"));
+    let explain = "usher dns explain web.service.consul | grep -om1 'the host was shut down' || :";
+    server.wait_for(explain, "the host was shut down");
 
-    // The boot ends without a network, and the agent joins when that comes.
+    // The agent counts as started without a network, and joins when that comes.
     client.control("unplug");
-    client.control("boot");
-    assert_eq!(client.run("systemctl is-active usher"), "active");
+    client.control("start");
+    client.wait_for("systemctl is-active usher", "active");
     client.control("plug");
     server.wait_for_service("web", &client.address);
+    client.control("poweroff");
+    server.wait_for(explain, "the host was shut down");
 
     // An only server has its own instances back when other units start.
     server.run("usher dns install");
@@ -100,17 +105,20 @@ fn the_package_of_the_release_before_is_upgraded_and_purged() {
     host.write("/etc/sudoers.d/usher", "usher ALL = NOPASSWD: /bin/true\n");
     let checked = r#"service { name = "web" check { args = ["sudo", "/bin/true"] interval = "1s" } }"#;
     host.write("/etc/usher.d/site.hcl", &format!("{SERVER}enable_local_script_checks = true\n{checked}"));
-    host.run("systemctl enable --now usher");
+    let order = "/etc/systemd/system/usher.service.d/order.conf";
+    host.write(order, "[Unit]\nAfter=nss-lookup.target");
+    host.run("systemctl daemon-reload && systemctl enable --now usher");
     host.wait_for_service("web", &host.address);
 
     assert_eq!(host.run(UPGRADE), format!("20 {}", host.address));
     assert_eq!(host.run("systemctl is-active usher-shutdown && systemctl reload usher"), "active");
-    // Its check needs sudo, so the agent stays outside the sandbox.
+    // The sandbox would break its check, and the package's order would form a cycle with its own.
+    host.run("systemd-analyze verify --man=no usher.service");
     assert_eq!(host.run("systemctl show --property=NoNewPrivileges --value usher"), "no");
     host.run("usher dns install");
     wait_for_lookup(&host, "web", &host.address);
 
-    host.run("dpkg --purge usher");
+    host.run(&format!("rm {order} && dpkg --purge usher"));
     assert_eq!(host.run(own_files), before);
     assert_eq!(host.run("getent hosts www.example.com | cut -d' ' -f1"), "192.0.2.80");
     assert_eq!(host.run("ss --no-header --listening --udp --tcp --numeric 'sport = :8600'"), "");
