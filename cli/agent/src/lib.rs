@@ -162,8 +162,8 @@ fn run_to_end(mut flags: AgentFlags) -> Result<u8, AgentError> {
         flags.addresses = addresses.own();
         config = config::load(&flags)?;
     }
-    close_unused(&mut sockets, &config);
     let user = change_user(&config)?;
+    close_unused(&mut sockets, &config);
     keep_default_node_name(&config)?;
     let audit_gaps = Arc::default();
     let log = open_log(&config, &audit_gaps)?;

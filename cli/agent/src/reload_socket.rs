@@ -26,7 +26,7 @@ const DONE: &str = "reloaded\n";
 /// Reason why the agent has not reloaded its configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ReloadFailure {
-    #[error("cannot reach the agent at {}, maybe because it is still starting: {source}", path.display())]
+    #[error("cannot reach the agent at {}, which may be starting or need a restart: {source}", path.display())]
     Unreachable { path: PathBuf, source: io::Error },
     #[error("the agent is stopping")]
     Stopping,

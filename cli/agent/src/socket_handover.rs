@@ -45,7 +45,7 @@ impl HandedSockets {
 
     /// Closes the sockets that are not wanted, and waits until their ports are free: they may be in the way of new ones.
     pub(crate) fn retain(&mut self, serves_dns: impl Fn(&Socket) -> bool, serves_forward: impl Fn(&Socket) -> bool) {
-        let dns = self.dns.extract_if(.., |socket| !serves_dns(socket));
+        let dns = self.dns.extract_if(.., |socket| !serves_dns(socket) || !socket_store::is_of_this_user(socket));
         let unused = dns.chain(self.forward.extract_if(.., |socket| !serves_forward(socket)));
         let ports: Vec<_> = unused.filter_map(|socket| binding_of(&socket)).collect();
         wait_for_ports(&ports);

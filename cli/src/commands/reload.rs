@@ -4,7 +4,7 @@ use std::{path::Path, process::ExitCode};
 
 use serde::Deserialize;
 use usher_agent::reload_socket;
-use usher_client::{ApiClient, flags::HttpFlags, settings::process_environment};
+use usher_client::{ApiClient, error::without_os_codes, flags::HttpFlags, settings::process_environment};
 
 use super::{CommandError, agent_client, error::ErrorContext};
 use crate::output::Output;
@@ -41,7 +41,7 @@ pub async fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError
         return reload_by_api(&agent_client(&args.http)?, out).await;
     };
     let Err(failure) = reload_socket::request(Path::new(&path)).await else { return Ok(ExitCode::SUCCESS) };
-    out.problem(format!("Error reloading: {failure}"));
+    out.problem(without_os_codes(&format!("Error reloading: {failure}")));
     Ok(ExitCode::from(FAILED_IN_UNIT))
 }
 

@@ -72,7 +72,9 @@ fn kept_sockets_neither_block_a_start_nor_stay_without_a_reader() {
 
     let (file, drop_in) = ("/etc/usher.d/listen.hcl", "/etc/systemd/system/usher.service.d/start.conf");
     host.write("/etc/usher.d/forwards.hcl", forwards);
-    host.run("systemctl restart usher");
+    host.run("useradd --system --gid usher other");
+    host.write(drop_in, "[Service]\nUser=other");
+    host.run("systemctl daemon-reload && systemctl restart usher");
     for (path, text) in [
         (file, "service {"),
         (drop_in, "[Service]\nExecStart=\nExecStart=/usr/bin/usher agent -unknown-flag"),
@@ -134,7 +136,10 @@ fn the_unit_reloads_logs_and_confines_the_agent() {
     host.wait_for_service("checked", &host.address);
     host.wait_for("grep --count -E 'NOTIFY_|LISTEN_|WATCHDOG_|USHER_|socket:' /tmp/inherited || [ $? = 1 ]", "0");
     host.run("systemd-analyze verify --man=no /lib/systemd/system/usher*.service");
-    host.run("systemd-analyze security --threshold=30 usher usher-registrar");
+    host.run("for unit in usher usher-registrar; do systemd-analyze security --threshold=30 $unit; done");
+    host.write("/etc/systemd/system/usher.service.d/override.conf", "[Service]\nProtectHome=yes");
+    host.run("systemctl daemon-reload");
+    assert_eq!(property(&host, "ProtectHome"), "yes");
 
     host.write("/etc/usher.d/web.hcl", "service {");
     assert!(host.try_run("systemctl reload usher").is_err());

@@ -22,6 +22,10 @@ pub mod socket_store {
 
     use socket2::Socket;
 
+    pub fn is_of_this_user(_: &Socket) -> bool {
+        true
+    }
+
     pub fn forget(_name: &str) -> io::Result<()> {
         Ok(())
     }

@@ -98,6 +98,11 @@ pub mod socket_store {
 
     use super::send;
 
+    /// Whether this process's user has opened the socket. Only then can further sockets share its port.
+    pub fn is_of_this_user(socket: &Socket) -> bool {
+        rustix::fs::fstat(socket).is_ok_and(|status| status.st_uid == rustix::process::geteuid().as_raw())
+    }
+
     /// Has the service manager close its duplicates. It does so a moment later.
     pub fn forget(name: &str) -> io::Result<()> {
         send(&format!("FDSTOREREMOVE=1\nFDNAME={name}\n"), &[])
