@@ -1,6 +1,6 @@
 //! An address of this host.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 
@@ -48,12 +48,15 @@ impl HostInterface {
     /// Whether the address has a meaning only on this host or its link.
     pub fn is_host_local(&self) -> bool {
         let is_link_local = match self.address.addr() {
-            IpAddr::V4(v4) => v4.is_link_local(),
+            IpAddr::V4(v4) => v4.is_link_local() || v4 == DUMMY_ADDRESS,
             IpAddr::V6(v6) => v6.is_unicast_link_local(),
         };
         self.address.addr().is_loopback() || is_link_local || is_bridge(&self.name) && !self.default
     }
 }
+
+/// An address for a link that needs one, at which no host is reached (RFC 7600).
+pub const DUMMY_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
 
 /// Whether an address is private: RFC 1918, RFC 6598, or unique local for IPv6.
 pub fn is_private(address: &IpAddr) -> bool {
