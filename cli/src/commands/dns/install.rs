@@ -26,6 +26,7 @@ use crate::{
 
 /// A name outside of the agent's domains, which exists on the Internet (RFC 2606).
 const OTHER_NAME: &str = "www.example.com";
+const BY_FLAGS: &str = "To do without it, give its settings, such as -domain=consul -dns-port=8600";
 /// Time after which the agent counts as down, or the host as offline.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -61,6 +62,13 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
+impl Args {
+    /// The port, if the flags describe the whole route, so that the agent need not run.
+    fn port_without_agent(&self) -> Option<u16> {
+        self.dns_port.filter(|_| !self.domain.is_empty())
+    }
+}
+
 fn reverse_zone(text: &str) -> Result<DomainName, String> {
     let zone = text.parse().ok().filter(DomainName::is_reverse_zone);
     zone.ok_or_else(|| "must be a zone such as 10.in-addr.arpa or d.f.ip6.arpa".to_owned())
@@ -83,6 +91,11 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         plan
     } else {
         let expected = expected_names(&route).await;
+        if expected.service.is_none() && args.port_without_agent().is_none() {
+            return Err(CommandError::Other(format!(
+                "The agent does not answer DNS queries on this route. {BY_FLAGS}"
+            )));
+        }
         let outcome = install(&location, &mut LocalHost, &route, &expected).map_err(failed)?;
         if outcome.is_changed {
             print_plan(&outcome.plan, false, out)?;
@@ -105,9 +118,9 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
 
 /// The route by the flags, and by the agent's settings for what they leave open.
 async fn route(args: &Args, client: &ApiClient, out: &mut Output) -> Result<DnsRoute, CommandError> {
-    let (mut domains, server) = match args.dns_port {
-        Some(port) if !args.domain.is_empty() => (Vec::new(), (Ipv4Addr::LOCALHOST, port).into()),
-        _ => agent_route(client, out).await?,
+    let (mut domains, server) = match args.port_without_agent() {
+        Some(port) => (Vec::new(), (Ipv4Addr::LOCALHOST, port).into()),
+        None => agent_route(client, out).await?,
     };
     if !args.domain.is_empty() {
         domains.clear();
@@ -125,15 +138,15 @@ async fn route(args: &Args, client: &ApiClient, out: &mut Output) -> Result<DnsR
 }
 
 async fn agent_route(client: &ApiClient, out: &mut Output) -> Result<(Vec<DomainName>, SocketAddr), CommandError> {
-    let agent = match client.agent_self().await {
+    let response = timeout(PROBE_TIMEOUT, client.agent_self()).await;
+    let agent = match response.map_err(|_| CommandError::Other(format!("The agent does not respond. {BY_FLAGS}")))? {
         Ok(agent) => agent,
         Err(ClientError::Status { code: 403, .. }) => {
             out.problem("Without agent:read the agent's settings cannot be read, so their defaults are assumed.");
             AgentSelf::default()
         }
         Err(error @ ClientError::Unreachable { .. }) => {
-            let hint = "Start it, or give its settings: -domain=consul -dns-port=8600";
-            return Err(CommandError::Other(format!("Error querying agent: {error}. {hint}")));
+            return Err(CommandError::Other(format!("Error querying agent: {error}. {BY_FLAGS}")));
         }
         Err(source) => return Err(CommandError::Request { context: "Error querying agent".to_owned(), source }),
     };
