@@ -8,6 +8,7 @@ pub(crate) const SYSTEMD_RUNTIME: &str = "/run/systemd/system";
 pub(crate) const DHCLIENT_HOOKS: &str = "/etc/dhcp/dhclient-enter-hooks.d";
 /// Debian's resolvconf has this directory, and openresolv has not.
 pub(crate) const RESOLVCONF_DIRECTORY: &str = "/etc/resolvconf/resolv.conf.d";
+pub(crate) const DNSMASQ_FILE: &str = "/etc/dnsmasq.conf";
 pub(crate) const DNSMASQ_DIRECTORY: &str = "/etc/dnsmasq.d";
 pub(crate) const UNBOUND_DIRECTORY: &str = "/etc/unbound/unbound.conf.d";
 /// Where a hand-made set-up has the agent as a global server of systemd-resolved.
@@ -27,6 +28,8 @@ pub struct ResolverFacts {
     pub(crate) resolv_conf: Option<String>,
     /// The file that it leads to, if it is a symbolic link.
     pub(crate) resolv_conf_target: Option<PathBuf>,
+    /// The contents of [`DNSMASQ_FILE`] and of the files in [`DNSMASQ_DIRECTORY`], as far as they can be read.
+    pub(crate) dnsmasq_settings: String,
     pub(crate) listeners: Vec<DnsListener>,
     /// Names of the running processes outside of containers. Linux cuts them to 15 bytes.
     pub(crate) processes: BTreeSet<String>,

@@ -12,7 +12,10 @@ use std::{
 
 use crate::{
     executor::{CommandFailure, CommandRunner, ExecutorError},
-    facts::{DnsListener, KNOWN_PATHS, KNOWN_PROGRAMS, ListeningProcess, RESOLV_CONF, ResolverFacts},
+    facts::{
+        DNSMASQ_DIRECTORY, DNSMASQ_FILE, DnsListener, KNOWN_PATHS, KNOWN_PROGRAMS, ListeningProcess, RESOLV_CONF,
+        ResolverFacts,
+    },
     installation::HostAccess,
     route::DNS_PORT,
     step::HostCommand,
@@ -50,6 +53,7 @@ impl LocalHost {
             system,
             resolv_conf,
             resolv_conf_target: target.transpose().map_err(ExecutorError::at(path))?,
+            dnsmasq_settings: dnsmasq_settings(),
             listeners,
             processes: processes.into_values().collect(),
             paths: KNOWN_PATHS.into_iter().filter(|path| Path::new(path).exists()).collect(),
@@ -99,6 +103,13 @@ fn read_if_exists(path: &Path) -> Result<Option<String>, ExecutorError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(ExecutorError::at(path)(error)),
     }
+}
+
+/// Root reads all of them. Another user only gets advice.
+fn dnsmasq_settings() -> String {
+    let further = fs::read_dir(DNSMASQ_DIRECTORY).into_iter().flatten().flatten().map(|entry| entry.path());
+    let contents = further.chain([DNSMASQ_FILE.into()]).filter_map(|path| fs::read(path).ok());
+    contents.map(|bytes| String::from_utf8_lossy(&bytes).into_owned() + "\n").collect()
 }
 
 /// The names of the processes by their IDs. Those that end meanwhile, or that this user may not see, are left out.

@@ -25,6 +25,11 @@ impl MachineNetwork {
         Self(sandbox)
     }
 
+    /// Runs a Bash script beside the machines, where their DHCP server is.
+    pub(super) fn run(&self, script: &str) {
+        self.0.run(script);
+    }
+
     /// Boots a machine that has the package as `/srv/usher.deb`. `kind` owns its `resolv.conf`: `resolved`, `ifupdown` or
     /// `NetworkManager`.
     pub(super) fn boot(&self, name: &'static str, kind: &str) -> TestMachine<'_> {

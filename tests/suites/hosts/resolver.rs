@@ -12,6 +12,24 @@ const HOST_STATE: &str = r"
     systemctl list-units --all --plain --no-legend 'usher-dns*'";
 /// Prints whether queries wait at a stopped agent.
 const AGENT_QUEUE: &str = r#"ss -Hnul sport = 8600 | awk '{ sum += $2 } END { print sum ? "queries" : "empty" }'"#;
+/// Starts two name servers: 10.251.0.2 passes queries on with a delay, and 10.251.0.3 denies all names at once.
+const TWO_SERVERS: &str = r#"
+for number in 2 3; do
+  ip address add 10.251.0.$number/24 dev lan
+  /usr/bin/python3 -c '
+import socket, sys, time
+listener, upstream = (socket.socket(type=socket.SOCK_DGRAM) for _ in range(2))
+listener.bind(("10.251.0." + sys.argv[1], 53))
+while True:
+    query, client = listener.recvfrom(4096)
+    response = query[:2] + b"\x81\x83" + query[4:]
+    if sys.argv[1] == "2":
+        time.sleep(0.02)
+        upstream.sendto(query, ("10.251.0.1", 53))
+        response = upstream.recv(4096)
+    listener.sendto(response, client)' $number &>/dev/null &
+done
+"#;
 const OTHER_NAMES: &str = "wiki.corp.example www.example.com nosuch.example";
 const OTHER_ADDRESSES: &str = "10.251.0.80\n192.0.2.80";
 
@@ -121,7 +139,12 @@ fn systemd_resolved_gets_a_link() {
     assert!(refusal.contains("needs root"), "{refusal}");
 
     configure("DNS=10.251.0.1");
+    host.write("/etc/systemd/network/wired.network", "[Match]\nName=u*\n[Network]\nDHCP=yes\n");
+    host.run("sed -i '/ one$/d' /etc/hosts; networkctl reload");
     assert_life_cycle(&host, "systemd-resolved", || {
+        assert_eq!(host.run(&format!("{} | head -1", lookup("one"))), host.address);
+        let failure = host.try_run("usher dns install -dns-port=8601").unwrap_err();
+        assert!(failure.contains("does not answer DNS queries on this route"), "{failure}");
         for strict in ["DNSOverTLS=yes", "DNSSEC=yes"] {
             configure(strict);
             assert_resolves(&host);
@@ -210,6 +233,16 @@ fn network_manager_runs_the_forwarder() {
         host.run("systemctl restart NetworkManager");
         assert_resolves(&host);
     });
+
+    network.run(TWO_SERVERS);
+    host.run("nmcli connection modify eth0 ipv4.ignore-auto-dns yes ipv4.dns '10.251.0.2 10.251.0.3'");
+    host.run("nmcli connection up eth0");
+    host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
+    host.run("usher dns install");
+    assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
+    host.run("systemctl stop NetworkManager; usher dns uninstall; systemctl start NetworkManager");
+    host.run("nmcli connection modify eth0 ipv4.ignore-auto-dns no ipv4.dns ''; nmcli connection up eth0");
+
     host.run("usher dns install");
     assert_works_offline(&host);
 }
@@ -223,9 +256,13 @@ fn dhclient_and_resolvconf_keep_the_forwarder_first() {
         host.run("systemctl stop usher-dns");
         assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
     });
+    // The owner of the file changes after an installation.
+    host.run("usher dns install");
     for package in ["openresolv", "resolvconf"] {
         host.run(&format!("dpkg --purge openresolv; dpkg --install /var/cache/apt/archives/{package}_*.deb"));
         host.control("reboot");
+        host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
+        host.run("usher dns uninstall");
         assert_life_cycle(&host, "a dedicated dnsmasq", || {});
     }
 }
@@ -238,8 +275,8 @@ fn a_resolver_of_the_host_gets_the_route() {
     host.run("apt-get -qy install dnsmasq");
     assert_life_cycle(&host, "the host's dnsmasq", || {});
 
-    // With a wrong upstream server it must not become the host's name server.
-    host.write("/etc/dnsmasq.d/site.conf", "no-resolv\nlocal=/#/\n");
+    // If it denies other names, it must not become the host's name server.
+    host.write("/etc/dnsmasq.d/site.conf", "local=/example.com/\n");
     host.run("systemctl restart dnsmasq");
     host.write("/etc/resolv.conf", "nameserver 10.251.0.1\n");
     let before = host.run(HOST_STATE);

@@ -32,6 +32,8 @@ const RESOLVED_STUB: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 53));
 const RESOLVED_PROXY: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 54));
 /// The file in which systemd-resolved lists its upstream servers.
 const RESOLVED_UPLINK: &str = "/run/systemd/resolve/resolv.conf";
+/// The C library uses no more name servers than this (resolv.conf(5)).
+const MAX_SERVERS: usize = 3;
 /// Words in the comments of a `resolv.conf` that a program writes.
 const GENERATOR_WORDS: [&str; 5] = ["generated", "created by", "managed by", "do not edit", "overwritten"];
 /// DHCP clients that may write `resolv.conf` without a comment.
@@ -50,8 +52,10 @@ pub(crate) enum ResolverKind {
         stub: StubListener,
         has_network_manager: bool,
     },
-    /// NetworkManager's own dnsmasq.
-    NetworkManager,
+    /// NetworkManager's own dnsmasq, and whether applications query it already.
+    NetworkManager {
+        is_queried: bool,
+    },
     /// The host's dnsmasq. `owner` is set if applications do not query it yet.
     Dnsmasq {
         owner: Option<ResolvConfOwner>,
@@ -110,6 +114,8 @@ pub enum ResolverRefusal {
          first name server in /etc/resolv.conf"
     )]
     PortTaken { program: String, address: IpAddr },
+    #[error("the agent has port 53 of {FORWARDER}, which a forwarder needs: restart it with ports.dns = 8600")]
+    AgentHasPort,
     #[error("the process on port 53 of {0} is visible only to root")]
     HiddenListener(IpAddr),
     #[error("this host needs the program {program}: install {package}")]
@@ -121,7 +127,11 @@ impl ResolverRefusal {
     pub fn has_remedy(&self) -> bool {
         matches!(
             self,
-            Self::WindowsPort(_) | Self::RotatingServers | Self::PortTaken { .. } | Self::MissingProgram { .. }
+            Self::WindowsPort(_)
+                | Self::RotatingServers
+                | Self::PortTaken { .. }
+                | Self::AgentHasPort
+                | Self::MissingProgram { .. }
         )
     }
 }
@@ -132,6 +142,9 @@ pub enum ResolverWarning {
     Nscd,
     GlobalDropIn,
     NoServiceManager,
+    AgentGetsAllQueries,
+    StubTakesOver,
+    LastServerIgnored,
     ReverseZone(DomainName),
 }
 
@@ -168,14 +181,14 @@ fn detect_on_linux(facts: &ResolverFacts, server: SocketAddr) -> Result<Resolver
         };
     }
     if server == (FORWARDER, DNS_PORT).into() {
-        return Err(ResolverRefusal::PortTaken { program: "the agent".to_owned(), address: FORWARDER });
+        return Err(ResolverRefusal::AgentHasPort);
     }
     let comments: Vec<&str> = text.lines().filter(|line| line.starts_with(['#', ';'])).collect();
     let listener = listener_at(facts, FORWARDER);
     if facts.processes.contains("NetworkManager") && mentions(&comments, "by NetworkManager") {
         // Its own dnsmasq may still be stopping.
         let other = listener.filter(|it| it.process.as_ref().is_none_or(|it| it.unit != "NetworkManager.service"));
-        return other.map_or_else(|| network_manager(facts), |listener| Err(port_taken(listener)));
+        return other.map_or_else(|| network_manager(facts, false), |listener| Err(port_taken(listener)));
     }
     let owner = resolv_conf_owner(facts, &comments)?;
     if settings.rotates {
@@ -185,11 +198,20 @@ fn detect_on_linux(facts: &ResolverFacts, server: SocketAddr) -> Result<Resolver
         require_dnsmasq(facts)?;
         return Ok(ResolverKind::NewDnsmasq { owner, has_systemd: facts.paths.contains(SYSTEMD_RUNTIME) });
     };
-    // dnsmasq forwards to the servers of `resolv.conf`. Other resolvers would give other answers than these.
+    // Only a resolver that forwards to the servers of `resolv.conf` gives the same answers as these.
     match local_resolver(facts, listener) {
-        Ok(ResolverKind::Dnsmasq { .. }) => Ok(ResolverKind::Dnsmasq { owner: Some(owner) }),
+        Ok(ResolverKind::Dnsmasq { .. }) if !facts.dnsmasq_settings.lines().any(replaces_name_servers) => {
+            Ok(ResolverKind::Dnsmasq { owner: Some(owner) })
+        }
         _ => Err(port_taken(listener)),
     }
+}
+
+/// Whether a line of dnsmasq's settings sends all names elsewhere than `resolv.conf` does.
+fn replaces_name_servers(line: &str) -> bool {
+    let (name, value) = line.split_once('=').unwrap_or((line, ""));
+    let is_for_all = !value.trim_start().starts_with('/') || value.contains("/#/");
+    matches!(name.trim(), "no-resolv" | "resolv-file") || matches!(name.trim(), "server" | "address") && is_for_all
 }
 
 /// The socket of this host that gets the queries for `address`.
@@ -214,20 +236,20 @@ fn systemd_resolved(facts: &ResolverFacts, stub: StubListener) -> Result<Resolve
     Ok(ResolverKind::SystemdResolved { stub, has_network_manager })
 }
 
-fn network_manager(facts: &ResolverFacts) -> Result<ResolverKind, ResolverRefusal> {
+fn network_manager(facts: &ResolverFacts, is_queried: bool) -> Result<ResolverKind, ResolverRefusal> {
     if !facts.paths.contains(SYSTEMD_RUNTIME) {
         return Err(ResolverRefusal::UnknownOwner("NetworkManager without systemd".to_owned()));
     }
     require(facts, "nmcli", "NetworkManager's command line")?;
     require_dnsmasq(facts)?;
-    Ok(ResolverKind::NetworkManager)
+    Ok(ResolverKind::NetworkManager { is_queried })
 }
 
 /// A resolver is known by its unit: another instance of the same program reads other files.
 fn local_resolver(facts: &ResolverFacts, listener: &DnsListener) -> Result<ResolverKind, ResolverRefusal> {
     let process = listener.process.as_ref().ok_or(ResolverRefusal::HiddenListener(listener.address))?;
     match process.unit.as_str() {
-        "NetworkManager.service" => network_manager(facts),
+        "NetworkManager.service" => network_manager(facts, true),
         "dnsmasq.service" if facts.paths.contains(DNSMASQ_DIRECTORY) => Ok(ResolverKind::Dnsmasq { owner: None }),
         "unbound.service" if facts.paths.contains(UNBOUND_DIRECTORY) => Ok(ResolverKind::Unbound),
         _ => Err(ResolverRefusal::UnknownResolver(process.name.clone())),
@@ -274,7 +296,19 @@ fn require(facts: &ResolverFacts, program: &'static str, package: &'static str) 
 
 /// The warnings for routing these domains on a host.
 pub fn warnings(facts: &ResolverFacts, resolver: HostResolver, domains: &[DomainName]) -> Vec<ResolverWarning> {
+    let adds_server =
+        matches!(resolver.kind, ResolverKind::NewDnsmasq { .. } | ResolverKind::Dnsmasq { owner: Some(_) });
+    let servers = facts.resolv_conf.iter().flat_map(|text| text.lines()).filter(|line| line.starts_with("nameserver"));
     let conditions = [
+        (resolver.is_agent(), ResolverWarning::AgentGetsAllQueries),
+        (
+            matches!(resolver.kind, ResolverKind::SystemdResolved { stub, .. } if stub != StubListener::InUse),
+            ResolverWarning::StubTakesOver,
+        ),
+        (
+            adds_server && servers.filter(|it| !it.contains("127.0.0.1")).count() >= MAX_SERVERS,
+            ResolverWarning::LastServerIgnored,
+        ),
         (resolver.has_nscd, ResolverWarning::Nscd),
         (facts.paths.contains(GLOBAL_DROP_IN), ResolverWarning::GlobalDropIn),
         (
@@ -297,7 +331,7 @@ impl fmt::Display for HostResolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.kind {
             ResolverKind::SystemdResolved { .. } => "systemd-resolved",
-            ResolverKind::NetworkManager => "NetworkManager's dnsmasq",
+            ResolverKind::NetworkManager { .. } => "NetworkManager's dnsmasq",
             ResolverKind::Dnsmasq { .. } => "the host's dnsmasq",
             ResolverKind::Unbound => "Unbound",
             ResolverKind::NewDnsmasq { .. } => "a dedicated dnsmasq",
@@ -321,6 +355,16 @@ impl fmt::Display for ResolverWarning {
             ),
             Self::NoServiceManager => f.write_str(
                 "Without systemd nothing restarts dnsmasq. Run 'usher dns install' at each start of this host.",
+            ),
+            Self::AgentGetsAllQueries => f.write_str(
+                "All of the host's queries go to the agent, and nothing has been set up to keep it in /etc/resolv.conf.",
+            ),
+            Self::StubTakesOver => f.write_str(
+                "Applications query systemd-resolved in place of its name servers. It does not pass on names without a \
+                 dot, or names in .local outside of the search domains.",
+            ),
+            Self::LastServerIgnored => f.write_str(
+                "The C library uses three name servers, so it does not fall back on the last one in /etc/resolv.conf.",
             ),
             Self::ReverseZone(zone) => {
                 write!(f, "Addresses in {zone} that are not in the catalog have no reverse name on this host.")

@@ -74,8 +74,8 @@ fn known_hosts_have_a_resolver() {
         (uplink(UPSTREAM), resolved(StubListener::Disabled)),
         (uplink(UPSTREAM).listening("127.0.0.53", "", "").unprivileged(), resolved(StubListener::Bypassed)),
         (uplink(LOCAL).listening("0.0.0.0", "dnsmasq", "dnsmasq"), Dnsmasq { owner: None }),
-        (host(NETWORK_MANAGER).running("NetworkManager").running("dhclient"), NetworkManager),
-        (host(LOCAL).listening("127.0.0.1", "dnsmasq", "NetworkManager"), NetworkManager),
+        (host(NETWORK_MANAGER).running("NetworkManager").running("dhclient"), NetworkManager { is_queried: false }),
+        (host(LOCAL).listening("127.0.0.1", "dnsmasq", "NetworkManager"), NetworkManager { is_queried: true }),
         (host(UPSTREAM).running("dhclient"), new(Dhclient)),
         (
             host(UPSTREAM).running("dhclient").listening("0.0.0.0", "dnsmasq", "dnsmasq"),
@@ -128,15 +128,31 @@ fn other_hosts_are_refused_with_the_reason() {
         let refusal = kind(&facts, 8600).unwrap_err().to_string();
         assert!(refusal.contains(expected), "{refusal}");
     }
-    assert!(matches!(kind(&host(UPSTREAM), 53), Err(PortTaken { .. })));
+    assert_eq!(kind(&host(UPSTREAM), 53), Err(AgentHasPort));
     assert_eq!(kind(&host(LOCAL).listening("127.0.0.1", "", "").unprivileged(), 8600), Err(HiddenListener(FORWARDER)));
 }
 
 #[test]
-fn caches_and_reverse_zones_get_warnings() {
+fn a_dnsmasq_with_other_name_servers_does_not_become_the_first_one() {
+    for (settings, is_used) in [
+        ("#no-resolv\n# server=192.0.2.9\nserver=/consul/127.0.0.1#8600\naddress=/test/192.0.2.9\n", true),
+        ("no-resolv\r\n", false),
+        (" server = 192.0.2.9", false),
+        ("server=/#/192.0.2.9", false),
+        ("resolv-file=/etc/other.conf", false),
+    ] {
+        let facts = ResolverFacts { dnsmasq_settings: settings.to_owned(), ..host(UPSTREAM) };
+        assert_eq!(kind(&facts.listening("0.0.0.0", "dnsmasq", "dnsmasq"), 8600).is_ok(), is_used, "{settings}");
+    }
+}
+
+#[test]
+fn effects_on_other_names_get_warnings() {
     let domains = ["consul", "10.in-addr.arpa"].map(|it| it.parse::<DomainName>().unwrap());
     let of = |facts: &ResolverFacts, domains| warnings(facts, detect(facts, (FORWARDER, 1).into()).unwrap(), domains);
     assert_eq!(of(&host(UPSTREAM), &domains[..1]), []);
+    assert_eq!(of(&host(&UPSTREAM.repeat(3)), &domains[..1]), [ResolverWarning::LastServerIgnored]);
+    assert_eq!(of(&uplink(UPSTREAM), &domains[..1]), [ResolverWarning::StubTakesOver]);
     let expected = [ResolverWarning::Nscd, ResolverWarning::ReverseZone(domains[1].clone())];
     assert_eq!(of(&host(UPSTREAM).running("nscd"), &domains), expected);
 }

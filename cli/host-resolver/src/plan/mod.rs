@@ -30,6 +30,8 @@ const NO_SUCH_LINK: i32 = 1;
 /// Of several files with a setting the last one counts.
 const NETWORK_MANAGER_FILE: &str = "/etc/NetworkManager/conf.d/zz-usher-dns.conf";
 const RESOLVED_FILE: &str = "/etc/systemd/resolved.conf.d/zz-usher-dns.conf";
+/// Of several files that match a link the first one counts.
+const NETWORKD_FILE: &str = "/etc/systemd/network/00-usher-dns.network";
 const PID_FILE: &str = "/run/usher-dns.pid";
 
 /// The changes that give a resolver a route.
@@ -46,9 +48,9 @@ impl ResolverPlan {
             ResolverKind::SystemdResolved { stub, has_network_manager } => {
                 systemd_resolved(route, stub, has_network_manager)
             }
-            ResolverKind::NetworkManager => network_manager(route),
+            ResolverKind::NetworkManager { is_queried } => network_manager(route, is_queried),
             ResolverKind::Dnsmasq { owner } => {
-                let file = file(format!("{DNSMASQ_DIRECTORY}/usher-dns.conf"), &dnsmasq_file(route));
+                let file = file(format!("{DNSMASQ_DIRECTORY}/usher-dns.conf"), &dnsmasq_file(route, owner.is_none()));
                 [followed_by(restart("dnsmasq"), [file]), owner.map(first_name_server).unwrap_or_default()].concat()
             }
             ResolverKind::Unbound => unbound(route),
@@ -103,10 +105,15 @@ fn systemd_resolved(route: &DnsRoute, stub: StubListener, has_network_manager: b
             [file(RESOLVED_FILE, "[Resolve]\nDNSStubListener=yes\n")],
         ));
     }
+    // A network manager would replace the link's settings with its own.
+    let content = format!("[Match]\nName={}\n[Link]\nUnmanaged=yes\n", units::LINK);
+    steps.extend(followed_by(if_active("systemd-networkd", "networkctl reload"), [file(NETWORKD_FILE, &content)]));
     if has_network_manager {
-        // It would replace the link's settings with its own.
         let content = format!("[device-usher-dns]\nmatch-device=interface-name:{}\nmanaged=0\n", units::LINK);
-        steps.extend(followed_by(reload_network_manager(&["conf"]), [file(NETWORK_MANAGER_FILE, &content)]));
+        steps.extend(followed_by(
+            if_active("NetworkManager", "nmcli general reload conf"),
+            [file(NETWORK_MANAGER_FILE, &content)],
+        ));
     }
     steps.push(RunAtUndo(HostCommand::new("ip", &["link", "delete", units::LINK]).with_absent_code(NO_SUCH_LINK)));
     steps.extend(service(&units::resolved_link(route), "systemd-resolved.service"));
@@ -116,18 +123,18 @@ fn systemd_resolved(route: &DnsRoute, stub: StubListener, has_network_manager: b
     steps
 }
 
-fn reload_network_manager(parts: &[&str]) -> HostCommand {
-    const NOT_RUNNING: i32 = 8;
-    HostCommand::new("nmcli", &[&["general", "reload"], parts].concat()).with_absent_code(NOT_RUNNING)
+/// Runs a command for a service of the host, unless that is stopped.
+fn if_active(unit: &str, command: &str) -> HostCommand {
+    HostCommand::new("sh", &["-c", &format!("! systemctl --quiet is-active {unit} || {command}")])
 }
 
-fn network_manager(route: &DnsRoute) -> Vec<PlanStep> {
+fn network_manager(route: &DnsRoute, is_queried: bool) -> Vec<PlanStep> {
     let files = [
-        file("/etc/NetworkManager/dnsmasq.d/usher-dns.conf", &dnsmasq_file(route)),
+        file("/etc/NetworkManager/dnsmasq.d/usher-dns.conf", &dnsmasq_file(route, is_queried)),
         file(NETWORK_MANAGER_FILE, "[main]\ndns=dnsmasq\n"),
     ];
     let service = service(&units::network_manager_forwarder(), "NetworkManager.service");
-    [followed_by(reload_network_manager(&[]), files), service].concat()
+    [followed_by(if_active("NetworkManager", "nmcli general reload"), files), service].concat()
 }
 
 /// dnsmasq's options for a route, without their dashes.
@@ -138,8 +145,10 @@ fn dnsmasq_options(route: &DnsRoute) -> impl Iterator<Item = String> {
     route.domains.iter().flat_map(options)
 }
 
-fn dnsmasq_file(route: &DnsRoute) -> String {
-    dnsmasq_options(route).map(|option| option + "\n").collect()
+/// Unless it `is_queried` already, dnsmasq takes the place of the C library, and so keeps the order of the name servers.
+fn dnsmasq_file(route: &DnsRoute, is_queried: bool) -> String {
+    let order = (!is_queried).then(|| "strict-order".to_owned());
+    dnsmasq_options(route).chain(order).map(|option| option + "\n").collect()
 }
 
 /// A dnsmasq that passes all other queries on as the C library would: to the servers of `resolv.conf`, in their order.
@@ -170,7 +179,10 @@ fn first_name_server(owner: ResolvConfOwner) -> Vec<PlanStep> {
         ResolvConfOwner::Dhclient => {
             // Without new servers dhclient keeps the former lines, and so the forwarder.
             let prepend = |name| format!("[ -z \"${name}\" ] || {name}=\"{FORWARDER} ${name}\"\n");
-            let hook = ["new_domain_name_servers", "new_dhcp6_name_servers"].map(prepend).concat();
+            let lines = ["new_domain_name_servers", "new_dhcp6_name_servers"].map(prepend).concat();
+            // If resolvconf is installed later, it drops all servers after a loopback address.
+            let hook =
+                format!("if [ ! -e {DHCLIENT_HOOKS}/resolvconf ] || [ ! -x /sbin/resolvconf ]; then\n{lines}fi\n");
             // The line is what the hook writes at the next renewal. It is removed last, when no renewal brings it back.
             vec![add(RESOLV_CONF), file(format!("{DHCLIENT_HOOKS}/usher-dns"), &hook)]
         }

@@ -39,7 +39,10 @@ fn on_linux_the_forwarder_works_before_applications_use_it() {
             resolved(StubListener::Disabled, false),
             &["DNSStubListener=yes", "restart systemd-resolved", start, "stub-resolv"],
         ),
-        (NetworkManager, &["server=/corp/127.0.0.1#8600", "dns=dnsmasq", "run nmcli general reload\n", start]),
+        (
+            NetworkManager { is_queried: false },
+            &["server=/corp/127.0.0.1#8600", "strict-order", "dns=dnsmasq", "nmcli general reload", start],
+        ),
         (
             Dnsmasq { owner: Some(Nobody) },
             &["server=/consul/127.0.0.1#8600", "restart dnsmasq", "to /etc/resolv.conf\n"],
@@ -56,8 +59,10 @@ fn on_linux_the_forwarder_works_before_applications_use_it() {
         let in_order = parts.iter().try_fold(text.as_str(), |rest, part| Some(rest.split_once(part)?.1));
         assert!(in_order.is_some() && !text.contains("usher.service"), "{parts:?}\n{text}");
     }
-    for kind in [resolved(StubListener::InUse, false), NetworkManager, Dnsmasq { owner: None }, Unbound] {
-        assert!(!text(kind).contains("resolv.conf"), "{kind:?}");
+    for kind in
+        [resolved(StubListener::InUse, false), NetworkManager { is_queried: true }, Dnsmasq { owner: None }, Unbound]
+    {
+        assert!(!text(kind).contains("resolv.conf") && !text(kind).contains("strict-order"), "{kind:?}");
     }
     assert_eq!(text(AgentItself), "");
 }

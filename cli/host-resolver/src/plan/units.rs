@@ -2,12 +2,12 @@
 //!
 //! No unit refers to the agent or to this program: the route exists whether or not the agent runs.
 
+use usher_platform::net::DUMMY_ADDRESS;
+
 use crate::route::DnsRoute;
 
 /// The network link that carries the route for systemd-resolved.
 pub(super) const LINK: &str = "usher0";
-/// systemd-resolved ignores a link without an address of global scope. The agent never selects a link-local one as its own.
-const LINK_ADDRESS: &str = "169.254.86.1/32";
 
 /// Units that resolve names start after this one, and wait for it no longer than its timeout.
 fn unit(dependencies: &str, service: &str) -> String {
@@ -38,7 +38,8 @@ pub(super) fn resolved_link(route: &DnsRoute) -> String {
 ExecStart=sh -c '(ip link show {LINK} || ip link add {LINK} type dummy) >/dev/null 2>&1 || \
     ip link add {LINK} type bridge'
 ExecStart=ip link set {LINK} up
-ExecStart=ip address replace {LINK_ADDRESS} scope global dev {LINK}
+# systemd-resolved ignores a link without an address. With this scope it is the last address of the host's own name.
+ExecStart=ip address replace {DUMMY_ADDRESS}/32 scope site dev {LINK}
 ExecStart=resolvectl domain {LINK}{domains}
 ExecStart=resolvectl default-route {LINK} no
 ExecStart=resolvectl llmnr {LINK} no
