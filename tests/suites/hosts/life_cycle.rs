@@ -16,7 +16,8 @@ After=nss-lookup.target
 Type=oneshot
 RemainAfterExit=yes
 ExecStart=/bin/sh -c 'getent hosts db.service.consul >/srv/at-start'
-ExecStop=/bin/sh -c 'while getent hosts web.service.consul; do sleep 0.1; done; getent hosts db.service.consul >/srv/at-stop'
+ExecStop=/bin/sh -c 'while getent hosts web.service.consul; do sleep 0.1; done'
+ExecStop=/bin/sh -c 'getent hosts db.service.consul >/srv/at-stop'
 [Install]
 WantedBy=multi-user.target
 "#;
