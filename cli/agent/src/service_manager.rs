@@ -82,7 +82,7 @@ pub(crate) fn notify(state: OwnState) {
 pub(crate) async fn wait_until_registered(agent: Agent) {
     agent.local().wait_for_first_sync().await;
     let name = NodeName::from(agent.options().node_name.as_str());
-    let mut changes = agent.catalog().watch(Topic::NodeChecks(name.folded().into()));
+    let mut changes = agent.catalog().watch(Topic::NodeChecks(name.folded()));
     let is_alive = || {
         let state = agent.catalog().state();
         let check = state.node_entry(&name).found().and_then(|entry| entry.check(SERF_HEALTH));
