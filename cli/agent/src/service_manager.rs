@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 use usher_catalog::Topic;
 use usher_client::settings::process_environment;
@@ -18,14 +18,13 @@ use super::reload_socket;
 
 /// Variable for [`ServiceManager::restarts_on_terminate`].
 const RESTART_VARIABLE: &str = "USHER_RESTART_ON_TERMINATE";
-/// Longest time after the start for which other units wait for a network or for the servers.
+/// Longest time for which other units wait for a network or for the servers.
 const MAX_READY_WAIT: Duration = Duration::from_secs(5);
 /// Signs of life within the watchdog's timeout.
 const SIGNS_PER_TIMEOUT: u32 = 3;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceManager {
-    started: Instant,
     watchdog_timeout: Option<Duration>,
     /// Whether SIGTERM is part of a restart, and SIGQUIT stops the agent in its place. No signal causes the exit code 0
     /// then, which keeps the agent down.
@@ -38,7 +37,6 @@ impl ServiceManager {
     pub(crate) fn take_from_environment(watchdog_timeout: Option<Duration>) -> Self {
         let take = |name| process_environment(name).inspect(|_| forget_variable(name));
         Self {
-            started: Instant::now(),
             watchdog_timeout,
             restarts_on_terminate: take(RESTART_VARIABLE).is_some_and(|value| value == "1"),
             reload_socket: take(reload_socket::VARIABLE).map(PathBuf::from),
@@ -50,23 +48,15 @@ impl ServiceManager {
         if self.restarts_on_terminate { 1 } else { usual }
     }
 
-    /// Reports the start as complete when `condition` holds, or has taken too long.
-    pub(crate) async fn report_ready(self, condition: impl Future<Output = ()>) {
-        if service::is_run_by_systemd() {
-            let _is_late = timeout_at(self.started + MAX_READY_WAIT, condition).await;
-        }
-        notify(OwnState::Ready);
-    }
-
     /// Gives the watchdog signs of life for as long as the caller's runtime and these `groups` run their tasks.
     pub(crate) async fn feed_watchdog(self, groups: Vec<ThreadGroup>) {
-        let Some(timeout) = self.watchdog_timeout else { return };
+        let Some(limit) = self.watchdog_timeout else { return };
         loop {
             for group in &groups {
                 group.run(async {}).await;
             }
             notify(OwnState::Responsive);
-            sleep(timeout / SIGNS_PER_TIMEOUT).await;
+            sleep(limit / SIGNS_PER_TIMEOUT).await;
         }
     }
 }
@@ -76,6 +66,14 @@ pub(crate) fn notify(state: OwnState) {
     if let Err(error) = service::notify(state) {
         warn!(target: "agent", %error, "cannot notify the service manager");
     }
+}
+
+/// Reports the start as complete when `condition` holds, or has taken too long.
+pub(crate) async fn report_ready(condition: impl Future<Output = ()>) {
+    if service::is_run_by_systemd() {
+        let _is_late = timeout(MAX_READY_WAIT, condition).await;
+    }
+    notify(OwnState::Ready);
 }
 
 /// Waits until the agent has reached the leader, and that has its host as alive.
