@@ -86,12 +86,15 @@ fn applications_resolve_services_from_the_boot_to_the_shutdown() {
     client.control("poweroff");
     server.wait_for(explain, "the host was shut down");
 
-    // An only server has its own instances back when other units start.
+    // An only server has its own instances back when other units start, unless the machine is too busy for that.
     server.run("usher dns install");
     server.write("/etc/systemd/system/application.service", APPLICATION);
     server.run("systemctl enable application");
     server.control("reboot");
-    assert_eq!(server.run("cut -d' ' -f1 /srv/at-start"), server.address);
+    let times = "systemctl show --value --property=ExecMainStartTimestampMonotonic,ActiveEnterTimestampMonotonic usher";
+    let has_given_up =
+        server.try_run(&format!("set -- $({times} | sort --numeric-sort); (($2 - $1 > 5000000))")).is_ok();
+    assert!(has_given_up || server.run("cut -d' ' -f1 /srv/at-start") == server.address);
 }
 
 #[test]

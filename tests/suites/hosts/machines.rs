@@ -33,9 +33,11 @@ impl MachineNetwork {
     /// Boots a machine that has the package as `/srv/usher.deb`. `kind` owns its `resolv.conf`: `resolved`, `ifupdown` or
     /// `NetworkManager`.
     pub(super) fn boot(&self, name: &'static str, kind: &str) -> TestMachine<'_> {
-        let address = self.0.run(&format!(
-            r#"machine boot {name} {kind}; cp "$WORK/usher.deb" "$(machine root {name})/srv"; machine address {name}"#
-        ));
+        if let Err(output) = self.0.try_run(&format!("machine boot {name} {kind}")) {
+            panic!("this test did not run: this host cannot boot a machine: {output}");
+        }
+        let address =
+            self.0.run(&format!(r#"cp "$WORK/usher.deb" "$(machine root {name})/srv"; machine address {name}"#));
         TestMachine { sandbox: &self.0, name, address }
     }
 }

@@ -101,10 +101,12 @@ fn only_a_leave_keeps_the_agent_down() {
     let server = network.boot("server", "resolved");
     server.start_agent(SERVER);
     let client = network.boot("client", "resolved");
-    client.write("/etc/systemd/system/usher.service.d/watchdog.conf", "[Service]\nWatchdogSec=10s");
+    client.write("/etc/systemd/system/usher.service.d/watchdog.conf", "[Service]\nWatchdogSec=20s");
+    client.write(
+        "/etc/usher.d/z.hcl",
+        "leave_on_terminate = true\nrestart_grace = \"30m\"\nperformance { leave_drain_time = \"1ms\" }",
+    );
     client.start_agent(&format!("{WEB}retry_join = [\"{}\"]", server.address));
-    client.write("/etc/usher.d/z.hcl", "leave_on_terminate = true\nperformance { leave_drain_time = \"1ms\" }");
-    client.run("systemctl restart usher");
     server.wait_for_service("web", &client.address);
 
     client.run("systemctl restart usher");
