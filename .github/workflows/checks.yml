@@ -37,7 +37,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/usher
-          key: usher-${{ hashFiles('testdata/released/before', '.ci/install-programs') }}
+          key: usher-${{ hashFiles('testdata/released/before', '.ci/install-programs', 'tests/engines/systemd') }}
       - uses: mamba-org/setup-micromamba@v2 # for the programs of tests that Debian lacks
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
