@@ -28,11 +28,12 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// Time without a response after which the next server is queried, as resolvers do.
 const SILENCE: Duration = Duration::from_millis(500);
 
-/// Registers services and returns their addresses by name: one on every host, and one for each pair of hosts.
+/// Registers services and returns their addresses by name: one on every host, and one for each third of the hosts.
+/// Two instances are too few: while one migrates, a Consul server that has missed a removal may delete the copy of the other.
 fn register(hosts: &[&ClusterHost]) -> BTreeMap<String, Vec<String>> {
     let mut services: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (number, host) in hosts.iter().enumerate() {
-        for name in ["web".to_owned(), format!("pair{}", number / 2)] {
+        for name in ["web".to_owned(), format!("group{}", number % 3)] {
             let check = json!({"TCP": format!("{}:8301", host.address), "Interval": "1s", "Status": "passing"});
             host.put("/v1/agent/service/register", &json!({"Name": name, "Port": 80, "Check": check}));
             services.entry(name).or_default().push(host.address.to_string());
