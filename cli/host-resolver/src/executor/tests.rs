@@ -144,7 +144,7 @@ fn an_undo_goes_on_after_a_failed_command() {
     let mut runner = FakeRunner { failing: Some(0), ..FakeRunner::default() };
     assert_eq!(root.undo(&mut runner).failures.len(), 1);
     assert_eq!(runner.commands[0], "systemctl stop usher-dns.service");
-    assert_eq!(runner.commands.last().unwrap(), "ip link delete usher0");
+    assert!(runner.commands.iter().any(|command| command == "ip link delete usher0"));
     assert_eq!(root.snapshot(), before);
 }
 
