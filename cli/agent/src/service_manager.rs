@@ -1,4 +1,4 @@
-//! What the agent tells its service manager, and what the manager's unit asks of it.
+//! The agent's notifications to its service manager, and the settings that come from the manager's unit.
 
 use std::{path::PathBuf, time::Duration};
 

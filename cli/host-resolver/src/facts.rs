@@ -1,4 +1,4 @@
-//! What is known about a host's name resolution. Only data: `local_host` gathers it, and `detection` judges it.
+//! The facts of a host's name resolution. Only data: `local_host` gathers it, and `detection` judges it.
 
 use std::{collections::BTreeSet, net::IpAddr, path::PathBuf};
 

@@ -1,4 +1,4 @@
-//! What a resolver is asked to do: send some domains to one name server.
+//! A route: the domains that a resolver sends to one name server.
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 

@@ -1,4 +1,4 @@
-//! What the package's unit asks of the agent. The tests have systemd's part; `hosts::` has the real one.
+//! The agent's side of the package's unit. The tests have systemd's part; `hosts::` has the real one.
 
 use std::{fs, os::unix::net::UnixDatagram};
 

@@ -18,7 +18,7 @@ use crate::{name_server_line, step::PlanStep};
 const FILE_MODE: u32 = 0o644;
 const DIRECTORY_MODE: u32 = 0o755;
 
-/// What the undo of a step has to know about the time before it.
+/// The state before a step, as far as its undo needs it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct FormerState {
     /// The number of directories above the path that were missing.

@@ -59,7 +59,7 @@ impl ExecutorError {
     }
 }
 
-/// What an undo has left behind.
+/// The changes that an undo has left in place, and its failed commands.
 #[derive(Debug, Default)]
 pub struct UndoReport {
     /// Files and links that somebody has changed.

@@ -1,4 +1,4 @@
-//! What to do about a resolver that does not send the agent's domain to the agent. Pure.
+//! The remedy for a resolver that does not send the agent's domain to the agent. Pure.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use socket2::Socket;
 
-/// What the service manager passes to a process that it starts.
+/// The sockets and settings that the service manager passes to a process that it starts.
 #[derive(Debug, Default)]
 pub struct ManagerHandover {
     /// The sockets that the previous process has left, each with its name.
