@@ -75,7 +75,6 @@ fn assert_state(host: &TestMachine<'_>, expected: &str) {
 }
 
 /// Follows the advice of `usher dns check`, after one attempt that is killed. Then runs `installed`, reboots, and uninstalls.
-#[track_caller]
 fn assert_life_cycle(host: &TestMachine<'_>, resolver: &str, installed: impl FnOnce()) {
     host.wait_for_service("web", &host.address);
     host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
@@ -85,8 +84,8 @@ fn assert_life_cycle(host: &TestMachine<'_>, resolver: &str, installed: impl FnO
     host.run("usher dns install -dry-run");
     assert_state(host, &before);
 
-    // The first command that a plan runs kills the installation.
-    host.write("/srv/kill", "#!/bin/bash\nrm /usr/local/sbin/*; pkill -KILL -f '^usher dns'\n");
+    // The first command that a plan runs kills the installation, and the shell that would go on to reload a resolver.
+    host.write("/srv/kill", "#!/bin/bash\nrm /usr/local/sbin/*; pkill -KILL -f '^(usher dns|(.*/)?sh -c )'\n");
     host.run("for name in systemctl nmcli unbound-checkconf; do install /srv/kill /usr/local/sbin/$name; done");
     host.try_run("usher dns install").unwrap_err();
     assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
