@@ -15,7 +15,7 @@
 //!
 //! - Tables. `entry`: nodes, instances and checks prepared for readers, with aggregated health. [`kv`], [`session`],
 //!   [`prepared_query`], [`acl`], `rules`, [`autopilot`], [`signing_keys`], `node_coordinates`, [`fail_open`],
-//!   `subscription`: the others.
+//!   `subscription`: the others. [`in_service`]: the instances that get new clients.
 //! - `state`: all tables. `table_indexes`, `index_offset`, `tombstones`: the indexes that clients see. `watch`: blocking
 //!   queries.
 //! - `snapshot`: a state as a sequence of records.
@@ -49,6 +49,7 @@ mod data_growth;
 mod entry;
 pub mod fail_open;
 mod host_knowledge;
+pub mod in_service;
 mod index_offset;
 mod input_limits;
 pub mod knowledge;

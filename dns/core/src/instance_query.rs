@@ -154,16 +154,21 @@ impl InstanceQuery {
     }
 }
 
-/// Adds the instances that the list does not return.
+/// Adds the instances that DNS does not return. Draining ones take the connections that all others refuse.
 fn add_unlisted(list: &mut InstanceList, registered: Vec<RegisteredInstance>) {
     let names_of = |it: &ListedInstance| {
         let addresses = it.addresses.iter().map(|ip| SocketAddr::new(*ip, it.port).to_string());
         if it.has_host_name { vec![format!("{}:{}", it.host, it.port)] } else { addresses.collect() }
     };
-    let returned: HashSet<String> = list.instances.iter().flat_map(names_of).collect();
-    for RegisteredInstance { addresses, host, is_critical, reason } in registered {
+    let mut returned: HashSet<String> = list.instances.iter().flat_map(names_of).collect();
+    for RegisteredInstance { addresses, host, is_critical, reason, last_resort } in registered {
         let names: Vec<String> = addresses.iter().map(SocketAddr::to_string).chain(host).collect();
         if names.iter().any(|name| returned.contains(name)) {
+            continue;
+        }
+        if let Some(draining) = last_resort {
+            returned.extend(names);
+            list.instances.push(draining);
             continue;
         }
         list.unlisted.extend(names.into_iter().map(|address| UnlistedInstance { address, state: reason }));

@@ -108,7 +108,7 @@ fn each_instance_comes_next_by_its_weight() {
 }
 
 #[test]
-fn a_draining_instance_has_no_address_while_another_one_is_healthy() {
+fn a_draining_instance_has_no_record_while_another_one_is_healthy() {
     for policy in [DnsPolicy::default(), DnsPolicy::consul_defaults()] {
         let mut fixture = DnsFixture::new(policy);
         fixture.add("old", "10.0.0.1", Service { draining: true, ..service("web", "", 80) });
@@ -117,10 +117,33 @@ fn a_draining_instance_has_no_address_while_another_one_is_healthy() {
         for name in ["web.service.consul", "web.query.consul"] {
             assert_eq!(values(&fixture, &format!("{name} A")), ["10.0.0.2"]);
             let listed = values(&fixture, &format!("{name} SRV"));
-            assert_eq!(listed, ["1 0 80 old.node.dc1.consul.", "2 1 80 new.node.dc1.consul."]);
+            assert_eq!(listed, ["2 1 80 new.node.dc1.consul."]);
         }
         fixture.check("new", "10.0.0.2", "web", "critical");
         assert_eq!(values(&fixture, "web.service.consul A"), ["10.0.0.1"]);
+        assert_eq!(values(&fixture, "web.service.consul SRV"), ["1 0 80 old.node.dc1.consul."]);
+    }
+}
+
+#[test]
+fn an_instance_whose_address_does_not_resolve_gives_way_to_any_other() {
+    let usual = || located(service("web", "", 80), "eu", "a");
+    for other in [
+        located(service("web", "db.service.consul", 80), "eu", "b"),
+        Service { priority: Some(2), ..usual() },
+        Service { draining: true, ..usual() },
+    ] {
+        let mut fixture = zone_fixture(DnsPolicy::default());
+        for node in ["a", "b", "c", "d", "e"] {
+            fixture.add(node, "10.1.0.1", Service { address: format!("{node}.service.consul"), port: 81, ..usual() });
+        }
+        assert!(fixture.ask("web.service.consul A").starts_with("NON-EXISTENT"));
+        assert_eq!(values(&fixture, "web.service.consul SRV tcp").len(), 5, "the last ones stay");
+        fixture.add("other", "10.2.0.1", other);
+        fixture.add("other", "10.2.0.1", service("db", "", 80));
+        assert_about(&percent_by_network(&fixture, "web.service.consul A", 0), &[(2, 100)]);
+        let listed = values(&fixture, "web.service.consul SRV tcp");
+        assert!(matches!(&*listed, [only] if only.contains(" 80 ")), "{listed:?}");
     }
 }
 

@@ -480,7 +480,7 @@ fn the_lowest_priority_is_used_first() {
 }
 
 #[test]
-fn draining_instances_have_no_weight_and_a_short_ttl() {
+fn a_service_with_a_draining_instance_has_a_short_ttl() {
     let service_ttl = vec![("*".to_owned(), Duration::from_secs(60))];
     let mut fixture = DnsFixture::new(DnsPolicy { service_ttl, ..DnsPolicy::default() });
     let draining = |draining| Service { draining, ..service("web", "10.0.0.1", 80) };
@@ -491,9 +491,7 @@ fn draining_instances_have_no_weight_and_a_short_ttl() {
     fixture.expect(&[(
         "web.service.consul SRV",
         "NO ERROR aa rd
-         an web.service.consul. 1 SRV 1 0 80 0a000001.addr.dc1.consul.
          an web.service.consul. 1 SRV 1 1 80 0a000002.addr.dc1.consul.
-         ad 0a000001.addr.dc1.consul. 1 A 10.0.0.1
          ad 0a000002.addr.dc1.consul. 1 A 10.0.0.2",
     )]);
 }

@@ -128,20 +128,24 @@ impl ClusterModel {
         let best_healthy = here.iter().filter(|instance| instance.is_healthy).map(|instance| instance.priority).min();
         let mut there = self.visible(agent, 1 - at, service, wants_blue);
         there.retain(|instance| instance.is_healthy);
-        if fails_over && best_healthy.is_none() && !there.is_empty() {
-            return (there, 1 - at);
-        }
+        // The lower, the better.
+        let fitness = |instance: &ModelInstance, at| match instance.alias {
+            Some(alias) if self.addresses(agent, alias, at).is_empty() => 2,
+            _ => u8::from(instance.is_draining),
+        };
+        let best = |all: &[ModelInstance], at| all.iter().filter(|it| it.is_healthy).map(|it| fitness(it, at)).min();
         let fails_open = service == "db" && self.datacenters[at].is_db_open;
         here.retain(|instance| instance.is_healthy || fails_open && Some(instance.priority) >= best_healthy);
-        (here, at)
+        let is_better_there = best(&there, 1 - at).unwrap_or(u8::MAX) < best(&here, at).unwrap_or(u8::MAX);
+        let (mut instances, at) = if fails_over && is_better_there { (there, 1 - at) } else { (here, at) };
+        let needed = best(&instances, at).or(instances.iter().map(|it| fitness(it, at)).min());
+        instances.retain(|instance| Some(fitness(instance, at)) <= needed);
+        (instances, at)
     }
 
     /// The ports of the instances whose addresses an A answer has.
     fn addresses(&self, agent: ModelAgent, name: ModelName, from: DatacenterIndex) -> BTreeSet<u16> {
         let (mut instances, at) = self.instances(agent, name, from);
-        if instances.iter().any(|instance| instance.is_healthy && !instance.is_draining) {
-            instances.retain(|instance| !instance.is_draining);
-        }
         let best = instances.iter().map(|instance| instance.priority).min();
         instances.retain(|instance| Some(instance.priority) == best);
         let ports = |instance: &ModelInstance| match instance.alias {

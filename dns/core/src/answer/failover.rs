@@ -1,7 +1,8 @@
-//! Finds the datacenter that answers for a name without a healthy instance in its own one. The first of these applies:
+//! Finds the datacenter that answers for a name without a ready instance in its own one. The first of these applies:
 //!
-//! 1. The first candidate with healthy instances. It answers for every type: if these have no IPv6 address the name still
-//!    exists, and a denial would make resolvers forget the IPv4 address, too (RFC 2308 section 5).
+//! 1. Of the name's own datacenter and the candidates, the first one with healthy instances of the best readiness. It answers
+//!    for every type: if these have no IPv6 address the name still exists, and a denial would make resolvers forget the IPv4
+//!    address, too (RFC 2308 section 5).
 //! 2. The name's own datacenter, if it fails open.
 //! 3. RFC mode: the first candidate that is cut off, with the instances that it was last known to have. Without any, the
 //!    answer is SERVFAIL if a candidate could not be asked: it may have some.
@@ -9,7 +10,7 @@
 
 use std::{borrow::Cow, iter};
 
-use usher_catalog::prepared_query::QueryFailover;
+use usher_catalog::{in_service::InstanceReadiness, prepared_query::QueryFailover};
 
 use super::{
     InstancePicker,
@@ -41,6 +42,7 @@ pub(super) fn search<'a, 'q>(
     }
     let mut is_uncertain = discovery == DatacenterDiscovery::Failed;
     let mut passed_over = Vec::new();
+    let mut best = None;
     for datacenter in candidates.select_datacenters(&others) {
         let Some(there) = named.context.in_datacenter(&datacenter.to_ascii_lowercase()) else { continue };
         let found = name.find(&there, true, query, picker, out);
@@ -50,14 +52,16 @@ pub(super) fn search<'a, 'q>(
         }
         let found = found?;
         let is_cut_off = found.context.stale_seconds.is_some();
-        if found.has_instances() && !is_cut_off {
-            return Some(found);
-        }
         is_uncertain |= is_cut_off;
-        passed_over.push(found);
+        let to_beat = best.as_ref().unwrap_or(named).readiness();
+        match found.readiness().filter(|_| !is_cut_off) {
+            Some(InstanceReadiness::Ready) => return Some(found),
+            Some(readiness) if readiness.is_better_than(to_beat) => best = Some(found),
+            _ => passed_over.push(found),
+        }
     }
-    if named.has_instances() || !named.context.config.policy.is_rfc_mode() {
-        return None;
+    if best.is_some() || named.has_instances() || !named.context.config.policy.is_rfc_mode() {
+        return best;
     }
     if is_uncertain {
         let last_known = passed_over.into_iter().find(FoundService::has_instances);

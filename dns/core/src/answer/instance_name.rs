@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use usher_catalog::{NodeDistances, ServiceEntry, SubscriptionKey, prepared_query::QueryFailover};
+use usher_catalog::{
+    NodeDistances, ServiceEntry, SubscriptionKey, in_service::InstanceReadiness, prepared_query::QueryFailover,
+};
 
 use super::{
     InstancePicker,
@@ -39,7 +41,7 @@ pub(super) trait InstanceName<'a> {
         out: &mut Answer<'a>,
     ) -> Option<FoundService<'a, 'q>>;
 
-    /// The datacenters to try if the one in the name has no healthy instance.
+    /// The datacenters to try if the one in the name has no ready instance.
     fn failover<'q>(&'q self, named: &FoundService<'a, 'q>) -> Option<&'q QueryFailover>
     where
         'a: 'q;
@@ -139,6 +141,7 @@ impl<'q> ServiceRequest<'q, '_> {
             fail_open: may_fail_open.then(|| context.catalog.fail_open_rule(name, context.now.into())).flatten(),
             zone: config.preferred_zone(name).filter(|_| context.prefers_zone && !is_one_instance),
             near,
+            dead_hosts: &out.dead_hosts,
         };
         let selection = picker.selections.select(name, rendered, &inputs);
         found.selected = Some(SelectedService { entry, rendered, selection });
@@ -147,8 +150,9 @@ impl<'q> ServiceRequest<'q, '_> {
 }
 
 impl<'a> FoundService<'a, '_> {
-    pub(super) fn has_healthy_instances(&self) -> bool {
-        self.selected.as_ref().is_some_and(|selected| selected.selection.healthy > 0)
+    /// The best readiness of a healthy instance.
+    pub(super) fn readiness(&self) -> Option<InstanceReadiness> {
+        self.selected.as_ref()?.selection.rules.healthy_readiness
     }
 
     /// Whether there are instances to return, healthy or not.

@@ -10,7 +10,7 @@ use super::{
     record_query::{RecordQuery, matches_qtype},
     rendered::{AddressFamily, RenderedAddress, SRV_KEY, SrvRank, low_word, node_ip, node_ips, record_key},
     rendered_service::{RenderedInstance, RenderedService},
-    response::Answer,
+    response::{Answer, DeadHost},
     selection::{InstanceSelection, SelectedInstance},
     service_type,
 };
@@ -23,9 +23,6 @@ use crate::wire::{
 
 /// Maximum number of host names followed for one answer. Further SRV targets are sent without addresses.
 const MAX_CHASED: usize = 32;
-
-/// Maximum number of other instances whose host names are tried if the first one leads to an error.
-const MAX_ALIASES: usize = 3;
 
 /// Upper bound for the additional records in a message: each takes at least 13 bytes.
 const MAX_ADDITIONAL: usize = 65_535 / 13;
@@ -174,7 +171,9 @@ impl<'a> ServiceLookup<'a, '_> {
             return;
         }
         let chased = chase::chase(host, self.query, self.context, picker, out);
-        let (host, chased) = if is_rfc_mode { self.best_alias(host, chased, picker, out) } else { (host, chased) };
+        if chased.rcode != rcode::NOERROR {
+            self.note_dead_host(host, chased.rcode, out);
+        }
         let may_replace = is_rfc_mode && (chased.is_own_name || self.query.replaces_aliases);
         if may_replace && self.add_addresses_of_host(host, &chased, picker, out) {
             return;
@@ -196,36 +195,13 @@ impl<'a> ServiceLookup<'a, '_> {
         }
     }
 
-    /// Tries the host names of other instances if the first one leads to an error. SERVFAIL is preferred to NXDOMAIN,
-    /// since the name may exist.
-    fn best_alias(
-        &self,
-        host: &'a [u8],
-        chased: ChaseResult<'a>,
-        picker: &mut InstancePicker,
-        out: &mut Answer<'a>,
-    ) -> (&'a [u8], ChaseResult<'a>) {
-        let mut best = (host, chased);
-        let mut tried = 0;
-        for at in 0.. {
-            if best.1.rcode == rcode::NOERROR || tried >= MAX_ALIASES {
-                break;
-            }
-            let Some(rendered) = self.pick(at, picker) else { break };
-            let RenderedAddress::HostName(next) = rendered.address(AddressFamily::of(self.query.qtype)) else {
-                continue;
-            };
-            let next = rendered.rendering.bytes(next);
-            if next == host || next == best.0 {
-                continue;
-            }
-            tried += 1;
-            let chased = chase::chase(next, self.query, self.context, picker, out);
-            if chased.rcode < best.1.rcode {
-                best = (next, chased);
-            }
+    /// Notes a host name whose lookup has ended with this error, so that other instances are selected. Consul mode keeps it.
+    fn note_dead_host(&self, host: &'a [u8], rcode: u8, out: &mut Answer<'a>) {
+        let service_version = self.rendered_service.version;
+        let is_known = out.dead_hosts.iter().any(|dead| dead.service_version == service_version && dead.host == host);
+        if !is_known && self.context.config.policy.is_rfc_mode() {
+            out.dead_hosts.push(DeadHost { service_version, host, is_denied: rcode == rcode::NXDOMAIN });
         }
-        best
     }
 
     /// Returns the addresses of a host name as the service's, if it has any of either family. The service's name has
@@ -335,6 +311,10 @@ impl<'a> ServiceLookup<'a, '_> {
                 if out.chased_names < MAX_CHASED {
                     out.chased_names += 1;
                     let chased = chase::chase(host, self.query, self.context, picker, out);
+                    // After a mere failure the client's own resolver may find the target.
+                    if chased.rcode == rcode::NXDOMAIN {
+                        self.note_dead_host(host, chased.rcode, out);
+                    }
                     out.additional.extend(self.chased_records(chased));
                 }
             }

@@ -2,13 +2,17 @@
 
 use std::net::SocketAddr;
 
-use usher_catalog::ServiceInstance;
-use usher_model::{Check, HealthStatus, api::UnlistedReason, is_maintenance};
+use usher_catalog::{ServiceInstance, in_service::InstanceReadiness};
+use usher_model::{
+    Check, HealthStatus,
+    api::{ListedInstance, UnlistedReason},
+    is_maintenance,
+};
 
 use super::{
     DatacenterResult, RenderedInstance,
     read_scope::ReadScope,
-    rendered::{AddressFamily, RenderedAddress, low_word},
+    rendered::{AddressFamily, RenderedAddress, instance_address, low_word},
 };
 use crate::wire::name::display_name;
 
@@ -21,6 +25,8 @@ pub(crate) struct RegisteredInstance {
     pub(crate) is_critical: bool,
     /// The reason if the name does not return it.
     pub(crate) reason: UnlistedReason,
+    /// The instance with the weight 0, if it is healthy and drains.
+    pub(crate) last_resort: Option<ListedInstance>,
 }
 
 /// The instances in one datacenter that `read_scope` has. With `port_name` their port is the one with that name.
@@ -41,11 +47,23 @@ pub(crate) fn registered_instances(
             RenderedAddress::HostName(host) => Some(display_name(&rendered.bytes(host).to_ascii_lowercase())),
             _ => None,
         };
+        let host = host.as_deref().map(|host| host.trim_end_matches('.'));
+        let group = service.selection.group_of(rendered);
+        let is_draining = group.is_some_and(|it| it.is_healthy && it.readiness == InstanceReadiness::Draining);
+        let last_resort = (is_draining && port != 0).then(|| ListedInstance {
+            addresses: rendered.ip_addresses().collect(),
+            host: host.unwrap_or(instance_address(&instance.node, &instance.service)).to_owned(),
+            has_host_name: host.is_some(),
+            port,
+            priority: instance.service.srv_priority(),
+            weight: 0,
+        });
         Some(RegisteredInstance {
             addresses: rendered.ip_addresses().map(|address| SocketAddr::new(address, port)).collect(),
-            host: host.map(|host| format!("{}:{port}", host.trim_end_matches('.'))),
+            host: host.map(|host| format!("{host}:{port}")),
             is_critical: instance.status == HealthStatus::Critical,
-            reason: reason(service.selection.health_of(rendered), instance, ignored_checks),
+            reason: reason(group.map(|group| group.is_healthy), instance, ignored_checks),
+            last_resort,
         })
     };
     service.rendered.iter().filter_map(registered).collect()

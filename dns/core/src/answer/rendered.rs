@@ -11,7 +11,7 @@ use std::{
     sync::{Arc, LazyLock, OnceLock},
 };
 
-use usher_catalog::{NodeEntry, ReaderCache, ServiceInstance, fail_open::FailOpenFacts};
+use usher_catalog::{NodeEntry, ReaderCache, ServiceInstance, fail_open::FailOpenFacts, in_service::InstanceReadiness};
 use usher_model::{
     HealthStatus, LAN_IPV4, LAN_IPV6, Node, Service,
     discoverability::{are_host_labels, is_usable_address, parse_address},
@@ -106,7 +106,7 @@ pub(crate) struct InstanceTraits {
     weight: u16,
     /// Its weight in a name that fails open, where a critical instance counts as one with a warning.
     open_weight: u16,
-    pub(super) is_draining: bool,
+    pub(super) readiness: InstanceReadiness,
     pub(crate) locality: LocalityId,
     address_kinds: [AddressKind; 3],
 }
@@ -128,7 +128,7 @@ impl InstanceTraits {
                 HealthStatus::Critical => weight(instance, &HealthStatus::Warning),
                 status => weight(instance, status),
             },
-            is_draining: instance.service.draining,
+            readiness: InstanceReadiness::of(instance),
             locality: locality.map(|it| LocalityId::new(&it.region, &it.zone)).unwrap_or_default(),
             address_kinds: AddressFamily::ALL.map(kind),
         }

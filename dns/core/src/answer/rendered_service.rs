@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use usher_catalog::{InstanceChunk, ServiceEntry};
+use usher_catalog::{InstanceChunk, ServiceEntry, in_service::InstanceReadiness};
 
 use super::{
     instance_labels::InstanceLabels,
@@ -120,7 +120,7 @@ impl RenderedChunk {
             answerable: set_of(|it| !it.is_critical),
             passing: set_of(|it| it.passing),
             usable: set_of(|it| it.has_usable_address),
-            draining: answerable().any(|it| it.traits.is_draining),
+            draining: answerable().any(|it| it.traits.readiness == InstanceReadiness::Draining),
             has_only_ips: answerable().all(InstanceRendering::has_only_ips),
             tags: OnceLock::new(),
             instances,

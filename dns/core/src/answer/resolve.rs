@@ -3,16 +3,16 @@
 //! ```text
 //!   name ─► its datacenter ─► node, address, browsing ────────────────────────────────────────────► records
 //!                 ▲        └► prepared query ─┐                                                     ▲
-//!                 │        └──────────────────┴► service ─► selection ─► no instance? failover ─► draw
+//!                 │        └──────────────────┴► service ─► selection ─► none ready?  failover ─► draw
 //!                 └───────────────────────────── alias: an address that is a name of our own ◄──────┘
 //! ```
 //!
 //! The client's query and every alias target take this path. It is bounded: at most
-//! [`MAX_CHASES`](super::record_query::MAX_CHASES) aliases in a row, and for each name one pass over the datacenters of
-//! its failover. On a cache miss the answer lists the missing data, and the query is resolved again after it is
-//! fetched.
+//! [`MAX_CHASES`](super::record_query::MAX_CHASES) aliases in a row, and for each name a few selections, each with one pass
+//! over the datacenters of its failover. On a cache miss the answer lists the missing data, and the query is resolved again
+//! after it is fetched.
 
-use usher_catalog::SubscriptionKey;
+use usher_catalog::{SubscriptionKey, in_service::InstanceReadiness};
 
 use super::{
     InstancePicker, apex,
@@ -150,8 +150,29 @@ fn resolve_target<'a>(
     NameResolution::in_context(context)
 }
 
-/// Selects the instances of a name, in other datacenters if there is no healthy one, and adds their records.
-fn resolve_instances<'a, 'q>(
+/// Adds the records of a name's instances. If their host names turn out not to resolve, it selects again with that knowledge.
+fn resolve_instances<'a>(
+    name: &impl InstanceName<'a>,
+    query: &RecordQuery<'a>,
+    context: &AnswerContext<'a>,
+    picker: &mut InstancePicker,
+    out: &mut Answer<'a>,
+) -> NameResolution<'a> {
+    // Eight for the client's name. Each alias halves them, because their costs multiply.
+    let mut repeats_left = 1_u32 << query.chases_left;
+    loop {
+        let known_dead = out.dead_hosts.len();
+        let resolution = select_and_add_records(name, query, context, picker, out);
+        if out.dead_hosts.len() == known_dead || out.is_unresolved() || repeats_left == 0 {
+            return resolution;
+        }
+        repeats_left -= 1;
+        out.discard_records();
+    }
+}
+
+/// Selects the instances of a name, in other datacenters if none is ready, and adds their records.
+fn select_and_add_records<'a, 'q>(
     name: &'q impl InstanceName<'a>,
     query: &RecordQuery<'a>,
     context: &AnswerContext<'a>,
@@ -161,7 +182,7 @@ fn resolve_instances<'a, 'q>(
     let Some(named) = name.find(context, false, query, picker, out) else {
         return NameResolution::in_context(*context);
     };
-    let candidates = if named.has_healthy_instances() { None } else { name.failover(&named) };
+    let candidates = if named.readiness() == Some(InstanceReadiness::Ready) { None } else { name.failover(&named) };
     let failover = candidates.and_then(|candidates| failover::search(name, candidates, &named, query, picker, out));
     if !out.is_unresolved() {
         match &failover {

@@ -30,6 +30,17 @@ pub(crate) struct ShuffledInstances<'a> {
     pub(crate) may_fail_open: bool,
 }
 
+/// A host name of instances that has not resolved for this answer.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DeadHost<'a> {
+    /// The version of the rendered service that has the instances. In another datacenter the name may resolve.
+    pub(super) service_version: u64,
+    /// Its labels.
+    pub(super) host: &'a [u8],
+    /// Whether it does not exist. Otherwise its lookup has failed.
+    pub(super) is_denied: bool,
+}
+
 /// The records of a response, and how to send them.
 #[derive(Debug, Default)]
 pub struct Answer<'a> {
@@ -80,6 +91,7 @@ pub struct Answer<'a> {
     pub(crate) is_nearest_first: bool,
     /// The number of names followed.
     pub chased_names: usize,
+    pub(super) dead_hosts: Vec<DeadHost<'a>>,
     /// Parts of the catalog that the answer needs and that are not held here. Until they are, the answer is not valid.
     pub(super) missing_data: Vec<MissingData>,
     /// Whether it needs the list of datacenters.
@@ -96,6 +108,24 @@ impl<'a> Answer<'a> {
             let end = self.additional_ends.get(index).copied().unwrap_or(start);
             (record, self.additional.get(std::mem::replace(&mut start, end)..end).unwrap_or_default())
         })
+    }
+
+    /// Whether the records depend on the names that instances have as their addresses.
+    pub(crate) fn depends_on_hosts(&self) -> bool {
+        self.chased_names > 0 || !self.dead_hosts.is_empty()
+    }
+
+    /// Discards the records and the response code, for another selection.
+    pub(super) fn discard_records(&mut self) {
+        self.answers.clear();
+        self.authority.clear();
+        self.additional.clear();
+        self.additional_ends.clear();
+        self.rcode = crate::wire::rcode::NOERROR;
+        self.ede = None;
+        self.is_incomplete = false;
+        self.fails_open = false;
+        self.chased_names = 0;
     }
 
     /// Notes that the permissions of a token are not held here. They are in the agent's own datacenter.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use usher_catalog::{ServiceEntry, ServiceInstance, prepared_query::QueryFailover};
+use usher_catalog::{ServiceEntry, ServiceInstance, in_service::InstanceReadiness, prepared_query::QueryFailover};
 use usher_model::discoverability::is_usable_address;
 
 use super::{
@@ -98,8 +98,10 @@ impl<'a> InstanceName<'a> for ServiceName<'_> {
         };
         let lookup = ServiceLookup { port_name: self.filter.port_name, ..lookup };
         lookup.add_records(naming, picker, out);
-        // Other services decide whether the name stands for one with dots.
-        let depends_on_entry_alone = found.name == self.service && context.remote_datacenter().is_none();
+        // Other services decide whether the name stands for one with dots, and other datacenters whether it fails over.
+        let depends_on_entry_alone = found.name == self.service
+            && context.remote_datacenter().is_none()
+            && found.readiness() == Some(InstanceReadiness::Ready);
         if let Some(SelectedService { entry, rendered, selection }) = &found.selected
             && naming == NamingStyle::Addresses
             && depends_on_entry_alone

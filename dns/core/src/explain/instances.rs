@@ -1,6 +1,8 @@
 //! Puts a selection into words: why each instance of a service is returned, or not. The selection decides.
 
-use usher_catalog::{ServiceInstance, fail_open::FailingOpen, prepared_query::ServiceQuery};
+use usher_catalog::{
+    ServiceInstance, fail_open::FailingOpen, in_service::InstanceReadiness, prepared_query::ServiceQuery,
+};
 use usher_model::{
     Check, HealthStatus,
     api::{Explanation, InstanceExplanation},
@@ -85,10 +87,14 @@ impl InstanceExplainer<'_> {
     /// How an instance is returned, or the reason why it is not.
     fn verdict(&self, rendered: RenderedInstance<'_>, selection: &InstanceSelection) -> Result<String, String> {
         let instance = &*rendered.instance;
-        let is_healthy = selection.health_of(rendered).ok_or_else(|| self.describe_mismatch(instance))?;
-        let rank = selection.rules.judge(&rendered.traits, is_healthy).map_err(|exclusion| match exclusion {
+        let group = selection.group_of(rendered).ok_or_else(|| self.describe_mismatch(instance))?;
+        let is_healthy = group.is_healthy;
+        let rank = selection.rules.judge(&group).map_err(|exclusion| match exclusion {
             ExclusionReason::Unhealthy => self.describe_failure(instance),
-            ExclusionReason::Draining => "draining: there are other healthy instances".to_owned(),
+            ExclusionReason::NotReady if group.readiness == InstanceReadiness::Draining => {
+                "draining: there are other healthy instances".to_owned()
+            }
+            ExclusionReason::NotReady => "its address does not resolve, and there are other instances".to_owned(),
             ExclusionReason::Priority => {
                 format!("priority {}: there are instances with a lower one", instance.service.srv_priority())
             }

@@ -78,7 +78,7 @@ impl ExplainQuery {
     pub fn explain(&self, client: &DnsClient, context: &AnswerContext<'_>, reply: &[u8]) -> Explanation {
         let request = self.request(context);
         let resolution =
-            answer(&request, client.address, 0, context, &mut InstancePicker::new(0), &mut Answer::default());
+            answer(&request, client.address, usize::MAX, context, &mut InstancePicker::new(0), &mut Answer::default());
         let found = resolution.answering();
         let ParsedName { datacenter, target } = self.parse(context);
         let target = resolve_target(target, &self.name, &found.context);
@@ -191,7 +191,9 @@ fn describe_datacenter(resolution: &NameResolution<'_>) -> Option<String> {
     match &resolution.failover {
         Some(_) => {
             let named = &resolution.named.context.config.policy.datacenter;
-            Some(format!("datacenter {name:?} answers{source}: {named:?} has no healthy instance"))
+            Some(format!(
+                "datacenter {name:?} answers{source}: {named:?} has no healthy instance that takes new clients"
+            ))
         }
         None => context.remote_datacenter().map(|_| format!("datacenter {name:?} answers{source}")),
     }

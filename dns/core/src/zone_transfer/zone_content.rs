@@ -321,7 +321,7 @@ impl<'v> ZoneContent<'v> {
         if found.service.as_deref().is_some_and(is_of_another) {
             return Vec::new();
         }
-        found.depends_on_others |= response.chased_names > 0;
+        found.depends_on_others |= response.depends_on_hosts();
         let mut encoded = Vec::with_capacity(response.answers.len() + response.additional.len());
         for record in response.answers.iter().chain(&response.additional) {
             let (head, tail) = record.owner.pieces(labels, &response.buffer);

@@ -66,13 +66,13 @@ impl SelectionCache {
         service: &RenderedService,
         inputs: &SelectionInputs<'_>,
     ) -> Arc<InstanceSelection> {
-        // Do not cache the names of single instances: they would evict more useful entries.
+        // Do not cache the names of single instances: they would evict more useful entries. Dead hosts hold for one answer.
         let is_one_instance = matches!(inputs.criteria, InstanceCriteria::Filter(filter) if filter.label.is_some());
-        if service.len <= MAX_UNCACHED_INSTANCES || is_one_instance {
+        if service.len <= MAX_UNCACHED_INSTANCES || is_one_instance || !inputs.dead_hosts.is_empty() {
             Arc::make_mut(&mut self.uncached).update(service, inputs, false, &mut self.buffers);
             return self.uncached.clone();
         }
-        let SelectionInputs { criteria, purpose, read_scope, config, fail_open, zone, near } = inputs;
+        let SelectionInputs { criteria, purpose, read_scope, config, fail_open, zone, near, dead_hosts: _ } = inputs;
         self.key.0.clear();
         (name, criteria, purpose, read_scope.nodes_id(), config.id()).hash(&mut self.key);
         (fail_open.map(|rule| rule.below), zone, near).hash(&mut self.key);

@@ -1,11 +1,12 @@
 //! Which instances a name stands for, and which of them are healthy.
 
-use usher_catalog::prepared_query::ServiceQuery;
+use usher_catalog::{in_service::InstanceReadiness, prepared_query::ServiceQuery};
 
-use super::SelectionInputs;
+use super::{InstanceGroup, SelectionInputs};
 use crate::{
     answer::{
         port_prefix::PortPrefix,
+        rendered::{AddressFamily, InstanceTraits, RenderedAddress},
         rendered_service::{RenderedChunkRef, RenderedService},
     },
     query_target::InstanceFilter,
@@ -22,13 +23,35 @@ pub(in crate::answer) enum InstanceCriteria<'q> {
 }
 
 /// The result for the instances of one chunk, with a bit for each.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ChunkMatch {
     chunk_id: u64,
     /// Those that the name stands for, and that the client may read.
     pub(super) registered: u64,
-    /// The healthy ones among them.
-    pub(super) healthy: u64,
+    /// Those that the name takes for healthy.
+    healthy: u64,
+    /// Those whose host name has not resolved, and those among them whose host name does not exist.
+    unresolved: u64,
+    denied: u64,
+}
+
+impl ChunkMatch {
+    /// The first one of `members`, which have these traits, together with all that are equal to it.
+    pub(super) fn first_group(&self, chunk: u32, mut members: u64, traits: InstanceTraits) -> InstanceGroup {
+        let first = members & members.wrapping_neg();
+        let mut is_in = |set: u64| {
+            let has_first = set & first != 0;
+            members &= if has_first { set } else { !set };
+            has_first
+        };
+        let is_healthy = is_in(self.healthy);
+        let readiness = match (is_in(self.unresolved), is_in(self.denied)) {
+            (false, _) => traits.readiness,
+            (true, false) => InstanceReadiness::LookupFailed,
+            (true, true) => InstanceReadiness::NoSuchHost,
+        };
+        InstanceGroup { chunk, members, traits, is_healthy, readiness }
+    }
 }
 
 /// The result for each chunk of the service. `former` has those of an earlier version, for the same inputs.
@@ -75,7 +98,20 @@ fn match_chunk(chunk: RenderedChunkRef<'_>, service: &RenderedService, inputs: &
         _ if policy.only_passing => chunk.passing,
         _ => chunk.answerable,
     };
-    ChunkMatch { chunk_id: chunk.id, registered, healthy: healthy & registered }
+    let mut found = ChunkMatch { chunk_id: chunk.id, registered, healthy, ..ChunkMatch::default() };
+    for dead in inputs.dead_hosts.iter().filter(|dead| dead.service_version == service.version) {
+        let at_host = match_host(chunk, registered, dead.host);
+        found.unresolved |= at_host;
+        found.denied |= if dead.is_denied { at_host } else { 0 };
+    }
+    found
+}
+
+/// Those of `candidates` whose address is this host name (labels).
+fn match_host(chunk: RenderedChunkRef<'_>, candidates: u64, host: &[u8]) -> u64 {
+    chunk.filter(candidates, |rendered| {
+        matches!(rendered.address(AddressFamily::Any), RenderedAddress::HostName(own) if rendered.bytes(own) == host)
+    })
 }
 
 /// Those of `candidates` that pass the filter. It reads an instance only for a named port.

@@ -24,7 +24,7 @@ mod zones;
 
 use std::ops::Range;
 
-use usher_catalog::{NodeDistances, fail_open::FailOpenRule};
+use usher_catalog::{NodeDistances, fail_open::FailOpenRule, in_service::InstanceReadiness};
 
 use self::criteria::ChunkMatch;
 pub(super) use self::{cache::SelectionCache, criteria::InstanceCriteria, draw::InstanceDraw};
@@ -36,6 +36,7 @@ use super::{
     read_scope::ReadScope,
     rendered::{InstanceTraits, SrvRank},
     rendered_service::{InstanceLocation, RenderedInstance, RenderedService, set_members},
+    response::DeadHost,
 };
 use crate::{
     answer_config::AnswerConfig,
@@ -54,6 +55,7 @@ pub(super) struct SelectionInputs<'q> {
     pub(super) zone: Option<LocalityId>,
     /// The distances by which instances are sorted.
     pub(super) near: Option<NodeDistances<'q>>,
+    pub(super) dead_hosts: &'q [DeadHost<'q>],
 }
 
 /// The instances that a name returns from one version of a service.
@@ -124,11 +126,12 @@ struct InstancePool {
 
 /// Instances of one chunk that are equal for a selection.
 #[derive(Clone, Copy, Debug)]
-struct InstanceGroup {
+pub(crate) struct InstanceGroup {
     chunk: u32,
     members: u64,
     traits: InstanceTraits,
-    is_healthy: bool,
+    pub(crate) is_healthy: bool,
+    pub(crate) readiness: InstanceReadiness,
 }
 
 impl InstanceGroup {
@@ -179,10 +182,11 @@ impl InstanceSelection {
         matches!(&*self.classes, [only] if only.is_even)
     }
 
-    /// Whether an instance is healthy; `None` if the name does not stand for it.
-    pub(crate) fn health_of(&self, instance: RenderedInstance<'_>) -> Option<bool> {
+    /// An instance as a group of its own; `None` if the name does not stand for it.
+    pub(crate) fn group_of(&self, instance: RenderedInstance<'_>) -> Option<InstanceGroup> {
         let (chunk, bit) = instance.location.chunk_and_bit();
-        self.matches.get(chunk).filter(|found| found.registered & bit != 0).map(|found| found.healthy & bit != 0)
+        let found = self.matches.get(chunk).filter(|found| found.registered & bit != 0)?;
+        Some(found.first_group(u32::try_from(chunk).ok()?, bit, instance.traits))
     }
 
     /// Computes the selection. With `has_same_criteria` it keeps what it knows of the chunks that have not changed.
@@ -223,7 +227,7 @@ impl InstanceSelection {
         inputs: &SelectionInputs<'_>,
         placed: &mut Vec<PlacedGroup>,
     ) {
-        let Ok(rank) = self.rules.judge(&group.traits, group.is_healthy) else { return };
+        let Ok(rank) = self.rules.judge(group) else { return };
         let is_rfc_mode = inputs.config.policy.is_rfc_mode();
         let whole = PlacedGroup {
             chunk: group.chunk,
@@ -311,10 +315,11 @@ impl InstanceSelection {
 fn add_groups(service: &RenderedService, matches: &[ChunkMatch], groups: &mut Vec<InstanceGroup>) {
     for ((chunk, rendered), found) in (0..).zip(service.chunks()).zip(matches) {
         for (traits, equal) in &rendered.groups {
-            for (members, is_healthy) in [(found.healthy, true), (found.registered & !found.healthy, false)] {
-                if members & equal != 0 {
-                    groups.push(InstanceGroup { chunk, members: members & equal, traits: *traits, is_healthy });
-                }
+            let mut members = equal & found.registered;
+            while members != 0 {
+                let group = found.first_group(chunk, members, *traits);
+                members &= !group.members;
+                groups.push(group);
             }
         }
     }

@@ -3,13 +3,12 @@
 //! | step | leaves out | applies to |
 //! |---|---|---|
 //! | health | failing instances, unless the name fails open ([`usher_catalog::fail_open`]) | all types |
-//! | draining | draining instances while another one is healthy: clients sort addresses, so a last place means nothing |
-//! addresses |
+//! | readiness | instances that drain or do not resolve, while there are better ones ([`usher_catalog::in_service`]) | all types |
 //! | priority | all but the lowest priority, in RFC mode | addresses, TXT |
 //! | family | instances with an address of the other family | A, AAAA |
 //! | zones | instances outside the zones that get a share of the answers ([`ZoneShares`]) | addresses |
 
-use usher_catalog::fail_open::FailingOpen;
+use usher_catalog::{fail_open::FailingOpen, in_service::InstanceReadiness};
 
 use super::{InstanceGroup, SelectionInputs, zones::ZoneShares};
 use crate::{
@@ -26,7 +25,7 @@ pub(crate) enum SelectionPurpose {
     Addresses(AddressFamily),
     /// TXT records, which describe the instances in service.
     Metadata,
-    /// Records that list all instances, such as SRV.
+    /// Records that list the instances of all priorities and zones, such as SRV.
     #[default]
     Listing,
 }
@@ -46,7 +45,8 @@ impl SelectionPurpose {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExclusionReason {
     Unhealthy,
-    Draining,
+    /// There are instances with a better readiness.
+    NotReady,
     /// There are instances with a lower priority.
     Priority,
     /// It has no address of the query's family.
@@ -60,8 +60,10 @@ pub(crate) enum ExclusionReason {
 pub(crate) struct SelectionRules {
     purpose: SelectionPurpose,
     pub(crate) failing_open: Option<FailingOpen>,
-    /// Whether there is a healthy instance that does not drain.
-    has_serving_instance: bool,
+    /// The best readiness of a healthy instance.
+    pub(in crate::answer) healthy_readiness: Option<InstanceReadiness>,
+    /// The worst readiness of the instances in service.
+    needed_readiness: Option<InstanceReadiness>,
     /// The priority of the instances in service; `None` if priorities are ignored.
     best_priority: Option<u16>,
     /// Whether an instance in service has an IP address of the query's family.
@@ -82,9 +84,13 @@ impl SelectionRules {
         let mut rules = Self {
             purpose: inputs.purpose,
             failing_open: inputs.fail_open.and_then(|rule| rule.judge_groups(counted)),
-            has_serving_instance: groups.iter().any(|group| group.is_healthy && !group.traits.is_draining),
+            healthy_readiness: groups.iter().filter(|group| group.is_healthy).map(|group| group.readiness).min(),
             ..Self::default()
         };
+        // Failing instances do not replace a healthy one that clients can reach.
+        let of_reachable = rules.healthy_readiness.filter(|readiness| *readiness <= InstanceReadiness::Draining);
+        let admitted = groups.iter().filter(|group| rules.admits(group));
+        rules.needed_readiness = of_reachable.or_else(|| admitted.map(|group| group.readiness).min());
         if inputs.config.policy.is_rfc_mode() || inputs.purpose == SelectionPurpose::Listing {
             rules.best_priority = rules.in_service(groups).map(|group| group.traits.facts.priority).min();
         }
@@ -103,9 +109,13 @@ impl SelectionRules {
     }
 
     /// The priority and weight with which an instance of the name is returned, or the reason why it is not.
-    pub(crate) fn judge(&self, traits: &InstanceTraits, is_healthy: bool) -> Result<SrvRank, ExclusionReason> {
-        if !self.admits(traits, is_healthy) {
+    pub(crate) fn judge(&self, group: &InstanceGroup) -> Result<SrvRank, ExclusionReason> {
+        let traits = &group.traits;
+        if !self.admits(group) {
             return Err(ExclusionReason::Unhealthy);
+        }
+        if self.is_replaced(group) {
+            return Err(ExclusionReason::NotReady);
         }
         let rank = traits.rank(self.failing_open.is_some());
         match (self.purpose, &self.zones) {
@@ -113,7 +123,6 @@ impl SelectionRules {
             (SelectionPurpose::Listing, Some(zones)) => {
                 Ok(zones.adjust(rank, traits.locality, self.best_priority.unwrap_or(rank.priority)))
             }
-            (SelectionPurpose::Addresses(_), _) if self.is_replaced(traits) => Err(ExclusionReason::Draining),
             _ if !self.has_best_priority(traits) => Err(ExclusionReason::Priority),
             _ if self.address_kind(traits) == AddressKind::OtherFamily => Err(ExclusionReason::AddressFamily),
             (_, Some(_)) if !self.counts_for_zones(traits) => Err(ExclusionReason::AddressFamily),
@@ -132,18 +141,15 @@ impl SelectionRules {
 
     /// The groups that are meant to get new connections.
     fn in_service<'g>(&'g self, groups: &'g [InstanceGroup]) -> impl Iterator<Item = &'g InstanceGroup> + Clone {
-        groups.iter().filter(|InstanceGroup { traits, is_healthy, .. }| {
-            self.admits(traits, *is_healthy) && !self.is_replaced(traits) && self.has_best_priority(traits)
-        })
+        groups.iter().filter(|it| self.admits(it) && !self.is_replaced(it) && self.has_best_priority(&it.traits))
     }
 
-    fn admits(&self, traits: &InstanceTraits, is_healthy: bool) -> bool {
-        is_healthy || self.failing_open.is_some_and(|open| open.admits(traits.facts))
+    fn admits(&self, group: &InstanceGroup) -> bool {
+        group.is_healthy || self.failing_open.is_some_and(|open| open.admits(group.traits.facts))
     }
 
-    /// Whether it drains, and others take its connections.
-    fn is_replaced(&self, traits: &InstanceTraits) -> bool {
-        traits.is_draining && self.has_serving_instance
+    fn is_replaced(&self, group: &InstanceGroup) -> bool {
+        group.readiness.is_replaced(self.needed_readiness)
     }
 
     fn has_best_priority(&self, traits: &InstanceTraits) -> bool {
