@@ -10,7 +10,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Map, Value, json};
-use usher_catalog::{ServiceInstance, lease};
+use usher_catalog::{ServiceEntry, ServiceInstance, in_service::InstanceReadiness, lease};
 use usher_model::{Check, HealthStatus, NamedPort, Service};
 
 /// Default duration of a lease in seconds, as in Eureka.
@@ -186,8 +186,32 @@ pub(super) fn parse_changed_at(text: &str) -> Option<i64> {
     text.trim().parse().ok().filter(|time| *time > 0)
 }
 
+/// An instance of the catalog as a part of its application.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct AppInstance<'a> {
+    pub(super) instance: &'a ServiceInstance,
+    /// Whether it drains, and others take its clients.
+    is_replaced: bool,
+}
+
+impl<'a> AppInstance<'a> {
+    /// `best` is the [`best_readiness`] of its service.
+    pub(super) fn new(instance: &'a ServiceInstance, best: Option<InstanceReadiness>) -> Self {
+        Self { instance, is_replaced: InstanceReadiness::of(instance).is_replaced(best) }
+    }
+}
+
+/// The readiness of the instances in service, among those that the caller may read.
+pub(super) fn best_readiness(
+    entry: &ServiceEntry,
+    is_readable: impl Fn(&ServiceInstance) -> bool,
+) -> Option<InstanceReadiness> {
+    InstanceReadiness::best(entry.non_critical().iter().map(AsRef::as_ref).filter(|instance| is_readable(instance)))
+}
+
 /// Converts an instance of the catalog to Eureka's format.
-pub(super) fn from_catalog(instance: &ServiceInstance) -> EurekaInstance {
+pub(super) fn from_catalog(listed: AppInstance<'_>) -> EurekaInstance {
+    let instance = listed.instance;
     let service = &instance.service;
     let mut fields = default_fields(service);
     let mut metadata: Map<_, _> =
@@ -215,15 +239,16 @@ pub(super) fn from_catalog(instance: &ServiceInstance) -> EurekaInstance {
         metadata.insert("@class".to_owned(), "java.util.Collections$EmptyMap".into());
     }
     fields.insert("metadata".to_owned(), metadata.into());
-    fields.insert("status".to_owned(), shown_status(instance).into());
+    fields.insert("status".to_owned(), shown_status(listed).into());
     fields
 }
 
 /// The status that Eureka's clients see.
-pub(super) fn shown_status(instance: &ServiceInstance) -> String {
+pub(super) fn shown_status(AppInstance { instance, is_replaced }: AppInstance<'_>) -> String {
     let lease = instance.own_checks().find(|check| lease::duration(check).is_some());
     let healthy = instance.status != HealthStatus::Critical;
     match lease {
+        _ if healthy && is_replaced => OUT_OF_SERVICE.to_owned(),
         // The output of a lease is the instance's effective status.
         Some(lease) if healthy || lease.output != UP => lease.output.clone(),
         _ => if healthy { UP } else { "DOWN" }.to_owned(),
@@ -347,6 +372,10 @@ mod tests {
 
     fn read_it(fields: Value) -> Result<LeasedInstance, String> {
         parse_registration("ORDERS", fields, |_| None, UNIX_EPOCH + Duration::from_secs(7))
+    }
+
+    fn from_catalog(instance: &ServiceInstance) -> EurekaInstance {
+        super::from_catalog(AppInstance::new(instance, None))
     }
 
     fn in_catalog(registered: LeasedInstance) -> Arc<ServiceInstance> {

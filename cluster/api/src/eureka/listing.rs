@@ -1,12 +1,12 @@
 //! Lists of applications with their instances, and deltas between two versions of the catalog.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use serde_json::{Value, json};
-use usher_catalog::{CatalogState, ItemChange, ServiceInstance};
+use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance};
 
 use super::{
-    instance::{self, EurekaInstance},
+    instance::{self, AppInstance, EurekaInstance, best_readiness},
     xml,
 };
 use crate::handler::eureka_deltas::StatusCounts;
@@ -43,16 +43,31 @@ impl EurekaFormat {
 }
 
 /// An instance with its Eureka action type: `ADDED`, `MODIFIED` or `DELETED`.
-pub(super) type InstanceChange<'a> = (&'a Arc<ServiceInstance>, &'static str);
-
-/// The instances of all applications.
-pub(super) fn all_instances(state: &CatalogState) -> impl Iterator<Item = InstanceChange<'_>> {
-    let entries = state.service_entries().filter(|entry| entry.name() != SERVER_SERVICE);
-    entries.flat_map(|entry| entry.instances.iter().map(|instance| (instance, "ADDED")))
-}
+pub(super) type InstanceChange<'a> = (AppInstance<'a>, &'static str);
 
 /// Tells whether the caller may read an instance.
 pub(super) type InstanceFilter<'f> = &'f dyn Fn(&ServiceInstance) -> bool;
+
+/// The readable instances of one application.
+pub(super) fn app_instances<'a>(
+    entry: &'a ServiceEntry,
+    is_readable: InstanceFilter<'_>,
+) -> impl Iterator<Item = AppInstance<'a>> {
+    let best = best_readiness(entry, is_readable);
+    entry.instances.iter().filter(move |it| is_readable(it)).map(move |instance| AppInstance::new(instance, best))
+}
+
+/// The readable instances of all applications.
+pub(super) fn all_instances<'a>(
+    state: &'a CatalogState,
+    is_readable: InstanceFilter<'_>,
+) -> impl Iterator<Item = InstanceChange<'a>> {
+    let entries = state.service_entries().filter(|entry| entry.name() != SERVER_SERVICE);
+    entries.flat_map(move |entry| app_instances(entry, is_readable)).map(|instance| (instance, "ADDED"))
+}
+
+/// An instance before and after a change.
+type InstanceVersions<'a> = (Option<AppInstance<'a>>, Option<AppInstance<'a>>);
 
 /// The changes of readable instances between two versions of the catalog, ordered by application. Only the services that
 /// differ are read.
@@ -60,17 +75,35 @@ fn item_changes<'a>(
     before: &'a CatalogState,
     after: &'a CatalogState,
     is_readable: InstanceFilter<'_>,
-) -> Vec<ItemChange<'a, ServiceInstance>> {
+) -> Vec<InstanceVersions<'a>> {
+    let all = |entry: Option<&'a Arc<ServiceEntry>>| entry.into_iter().flat_map(|it| app_instances(it, is_readable));
     let mut changes = Vec::new();
     for name in after.diff_since(before).services.iter().filter(|name| ***name != *SERVER_SERVICE) {
         match (before.service_entry(name).found(), after.service_entry(name).found()) {
-            (Some(old), Some(new)) => changes.extend(new.instances.changes_since(&old.instances)),
-            (Some(old), None) => changes.extend(old.instances.iter().map(ItemChange::Removed)),
-            (None, new) => changes.extend(new.into_iter().flat_map(|new| &new.instances).map(ItemChange::Added)),
+            (Some(old), Some(new)) => changes.extend(app_changes(old, new, is_readable)),
+            (old, None) => changes.extend(all(old).map(|removed| (Some(removed), None))),
+            (None, new) => changes.extend(all(new).map(|added| (None, Some(added)))),
         }
     }
-    changes.retain(|change| change.after().or(change.before()).is_some_and(|instance| is_readable(instance)));
     changes
+}
+
+/// The changes of one application. The status of a draining instance also changes with the other instances.
+fn app_changes<'a>(
+    old: &'a ServiceEntry,
+    new: &'a ServiceEntry,
+    is_readable: InstanceFilter<'_>,
+) -> Vec<InstanceVersions<'a>> {
+    let [old_best, new_best] = [old, new].map(|entry| best_readiness(entry, is_readable));
+    let mut changes: Vec<_> = new.instances.changes_since(&old.instances).map(|it| (it.before(), it.after())).collect();
+    if old_best != new_best {
+        let changed: HashSet<_> = changes.iter().filter_map(|(_, after)| after.map(Arc::as_ptr)).collect();
+        let draining = new.instances.iter().filter(|it| it.service.draining && !changed.contains(&Arc::as_ptr(it)));
+        changes.extend(draining.map(|instance| (Some(instance), Some(instance))));
+    }
+    changes.retain(|(before, after)| after.or(*before).is_some_and(|instance| is_readable(instance)));
+    let listed = |instance: Option<&'a Arc<ServiceInstance>>, best| instance.map(|it| AppInstance::new(it, best));
+    changes.into_iter().map(|(before, after)| (listed(before, old_best), listed(after, new_best))).collect()
 }
 
 /// The delta between two versions of the catalog.
@@ -79,12 +112,12 @@ pub(super) fn changes_between<'a>(
     after: &'a CatalogState,
     is_readable: InstanceFilter<'_>,
 ) -> Vec<InstanceChange<'a>> {
-    let with_action = |change| match change {
-        ItemChange::Added(new) => (new, "ADDED"),
-        ItemChange::Replaced { new, .. } => (new, "MODIFIED"),
-        ItemChange::Removed(old) => (old, "DELETED"),
+    let with_action = |versions| match versions {
+        (None, Some(new)) => Some((new, "ADDED")),
+        (Some(_), Some(new)) => Some((new, "MODIFIED")),
+        (old, None) => Some((old?, "DELETED")),
     };
-    item_changes(before, after, is_readable).into_iter().map(with_action).collect()
+    item_changes(before, after, is_readable).into_iter().filter_map(with_action).collect()
 }
 
 /// Updates the counts of another version of the catalog to `state`.
@@ -94,11 +127,11 @@ pub(super) fn count_statuses(
     is_readable: InstanceFilter<'_>,
 ) -> StatusCounts {
     let mut by_status = earlier.by_status;
-    for change in item_changes(&earlier.state, state, is_readable) {
-        if let Some(count) = change.before().and_then(|old| by_status.get_mut(&instance::shown_status(old))) {
+    for (before, after) in item_changes(&earlier.state, state, is_readable) {
+        if let Some(count) = before.and_then(|old| by_status.get_mut(&instance::shown_status(old))) {
             *count = count.saturating_sub(1);
         }
-        if let Some(new) = change.after() {
+        if let Some(new) = after {
             *by_status.entry(instance::shown_status(new)).or_default() += 1;
         }
     }
@@ -184,7 +217,8 @@ mod tests {
 
     fn with(state: &CatalogState, index: u64, id: &str, port: i64) -> CatalogState {
         let mut next = state.clone();
-        let service = Service { id: id.into(), name: "Web".into(), port, ..Service::default() };
+        let service =
+            Service { id: id.into(), name: "Web".into(), port, draining: id == "draining", ..Service::default() };
         let (node, address) = ("n".to_owned(), "10.0.0.1".to_owned());
         let registration =
             Registration { node: node.into(), address, service: Some(service), ..Registration::default() };
@@ -199,7 +233,7 @@ mod tests {
         let gone = Deregistration { node: "n".into(), service_id: "a".into(), ..Deregistration::default() };
         after.apply(5, Command::Deregister(gone), &mut ChangeSet::default()).unwrap();
         let changes = changes_between(&before, &after, &|_| true);
-        let found: Vec<_> = changes.iter().map(|(instance, action)| (instance.service.id.as_str(), *action)).collect();
+        let found: Vec<_> = changes.iter().map(|(it, action)| (it.instance.service.id.as_str(), *action)).collect();
         assert_eq!(found, [("a", "DELETED"), ("b", "MODIFIED"), ("c", "ADDED")]);
         assert_eq!(changes_between(&after, &after, &|_| true), []);
         let is_readable = |instance: &ServiceInstance| instance.service.id != "c";
@@ -209,10 +243,25 @@ mod tests {
     }
 
     #[test]
+    fn a_draining_instance_changes_its_status_with_the_others() {
+        let alone = Arc::new(with(&CatalogState::default(), 1, "draining", 1));
+        let replaced = Arc::new(with(&alone, 2, "new", 2));
+        let changes = changes_between(&alone, &replaced, &|_| true);
+        let found: Vec<_> =
+            changes.iter().map(|(it, action)| format!("{action} {}", instance::shown_status(*it))).collect();
+        assert_eq!(found, ["ADDED UP", "MODIFIED OUT_OF_SERVICE"]);
+        let mut counts = StatusCounts::default();
+        for (state, hash) in [(&alone, "UP_1_"), (&replaced, "OUT_OF_SERVICE_1_UP_1_"), (&alone, "UP_1_")] {
+            counts = count_statuses(counts, state, &|_| true);
+            assert_eq!(apps_hashcode(&counts), hash);
+        }
+    }
+
+    #[test]
     fn both_forms_hold_the_same() {
         let state = with(&with(&CatalogState::default(), 1, "a", 1), 2, "b", 2);
         let written = |format, filter: fn(&EurekaInstance) -> bool| {
-            String::from_utf8(write_applications(format, all_instances(&state), filter, "UP_2_")).unwrap()
+            String::from_utf8(write_applications(format, all_instances(&state, &|_| true), filter, "UP_2_")).unwrap()
         };
         let json: Value = serde_json::from_str(&written(EurekaFormat::Json, |_| true)).unwrap();
         let apps = &json["applications"]["application"];

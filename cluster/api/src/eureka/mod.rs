@@ -37,7 +37,7 @@ use usher_model::{
 };
 
 use self::{
-    instance::{EurekaInstance, LeasedInstance},
+    instance::{AppInstance, EurekaInstance, LeasedInstance},
     listing::EurekaFormat,
 };
 use crate::handler::{
@@ -104,8 +104,9 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
         "" if cx.wants_json => EurekaFormat::Json,
         _ => EurekaFormat::Xml,
     };
-    let is_readable = |instance: &Arc<ServiceInstance>| may_read(&cx, instance);
-    let readable = || listing::all_instances(&state).filter(|(instance, _)| is_readable(instance));
+    let is_readable = |instance: &ServiceInstance| may_read(&cx, instance);
+    let of_app =
+        |app| state.service_entry(app).found().into_iter().flat_map(|it| listing::app_instances(it, &is_readable));
     let one = |name: &str, value: Value| Ok(Reply::bytes(format.content_type(), format.write_element(name, &value)));
     let missing = || Err(ApiError::not_found());
     match parse_path(&cx.path_param)? {
@@ -119,23 +120,22 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
             read_list(cx, format, before.map_or(ListKind::All, ListKind::ChangesSince)).await
         }
         EurekaPath::App(app) => {
-            let instances: Vec<Value> =
-                app_instances(&state, app).filter(|it| is_readable(it)).map(instance_json).collect();
+            let instances: Vec<Value> = of_app(app).map(instance_json).collect();
             if instances.is_empty() {
                 return missing();
             }
             one("application", serde_json::json!({"name": app.to_uppercase(), "instance": instances}))
         }
-        EurekaPath::Instance(app, id) => {
-            match app_instances(&state, app).filter(|it| is_readable(it)).find(|it| has_instance_id(it, id)) {
-                Some(found) => one("instance", instance_json(found)),
+        EurekaPath::Instance(app, id) => match of_app(app).find(|it| has_instance_id(*it, id)) {
+            Some(found) => one("instance", instance_json(found)),
+            None => missing(),
+        },
+        EurekaPath::InstanceOfAnyApp(id) => {
+            match listing::all_instances(&state, &is_readable).find(|(it, _)| has_instance_id(*it, id)) {
+                Some((found, _)) => one("instance", instance_json(found)),
                 None => missing(),
             }
         }
-        EurekaPath::InstanceOfAnyApp(id) => match readable().find(|(it, _)| has_instance_id(it, id)) {
-            Some((found, _)) => one("instance", instance_json(found)),
-            None => missing(),
-        },
         EurekaPath::Status(..) | EurekaPath::Metadata(..) => missing(),
     }
 }
@@ -166,7 +166,7 @@ async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Re
         api.eureka_deltas.keep_counts(class, counts);
         let instances = match &kind {
             ListKind::ChangesSince(before) => listing::changes_between(before, &state, &is_readable),
-            _ => listing::all_instances(&state).filter(|(instance, _)| is_readable(instance)).collect(),
+            _ => listing::all_instances(&state, &is_readable).collect(),
         };
         let is_listed = |fields: &EurekaInstance| {
             let ListKind::Vip(field, name) = &kind else { return true };
@@ -187,15 +187,11 @@ fn may_read(cx: &RequestContext, instance: &ServiceInstance) -> bool {
     cx.may_read_item(&ItemPermission::instance(&instance.node.name, &instance.service.name))
 }
 
-fn app_instances<'a>(state: &'a CatalogState, app: &str) -> impl Iterator<Item = &'a Arc<ServiceInstance>> {
-    state.service_entry(app).found().into_iter().flat_map(|entry| &entry.instances)
-}
-
-fn instance_json(instance: &Arc<ServiceInstance>) -> Value {
+fn instance_json(instance: AppInstance<'_>) -> Value {
     instance::from_catalog(instance).into()
 }
 
-fn has_instance_id(instance: &ServiceInstance, id: &str) -> bool {
+fn has_instance_id(instance: AppInstance<'_>, id: &str) -> bool {
     instance::from_catalog(instance).get("instanceId").and_then(Value::as_str) == Some(id)
 }
 

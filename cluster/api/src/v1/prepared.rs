@@ -1,7 +1,7 @@
 //! `/v1/query…`: stores and executes prepared queries.
 //!
 //! ```text
-//!   name or ID ─► query ─► matching instances ─► shuffled or sorted, then limited ─► none? other datacenters
+//!   name or ID ─► query ─► matching instances ─► shuffled or sorted, then limited ─► none ready? other datacenters
 //! ```
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -14,6 +14,7 @@ use usher_catalog::{
     acl::Secret,
     authz::Authorizer,
     command::Command,
+    in_service::{InstanceReadiness, retain_in_service},
     prepared_query::{PreparedQuery, QueryChange, QueryFailover, QueryTemplate, ServiceQuery},
 };
 use usher_model::{
@@ -201,7 +202,8 @@ async fn execute(cx: &RequestContext, name: &str) -> Result<Reply, ApiError> {
     let (query, mut instances) = found?;
     let mut datacenter = own.name().to_owned();
     let mut failovers = 0;
-    if instances.is_empty() {
+    let mut readiness = retain_in_service(&mut instances);
+    if readiness != Some(InstanceReadiness::Ready) {
         for other in query.service.failover.select_datacenters(&own.other_datacenters()) {
             failovers += 1;
             match own.remote_service(other, &query.service.name, &authorizer).await {
@@ -210,12 +212,16 @@ async fn execute(cx: &RequestContext, name: &str) -> Result<Reply, ApiError> {
                     let authorizer = authorizer
                         .in_datacenter(other, &own.catalog().state())
                         .map_err(|_| ApiError::internal("the permissions of the token there are not known here"))?;
-                    (datacenter, instances) =
-                        (other.to_owned(), self::instances(cx, &authorizer, &remote.state, &query.service));
+                    let mut there = self::instances(cx, &authorizer, &remote.state, &query.service);
+                    let found = retain_in_service(&mut there);
+                    // As in Consul, an empty result names the last datacenter that was tried.
+                    if found.map_or(readiness.is_none(), |found| found.is_better_than(readiness)) {
+                        (datacenter, instances, readiness) = (other.to_owned(), there, found);
+                    }
                 }
                 Err(error) => tracing::warn!(datacenter = other, %error, "a prepared query cannot fail over"),
             }
-            if !instances.is_empty() {
+            if readiness == Some(InstanceReadiness::Ready) {
                 break;
             }
         }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use usher_catalog::{CatalogState, Topic};
+use usher_catalog::{CatalogState, Topic, in_service::retain_in_service};
 use usher_model::{Check, FoldedName, HealthStatus};
 use usher_syntax::filter::Filter;
 
-use super::{has_meta, instances, selectors, views};
+use super::{draining_check, has_meta, instances, selectors, views};
 use crate::handler::{
     context::{ItemPermission, RequestContext},
     list_read, query,
@@ -43,7 +43,12 @@ pub(crate) async fn state(cx: RequestContext) -> Result<Reply, ApiError> {
     let watched = status.clone();
     let index_of = move |state: &CatalogState| state.checks_index(watched.as_ref());
     let reply = list_read::read(cx, "health/state", topic, index_of, move |cx, state| {
-        checks_reply(cx, retain_on_nodes(cx, state, state.checks_in_state(status.as_ref()).value), &filter)
+        let mut checks = state.checks_in_state(status.as_ref()).value;
+        // Alerts read the lists of one status, and draining is no failure.
+        if status.is_none() {
+            checks.extend(draining_check::all(state));
+        }
+        checks_reply(cx, retain_on_nodes(cx, state, checks), &filter)
     });
     Ok(reply.await?.without_cache())
 }
@@ -72,8 +77,8 @@ pub(crate) async fn empty_mesh_list(cx: RequestContext) -> Result<Reply, ApiErro
     Ok(Reply::json(&[(); 0])?.with_meta(meta))
 }
 
-/// `GET /v1/health/service/:service`: instances with their nodes and checks. `?passing` selects instances whose checks
-/// all pass.
+/// `GET /v1/health/service/:service`: instances with their nodes and checks. `?passing` selects the instances in service
+/// among those whose checks all pass.
 pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
     let name: FoldedName = cx.require_path_param("Missing service name")?.into();
     let passing = cx.params.flag("passing").ok_or_else(|| ApiError::plain_bad_request("Invalid value for ?passing"))?;
@@ -85,8 +90,10 @@ pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
         let mut instances = instances(cx, entry.as_deref(), &filter);
         if passing {
             instances.retain(|instance| instance.checks.iter().all(|check| check.status == HealthStatus::Passing));
+            retain_in_service(&mut instances);
         }
-        let views: Vec<_> = instances.iter().map(|instance| views::HealthView::from(&***instance)).collect();
+        let instances = draining_check::add_to_instances(&instances);
+        let views: Vec<_> = instances.iter().map(|instance| views::HealthView::from(&**instance)).collect();
         Reply::json(&views)
     });
     reply.await

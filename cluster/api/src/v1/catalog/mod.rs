@@ -4,6 +4,7 @@
 //! otherwise tell whether a hidden item matches.
 
 pub(crate) mod check_definition;
+mod draining_check;
 pub(crate) mod fail_open;
 pub(crate) mod health;
 pub(crate) mod history;
