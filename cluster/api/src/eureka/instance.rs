@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Map, Value, json};
 use usher_catalog::{ServiceEntry, ServiceInstance, in_service::InstanceReadiness, lease};
-use usher_model::{Check, HealthStatus, NamedPort, Service};
+use usher_model::{Check, HealthStatus, Locality, NamedPort, Service};
 
 /// Default duration of a lease in seconds, as in Eureka.
 const DEFAULT_DURATION_SECONDS: u64 = 90;
@@ -145,7 +145,7 @@ pub(super) fn build_lease(lease: Check, service: &Service, mut fields: EurekaIns
 }
 
 /// Adds metadata. Pairs that some server may refuse, such as keys with dots, are stored in the lease, for Eureka's
-/// clients alone.
+/// clients alone. The key `zone` is the availability zone, as in Spring Cloud.
 pub(super) fn put_metadata(
     service: &mut Service,
     fields: &mut EurekaInstance,
@@ -157,6 +157,9 @@ pub(super) fn put_metadata(
     };
     for (key, value) in pairs {
         if service.may_add_meta(&key, &value) {
+            if key == "zone" {
+                service.locality = Locality { zone: value.clone(), ..Locality::default() }.non_empty();
+            }
             service.meta.insert(key, value);
         } else {
             others.insert(key, value.into());
@@ -385,6 +388,13 @@ mod tests {
         let registration = Registration { node: node.into(), address, service, checks, ..Registration::default() };
         state.apply(1, Command::Register(registration), &mut ChangeSet::default()).unwrap();
         state.service_entry("orders").found().unwrap().instances.first().unwrap().clone()
+    }
+
+    #[test]
+    fn the_metadata_names_the_zone() {
+        let mut service = Service::default();
+        put_metadata(&mut service, &mut Map::new(), [("zone".to_owned(), "a".to_owned())].into_iter());
+        assert_eq!(service.locality.unwrap().zone, "a");
     }
 
     #[test]
