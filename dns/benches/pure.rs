@@ -12,8 +12,9 @@ use usher_catalog::{
     CatalogState, ChangeSet, CoordinateEntry, KnownCatalog,
     acl::Secret,
     command::{Command, Registration},
-    fail_open::{FailOpenChange, FailOpenRule},
+    fail_open::FailOpenRule,
     prepared_query::{PreparedQuery, QueryChange, ServiceQuery},
+    service_rules::RuleChange,
     signing_keys::SigningKey,
 };
 use usher_dns_core::{
@@ -294,11 +295,7 @@ fn large_catalog(selection: &str) -> (KnownCatalog, &'static str) {
     let mut service = ServiceQuery { name: "web".into(), ..ServiceQuery::default() };
     match selection {
         "fail-open" => {
-            apply(Command::FailOpen(FailOpenChange::Set(FailOpenRule {
-                pattern: "web".into(),
-                below: 50,
-                until: None,
-            })));
+            apply(Command::FailOpen(RuleChange::Set(FailOpenRule { pattern: "web".into(), below: 50, until: None })));
         }
         "prepared query with conditions" => (service.tags, service.only_passing) = (vec!["!green".into()], true),
         "prepared query, nearest first" => service.near = "host7".into(),

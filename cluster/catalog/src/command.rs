@@ -11,12 +11,13 @@ use super::{
     acl::{self, AclChange},
     apply,
     autopilot::{self, AutopilotChange},
-    fail_open::FailOpenChange,
+    fail_open::FailOpenRule,
     kv::{KvOperation, KvVerb},
     node_coordinates::CoordinateEntry,
     prepared_query::{QueryChange, QueryTemplate},
     restore::RestoreStep,
     rotation::RotationChange,
+    service_rules::{RuleChange, ServiceRule as _},
     session::{Session, SessionChange},
     signing_keys::{self, SigningChange},
     state::CatalogState,
@@ -85,7 +86,7 @@ pub enum Command {
     Access(AclChange),
     Signing(SigningChange),
     /// Changes the rules by which services fail open.
-    FailOpen(FailOpenChange),
+    FailOpen(RuleChange<FailOpenRule>),
     /// A step of replacing the secrets of the cluster.
     Rotation(RotationChange),
 }
@@ -115,7 +116,9 @@ impl CatalogState {
             }
             Command::Access(change) => acl::apply(&mut self.acl, index, change, changes),
             Command::Signing(change) => signing_keys::apply(&mut self.signing_keys, index, change, changes),
-            Command::FailOpen(change) => apply::fail_open::apply(self, change, changes),
+            Command::FailOpen(change) => {
+                apply::service_rules::apply(self, |state| &mut state.fail_open, change, changes)
+            }
             Command::Rotation(change) => apply::rotation::apply(self, index, change, changes),
         };
         applied.map(|()| Vec::new())
@@ -137,7 +140,7 @@ impl fmt::Display for Command {
             Self::UpdateCoordinates(entries) => write!(formatter, "locate {} nodes", entries.len()),
             Self::Access(_) => formatter.write_str("access control"),
             Self::Signing(_) => formatter.write_str("DNSSEC keys"),
-            Self::FailOpen(_) => formatter.write_str("fail-open rule"),
+            Self::FailOpen(_) => formatter.write_str(FailOpenRule::KIND),
             Self::Rotation(_) => formatter.write_str("rotation of secrets"),
         }
     }

@@ -3,7 +3,6 @@
 use crate::{
     acl::AclChange,
     command::{Command, Deregistration, Registration},
-    fail_open::FailOpenChange,
     kv::{KvOperation, KvVerb},
     prepared_query::QueryChange,
     session::SessionChange,
@@ -22,13 +21,11 @@ impl Command {
             Self::Query(QueryChange::Create(query) | QueryChange::Update(query)) => {
                 vec![format!("prepared query {:?}", query.name)]
             }
-            Self::FailOpen(FailOpenChange::Set(rule)) => vec![format!("fail-open rule {:?}", rule.pattern)],
-            Self::FailOpen(FailOpenChange::Delete(pattern)) => vec![format!("fail-open rule {pattern:?}")],
+            Self::FailOpen(change) => change.object().into_iter().collect(),
             Self::Access(change) => of_acl(change),
             Self::UpdateCoordinates(entries) => entries.iter().map(|entry| format!("node {:?}", entry.node)).collect(),
             Self::Session(SessionChange::Destroy(_) | SessionChange::EndDelays(_))
             | Self::Query(QueryChange::Delete(_))
-            | Self::FailOpen(FailOpenChange::Expire(_))
             | Self::Autopilot(_)
             | Self::Restore(_)
             | Self::Signing(_)

@@ -14,7 +14,7 @@
 //! Modules depend downwards, in this order:
 //!
 //! - Tables. `entry`: nodes, instances and checks prepared for readers, with aggregated health. [`kv`], [`session`],
-//!   [`prepared_query`], [`acl`], `rules`, [`autopilot`], [`signing_keys`], `node_coordinates`, [`fail_open`],
+//!   [`prepared_query`], [`acl`], `rules`, [`autopilot`], [`signing_keys`], `node_coordinates`, [`service_rules`],
 //!   `subscription`: the others. [`in_service`]: the instances that get new clients.
 //! - `state`: all tables. `table_indexes`, `index_offset`, `tombstones`: the indexes that clients see. `watch`: blocking
 //!   queries.
@@ -72,6 +72,7 @@ mod rule_set;
 mod rules;
 mod secret;
 mod service_names;
+pub mod service_rules;
 pub mod session;
 pub mod signing_keys;
 mod snapshot;

@@ -12,7 +12,7 @@ use super::{
     acl::AclTables,
     autopilot::StoredAutopilotConfig,
     entry::{NodeEntry, ServiceEntry},
-    fail_open::FailOpenTable,
+    fail_open::FailOpenRule,
     index_offset::IndexOffset,
     kv::KvTable,
     name_ancestors::NameAncestors,
@@ -20,6 +20,7 @@ use super::{
     prepared_query::PreparedQueryTable,
     rotation::RotationTable,
     service_names::ServiceNames,
+    service_rules::RuleTable,
     session::SessionTable,
     signing_keys::SigningKeys,
     staged_restore::{RestoreProgress, StagedRestore},
@@ -63,7 +64,7 @@ pub struct CatalogState {
     pub(super) prepared_queries: PreparedQueryTable,
     pub(super) acl: Arc<AclTables>,
     pub(super) signing_keys: Arc<SigningKeys>,
-    pub(super) fail_open: FailOpenTable,
+    pub(super) fail_open: RuleTable<FailOpenRule>,
     pub(super) rotations: Arc<RotationTable>,
     /// Data of a partial state; `None` for a complete one. A server's state is partial, and empty, until it knows the
     /// catalog.

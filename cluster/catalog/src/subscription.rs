@@ -279,8 +279,6 @@ pub(crate) struct SubscribedTables {
     pub(crate) tokens: SubscribedTokens,
     pub(crate) acl: Option<(SubscriptionMeta, SubscribedAcl)>,
     pub(crate) service_names: Option<(SubscriptionMeta, ServiceNames)>,
-    /// The rules of the services that have any.
-    pub(crate) fail_open: HashMap<FoldedName, Arc<[FailOpenRule]>>,
     pub(crate) signing_keys: Option<(SubscriptionMeta, Option<Arc<SigningKeys>>)>,
 }
 

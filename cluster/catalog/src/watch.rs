@@ -86,7 +86,8 @@ pub enum Topic {
     /// Permissions of the token with this secret, whether it exists or not.
     AclToken(SecretDigest),
     Signing,
-    FailOpen,
+    /// Any rule for services.
+    ServiceRules,
     Rotation,
     /// The corrections of an old copy (see [`super::knowledge`]).
     Knowledge,

@@ -7,7 +7,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{Topic, command::Command, fail_open::FailOpenChange, restore::RestoreStep};
+use usher_catalog::{Topic, command::Command, restore::RestoreStep, service_rules::RuleChange};
 use usher_platform::clock;
 use usher_raft::RaftPeer;
 
@@ -100,7 +100,7 @@ const MAX_SLEEP: Duration = Duration::from_secs(10);
 
 /// Runs until it is dropped.
 async fn remove_ended_rules(context: &LeaderContext) {
-    let mut rules = context.node.catalog.watch(Topic::FailOpen);
+    let mut rules = context.node.catalog.watch(Topic::ServiceRules);
     loop {
         let Some(end) = context.node.catalog.state().fail_open_rules().filter_map(|rule| rule.until).min() else {
             rules.changed().await;
@@ -109,7 +109,7 @@ async fn remove_ended_rules(context: &LeaderContext) {
         let now = clock::unix_time();
         let left = Duration::from_secs(end).saturating_sub(now);
         if left.is_zero()
-            && let Err(error) = context.proposer.propose(Command::FailOpen(FailOpenChange::Expire(now.as_secs()))).await
+            && let Err(error) = context.proposer.propose(Command::FailOpen(RuleChange::Expire(now.as_secs()))).await
         {
             tracing::warn!(target: "agent.server", %error, "cannot remove expired fail-open rules yet, retrying");
         }

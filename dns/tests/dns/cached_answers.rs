@@ -6,7 +6,8 @@ use hickory_proto::op::Message;
 use usher_catalog::{
     KnownCatalog,
     command::{Command, Registration},
-    fail_open::{FailOpenChange, FailOpenRule},
+    fail_open::FailOpenRule,
+    service_rules::RuleChange,
 };
 use usher_dns_core::{
     answer::AnswerContext,
@@ -103,7 +104,7 @@ fn repeated_queries_follow_every_change_at_once() {
     }
     fn fail_open(fixture: &mut DnsFixture) {
         let rule = FailOpenRule { pattern: "w*".into(), below: 100, until: None };
-        fixture.apply(Command::FailOpen(FailOpenChange::Set(rule)));
+        fixture.apply(Command::FailOpen(RuleChange::Set(rule)));
     }
     type FixtureChange = fn(&mut DnsFixture);
     let steps: [(&str, FixtureChange); 11] = [

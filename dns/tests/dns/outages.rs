@@ -5,8 +5,9 @@ use std::sync::Arc;
 use usher_catalog::{
     CatalogState, ChangeSet, NodeEntry, SubscriptionKey,
     command::{Command, Registration},
-    fail_open::{FailOpenChange, FailOpenRule},
+    fail_open::FailOpenRule,
     knowledge::HostKnowledge,
+    service_rules::RuleChange,
 };
 use usher_dns_core::policy::DnsPolicy;
 use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, Node, SERF_HEALTH, Service};
@@ -38,7 +39,7 @@ fn fail(fixture: &mut DnsFixture, number: u8) {
 
 fn set_rule(fixture: &mut DnsFixture, pattern: &str, below: u8, until: Option<u32>) {
     let rule = FailOpenRule { pattern: pattern.into(), below, until: until.map(u64::from) };
-    fixture.apply(Command::FailOpen(FailOpenChange::Set(rule)));
+    fixture.apply(Command::FailOpen(RuleChange::Set(rule)));
 }
 
 /// The numbers of the nodes whose addresses answer a name.

@@ -4,10 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hickory_proto::{op::Message, rr::RData};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
-use usher_catalog::{
-    command::Command,
-    fail_open::{FailOpenChange, FailOpenRule},
-};
+use usher_catalog::{command::Command, fail_open::FailOpenRule, service_rules::RuleChange};
 use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     explain::ExplainQuery,
@@ -209,11 +206,7 @@ fn no_zone_is_preferred_while_a_name_fails_open() {
     add_zone(&mut fixture, 1, ("eu", "a"), 1);
     add_zone(&mut fixture, 2, ("eu", "b"), 1);
     assert_eq!(values(&fixture, "web.service.consul A tcp"), ["10.1.0.0"]);
-    fixture.apply(Command::FailOpen(FailOpenChange::Set(FailOpenRule {
-        pattern: "web".into(),
-        below: 50,
-        until: None,
-    })));
+    fixture.apply(Command::FailOpen(RuleChange::Set(FailOpenRule { pattern: "web".into(), below: 50, until: None })));
     assert_eq!(values(&fixture, "web.service.consul A tcp").len(), 20);
 }
 
@@ -253,7 +246,7 @@ fn cached_selections_follow_every_change() {
             6 => fixture.set_distances(&[("close", random.random_range(0.0..4.0))]),
             _ => {
                 let rule = FailOpenRule { pattern: "web".into(), below: random.random_range(90..=100), until: None };
-                fixture.apply(Command::FailOpen(FailOpenChange::Set(rule)));
+                fixture.apply(Command::FailOpen(RuleChange::Set(rule)));
             }
         }
         for query_text in QUERIES.iter().filter(|_| step >= 250) {

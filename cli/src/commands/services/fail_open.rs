@@ -3,17 +3,15 @@
 use std::{process::ExitCode, time::Duration};
 
 use serde_json::json;
-use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
+use usher_client::{ApiClient, flags::ClusterFlags};
 use usher_model::api::FailOpenView;
 use usher_syntax::{duration, one_line, values::go_duration};
 
+use super::rule_endpoint::RuleEndpoint;
 use crate::{
     commands::{error::CommandError, format::FormatFlags},
     output::{Output, columns::columns},
 };
-
-/// Path of the rules in the API.
-const PATH: &str = "/v1/catalog/fail-open";
 
 /// Let DNS return unhealthy instances of a service
 ///
@@ -52,40 +50,21 @@ pub struct Args {
 
 /// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
+    let endpoint = RuleEndpoint { kind: "fail-open", client };
     match (&args.service, args.below, args.time, args.off) {
-        (None, None, None, false) => list(args.format, client, out).await?,
-        (Some(service), Some(below), time, false) => set(service, below, time, client, out).await?,
-        (Some(service), None, None, true) => {
-            let _done: bool = client
-                .delete(client.cluster_request(PATH).segment(service))
-                .await
-                .map_err(|error| failure("Error removing the rule", error))?;
-            out.step(format!("There is no fail-open rule for {service:?} any more"))?;
+        (None, None, None, false) => print_rules(endpoint.list().await?, args.format, out)?,
+        (Some(service), Some(below), time, false) => {
+            let rule = json!({ "Below": below, "For": time.map(duration::format) });
+            let summary = format!("{service:?} fails open while fewer than {below} % of its instances are healthy");
+            endpoint.set(service, &rule, &summary, out).await?;
         }
+        (Some(service), None, None, true) => endpoint.remove(service, out).await?,
         _ => return Err(CommandError::Usage("Give a service with -below or with -off, or nothing for a list.".into())),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn set(
-    service: &str,
-    below: u8,
-    time: Option<Duration>,
-    client: &ApiClient,
-    out: &mut Output,
-) -> Result<(), CommandError> {
-    let body = json!({ "Below": below, "For": time.map(duration::format) });
-    let warnings = client.put_for_warnings(client.cluster_request(PATH).segment(service), Some(&body)).await;
-    let warnings = warnings.map_err(|error| failure("Error storing the rule", error))?;
-    let end = time.map(|time| format!(", for {}", duration::format(time))).unwrap_or_default();
-    out.step(format!("{service:?} fails open while fewer than {below} % of its instances are healthy{end}"))?;
-    warnings.into_iter().for_each(|warning| out.problem(warning));
-    Ok(())
-}
-
-async fn list(format: FormatFlags, client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
-    let rules: Vec<FailOpenView> =
-        client.get(client.cluster_request(PATH)).await.map_err(|error| failure("Error listing the rules", error))?;
+fn print_rules(rules: Vec<FailOpenView>, format: FormatFlags, out: &mut Output) -> Result<(), CommandError> {
     if format.print_if_json(out, &rules)? {
         return Ok(());
     }
@@ -98,16 +77,6 @@ async fn list(format: FormatFlags, client: &ApiClient, out: &mut Output) -> Resu
     };
     let head = ["Service", "Below", "Until", "Open now"].map(str::to_owned).to_vec();
     Ok(out.line(columns(std::iter::once(head).chain(rules.into_iter().map(row))))?)
-}
-
-/// The error of a request. Agents that do not have the path respond with 404.
-fn failure(context: &str, source: ClientError) -> CommandError {
-    match source {
-        ClientError::Status { code: 404, .. } => CommandError::Other(format!(
-            "{context}: this agent or a server does not support fail-open rules. Upgrade all servers and this agent first."
-        )),
-        source => CommandError::Request { context: context.to_owned(), source },
-    }
 }
 
 fn percentage(text: &str) -> Result<u8, String> {

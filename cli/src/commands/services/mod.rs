@@ -13,6 +13,7 @@ pub mod field_flags;
 pub mod lease;
 pub mod list;
 pub mod register;
+mod rule_endpoint;
 
 use std::process::ExitCode;
 

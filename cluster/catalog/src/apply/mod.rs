@@ -12,7 +12,6 @@
 //!
 //! Data that a command leaves unchanged keeps its indexes and wakes no watchers: agents repeat their registrations forever.
 
-pub(super) mod fail_open;
 mod instance_writer;
 pub(super) mod kv;
 pub(super) mod node_coordinates;
@@ -21,6 +20,7 @@ pub(super) mod prepared_query;
 pub(super) mod registration;
 pub(super) mod restore;
 pub(super) mod rotation;
+pub(super) mod service_rules;
 pub(super) mod session;
 mod subscription;
 pub(super) mod transaction;

@@ -11,7 +11,6 @@ use usher_model::FoldedName;
 use crate::{
     acl::Secret,
     entry::{NodeEntry, ServiceEntry},
-    fail_open::FailOpenRule,
     node_coordinates::DistanceRanks,
     rules::TokenRules,
     state::CatalogState,
@@ -53,7 +52,9 @@ impl CatalogState {
                 SubscriptionSnapshot::Service { instances, index, checks_index, below, fail_open },
             ) => {
                 let name = FoldedName::new(name);
-                self.replace_fail_open_rules(&name, fail_open, changes);
+                if self.fail_open.replace_subscribed(&name, fail_open) {
+                    changes.add(Topic::Service(name.clone()));
+                }
                 self.replace_services_below(&name, below, changes);
                 self.subscribed_mut().services.insert(name.clone(), meta);
                 let entry = (!instances.is_empty()).then(|| ServiceEntry::new(instances, index, checks_index));
@@ -123,7 +124,7 @@ impl CatalogState {
             SubscriptionKey::Service(name) => {
                 let name = FoldedName::new(name);
                 self.subscribed_mut().services.remove(&name);
-                self.subscribed_mut().fail_open.remove(&name);
+                self.fail_open.replace_subscribed(&name, Vec::new());
                 self.services.remove(&name);
                 self.service_tombstones.remove(&name);
                 self.service_ancestors.set_has_below(&name, false);
@@ -173,17 +174,6 @@ impl CatalogState {
         if self.service_ancestors.set_has_below(name, below) {
             changes.add(Topic::ServicesBelow(name.clone()));
         }
-    }
-
-    fn replace_fail_open_rules(&mut self, name: &FoldedName, rules: Vec<FailOpenRule>, changes: &mut ChangeSet) {
-        if self.fail_open_rules_of(name).eq(&rules) {
-            return;
-        }
-        match rules.is_empty() {
-            true => self.subscribed_mut().fail_open.remove(name),
-            false => self.subscribed_mut().fail_open.insert(name.clone(), rules.into()),
-        };
-        changes.add(Topic::Service(name.clone()));
     }
 
     fn replace_token_rules(

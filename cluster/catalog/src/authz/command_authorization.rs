@@ -14,11 +14,11 @@ use super::acl_resolver::Authorizer;
 use crate::{
     command::Command,
     entry::NodeEntry,
-    fail_open::{FailOpenChange, FailOpenRule},
     kv::{KvOperation, KvVerb},
     outcome::{CommandRefusal, FailedOperation, OperationResult},
     prepared_query::{PreparedQuery, QueryChange},
     registration::{Deregistration, Registration},
+    service_rules::prefix_of,
     session::SessionChange,
     state::CatalogState,
     transaction::{CatalogVerb, TxnOp},
@@ -49,6 +49,13 @@ impl Authorizer {
     /// Passes if the token may apply the command to a catalog in this state.
     pub fn authorize_command(&self, command: &Command, state: &CatalogState) -> Result<(), CommandRejection> {
         let require = |permission: Permission<'_>| Ok(self.require(&permission)?);
+        let require_pattern_write = |pattern: Option<&str>| {
+            let pattern = fold_case(pattern.unwrap_or("*"));
+            match prefix_of(&pattern) {
+                Some(prefix) => require(Permission::write_service_prefix(prefix)),
+                None => self.require_service_write(&pattern),
+            }
+        };
         match command {
             Command::Register(registration) => self.authorize_registration(registration, state),
             Command::Deregister(deregistration) => self.authorize_deregistration(deregistration, state),
@@ -56,14 +63,7 @@ impl Authorizer {
             Command::Key(operation) => require(kv_permission(operation)),
             Command::Session(change) => self.authorize_session_change(change, state),
             Command::Transaction(operations) => self.authorize_transaction(operations, state),
-            Command::FailOpen(FailOpenChange::Set(FailOpenRule { pattern, .. }) | FailOpenChange::Delete(pattern)) => {
-                let pattern = fold_case(pattern);
-                match FailOpenRule::prefix_of(&pattern) {
-                    Some(prefix) => require(Permission::write_service_prefix(prefix)),
-                    None => self.require_service_write(&pattern),
-                }
-            }
-            Command::FailOpen(FailOpenChange::Expire(_)) => require(Permission::write_service_prefix("")),
+            Command::FailOpen(change) => require_pattern_write(change.pattern()),
             Command::Signing(_) => require(Permission::write(Resource::Keyring, "")),
             Command::Restore(_) | Command::Access(_) | Command::Rotation(_) => {
                 require(Permission::write(Resource::Acl, ""))

@@ -46,10 +46,10 @@
 
 mod acl;
 mod distances;
-mod fail_open;
 mod kv;
 mod lookup;
 mod prepared_query;
+mod service_rules;
 mod session;
 mod subscribed;
 

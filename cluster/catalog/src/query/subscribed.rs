@@ -36,7 +36,7 @@ impl CatalogState {
                     index: found.index,
                     checks_index: entry.map_or(found.index, |entry| entry.checks_index),
                     below: self.has_services_below(name),
-                    fail_open: self.fail_open_rules_of(name).cloned().collect(),
+                    fail_open: self.fail_open.matching(name).cloned().collect(),
                 }
             }
             SubscriptionKey::Node(name) => {

@@ -1,42 +1,34 @@
 //! `/v1/catalog/fail-open`: the rules by which DNS returns failing instances. Consul has no such endpoint.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use usher_catalog::{
     CatalogState, ServiceEntry,
     command::Command,
-    fail_open::{FailOpenChange, FailOpenRule, FailingOpen},
+    fail_open::{FailOpenRule, FailingOpen},
+    service_rules::ServiceRule as _,
 };
-use usher_model::api::{FailOpenView, format_time};
-use usher_platform::clock;
-use usher_syntax::duration;
+use usher_model::api::FailOpenView;
 
+use super::service_rules::{self, unix_seconds};
 use crate::handler::{
     body::{self, BodyError, BodyFields},
     context::{ItemPermission, RequestContext},
-    query,
-    reply::{ApiError, Consistency, Reply},
+    reply::{ApiError, Reply},
     warnings,
 };
 
 /// `GET /v1/catalog/fail-open`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
-    let datacenter = cx.datacenter()?;
-    let consistency = if cx.params.has("stale") { Consistency::Stale } else { Consistency::Consistent };
-    query::ensure_consistency(datacenter, consistency).await?;
-    let state = datacenter.catalog().state();
+    service_rules::ensure_consistency(&cx).await?;
+    let state = cx.datacenter()?.catalog().state();
     let now = unix_seconds();
-    let is_readable =
-        |name: &str| cx.may_read_item(&ItemPermission::service(FailOpenRule::prefix_of(name).unwrap_or(name)));
+    let is_readable = |name: &str| cx.may_read_item(&ItemPermission::service(name));
     let view = |rule: &FailOpenRule| FailOpenView {
         service: rule.pattern.clone(),
         below: rule.below,
-        until: rule.until.and_then(|until| UNIX_EPOCH.checked_add(Duration::from_secs(until))).map(format_time),
+        until: rule.formatted_end(),
         open: Vec::new(),
     };
-    let rules = state.fail_open_rules().filter(|rule| rule.is_in_force(now) && is_readable(&rule.pattern));
-    let mut views: Vec<FailOpenView> = rules.map(view).collect();
-    views.sort_by(|one, other| one.service.cmp(&other.service));
+    let mut views: Vec<_> = service_rules::readable(&cx, state.fail_open_rules()).into_iter().map(view).collect();
     for entry in
         state.service_entries().filter(|entry| failing_open(&state, entry).is_some() && is_readable(entry.name()))
     {
@@ -51,33 +43,19 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
 
 /// `PUT /v1/catalog/fail-open/:service`, with `Below` and perhaps `For`.
 pub(crate) async fn set(cx: RequestContext) -> Result<Reply, ApiError> {
-    let pattern = cx.require_path_param("Missing service name")?.to_owned();
+    let pattern = service_rules::pattern(&cx)?;
     let (below, time) = decode_rule(&cx.body).map_err(ApiError::decode_failed)?;
-    let invalid = |reason: String| ApiError::plain_bad_request(format!("Invalid fail-open rule: {reason}"));
-    let below = u8::try_from(below).map_err(|_| invalid(format!("the percentage must be 1 to 100, not {below}")))?;
-    if time < 0 {
-        return Err(invalid("For must not be negative".to_owned()));
-    }
-    let seconds = duration::from_nanos(time).as_millis().div_ceil(1000);
-    let until = u64::try_from(seconds).ok().filter(|seconds| *seconds > 0).map(|seconds| unix_seconds() + seconds);
-    let rule = FailOpenRule { pattern, below, until };
-    if let Some(reason) = rule.validation_error() {
-        return Err(invalid(reason));
-    }
-    let datacenter = cx.datacenter()?;
-    let name = rule.pattern.to_ascii_lowercase();
-    datacenter.write(Command::FailOpen(FailOpenChange::Set(rule))).await?.outcome?;
-    let is_unknown =
-        FailOpenRule::prefix_of(&name).is_none() && datacenter.catalog().load().service_entry(&name).is_absent();
-    let warning = is_unknown.then(|| format!("The catalog has no service {name:?}. The rule applies once it has one."));
+    let out_of_range =
+        |_| service_rules::invalid::<FailOpenRule>(&format!("the percentage must be 1 to 100, not {below}"));
+    let below = u8::try_from(below).map_err(out_of_range)?;
+    let until = service_rules::end_after::<FailOpenRule>(time)?;
+    let warning = service_rules::set(&cx, FailOpenRule { pattern, below, until }, Command::FailOpen).await?;
     Ok(warnings::report(Reply::json(&true)?, warning.as_slice()))
 }
 
 /// `DELETE /v1/catalog/fail-open/:service`.
 pub(crate) async fn remove(cx: RequestContext) -> Result<Reply, ApiError> {
-    let pattern = cx.require_path_param("Missing service name")?.to_owned();
-    cx.datacenter()?.write(Command::FailOpen(FailOpenChange::Delete(pattern))).await?.outcome?;
-    Reply::json(&true)
+    service_rules::remove(&cx, Command::FailOpen).await
 }
 
 /// Whether the plain name of a service fails open at this moment.
@@ -90,8 +68,4 @@ fn decode_rule(bytes: &[u8]) -> Result<(i64, i64), BodyError> {
     let mut fields = BodyFields::of(body::parse(bytes)?, "")?;
     let rule = (fields.integer("Below")?, fields.duration("For")?);
     fields.finish().map(|()| rule)
-}
-
-fn unix_seconds() -> u64 {
-    clock::unix_time().as_secs()
 }

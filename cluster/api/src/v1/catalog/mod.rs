@@ -12,6 +12,7 @@ pub(crate) mod internal;
 pub(crate) mod maintenance;
 pub(crate) mod query_reports;
 pub(crate) mod selectors;
+mod service_rules;
 pub(crate) mod views;
 pub(crate) mod write;
 

@@ -1,6 +1,6 @@
-//! Reads the rules by which services fail open.
+//! Reads the rules for services.
 
-use usher_model::{AnyCase, HealthStatus, Service};
+use usher_model::{HealthStatus, Service};
 
 use crate::{
     entry::ServiceEntry,
@@ -9,14 +9,14 @@ use crate::{
 };
 
 impl CatalogState {
-    /// All rules of a complete state (`Topic::FailOpen`), also those that have just ended.
+    /// All fail-open rules of a complete state (`Topic::ServiceRules`), also those that have just ended.
     pub fn fail_open_rules(&self) -> impl Iterator<Item = &FailOpenRule> {
         self.fail_open.rules()
     }
 
     /// The rule that applies to the service with that name at `now`, in seconds since 1970.
-    pub fn fail_open_rule<'s>(&'s self, name: &'s str, now: u64) -> Option<&'s FailOpenRule> {
-        self.fail_open_rules_of(name).find(|rule| rule.is_in_force(now))
+    pub fn fail_open_rule(&self, name: &str, now: u64) -> Option<&FailOpenRule> {
+        self.fail_open.in_force(name, now)
     }
 
     /// Whether the plain name of a service fails open at `now`, in seconds since 1970.
@@ -42,11 +42,5 @@ impl CatalogState {
             let judged = rule.judge(selected.map(|other| (&**other, other.status != HealthStatus::Critical)));
             judged.is_some_and(|open| open.admits(failing.as_ref().into()))
         })
-    }
-
-    /// The rules for a service, the most specific first.
-    pub(crate) fn fail_open_rules_of<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s FailOpenRule> {
-        let subscribed = self.subscribed.as_ref().and_then(|subscribed| subscribed.fail_open.get(&AnyCase(name)));
-        subscribed.into_iter().flat_map(|rules| rules.iter()).chain(self.fail_open.matching(name))
     }
 }
