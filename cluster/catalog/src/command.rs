@@ -21,6 +21,7 @@ use super::{
     session::{Session, SessionChange},
     signing_keys::{self, SigningChange},
     state::CatalogState,
+    traffic::TrafficRule,
     transaction::TxnOp,
     watch::ChangeSet,
 };
@@ -89,6 +90,8 @@ pub enum Command {
     FailOpen(RuleChange<FailOpenRule>),
     /// A step of replacing the secrets of the cluster.
     Rotation(RotationChange),
+    /// Changes the rules that divide the traffic of services.
+    Traffic(RuleChange<TrafficRule>),
 }
 
 impl CatalogState {
@@ -119,6 +122,7 @@ impl CatalogState {
             Command::FailOpen(change) => {
                 apply::service_rules::apply(self, |state| &mut state.fail_open, change, changes)
             }
+            Command::Traffic(change) => apply::service_rules::apply(self, |state| &mut state.traffic, change, changes),
             Command::Rotation(change) => apply::rotation::apply(self, index, change, changes),
         };
         applied.map(|()| Vec::new())
@@ -141,6 +145,7 @@ impl fmt::Display for Command {
             Self::Access(_) => formatter.write_str("access control"),
             Self::Signing(_) => formatter.write_str("DNSSEC keys"),
             Self::FailOpen(_) => formatter.write_str(FailOpenRule::KIND),
+            Self::Traffic(_) => formatter.write_str(TrafficRule::KIND),
             Self::Rotation(_) => formatter.write_str("rotation of secrets"),
         }
     }
@@ -161,8 +166,8 @@ impl Registration {
 }
 
 impl Command {
-    /// Version of the command set that this build reads. Servers announce it to each other; it grows with every new kind.
-    pub const GENERATION: u32 = 7;
+    /// Version of the command set that this build reads. Agents announce it to each other; it grows with every new kind.
+    pub const GENERATION: u32 = 8;
 
     /// The lowest [`Command::GENERATION`] of a server that can have this command in its log.
     pub fn generation(&self) -> u32 {
@@ -170,6 +175,7 @@ impl Command {
             Self::Transaction(operations) => operations,
             Self::Access(AclChange::ReplaceServerSecret(_)) => return 3,
             Self::FailOpen(_) => return 4,
+            Self::Traffic(_) => return TrafficRule::SINCE,
             Self::Rotation(_) | Self::Access(AclChange::ExchangeTokens { .. } | AclChange::RevokeHost(_)) => return 5,
             Self::Register(registration) => return registration.generation(),
             Self::Session(SessionChange::Create(session)) if !session.boot.is_empty() => return Session::BOOTS_SINCE,

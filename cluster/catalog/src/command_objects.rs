@@ -22,6 +22,7 @@ impl Command {
                 vec![format!("prepared query {:?}", query.name)]
             }
             Self::FailOpen(change) => change.object().into_iter().collect(),
+            Self::Traffic(change) => change.object().into_iter().collect(),
             Self::Access(change) => of_acl(change),
             Self::UpdateCoordinates(entries) => entries.iter().map(|entry| format!("node {:?}", entry.node)).collect(),
             Self::Session(SessionChange::Destroy(_) | SessionChange::EndDelays(_))

@@ -21,9 +21,11 @@ impl Command {
             Self::Query(change) => !matches!(change, QueryChange::Delete(_)),
             Self::Transaction(operations) => operations.iter().any(TxnOp::adds_data),
             // An operator needs them in an incident, and they are small.
-            Self::Deregister(_) | Self::FailOpen(_) | Self::Rotation(_) | Self::Access(AclChange::RevokeHost(_)) => {
-                false
-            }
+            Self::Deregister(_)
+            | Self::FailOpen(_)
+            | Self::Traffic(_)
+            | Self::Rotation(_)
+            | Self::Access(AclChange::RevokeHost(_)) => false,
             Self::Access(change) => change.adds_data(),
             _ => true,
         }

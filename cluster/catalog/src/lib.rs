@@ -86,6 +86,7 @@ mod table_indexes;
 #[cfg(test)]
 mod tests;
 mod tombstones;
+pub mod traffic;
 pub mod transaction;
 pub mod unreported;
 pub mod virtual_node;

@@ -44,7 +44,7 @@ impl SubscriptionSnapshot {
         let mut removed = RemovedItems::default();
         let changed = match (self, earlier) {
             (
-                Self::Service { instances, index, checks_index, below, fail_open },
+                Self::Service { instances, index, checks_index, below, fail_open, traffic },
                 Self::Service { instances: old, .. },
             ) => {
                 let changes = instances.changes_since(old);
@@ -54,7 +54,15 @@ impl SubscriptionSnapshot {
                 let checks_index = *checks_index;
                 let below = *below;
                 let fail_open = fail_open.clone();
-                Self::Service { instances: InstanceList::from_iter(changed), index, checks_index, below, fail_open }
+                let traffic = traffic.clone();
+                Self::Service {
+                    instances: InstanceList::from_iter(changed),
+                    index,
+                    checks_index,
+                    below,
+                    fail_open,
+                    traffic,
+                }
             }
             (&Self::Node { node: Some(ref new), index, checks_index, below }, Self::Node { node: Some(old), .. }) => {
                 let services =

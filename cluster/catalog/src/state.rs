@@ -27,6 +27,7 @@ use super::{
     subscription::SubscribedTables,
     table_indexes::TableIndexes,
     tombstones::Tombstones,
+    traffic::TrafficRule,
 };
 
 /// One version of the catalog. A clone shares all tables.
@@ -65,6 +66,7 @@ pub struct CatalogState {
     pub(super) acl: Arc<AclTables>,
     pub(super) signing_keys: Arc<SigningKeys>,
     pub(super) fail_open: RuleTable<FailOpenRule>,
+    pub(super) traffic: RuleTable<TrafficRule>,
     pub(super) rotations: Arc<RotationTable>,
     /// Data of a partial state; `None` for a complete one. A server's state is partial, and empty, until it knows the
     /// catalog.

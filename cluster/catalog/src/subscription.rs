@@ -23,6 +23,7 @@ use super::{
     service_names::{NameChange, ServiceNames},
     signing_keys::SigningKeys,
     subscription_usage::SubscriptionUsage,
+    traffic::TrafficRule,
     watch::Topic,
 };
 
@@ -121,6 +122,9 @@ pub enum SubscriptionSnapshot {
         /// The rules by which it fails open, the most specific first.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         fail_open: Vec<FailOpenRule>,
+        /// The same for its traffic rules.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        traffic: Vec<TrafficRule>,
     },
     /// A node; `None` if it does not exist.
     Node {
@@ -192,9 +196,10 @@ impl SubscriptionSnapshot {
         let node = |name: &str| may(&Permission::read(Resource::Node, name));
         let service = |name: &str| may(&Permission::read(Resource::Service, name));
         match &mut self {
-            Self::Service { instances, fail_open, .. } => {
+            Self::Service { instances, fail_open, traffic, .. } => {
                 *instances = last.update_instances(instances, |it| service(&it.service.name) && node(&it.node.name));
                 fail_open.retain(|_| !instances.is_empty());
+                traffic.retain(|_| !instances.is_empty());
             }
             Self::Node { node: found, .. } => {
                 found.take_if(|found| !node(&found.node.name));

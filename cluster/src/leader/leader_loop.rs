@@ -7,7 +7,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{Topic, command::Command, restore::RestoreStep, service_rules::RuleChange};
+use usher_catalog::{CatalogState, Topic, command::Command, restore::RestoreStep, service_rules::RuleChange};
 use usher_platform::clock;
 use usher_raft::RaftPeer;
 
@@ -92,7 +92,7 @@ async fn has_disk_space(context: &LeaderContext, peer: &RaftPeer) -> bool {
     matches!(answer, Ok(RpcResponse::Identity(identity)) if !identity.is_disk_full)
 }
 
-// Removes fail-open rules whose time is over. Agents ignore them by their own clocks; the removal changes the zones of
+// Removes the rules whose time is over. Agents ignore them by their own clocks; the removal changes the zones of
 // secondaries, too.
 
 /// Longest sleep while a rule has an end, since the clock may jump. Also the pause after a failed removal.
@@ -102,20 +102,29 @@ const MAX_SLEEP: Duration = Duration::from_secs(10);
 async fn remove_ended_rules(context: &LeaderContext) {
     let mut rules = context.node.catalog.watch(Topic::ServiceRules);
     loop {
-        let Some(end) = context.node.catalog.state().fail_open_rules().filter_map(|rule| rule.until).min() else {
+        let now = clock::unix_time();
+        let Some((end, removal)) = first_rule_end(&context.node.catalog.state(), now.as_secs()) else {
             rules.changed().await;
             continue;
         };
-        let now = clock::unix_time();
         let left = Duration::from_secs(end).saturating_sub(now);
         if left.is_zero()
-            && let Err(error) = context.proposer.propose(Command::FailOpen(RuleChange::Expire(now.as_secs()))).await
+            && let Err(error) = context.proposer.propose(removal).await
         {
-            tracing::warn!(target: "agent.server", %error, "cannot remove expired fail-open rules yet, retrying");
+            tracing::warn!(target: "agent.server", %error, "cannot remove expired rules yet, retrying");
         }
         let pause = if left.is_zero() { MAX_SLEEP } else { left.min(MAX_SLEEP) };
         let _unchanged = tokio::time::timeout(pause, rules.changed()).await;
     }
+}
+
+/// The earliest end of a rule, and the command that removes the rules of its kind that have ended at `now`.
+fn first_rule_end(state: &CatalogState, now: u64) -> Option<(u64, Command)> {
+    let kinds = [
+        (state.fail_open_rules().filter_map(|rule| rule.until).min(), Command::FailOpen(RuleChange::Expire(now))),
+        (state.traffic_rules().filter_map(|rule| rule.until).min(), Command::Traffic(RuleChange::Expire(now))),
+    ];
+    kinds.into_iter().filter_map(|(end, removal)| Some((end?, removal))).min_by_key(|(end, _)| *end)
 }
 
 /// Interval at which the progress is checked.

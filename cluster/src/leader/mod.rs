@@ -6,7 +6,7 @@
 //!   members, progress ─► autopilot (pure) ─► steps ─► Raft configuration
 //!   sessions, leases, lock delays ─► expiration_timers, lease_timers (pure) ─► commands ─► catalog
 //!   a full disk ─► leader_loop ─► another leader
-//!   fail-open rules that have ended ─► leader_loop ─► command ─► catalog
+//!   rules for services that have ended ─► leader_loop ─► command ─► catalog
 //!   a restore that stands still ─► leader_loop ─► command ─► catalog
 //!   DNSSEC keys, here and in other datacenters ─► dnssec_rollover (pure) ─► commands ─► catalog
 //!   configuration, expired tokens, the primary datacenter ─► acl ─► commands ─► catalog

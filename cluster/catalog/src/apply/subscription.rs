@@ -49,10 +49,11 @@ impl CatalogState {
         match (key, snapshot) {
             (
                 SubscriptionKey::Service(name),
-                SubscriptionSnapshot::Service { instances, index, checks_index, below, fail_open },
+                SubscriptionSnapshot::Service { instances, index, checks_index, below, fail_open, traffic },
             ) => {
                 let name = FoldedName::new(name);
-                if self.fail_open.replace_subscribed(&name, fail_open) {
+                if self.fail_open.replace_subscribed(&name, fail_open) | self.traffic.replace_subscribed(&name, traffic)
+                {
                     changes.add(Topic::Service(name.clone()));
                 }
                 self.replace_services_below(&name, below, changes);
@@ -125,6 +126,7 @@ impl CatalogState {
                 let name = FoldedName::new(name);
                 self.subscribed_mut().services.remove(&name);
                 self.fail_open.replace_subscribed(&name, Vec::new());
+                self.traffic.replace_subscribed(&name, Vec::new());
                 self.services.remove(&name);
                 self.service_tombstones.remove(&name);
                 self.service_ancestors.set_has_below(&name, false);

@@ -64,6 +64,7 @@ impl Authorizer {
             Command::Session(change) => self.authorize_session_change(change, state),
             Command::Transaction(operations) => self.authorize_transaction(operations, state),
             Command::FailOpen(change) => require_pattern_write(change.pattern()),
+            Command::Traffic(change) => require_pattern_write(change.pattern()),
             Command::Signing(_) => require(Permission::write(Resource::Keyring, "")),
             Command::Restore(_) | Command::Access(_) | Command::Rotation(_) => {
                 require(Permission::write(Resource::Acl, ""))

@@ -6,6 +6,7 @@ use crate::{
     entry::ServiceEntry,
     fail_open::{FailOpenRule, FailingOpen},
     state::CatalogState,
+    traffic::TrafficRule,
 };
 
 impl CatalogState {
@@ -17,6 +18,16 @@ impl CatalogState {
     /// The rule that applies to the service with that name at `now`, in seconds since 1970.
     pub fn fail_open_rule(&self, name: &str, now: u64) -> Option<&FailOpenRule> {
         self.fail_open.in_force(name, now)
+    }
+
+    /// Like [`Self::fail_open_rules`].
+    pub fn traffic_rules(&self) -> impl Iterator<Item = &TrafficRule> {
+        self.traffic.rules()
+    }
+
+    /// Like [`Self::fail_open_rule`].
+    pub fn traffic_rule(&self, name: &str, now: u64) -> Option<&TrafficRule> {
+        self.traffic.in_force(name, now)
     }
 
     /// Whether the plain name of a service fails open at `now`, in seconds since 1970.

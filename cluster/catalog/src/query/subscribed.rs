@@ -37,6 +37,7 @@ impl CatalogState {
                     checks_index: entry.map_or(found.index, |entry| entry.checks_index),
                     below: self.has_services_below(name),
                     fail_open: self.fail_open.matching(name).cloned().collect(),
+                    traffic: self.traffic.matching(name).cloned().collect(),
                 }
             }
             SubscriptionKey::Node(name) => {

@@ -41,6 +41,7 @@ use super::{
     staged_restore::StagedRestore,
     state::{CatalogState, sorted_by_name},
     table_indexes::TableIndexes,
+    traffic::TrafficRule,
 };
 
 /// One record of a snapshot.
@@ -104,6 +105,7 @@ pub enum SnapshotRecord {
     Access(AclRecord),
     Signing(Arc<SigningKeys>),
     FailOpen(FailOpenRule),
+    Traffic(TrafficRule),
     Rotations(Arc<RotationTable>),
     /// The indexes of the tables. Always the last record.
     Indexes {
@@ -144,6 +146,7 @@ impl CatalogState {
             acl,
             signing_keys,
             fail_open,
+            traffic,
             rotations,
             table_indexes,
             // These follow from nodes and services.
@@ -206,6 +209,7 @@ impl CatalogState {
             .chain(acl.records().into_iter().map(SnapshotRecord::Access))
             .chain((signing_keys.index > 0).then(|| SnapshotRecord::Signing(signing_keys.clone())))
             .chain(fail_open.rules().cloned().map(SnapshotRecord::FailOpen))
+            .chain(traffic.rules().cloned().map(SnapshotRecord::Traffic))
             .chain((**rotations != RotationTable::default()).then(|| SnapshotRecord::Rotations(rotations.clone())))
             .chain([last])
     }
@@ -277,6 +281,10 @@ impl StateBuilder {
                 let what = format!("the fail-open rule {:?}", rule.pattern);
                 refuse_second(state.fail_open.put(rule).is_some(), &what)?;
             }
+            SnapshotRecord::Traffic(rule) => {
+                let what = format!("the traffic rule {:?}", rule.pattern);
+                refuse_second(state.traffic.put(rule).is_some(), &what)?;
+            }
             SnapshotRecord::Rotations(rotations) => state.rotations = rotations,
             SnapshotRecord::Indexes {
                 lists,
@@ -338,6 +346,7 @@ impl SnapshotRecord {
             Self::Access(AclRecord::Meta { .. }) => "Standing",
             Self::Signing(_) => "SigningKeys",
             Self::FailOpen(_) => "FailOpenRule",
+            Self::Traffic(_) => "TrafficRule",
             Self::Rotations(_) => "Rotations",
             Self::Indexes { .. } => "Indexes",
         }

@@ -21,12 +21,13 @@ mod dns;
 mod explanation_words;
 mod operator;
 mod status;
+mod traffic;
 
 use std::time::SystemTime;
 
 use serde::{Deserialize, Deserializer};
 
-pub use self::{acl::*, agent::*, catalog::*, dns::*, explanation_words::*, operator::*, status::*};
+pub use self::{acl::*, agent::*, catalog::*, dns::*, explanation_words::*, operator::*, status::*, traffic::*};
 
 /// Header of a response with its warnings.
 pub const WARNING_HEADER: &str = "x-usher-warning";

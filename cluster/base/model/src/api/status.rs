@@ -87,6 +87,9 @@ api_types! {
         instances: Vec<InstanceStatus>,
         /// Number of further instances that are left out.
         omitted: usize,
+        /// The traffic rules of the listed services.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        traffic: Vec<super::traffic::ServiceTraffic>,
     }
 
     pub struct InstanceStatus {
