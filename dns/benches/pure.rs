@@ -16,6 +16,7 @@ use usher_catalog::{
     prepared_query::{PreparedQuery, QueryChange, ServiceQuery},
     service_rules::RuleChange,
     signing_keys::SigningKey,
+    traffic::{TrafficRule, TrafficShare},
 };
 use usher_dns_core::{
     answer::{AnswerContext, ExternalNames, RemoteContext, read_scope::ReadScope},
@@ -133,7 +134,7 @@ fn context<'a>(catalog: &'a KnownCatalog, config: &'a AnswerConfig, names: &'a E
         stale_seconds: None,
         signer: None,
         remote: RemoteContext::default(),
-        prefers_zone: true,
+        is_for_client: true,
     }
 }
 
@@ -235,7 +236,7 @@ fn a_by_prepared_query_for_the_nearest_three_of_a_hundred(bencher: Bencher<'_, '
 }
 
 /// The kinds of selection from a service of [`LARGE`] instances.
-const SELECTIONS: [&str; 11] = [
+const SELECTIONS: [&str; 14] = [
     "plain",
     "weights",
     "priorities",
@@ -247,6 +248,9 @@ const SELECTIONS: [&str; 11] = [
     "prepared query, nearest first",
     "zones",
     "zones, spilling over",
+    "zones, traffic shares",
+    "traffic shares",
+    "one address, by a pattern",
 ];
 const LARGE: u32 = 5000;
 
@@ -267,7 +271,7 @@ fn large_catalog(selection: &str) -> (KnownCatalog, &'static str) {
             "priorities" => service.priority = Some(if number % 10 == 0 { 2 } else { 1 }),
             "draining" => service.draining = number == 7,
             "fail-open" if number % 5 < 3 => status = HealthStatus::Critical,
-            "zones" | "zones, spilling over" => {
+            _ if selection.starts_with("zones") => {
                 let zone = ["a", "b", "c"][number as usize % 3].to_owned();
                 service.locality = Locality { region: "eu".into(), zone, ..Locality::default() }.non_empty();
                 if selection != "zones" && number % 6 == 0 {
@@ -296,6 +300,21 @@ fn large_catalog(selection: &str) -> (KnownCatalog, &'static str) {
     match selection {
         "fail-open" => {
             apply(Command::FailOpen(RuleChange::Set(FailOpenRule { pattern: "web".into(), below: 50, until: None })));
+        }
+        "traffic shares" | "zones, traffic shares" => {
+            let shares = vec![TrafficShare { tag: "green".into(), percent: 25 }];
+            apply(Command::Traffic(RuleChange::Set(TrafficRule {
+                pattern: "web".into(),
+                shares,
+                ..TrafficRule::default()
+            })));
+        }
+        "one address, by a pattern" => {
+            apply(Command::Traffic(RuleChange::Set(TrafficRule {
+                pattern: "w*".into(),
+                addresses: 1,
+                ..TrafficRule::default()
+            })));
         }
         "prepared query with conditions" => (service.tags, service.only_passing) = (vec!["!green".into()], true),
         "prepared query, nearest first" => service.near = "host7".into(),

@@ -121,7 +121,7 @@ impl<'s> AnswerSnapshot<'s> {
             stale_seconds,
             signer: self.signer.as_deref(),
             remote: RemoteContext::new(self, client),
-            prefers_zone: true,
+            is_for_client: true,
         }
     }
 

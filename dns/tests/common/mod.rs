@@ -156,7 +156,7 @@ impl DnsFixture {
             stale_seconds: self.stale_seconds,
             signer: self.signer.as_ref(),
             remote: RemoteContext::default(),
-            prefers_zone: true,
+            is_for_client: true,
         }
     }
 

@@ -84,7 +84,7 @@ fn ask(fixture: &DnsFixture, state: &CatalogState, query_text: &str) -> Result<S
         stale_seconds: None,
         signer: None,
         remote: RemoteContext::default(),
-        prefers_zone: true,
+        is_for_client: true,
     };
     let mut out = Vec::new();
     match Responder::new(1).respond(&packet, &DnsClient::by(transport), &context, &mut out) {

@@ -1,10 +1,15 @@
-//! The instances that answers have: by weight, draining and zone, and as a service changes.
+//! The instances that answers have: by weight, draining, traffic rule and zone, and as a service changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use hickory_proto::{op::Message, rr::RData};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
-use usher_catalog::{command::Command, fail_open::FailOpenRule, service_rules::RuleChange};
+use usher_catalog::{
+    command::Command,
+    fail_open::FailOpenRule,
+    service_rules::RuleChange,
+    traffic::{TrafficRule, TrafficShare},
+};
 use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     explain::ExplainQuery,
@@ -73,7 +78,7 @@ fn add_zone(fixture: &mut DnsFixture, network: u8, (region, zone): (&str, &str),
 }
 
 /// The priority and the total weight of the instances that a forward gets, by the second byte of their addresses.
-fn srv_ranks(fixture: &DnsFixture) -> BTreeMap<u8, (u16, u16)> {
+fn srv_ranks(fixture: &DnsFixture) -> BTreeMap<u8, (u16, usize)> {
     let instances = InstanceQuery::new("web", &fixture.config).unwrap();
     let list = instances.list(1, &DnsClient::internal(DnsTransport::Tcp), &fixture.context()).1.unwrap();
     let mut ranks = BTreeMap::new();
@@ -81,9 +86,34 @@ fn srv_ranks(fixture: &DnsFixture) -> BTreeMap<u8, (u16, u16)> {
         let std::net::IpAddr::V4(address) = instance.addresses[0] else { panic!() };
         let (priority, weight) = ranks.entry(address.octets()[1]).or_insert((instance.priority, 0));
         assert_eq!(*priority, instance.priority);
-        *weight += instance.weight;
+        *weight += usize::from(instance.weight);
     }
     ranks
+}
+
+/// The percentages of the weight among the SRV records with priority 1.
+fn srv_percent_by_network(fixture: &DnsFixture) -> BTreeMap<u8, usize> {
+    let mut ranks = srv_ranks(fixture);
+    ranks.retain(|_, (priority, _)| *priority == 1);
+    let total: usize = ranks.values().map(|(_, weight)| weight).sum();
+    ranks.into_iter().map(|(network, (_, weight))| (network, weight * 100 / total)).collect()
+}
+
+fn set_traffic(fixture: &mut DnsFixture, shares: &[(&str, u8)], addresses: u16) {
+    let shares = shares.iter().map(|&(tag, percent)| TrafficShare { tag: tag.into(), percent }).collect();
+    fixture.apply(Command::Traffic(RuleChange::Set(TrafficRule {
+        pattern: "w*".into(),
+        shares,
+        addresses,
+        until: None,
+    })));
+}
+
+/// Adds equal instances in 10.`network`.0.0/16.
+fn add_instances(fixture: &mut DnsFixture, network: u8, count: u8, service: &Service) {
+    for number in 0..count {
+        fixture.add(&format!("n{network}-{number}"), &format!("10.{network}.0.{number}"), service.clone());
+    }
 }
 
 #[test]
@@ -165,14 +195,8 @@ fn answers_spill_over_to_the_region_and_then_to_all() {
         assert_about(&percent_by_network(&fixture, "any.query.consul A", 0), expected);
 
         // A client that follows the SRV records gets the same shares.
-        let ranks = srv_ranks(&fixture);
-        assert_eq!(ranks.len(), healthy.iter().filter(|healthy| **healthy > 0).count());
-        let first = ranks.iter().filter(|(_, (priority, _))| *priority == 1);
-        let total: usize = first.clone().map(|(_, (_, weight))| usize::from(*weight)).sum();
-        assert_about(
-            &first.map(|(network, (_, weight))| (*network, usize::from(*weight) * 100 / total)).collect(),
-            expected,
-        );
+        assert_eq!(srv_ranks(&fixture).len(), healthy.iter().filter(|healthy| **healthy > 0).count());
+        assert_about(&srv_percent_by_network(&fixture), expected);
     }
 }
 
@@ -233,7 +257,7 @@ fn cached_selections_follow_every_change() {
         let number = if step < 250 { step } else { random.random_range(0..250) };
         let node = format!("host{number}");
         let address = format!("10.0.0.{number}");
-        match if step < 250 { 0 } else { random.random_range(0..8) } {
+        match if step < 250 { 0 } else { random.random_range(0..9) } {
             0 | 1 => {
                 let web = tagged(service("web", "", 80), &[["blue", "green"][random.random_range(0..2)]]);
                 let web =
@@ -244,6 +268,7 @@ fn cached_selections_follow_every_change() {
             4 => fixture.remove(&node),
             5 => fixture.restrict_to(&[AclRule::exact(Resource::Node, &node, AccessLevel::Deny)]),
             6 => fixture.set_distances(&[("close", random.random_range(0.0..4.0))]),
+            7 => set_traffic(&mut fixture, &[("blue", 100 * random.random_range(0..2))], 0),
             _ => {
                 let rule = FailOpenRule { pattern: "web".into(), below: random.random_range(90..=100), until: None };
                 fixture.apply(Command::FailOpen(RuleChange::Set(rule)));
@@ -290,5 +315,79 @@ fn each_instance_has_the_reason_of_its_selection() {
     for (node, _, reason) in cases {
         let found = explained.iter().find(|instance| instance.node == node).unwrap();
         assert!(found.why.contains(reason) && found.answerable == (node == "returned"), "{found:?}");
+    }
+}
+
+#[test]
+fn each_answer_has_one_group_by_the_shares() {
+    for policy in [DnsPolicy::default(), DnsPolicy::consul_defaults()] {
+        let mut fixture = DnsFixture::new(policy);
+        add_instances(&mut fixture, 1, 70, &service("web", "", 80));
+        add_instances(&mut fixture, 2, 2, &tagged(service("web", "", 80), &["V2"]));
+        add_instances(&mut fixture, 3, 2, &tagged(service("web", "", 80), &["v2", "v3"]));
+        fixture.add_prepared_query("any", "web", |_| ());
+        fixture.add_prepared_query("v3", "web", |query| query.service.tags = vec!["v3".into()]);
+        for (shares, expected) in [
+            (&[("v3", 10), ("v2", 30)][..], &[(1, 60), (2, 30), (3, 10)][..]),
+            (&[("v3", 0), ("v2", 100)], &[(2, 100)]),
+            (&[("v3", 10), ("v2", 0), ("none", 60)], &[(1, 75), (3, 25)]),
+        ] {
+            set_traffic(&mut fixture, shares, 0);
+            assert_about(&percent_by_network(&fixture, "web.service.consul A", 0), expected);
+            assert_about(&percent_by_network(&fixture, "any.query.consul A", 1), expected);
+            assert_about(&srv_percent_by_network(&fixture), expected);
+            assert!([2, 70].contains(&values(&fixture, "web.service.consul A tcp").len()));
+            assert!(values(&fixture, "web.service.consul SRV tcp").iter().any(|it| it.starts_with("1 65535 ")));
+            assert_eq!(values(&fixture, "v2.web.service.consul A tcp").len(), 4);
+            assert_eq!(values(&fixture, "v3.query.consul A").len(), 2);
+        }
+    }
+}
+
+#[test]
+fn a_group_that_is_not_in_service_gets_no_share() {
+    let v2 = || tagged(service("web", "", 80), &["v2"]);
+    for (other, status) in [
+        (v2(), "critical"),
+        (Service { draining: true, ..v2() }, "passing"),
+        (Service { priority: Some(2), ..v2() }, "passing"),
+        (Service { address: "gone.service.consul".into(), ..v2() }, "passing"),
+        (Service { address: "2001:db8::2".into(), ..v2() }, "passing"),
+    ] {
+        let mut fixture = DnsFixture::new(DnsPolicy::default());
+        fixture.add("old", "10.1.0.1", service("web", "", 80));
+        fixture.add("new", "10.2.0.1", other);
+        fixture.check("new", "10.2.0.1", "web", status);
+        set_traffic(&mut fixture, &[("v2", 100)], 0);
+        assert_eq!(values(&fixture, "web.service.consul A"), ["10.1.0.1"]);
+    }
+}
+
+#[test]
+fn zones_apply_within_a_group() {
+    let mut fixture = zone_fixture(DnsPolicy::default());
+    add_zone(&mut fixture, 1, ("eu", "a"), 1);
+    add_zone(&mut fixture, 2, ("eu", "b"), 10);
+    add_instances(&mut fixture, 3, 1, &located(tagged(service("web", "", 80), &["v2"]), "us", "c"));
+    set_traffic(&mut fixture, &[("v2", 20)], 0);
+    let expected = [(1, 21), (2, 59), (3, 20)];
+    assert_about(&percent_by_network(&fixture, "web.service.consul A", 0), &expected);
+    assert_about(&srv_percent_by_network(&fixture), &expected);
+}
+
+#[test]
+fn a_rule_draws_its_number_of_addresses_by_weight() {
+    for policy in [DnsPolicy::default(), DnsPolicy::consul_defaults()] {
+        let mut fixture = DnsFixture::new(policy);
+        add_instances(&mut fixture, 1, 1, &weighted(service("web", "", 80), 90, 1));
+        add_instances(&mut fixture, 2, 1, &weighted(service("web", "", 80), 10, 1));
+        fixture.add_prepared_query("any", "web", |query| query.service.limit = 2);
+        let listed = values(&fixture, "web.service.consul SRV");
+        set_traffic(&mut fixture, &[], 1);
+        for query_text in ["web.service.consul A", "web.service.consul A tcp", "any.query.consul A"] {
+            assert_eq!(values(&fixture, query_text).len(), 1);
+            assert_about(&percent_by_network(&fixture, query_text, 0), &[(1, 90), (2, 10)]);
+        }
+        assert_eq!(values(&fixture, "web.service.consul SRV"), listed);
     }
 }

@@ -39,8 +39,8 @@ pub struct AnswerContext<'a> {
     pub remote: RemoteContext<'a>,
     /// Signs the answers, if DNSSEC is enabled.
     pub signer: Option<&'a ZoneSigner>,
-    /// Whether `prefer_zone` applies.
-    pub prefers_zone: bool,
+    /// Whether the answer is for one client, so that `prefer_zone` and traffic rules may draw a part of the instances.
+    pub is_for_client: bool,
 }
 
 /// Access to other datacenters. The default has none.
@@ -104,10 +104,10 @@ impl<'a> RemoteContext<'a> {
 
 impl<'a> AnswerContext<'a> {
     /// The context for the records of the zone as such, which are the same for every client and at every server: no other
-    /// datacenters, and all availability zones.
+    /// datacenters, all availability zones, and all groups that have a share of the traffic.
     #[must_use]
     pub(crate) fn for_zone_content(self) -> Self {
-        Self { remote: RemoteContext::default(), prefers_zone: false, ..self }
+        Self { remote: RemoteContext::default(), is_for_client: false, ..self }
     }
 
     /// The name of the datacenter, unless it is the agent's own.

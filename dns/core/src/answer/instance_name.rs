@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use usher_catalog::{
     NodeDistances, ServiceEntry, SubscriptionKey, in_service::InstanceReadiness, prepared_query::QueryFailover,
+    traffic::TrafficRule,
 };
 
 use super::{
@@ -71,6 +72,7 @@ pub(crate) struct SelectedService<'a> {
     pub(crate) entry: &'a Arc<ServiceEntry>,
     pub(crate) rendered: &'a RenderedService,
     pub(crate) selection: Arc<InstanceSelection>,
+    pub(crate) traffic_rule: Option<&'a TrafficRule>,
 }
 
 /// A selection that a name asks for.
@@ -133,18 +135,22 @@ impl<'q> ServiceRequest<'q, '_> {
         let config = context.config;
         let may_fail_open = may_fail_open && entry.passing().len() < entry.instances.len();
         let is_one_instance = matches!(criteria, InstanceCriteria::Filter(filter) if filter.label.is_some());
+        let traffic_rule = context.catalog.traffic_rule(name, context.now.into()).filter(|_| !is_one_instance);
         let inputs = SelectionInputs {
             criteria,
             purpose: SelectionPurpose::of(qtype, &config.policy),
             read_scope,
             config,
             fail_open: may_fail_open.then(|| context.catalog.fail_open_rule(name, context.now.into())).flatten(),
-            zone: config.preferred_zone(name).filter(|_| context.prefers_zone && !is_one_instance),
+            shares: traffic_rule.filter(|_| !criteria.has_tags()).map_or(&[], |rule| &rule.shares),
+            draws_group: context.is_for_client,
+            has_weights: config.policy.is_rfc_mode() || traffic_rule.is_some(),
+            zone: config.preferred_zone(name).filter(|_| context.is_for_client && !is_one_instance),
             near,
             dead_hosts: &out.dead_hosts,
         };
         let selection = picker.selections.select(name, rendered, &inputs);
-        found.selected = Some(SelectedService { entry, rendered, selection });
+        found.selected = Some(SelectedService { entry, rendered, selection, traffic_rule });
         Some(found)
     }
 }
@@ -177,7 +183,7 @@ impl<'a> FoundService<'a, '_> {
         picker: &mut InstancePicker,
         out: &mut Answer<'a>,
     ) -> Option<ServiceLookup<'a, 'v>> {
-        let SelectedService { entry, rendered, selection } = self.selected.as_ref()?;
+        let SelectedService { entry, rendered, selection, traffic_rule } = self.selected.as_ref()?;
         out.service = Some(entry.name());
         if !selection.has_instances() {
             return None;
@@ -196,12 +202,14 @@ impl<'a> FoundService<'a, '_> {
         }
         // All records of an RRset have the same TTL (RFC 2181 5.2).
         let ttl = if rendered.draining { ttl.min(DRAINING_TTL) } else { ttl };
+        let is_limited = self.context.is_for_client && matches!(query.qtype, rtype::A | rtype::AAAA | rtype::ANY);
+        let max_addresses = traffic_rule.map(|rule| rule.addresses).filter(|max| is_limited && *max > 0);
         Some(ServiceLookup {
             rendered_service: rendered,
             selection,
             drawable: picker.draw.start(selection, &mut picker.rng),
             ttl: self.context.cap_ttl(ttl),
-            records_max: 0,
+            records_max: max_addresses.map_or(usize::MAX, usize::from),
             may_be_critical: selection.fails_open(),
             port_name: None,
             query,

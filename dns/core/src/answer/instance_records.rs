@@ -49,7 +49,7 @@ pub(super) struct ServiceLookup<'a, 'v> {
     /// The number of instances that can be drawn.
     pub(super) drawable: usize,
     pub(super) ttl: u32,
-    /// Maximum number of answers; 0 for no limit.
+    /// Maximum number of answers, by a traffic rule or a prepared query.
     pub(super) records_max: usize,
     /// Whether critical instances may be selected.
     pub(super) may_be_critical: bool,
@@ -79,7 +79,7 @@ impl<'a> ServiceLookup<'a, '_> {
 
     /// Whether the limit on answers is reached.
     fn has_enough(&self, out: &Answer<'a>) -> bool {
-        self.records_max > 0 && out.answers.len() >= self.records_max
+        out.answers.len() >= self.records_max
     }
 
     /// The instance at position `at` of the random order.
@@ -219,6 +219,8 @@ impl<'a> ServiceLookup<'a, '_> {
         let ttl = self.ttl_of_chased(chased);
         let addresses =
             chased.records.iter().filter(|record| matches!(record.data, RecordData::A(_) | RecordData::Aaaa(_)));
+        // Only the addresses of our own names are in a random order, of which a part is a fair sample.
+        let addresses = addresses.take(if chased.is_own_name { self.records_max } else { usize::MAX });
         out.answers.extend(addresses.map(|record| ResourceRecord { owner: self.query.owner, ttl, ..*record }));
         // SERVFAIL for one family does not prove that it has no address.
         if chased.rcode == rcode::SERVFAIL {

@@ -152,8 +152,9 @@ impl<'a> InstanceName<'a> for QueryName<'a, '_> {
         out: &mut Answer<'a>,
     ) {
         if let Some(lookup) = found.start_draw(self.ttl(&found.context), record_query, picker, out) {
+            let limit = usize::try_from(self.query.service.limit).ok().filter(|limit| *limit > 0);
             let lookup = ServiceLookup {
-                records_max: usize::try_from(self.query.service.limit).unwrap_or(usize::MAX),
+                records_max: lookup.records_max.min(limit.unwrap_or(usize::MAX)),
                 may_be_critical: lookup.may_be_critical || !self.query.service.ignore_checks.is_empty(),
                 ..lookup
             };

@@ -102,7 +102,7 @@ impl<'a> InstanceName<'a> for ServiceName<'_> {
         let depends_on_entry_alone = found.name == self.service
             && context.remote_datacenter().is_none()
             && found.readiness() == Some(InstanceReadiness::Ready);
-        if let Some(SelectedService { entry, rendered, selection }) = &found.selected
+        if let Some(SelectedService { entry, rendered, selection, traffic_rule: None }) = &found.selected
             && naming == NamingStyle::Addresses
             && depends_on_entry_alone
             && !out.answers.is_empty()

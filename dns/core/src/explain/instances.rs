@@ -59,11 +59,11 @@ impl InstanceExplainer<'_> {
         let holder = if context.catalog.has_only_own_instances(name) { "this host" } else { "the catalog" };
         steps.push(format!("{holder} has {all} of it"));
         let verdicts: Vec<_> = match &self.found.service {
-            Some(SelectedService { rendered, selection, .. }) => {
+            Some(selected @ SelectedService { rendered, selection, .. }) => {
                 steps.extend(selection.rules.failing_open.map(|FailingOpen { healthy, total, below, .. }| {
                     format!("it fails open: {healthy} of {total} are healthy, fewer than {below} %")
                 }));
-                steps.extend(selection.rules.zones.as_ref().map(|zones| describe_zones(zones, context)));
+                steps.extend(describe_shares(selected, context));
                 rendered.iter().map(|instance| self.verdict(instance, selection)).collect()
             }
             None => entry.instances.iter().map(|instance| Err(self.describe_mismatch(instance))).collect(),
@@ -101,6 +101,7 @@ impl InstanceExplainer<'_> {
             ExclusionReason::AddressFamily if self.qtype == rtype::AAAA => "it has no IPv6 address".to_owned(),
             ExclusionReason::AddressFamily if self.qtype == rtype::A => "it has no IPv4 address".to_owned(),
             ExclusionReason::AddressFamily => "it has no IP address".to_owned(),
+            ExclusionReason::NoShare => "the traffic rule gives its group no share".to_owned(),
             ExclusionReason::Zone => {
                 format!("{}: nearer zones have enough healthy instances", describe_locality(instance))
             }
@@ -110,14 +111,13 @@ impl InstanceExplainer<'_> {
             return Err(format!("its metadata has no valid {key:?}"));
         }
         let weight = describe_weight(instance, rank, is_healthy);
-        let pool = selection.rules.zones.as_ref().map(|zones| (zones, selection.rules.pool_of(&rendered.traits)));
-        Ok(match pool {
+        let locality = selection.rules.zones_of(&group).map(|_| describe_locality(instance));
+        Ok(match (locality, selection.rules.share_of_answers(&group).map(percent)) {
             _ if !is_healthy => format!("fails open, {weight}; {}", self.describe_failure(instance)),
-            Some((zones, Some(pool))) => {
-                format!("{weight}; {}, in {} of the answers", describe_locality(instance), percent(zones.share(pool)))
-            }
-            Some((_, None)) => format!("{weight}; {}, priority {}", describe_locality(instance), rank.priority),
-            None => weight,
+            (Some(locality), Some(share)) => format!("{weight}; {locality}, in {share} of the answers"),
+            (Some(locality), None) => format!("{weight}; {locality}, priority {}", rank.priority),
+            (None, Some(share)) => format!("{weight}; its group gets {share} of the answers"),
+            (None, None) => weight,
         })
     }
 
@@ -176,6 +176,25 @@ fn describe_weight(instance: &ServiceInstance, SrvRank { weight, .. }: SrvRank, 
         HealthStatus::Warning if is_healthy => format!("warning, weight {weight}: {checks}"),
         _ => format!("weight {weight}"),
     }
+}
+
+/// The traffic rule with its resulting shares, and the shares of the zones within each of its groups.
+fn describe_shares(selected: &SelectedService<'_>, context: &AnswerContext<'_>) -> Vec<String> {
+    let rules = &selected.selection.rules;
+    let is_divided = rules.traffic_groups.len() > 1;
+    let mut steps = Vec::from_iter(selected.traffic_rule.map(|rule| match is_divided || rule.shares.is_empty() {
+        true => rule.effect(selected.entry.name(), &rules.group_sizes()).to_string(),
+        false => format!("traffic rule {:?} ({}): a name with a tag ignores the shares", rule.pattern, rule.view()),
+    }));
+    for (number, group) in rules.traffic_groups.iter().enumerate().filter(|(_, group)| group.share > 0.0) {
+        let scope = match selected.traffic_rule.and_then(|rule| rule.shares.get(number)) {
+            _ if !is_divided => String::new(),
+            Some(share) => format!("within {:?}, ", share.tag),
+            None => "within the others, ".to_owned(),
+        };
+        steps.extend(group.zones.as_ref().map(|zones| scope + &describe_zones(zones, context)));
+    }
+    steps
 }
 
 fn describe_zones(zones: &ZoneShares, context: &AnswerContext<'_>) -> String {

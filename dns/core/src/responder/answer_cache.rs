@@ -218,12 +218,13 @@ impl CachedAnswer {
         true
     }
 
-    /// Whether the service has the same entry, and neither an outage nor a fail-open rule affects its answers. A
+    /// Whether the service has the same entry, and neither an outage nor a rule affects its answers. A
     /// partial catalog counts this as a use of the service.
     fn is_right(&self, context: &AnswerContext<'_>) -> bool {
         let (catalog, (name, _)) = (context.catalog, self.service_names());
         let Lookup::Found(entry) = catalog.service_entry(name) else { return false };
-        let has_rule = self.may_fail_open && catalog.fail_open_rule(name, context.now.into()).is_some();
+        let has_rule = (self.may_fail_open && catalog.fail_open_rule(name, context.now.into()).is_some())
+            || catalog.traffic_rule(name, context.now.into()).is_some();
         Arc::as_ptr(entry) == self.entry.as_ptr() && !has_rule && !catalog.is_held_back() && !catalog.is_overruled(name)
     }
 

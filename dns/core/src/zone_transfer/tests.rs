@@ -111,7 +111,7 @@ impl ZoneFixture {
             stale_seconds: None,
             signer: None,
             remote: RemoteContext::default(),
-            prefers_zone: true,
+            is_for_client: true,
         };
         ZoneSource { context, state: self.state.shared_state().clone(), same_settings: true }
     }

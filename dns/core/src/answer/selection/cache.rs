@@ -72,10 +72,22 @@ impl SelectionCache {
             Arc::make_mut(&mut self.uncached).update(service, inputs, false, &mut self.buffers);
             return self.uncached.clone();
         }
-        let SelectionInputs { criteria, purpose, read_scope, config, fail_open, zone, near, dead_hosts: _ } = inputs;
+        let SelectionInputs {
+            criteria,
+            purpose,
+            read_scope,
+            config,
+            fail_open,
+            shares,
+            draws_group,
+            has_weights,
+            zone,
+            near,
+            dead_hosts: _,
+        } = inputs;
         self.key.0.clear();
         (name, criteria, purpose, read_scope.nodes_id(), config.id()).hash(&mut self.key);
-        (fail_open.map(|rule| rule.below), zone, near).hash(&mut self.key);
+        (fail_open.map(|rule| rule.below), shares, draws_group, has_weights, zone, near).hash(&mut self.key);
         let key = self.key.0.as_slice();
         let hash = self.hasher.hash_one(key);
         let has_key = |cached: &CachedSelection| *cached.key == *key;

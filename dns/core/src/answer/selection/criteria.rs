@@ -1,6 +1,10 @@
 //! Which instances a name stands for, and which of them are healthy.
 
-use usher_catalog::{in_service::InstanceReadiness, prepared_query::ServiceQuery};
+use usher_catalog::{
+    in_service::InstanceReadiness,
+    prepared_query::ServiceQuery,
+    traffic::{MAX_SHARES, TrafficShare},
+};
 
 use super::{InstanceGroup, SelectionInputs};
 use crate::{
@@ -9,7 +13,7 @@ use crate::{
         rendered::{AddressFamily, InstanceTraits, RenderedAddress},
         rendered_service::{RenderedChunkRef, RenderedService},
     },
-    query_target::InstanceFilter,
+    query_target::{InstanceFilter, TagFilter},
 };
 
 /// The conditions that a name sets for instances.
@@ -20,6 +24,17 @@ pub(in crate::answer) enum InstanceCriteria<'q> {
     /// Metadata with records at a port prefix.
     Prefix(PortPrefix<'q>),
     Query(&'q ServiceQuery),
+}
+
+impl InstanceCriteria<'_> {
+    /// Whether the name has labels or conditions in the place of tags. It then ignores the shares of a traffic rule.
+    pub(in crate::answer) fn has_tags(&self) -> bool {
+        match self {
+            Self::Filter(filter) => filter.tags != TagFilter::Any,
+            Self::Prefix(_) => true,
+            Self::Query(query) => !query.tags.is_empty(),
+        }
+    }
 }
 
 /// The result for the instances of one chunk, with a bit for each.
@@ -33,6 +48,8 @@ pub(super) struct ChunkMatch {
     /// Those whose host name has not resolved, and those among them whose host name does not exist.
     unresolved: u64,
     denied: u64,
+    /// For each share of the traffic rule those with its tag, and then all.
+    tagged: [u64; MAX_SHARES],
 }
 
 impl ChunkMatch {
@@ -50,7 +67,8 @@ impl ChunkMatch {
             (true, false) => InstanceReadiness::LookupFailed,
             (true, true) => InstanceReadiness::NoSuchHost,
         };
-        InstanceGroup { chunk, members, traits, is_healthy, readiness }
+        let traffic_group = self.tagged.iter().position(|set| is_in(*set)).unwrap_or(MAX_SHARES);
+        InstanceGroup { chunk, members, traits, is_healthy, readiness, traffic_group }
     }
 }
 
@@ -98,7 +116,10 @@ fn match_chunk(chunk: RenderedChunkRef<'_>, service: &RenderedService, inputs: &
         _ if policy.only_passing => chunk.passing,
         _ => chunk.answerable,
     };
-    let mut found = ChunkMatch { chunk_id: chunk.id, registered, healthy, ..ChunkMatch::default() };
+    let with_tag =
+        |at| inputs.shares.get(at).map_or(u64::MAX, |it: &TrafficShare| chunk.tagged(TagFilter::One(&it.tag)));
+    let tagged = std::array::from_fn(with_tag);
+    let mut found = ChunkMatch { chunk_id: chunk.id, registered, healthy, tagged, ..ChunkMatch::default() };
     for dead in inputs.dead_hosts.iter().filter(|dead| dead.service_version == service.version) {
         let at_host = match_host(chunk, registered, dead.host);
         found.unresolved |= at_host;

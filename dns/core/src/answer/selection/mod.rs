@@ -6,9 +6,9 @@
 //!                               └── only for chunks that have changed              └── kept in `cache`
 //! ```
 //!
-//! A selection lists its instances in nested ranges. An answer comes from one *pool*, which is chosen at random. It has the
-//! *tiers* of that pool in their order, and the instances of a tier in random order by weight (RFC 2782). A tier consists of
-//! *weight classes*, so that drawing an instance takes constant time.
+//! A selection lists its instances in nested ranges. An answer comes from one *pool*, which is chosen at random by the
+//! shares of traffic groups and zones. It has the *tiers* of that pool in their order, and the instances of a tier in random
+//! order by weight (RFC 2782). A tier consists of *weight classes*, so that drawing an instance takes constant time.
 //!
 //! Each thread caches its selections, so threads share nothing that they write. A new version takes the results for
 //! unchanged chunks from the former one.
@@ -24,10 +24,10 @@ mod zones;
 
 use std::ops::Range;
 
-use usher_catalog::{NodeDistances, fail_open::FailOpenRule, in_service::InstanceReadiness};
+use usher_catalog::{NodeDistances, fail_open::FailOpenRule, in_service::InstanceReadiness, traffic::TrafficShare};
 
-use self::criteria::ChunkMatch;
 pub(super) use self::{cache::SelectionCache, criteria::InstanceCriteria, draw::InstanceDraw};
+use self::{criteria::ChunkMatch, rules::PoolKey};
 pub(crate) use self::{
     rules::{ExclusionReason, SelectionPurpose, SelectionRules},
     zones::ZoneShares,
@@ -38,10 +38,7 @@ use super::{
     rendered_service::{InstanceLocation, RenderedInstance, RenderedService, set_members},
     response::DeadHost,
 };
-use crate::{
-    answer_config::AnswerConfig,
-    locality::{LocalityId, ZoneProximity},
-};
+use crate::{answer_config::AnswerConfig, locality::LocalityId};
 
 /// Everything that a selection depends on, besides the version of the service.
 #[derive(Clone, Copy)]
@@ -51,6 +48,12 @@ pub(super) struct SelectionInputs<'q> {
     pub(super) read_scope: ReadScope<'q>,
     pub(super) config: &'q AnswerConfig,
     pub(super) fail_open: Option<&'q FailOpenRule>,
+    /// Those of the traffic rule, if they apply to the name.
+    pub(super) shares: &'q [TrafficShare],
+    /// Whether an answer has the addresses of one of their groups. Otherwise it has all groups with a share.
+    pub(super) draws_group: bool,
+    /// Whether instances are drawn by their weights.
+    pub(super) has_weights: bool,
     /// The zone that is preferred.
     pub(super) zone: Option<LocalityId>,
     /// The distances by which instances are sorted.
@@ -132,6 +135,8 @@ pub(crate) struct InstanceGroup {
     traits: InstanceTraits,
     pub(crate) is_healthy: bool,
     pub(crate) readiness: InstanceReadiness,
+    /// Its number by the shares of the traffic rule; 0 without any.
+    traffic_group: usize,
 }
 
 impl InstanceGroup {
@@ -146,7 +151,7 @@ struct PlacedGroup {
     chunk: u32,
     members: u64,
     rank: SrvRank,
-    pool: Option<ZoneProximity>,
+    pool: PoolKey,
     /// Priority, and distance as a sortable number.
     tier: (u16, i64),
     class: u32,
@@ -208,7 +213,7 @@ impl InstanceSelection {
         add_groups(service, &self.matches, groups);
         self.registered = groups.iter().map(InstanceGroup::len).sum();
         self.healthy = groups.iter().filter(|group| group.is_healthy).map(InstanceGroup::len).sum();
-        self.rules = SelectionRules::new(groups, inputs, localities);
+        self.rules.update(groups, inputs, localities);
         placed.clear();
         for group in groups.iter() {
             self.place(group, service, inputs, placed);
@@ -216,10 +221,10 @@ impl InstanceSelection {
         placed.sort_unstable_by_key(|group| (group.pool, group.tier, group.class, group.chunk));
         former_list.instances.clone_from(&self.instances);
         former_list.runs.clone_from(&self.runs);
-        self.list_instances(placed, former_list, inputs.config.policy.is_rfc_mode());
+        self.list_instances(placed, former_list, inputs.has_weights);
     }
 
-    /// Adds the group, unless it is left out. Consul mode ignores priorities and weights, except that of the nearest.
+    /// Adds the group, unless it is left out. Consul mode ignores priorities, except that of the nearest.
     fn place(
         &self,
         group: &InstanceGroup,
@@ -233,9 +238,9 @@ impl InstanceSelection {
             chunk: group.chunk,
             members: group.members,
             rank,
-            pool: self.rules.pool_of(&group.traits),
+            pool: self.rules.pool_of(group),
             tier: (if is_rfc_mode { rank.priority } else { 0 }, 0),
-            class: if is_rfc_mode { rank.weight.leading_zeros() } else { 0 },
+            class: if inputs.has_weights { rank.weight.leading_zeros() } else { 0 },
         };
         let Some(near) = inputs.near else { return placed.push(whole) };
         for slot in set_members(group.members) {
@@ -262,10 +267,9 @@ impl InstanceSelection {
                 }
                 self.tiers.push(first_class..self.classes.len());
             }
-            let zones = self.rules.zones.as_ref().zip(pool.first().and_then(|group| group.pool));
             self.pools.push(InstancePool {
                 tiers: first_tier..self.tiers.len(),
-                share: zones.map_or(1.0, |(zones, proximity)| zones.share(proximity)),
+                share: pool.first().map_or(1.0, |group| self.rules.share_of(group.pool)),
                 len: self.instances.len() - first_instance,
             });
         }
@@ -307,7 +311,7 @@ impl InstanceSelection {
             list.capacity() * size_of::<T>()
         }
         let lists = bytes(&self.matches) + bytes(&self.instances) + bytes(&self.classes) + bytes(&self.tiers);
-        size_of::<Self>() + lists + bytes(&self.pools) + bytes(&self.runs)
+        size_of::<Self>() + lists + bytes(&self.pools) + bytes(&self.runs) + bytes(&self.rules.traffic_groups)
     }
 }
 
@@ -339,7 +343,7 @@ mod tests {
     fn selection(groups: &[(u64, u16)]) -> InstanceSelection {
         let place = |&(members, weight): &(u64, u16)| {
             let rank = SrvRank { priority: 1, weight };
-            PlacedGroup { chunk: 0, members, rank, pool: None, tier: (1, 0), class: 0 }
+            PlacedGroup { chunk: 0, members, rank, pool: PoolKey::default(), tier: (1, 0), class: 0 }
         };
         let mut selection = InstanceSelection::default();
         selection.add_class(&groups.iter().map(place).collect::<Vec<_>>(), &FormerList::default(), true);

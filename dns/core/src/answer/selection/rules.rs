@@ -6,9 +6,14 @@
 //! | readiness | instances that drain or do not resolve, while there are better ones ([`usher_catalog::in_service`]) | all types |
 //! | priority | all but the lowest priority, in RFC mode | addresses, TXT |
 //! | family | instances with an address of the other family | A, AAAA |
-//! | zones | instances outside the zones that get a share of the answers ([`ZoneShares`]) | addresses |
+//! | shares | the groups of a traffic rule that get no share ([`usher_catalog::traffic`]) | all types |
+//! | zones | instances outside the zones that get a share of their group's answers ([`ZoneShares`]) | addresses |
 
-use usher_catalog::{fail_open::FailingOpen, in_service::InstanceReadiness};
+use usher_catalog::{
+    fail_open::FailingOpen,
+    in_service::InstanceReadiness,
+    traffic::{GroupSizes, resulting_shares},
+};
 
 use super::{InstanceGroup, SelectionInputs, zones::ZoneShares};
 use crate::{
@@ -51,6 +56,8 @@ pub(crate) enum ExclusionReason {
     Priority,
     /// It has no address of the query's family.
     AddressFamily,
+    /// Other groups get all traffic.
+    NoShare,
     /// Nearer zones get all answers.
     Zone,
 }
@@ -66,23 +73,65 @@ pub(crate) struct SelectionRules {
     needed_readiness: Option<InstanceReadiness>,
     /// The priority of the instances in service; `None` if priorities are ignored.
     best_priority: Option<u16>,
-    /// Whether an instance in service has an IP address of the query's family.
-    has_family: bool,
-    /// Whether one has an IP address of the other family only.
+    /// Whether an instance in service has an IP address of the other family only.
     pub(in crate::answer) has_other_family: bool,
+    /// Whether an answer has one traffic group.
+    draws_group: bool,
+    /// Without shares there is one.
+    pub(crate) traffic_groups: Vec<TrafficGroup>,
+}
+
+/// The instances that have a share of a traffic rule in common.
+#[derive(Clone, Debug)]
+pub(crate) struct TrafficGroup {
+    /// Its part of the traffic, 0 to 1.
+    pub(crate) share: f64,
+    /// The kind of its addresses in answers. Host names are returned only if no instance has an IP address.
+    address_kind: AddressKind,
+    /// The number of its instances in service that have a record in the answer.
+    size: usize,
     pub(crate) zones: Option<ZoneShares>,
+    /// The factor by which its SRV weights add up to its share.
+    weight_factor: Option<f64>,
+}
+
+/// The instances that have their answers in common. `None` stands for all groups, or all zones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PoolKey {
+    traffic_group: Option<usize>,
+    proximity: Option<ZoneProximity>,
 }
 
 impl SelectionRules {
-    /// `localities` is a buffer.
-    pub(super) fn new(
+    /// Derives the rules from all instances of a name. `localities` is a buffer.
+    pub(super) fn update(
+        &mut self,
         groups: &[InstanceGroup],
         inputs: &SelectionInputs<'_>,
         localities: &mut Vec<LocalityId>,
-    ) -> Self {
+    ) {
+        let mut traffic_groups = std::mem::take(&mut self.traffic_groups);
+        *self = Self::for_instances_in_service(groups, inputs);
+        traffic_groups.clear();
+        traffic_groups.extend((0..=inputs.shares.len()).map(|at| self.traffic_group(at, groups, inputs, localities)));
+        self.traffic_groups = traffic_groups;
+        if inputs.shares.is_empty() {
+            return;
+        }
+        let sizes = self.group_sizes();
+        for (group, share) in self.traffic_groups.iter_mut().zip(resulting_shares(inputs.shares, &sizes)) {
+            group.share = share;
+        }
+        if self.purpose == SelectionPurpose::Listing {
+            self.scale_weights(groups);
+        }
+    }
+
+    fn for_instances_in_service(groups: &[InstanceGroup], inputs: &SelectionInputs<'_>) -> Self {
         let counted = groups.iter().map(|group| (group.traits.facts, group.is_healthy, group.len()));
         let mut rules = Self {
             purpose: inputs.purpose,
+            draws_group: inputs.draws_group && matches!(inputs.purpose, SelectionPurpose::Addresses(_)),
             failing_open: inputs.fail_open.and_then(|rule| rule.judge_groups(counted)),
             healthy_readiness: groups.iter().filter(|group| group.is_healthy).map(|group| group.readiness).min(),
             ..Self::default()
@@ -94,18 +143,60 @@ impl SelectionRules {
         if inputs.config.policy.is_rfc_mode() || inputs.purpose == SelectionPurpose::Listing {
             rules.best_priority = rules.in_service(groups).map(|group| group.traits.facts.priority).min();
         }
-        let has = |kind| rules.in_service(groups).any(|group| rules.address_kind(&group.traits) == kind);
-        (rules.has_family, rules.has_other_family) = (has(AddressKind::Matching), has(AddressKind::OtherFamily));
+        let is_other = |group: &InstanceGroup| rules.address_kind(&group.traits) == AddressKind::OtherFamily;
+        let has_other_family = rules.in_service(groups).any(is_other);
+        Self { has_other_family, ..rules }
+    }
+
+    /// The traffic group with this number, as if it got all traffic.
+    fn traffic_group(
+        &self,
+        number: usize,
+        groups: &[InstanceGroup],
+        inputs: &SelectionInputs<'_>,
+        localities: &mut Vec<LocalityId>,
+    ) -> TrafficGroup {
+        let is_member = move |group: &&InstanceGroup| group.traffic_group == number;
+        let with =
+            |kind| self.in_service(groups).filter(move |it| is_member(it) && self.address_kind(&it.traits) == kind);
+        // A name with an address of either family cannot be an alias for the other.
+        let is_alias = !(self.has_other_family && inputs.config.policy.is_rfc_mode())
+            && with(AddressKind::Matching).next().is_none();
+        let address_kind = if is_alias { AddressKind::HostName } else { AddressKind::Matching };
         // No zone preference while failing open: check results then say nothing about a zone's capacity.
-        if inputs.purpose == SelectionPurpose::Metadata || rules.failing_open.is_some() {
-            return rules;
+        let own_zone =
+            inputs.zone.filter(|_| self.purpose != SelectionPurpose::Metadata && self.failing_open.is_none());
+        let registered = groups.iter().filter(|group| is_member(group) && self.has_best_priority(&group.traits));
+        TrafficGroup {
+            share: 1.0,
+            address_kind,
+            size: with(address_kind).map(InstanceGroup::len).sum(),
+            zones: own_zone.and_then(|own| ZoneShares::new(own, registered, with(address_kind), localities)),
+            weight_factor: None,
         }
-        rules.zones = inputs.zone.and_then(|own| {
-            let registered = groups.iter().filter(|group| rules.has_best_priority(&group.traits));
-            let healthy = rules.in_service(groups).filter(|group| rules.counts_for_zones(&group.traits));
-            ZoneShares::new(own, registered, healthy, localities)
-        });
-        rules
+    }
+
+    /// Lets the SRV weights of each group add up to its share. They use all 16 bits, because HAProxy reads only the high 8.
+    fn scale_weights(&mut self, groups: &[InstanceGroup]) {
+        let mut max_chance = 0.0_f64;
+        for number in 0..self.traffic_groups.len() {
+            let members = groups.iter().filter(|group| group.traffic_group == number);
+            let ranked = members.filter_map(|group| Some((self.judge(group).ok()?, group.len())));
+            let first = ranked.filter(|(rank, _)| Some(rank.priority) == self.best_priority);
+            let total: f64 = first.clone().map(|(rank, count)| f64::from(rank.weight) * count as f64).sum();
+            let highest = first.map(|(rank, _)| rank.weight).max().unwrap_or(0);
+            if let Some(group) = self.traffic_groups.get_mut(number).filter(|_| highest > 0) {
+                group.weight_factor = Some(group.share / total);
+                max_chance = max_chance.max(f64::from(highest) * group.share / total);
+            }
+        }
+        for factor in self.traffic_groups.iter_mut().filter_map(|group| group.weight_factor.as_mut()) {
+            *factor *= f64::from(u16::MAX) / max_chance;
+        }
+    }
+
+    pub(crate) fn group_sizes(&self) -> GroupSizes {
+        std::array::from_fn(|number| self.traffic_groups.get(number).map_or(0, |group| group.size))
     }
 
     /// The priority and weight with which an instance of the name is returned, or the reason why it is not.
@@ -118,25 +209,43 @@ impl SelectionRules {
             return Err(ExclusionReason::NotReady);
         }
         let rank = traits.rank(self.failing_open.is_some());
-        match (self.purpose, &self.zones) {
-            (SelectionPurpose::Listing, None) => Ok(rank),
-            (SelectionPurpose::Listing, Some(zones)) => {
-                Ok(zones.adjust(rank, traits.locality, self.best_priority.unwrap_or(rank.priority)))
+        let traffic = self.traffic_groups.get(group.traffic_group).ok_or(ExclusionReason::NoShare)?;
+        let address_kind = self.address_kind(traits);
+        match &traffic.zones {
+            _ if self.purpose == SelectionPurpose::Listing && traffic.share > 0.0 => {
+                Ok(traffic.adjust(rank, traits.locality, self.best_priority.unwrap_or(rank.priority)))
             }
             _ if !self.has_best_priority(traits) => Err(ExclusionReason::Priority),
-            _ if self.address_kind(traits) == AddressKind::OtherFamily => Err(ExclusionReason::AddressFamily),
-            (_, Some(_)) if !self.counts_for_zones(traits) => Err(ExclusionReason::AddressFamily),
-            (_, Some(zones)) if zones.share(zones.proximity_of(traits.locality)) == 0.0 => Err(ExclusionReason::Zone),
+            _ if address_kind == AddressKind::OtherFamily => Err(ExclusionReason::AddressFamily),
+            _ if traffic.share == 0.0 => Err(ExclusionReason::NoShare),
+            Some(_) if address_kind != traffic.address_kind => Err(ExclusionReason::AddressFamily),
+            Some(zones) if zones.share(zones.proximity_of(traits.locality)) == 0.0 => Err(ExclusionReason::Zone),
             _ => Ok(rank),
         }
     }
 
-    /// The instances with which this one shares its answers; `None` for all.
-    pub(crate) fn pool_of(&self, traits: &InstanceTraits) -> Option<ZoneProximity> {
-        if self.purpose == SelectionPurpose::Listing {
-            return None;
+    pub(super) fn pool_of(&self, group: &InstanceGroup) -> PoolKey {
+        if !self.draws_group {
+            return PoolKey::default();
         }
-        Some(self.zones.as_ref()?.proximity_of(traits.locality))
+        let proximity = self.zones_of(group).map(|zones| zones.proximity_of(group.traits.locality));
+        PoolKey { traffic_group: Some(group.traffic_group), proximity }
+    }
+
+    /// The share of the answers that come from a pool, 0 to 1.
+    pub(super) fn share_of(&self, pool: PoolKey) -> f64 {
+        let Some(group) = pool.traffic_group.and_then(|number| self.traffic_groups.get(number)) else { return 1.0 };
+        group.share * group.zones.as_ref().zip(pool.proximity).map_or(1.0, |(zones, proximity)| zones.share(proximity))
+    }
+
+    /// The share of the answers that may have these instances; `None` if all answers have the same.
+    pub(crate) fn share_of_answers(&self, group: &InstanceGroup) -> Option<f64> {
+        let is_divided = self.traffic_groups.len() > 1 || self.zones_of(group).is_some();
+        (self.draws_group && is_divided).then(|| self.share_of(self.pool_of(group)))
+    }
+
+    pub(crate) fn zones_of(&self, group: &InstanceGroup) -> Option<&ZoneShares> {
+        self.traffic_groups.get(group.traffic_group)?.zones.as_ref()
     }
 
     /// The groups that are meant to get new connections.
@@ -162,10 +271,16 @@ impl SelectionRules {
             SelectionPurpose::Metadata | SelectionPurpose::Listing => AddressKind::Matching,
         }
     }
+}
 
-    /// Whether it has a record in the answer. A host name is returned only if no instance has an address.
-    fn counts_for_zones(&self, traits: &InstanceTraits) -> bool {
-        self.address_kind(traits) == if self.has_family { AddressKind::Matching } else { AddressKind::HostName }
+impl TrafficGroup {
+    /// Puts the shares of the zones and of the group into an SRV record.
+    fn adjust(&self, rank: SrvRank, locality: LocalityId, best_priority: u16) -> SrvRank {
+        let rank = self.zones.as_ref().map_or(rank, |zones| zones.adjust(rank, locality, best_priority));
+        match self.weight_factor.filter(|_| rank.priority == best_priority && rank.weight > 0) {
+            Some(factor) => SrvRank { weight: (f64::from(rank.weight) * factor).round().max(1.0) as u16, ..rank },
+            None => rank,
+        }
     }
 }
 
