@@ -268,7 +268,7 @@ fn cached_selections_follow_every_change() {
             4 => fixture.remove(&node),
             5 => fixture.restrict_to(&[AclRule::exact(Resource::Node, &node, AccessLevel::Deny)]),
             6 => fixture.set_distances(&[("close", random.random_range(0.0..4.0))]),
-            7 => set_traffic(&mut fixture, &[("blue", 100 * random.random_range(0..2))], 0),
+            7 => set_traffic(&mut fixture, &[(["blue", "green"][random.random_range(0..2)], 0)], 0),
             _ => {
                 let rule = FailOpenRule { pattern: "web".into(), below: random.random_range(90..=100), until: None };
                 fixture.apply(Command::FailOpen(RuleChange::Set(rule)));
@@ -390,4 +390,15 @@ fn a_rule_draws_its_number_of_addresses_by_weight() {
         }
         assert_eq!(values(&fixture, "web.service.consul SRV"), listed);
     }
+}
+
+#[test]
+fn an_alias_has_as_many_addresses_as_its_target() {
+    let mut fixture = DnsFixture::new(DnsPolicy::default());
+    add_instances(&mut fixture, 1, 50, &service("db", "", 80));
+    fixture.add("alias", "10.2.0.1", service("web", "db.service.consul", 80));
+    assert_eq!(values(&fixture, "web.service.consul A").len(), 3);
+    assert_eq!(values(&fixture, "web.service.consul A tcp").len(), 50);
+    set_traffic(&mut fixture, &[], 1);
+    assert_eq!(values(&fixture, "web.service.consul A tcp").len(), 1);
 }

@@ -220,8 +220,8 @@ pub(super) fn chase_own_name<'a>(
     resolve_own_name(host, &name, query, context, picker, out)
 }
 
-/// Answers a query for a name of our own as if from a client without EDNS, once for each address family needed. Consul
-/// mode queries for ANY, which gives one address of each instance.
+/// Answers a query for a name of our own, once for each address family needed. Consul mode queries for ANY, which gives one
+/// address of each instance.
 fn resolve_own_name<'a>(
     host: &'a [u8],
     name: &QName,
@@ -234,9 +234,11 @@ fn resolve_own_name<'a>(
     let Some(depth) = query.chases_left.checked_sub(1) else { return chased };
     // Both families use the same random numbers, so that they select the same instances.
     let rng = picker.rng.clone();
+    // Other queries get as few addresses as a client without EDNS.
+    let is_whole = context.config.policy.is_rfc_mode() && matches!(query.qtype, rtype::A | rtype::AAAA);
     for qtype in address_types(query.qtype, &[rtype::ANY], context) {
         picker.rng = rng.clone();
-        let max = answers_max_without_edns(*qtype, context.config);
+        let max = if is_whole { query.answers_max } else { answers_max_without_edns(*qtype, context.config) };
         let inner = RecordQuery {
             owner: RecordName::lent(host, &[]),
             owner_wire: host,
@@ -271,7 +273,7 @@ fn answer_internally<'a>(
     if source.stale_seconds.is_some() {
         found.external_ttl = Some(source.cap_ttl(found.external_ttl.unwrap_or(u32::MAX)));
     }
-    if found.truncation_style == TruncationStyle::Service {
+    if found.truncation_style == TruncationStyle::Service && !context.config.policy.is_rfc_mode() {
         truncate_inner(&mut found, inner.owner_wire, context.config);
     }
     let Answer { answers, buffer, rcode, external_ttl, .. } = found;
