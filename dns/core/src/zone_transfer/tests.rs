@@ -14,7 +14,9 @@ use usher_catalog::{
     CatalogState, ChangeSet, KnownCatalog,
     acl::Secret,
     command::{Command, Deregistration, Registration},
+    service_rules::RuleChange,
     signing_keys::{SigningChange, SigningKey},
+    traffic::{TrafficRule, TrafficShare},
 };
 use usher_model::{Check, CheckId, HealthStatus, Service};
 
@@ -276,6 +278,39 @@ fn the_records_of_large_services_rarely_change() {
     fixture.register("m150", "10.1.0.150", Some(service("many", "many", "")));
     fixture.publish();
     assert!(addresses(&fixture).difference(&before).count() <= 1);
+}
+
+#[test]
+fn the_limit_keeps_the_best_priorities() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    for number in 0..150 {
+        let web = Service { priority: Some(if number < 10 { 1 } else { 2 }), ..service("web", "web", "") };
+        fixture.register(&format!("m{number}"), &format!("10.1.0.{number}"), Some(web));
+    }
+    fixture.publish();
+    assert_eq!(fixture.text().iter().filter(|line| line.starts_with("web.service.consul. 0 IN SRV 1 ")).count(), 10);
+}
+
+#[test]
+fn a_zone_has_all_addresses_of_the_groups_with_a_share() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    for (tag, address) in [("v1", "10.1.0.1"), ("v2", "10.1.0.2")] {
+        fixture.register("n1", "10.0.0.1", Some(Service { tags: vec![tag.into()], ..service(tag, "web", address) }));
+    }
+    for (percent, expected) in [(10, "1 2"), (100, "2")] {
+        let shares = vec![TrafficShare { tag: "v2".into(), percent }];
+        fixture.apply(Command::Traffic(RuleChange::Set(TrafficRule {
+            pattern: "web".into(),
+            shares,
+            addresses: 1,
+            until: None,
+        })));
+        fixture.publish();
+        let text = fixture.text();
+        let hosts: Vec<_> =
+            text.iter().filter_map(|it| it.strip_prefix("web.service.consul. 0 IN A 10.1.0.")).collect();
+        assert_eq!(hosts.join(" "), expected);
+    }
 }
 
 #[test]

@@ -121,6 +121,8 @@ struct FoundRecords {
 struct EncodedRecord {
     owner: Vec<u8>,
     rtype: u16,
+    /// That of an SRV record, otherwise 0.
+    priority: u16,
     /// Whether it is a TXT record from an update.
     is_update: bool,
     bytes: Vec<u8>,
@@ -354,7 +356,8 @@ impl<'v> ZoneContent<'v> {
             writer.finish();
             bytes.drain(..HEADER);
             let is_update = matches!(record.data, RecordData::Raw(rtype::TXT, _));
-            encoded.push(EncodedRecord { owner, rtype: record.data.rtype(), is_update, bytes });
+            let priority = if let RecordData::Srv(srv) = &record.data { srv.priority } else { 0 };
+            encoded.push(EncodedRecord { owner, rtype: record.data.rtype(), priority, is_update, bytes });
         }
         encoded
     }
@@ -376,7 +379,7 @@ fn has_wildcard_label(labels: &[u8]) -> bool {
     false
 }
 
-/// Keeps at most `max` records of each type at a name: those with the lowest hashes.
+/// Keeps at most `max` records of each type at a name: those with the lowest SRV priorities, then the lowest hashes.
 fn limit_rrsets(encoded: &mut Vec<EncodedRecord>, max: usize) {
     if encoded.len() <= max {
         return;
@@ -387,7 +390,7 @@ fn limit_rrsets(encoded: &mut Vec<EncodedRecord>, max: usize) {
         hasher.write(record.bytes.get(record.owner.len() + 1 + ResourceRecord::FIXED..).unwrap_or_default());
         hasher.finish()
     };
-    encoded.sort_by_cached_key(|record| (record.rtype, hash(record)));
+    encoded.sort_by_cached_key(|record| (record.rtype, record.priority, hash(record)));
     let mut rtype = 0;
     let mut count = 0;
     encoded.retain(|record| {
