@@ -605,6 +605,54 @@ paths:
             application/json: {schema: {type: boolean}}
         default: {$ref: '#/components/responses/Error'}
 
+  /v1/catalog/traffic:
+    get:
+      tags: [discovery]
+      operationId: listTrafficRules
+      summary: The rules that divide the traffic of services
+      x-permission: service:read
+      parameters:
+        - {$ref: '#/components/parameters/dc'}
+      responses:
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/TrafficRule'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /v1/catalog/traffic/{service}:
+    parameters:
+      - {name: service, in: path, required: true, schema: {type: string}}
+    put:
+      tags: [discovery]
+      operationId: setTrafficRule
+      summary: Divide the traffic of a service among its tags, or limit the addresses of its answers
+      x-permission: service:write
+      parameters:
+        - {$ref: '#/components/parameters/dc'}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/TrafficRequest'}}
+      responses:
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {type: boolean}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [discovery]
+      operationId: removeTrafficRule
+      summary: Remove such a rule
+      x-permission: service:write
+      parameters:
+        - {$ref: '#/components/parameters/dc'}
+      responses:
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {type: boolean}}
+        default: {$ref: '#/components/responses/Error'}
+
   /v1/status/leader:
     get:
       tags: [status]
@@ -2758,6 +2806,45 @@ components:
         Until: {type: [string, 'null']}
         Open: {type: array, items: {type: string}, description: The services that fail open by it at this moment.}
 
+    TrafficRequest:
+      type: object
+      properties:
+        Shares: {type: array, items: {$ref: '#/components/schemas/TrafficShare'}}
+        Addresses: {type: integer, description: The maximum in an answer; 0 for no limit.}
+        For: {type: string, description: Such as `1h`.}
+
+    TrafficShare:
+      type: object
+      required: [Tag, Percent]
+      properties:
+        Tag: {type: string}
+        Percent: {type: integer}
+
+    TrafficRule:
+      type: object
+      required: [Service, Shares, Addresses, Until]
+      properties:
+        Service: {type: string}
+        Shares: {type: array, items: {$ref: '#/components/schemas/TrafficShare'}}
+        Addresses: {type: integer}
+        Until: {type: [string, 'null']}
+
+    ServiceTraffic:
+      type: object
+      required: [Service, Rule, Groups]
+      properties:
+        Service: {type: string}
+        Rule: {$ref: '#/components/schemas/TrafficRule'}
+        Groups: {type: array, items: {$ref: '#/components/schemas/TrafficGroup'}}
+
+    TrafficGroup:
+      type: object
+      required: [Tag, Instances, Percent]
+      properties:
+        Tag: {type: string, description: Empty for the instances without a tag of the rule.}
+        Instances: {type: integer, description: The number in service.}
+        Percent: {type: number, description: Its share at this moment.}
+
     Explanation:
       type: object
       required: [Question, ReadAs, Steps, Instances, Size, Reply, Reason]
@@ -2896,6 +2983,7 @@ components:
         Source: {$ref: '#/components/schemas/StatusSource'}
         Instances: {type: array, items: {$ref: '#/components/schemas/InstanceStatus'}}
         Omitted: {type: integer}
+        Traffic: {type: array, items: {$ref: '#/components/schemas/ServiceTraffic'}}
 
     InstanceStatus:
       type: object

@@ -42,7 +42,7 @@ impl ServerMember {
             bootstrap_expect: tag("expect").parse().unwrap_or(0),
             bootstrap: tag("bootstrap") == "1",
             version: membership::api_version(tag("build")).to_owned(),
-            command_generation: tag("commands").parse().unwrap_or(1),
+            command_generation: command_generation(member),
             has_acl: !matches!(tag("acls"), "" | "0"),
             acl_allows: tag("acl_allows") == "1",
             status: member.status,
@@ -58,6 +58,11 @@ impl ServerMember {
     pub(crate) fn is_alive(&self) -> bool {
         self.status == MemberStatus::Alive
     }
+}
+
+/// The generation of the commands that a member knows. Client agents up to 0.3.0 do not announce it.
+pub(crate) fn command_generation(member: &Member) -> u32 {
+    member.tags.get("commands").and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
 /// Whether every server that has not left knows this generation of commands.

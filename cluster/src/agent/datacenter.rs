@@ -14,7 +14,7 @@ use usher_catalog::{
 };
 use usher_gossip::{
     event::{EventError, NewEvent, UserEvent},
-    membership::Member,
+    membership::{Member, MemberStatus},
 };
 use usher_model::Check;
 use usher_platform::conditions::AgentCondition;
@@ -32,6 +32,7 @@ use crate::{
     query_reports::QueryReportTable,
     role::{AgentRole, LeaderForwarder},
     rpc::message::{ApiRequest, ApiResponse},
+    server_member::command_generation,
     subscription::SubscriberAcl,
 };
 
@@ -247,6 +248,13 @@ impl Datacenter {
     /// Members of its gossip pool, ordered by name.
     pub fn members(&self) -> Vec<Member> {
         self.agent().members_lan()
+    }
+
+    /// The members that have not left, and do not know this generation of commands.
+    pub fn members_before(&self, generation: u32) -> Vec<Member> {
+        let mut members = self.members();
+        members.retain(|member| member.status != MemberStatus::Left && command_generation(member) < generation);
+        members
     }
 
     /// Number of gossip keys this agent has; 0 without encryption.

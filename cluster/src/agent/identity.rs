@@ -59,8 +59,8 @@ pub(super) fn lan_tags(options: &Options, node_id: &str) -> BTreeMap<String, Str
     if let Some(port) = options.serf_wan_port.filter(|_| options.server) {
         tags.insert("wan_join_port".to_owned(), port.to_string());
     }
+    tags.insert("commands".to_owned(), Command::GENERATION.to_string());
     if options.server {
-        tags.insert("commands".to_owned(), Command::GENERATION.to_string());
         if options.acl.settings.enabled && !options.acl.settings.denies_by_default() {
             tags.insert("acl_allows".to_owned(), "1".to_owned());
         }

@@ -20,6 +20,8 @@ mod query_metrics;
 mod query_reports;
 mod query_stats;
 mod query_tail;
+#[cfg(target_os = "linux")]
+mod traffic_rules;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod udp_backends;
 #[cfg(target_os = "linux")]

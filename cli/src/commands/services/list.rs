@@ -57,6 +57,9 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
             ["Service", "ID", "Node", "Address", "Port", "Health", "For", "Reason"].map(StyledText::from).to_vec();
         let rows = report.instances.iter().map(|instance| row(instance, &report.source));
         out.styled(&styled_columns(std::iter::once(head).chain(rows)))?;
+        for traffic in &report.traffic {
+            out.line(format!("\n{} follows the {traffic}.", one_line(&traffic.service)))?;
+        }
     }
     describe_source(&report.source).into_iter().for_each(|note| out.problem(note));
     if report.omitted > 0 {

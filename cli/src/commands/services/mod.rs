@@ -14,6 +14,7 @@ pub mod lease;
 pub mod list;
 pub mod register;
 mod rule_endpoint;
+pub mod traffic;
 
 use std::process::ExitCode;
 
@@ -30,6 +31,7 @@ use crate::output::Output;
 ///     usher services register web.json
 ///     usher services list web
 ///     usher services deregister -id=web
+///     usher services traffic web v2=10
 ///     usher services fail-open web -below=50
 #[derive(Debug, clap::Subcommand)]
 #[command(verbatim_doc_comment)]
@@ -38,6 +40,7 @@ pub enum Command {
     FailOpen(Box<fail_open::Args>),
     List(Box<list::Args>),
     Register(Box<register::Args>),
+    Traffic(Box<traffic::Args>),
 }
 
 impl Command {
@@ -48,6 +51,7 @@ impl Command {
             Self::FailOpen(args) => block_on(fail_open::run(&args, &cluster_client(&args.cluster)?, out)),
             Self::List(args) => block_on(list::run(&args, &cluster_client(&args.cluster)?, out)),
             Self::Register(args) => block_on(register::run(&args, &cluster_client(&args.cluster)?, out)),
+            Self::Traffic(args) => block_on(traffic::run(&args, &cluster_client(&args.cluster)?, out)),
         }
     }
 }

@@ -1,9 +1,11 @@
 //! Instances with their health and its reason, by the same rules as problems. Pure.
 
+use std::time::UNIX_EPOCH;
+
 use usher_catalog::{ServiceEntry, ServiceInstance};
 use usher_model::{
     HealthStatus,
-    api::{InstanceReport, InstanceStatus, format_time},
+    api::{InstanceReport, InstanceStatus, ServiceTraffic, format_time},
 };
 
 use super::{diagnosis::InstanceFault, facts::ClusterFacts, hosts::HostTable, timeline::ServiceTimeline};
@@ -29,6 +31,7 @@ fn list(facts: &ClusterFacts<'_>, service: &str, only_failing: bool) -> Instance
     let hosts = HostTable::of(facts);
     let mut report = InstanceReport::default();
     for entry in entries {
+        let listed_before = report.instances.len();
         let timeline = ServiceTimeline::of(facts, entry.name());
         for instance in facts.readable_instances(entry) {
             let fault = InstanceFault::of(instance, &hosts, &timeline, facts.now);
@@ -42,8 +45,19 @@ fn list(facts: &ClusterFacts<'_>, service: &str, only_failing: bool) -> Instance
             let since = timeline.since(instance).map(format_time).unwrap_or_default();
             report.instances.push(InstanceStatus { since, ..instance_status(instance, fault.as_ref()) });
         }
+        if report.instances.len() > listed_before {
+            report.traffic.extend(traffic(facts, entry));
+        }
     }
     InstanceReport { source: facts.source(), ..report }
+}
+
+/// The effect of the service's traffic rule on the instances that the caller may read.
+fn traffic(facts: &ClusterFacts<'_>, entry: &ServiceEntry) -> Option<ServiceTraffic> {
+    let now = facts.now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let rule = facts.state.traffic_rule(entry.name(), now)?;
+    let sizes = rule.group_sizes(Vec::from_iter(facts.readable_instances(entry)), facts.state.failing_open(entry, now));
+    Some(rule.effect(entry.name(), &sizes))
 }
 
 fn instance_status(instance: &ServiceInstance, fault: Option<&InstanceFault>) -> InstanceStatus {

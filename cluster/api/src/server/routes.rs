@@ -22,7 +22,7 @@ use crate::{
     ui,
     v1::{
         acl, agent,
-        catalog::{self, fail_open, health, history, internal, write as catalog_write},
+        catalog::{self, fail_open, health, history, internal, traffic, write as catalog_write},
         coordinate, event, kv,
         operator::{self, secrets, security, usage},
         prepared, session, snapshot, status, txn,
@@ -154,6 +154,10 @@ pub(crate) static ROUTES: &[Route] = &[
     put("/v1/catalog/fail-open/", Auth::InHandler, Datacenter(|cx| Box::pin(fail_open::set(cx))))
         .by(AnsweredBy::Server),
     delete("/v1/catalog/fail-open/", Auth::InHandler, Datacenter(|cx| Box::pin(fail_open::remove(cx))))
+        .by(AnsweredBy::Server),
+    get("/v1/catalog/traffic", Auth::Filtered, Datacenter(|cx| Box::pin(traffic::list(cx)))).by(AnsweredBy::Server),
+    put("/v1/catalog/traffic/", Auth::InHandler, Datacenter(|cx| Box::pin(traffic::set(cx)))).by(AnsweredBy::Server),
+    delete("/v1/catalog/traffic/", Auth::InHandler, Datacenter(|cx| Box::pin(traffic::remove(cx))))
         .by(AnsweredBy::Server),
     put("/v1/catalog/register", Auth::InHandler, Datacenter(|cx| Box::pin(catalog_write::register(cx)))),
     put("/v1/catalog/deregister", Auth::InHandler, Datacenter(|cx| Box::pin(catalog_write::deregister(cx)))),

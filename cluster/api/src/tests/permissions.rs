@@ -139,6 +139,9 @@ const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("GET /v1/catalog/fail-open", "", "", ToSee(&["service"])),
     ("PUT /v1/catalog/fail-open/", "web", r#"{"Below":50}"#, All(&["service"])),
     ("DELETE /v1/catalog/fail-open/", "web", "", All(&["service"])),
+    ("GET /v1/catalog/traffic", "", "", ToSee(&["service"])),
+    ("PUT /v1/catalog/traffic/", "web", r#"{"Addresses":1}"#, All(&["service"])),
+    ("DELETE /v1/catalog/traffic/", "web", "", All(&["service"])),
     ("PUT /v1/catalog/register", "", r#"{"Node":"x","Address":"10.0.0.1"}"#, All(&["node"])),
     ("PUT /v1/catalog/deregister", "", r#"{"Node":"y"}"#, All(&["node"])),
     ("GET /v1/coordinate/nodes", "", "", ToSee(&["node"])),
@@ -325,6 +328,7 @@ async fn each_route_requires_exactly_its_permissions() {
         // Restores what earlier samples deleted.
         acl_server.as_management("PUT", "/v1/agent/service/register", &json!({"Name": "web", "Check": check})).await;
         acl_server.as_management("PUT", "/v1/catalog/fail-open/web", &json!({"Below": 50})).await;
+        acl_server.as_management("PUT", "/v1/catalog/traffic/web", &json!({"Addresses": 1})).await;
         acl_server.as_management("PUT", "/v1/kv/a", &json!(1)).await;
         let session =
             acl_server.as_management("PUT", "/v1/session/create", &json!({})).await["ID"].as_str().unwrap().to_owned();

@@ -140,6 +140,7 @@ fn instances(
     let report = list_instances(&ClusterFacts::gather(cx, datacenter), entry.name());
     let findings: HashMap<_, _> = report.instances.iter().map(|it| ((&*it.node, &*it.id), it)).collect();
     html! {
+        @for traffic in &report.traffic { p.notice { "DNS and forwards follow the " (traffic) "." } }
         section.card data-key="instances" {
             div.head {
                 h2 { (widgets::counted(counts.total(), "instance")) }

@@ -160,6 +160,8 @@ fn use_services(client: &mut CheckingClient<'_>, agent: &TestAgent) {
     let external = json!({"Node": "far", "Address": "192.0.2.1", "Service": {"Service": "web", "Port": 80}});
     client.send("PUT /v1/catalog/register", &external);
     client.send("PUT /v1/catalog/fail-open/web", &json!({"Below": 50, "For": "1h"}));
+    let traffic = json!({"Shares": [{"Tag": "a", "Percent": 10}], "Addresses": 1, "For": "1h"});
+    client.send("PUT /v1/catalog/traffic/web", &traffic);
     for name in ["web", "wbe", "wbe", "down"] {
         agent.dns(&format!("{name}.service.consul A"));
     }
@@ -194,6 +196,9 @@ fn use_services(client: &mut CheckingClient<'_>, agent: &TestAgent) {
          GET /v1/catalog/datacenters
          GET /v1/catalog/fail-open
          DELETE /v1/catalog/fail-open/web
+         GET /v1/catalog/traffic
+         GET /v1/status/instances?service=web
+         DELETE /v1/catalog/traffic/web
          GET /v1/agent/dns/explain?name=web.service.consul&type=SRV
          GET /v1/agent/dns/explain?name=down.service.consul
          GET /v1/agent/dns/instances?name=web

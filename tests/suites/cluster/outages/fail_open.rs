@@ -66,7 +66,14 @@ fn a_rule_needs_the_right_to_write_all_its_services() {
         if created.code == 0 { Ok(()) } else { Err(created.err()) }
     });
     for (pattern, is_allowed) in [("web", true), ("web*", false), ("database", false)] {
-        let set = server.cli(&["services", "fail-open", "-token", secret, pattern, "-below=50"]);
-        assert_eq!((set.code == 0, set.err().contains("403")), (is_allowed, !is_allowed), "{pattern}: {}", set.err());
+        for (kind, setting) in [("fail-open", "-below=50"), ("traffic", "v2=10")] {
+            let set = server.cli(&["services", kind, "-token", secret, pattern, setting]);
+            assert_eq!(
+                (set.code == 0, set.err().contains("403")),
+                (is_allowed, !is_allowed),
+                "{pattern}: {}",
+                set.err()
+            );
+        }
     }
 }

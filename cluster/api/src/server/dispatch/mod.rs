@@ -424,7 +424,7 @@ fn is_limited(route: &Route) -> bool {
     let is_operators =
         matches!(route.auth, Auth::Public | Auth::OperatorRead | Auth::OperatorWrite | Auth::AclRead | Auth::AclWrite);
     let is_renewal = route.method == "PUT" && [eureka::PATH, "/v1/session/renew/"].contains(&route.pattern);
-    let is_emergency = route.pattern.starts_with("/v1/catalog/fail-open");
+    let is_emergency = ["/v1/catalog/fail-open", "/v1/catalog/traffic"].iter().any(|it| route.pattern.starts_with(it));
     matches!(route.handler, RouteHandler::Datacenter(_)) && !is_operators && !is_renewal && !is_emergency
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod maintenance;
 pub(crate) mod query_reports;
 pub(crate) mod selectors;
 mod service_rules;
+pub(crate) mod traffic;
 pub(crate) mod views;
 pub(crate) mod write;
 

@@ -1,0 +1,98 @@
+//! `usher services traffic`.
+
+use std::{process::ExitCode, time::Duration};
+
+use serde_json::json;
+use usher_client::{ApiClient, flags::ClusterFlags};
+use usher_model::api::{TrafficRuleView, TrafficShareView};
+use usher_syntax::{duration, one_line, values::go_duration};
+
+use super::rule_endpoint::RuleEndpoint;
+use crate::{
+    commands::{error::CommandError, format::FormatFlags},
+    output::{Output, columns::columns},
+};
+
+/// Divide the traffic of a service among its tags
+///
+/// Each tag gets its percentage of the DNS answers and forwarded connections, and the instances without any of these tags
+/// get the rest. If a tag has no instance in service, the others get its share. A name with a tag ignores the shares.
+/// The rule is stored in the catalog, applies to every agent, and replaces the service's former rule. Without arguments,
+/// lists the rules.
+///
+/// Examples:
+///     usher services traffic web v2=10
+///     usher services traffic web v2=100
+///     usher services traffic 'web*' -addresses=1
+///     usher services traffic web -off
+///     usher services traffic
+#[derive(clap::Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub struct Args {
+    /// Name of the service, or a prefix followed by *. The most specific rule applies.
+    #[arg(value_name = "service")]
+    service: Option<String>,
+    /// A tag and its percentage, 0 to 100.
+    #[arg(value_name = "tag=percent", value_parser = share)]
+    shares: Vec<TrafficShareView>,
+    /// Maximum number of addresses in an answer, drawn by weight. With 1, weights hold behind any resolver.
+    #[arg(long, value_name = "number", value_parser = clap::value_parser!(u16).range(1..))]
+    addresses: Option<u16>,
+    /// Time after which the rule expires, such as 2h. The default is never.
+    #[arg(long = "for", value_name = "time", value_parser = go_duration)]
+    time: Option<Duration>,
+    /// Remove the rule.
+    #[arg(long)]
+    off: bool,
+    #[command(flatten)]
+    format: FormatFlags,
+    #[command(flatten)]
+    pub(super) cluster: ClusterFlags,
+}
+
+/// Runs the command.
+pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
+    let endpoint = RuleEndpoint { kind: "traffic", client };
+    let has_settings = !args.shares.is_empty() || args.addresses.is_some();
+    match (&args.service, has_settings, args.time, args.off) {
+        (None, false, None, false) => print_rules(&endpoint.list().await?, args.format, out)?,
+        (Some(service), true, time, false) => {
+            let rule = TrafficRuleView {
+                shares: args.shares.clone(),
+                addresses: args.addresses.unwrap_or(0),
+                ..TrafficRuleView::default()
+            };
+            let body = json!({ "Shares": rule.shares, "Addresses": rule.addresses, "For": time.map(duration::format) });
+            endpoint.set(service, &body, &format!("{service:?} has the traffic rule {rule}"), out).await?;
+        }
+        (Some(service), false, None, true) => endpoint.remove(service, out).await?,
+        _ => {
+            let usage = "Give a service with TAG=PERCENT, with -addresses or with -off, or nothing for a list.";
+            return Err(CommandError::Usage(usage.into()));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_rules(rules: &[TrafficRuleView], format: FormatFlags, out: &mut Output) -> Result<(), CommandError> {
+    if format.print_if_json(out, &rules)? {
+        return Ok(());
+    }
+    if rules.is_empty() {
+        return Ok(out.line("No service has a traffic rule.")?);
+    }
+    let row = |rule: &TrafficRuleView| {
+        vec![one_line(&rule.service), rule.to_string(), rule.until.as_deref().unwrap_or("-").to_owned()]
+    };
+    let head = ["Service", "Rule", "Until"].map(str::to_owned).to_vec();
+    Ok(out.line(columns(std::iter::once(head).chain(rules.iter().map(row))))?)
+}
+
+/// A tag may itself contain `=`.
+fn share(text: &str) -> Result<TrafficShareView, String> {
+    let parsed = text.rsplit_once('=').and_then(|(tag, percent)| {
+        let percent = percent.trim_end_matches('%').parse().ok().filter(|percent| *percent <= 100)?;
+        Some(TrafficShareView { tag: tag.to_owned(), percent })
+    });
+    parsed.ok_or_else(|| "expected a tag and a whole percentage from 0 to 100, such as v2=10".to_owned())
+}

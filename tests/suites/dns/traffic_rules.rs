@@ -1,0 +1,70 @@
+//! `usher services traffic`, and its effect on every agent.
+
+use serde_json::json;
+use usher_tests::{agent::AgentBuilder, cluster::TestCluster, poll::eventually};
+
+const WEB: &str = "web.service.consul A";
+const OLD: &str = "10.0.0.1";
+const NEW: &str = "10.0.0.2";
+
+#[test]
+fn every_agent_follows_a_rule_until_it_ends() {
+    let cluster = TestCluster::loopback().with(json!({"ui": true})).servers(1).clients(1);
+    cluster.wait_until_formed();
+    let client = &cluster["c1"];
+    let traffic = |words: &[&str]| client.cli_ok(&[&["services", "traffic"], words].concat());
+    for (tag, address) in [("v1", OLD), ("v2", NEW)] {
+        client.put("/v1/agent/service/register", &json!({"Name": "web", "ID": tag, "Tags": [tag], "Address": address}));
+    }
+    // Often enough for the agents to cache the answer.
+    (0..100).for_each(|_| cluster.wait_for_answer_everywhere(WEB, &[OLD, NEW]));
+    traffic(&["We*", "v2=100"]);
+    cluster.wait_for_answer_everywhere(WEB, &[NEW]);
+    assert_eq!(traffic(&[]), "Service  Rule    Until\nwe*      v2=100  -\n");
+    for shown in [
+        client.cli_ok(&["services", "list", "web"]),
+        client.cli_ok(&["dns", "explain", "web.service.consul"]),
+        client.try_get("/ui/dc1/services/web").unwrap().text(),
+    ] {
+        assert!(shown.contains("(v2=100): 100 % to v2 (1 in service), 0 % to the others (1 in service)"), "{shown}");
+    }
+
+    let snapshot = client.directory().join("with-rule.snap").display().to_string();
+    client.cli_ok(&["snapshot", "save", &snapshot]);
+    traffic(&["web", "v2=0"]);
+    cluster.wait_for_answer_everywhere(WEB, &[OLD]);
+    client.cli_ok(&["snapshot", "restore", &snapshot]);
+    cluster.wait_for_answer_everywhere(WEB, &[NEW]);
+    assert!(client.cli_ok(&["snapshot", "inspect", &snapshot]).contains("TrafficRule"));
+
+    traffic(&["web", "v2=0", "-for=1s"]);
+    traffic(&["we*", "-off"]);
+    cluster.wait_for_answer_everywhere(WEB, &[OLD, NEW]);
+    eventually("the leader has removed the rule", || {
+        client.cli_ok(&["snapshot", "save", &snapshot]);
+        Some(client.cli_ok(&["snapshot", "inspect", &snapshot])).filter(|it| it.contains("Traffic")).map_or(Ok(()), Err)
+    });
+}
+
+#[test]
+fn mistakes_are_refused_or_get_a_warning() {
+    let agent = AgentBuilder::dev().start();
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Tags": ["a=b"]}));
+    for (words, is_stored, message) in [
+        ("web a=b=10%", true, ""),
+        ("web v2=10", true, "No instance with the tag \"v2\""),
+        ("wbe v2=10", true, "no service \"wbe\""),
+        ("web", false, "TAG=PERCENT"),
+        ("web v2=10 -off", false, "TAG=PERCENT"),
+        ("web v2=0.5", false, "whole percentage"),
+        ("web =5", false, "a tag must have"),
+        ("web a=60 b=60", false, "add up to 120 %"),
+        ("web a=1 A=2", false, "two shares"),
+        ("web a=1 b=1 c=1 d=1 e=1 f=1 g=1 h=1 i=1", false, "8 tags"),
+        ("w*b -addresses=1", false, "* before its end"),
+    ] {
+        let ended = agent.cli(&["services", "traffic"].into_iter().chain(words.split(' ')).collect::<Vec<_>>());
+        assert_eq!((ended.code == 0, ended.err().is_empty()), (is_stored, message.is_empty()), "{words}: {ended:?}");
+        assert!(ended.err().contains(message), "{words}: {}", ended.err());
+    }
+}
