@@ -6,8 +6,8 @@
 //! | after that one connection tries them, while they stay left out for the others | |
 //! | instances with weight 0, such as draining ones, only get connections if there are no others | |
 //! | then those with the lowest rank: priority, and distance if the name says so | |
-//! | among these the one with the fewest connections for its weight | |
-//! | among equals at random, by weight | |
+//! | among these each weight gets its share of the new connections, however many are open | [`GOLDEN_STEP`] |
+//! | among equal weights the one with the fewest connections, then at random | |
 
 use std::{
     collections::HashMap,
@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng, seq::IndexedMutRandom as _};
 
 use crate::{Instance, InstanceSet, InstanceStatus, Traffic, standing::InstanceStanding};
 
@@ -23,11 +23,16 @@ use crate::{Instance, InstanceSet, InstanceStatus, Traffic, standing::InstanceSt
 /// [`LEFT_OUT_DOUBLINGS`] times.
 const LEFT_OUT_FIRST: Duration = Duration::from_secs(1);
 const LEFT_OUT_DOUBLINGS: u32 = 4;
+/// 2^32 divided by the golden ratio. Any number of its consecutive multiples is spread evenly over the range of `u32`, so
+/// that even a small pool of connections has nearly the exact shares.
+const GOLDEN_STEP: u32 = 0x9e37_79b9;
 
 /// The instances of a forward, with their connections.
 pub(crate) struct Balancer {
     instances: Vec<BalancedInstance>,
     random: SmallRng,
+    /// The point in the total weight that the last connection went to, as a fraction of 2^32.
+    point: u32,
     closed_traffic: Traffic,
 }
 
@@ -93,7 +98,8 @@ impl BalancedInstance {
 impl Balancer {
     /// Without instances. `seed` decides between equal ones.
     pub(crate) fn new(seed: u64) -> Self {
-        Self { instances: Vec::new(), random: SmallRng::seed_from_u64(seed), closed_traffic: Traffic::default() }
+        let mut random = SmallRng::seed_from_u64(seed);
+        Self { instances: Vec::new(), point: random.random(), random, closed_traffic: Traffic::default() }
     }
 
     /// Replaces the instances. Those that stay keep their connections and refusals.
@@ -134,28 +140,16 @@ impl Balancer {
         trial_time: Duration,
         mut is_excluded: impl FnMut(&Instance) -> bool,
     ) -> Option<Arc<Instance>> {
-        let mut best: Option<(usize, (bool, bool, u64))> = None;
-        let mut equals_weight = 0;
-        for (at, candidate) in self.instances.iter().enumerate() {
-            if !candidate.is_listed || is_excluded(&candidate.instance) {
-                continue;
-            }
-            let preference = candidate.preference(now);
-            let order = match best.and_then(|(at, best)| Some((self.instances.get(at)?, best))) {
-                None => std::cmp::Ordering::Less,
-                Some((other, best)) => preference.cmp(&best).then_with(|| {
-                    (u64::from(candidate.open) * other.weight()).cmp(&(u64::from(other.open) * candidate.weight()))
-                }),
-            };
-            if order.is_gt() {
-                continue;
-            }
-            equals_weight = if order.is_eq() { equals_weight + candidate.weight() } else { candidate.weight() };
-            if order.is_lt() || self.random.random_range(0..equals_weight) < candidate.weight() {
-                best = Some((at, preference));
-            }
-        }
-        let chosen = self.instances.get_mut(best?.0)?;
+        let mut candidates: Vec<_> =
+            self.instances.iter_mut().filter(|it| it.is_listed && !is_excluded(&it.instance)).collect();
+        let best = candidates.iter().map(|it| it.preference(now)).min()?;
+        candidates.retain(|it| it.preference(now) == best);
+        self.point = self.point.wrapping_add(GOLDEN_STEP);
+        let weight = weight_at(self.point, candidates.iter().map(|it| it.weight()))?;
+        candidates.retain(|it| it.weight() == weight);
+        let fewest = candidates.iter().map(|it| it.open).min()?;
+        candidates.retain(|it| it.open == fewest);
+        let chosen = candidates.choose_mut(&mut self.random)?;
         chosen.open += 1;
         chosen.start_trial(now, trial_time);
         Some(chosen.instance.clone())
@@ -231,6 +225,16 @@ impl Balancer {
     }
 }
 
+/// The weight that covers `point`, if all are laid end to end over the range of `u32`.
+fn weight_at(point: u32, mut weights: impl Iterator<Item = u64> + Clone) -> Option<u64> {
+    let offset = (u128::from(point) * u128::from(weights.clone().sum::<u64>())) >> u32::BITS;
+    let mut end = 0;
+    weights.find(|weight| {
+        end += u128::from(*weight);
+        offset < end
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -266,7 +270,6 @@ mod tests {
     fn connections_follow_ranks_weights_and_numbers() {
         for (instances, count, expected) in [
             (&[("a", 1, 1), ("b", 1, 1), ("c", 1, 1)][..], 6, "aabbcc"),
-            (&[("a", 1, 3), ("b", 1, 1)], 8, "aaaaaabb"),
             (&[("a", 2, 1), ("b", 1, 1)], 2, "bb"),
             (&[("a", 1, 0), ("b", 2, 1)], 2, "bb"),
             (&[("a", 1, 0), ("b", 1, 0)], 2, "ab"),
@@ -277,15 +280,17 @@ mod tests {
     }
 
     #[test]
-    fn short_connections_are_spread_by_weight() {
-        let mut balancer = balancer(&[("a", 1, 3), ("b", 1, 1)]);
-        let mut to_first = 0;
-        for _ in 0..1000 {
-            let chosen = balancer.choose(Instant::now(), TRIAL, |_| false).unwrap();
-            to_first += usize::from(chosen.name == "a");
-            balancer.release(&chosen, Traffic::default());
+    fn pools_of_any_size_are_spread_by_weight() {
+        for size in [1, 2, 5, 20, 1000] {
+            let mut balancer = balancer(&[("a", 1, 90), ("b", 1, 4), ("c", 1, 3), ("d", 1, 3)]);
+            let mut to_first = 0;
+            for _ in 0..1000 / size {
+                let pool = open(&mut balancer, size);
+                to_first += pool.matches('a').count();
+                pool.chars().for_each(|name| balancer.release(&instance(&name.to_string(), 1, 1), Traffic::default()));
+            }
+            assert!((895..=905).contains(&to_first), "{to_first} with pools of {size}");
         }
-        assert!((700..800).contains(&to_first), "{to_first}");
     }
 
     #[test]
