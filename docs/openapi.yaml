@@ -68,6 +68,21 @@ paths:
         '200': {description: Done.}
         '400': {description: It has no lease., content: {text/plain: {}}}
         '404': {description: 'It is gone: register it again.', content: {text/plain: {}}}
+        '410': {description: 'It was drained and deregistered: do not register it again.', content: {text/plain: {}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /v1/agent/service/drain/{id}:
+    parameters:
+      - {name: id, in: path, required: true, schema: {type: string}}
+    put:
+      tags: [registration]
+      operationId: setServiceDraining
+      summary: Let an instance drain, or end that
+      x-permission: service:write
+      parameters:
+        - {name: enable, in: query, required: true, schema: {type: boolean}}
+      responses:
+        '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/service/maintenance/{id}:

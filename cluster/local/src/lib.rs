@@ -550,7 +550,9 @@ fn load(
 ) -> Result<(RegistrationStore, RegistrationTable), DataDirError> {
     let store = RegistrationStore::open(data_dir)?;
     let restored = store.load()?;
-    Ok((store, RegistrationTable::restore(node, restored.services, restored.checks, scripts)))
+    let mut table = RegistrationTable::restore(node, restored.services, restored.checks, scripts);
+    table.restore_draining(restored.draining);
+    Ok((store, table))
 }
 
 fn registration_error(kind: &str, id: &str, error: LocalError) -> LocalError {

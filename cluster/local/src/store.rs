@@ -1,5 +1,5 @@
 //! Registrations on disk: one file each, in `services/` and `checks/` of the data directory, named by the SHA-256 of
-//! the id in lower case.
+//! the id in lower case. A service that is marked as draining has a file in `draining/`.
 //!
 //! A file has a line `usher <kind> <version> <crc32 of the rest>`, and JSON. A damaged file is an error that names it:
 //! starting without an acknowledged registration would be worse than not starting.
@@ -24,7 +24,7 @@ use usher_platform::{
 };
 
 use super::{
-    registrations::{FileChange, StoredCheck, StoredService},
+    registrations::{FileChange, StoredCheck, StoredDraining, StoredService},
     store_journal::{FileBatch, FileContents, Journal},
 };
 
@@ -40,6 +40,7 @@ const PROBE_BYTES: &[u8] = &[b'\n'; 4096];
 pub(crate) struct RegistrationStore {
     services: PathBuf,
     checks: PathBuf,
+    draining: PathBuf,
     journal: Journal,
 }
 
@@ -48,22 +49,28 @@ pub(crate) struct RegistrationStore {
 pub(crate) struct StoredRegistrations {
     pub(crate) services: Vec<StoredService>,
     pub(crate) checks: Vec<StoredCheck>,
+    pub(crate) draining: Vec<StoredDraining>,
 }
 
 impl RegistrationStore {
     /// Opens the directories, and creates missing ones. Finishes a batch that a crash interrupted.
     pub(crate) fn open(data_dir: &Path) -> Result<Self, DataDirError> {
         let journal = Journal::new(data_dir);
-        let store = Self { services: data_dir.join("services"), checks: data_dir.join("checks"), journal };
-        for directory in [&store.services, &store.checks] {
+        let [services, checks, draining] = ["services", "checks", "draining"].map(|name| data_dir.join(name));
+        let store = Self { services, checks, draining, journal };
+        for directory in store.directories() {
             create_directory(directory).map_err(|source| data_dir_error(directory, source.to_string()))?;
         }
         // Changes that a crashed process has just made are visible, but may not be on disk yet.
-        for directory in [&store.services, &store.checks, data_dir] {
+        for directory in store.directories().into_iter().chain([data_dir]) {
             sync_directory(directory).map_err(|source| data_dir_error(directory, source.to_string()))?;
         }
         store.finish_batch().map_err(|error| data_dir_error(store.journal.path(), error.to_string()))?;
         Ok(store)
+    }
+
+    fn directories(&self) -> [&Path; 3] {
+        [&self.services, &self.checks, &self.draining]
     }
 
     fn finish_batch(&self) -> io::Result<()> {
@@ -82,7 +89,8 @@ impl RegistrationStore {
             stored.definition.effective_id().to_string()
         })?;
         let checks = load_directory(&self.checks, "check", |stored: &StoredCheck| stored.spec.id.to_string())?;
-        Ok(StoredRegistrations { services, checks })
+        let draining = load_directory(&self.draining, "draining", |stored: &StoredDraining| stored.id.to_string())?;
+        Ok(StoredRegistrations { services, checks, draining })
     }
 
     /// Makes a batch of operations durable, each with its changes. Of several for one file the last one counts.
@@ -90,7 +98,7 @@ impl RegistrationStore {
         self.commit_inner(operations).map_err(|error| {
             // Roll back, and sync the restored files. The first error is the one to return.
             let removed = self.journal.remove();
-            let synced = [&self.services, &self.checks].map(|directory| sync_directory(directory));
+            let synced = self.directories().map(sync_directory);
             for error in synced.into_iter().chain([removed]).filter_map(Result::err) {
                 tracing::debug!(target: "agent", %error, "cannot clean up after a failed write of registrations");
             }
@@ -100,8 +108,8 @@ impl RegistrationStore {
 
     /// Writes, syncs and removes a temporary file in each directory that a commit writes to.
     pub(crate) fn probe(&self) -> io::Result<()> {
-        let paths = [self.services.join("probe"), self.checks.join("probe"), self.journal.path().to_owned()];
-        let staged = StagedFile::write(paths.map(|path| (path, PROBE_BYTES)).into());
+        let paths = self.directories().map(|it| it.join("probe")).into_iter().chain([self.journal.path().to_owned()]);
+        let staged = StagedFile::write(paths.map(|path| (path, PROBE_BYTES)).collect());
         staged.map(drop).map_err(|error| self.with_path(&error))
     }
 
@@ -131,10 +139,11 @@ impl RegistrationStore {
         let is_new = |change: &FileChange| match change {
             FileChange::WriteService(key, _) => !self.services.join(name_of(key)).exists(),
             FileChange::WriteCheck(key, _) => !self.checks.join(name_of(key)).exists(),
-            FileChange::RemoveService(_) | FileChange::RemoveCheck(_) => false,
+            _ => false,
         };
-        let is_removal =
-            |change: &FileChange| matches!(change, FileChange::RemoveService(_) | FileChange::RemoveCheck(_));
+        let is_removal = |change: &FileChange| {
+            matches!(change, FileChange::RemoveService(_) | FileChange::RemoveCheck(_) | FileChange::RemoveDraining(_))
+        };
         let adds_service = changes.iter().any(|change| matches!(change, FileChange::WriteService(..)));
         let removes_service = changes.iter().any(|change| matches!(change, FileChange::RemoveService(_)));
         changes.len() > 1
@@ -143,15 +152,18 @@ impl RegistrationStore {
     }
 
     /// Changes the files. On an error their old contents are restored.
-    fn apply(&self, FileBatch { services, checks }: &FileBatch) -> io::Result<()> {
+    fn apply(&self, FileBatch { services, checks, draining }: &FileBatch) -> io::Result<()> {
         let mut new_checks =
             StagedFile::write(written(&self.checks, checks).chain(written(&self.services, services)).collect())?;
         let mut new_services = new_checks.split_off(written(&self.checks, checks).count());
+        let mut new_marks = StagedFile::write(written(&self.draining, draining).collect())?;
+        publish(&self.draining, &mut new_marks)?;
         publish(&self.checks, &mut new_checks)?;
         publish(&self.services, &mut new_services)?;
         remove(&self.services, services)?;
         remove(&self.checks, checks)?;
-        new_checks.into_iter().chain(new_services).for_each(StagedFile::commit);
+        remove(&self.draining, draining)?;
+        new_checks.into_iter().chain(new_services).chain(new_marks).for_each(StagedFile::commit);
         Ok(())
     }
 }
@@ -166,6 +178,10 @@ fn batch_of(operations: Vec<Vec<FileChange>>) -> io::Result<FileBatch> {
             FileChange::RemoveService(key) => (&mut batch.services, name_of(&key), None),
             FileChange::WriteCheck(key, stored) => (&mut batch.checks, name_of(&key), Some(encode("check", &*stored)?)),
             FileChange::RemoveCheck(key) => (&mut batch.checks, name_of(&key), None),
+            FileChange::WriteDraining(id) => {
+                (&mut batch.draining, name_of(&id), Some(encode("draining", &StoredDraining { id })?))
+            }
+            FileChange::RemoveDraining(id) => (&mut batch.draining, name_of(&id), None),
         };
         files.insert(name, contents);
     }
@@ -335,7 +351,9 @@ mod tests {
 
     /// The ids of services and checks. A check belongs to the service of its first letter, and counts only with it.
     fn registered(disk: &VolatileDisk) -> String {
-        let (services, mut checks) = ids(&RegistrationStore::open(disk.path()).unwrap());
+        let store = RegistrationStore::open(disk.path()).unwrap();
+        let (services, mut checks) = ids(&store);
+        checks.extend(store.load().unwrap().draining.iter().map(|mark| format!("{}-draining", mark.id)));
         checks.retain(|check| services.iter().any(|service| service.eq_ignore_ascii_case(&check[..1])));
         [services, checks].concat().join(" ")
     }
@@ -352,7 +370,12 @@ mod tests {
             (vec![service("a")], "a a2"),
             (vec![check("a4"), check("a5")], "a a2 a4 a5"),
             (vec![remove_check("a4"), remove_check("a5")], "a a2"),
-            (vec![FileChange::RemoveService("a".into()), remove_check("a2")], ""),
+            (vec![FileChange::WriteDraining("a".into())], "a a2 a-draining"),
+            (
+                vec![FileChange::RemoveService("a".into()), remove_check("a2"), FileChange::RemoveDraining("a".into())],
+                "",
+            ),
+            (vec![service("a")], "a"),
         ];
         let disk = VolatileDisk::empty();
         let store = RegistrationStore::open(disk.path()).unwrap();

@@ -18,12 +18,14 @@ const FILE: &str = "registrations.journal";
 /// New contents of files by name. `None` removes a file.
 pub(crate) type FileContents = BTreeMap<String, Option<String>>;
 
-/// Changes of the files in `services/` and `checks/`.
+/// Changes of the files in `services/`, `checks/` and `draining/`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct FileBatch {
     pub(crate) services: FileContents,
     pub(crate) checks: FileContents,
+    #[serde(skip_serializing_if = "FileContents::is_empty")]
+    pub(crate) draining: FileContents,
 }
 
 /// Place of the journal.

@@ -5,10 +5,9 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
-use usher_model::service::SERVICE_FIELDS;
 use usher_syntax::{duration, values::go_duration};
 
-use super::definition_files;
+use super::{definition_files, drain::set_draining};
 use crate::{
     commands::{
         error::{CommandError, ErrorContext},
@@ -22,8 +21,8 @@ use crate::{
 /// Removes a service by its ID, or all services in files that 'services register' accepts. Use the agent with which the
 /// service was registered. Removing a service that does not exist is not an error.
 ///
-/// With -drain the services are first marked as draining for that time: DNS omits their addresses and gives them SRV
-/// weight 0, so that cached answers expire before the instances stop. If interrupted, the services stay marked.
+/// With -drain the services first drain for that time, so that clients and load balancers move to other instances. If
+/// interrupted, they keep draining until 'usher services drain -off'.
 ///
 /// Examples:
 ///     usher services deregister -id=web
@@ -53,8 +52,12 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let ids = ids(args, out)?;
     if let Some(time) = args.drain {
         for id in &ids {
-            drain(id, client).await.context(format!("Error draining service \"{id}\""))?;
+            let warnings = match set_draining(id, true, client).await {
+                Err(ClientError::Status { code: 404, .. }) => Vec::new(),
+                result => result.context(format!("Error draining service \"{id}\""))?,
+            };
             out.step(format!("Draining service for {}: {id}", duration::format(time)))?;
+            warnings.into_iter().for_each(|warning| out.problem(warning));
         }
         waiting_for("the end of the draining", sleep(time)).await;
     }
@@ -95,23 +98,6 @@ fn advice_for_missing(id: &str, known: &Map<String, Value>) -> String {
         Some(meant) => format!("Did you mean -id={meant}?"),
         None => "Deregister a service at the agent that has it.".to_owned(),
     }
-}
-
-/// Registers a service again with `Draining` set. A service that does not exist is skipped.
-async fn drain(id: &str, client: &ApiClient) -> Result<(), ClientError> {
-    let known: Map<String, Value> = match client.get(client.agent_request("/v1/agent/service").segment(id)).await {
-        Err(ClientError::Status { code: 404, .. }) => return Ok(()),
-        known => known?,
-    };
-    client.put(client.agent_request("/v1/agent/service/register"), Some(&draining_body(known))).await
-}
-
-fn draining_body(mut registration: Map<String, Value>) -> Value {
-    let name = registration.remove("Service").unwrap_or_default();
-    registration.retain(|key, _| SERVICE_FIELDS.iter().any(|field| field.api_name == key));
-    registration.insert("Name".into(), name);
-    registration.insert("Draining".into(), true.into());
-    Value::Object(registration)
 }
 
 fn ids(args: &Args, out: &mut Output) -> Result<Vec<String>, CommandError> {

@@ -8,6 +8,7 @@ pub mod check_flags;
 pub mod check_target;
 pub mod definition_files;
 pub mod deregister;
+pub mod drain;
 pub mod fail_open;
 pub mod field_flags;
 pub mod lease;
@@ -37,6 +38,7 @@ use crate::output::Output;
 #[command(verbatim_doc_comment)]
 pub enum Command {
     Deregister(Box<deregister::Args>),
+    Drain(Box<drain::Args>),
     FailOpen(Box<fail_open::Args>),
     List(Box<list::Args>),
     Register(Box<register::Args>),
@@ -48,6 +50,7 @@ impl Command {
     pub fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Deregister(args) => block_on(deregister::run(&args, &cluster_client(&args.cluster)?, out)),
+            Self::Drain(args) => block_on(drain::run(&args, &cluster_client(&args.cluster)?, out)),
             Self::FailOpen(args) => block_on(fail_open::run(&args, &cluster_client(&args.cluster)?, out)),
             Self::List(args) => block_on(list::run(&args, &cluster_client(&args.cluster)?, out)),
             Self::Register(args) => block_on(register::run(&args, &cluster_client(&args.cluster)?, out)),

@@ -65,6 +65,7 @@ pub(crate) static ROUTES: &[Route] = &[
         Agent(|cx| Box::pin(agent::registration::deregister_service(cx))),
     ),
     put("/v1/agent/service/maintenance/", Auth::InHandler, Agent(|cx| Box::pin(agent::maintenance::service(cx)))),
+    put("/v1/agent/service/drain/", Auth::InHandler, Agent(|cx| Box::pin(agent::maintenance::drain(cx)))),
     put("/v1/agent/service/renew/", Auth::InHandler, Agent(|cx| Box::pin(agent::reports::renew(cx)))),
     put("/v1/agent/maintenance", Auth::InHandler, Agent(|cx| Box::pin(agent::maintenance::node(cx)))),
     put("/v1/agent/check/register", Auth::InHandler, Agent(|cx| Box::pin(agent::registration::register_check(cx)))),

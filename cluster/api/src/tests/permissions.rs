@@ -78,6 +78,7 @@ const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("PUT /v1/agent/service/register", "", r#"{"Name":"web"}"#, All(&["service"])),
     ("PUT /v1/agent/service/deregister/", "web", "", All(&["service"])),
     ("PUT /v1/agent/service/maintenance/", "web?enable=false", "", All(&["service"])),
+("PUT /v1/agent/service/drain/", "web?enable=false", "", All(&["service"])),
     ("PUT /v1/agent/service/renew/", "web", "", All(&["service"])),
     ("PUT /v1/agent/maintenance", "?enable=false", "", All(&["node"])),
     ("PUT /v1/agent/check/register", "", r#"{"Name":"x","TTL":"1h"}"#, All(&["node"])),

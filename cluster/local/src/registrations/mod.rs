@@ -6,6 +6,7 @@
 //!
 //! A clone shares all data, so that a change can be tried on a clone, made durable, and only then published.
 
+mod draining;
 mod maintenance;
 mod reload;
 mod results;
@@ -19,7 +20,9 @@ use usher_model::{
     Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, check::CheckSpec,
 };
 
+use self::draining::DrainingMarks;
 pub(crate) use self::{
+    draining::StoredDraining,
     results::{CheckResult, ResultChange},
     undo::UndoRecord,
 };
@@ -65,6 +68,8 @@ pub(crate) enum FileChange {
     WriteCheck(CheckId, Box<StoredCheck>),
     RemoveService(ServiceId),
     RemoveCheck(CheckId),
+    WriteDraining(ServiceId),
+    RemoveDraining(ServiceId),
 }
 
 /// Change of the table.
@@ -96,6 +101,11 @@ pub(crate) enum RegistrationOperation {
         enable: bool,
         reason: String,
         token: String,
+    },
+    /// Sets or removes the mark that lets a service drain.
+    SetDraining {
+        id: ServiceId,
+        enable: bool,
     },
     /// Deregisters a service whose check has been critical for too long, if that is still so.
     Reap {
@@ -133,6 +143,8 @@ struct LocalService {
     service: Arc<Service>,
     /// Tags of the definition, if others may change them: `service` may have tags of theirs.
     declared_tags: Option<Vec<String>>,
+    /// Whether the definition lets it drain. `service` also does by a mark.
+    declares_draining: bool,
     /// Ids of its checks.
     checks: Vec<CheckId>,
 }
@@ -162,6 +174,7 @@ pub struct RegistrationTable {
     orphaned_checks: Vec<OrphanedCheck>,
     /// Checks of configuration files whose services are not registered.
     waiting_checks: Vec<CheckSpec>,
+    draining: DrainingMarks,
     /// Whether the configuration files were read. From then on a reload changes a running agent.
     is_configured: bool,
     state: Arc<LocalState>,
@@ -184,6 +197,7 @@ impl RegistrationTable {
             specs: OrdMap::new(),
             orphaned_checks: Vec::new(),
             waiting_checks: Vec::new(),
+            draining: DrainingMarks::default(),
             is_configured: false,
             state: Arc::default(),
         }
@@ -245,6 +259,7 @@ impl RegistrationTable {
             RegistrationOperation::SetMaintenance { service_id, enable, reason, token } => {
                 self.set_maintenance(service_id.as_ref(), enable, &reason, &token, &mut effect)?;
             }
+            RegistrationOperation::SetDraining { id, enable } => self.set_draining(&id, enable, &mut effect)?,
             RegistrationOperation::Reap { check, spec } => effect.existed = self.reap(&check, &spec, &mut effect),
             RegistrationOperation::Undo(before) => self.undo(*before, &mut effect),
             RegistrationOperation::Reload { services, checks, keep_api } => {
@@ -384,6 +399,9 @@ impl RegistrationTable {
         let mut service = from_definition::service(definition);
         self.node.locate(&mut service);
         let key = service.id.clone();
+        let declares_draining = service.draining;
+        service.draining |= self.draining.marked.contains(&key);
+        self.draining.note_registration(&key);
         let old = self.services.get(&key).cloned();
         let declared_tags = service.enable_tag_override.then(|| service.tags.clone());
         match old.as_ref().filter(|old| old.declared_tags.is_some() && old.declared_tags == declared_tags) {
@@ -393,9 +411,12 @@ impl RegistrationTable {
             None => {}
         }
         let service = Arc::new(service);
-        let unchanged = old
-            .as_ref()
-            .is_some_and(|old| old.source == source && old.token == definition.token && *old.service == *service);
+        let unchanged = old.as_ref().is_some_and(|old| {
+            old.source == source
+                && old.token == definition.token
+                && old.declares_draining == declares_draining
+                && *old.service == *service
+        });
         effect.targets.push(SyncTarget::Service(key.clone()));
         if unchanged {
             return key;
@@ -413,7 +434,8 @@ impl RegistrationTable {
         snapshot.services.insert(service.id.to_string(), service.clone());
         let checks = old.map(|old| old.checks).unwrap_or_default();
         let token = definition.token.clone();
-        self.services.insert(key.clone(), LocalService { source, token, service, declared_tags, checks });
+        self.services
+            .insert(key.clone(), LocalService { source, token, service, declared_tags, declares_draining, checks });
         self.refresh_checks_of(&key);
         key
     }
@@ -509,6 +531,7 @@ impl RegistrationTable {
         if entry.declared_tags.is_some() {
             effect.declared_tags.push((key.clone(), None));
         }
+        self.draining.note_removal(key, effect);
         self.services.remove(key);
         Arc::make_mut(&mut self.state).services.remove(entry.service.id.as_str());
         true

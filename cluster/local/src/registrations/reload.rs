@@ -69,6 +69,7 @@ impl RegistrationTable {
             self.put_check(spec, RegistrationSource::Config, first_result, effect);
         }
         self.adopt_orphaned_checks(effect);
+        self.remove_orphaned_marks(effect);
         if !self.is_configured {
             // Only the catalog knows which tags others have set before this start.
             effect.declared_tags.clear();

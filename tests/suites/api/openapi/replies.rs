@@ -215,7 +215,9 @@ fn use_services(client: &mut CheckingClient<'_>, agent: &TestAgent) {
          PUT /v1/agent/service/maintenance/web?enable=true&reason=test
          GET /v1/agent/health/service/id/web
          GET /v1/health/service/web
-         PUT /v1/agent/service/deregister/web",
+         PUT /v1/agent/service/drain/web?enable=true
+         PUT /v1/agent/service/deregister/web
+         PUT /v1/agent/service/renew/web",
     );
     client.send("PUT /v1/catalog/deregister", &json!({"Node": "far"}));
 }

@@ -1,4 +1,4 @@
-//! Maintenance mode: takes a service of this agent, or the whole node, out of DNS and health results, and back.
+//! Maintenance mode and draining: take a service of this agent, or the whole node, out of service, and back.
 
 use usher_local::LocalError;
 use usher_model::permission::{Permission, Resource};
@@ -18,6 +18,20 @@ pub(crate) async fn service(cx: AgentContext) -> Result<Reply, ApiError> {
     let service = require_service(&cx, id)?;
     cx.authorize(&Permission::write(Resource::Service, &service.name))?;
     set(&cx, Some(&service.id), enable).await
+}
+
+/// `PUT /v1/agent/service/drain/:id?enable=`. Consul has no such endpoint.
+pub(crate) async fn drain(cx: AgentContext) -> Result<Reply, ApiError> {
+    let id = cx.require_path_param("Missing service ID")?;
+    let enable = enable(&cx)?;
+    let service = require_service(&cx, id)?;
+    cx.authorize(&Permission::write(Resource::Service, &service.name))?;
+    cx.api.agent.local().set_draining(&service.id, enable).await?;
+    if !enable && require_service(&cx, id)?.draining {
+        let text = format!("The definition of service {id:?} sets Draining. Register it again without that.");
+        return Err(ApiError::plain_bad_request(text));
+    }
+    Ok(warnings::report_unsent(&cx.api.agent))
 }
 
 /// `PUT /v1/agent/maintenance?enable=&reason=`.

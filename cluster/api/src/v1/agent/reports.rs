@@ -1,5 +1,6 @@
 //! Reports from applications: results of TTL checks, and renewals of service leases.
 
+use http::StatusCode;
 use serde_json::Value;
 use usher_local::health::ReportError;
 use usher_model::{
@@ -44,6 +45,9 @@ pub(crate) async fn update(cx: AgentContext) -> Result<Reply, ApiError> {
 /// `PUT /v1/agent/service/renew/:id`: renews the lease of a service. Consul has no leases.
 pub(crate) async fn renew(cx: AgentContext) -> Result<Reply, ApiError> {
     let id = cx.require_path_param("Missing service ID")?;
+    if cx.api.agent.local().is_drained(id) {
+        return Err(ApiError::new(StatusCode::GONE, format!("Service {id:?} was drained and deregistered")));
+    }
     let service = require_service(&cx, id)?;
     cx.authorize(&Permission::write(Resource::Service, &service.name))?;
     let renewed = cx.api.agent.renew_lease(id).await;

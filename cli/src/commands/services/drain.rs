@@ -1,0 +1,62 @@
+//! `usher services drain`.
+
+use std::process::ExitCode;
+
+use serde_json::{Map, Value};
+use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
+use usher_model::service::SERVICE_FIELDS;
+
+use crate::{
+    commands::error::{CommandError, ErrorContext},
+    output::Output,
+};
+
+/// Stop sending new clients to an instance
+///
+/// A draining instance keeps its connections, and gets no new clients while another instance is healthy. It drains until
+/// -off or its deregistration, also after a reload, a restart of the agent or another registration. Use the agent with
+/// which the service was registered.
+///
+/// Examples:
+///     usher services drain -id=web
+///     usher services drain -id=web -off
+#[derive(clap::Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub struct Args {
+    /// ID of the service, or its name if it was registered without an ID.
+    #[arg(long, value_name = "id")]
+    id: String,
+    /// End the draining.
+    #[arg(long)]
+    off: bool,
+    #[command(flatten)]
+    pub(super) cluster: ClusterFlags,
+}
+
+/// Runs the command.
+pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
+    let Args { id, off, .. } = args;
+    let warnings = set_draining(id, !off, client).await.context(format!("Error changing service \"{id}\""))?;
+    out.step(if *off { format!("Stopped draining service: {id}") } else { format!("Draining service: {id}") })?;
+    warnings.into_iter().for_each(|warning| out.problem(warning));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the agent's warnings. The status for a service that does not exist is 404.
+pub(super) async fn set_draining(id: &str, enable: bool, client: &ApiClient) -> Result<Vec<String>, ClientError> {
+    let request = client.agent_request("/v1/agent/service/drain").segment(id).with("enable", &enable.to_string());
+    match client.put_for_warnings(request, None).await {
+        // Agents up to 0.3.0 take the path for that of a service.
+        Err(ClientError::Status { code: 405, .. }) => register_again(id, enable, client).await,
+        result => result,
+    }
+}
+
+async fn register_again(id: &str, draining: bool, client: &ApiClient) -> Result<Vec<String>, ClientError> {
+    let mut service: Map<String, Value> = client.get(client.agent_request("/v1/agent/service").segment(id)).await?;
+    let name = service.remove("Service").unwrap_or_default();
+    service.retain(|key, _| SERVICE_FIELDS.iter().any(|field| field.api_name == key));
+    service.insert("Name".into(), name);
+    service.insert("Draining".into(), draining.into());
+    client.put_for_warnings(client.agent_request("/v1/agent/service/register"), Some(&service.into())).await
+}

@@ -1,0 +1,96 @@
+//! Draining as a mark that an operator sets on a service. The mark has a file of its own, and outlasts reloads, registrations
+//! and restarts until it is removed, or the service is. Pure.
+
+use std::sync::Arc;
+
+use imbl::{OrdSet, Vector};
+use serde::{Deserialize, Serialize};
+use usher_model::{Service, ServiceId};
+
+use super::{FileChange, LocalError, OperationEffect, RegistrationTable, SyncTarget};
+
+/// Maximum number of drained services that are remembered. The oldest is forgotten.
+const MAX_DRAINED: usize = 1024;
+
+/// Contents of a mark's file.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct StoredDraining {
+    pub(crate) id: ServiceId,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct DrainingMarks {
+    pub(super) marked: OrdSet<ServiceId>,
+    /// The services that were removed with a mark, and have not been registered since.
+    drained: Vector<ServiceId>,
+}
+
+impl DrainingMarks {
+    pub(super) fn note_registration(&mut self, id: &ServiceId) {
+        if let Some(at) = self.drained.index_of(id) {
+            self.drained.remove(at);
+        }
+    }
+
+    pub(super) fn note_removal(&mut self, id: &ServiceId, effect: &mut OperationEffect) {
+        if self.marked.remove(id).is_none() {
+            return;
+        }
+        effect.files.push(FileChange::RemoveDraining(id.clone()));
+        self.drained.push_back(id.clone());
+        if self.drained.len() > MAX_DRAINED {
+            self.drained.pop_front();
+        }
+    }
+}
+
+impl RegistrationTable {
+    /// Whether the service was drained and then removed, so that the holder of its lease must not register it again.
+    pub(crate) fn is_drained(&self, id: &ServiceId) -> bool {
+        self.draining.drained.contains(id)
+    }
+
+    /// Restores saved marks. Those of unknown services wait for configuration files to declare these.
+    pub(crate) fn restore_draining(&mut self, marks: Vec<StoredDraining>) {
+        for StoredDraining { id } in marks {
+            self.draining.marked.insert(id.clone());
+            self.refresh_draining(&id);
+        }
+    }
+
+    /// Sets or removes the mark. A service whose definition says so drains without one.
+    pub(super) fn set_draining(
+        &mut self,
+        id: &ServiceId,
+        enable: bool,
+        effect: &mut OperationEffect,
+    ) -> Result<(), LocalError> {
+        if !self.services.contains_key(id) {
+            return Err(LocalError::NoSuchService(id.to_string()));
+        }
+        if enable && self.draining.marked.insert(id.clone()).is_none() {
+            effect.files.push(FileChange::WriteDraining(id.clone()));
+        } else if !enable && self.draining.marked.remove(id).is_some() {
+            effect.files.push(FileChange::RemoveDraining(id.clone()));
+        }
+        self.refresh_draining(id);
+        effect.targets.push(SyncTarget::Service(id.clone()));
+        Ok(())
+    }
+
+    /// Removes the saved marks of services that are gone. Call it when all services are known.
+    pub(super) fn remove_orphaned_marks(&mut self, effect: &mut OperationEffect) {
+        for id in self.draining.marked.clone().iter().filter(|id| !self.services.contains_key(*id)) {
+            self.draining.note_removal(id, effect);
+        }
+    }
+
+    fn refresh_draining(&mut self, id: &ServiceId) {
+        let Some(entry) = self.services.get_mut(id) else { return };
+        let draining = entry.declares_draining || self.draining.marked.contains(id);
+        if entry.service.draining != draining {
+            entry.service = Arc::new(Service { draining, ..Service::clone(&entry.service) });
+            Arc::make_mut(&mut self.state).services.insert(entry.service.id.to_string(), entry.service.clone());
+        }
+    }
+}
