@@ -31,9 +31,14 @@ struct Exec {
 impl Exec {
     /// Runs this shell script for the service `web`. `$1` is a temporary directory.
     fn start(agent: &TestAgent, lease: &str, text: &str) -> Self {
+        Self::with_drain(agent, lease, "0s", text)
+    }
+
+    fn with_drain(agent: &TestAgent, lease: &str, drain: &str, text: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let at = directory.path().display().to_string();
-        let words = ["-name=web", "-port=80", &format!("-lease={lease}"), "-exec", "sh", "-c", text, "sh", &at];
+        let (lease, drain) = (format!("-lease={lease}"), format!("-drain={drain}"));
+        let words = ["-name=web", "-port=80", &lease, &drain, "-exec", "sh", "-c", text, "sh", &at];
         let process = ChildProcess::spawn(&mut register(agent, &words), &directory.path().join("output")).unwrap();
         Self { process, directory }
     }
@@ -47,6 +52,10 @@ impl Exec {
         eventually("the program runs", || {
             fs::read_to_string(self.file("pid")).ok().and_then(|id| id.trim().parse().ok()).ok_or("no process id")
         })
+    }
+
+    fn prints(&self, text: &str) {
+        eventually(text, || Some(self.process.output()).filter(|it| !it.contains(text)).map_or(Ok(()), Err));
     }
 
     fn end(&mut self) {
@@ -170,11 +179,7 @@ fn signals_reach_the_program() {
     ];
     for (signal, name) in all {
         exec.process.signal(signal);
-        let expected = format!("got {name}");
-        eventually(&expected, || match exec.process.output() {
-            output if output.lines().any(|line| line == expected) => Ok(()),
-            output => Err(output),
-        });
+        exec.prints(&format!("got {name}"));
     }
     let got = exec.process.output().lines().filter(|line| line.starts_with("got")).count();
     assert_eq!(got, all.len(), "each once:\n{}", exec.process.output());
@@ -189,6 +194,45 @@ fn signals_reach_the_program() {
     exec.process.signal(Signal::TERM);
     assert_eq!(exec.code(), Some(128 + 15));
     is_gone(&agent, "web");
+}
+
+#[test]
+fn sigterm_drains_the_instance_until_a_second_one() {
+    let agent = AgentBuilder::dev().start();
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "ID": "other", "Address": "10.0.0.2"}));
+    let mut exec = Exec::with_drain(&agent, "1h", "1h", TELLING);
+    exec.program();
+    exec.process.signal(Signal::TERM);
+    eventually("it has left DNS", || match agent.dns_answers("web.service.consul A") {
+        answers if answers.len() == 1 => Ok(()),
+        answers => Err(answers),
+    });
+    exec.process.signal(Signal::USR1);
+    exec.prints("got USR1");
+    assert!(!exec.process.output().contains("got TERM"));
+    exec.process.signal(Signal::TERM);
+    exec.prints("got TERM");
+
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Port": 81}));
+    exec.end();
+    assert_eq!(exec.code(), Some(7));
+    let successor = agent.get("/v1/agent/service/web").json();
+    assert_eq!((&successor["Port"], successor.get("Draining")), (&json!(81), None));
+}
+
+#[test]
+fn a_drained_instance_stays_out_and_its_program_stops_at_once() {
+    let agent = AgentBuilder::dev().start();
+    let mut exec = Exec::with_drain(&agent, "3s", "1h", TELLING);
+    exec.program();
+    assert_eq!(agent.cli(&["services", "deregister", "-id=web", "-drain=1ms"]).code, 0);
+    exec.prints("was drained and deregistered");
+    exec.process.signal(Signal::TERM);
+    exec.prints("got TERM");
+    assert_eq!(agent.get("/v1/agent/services").json(), json!({}));
+    exec.end();
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Lease": "1h"}));
+    agent.put_ok("/v1/agent/service/renew/web", &json!({}));
 }
 
 #[test]

@@ -99,7 +99,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         services.iter_mut().try_for_each(check_target::complete).map_err(CommandError::Usage)?;
     }
     if !args.lease.program().is_empty() {
-        return lease::run(services, port, args.lease.program(), client, out).await;
+        return lease::run(services, port, &args.lease, client, out).await;
     }
     for service in services {
         let request = client.agent_request("/v1/agent/service/register").with_nonempty("ns", &args.namespace);

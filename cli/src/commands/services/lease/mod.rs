@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   register ─► start the program ─► renew, renew, … ─► the program ends ─► deregister ─► exit with its code
+//!                     │               └─► SIGTERM ─► drain ─► signal the program
 //!                     └─► cannot be started: deregister
 //! ```
 //!
@@ -9,29 +10,28 @@
 //! and forwards signals to it. If the agent is away for a while, or has forgotten the service, it is registered again
 //! as soon as possible. If this process is killed, the lease expires and the service is removed.
 
+mod child;
 mod port;
 mod renewal;
 
-use std::{
-    convert::Infallible,
-    io::{self, IsTerminal as _},
-    pin::pin,
-    process::ExitCode,
-    time::Duration,
-};
+use std::{cell::Cell, convert::Infallible, io, ops::ControlFlow::Break, process::ExitCode, time::Duration};
 
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 use usher_client::{
     ApiClient, ClientError,
     error::without_os_codes,
-    subprocess::{ChildCommand, ChildProcess, Signal, exit_code, listen_for_signals, signal_exit_code},
+    subprocess::{Signal, listen_for_signals, signal_exit_code},
 };
 use usher_model::{ServiceDefinition, definition::service_to_json};
-use usher_platform::process::{SignalListener, is_in_foreground};
-use usher_syntax::{duration, values::go_duration};
+use usher_platform::process::SignalListener;
+use usher_syntax::{
+    duration,
+    values::{go_duration, go_duration_or_zero},
+};
 
 use self::{
+    child::LeaseChild,
     port::{PORT_VARIABLE, PortSource},
     renewal::{LeaseOutcome, LeaseRenewal, LeaseRequest},
 };
@@ -42,13 +42,15 @@ use crate::{
 
 /// Lease of a service with a child process, unless one is given.
 const DEFAULT_LEASE: Duration = Duration::from_secs(10);
+/// Covers the load balancers as the manual configures them, and is half of the time that `docker stop` allows.
+const DEFAULT_DRAIN: Duration = Duration::from_secs(5);
 /// Variable in which the child process gets the ID of its instance.
 const ID_VARIABLE: &str = "USHER_SERVICE_ID";
 /// Status of a registration whose ID belongs to another instance.
 const ID_TAKEN: u16 = 409;
 /// Maximum time for the deregistration at the end. After that, the lease expires.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time between attempts to deregister.
+/// Time between attempts to drain or to deregister.
 const LEAVING_RETRY: Duration = Duration::from_millis(100);
 /// Minimum timeouts of a renewal and of a registration.
 const RENEWAL_MIN: Duration = Duration::from_secs(1);
@@ -64,6 +66,10 @@ pub struct LeaseFlags {
     /// Delay between the expiry of the lease and the deregistration of the service. The default is three leases.
     #[arg(long, value_name = "time", value_parser = go_duration)]
     lease_deregister_after: Option<Duration>,
+    /// With -exec: time for which the service drains after SIGTERM, before the command gets the signal. A second signal ends
+    /// the wait. The default is 5s.
+    #[arg(long, value_name = "time", value_parser = go_duration_or_zero, requires = "exec")]
+    drain: Option<Duration>,
     /// Command to run, after all flags: -exec <command> or -- <command>. The service is registered while it runs.
     #[arg(last = true, value_name = "command")]
     exec: Vec<String>,
@@ -91,11 +97,11 @@ impl LeaseFlags {
     }
 }
 
-/// Registers the only service, runs `words` while renewing its lease, and exits with the child process's code.
+/// Registers the only service, runs the program while renewing its lease, and exits with the child process's code.
 pub async fn run(
     services: Vec<ServiceDefinition>,
     port_source: PortSource,
-    words: &[String],
+    flags: &LeaseFlags,
     client: &ApiClient,
     out: &mut Output,
 ) -> Result<ExitCode, CommandError> {
@@ -103,22 +109,20 @@ pub async fn run(
         .map_err(|all| CommandError::Usage(format!("-exec needs exactly one service, not {}.", all.len())))?;
     let lease = *service.lease.get_or_insert(DEFAULT_LEASE);
     let has_given_id = !service.id.is_empty();
-    let mut leased = LeasedService { service, lease, client };
+    let mut leased = LeasedService { service, lease, client, phase: Cell::new(LeasePhase::Serving) };
     let mut signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     tokio::select! {
-        registered = leased.register_first() => {
-            for warning in registered.context(leased.failed_to_register())? {
-                out.problem(warning);
+            registered = leased.register_first() => {
+                for warning in registered.context(leased.failed_to_register())? {
+                    out.problem(warning);
+                }
+            }
+            signal = signals.next() => {
+    leased.deregister(out).await;
+                return Ok(signal_exit_code(signal));
             }
         }
-        signal = signals.next() => {
-            if !leased.has_id_of_another().await {
-                leased.deregister(out).await;
-            }
-            return Ok(signal_exit_code(signal));
-        }
-    }
-    let mut program = match LeaseChild::start(words, leased.variables(out)) {
+    let mut program = match LeaseChild::start(&flags.exec, leased.variables(out)) {
         // Messages go to standard error, because standard output belongs to the child process.
         Ok(program) => {
             out.problem(format!("Registered service: {}", leased.service.name));
@@ -133,7 +137,7 @@ pub async fn run(
             return Ok(error.code());
         }
     };
-    let code = leased.renew_until_exit(&mut program, &mut signals, out).await;
+    let code = leased.renew_until_exit(&mut program, &mut signals, flags.drain.unwrap_or(DEFAULT_DRAIN), out).await;
     leased.deregister(out).await;
     code.map_err(|error| CommandError::Other(format!("cannot wait for the process: {error}")))
 }
@@ -143,6 +147,15 @@ struct LeasedService<'a> {
     service: ServiceDefinition,
     lease: Duration,
     client: &'a ApiClient,
+    phase: Cell<LeasePhase>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LeasePhase {
+    Serving,
+    Draining,
+    /// Somebody else has drained and deregistered the service.
+    Removed,
 }
 
 impl LeasedService<'_> {
@@ -190,32 +203,53 @@ impl LeasedService<'_> {
         variables
     }
 
-    /// Registers the service, and returns the agent's warnings.
+    /// Registers the service, and returns the agent's warnings. While it drains, a successor keeps the ID.
     async fn register(&self) -> Result<Vec<String>, ClientError> {
-        self.client
-            .put_for_warnings(
-                self.client.agent_request("/v1/agent/service/register"),
-                Some(&service_to_json(&self.service)),
-            )
-            .await
+        let mut request = self.client.agent_request("/v1/agent/service/register");
+        let mut service = self.service.clone();
+        if self.phase.get() == LeasePhase::Draining {
+            // In the definition it ends with this process, however that ends. The agent's mark would pass to a successor.
+            service.draining = true;
+            request = request.with_flag("keep-other");
+        }
+        self.client.put_for_warnings(request, Some(&service_to_json(&service))).await
     }
 
-    /// Renews the lease until the child process ends, and forwards signals to it.
+    /// Renews the lease until the child process ends, and forwards signals to it: the first SIGTERM after `drain`.
     async fn renew_until_exit(
         &self,
         program: &mut LeaseChild,
         signals: &mut SignalListener,
+        drain: Duration,
         out: &mut Output,
-    ) -> std::io::Result<ExitCode> {
-        let mut renewing = pin!(self.renew_for_ever(out));
+    ) -> io::Result<ExitCode> {
+        let is_terminate = |signal| signal == Signal::Terminate;
+        if let Break(ended) = program.run_until(signals, is_terminate, self.renew_for_ever(out)).await {
+            return ended;
+        }
+        let asks_to_end = |signal| matches!(signal, Signal::Terminate | Signal::Interrupt | Signal::Quit);
+        if let Break(ended) = program.run_until(signals, asks_to_end, self.drain(drain, out)).await {
+            return ended;
+        }
+        program.signal(Signal::Terminate);
         loop {
-            tokio::select! {
-                biased;
-                ended = program.wait() => return ended,
-                signal = signals.next() => program.signal(signal),
-                unreachable = &mut renewing => match unreachable {},
+            if let Break(ended) = program.run_until(signals, |_| false, self.renew_for_ever(out)).await {
+                return ended;
             }
         }
+    }
+
+    /// Takes the service out of service, and keeps its lease for `time`. It does not wait if the service was removed.
+    async fn drain(&self, time: Duration, out: &mut Output) {
+        if self.send_request(LeaseRequest::Renew).await == LeaseOutcome::Removed {
+            return;
+        }
+        self.phase.set(LeasePhase::Draining);
+        out.problem(format!("Draining service for {}: {}", duration::format(time), self.id()));
+        if let Err(problem) = retry_for(time.max(RENEWAL_MIN), async || self.register().await.map(drop)).await {
+            return out.problem(format!("Error draining service \"{}\": {problem}", self.id()));
+        }
+        let Err(_elapsed) = timeout(time, self.renew_for_ever(out)).await;
     }
 
     async fn renew_for_ever(&self, out: &mut Output) -> Infallible {
@@ -224,6 +258,13 @@ impl LeasedService<'_> {
         loop {
             sleep(step.wait).await;
             let outcome = self.send_request(step.request).await;
+            if outcome == LeaseOutcome::Removed {
+                out.problem(format!(
+                    "Service \"{}\" was drained and deregistered. The process keeps running.",
+                    self.id()
+                ));
+                return std::future::pending().await;
+            }
             step = renewal.next_step(step.request, outcome);
             if let Some(message) = &step.message {
                 out.problem(message);
@@ -232,6 +273,9 @@ impl LeasedService<'_> {
     }
 
     async fn send_request(&self, request: LeaseRequest) -> LeaseOutcome {
+        if self.phase.get() == LeasePhase::Removed {
+            return LeaseOutcome::Removed;
+        }
         let limit = match request {
             LeaseRequest::Renew => (self.lease / 3).max(RENEWAL_MIN),
             LeaseRequest::Register => self.lease.max(REGISTRATION_MIN),
@@ -247,6 +291,10 @@ impl LeasedService<'_> {
         };
         match timeout(limit, exchange).await {
             Ok(Ok(())) => LeaseOutcome::Done,
+            Ok(Err(ClientError::Status { code: 410, .. })) => {
+                self.phase.set(LeasePhase::Removed);
+                LeaseOutcome::Removed
+            }
             // The service does not exist, or has no lease.
             Ok(Err(ClientError::Status { code: 404 | 400, .. })) if request == LeaseRequest::Renew => {
                 LeaseOutcome::Forgotten
@@ -257,20 +305,14 @@ impl LeasedService<'_> {
         }
     }
 
-    /// Deregisters the service. If that fails for too long, it is left to the lease, with a message.
+    /// Deregisters the service, unless its ID may be another's. If that fails for too long, it is left to the lease.
     async fn deregister(&self, out: &mut Output) {
-        let mut problem = "no response".to_owned();
-        let trying = async {
-            loop {
-                let request = self.client.agent_request("/v1/agent/service/deregister").segment(self.id());
-                match self.client.put(request, None).await {
-                    Ok(()) => return,
-                    Err(error) => problem = error.to_string(),
-                }
-                sleep(LEAVING_RETRY).await;
-            }
-        };
-        if timeout(self.lease.min(DEREGISTER_TIMEOUT), trying).await.is_err() {
+        if self.phase.get() == LeasePhase::Removed || self.has_id_of_another().await {
+            return;
+        }
+        let request = || self.client.agent_request("/v1/agent/service/deregister").segment(self.id());
+        let limit = self.lease.min(DEREGISTER_TIMEOUT);
+        if let Err(problem) = retry_for(limit, async || self.client.put(request(), None).await).await {
             out.problem(format!(
                 "Error deregistering service \"{}\": {problem}. DNS stops returning it when its lease expires.",
                 self.id()
@@ -279,60 +321,21 @@ impl LeasedService<'_> {
     }
 }
 
+/// Repeats a request until it succeeds, for `limit` at most. The error describes the last failure.
+async fn retry_for(limit: Duration, request: impl AsyncFn() -> Result<(), ClientError>) -> Result<(), String> {
+    let mut problem = "no response".to_owned();
+    let trying = async {
+        while let Err(error) = request().await {
+            problem = error.to_string();
+            sleep(LEAVING_RETRY).await;
+        }
+    };
+    timeout(limit, trying).await.map_err(|_| problem)
+}
+
 /// An ID that tells an instance from the others of its name on this host.
 fn own_id(service: &ServiceDefinition) -> String {
     let ServiceDefinition { name, address, port, .. } = service;
     let address = address.replace(|character: char| !character.is_ascii_alphanumeric(), "-");
     if address.is_empty() { format!("{name}-{port}") } else { format!("{name}-{address}-{port}") }
-}
-
-/// Exit codes of shells for a child process that was not found, and for one that could not be run.
-const NOT_FOUND: u8 = 127;
-const NOT_RUN: u8 = 126;
-
-/// Time that processes have after SIGTERM if the child process has ended without them.
-const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A child process cannot be started.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot run {program}: {source}")]
-struct SpawnError {
-    program: String,
-    source: io::Error,
-}
-
-impl SpawnError {
-    /// Exit code that a shell would return.
-    fn code(&self) -> ExitCode {
-        ExitCode::from(if self.source.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_RUN })
-    }
-}
-
-/// A running child process.
-struct LeaseChild(ChildProcess);
-
-impl LeaseChild {
-    /// Starts the child process with the input, outputs and environment of this process, and these variables.
-    fn start(words: &[String], variables: Vec<(&str, String)>) -> Result<Self, SpawnError> {
-        let (program, mut command) = ChildCommand::from_words(words, false).to_process();
-        command.envs(variables);
-        ChildProcess::start_tied(&mut command, io::stdin().is_terminal())
-            .map(Self)
-            .map_err(|source| SpawnError { program, source })
-    }
-
-    /// Waits for the child process's end, ends the processes that it left, and returns its exit code. The future may be
-    /// dropped, and this called again.
-    async fn wait(&mut self) -> io::Result<ExitCode> {
-        self.0.wait_and_end_group(LEFTOVER_TIMEOUT).await.map(exit_code)
-    }
-
-    /// Forwards a signal. A terminal sends its own signals to the whole foreground group, so a child process in that
-    /// group has got those already.
-    fn signal(&self, signal: Signal) {
-        let is_from_terminal = matches!(signal, Signal::Interrupt | Signal::Quit) && is_in_foreground();
-        if !is_from_terminal || self.0.has_own_group() {
-            self.0.signal(signal);
-        }
-    }
 }

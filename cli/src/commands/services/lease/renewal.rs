@@ -24,6 +24,8 @@ pub(super) enum LeaseOutcome {
     Done,
     /// The agent does not know the service.
     Forgotten,
+    /// It was drained and deregistered.
+    Removed,
     Failed(String),
 }
 
@@ -68,7 +70,7 @@ impl LeaseRenewal {
                     self.message_if_new(format!("The agent has lost service \"{}\": registering it again.", self.id));
                 LeaseStep { wait: Duration::ZERO, request: LeaseRequest::Register, message }
             }
-            LeaseOutcome::Forgotten => self.retry(request, "the agent has no such service"),
+            LeaseOutcome::Forgotten | LeaseOutcome::Removed => self.retry(request, "the agent has no such service"),
             LeaseOutcome::Failed(reason) => self.retry(request, &reason),
         }
     }
