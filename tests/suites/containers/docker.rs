@@ -183,6 +183,13 @@ fn the_registrar_follows_the_engine(docker: &EngineSandbox) {
     );
     docker.wait_for(&addresses("web"), "192.0.2.1");
     docker.wait_for(r#"grep -c 'the agent refused' "$WORK/registrar.log""#, "1");
+    // As process 1, `sleep` ignores SIGTERM.
+    let health = "usher services list slow -format=json | jq -r '.Instances[].Health'";
+    docker.run("docker run -d -p 80 -l SERVICE_NAME=slow --name slow busybox sleep inf");
+    docker.wait_for(health, "passing");
+    docker.run("docker stop -t 3600 slow &>/dev/null &");
+    docker.wait_for(health, "draining");
+    docker.run("docker kill slow");
     // The registrar is frozen, as if it had stopped with the engine.
     docker.run("pkill -STOP -f '^usher registrar'; docker ps --quiet --filter label=SERVICE_NAME=refused | xargs docker kill; docker-engine stop");
     docker.wait_for(&addresses("web"), "");

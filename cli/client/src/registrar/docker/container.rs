@@ -50,6 +50,14 @@ pub(super) struct ContainerService {
     pub(super) health: Option<(String, &'static str)>,
 }
 
+impl ContainerService {
+    pub(super) fn set_draining(&mut self) {
+        if let Value::Object(body) = &mut self.body {
+            body.insert("Draining".to_owned(), true.into());
+        }
+    }
+}
+
 impl RegistrarInstance for ContainerService {
     fn id(&self) -> &str {
         &self.id

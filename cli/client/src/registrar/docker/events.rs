@@ -29,14 +29,25 @@ struct EventActor {
 struct EventAttributes {
     /// The container that joined or left a network.
     container: String,
+    /// The number of the signal of a `kill` event.
+    signal: String,
+}
+
+/// A change of a container.
+pub(super) struct ContainerEvent {
+    pub(super) id: String,
+    /// The signal that the engine has sent to it.
+    pub(super) signal: Option<u8>,
 }
 
 impl DockerEvent {
-    /// ID of the container that has changed. `None` if none has.
-    fn into_container(self) -> Option<String> {
+    /// `None` if no container has changed.
+    fn into_container(self) -> Option<ContainerEvent> {
+        let signal = self.actor.attributes.signal.parse().ok().filter(|_| self.action == "kill");
         let id = if self.kind == "network" { self.actor.attributes.container } else { self.actor.id };
         // Health checks cause `exec_` events all the time.
-        (!id.is_empty() && !self.action.is_empty() && !self.action.starts_with("exec_")).then_some(id)
+        (!id.is_empty() && !self.action.is_empty() && !self.action.starts_with("exec_"))
+            .then_some(ContainerEvent { id, signal })
     }
 }
 
@@ -52,8 +63,8 @@ impl DockerEvents {
         Ok(Self { stream, lines: LineBuffer::default() })
     }
 
-    /// ID of the next container that has changed. Dropping the future loses no event.
-    pub(super) async fn next(&mut self) -> Result<String, EngineError> {
+    /// The next change of a container. Dropping the future loses no event.
+    pub(super) async fn next(&mut self) -> Result<ContainerEvent, EngineError> {
         loop {
             while let Some(line) = self.lines.next_line() {
                 let event: DockerEvent = serde_json::from_slice(&line).map_err(EngineError::InvalidEvent)?;

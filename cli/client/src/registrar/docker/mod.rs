@@ -8,6 +8,7 @@ mod container;
 mod engine_error;
 mod events;
 mod source;
+mod stopping;
 
 use std::convert::Infallible;
 

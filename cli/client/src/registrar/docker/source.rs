@@ -17,7 +17,8 @@ use usher_model::api::or_empty;
 use super::{
     container::{self, ContainerOptions, ContainerService},
     engine_error::EngineError,
-    events::DockerEvents,
+    events::{ContainerEvent, DockerEvents},
+    stopping::StopTracker,
 };
 use crate::{
     ApiClient, ClientError,
@@ -54,6 +55,7 @@ struct KnownContainer {
     services: Option<Vec<ContainerService>>,
     /// The last problem that was reported.
     problem: Option<String>,
+    stop: StopTracker,
 }
 
 pub(super) struct DockerSource<'a> {
@@ -76,12 +78,12 @@ impl InstanceSource for DockerSource<'_> {
             self.sync(&changed, feed).await?;
             changed.clear();
             tokio::select! {
-                event = events.next() => changed.insert(event?),
+                event = events.next() => changed.insert(self.note_event(event?)),
                 () = sleep_until(end) => return Ok(()),
             };
             let gathered = Instant::now() + EVENT_DELAY;
             while let Ok(event) = timeout_at(gathered, events.next()).await {
-                changed.insert(event?);
+                changed.insert(self.note_event(event?));
             }
         }
     }
@@ -90,6 +92,14 @@ impl InstanceSource for DockerSource<'_> {
 impl<'a> DockerSource<'a> {
     pub(super) fn new(docker: &'a ApiClient, options: &'a ContainerOptions) -> Self {
         Self { docker, options, containers: BTreeMap::new() }
+    }
+
+    /// Returns the ID of the event's container.
+    fn note_event(&mut self, event: ContainerEvent) -> String {
+        if let Some((known, signal)) = self.containers.get_mut(&event.id).zip(event.signal) {
+            known.stop.note_signal(signal);
+        }
+        event.id
     }
 
     /// Lists the running containers, and inspects the new and the changed ones.
@@ -139,7 +149,10 @@ impl<'a> DockerSource<'a> {
         own_name.unwrap_or(&summary.id).clone_into(&mut known.name);
         let problem = match inspected {
             Ok(Some(described)) => {
-                known.services = Some(container::services_of(&described, self.options));
+                let services = known.services.insert(container::services_of(&described, self.options));
+                if known.stop.update(&described) {
+                    services.iter_mut().for_each(ContainerService::set_draining);
+                }
                 let name = described.get("Name").and_then(Value::as_str).unwrap_or(&known.name).trim_start_matches('/');
                 let reason = container::unreachable_reason(&described, self.options);
                 reason.map(|reason| format!("{name} is not registered: {reason}"))
