@@ -130,6 +130,10 @@ impl LocalRegistry {
         self.sync.node().name.to_string()
     }
 
+    pub(crate) fn node_address(&self) -> String {
+        self.sync.node().address.clone()
+    }
+
     /// Ids of all checks.
     pub(crate) fn check_keys(&self) -> Vec<CheckId> {
         self.registrations.load().specs().keys().cloned().collect()

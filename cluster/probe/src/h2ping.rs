@@ -69,7 +69,7 @@ async fn ping(stream: ClientStream) -> Result<(), PingError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Authority, SHORT, request, run, run_with, server};
+    use crate::testing::{Authority, SHORT, failure, request, run, run_with, server};
 
     fn spec(target: impl ToString) -> CheckSpec {
         CheckSpec { h2ping: target.to_string(), ..CheckSpec::default() }
@@ -122,7 +122,7 @@ mod tests {
         assert!(outcome.output.starts_with("HTTP2 ping failed: "), "{}", outcome.output);
         let outcome = run(without_tls("127.0.0.1:1".to_owned())).await;
         let refused = "Failed to dial to 127.0.0.1:1: dial tcp 127.0.0.1:1: connect: connection refused";
-        assert_eq!(outcome, critical(refused.to_owned()));
+        assert_eq!(outcome, failure(refused.to_owned()));
     }
 
     #[tokio::test]

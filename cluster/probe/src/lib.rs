@@ -36,16 +36,18 @@ use usher_net::dial::{
 };
 use usher_platform::{error_codes::is_exhausted, net::is_out_of_ports};
 
-pub use self::service_target::{complete_target, lacks_host};
+pub use self::service_target::{CompletedCheck, lacks_host};
 use self::{
     dns::DnsProbe, docker::DockerProbe, grpc::GrpcProbe, h2ping::H2PingProbe, http::HttpProbe,
-    os_service::OsServiceProbe, script::ScriptProbe, tcp::TcpProbe, udp::UdpProbe,
+    os_service::OsServiceProbe, script::ScriptProbe, service_target::complete_target, tcp::TcpProbe, udp::UdpProbe,
 };
 
 /// Timeout of a run without a configured one (Consul's: 10 s, scripts 30 s).
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for checks that run a program.
 const DEFAULT_SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// First line of the output if only localhost accepts connections.
+const LOCALHOST_ONLY: &str = "The service answers on localhost, but not on the address that clients get. Make it listen on that address or on 0.0.0.0.";
 
 /// Settings for all probes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,12 +82,14 @@ pub struct CheckOutcome {
     pub inconclusive: bool,
     /// Whether SIGTERM has ended the program. A supervisor that stops the agent may send that to all its processes.
     pub was_terminated: bool,
+    /// Whether nothing listens at the target.
+    was_refused: bool,
 }
 
 impl CheckOutcome {
     /// The outcome of a run that says something about the service.
     pub fn new(status: HealthStatus, output: String) -> Self {
-        Self { status, output, inconclusive: false, was_terminated: false }
+        Self { status, output, inconclusive: false, was_terminated: false, was_refused: false }
     }
 }
 
@@ -104,6 +108,8 @@ impl ProbeError {
 /// An active check, ready to run.
 pub struct Probe {
     runner: Box<dyn ProbeRunner>,
+    /// Runs after a refusal, to explain it.
+    of_localhost: Option<Box<dyn ProbeRunner>>,
     timeout: Duration,
 }
 
@@ -134,14 +140,33 @@ impl Probe {
         };
         let default_timeout = if kind.runs_program() { DEFAULT_SCRIPT_TIMEOUT } else { DEFAULT_TIMEOUT };
         let timeout = spec.timeout.filter(|timeout| !timeout.is_zero()).unwrap_or(default_timeout);
-        Ok(Some(Self { runner, timeout }))
+        Ok(Some(Self { runner, of_localhost: None, timeout }))
+    }
+
+    /// The same for a check of its service's address.
+    pub fn for_service(check: &CompletedCheck, options: &ProbeOptions) -> Result<Option<Self>, ProbeError> {
+        let of_localhost = check.of_localhost.as_ref().map(|spec| Self::new(spec, options)).transpose()?.flatten();
+        Ok(Self::new(&check.spec, options)?
+            .map(|probe| Self { of_localhost: of_localhost.map(|it| it.runner), ..probe }))
     }
 
     /// Runs once. Failures are outcomes, too.
     ///
     /// The future is boxed, so that a check that waits for its next run does not hold the memory of one.
     pub fn run(&self) -> BoxFuture<'_, CheckOutcome> {
-        self.runner.run(TimeLimit::after(self.timeout))
+        let limit = TimeLimit::after(self.timeout);
+        let Some(of_localhost) = &self.of_localhost else { return self.runner.run(limit) };
+        Box::pin(async move {
+            let outcome = self.runner.run(limit).await;
+            if !outcome.was_refused || of_localhost.run(limit).await.status == HealthStatus::Critical {
+                return outcome;
+            }
+            // The service may have started between the two runs.
+            match self.runner.run(limit).await {
+                again if again.was_refused => critical(format!("{LOCALHOST_ONLY}\n{}", again.output)),
+                again => again,
+            }
+        })
     }
 }
 
@@ -172,10 +197,11 @@ fn critical(output: String) -> CheckOutcome {
 /// read its certificates.
 fn error_outcome(output: String, error: &(dyn Error + 'static)) -> CheckOutcome {
     let mut chain = std::iter::successors(Some(error), |error| Error::source(*error));
+    let was_refused = chain.clone().filter_map(system_error).any(|it| it.kind() == io::ErrorKind::ConnectionRefused);
     let inconclusive = chain.any(|error| {
         error.is::<TlsFilesError>() || system_error(error).is_some_and(|it| is_exhausted(it) || is_out_of_ports(it))
     });
-    CheckOutcome { inconclusive, ..critical(output) }
+    CheckOutcome { inconclusive, was_refused, ..critical(output) }
 }
 
 fn system_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {

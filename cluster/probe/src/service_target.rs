@@ -1,15 +1,48 @@
 //! Targets without a host, such as `:8080` and `/health`, stand for the address of the check's service. Pure.
 
-use usher_model::check::CheckSpec;
+use usher_model::{Service, check::CheckSpec};
+
+/// A check whose target has got its host.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CompletedCheck {
+    pub(crate) spec: CheckSpec,
+    /// The same check of localhost, if this one is of the node's address.
+    pub(crate) of_localhost: Option<CheckSpec>,
+}
+
+impl CompletedCheck {
+    /// A port of the service is probed at the address that its clients get. If it has no address of its own, any other port,
+    /// such as one for administration, is that of localhost.
+    pub fn new(spec: &CheckSpec, service: &Service, node_address: &str) -> Self {
+        let is_of_service =
+            |port| port != 0 && (port == service.port || service.ports.iter().any(|it| it.port == port));
+        let has_node_address = service.address.is_empty() && is_of_service(target_port(spec).unwrap_or(service.port));
+        let address = if has_node_address { node_address } else { &service.address };
+        Self {
+            spec: complete_target(spec, address, service.port),
+            of_localhost: (address == node_address).then(|| complete_target(spec, "", service.port)),
+        }
+    }
+}
 
 /// Whether a target of the check has no host.
 pub fn lacks_host(spec: &CheckSpec) -> bool {
-    let addresses = [&spec.tcp, &spec.udp, &spec.h2ping, &spec.grpc, &spec.dns_server];
-    addresses.iter().any(|address| address.starts_with(':')) || split_url(&spec.http).is_some()
+    hostless_target(spec).is_some()
 }
 
-/// The check for a service with this address and port. A service without an address is on this host.
-pub fn complete_target(spec: &CheckSpec, address: &str, port: i64) -> CheckSpec {
+/// The target without a host, from its port or path on.
+fn hostless_target(spec: &CheckSpec) -> Option<&str> {
+    let addresses = [&spec.tcp, &spec.udp, &spec.h2ping, &spec.grpc, &spec.dns_server].map(String::as_str);
+    addresses.into_iter().find(|address| address.starts_with(':')).or_else(|| Some(split_url(&spec.http)?.1))
+}
+
+/// The port in a target without a host.
+fn target_port(spec: &CheckSpec) -> Option<i64> {
+    hostless_target(spec)?.strip_prefix(':')?.split(['/', '?', '#']).next()?.parse().ok()
+}
+
+/// The check of this address, or of localhost if it is empty. `port` is for a URL without one.
+pub(crate) fn complete_target(spec: &CheckSpec, address: &str, port: i64) -> CheckSpec {
     let host =
         if address.contains(':') && !address.starts_with('[') { format!("[{address}]") } else { address.to_owned() };
     let mut spec = spec.clone();
@@ -35,6 +68,21 @@ fn split_url(url: &str) -> Option<(&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_ports_of_a_service_are_probed_at_its_node() {
+        for (given, address, port, expected) in [
+            ("/", "", 80, "http://10.0.0.1:80/"),
+            (":80/", "", 80, "http://10.0.0.1:80/"),
+            (":81/", "", 80, "http://localhost:81/"),
+            (":81/", "10.0.0.2", 80, "http://10.0.0.2:81/"),
+            ("/", "", 0, "http://localhost/"),
+        ] {
+            let spec = CheckSpec { http: given.to_owned(), ..CheckSpec::default() };
+            let service = Service { address: address.to_owned(), port, ..Service::default() };
+            assert_eq!(CompletedCheck::new(&spec, &service, "10.0.0.1").spec.http, expected);
+        }
+    }
 
     #[test]
     fn the_service_gives_what_a_target_lacks() {

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
     use crate::{
         critical,
-        testing::{Authority, SHORT, run, run_with, server},
+        testing::{Authority, SHORT, failure, run, run_with, server},
         validate,
     };
 
@@ -51,7 +51,7 @@ mod tests {
     async fn a_connection_passes_and_a_refusal_does_not() {
         let address = server(|_| async {}).await;
         assert_eq!(run(spec(address.to_string())).await, passing(format!("TCP connect {address}: Success")));
-        let refused = critical("dial tcp 127.0.0.1:1: connect: connection refused".to_owned());
+        let refused = failure("dial tcp 127.0.0.1:1: connect: connection refused".to_owned());
         assert_eq!(run(spec("127.0.0.1:1")).await, refused);
         assert_eq!(run(spec("localhost:1")).await, refused);
     }

@@ -41,6 +41,11 @@ pub(super) async fn run_with(spec: CheckSpec, options: &ProbeOptions) -> CheckOu
     tokio::time::timeout(2 * AMPLE, probe.run()).await.expect("a run ends")
 }
 
+/// The outcome for an error with this text.
+pub(super) fn failure(output: String) -> CheckOutcome {
+    CheckOutcome { was_refused: output.contains("connection refused"), ..crate::critical(output) }
+}
+
 /// The probe of an active check.
 pub(super) fn probe(spec: CheckSpec, options: &ProbeOptions) -> Probe {
     let spec = CheckSpec { timeout: spec.timeout.or(Some(AMPLE)), ..spec };

@@ -79,7 +79,7 @@ pub(super) async fn connected(peer: SocketAddr) -> std::io::Result<UdpSocket> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{SHORT, refusing, run};
+    use crate::testing::{SHORT, failure, refusing, run};
 
     fn spec(udp: impl Into<String>) -> CheckSpec {
         CheckSpec { udp: udp.into(), ..CheckSpec::default() }
@@ -105,6 +105,6 @@ mod tests {
         let refusing = refusing().await;
         let address = refusing.local_addr().expect("bound");
         let outcome = run(spec(address.to_string())).await;
-        assert_eq!(outcome, critical(format!("read udp {address}: connection refused")));
+        assert_eq!(outcome, failure(format!("read udp {address}: connection refused")));
     }
 }

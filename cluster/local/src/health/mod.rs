@@ -41,7 +41,7 @@ use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 use usher_model::{Check, CheckId, HealthStatus, check::CheckSpec};
 use usher_platform::{clock, supervisor, tasks::TaskSet};
-use usher_probe::CheckOutcome;
+use usher_probe::{CheckOutcome, CompletedCheck};
 
 use self::{
     inheritance::Downtime,
@@ -259,9 +259,9 @@ impl HealthShared {
     }
 
     /// The definition with the address of its service, if its target has no host.
-    fn completed_spec(&self, spec: &CheckSpec) -> Option<CheckSpec> {
+    fn completed_spec(&self, spec: &CheckSpec) -> Option<CompletedCheck> {
         let service = usher_probe::lacks_host(spec).then(|| self.local.service_of_check(spec))?.unwrap_or_default();
-        Some(usher_probe::complete_target(spec, &service.address, service.port))
+        Some(CompletedCheck::new(spec, &service, &self.local.node_address()))
     }
 
     /// Records since when a check is critical.

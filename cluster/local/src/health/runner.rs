@@ -23,7 +23,7 @@ use tokio::{sync::watch, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 use usher_model::{CheckId, HealthStatus, check::CheckSpec};
 use usher_platform::deadline_queue::DeadlineQueue;
-use usher_probe::{CheckOutcome, Probe};
+use usher_probe::{CheckOutcome, CompletedCheck, Probe};
 
 use super::{
     HealthShared, STALL, log_status, output,
@@ -93,7 +93,7 @@ struct ActiveCheck {
     spec: Arc<CheckSpec>,
     probe: Arc<Probe>,
     /// The definition that `probe` was made of, if the address of its service has completed that.
-    completed: Option<CheckSpec>,
+    completed: Option<Box<CompletedCheck>>,
     /// Time from which it has been critical for too long. The next run that fails removes its service.
     overdue_since: Option<Instant>,
     schedule: CheckSchedule,
@@ -233,17 +233,19 @@ impl CheckRunner {
             self.shared.result_saver.mark_changed(key);
         }
         drop(timers);
-        let completed = self.shared.completed_spec(spec);
-        let probe = match Probe::new(completed.as_ref().unwrap_or(spec), &self.shared.options.probe) {
-            Ok(None) => return,
-            Ok(Some(probe)) => Arc::new(probe),
-            Err(error) => {
-                tracing::warn!(target: "agent", "Check cannot be run: check={} error={error}", spec.id);
-                let outcome = CheckOutcome::new(HealthStatus::Critical, error.to_string());
-                self.shared.submit(&mut self.shared.timers.lock(), key, spec, outcome);
-                return;
-            }
-        };
+        let completed = self.shared.completed_spec(spec).map(Box::new);
+        let options = &self.shared.options.probe;
+        let probe =
+            match completed.as_ref().map_or_else(|| Probe::new(spec, options), |it| Probe::for_service(it, options)) {
+                Ok(None) => return,
+                Ok(Some(probe)) => Arc::new(probe),
+                Err(error) => {
+                    tracing::warn!(target: "agent", "Check cannot be run: check={} error={error}", spec.id);
+                    let outcome = CheckOutcome::new(HealthStatus::Critical, error.to_string());
+                    self.shared.submit(&mut self.shared.timers.lock(), key, spec, outcome);
+                    return;
+                }
+            };
         let schedule =
             CheckSchedule::new(spec.interval.unwrap_or_default(), self.origin, now, self.checks.len(), rand::random());
         let thresholds =
@@ -387,11 +389,11 @@ impl CheckRunner {
             metrics::counter!("usher.health.late").increment(1);
         }
         // The service may have moved.
-        let completed = self.shared.completed_spec(&active.spec);
-        if completed != active.completed
-            && let Ok(Some(probe)) = Probe::new(completed.as_ref().unwrap_or(&active.spec), &self.shared.options.probe)
+        if let Some(completed) = self.shared.completed_spec(&active.spec)
+            && active.completed.as_deref() != Some(&completed)
+            && let Ok(Some(probe)) = Probe::for_service(&completed, &self.shared.options.probe)
         {
-            (active.probe, active.completed) = (Arc::new(probe), completed);
+            (active.probe, active.completed) = (Arc::new(probe), Some(Box::new(completed)));
         }
         let probe = active.probe.clone();
         let handle = self.runs.spawn(async move { probe.run().await }.boxed());

@@ -22,7 +22,7 @@ use tokio::{
 
 use super::*;
 use crate::{
-    testing::{SHORT, refusing, run},
+    testing::{SHORT, failure, refusing, run},
     validate,
 };
 
@@ -98,7 +98,7 @@ async fn a_response_without_records_is_critical() {
     let refusing = refusing().await;
     let closed = refusing.local_addr().expect("bound");
     let outcome = run(spec(closed, |_| {})).await;
-    assert_eq!(outcome, critical(format!("DNS web.example. A @{closed}: udp {closed}: connection refused")));
+    assert_eq!(outcome, failure(format!("DNS web.example. A @{closed}: udp {closed}: connection refused")));
 }
 
 #[tokio::test]

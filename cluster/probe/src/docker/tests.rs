@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use super::*;
-use crate::testing::{AMPLE, SHORT};
+use crate::testing::{AMPLE, SHORT, failure};
 
 /// An engine with one container, `web`, whose programs print `output`, and end with `code` or never.
 struct FakeEngine {
@@ -165,7 +165,7 @@ async fn without_an_engine_its_socket_is_named() {
     for (host, reason) in cases {
         let docker = DockerProbe::at(host, &spec("web"), 4096).expect("valid");
         let outcome = docker.run(TimeLimit { deadline: Instant::now() + AMPLE, timeout: AMPLE }).await;
-        assert_eq!(outcome, critical(format!("create exec failed for container web: {reason}")));
+        assert_eq!(outcome, failure(format!("create exec failed for container web: {reason}")));
     }
     assert!(DockerProbe::at("ssh://host", &spec("web"), 4096).is_err());
     assert!(DockerProbe::at(HOST, &CheckSpec { args: Vec::new(), ..spec("web") }, 4096).is_err());

@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::*;
 use crate::{
-    testing::{Authority, SHORT, run, run_with, server},
+    testing::{Authority, SHORT, failure, run, run_with, server},
     validate,
 };
 
@@ -113,7 +113,7 @@ async fn servers_without_grpc_are_critical() {
     assert!(outcome.output.starts_with("rpc error: code = "), "{}", outcome.output);
     let refused = "rpc error: code = Unavailable desc = connection error: desc = \"transport: Error while dialing \
                    dial tcp 127.0.0.1:1: connect: connection refused\"";
-    assert_eq!(run(spec("127.0.0.1:1")).await, critical(refused.to_owned()));
+    assert_eq!(run(spec("127.0.0.1:1")).await, failure(refused.to_owned()));
     let silent = server(|stream| async move {
         std::future::pending::<()>().await;
         drop(stream);

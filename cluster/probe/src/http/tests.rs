@@ -11,7 +11,7 @@ use usher_model::check::HealthStatus::{self, Critical, Passing, Warning};
 
 use super::*;
 use crate::{
-    testing::{SHORT, answering, request, run, server},
+    testing::{SHORT, answering, failure, request, run, server},
     validate,
 };
 
@@ -170,7 +170,7 @@ async fn servers_that_do_not_answer_properly_are_critical() {
     ];
     for (address, reason) in cases {
         let outcome = run(spec(format!("http://{address}/"))).await;
-        assert_eq!(outcome, critical(format!("Get \"http://{address}/\": {reason}")));
+        assert_eq!(outcome, failure(format!("Get \"http://{address}/\": {reason}")));
     }
 }
 

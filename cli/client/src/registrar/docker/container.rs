@@ -284,7 +284,8 @@ fn service_metadata(container: &Value, port: u16) -> (BTreeMap<String, String>, 
 /// Definition of the check, if a variable says what to check. Registrator's variables come first; any other
 /// [setting of a check](CHECK_SETTINGS) has its name in files.
 fn check_definition(port: &ContainerPort, take: &mut impl FnMut(&str) -> Option<String>) -> Option<Value> {
-    let host = if port.address.is_empty() { "127.0.0.1" } else { &port.address };
+    // Without a host the agent probes its node's address, which clients get.
+    let host = &port.address;
     let endpoint = if host.contains(':') { format!("[{host}]:{}", port.port) } else { format!("{host}:{}", port.port) };
     let mut value_of = |setting: &CheckSetting| -> Option<Value> {
         let given = take(&format!("check_{}", setting.name));
@@ -302,6 +303,7 @@ fn check_definition(port: &ContainerPort, take: &mut impl FnMut(&str) -> Option<
             "tcp" | "udp" | "grpc" | "h2ping" => given.map(|_| endpoint.as_str().into()),
             "args" => {
                 let script = take("check_script").or(given)?;
+                let host = if host.is_empty() { "127.0.0.1" } else { host };
                 let script = script.replace("$SERVICE_IP", host).replace("$SERVICE_PORT", &port.port.to_string());
                 Some(json!(["/bin/sh", "-c", script]))
             }
@@ -406,7 +408,7 @@ mod tests {
         ];
         let web = &services_of(&container(&env, port.clone()), &options())[0].body;
         assert_eq!((&web["Name"], &web["Tags"]), (&json!("shop"), &json!(["blue", "v2"])));
-        assert_eq!(web["Checks"], json!([{"HTTP": "http://127.0.0.1:8080/health", "Interval": "5s"}]));
+        assert_eq!(web["Checks"], json!([{"HTTP": "http://:8080/health", "Interval": "5s"}]));
         assert_eq!(web["Meta"], json!({"region": "eu", "zone": "a", "registrar": "docker"}));
         assert_eq!(services_of(&container(&["SERVICE_IGNORE=1"], port.clone()), &options()), []);
         assert_eq!(services_of(&container(&[], port), &ContainerOptions { explicit: true, ..options() }), []);
@@ -426,8 +428,7 @@ mod tests {
         shop["Config"]["Labels"] = json!({"SERVICE_NAME": "shop"});
         let body = &services_of(&shop, &options())[0].body;
         assert_eq!((&body["Name"], &body["Tags"]), (&json!("shop"), &json!(["urlprefix-/a,b", "blue"])));
-        let check =
-            json!({"HTTP": "https://127.0.0.1:4443/up", "Method": "HEAD", "TLSSkipVerify": true, "Interval": "10s"});
+        let check = json!({"HTTP": "https://:4443/up", "Method": "HEAD", "TLSSkipVerify": true, "Interval": "10s"});
         assert_eq!((&body["Checks"], &body["Meta"]), (&json!([check]), &json!({"registrar": "docker"})));
         shop["State"]["Restarting"] = true.into();
         assert_eq!(services_of(&shop, &options()), []);
