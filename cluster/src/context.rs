@@ -54,14 +54,12 @@ impl NodeContext {
         let transport = AgentTransport::new(options.tls.clone(), datacenter);
         let connections = ServerConnections::for_node(&node_id, transport.clone());
         let servers = KnownServers::new(members.clone(), datacenter);
-        let (catalog, router) = if options.server {
-            (Catalog::default(), Router::of_server(datacenter, transport.clone(), &acl_resolver, &tasks, &stop))
+        let catalog = Arc::new(if options.server { Catalog::default() } else { Catalog::partial() });
+        let router = if options.server {
+            Router::of_server(datacenter, catalog.clone(), transport.clone(), &acl_resolver, &tasks, &stop)
         } else {
-            let router =
-                Router::of_client(datacenter, members.clone(), connections.clone(), &acl_resolver, &tasks, &stop);
-            (Catalog::partial(), router)
+            Router::of_client(datacenter, members.clone(), connections.clone(), &acl_resolver, &tasks, &stop)
         };
-        let catalog = Arc::new(catalog);
         let failure = watch::Sender::new(None);
         Arc::new(Self {
             options,

@@ -46,7 +46,7 @@ use crate::{
         message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
     },
     server_member::ServerMember,
-    subscription::{SubscriberAcl, server_selector::ServerSelector as _},
+    subscription::{SubscriberAcl, SubscriberTokens, server_selector::ServerSelector as _},
 };
 
 /// Interval at which distances are updated.
@@ -79,7 +79,7 @@ struct Inner {
 /// The way other datacenters are reached.
 enum RouteMode {
     /// By a server: directly. The members are the servers of all datacenters.
-    Directly(watch::Sender<Arc<MemberList>>),
+    Directly { members: watch::Sender<Arc<MemberList>>, own_catalog: Arc<Catalog> },
     /// By a client agent: through the servers of its own datacenter.
     Through { servers: KnownServers, list: DatacenterListCache },
 }
@@ -104,12 +104,13 @@ impl Router {
     /// The router of a server. [`Router::track_wan_pool`] adds the other datacenters.
     pub(crate) fn of_server(
         local: &str,
+        own_catalog: Arc<Catalog>,
         transport: AgentTransport,
         acl_resolver: &Arc<AclResolver>,
         tasks: &TaskSet,
         stop: &CancellationToken,
     ) -> Self {
-        let mode = RouteMode::Directly(watch::Sender::new(Arc::default()));
+        let mode = RouteMode::Directly { members: watch::Sender::new(Arc::default()), own_catalog };
         Self::new(local, mode, ServerConnections::between_datacenters(transport), acl_resolver, tasks, stop)
     }
 
@@ -170,7 +171,7 @@ impl Router {
             let current = members.borrow_and_update().clone();
             let coordinates = wan.coordinates().await;
             self.0.others.store(Arc::new(datacenters_by_distance(&current, &coordinates, &self.0.local)));
-            if let RouteMode::Directly(known) = &self.0.mode {
+            if let RouteMode::Directly { members: known, .. } = &self.0.mode {
                 known.send_replace(current);
             }
             if let Ok(Err(_)) = timeout(DISTANCE_INTERVAL, members.changed()).await {
@@ -235,7 +236,9 @@ impl Inner {
             return Some(remote.clone());
         }
         let (servers, relayed) = match &self.mode {
-            RouteMode::Directly(members) => (KnownServers::new(members.subscribe(), name).including_failed(), false),
+            RouteMode::Directly { members, .. } => {
+                (KnownServers::new(members.subscribe(), name).including_failed(), false)
+            }
             RouteMode::Through { servers, .. } => (servers.with_own_choice(), true),
         };
         let remote = Arc::new(RemoteDatacenter::new(name, servers, relayed));
@@ -245,13 +248,19 @@ impl Inner {
 
     fn catalog_context(&self, name: &str) -> RemoteCatalogContext<'_> {
         let Self { acl_resolver, runtime, tasks, stop, .. } = self;
-        RemoteCatalogContext { connections: self.connections_to(name), acl_resolver, runtime, tasks, stop }
+        let own_tokens = match &self.mode {
+            RouteMode::Directly { own_catalog, .. } if acl_resolver.settings().enabled => {
+                SubscriberTokens::OwnAndQueries(acl_resolver.clone(), own_catalog.clone())
+            }
+            _ => SubscriberTokens::Own(acl_resolver.clone()),
+        };
+        RemoteCatalogContext { connections: self.connections_to(name), own_tokens, acl_resolver, runtime, tasks, stop }
     }
 
     /// The connections for another datacenter: to its servers, or, on a client agent, to those of its own.
     fn connections_to(&self, name: &str) -> ServerConnections {
         match &self.mode {
-            RouteMode::Directly(_) => self.connections.to_datacenter(name),
+            RouteMode::Directly { .. } => self.connections.to_datacenter(name),
             RouteMode::Through { .. } => self.connections.clone(),
         }
     }
@@ -302,7 +311,7 @@ impl RemoteDatacenters for Router {
 
     fn are_discovered(&self) -> bool {
         match &self.0.mode {
-            RouteMode::Directly(_) => true,
+            RouteMode::Directly { .. } => true,
             RouteMode::Through { list, .. } => list.is_fresh(),
         }
     }
@@ -361,7 +370,8 @@ mod tests {
     #[tokio::test]
     async fn the_router_knows_its_own_datacenter() {
         let (tasks, stop) = (TaskSet::default(), CancellationToken::new());
-        let router = Router::of_server("DC1", AgentTransport::default(), &Arc::default(), &tasks, &stop);
+        let router =
+            Router::of_server("DC1", Arc::default(), AgentTransport::default(), &Arc::default(), &tasks, &stop);
         for (datacenter, expected) in [("", true), ("dc1", true), ("Dc1", true), ("dc2", false)] {
             assert_eq!(router.is_local(datacenter), expected, "{datacenter}");
         }

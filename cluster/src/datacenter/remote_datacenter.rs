@@ -57,6 +57,8 @@ pub(super) struct RemoteDatacenter {
 /// Dependencies of a remote catalog.
 pub(super) struct RemoteCatalogContext<'r> {
     pub(super) connections: ServerConnections,
+    /// The tokens of the copy that the agent's own DNS reads.
+    pub(super) own_tokens: SubscriberTokens,
     pub(super) acl_resolver: &'r Arc<AclResolver>,
     pub(super) runtime: &'r Handle,
     pub(super) tasks: &'r TaskSet,
@@ -79,8 +81,7 @@ impl RemoteDatacenter {
     pub(super) fn catalog(&self, context: &RemoteCatalogContext<'_>) -> RemoteCatalog {
         let catalog = self.catalog.get_or_init(|| {
             let _runtime = context.runtime.enter();
-            let tokens = SubscriberTokens::Own(context.acl_resolver.clone());
-            let (catalog, source) = self.start_copy(tokens, context, context.stop);
+            let (catalog, source) = self.start_copy(context.own_tokens.clone(), context, context.stop);
             RemoteCatalog { catalog, source }
         });
         catalog.clone()

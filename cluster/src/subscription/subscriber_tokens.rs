@@ -2,14 +2,19 @@
 
 use std::sync::Arc;
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, select},
+};
 use tokio::sync::watch;
-use usher_catalog::{acl::Secret, authz::AclResolver};
+use usher_catalog::{Catalog, SubscriptionKey, Topic, acl::Secret, authz::AclResolver};
 
 #[derive(Clone)]
 pub(crate) enum SubscriberTokens {
     /// All of the agent's own.
     Own(Arc<AclResolver>),
+    /// A server's own, and for a service those of the prepared queries in its catalog that fail over to that service.
+    OwnAndQueries(Arc<AclResolver>, Arc<Catalog>),
     /// Those of other subscribers, for which a server fetches the data.
     Borrowed(watch::Receiver<Vec<Secret>>),
 }
@@ -17,17 +22,39 @@ pub(crate) enum SubscriberTokens {
 impl SubscriberTokens {
     pub(super) fn current(&self) -> Vec<Secret> {
         match self {
-            Self::Own(acl_resolver) => own_tokens(acl_resolver),
+            Self::Own(acl_resolver) | Self::OwnAndQueries(acl_resolver, _) => own_tokens(acl_resolver),
             Self::Borrowed(tokens) => tokens.borrow().clone(),
         }
     }
 
-    /// Completes at the first change after this call, whenever it is first polled.
-    pub(super) fn next_change(&self) -> BoxFuture<'static, ()> {
-        match self {
-            Self::Own(acl_resolver) => next_change(acl_resolver.watch_agent_tokens()),
-            Self::Borrowed(tokens) => next_change(tokens.clone()),
+    /// The tokens for one subscription.
+    pub(super) fn for_key(&self, key: &SubscriptionKey) -> Vec<Secret> {
+        let mut tokens = self.current();
+        if let (Self::OwnAndQueries(_, catalog), SubscriptionKey::Service(service)) = (self, key) {
+            tokens.extend(catalog.load().failover_tokens(service));
         }
+        tokens
+    }
+
+    /// Completes at the first change of [`Self::for_key`] after this call, whenever it is first polled.
+    pub(super) fn next_change(&self, key: &SubscriptionKey) -> BoxFuture<'static, ()> {
+        let of_holders = match self {
+            Self::Own(acl_resolver) | Self::OwnAndQueries(acl_resolver, _) => {
+                next_change(acl_resolver.watch_agent_tokens())
+            }
+            Self::Borrowed(tokens) => next_change(tokens.clone()),
+        };
+        let (Self::OwnAndQueries(_, catalog), SubscriptionKey::Service(service)) = (self.clone(), key.clone()) else {
+            return of_holders;
+        };
+        let mut queries = catalog.watch(Topic::Queries);
+        let known = catalog.load().failover_tokens(&service);
+        let of_queries = async move {
+            while catalog.state().failover_tokens(&service) == known {
+                queries.changed().await;
+            }
+        };
+        select(of_holders, of_queries.boxed()).map(drop).boxed()
     }
 }
 

@@ -118,7 +118,7 @@ impl SubscriptionTask {
         let mut until = next_renewal();
         let mut other_history = pin!(writes.wait_for_next(writes.current()));
         // Before the tokens are read for the request, so that no change is missed.
-        let mut token_change = servers.upstream.next_token_change();
+        let mut token_change = servers.upstream.next_token_change(&self.key);
         let relay_tokens = servers.upstream.relay_tokens();
         let first = async {
             let mut updates = servers.upstream.subscribe(server, self.key.clone()).await?;

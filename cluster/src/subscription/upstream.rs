@@ -60,7 +60,7 @@ pub(crate) trait SubscriptionUpstream: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>>;
 
     /// Completes at the first change of the subscriber's tokens after this call.
-    fn next_token_change(&self) -> BoxFuture<'static, ()> {
+    fn next_token_change(&self, _key: &SubscriptionKey) -> BoxFuture<'static, ()> {
         std::future::pending().boxed()
     }
 
@@ -88,7 +88,7 @@ impl SubscriptionUpstream for RpcUpstream {
         key: SubscriptionKey,
     ) -> BoxFuture<'_, Result<BoxStream<'static, Result<SubscriptionUpdate, ClusterError>>, ClusterError>> {
         let datacenter = self.relayed.as_deref().unwrap_or_default().to_owned();
-        let request = SubscribeRequest { datacenter, key, tokens: self.tokens.current(), takes_changes: true };
+        let request = SubscribeRequest { datacenter, tokens: self.tokens.for_key(&key), key, takes_changes: true };
         let subscription = self.connections.subscribe(server, &request);
         std::future::ready(subscription.map(updates)).boxed()
     }
@@ -100,7 +100,7 @@ impl SubscriptionUpstream for RpcUpstream {
         at_least: u64,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>> {
-        let tokens = self.tokens.current();
+        let tokens = self.tokens.for_key(&key);
         let request = match &self.relayed {
             None => RpcRequest::Fetch { key, at_least, consistent: false, tokens, newer_than: None },
             Some(datacenter) => RpcRequest::FetchRemote { datacenter: datacenter.to_string(), key, tokens },
@@ -143,8 +143,8 @@ impl SubscriptionUpstream for RpcUpstream {
         .boxed()
     }
 
-    fn next_token_change(&self) -> BoxFuture<'static, ()> {
-        self.tokens.next_change()
+    fn next_token_change(&self, key: &SubscriptionKey) -> BoxFuture<'static, ()> {
+        self.tokens.next_change(key)
     }
 
     fn relay_tokens(&self) -> Vec<Secret> {

@@ -105,6 +105,10 @@ pub struct QueryFailover {
 }
 
 impl QueryFailover {
+    pub fn is_set(&self) -> bool {
+        self.nearest > 0 || !self.datacenters.is_empty()
+    }
+
     /// The datacenters to try, in order. `others` are all other datacenters, the nearest first.
     pub fn select_datacenters<'a>(&'a self, others: &'a [String]) -> Vec<&'a str> {
         let nearest = usize::try_from(self.nearest).unwrap_or(usize::MAX);

@@ -1,12 +1,12 @@
 //! Reads of prepared queries, and resolving names to them.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
 use usher_model::AnyCase;
 use uuid::Uuid;
 
 use super::Indexed;
-use crate::{prepared_query::PreparedQuery, state::CatalogState};
+use crate::{acl::Secret, prepared_query::PreparedQuery, state::CatalogState};
 
 impl CatalogState {
     /// All prepared queries, ordered by id (`Topic::Queries`).
@@ -22,6 +22,15 @@ impl CatalogState {
             Some(entry) => Indexed::new(entry.query.modify_index, Some(entry.query.clone())),
             None => Indexed::new(self.prepared_queries.last_removal_index, None),
         }
+    }
+
+    /// The tokens of the queries that may fail over to this service in another datacenter.
+    pub fn failover_tokens(&self, service: &str) -> BTreeSet<Secret> {
+        let failing_over =
+            self.prepared_queries.all().filter(|it| !it.token.is_empty() && it.service.failover.is_set());
+        let of_service =
+            failing_over.filter(|it| it.template.is_set() || AnyCase(&it.service.name) == AnyCase(service));
+        of_service.map(|query| query.token.clone()).collect()
     }
 
     /// Whether names of queries end in a dot and `name`, as `a.b` does for `b`.

@@ -141,7 +141,7 @@ impl<'a> InstanceName<'a> for QueryName<'a, '_> {
     where
         'a: 'q,
     {
-        Some(&self.query.service.failover).filter(|failover| failover.nearest > 0 || !failover.datacenters.is_empty())
+        Some(&self.query.service.failover).filter(|failover| failover.is_set())
     }
 
     fn add_records(
