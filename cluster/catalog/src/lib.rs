@@ -115,7 +115,7 @@ pub use snapshot::{RestoreError, SnapshotRecord};
 pub use snapshot_changes::RemovedItems;
 pub use state::CatalogState;
 pub use state_diff::StateDiff;
-pub use subscription::{FilteredItems, SubscriptionKey, SubscriptionSnapshot};
+pub use subscription::{FilteredItems, QueryResult, SubscriptionKey, SubscriptionSnapshot};
 pub use subscription_usage::{SubscriptionPin, SubscriptionUsage};
 pub use table_indexes::TableIndexes;
 use tokio::sync::watch::{Receiver, Sender};

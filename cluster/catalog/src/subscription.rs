@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::{
     acl::{AclRecord, Secret},
-    entry::{InstanceList, ItemChange, NodeEntry, ServiceInstance},
+    entry::{InstanceList, ItemChange, NodeEntry, ServiceEntry, ServiceInstance},
     fail_open::FailOpenRule,
     node_coordinates::{DistanceRanks, Origin},
     prepared_query::PreparedQuery,
@@ -53,6 +53,9 @@ pub enum SubscriptionKey {
     Access,
     Services,
     Signing,
+    /// The healthy instances that a prepared query returns by its own token, as a [`SubscriptionSnapshot::Service`]. Anybody
+    /// may execute the query, but its token is sent to nobody.
+    QueryResult(PreparedQueryName),
 }
 
 impl SubscriptionKey {
@@ -69,6 +72,11 @@ impl SubscriptionKey {
     /// Key of the prepared query that the name resolves to, in any case.
     pub fn query(name: &str) -> Self {
         Self::Query(fold_case(name).as_ref().into())
+    }
+
+    /// Key of the result of that prepared query.
+    pub fn query_result(name: &str) -> Self {
+        Self::QueryResult(fold_case(name).as_ref().into())
     }
 
     /// Key of the distances between `origin` and the nodes of a service.
@@ -102,6 +110,8 @@ impl SubscriptionKey {
             Self::Access => vec![Topic::Acl],
             Self::Services => vec![Topic::Services],
             Self::Signing => vec![Topic::Signing],
+            // Its service and its token change with the query.
+            Self::QueryResult(_) => vec![Topic::Queries, Topic::Catalog, Topic::ServiceRules, Topic::Acl],
         }
     }
 }
@@ -149,6 +159,9 @@ pub enum SubscriptionSnapshot {
         query: Option<Arc<PreparedQuery>>,
         /// Whether names of queries end in a dot and this name.
         below: bool,
+        /// Whether the query has a token, and so a [`SubscriptionKey::QueryResult`].
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        has_token: bool,
     },
     /// The nodes of a service, the nearest first, without those at an unknown distance.
     Near(Vec<String>),
@@ -280,6 +293,7 @@ pub(crate) struct SubscribedTables {
     pub(crate) nodes: HashMap<FoldedName, SubscriptionMeta>,
     pub(crate) addresses: HashMap<IpAddr, (SubscriptionMeta, Arc<AddressNames>)>,
     pub(crate) queries: HashMap<FoldedName, (SubscriptionMeta, SubscribedQuery)>,
+    pub(crate) query_results: HashMap<FoldedName, (SubscriptionMeta, QueryResult)>,
     pub(crate) near: HashMap<SubscriptionKey, (SubscriptionMeta, Arc<DistanceRanks>)>,
     pub(crate) tokens: SubscribedTokens,
     pub(crate) acl: Option<(SubscriptionMeta, SubscribedAcl)>,
@@ -329,6 +343,32 @@ impl SubscribedTables {
 pub(crate) struct SubscribedQuery {
     pub(crate) query: Option<Arc<PreparedQuery>>,
     pub(crate) below: bool,
+    pub(crate) has_token: bool,
+}
+
+/// The data of a [`SubscriptionKey::QueryResult`].
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct QueryResult {
+    /// `None` without instances.
+    pub entry: Option<Arc<ServiceEntry>>,
+    /// The service's rules, the most specific first.
+    pub traffic: Vec<TrafficRule>,
+}
+
+impl QueryResult {
+    pub(crate) fn new(instances: InstanceList, traffic: Vec<TrafficRule>) -> Self {
+        if instances.is_empty() {
+            return Self::default();
+        }
+        Self { entry: Some(Arc::new(ServiceEntry::new(instances, 0, 0))), traffic }
+    }
+}
+
+impl From<QueryResult> for SubscriptionSnapshot {
+    fn from(QueryResult { entry, traffic }: QueryResult) -> Self {
+        let instances = entry.map(|entry| entry.instances.clone()).unwrap_or_default();
+        Self::Service { instances, index: 0, checks_index: 0, below: false, fail_open: Vec::new(), traffic }
+    }
 }
 
 /// Metadata of one subscription.

@@ -291,7 +291,7 @@ impl ServerRpcHandler {
         } else {
             leadership.last_contact.unwrap_or_default().max(MIN_LEADER_SILENCE)
         };
-        let update = self.subscriber_acl(&tokens).filter(subscription::current_update(&self.server.node.catalog, key));
+        let update = subscription::readable_update(&self.server.node.catalog, key, &mut self.subscriber_acl(&tokens));
         Ok(RpcResponse::View(SubscriptionUpdate { since_leader_contact: Some(silence), ..update }))
     }
 

@@ -43,7 +43,7 @@ pub(crate) use self::{
     subscriber_acl::{ReadRules, SubscriberAcl},
     subscriber_tokens::SubscriberTokens,
     subscription_cache::RemoteCacheOptions,
-    update_feed::{UpdateFeed, current_update},
+    update_feed::{UpdateFeed, readable_update},
 };
 pub use crate::rpc::message::SubscriptionUpdate;
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use futures_util::future::select_all;
 use parking_lot::Mutex;
 use usher_catalog::{
-    Catalog, CatalogState, FilteredItems, Topic, TopicWatch,
+    Catalog, CatalogState, FilteredItems, QueryResult, Topic, TopicWatch,
     acl::{AclToken, Secret},
     authz::{AclResolver, Authorizer, EntryPoint, ReadClass, TokenRules},
 };
@@ -102,13 +102,22 @@ impl SubscriberAcl {
         SubscriptionUpdate { content, ..update }
     }
 
+    /// What the prepared query with this name returns by its own token. `None` if it has none, or an invalid one.
+    pub(super) fn execute_query(&self, name: &str, state: &CatalogState) -> Option<QueryResult> {
+        let query = state.resolve_prepared_query(name).found().filter(|query| !query.token.is_empty())?;
+        let authorizer =
+            self.acl_resolver.as_ref()?.resolve_token(state, query.token.reveal(), EntryPoint::Rpc).ok()?;
+        authorizer.require_known_token().ok()?;
+        Some(state.execute_query(&query, |permission| authorizer.may(permission)))
+    }
+
     /// Whether the subscriber may read all data of `key`, whatever that is.
     pub(super) fn is_unfiltered(&self, key: &SubscriptionKey) -> bool {
         if self.acl_resolver.is_none() {
             return true;
         }
         match key {
-            SubscriptionKey::Rights(_) => true,
+            SubscriptionKey::Rights(_) | SubscriptionKey::QueryResult(_) => true,
             SubscriptionKey::Query(_) | SubscriptionKey::Access | SubscriptionKey::Signing => false,
             SubscriptionKey::Services => self
                 .authorizers

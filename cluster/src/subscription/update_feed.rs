@@ -60,6 +60,18 @@ pub(crate) fn current_update(catalog: &Catalog, key: SubscriptionKey) -> Subscri
     snapshot(&catalog.state(), key)
 }
 
+/// The same with only what the subscriber may read.
+pub(crate) fn readable_update(catalog: &Catalog, key: SubscriptionKey, acl: &mut SubscriberAcl) -> SubscriptionUpdate {
+    let state = catalog.state();
+    let mut update = acl.filter(snapshot(&state, key));
+    if let SubscriptionKey::QueryResult(name) = &update.key
+        && let Some(result) = acl.execute_query(name, &state)
+    {
+        update.content = result.into();
+    }
+    update
+}
+
 /// Serves subscriptions on a server. Clones share its state.
 #[derive(Clone)]
 pub(crate) struct UpdateFeed {
@@ -196,7 +208,7 @@ impl CatalogUpdates {
             let may_repeat = match update.content {
                 SubscriptionSnapshot::Near(_) | SubscriptionSnapshot::Query { .. } => true,
                 SubscriptionSnapshot::Services(_) => !self.is_unfiltered,
-                _ => false,
+                _ => matches!(self.key, SubscriptionKey::QueryResult(_)),
             };
             let last = std::mem::replace(&mut self.last, may_repeat.then(|| Box::new(update.content.clone())));
             if last.as_deref() != Some(&update.content) {
@@ -215,8 +227,7 @@ impl CatalogUpdates {
                 }
             }
         }
-        let update = current_update(&self.catalog, self.key.clone());
-        let update = if self.is_unfiltered { update } else { self.acl.filter(update) };
+        let update = readable_update(&self.catalog, self.key.clone(), &mut self.acl);
         self.next_at = Some(Instant::now() + self.rest_after(&update));
         update
     }

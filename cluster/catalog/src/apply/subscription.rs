@@ -15,8 +15,8 @@ use crate::{
     rules::TokenRules,
     state::CatalogState,
     subscription::{
-        AddressNames, CachedTokenRules, SubscribedQuery, SubscribedTables, SubscriptionKey, SubscriptionMeta,
-        SubscriptionSnapshot,
+        AddressNames, CachedTokenRules, QueryResult, SubscribedQuery, SubscribedTables, SubscriptionKey,
+        SubscriptionMeta, SubscriptionSnapshot,
     },
     watch::{ChangeSet, Topic},
 };
@@ -75,8 +75,8 @@ impl CatalogState {
                     changes.add(Topic::Address(*address));
                 }
             }
-            (SubscriptionKey::Query(name), SubscriptionSnapshot::Query { query, below }) => {
-                let query = SubscribedQuery { query, below };
+            (SubscriptionKey::Query(name), SubscriptionSnapshot::Query { query, below, has_token }) => {
+                let query = SubscribedQuery { query, below, has_token };
                 let old = self.subscribed_mut().queries.insert(FoldedName::new(name), (meta, query.clone()));
                 if old.is_some_and(|(_, old)| old != query) {
                     changes.add(Topic::Queries);
@@ -93,6 +93,11 @@ impl CatalogState {
                 if old.is_some_and(|(_, old)| old != ranks) {
                     changes.add(Topic::Coordinates);
                 }
+            }
+            (SubscriptionKey::QueryResult(name), SubscriptionSnapshot::Service { instances, traffic, .. }) => {
+                let result = QueryResult::new(instances, traffic);
+                self.subscribed_mut().query_results.insert(FoldedName::new(name), (meta, result));
+                changes.add(Topic::Queries);
             }
             (SubscriptionKey::Access, SubscriptionSnapshot::Access(found)) => {
                 self.subscribed_mut().acl = Some((meta, found.map(Arc::new)));
@@ -148,6 +153,9 @@ impl CatalogState {
                 self.subscribed_mut().near.remove(key);
             }
             SubscriptionKey::Rights(secret) => _ = self.subscribed_mut().tokens.remove(secret),
+            SubscriptionKey::QueryResult(name) => {
+                _ = self.subscribed_mut().query_results.remove(&FoldedName::new(name))
+            }
             SubscriptionKey::Access => self.subscribed_mut().acl = None,
             SubscriptionKey::Services => self.subscribed_mut().service_names = None,
             SubscriptionKey::Signing => self.subscribed_mut().signing_keys = None,

@@ -2,11 +2,14 @@
 
 use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
-use usher_model::AnyCase;
+use usher_model::{
+    AnyCase,
+    permission::{Permission, Resource},
+};
 use uuid::Uuid;
 
 use super::Indexed;
-use crate::{acl::Secret, prepared_query::PreparedQuery, state::CatalogState};
+use crate::{acl::Secret, prepared_query::PreparedQuery, state::CatalogState, subscription::QueryResult};
 
 impl CatalogState {
     /// All prepared queries, ordered by id (`Topic::Queries`).
@@ -22,6 +25,26 @@ impl CatalogState {
             Some(entry) => Indexed::new(entry.query.modify_index, Some(entry.query.clone())),
             None => Indexed::new(self.prepared_queries.last_removal_index, None),
         }
+    }
+
+    /// Whether the query that a name resolves to has a token of its own. A partial state does not have that token.
+    pub fn has_query_token(&self, name: &str) -> bool {
+        match self.subscribed_query(name) {
+            Some(subscribed) => subscribed.has_token,
+            None => self.resolve_stored_query(name).is_some_and(|query| !query.token.is_empty()),
+        }
+    }
+
+    /// The healthy instances of a query that `may` allows to read.
+    pub fn execute_query(&self, query: &PreparedQuery, may: impl Fn(&Permission<'_>) -> bool) -> QueryResult {
+        let name = &query.service.name;
+        let all = self.service_entry(name).found().into_iter().flat_map(|entry| &entry.instances);
+        let instances = all.filter(|it| {
+            query.service.matches(it)
+                && may(&Permission::read(Resource::Service, &it.service.name))
+                && may(&Permission::read(Resource::Node, &it.node.name))
+        });
+        QueryResult::new(instances.cloned().collect(), self.traffic.matching(name).cloned().collect())
     }
 
     /// The tokens of the queries that may fail over to this service in another datacenter.

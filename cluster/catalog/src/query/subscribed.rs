@@ -16,7 +16,7 @@ use crate::{
     service_names::ServiceNames,
     signing_keys::SigningKeys,
     state::CatalogState,
-    subscription::{SubscribedQuery, SubscriptionKey, SubscriptionMeta, SubscriptionSnapshot},
+    subscription::{QueryResult, SubscribedQuery, SubscriptionKey, SubscriptionMeta, SubscriptionSnapshot},
     subscription_usage::{SubscriptionPin, SubscriptionUsage},
 };
 
@@ -65,7 +65,10 @@ impl CatalogState {
             SubscriptionKey::Query(name) => SubscriptionSnapshot::Query {
                 query: self.resolve_prepared_query(name).found().map(|query| Arc::new(query.into_owned())),
                 below: self.has_queries_below(name),
+                has_token: self.has_query_token(name),
             },
+            // A complete state has none: its server resolves the token, and executes the query.
+            SubscriptionKey::QueryResult(name) => self.query_result(name).cloned().unwrap_or_default().into(),
             SubscriptionKey::NearNode { service, node } => {
                 SubscriptionSnapshot::Near(self.nodes_by_distance(service, Origin::Node(node)))
             }
@@ -121,6 +124,7 @@ impl CatalogState {
             SubscriptionKey::Service(_)
             | SubscriptionKey::Node(_)
             | SubscriptionKey::Query(_)
+            | SubscriptionKey::QueryResult(_)
             | SubscriptionKey::Services => self.subscription_snapshot(key),
         })
     }
@@ -128,6 +132,14 @@ impl CatalogState {
     /// The subscribed prepared query of that name; `None` in a complete state or if it is not subscribed to.
     pub(crate) fn subscribed_query(&self, name: &str) -> Option<&SubscribedQuery> {
         self.subscribed.as_ref()?.queries.get(&AnyCase(name)).map(|(_, query)| query)
+    }
+
+    /// The subscribed result of a prepared query. If it is not held, the error is the subscription that is needed.
+    pub fn query_result(&self, name: &str) -> Result<&QueryResult, SubscriptionKey> {
+        let held = self.subscribed.as_ref().and_then(|subscribed| subscribed.query_results.get(&AnyCase(name)));
+        let (meta, result) = held.ok_or_else(|| SubscriptionKey::query_result(name))?;
+        meta.usage.touch();
+        Ok(result)
     }
 
     /// Access control of another datacenter with its index, if it is subscribed to and allowed.
@@ -198,6 +210,9 @@ impl CatalogState {
             SubscriptionKey::Query(name) => subscribed.queries.get(&AnyCase(name.as_str())).map(|(meta, _)| meta),
             SubscriptionKey::NearNode { .. } | SubscriptionKey::NearAddress { .. } => {
                 subscribed.near.get(key).map(|(meta, _)| meta)
+            }
+            SubscriptionKey::QueryResult(name) => {
+                subscribed.query_results.get(&AnyCase(name.as_str())).map(|(meta, _)| meta)
             }
             SubscriptionKey::Rights(secret) => subscribed.tokens.get(secret).map(|(meta, _)| meta),
             SubscriptionKey::Access => subscribed.acl.as_ref().map(|(meta, _)| meta),

@@ -377,7 +377,10 @@ fn a_partial_state_gives_back_the_data_of_each_kind_of_subscription() {
         (address, SubscriptionSnapshot::Address { nodes: names(&["a"]), services: names(&["web"]) }),
         (near, SubscriptionSnapshot::Near(names(&["b", "c", "a"]))),
         (SubscriptionKey::Rights("secret".into()), SubscriptionSnapshot::Rights(Some(Default::default()))),
-        (SubscriptionKey::query("q"), SubscriptionSnapshot::Query { query: Some(Default::default()), below: true }),
+        (
+            SubscriptionKey::query("q"),
+            SubscriptionSnapshot::Query { query: Some(Default::default()), below: true, has_token: true },
+        ),
         (SubscriptionKey::Services, SubscriptionSnapshot::Services(["db", "Web"].into_iter().collect())),
         (SubscriptionKey::Signing, SubscriptionSnapshot::Signing(Some(Default::default()))),
         (SubscriptionKey::node("a"), SubscriptionSnapshot::Node { node: None, index: 3, checks_index: 3, below: true }),

@@ -31,11 +31,12 @@ use usher_platform::tasks::TaskSet;
 use usher_raft::Leadership;
 
 use super::{
-    SubscriptionCache, SubscriptionKey, SubscriptionUpdate, UpdateFeed, current_update,
+    SubscriptionCache, SubscriptionKey, SubscriptionUpdate, UpdateFeed,
     partial_catalog::{PartialCatalog, StoredPart},
     relay_updates,
     server_selector::ServerSelector,
     subscriber_acl::SubscriberAcl,
+    update_feed::current_update,
     update_feed::follow,
     upstream::{PROBE_KEY, SubscriptionUpstream},
     upstream_servers::{ServerTimeouts, UpstreamServers},

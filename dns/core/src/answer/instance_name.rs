@@ -87,6 +87,14 @@ pub(super) struct ServiceRequest<'q, 's> {
     pub(super) may_fail_open: bool,
 }
 
+/// The data that a selection is made from.
+pub(super) struct ServiceSource<'a, K> {
+    pub(super) entry: Option<&'a Arc<ServiceEntry>>,
+    pub(super) traffic_rule: Option<&'a TrafficRule>,
+    /// Returns the subscription that has the data.
+    pub(super) key: K,
+}
+
 /// How instances are returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NamingStyle<'q> {
@@ -107,7 +115,7 @@ impl<'q> ServiceRequest<'q, '_> {
         picker: &mut InstancePicker,
         out: &mut Answer<'a>,
     ) -> Option<FoundService<'a, 'q>> {
-        let Self { name, criteria, read_scope, near, may_fail_open } = self;
+        let Self { name, read_scope, .. } = self;
         if !read_scope.is_decided(out) {
             return None;
         }
@@ -118,15 +126,30 @@ impl<'q> ServiceRequest<'q, '_> {
                 return None;
             }
         };
+        let source = ServiceSource {
+            entry: entry.filter(|_| read_scope.may_read_service(name)),
+            traffic_rule: context.catalog.traffic_rule(name, context.now.into()),
+            key: || SubscriptionKey::service(name),
+        };
+        self.select_from(source, qtype, context, picker, out)
+    }
+
+    /// The same for instances that the caller has found.
+    pub(super) fn select_from<'a>(
+        self,
+        source: ServiceSource<'a, impl FnOnce() -> SubscriptionKey>,
+        qtype: u16,
+        context: &AnswerContext<'a>,
+        picker: &mut InstancePicker,
+        out: &mut Answer<'a>,
+    ) -> Option<FoundService<'a, 'q>> {
+        let Self { name, criteria, read_scope, near, may_fail_open } = self;
         let mut found = FoundService { context: *context, name, criteria, selected: None };
-        if let Err(failure) = found.context.note_age_of(|| SubscriptionKey::service(name)) {
+        if let Err(failure) = found.context.note_age_of(source.key) {
             out.failure = Some(failure);
             return None;
         }
-        let Some(entry) = entry else { return Some(found) };
-        if !read_scope.may_read_service(name) {
-            return Some(found);
-        }
+        let Some(entry) = source.entry else { return Some(found) };
         let Some(rendered) = RenderedService::of(entry, context.uses_wan_addresses()) else {
             // Another type is in the entry's cache: a bug.
             out.rcode = rcode::SERVFAIL;
@@ -135,7 +158,7 @@ impl<'q> ServiceRequest<'q, '_> {
         let config = context.config;
         let may_fail_open = may_fail_open && entry.passing().len() < entry.instances.len();
         let is_one_instance = matches!(criteria, InstanceCriteria::Filter(filter) if filter.label.is_some());
-        let traffic_rule = context.catalog.traffic_rule(name, context.now.into()).filter(|_| !is_one_instance);
+        let traffic_rule = source.traffic_rule.filter(|_| !is_one_instance);
         let inputs = SelectionInputs {
             criteria,
             purpose: SelectionPurpose::of(qtype, &config.policy),

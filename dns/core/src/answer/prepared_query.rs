@@ -16,16 +16,17 @@ use std::{borrow::Cow, net::IpAddr};
 use usher_catalog::{
     CatalogState, NodeDistances, Origin, SubscriptionKey,
     prepared_query::{PreparedQuery, QueryFailover},
+    service_rules::ServiceRule as _,
 };
 
 use super::{
     InstancePicker,
     context::AnswerContext,
     ede::info_code,
-    instance_name::{FoundService, InstanceName, NamingStyle, ServiceRequest},
+    instance_name::{FoundService, InstanceName, NamingStyle, ServiceRequest, ServiceSource},
     instance_records::ServiceLookup,
     negative::{answer_nodata, answer_nxdomain},
-    read_scope::DnsAuthorizer,
+    read_scope::{DnsAuthorizer, ReadScope},
     record_query::RecordQuery,
     response::Answer,
     selection::InstanceCriteria,
@@ -134,7 +135,27 @@ impl<'a> InstanceName<'a> for QueryName<'a, '_> {
             near,
             may_fail_open: !is_failover,
         };
-        request.select(record_query.qtype, context, picker, out)
+        // Only the servers of another datacenter have the token of its query, so they execute it if the client may read less.
+        let is_executed_there = !is_failover
+            && !is_at_home
+            && context.catalog.has_query_token(self.name)
+            && context.read_scope.may_hide_instances(self.service());
+        if !is_executed_there {
+            return request.select(record_query.qtype, context, picker, out);
+        }
+        let result = context.catalog.query_result(self.name).map_err(|key| out.need_subscription(context, key)).ok()?;
+        let source = ServiceSource {
+            entry: result.entry.as_ref(),
+            traffic_rule: result.traffic.iter().find(|rule| rule.is_in_force(context.now.into())),
+            key: || SubscriptionKey::query_result(self.name),
+        };
+        ServiceRequest { read_scope: ReadScope::All, ..request }.select_from(
+            source,
+            record_query.qtype,
+            context,
+            picker,
+            out,
+        )
     }
 
     fn failover<'q>(&'q self, _: &FoundService<'a, 'q>) -> Option<&'q QueryFailover>

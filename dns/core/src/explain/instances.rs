@@ -48,7 +48,8 @@ impl InstanceExplainer<'_> {
         let name = self.service;
         let context = &self.found.context;
         let steps = &mut explanation.steps;
-        let Ok(entry) = context.catalog.service_entry(name).loaded() else {
+        let selected_from = self.found.service.as_ref().map(|selected| Ok(Some(selected.entry)));
+        let Ok(entry) = selected_from.unwrap_or_else(|| context.catalog.service_entry(name).loaded()) else {
             return steps.push(format!("this agent has not cached the service {name:?}, and no server returned it"));
         };
         steps.extend(describe_freshness(name, context));
