@@ -5,6 +5,7 @@ mod alias;
 #[cfg(unix)]
 mod check_types;
 mod checks;
+mod draining;
 mod healthy_services;
 mod http;
 #[cfg(unix)]
@@ -19,5 +20,7 @@ mod restarts;
 mod scripts;
 #[cfg(target_os = "linux")]
 mod server_changes;
+#[cfg(target_os = "linux")]
+mod service_address;
 mod thresholds;
 mod ttl;

@@ -1,0 +1,83 @@
+//! Draining: what each interface returns, and how long the agent keeps it.
+
+use serde_json::{Value, json};
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    http::Request,
+    poll::eventually,
+};
+
+fn drain(agent: &TestAgent, flags: &[&str]) {
+    let ended = agent.cli(&[&["services", "drain"], flags].concat());
+    assert_eq!(ended.code, 0, "{}", ended.err());
+}
+
+/// Waits until every interface offers only the instance with this port.
+fn wait_for_port(agent: &TestAgent, port: u16) {
+    let passing = |list: &Value| -> Vec<String> {
+        let passes = |it: &&Value| it["Checks"].as_array().into_iter().flatten().all(|it| it["Status"] == "passing");
+        list.as_array().unwrap().iter().filter(passes).map(|it| it["Service"]["Port"].to_string()).collect()
+    };
+    eventually("all agree", || {
+        let of_dns = agent.dns_answers("web.service.consul SRV");
+        let of_eureka = agent.get("/eureka/apps/WEB").text();
+        let up = of_eureka.split("<instance>").filter(|it| it.contains("<status>UP<"));
+        let found = [
+            of_dns.iter().map(|record| record.rsplit(' ').nth(1).unwrap().to_owned()).collect(),
+            passing(&agent.get("/v1/health/service/web").json()),
+            passing(&agent.get("/v1/query/web/execute").json()["Nodes"]),
+            up.map(|it| it.split_once("</port>").unwrap().0.rsplit('>').next().unwrap().to_owned()).collect(),
+        ];
+        if found.iter().all(|ports| *ports == [port.to_string()]) { Ok(()) } else { Err(found) }
+    });
+    let listed = agent.get("/v1/health/service/web?passing").json();
+    assert_eq!((&listed[0]["Service"]["Port"], listed.get(1)), (&json!(port), None));
+}
+
+#[test]
+fn every_interface_takes_a_draining_instance_out_unless_it_is_the_last() {
+    let agent = AgentBuilder::dev().start();
+    agent
+        .http()
+        .send(&Request::new("POST", "/v1/query").body(r#"{"Name": "web", "Service": {"Service": "web"}}"#))
+        .unwrap();
+    let check = json!({"TTL": "1h", "Status": "passing"});
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "ID": "old", "Port": 81, "Draining": true}));
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "ID": "new", "Port": 82, "Check": check}));
+    wait_for_port(&agent, 82);
+    assert!(agent.get("/v1/health/state/any").text().contains("_service_draining:old"));
+    assert_eq!(agent.get("/v1/health/service/web").json().as_array().unwrap().len(), 2);
+    agent.put_ok("/v1/agent/check/fail/service:new", &Value::Null);
+    wait_for_port(&agent, 81);
+    assert!(agent.cli(&["services", "drain", "-id=old", "-off"]).err().contains("sets Draining"));
+}
+
+#[test]
+fn draining_lasts_until_it_is_ended_and_changes_nothing_else() {
+    let data = tempfile::tempdir().unwrap();
+    let of_file = json!({"name": "file", "locality": {"region": "eu", "zone": "b"}});
+    let builder = AgentBuilder::server(data.path()).config(json!({"service": of_file}));
+    let mut agent = builder.start();
+    let register = |agent: &TestAgent| agent.put_ok("/v1/agent/service/register", &json!({"Name": "api"}));
+    let services = |agent: &TestAgent| agent.get("/v1/agent/services").json();
+    register(&agent);
+    let serving = services(&agent);
+    let mut draining = serving.clone();
+    for id in ["file", "api"] {
+        drain(&agent, &["-id", id]);
+        draining[id]["Draining"] = true.into();
+    }
+    register(&agent);
+    agent.put_ok("/v1/agent/reload", &Value::Null);
+    assert_eq!(services(&agent), draining);
+    agent.kill();
+    let mut agent = builder.start();
+    assert_eq!(services(&agent), draining);
+
+    drain(&agent, &["-id=file", "-off"]);
+    agent.put_ok("/v1/agent/service/deregister/api", &Value::Null);
+    register(&agent);
+    assert_eq!(services(&agent), serving);
+    agent.kill();
+    assert_eq!(services(&builder.start()), serving);
+}
