@@ -49,8 +49,7 @@ service_fields! {
     /// Priority, 0 to 65535. DNS prefers the healthy instances with the lowest value.
     #[serde(skip_serializing_if = "is_unset")]
     priority: Option<u16> = "Priority", IfSet, default_text: "`1`";
-    /// Mark the instance as draining before a shutdown. DNS returns it with SRV weight 0, and its address only if no
-    /// other is healthy.
+    /// Mark the instance as draining before a shutdown. It gets no new clients while another one is healthy.
     #[serde(skip_serializing_if = "is_unset")]
     draining: bool = "Draining", IfSet;
     /// Region and zone.
