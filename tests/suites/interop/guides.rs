@@ -1,17 +1,15 @@
-//! The examples of `docs/applications.md` and `docs/load-balancers.md`, run with their own programs. Only the ports differ.
+//! The examples of `docs/applications.md` and for Prometheus, run with their own programs. Only the ports differ.
 
 use std::{fs, net::TcpListener, path::Path, process::Command};
 
 use serde_json::json;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    backends::http::{HttpBackend, HttpBehavior},
     binary::usher,
     code_blocks,
     command::{RunOptions, run},
     environment::{clean_command, run_in},
     http::HttpClient,
-    nginx::start_nginx,
     poll::eventually,
     ports::free_port,
     process::{ChildProcess, Signal},
@@ -101,38 +99,6 @@ fn grpc() {
     );
     let client = example("applications.md", ("gRPC", 0), &agent, port);
     run_ok(clean_command("/usr/bin/python3").args(["-c", &format!("{server}{client}\nserver.stop(0)")]));
-}
-
-/// Starts a load balancer with the configuration of its section, and requests a page of the service through it.
-fn balances(heading: &str, start: impl FnOnce(&Path, &str) -> ChildProcess) {
-    let agent = AgentBuilder::dev().start();
-    let backend = HttpBackend::start();
-    backend.set_at("/page", HttpBehavior::Status(200, "of the shop".to_owned()));
-    let directory = tempfile::tempdir().unwrap();
-    let port = free_port();
-    let config = example("load-balancers.md", (heading, 0), &agent, backend.acceptor().port());
-    let config = config.replace("listen 8000", &format!("listen 127.0.0.1:{port}"));
-    let balancer = start(directory.path(), &config.replace(":8000 {", &format!(":{port} {{\nbind 127.0.0.1")));
-    agent.put_ok("/v1/agent/service/register", &json!({"Name": "shop", "Port": backend.acceptor().port()}));
-    eventually("the page", || match HttpClient::local(port).get("/page") {
-        Ok(response) if response.text() == "of the shop" => Ok(()),
-        other => Err(format!("{other:?}\n{}", balancer.output())),
-    });
-}
-
-#[test]
-#[ignore = "needs nginx"]
-fn nginx() {
-    balances("nginx", |directory, config| start_nginx(&find_program("nginx"), directory, config));
-}
-
-#[test]
-#[ignore = "needs caddy"]
-fn caddy() {
-    balances("Caddy", |directory, config| {
-        fs::write(directory.join("Caddyfile"), format!("{{\nadmin off\n}}\n{config}")).unwrap();
-        ChildProcess::spawn(&mut command_in(directory, "caddy", &["run"]), &directory.join("log")).unwrap()
-    });
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Programs of other projects with Usher: resolvers, secondaries, monitoring, containers, and Consul itself.
 
 mod dashboards;
+mod deploys;
 mod eureka;
 mod guides;
 mod migration;
