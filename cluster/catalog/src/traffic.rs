@@ -3,6 +3,8 @@
 //! The shares of a rule divide the instances in service into numbered *groups*: one for each tag, and a last one for the
 //! instances that have none of them. An instance with several of the tags is in the group of the first.
 
+use std::array::from_fn;
+
 use serde::{Deserialize, Serialize};
 use usher_model::{
     HealthStatus,
@@ -79,11 +81,21 @@ fn total_percent(shares: &[TrafficShare]) -> u32 {
     shares.iter().map(|share| u32::from(share.percent)).sum()
 }
 
+/// The percentage that a rule gives to each group.
+pub fn group_percents(shares: &[TrafficShare]) -> impl Iterator<Item = u32> + Clone {
+    shares.iter().map(|share| u32::from(share.percent)).chain([100_u32.saturating_sub(total_percent(shares))])
+}
+
+/// The sizes of the groups, from the numbers of their healthy instances in service and of all. Those that fail open count
+/// only if no group has a healthy one.
+pub fn counted_sizes(healthy: GroupSizes, all: GroupSizes) -> GroupSizes {
+    if healthy == GroupSizes::default() { all } else { healthy }
+}
+
 /// The part of the traffic that each group gets, 0 to 1. An empty group leaves its share to the others, in proportion to
 /// theirs. If none of them has one, they get the traffic by their sizes.
 pub fn resulting_shares(shares: &[TrafficShare], sizes: &GroupSizes) -> impl Iterator<Item = f64> {
-    let rest = 100_u32.saturating_sub(total_percent(shares));
-    let groups = shares.iter().map(|share| u32::from(share.percent)).chain([rest]).zip(sizes);
+    let groups = group_percents(shares).zip(sizes);
     let total: u32 = groups.clone().filter(|(_, size)| **size > 0).map(|(percent, _)| percent).sum();
     groups.map(move |(percent, size)| match (*size, total) {
         (0, _) => 0.0,
@@ -105,7 +117,11 @@ impl TrafficRule {
         instances.retain(|instance| !InstanceReadiness::of(instance).is_replaced(best));
         let best_priority = instances.iter().map(|instance| instance.service.srv_priority()).min();
         instances.retain(|instance| Some(instance.service.srv_priority()) == best_priority);
-        std::array::from_fn(|group| instances.iter().filter(|instance| self.group_of(instance) == group).count())
+        let members = |group| instances.iter().copied().filter(move |instance| self.group_of(instance) == group);
+        counted_sizes(
+            from_fn(|group| members(group).filter(is_healthy).count()),
+            from_fn(|group| members(group).count()),
+        )
     }
 
     fn group_of(&self, instance: &ServiceInstance) -> usize {
@@ -148,7 +164,7 @@ mod tests {
             ([50, 50], [0, 0, 0], [0, 0, 0]),
         ] {
             let shares = percents.map(|percent| TrafficShare { percent, ..TrafficShare::default() });
-            let sizes = std::array::from_fn(|group| sizes.get(group).copied().unwrap_or(0));
+            let sizes = from_fn(|group| sizes.get(group).copied().unwrap_or(0));
             let found: Vec<_> = resulting_shares(&shares, &sizes).map(|share| (share * 100.0).round()).collect();
             assert_eq!(found, expected.map(f64::from), "{percents:?} {sizes:?}");
         }

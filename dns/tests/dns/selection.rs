@@ -325,7 +325,7 @@ fn each_answer_has_one_group_by_the_shares() {
         add_instances(&mut fixture, 1, 70, &service("web", "", 80));
         add_instances(&mut fixture, 2, 2, &tagged(service("web", "", 80), &["V2"]));
         add_instances(&mut fixture, 3, 2, &tagged(service("web", "", 80), &["v2", "v3"]));
-        fixture.add_prepared_query("any", "web", |_| ());
+        fixture.add_prepared_query("any", "web", |query| query.service.tags = vec!["!broken".into()]);
         fixture.add_prepared_query("v3", "web", |query| query.service.tags = vec!["v3".into()]);
         for (shares, expected) in [
             (&[("v3", 10), ("v2", 30)][..], &[(1, 60), (2, 30), (3, 10)][..]),
@@ -360,6 +360,23 @@ fn a_group_that_is_not_in_service_gets_no_share() {
         fixture.check("new", "10.2.0.1", "web", status);
         set_traffic(&mut fixture, &[("v2", 100)], 0);
         assert_eq!(values(&fixture, "web.service.consul A"), ["10.1.0.1"]);
+        fixture.apply(Command::FailOpen(RuleChange::Set(FailOpenRule {
+            pattern: "web".into(),
+            below: 100,
+            until: None,
+        })));
+        assert_eq!(values(&fixture, "web.service.consul A"), ["10.1.0.1"]);
+    }
+}
+
+#[test]
+fn a_standby_is_listed_unless_the_rule_gives_its_group_nothing() {
+    let mut fixture = DnsFixture::new(DnsPolicy::default());
+    fixture.add("primary", "10.1.0.1", tagged(service("web", "", 80), &["v1"]));
+    fixture.add("standby", "10.2.0.1", Service { priority: Some(2), ..service("web", "", 80) });
+    for (percent, listed) in [(90, 2), (100, 1)] {
+        set_traffic(&mut fixture, &[("v1", percent)], 0);
+        assert_eq!(values(&fixture, "web.service.consul SRV").len(), listed);
     }
 }
 

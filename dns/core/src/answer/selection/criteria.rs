@@ -27,12 +27,12 @@ pub(in crate::answer) enum InstanceCriteria<'q> {
 }
 
 impl InstanceCriteria<'_> {
-    /// Whether the name has labels or conditions in the place of tags. It then ignores the shares of a traffic rule.
+    /// Whether the name asks for a tag, or has a port prefix in its place. It then ignores the shares of a rule.
     pub(in crate::answer) fn has_tags(&self) -> bool {
         match self {
             Self::Filter(filter) => filter.tags != TagFilter::Any,
             Self::Prefix(_) => true,
-            Self::Query(query) => !query.tags.is_empty(),
+            Self::Query(query) => query.tags.iter().any(|tag| !tag.starts_with('!')),
         }
     }
 }

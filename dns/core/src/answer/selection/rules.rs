@@ -12,7 +12,7 @@
 use usher_catalog::{
     fail_open::FailingOpen,
     in_service::InstanceReadiness,
-    traffic::{GroupSizes, resulting_shares},
+    traffic::{GroupSizes, counted_sizes, group_percents, resulting_shares},
 };
 
 use super::{InstanceGroup, SelectionInputs, zones::ZoneShares};
@@ -88,8 +88,11 @@ pub(crate) struct TrafficGroup {
     pub(crate) share: f64,
     /// The kind of its addresses in answers. Host names are returned only if no instance has an IP address.
     address_kind: AddressKind,
-    /// The number of its instances in service that have a record in the answer.
+    /// The number of its instances in service that have a record in the answer, and of the healthy ones among them.
     size: usize,
+    healthy: usize,
+    /// Whether the rule gives it a share, so that its standbys are listed even while it gets none.
+    is_wanted: bool,
     pub(crate) zones: Option<ZoneShares>,
     /// The factor by which its SRV weights add up to its share.
     weight_factor: Option<f64>,
@@ -171,6 +174,8 @@ impl SelectionRules {
             share: 1.0,
             address_kind,
             size: with(address_kind).map(InstanceGroup::len).sum(),
+            healthy: with(address_kind).filter(|group| group.is_healthy).map(InstanceGroup::len).sum(),
+            is_wanted: group_percents(inputs.shares).nth(number) > Some(0),
             zones: own_zone.and_then(|own| ZoneShares::new(own, registered, with(address_kind), localities)),
             weight_factor: None,
         }
@@ -196,7 +201,9 @@ impl SelectionRules {
     }
 
     pub(crate) fn group_sizes(&self) -> GroupSizes {
-        std::array::from_fn(|number| self.traffic_groups.get(number).map_or(0, |group| group.size))
+        let count =
+            |of: fn(&TrafficGroup) -> usize| std::array::from_fn(|at| self.traffic_groups.get(at).map_or(0, of));
+        counted_sizes(count(|group| group.healthy), count(|group| group.size))
     }
 
     /// The priority and weight with which an instance of the name is returned, or the reason why it is not.
@@ -211,8 +218,9 @@ impl SelectionRules {
         let rank = traits.rank(self.failing_open.is_some());
         let traffic = self.traffic_groups.get(group.traffic_group).ok_or(ExclusionReason::NoShare)?;
         let address_kind = self.address_kind(traits);
+        let is_listed = traffic.share > 0.0 || (traffic.is_wanted && !self.has_best_priority(traits));
         match &traffic.zones {
-            _ if self.purpose == SelectionPurpose::Listing && traffic.share > 0.0 => {
+            _ if self.purpose == SelectionPurpose::Listing && is_listed => {
                 Ok(traffic.adjust(rank, traits.locality, self.best_priority.unwrap_or(rank.priority)))
             }
             _ if !self.has_best_priority(traits) => Err(ExclusionReason::Priority),
