@@ -2906,6 +2906,7 @@ components:
         Port: {type: integer}
         Priority: {type: integer}
         Weight: {type: integer}
+        TrafficGroup: {type: integer, description: The number of its group by a traffic rule.}
 
     UnlistedInstance:
       type: object

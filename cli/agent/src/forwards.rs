@@ -155,6 +155,7 @@ pub fn instance_set(found: InstanceList) -> InstanceSet {
             addresses,
             rank: u64::from(listed.priority) << 32 | if is_nearest_first { position } else { 0 },
             weight: listed.weight,
+            group: listed.traffic_group.unwrap_or(0),
         }
     };
     let mut unlisted: HashMap<String, UnlistedState> = HashMap::new();
@@ -203,6 +204,7 @@ mod tests {
     #[test]
     fn priority_decides_before_distance() {
         let listed = |address: &str, host: &str, priority| ListedInstance {
+            traffic_group: None,
             addresses: address.parse().into_iter().collect(),
             host: host.to_owned(),
             has_host_name: !host.is_empty(),

@@ -5,6 +5,7 @@
 
 use std::{
     collections::{HashMap, HashSet},
+    iter::repeat,
     net::{IpAddr, SocketAddr},
 };
 
@@ -121,6 +122,7 @@ impl InstanceQuery {
         let registered = self.registered(resolution.answering(), &resolution.named.context);
         let hosts: HashSet<&String> = registered.iter().filter_map(|it| it.host.as_ref()).collect();
         instances.iter_mut().for_each(|it| it.has_host_name = hosts.contains(&format!("{}:{}", it.host, it.port)));
+        set_traffic_groups(&mut instances, &registered);
         let failover = resolution.failover.as_ref().map(|result| result.context.config.policy.datacenter.clone());
         let mut list = InstanceList {
             instances,
@@ -154,21 +156,33 @@ impl InstanceQuery {
     }
 }
 
-/// Adds the instances that DNS does not return. Draining ones take the connections that all others refuse.
+/// Each `HOST:PORT` that identifies an instance.
+fn names_of(it: &ListedInstance) -> Vec<String> {
+    let addresses = it.addresses.iter().map(|ip| SocketAddr::new(*ip, it.port).to_string());
+    if it.has_host_name { vec![format!("{}:{}", it.host, it.port)] } else { addresses.collect() }
+}
+
+/// Adds the groups, which SRV records do not tell.
+fn set_traffic_groups(instances: &mut [ListedInstance], registered: &[RegisteredInstance]) {
+    let grouped = registered.iter().filter_map(|it| Some(it.names().zip(repeat(it.traffic_group?))));
+    let groups: HashMap<String, usize> = grouped.flatten().collect();
+    for instance in instances {
+        instance.traffic_group = names_of(instance).iter().find_map(|name| groups.get(name).copied());
+    }
+}
+
+/// Adds the instances that DNS does not return. Some of them take the connections that all others refuse.
 fn add_unlisted(list: &mut InstanceList, registered: Vec<RegisteredInstance>) {
-    let names_of = |it: &ListedInstance| {
-        let addresses = it.addresses.iter().map(|ip| SocketAddr::new(*ip, it.port).to_string());
-        if it.has_host_name { vec![format!("{}:{}", it.host, it.port)] } else { addresses.collect() }
-    };
     let mut returned: HashSet<String> = list.instances.iter().flat_map(names_of).collect();
-    for RegisteredInstance { addresses, host, is_critical, reason, last_resort } in registered {
-        let names: Vec<String> = addresses.iter().map(SocketAddr::to_string).chain(host).collect();
+    for instance in registered {
+        let names: Vec<String> = instance.names().collect();
+        let RegisteredInstance { addresses, is_critical, reason, last_resort, .. } = instance;
         if names.iter().any(|name| returned.contains(name)) {
             continue;
         }
-        if let Some(draining) = last_resort {
+        if let Some(instance) = last_resort {
             returned.extend(names);
-            list.instances.push(draining);
+            list.instances.push(instance);
             continue;
         }
         list.unlisted.extend(names.into_iter().map(|address| UnlistedInstance { address, state: reason }));
@@ -206,6 +220,7 @@ fn listed_instances(found: &Answer<'_>, question: &[u8]) -> Vec<ListedInstance> 
             port: srv.port,
             priority: srv.priority,
             weight: srv.weight,
+            traffic_group: None,
         })
     };
     found.answers.iter().filter_map(|record| instance(&record.data)).collect()

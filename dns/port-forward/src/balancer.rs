@@ -6,8 +6,8 @@
 //! | after that one connection tries them, while they stay left out for the others | |
 //! | instances with weight 0, such as draining ones, only get connections if there are no others | |
 //! | then those with the lowest rank: priority, and distance if the name says so | |
-//! | among these each weight gets its share of the new connections, however many are open | [`GOLDEN_STEP`] |
-//! | among equal weights the one with the fewest connections, then at random | |
+//! | among these each weight of each group gets its share of the new connections, however many are open | [`GOLDEN_STEP`] |
+//! | among equal weights of a group the one with the fewest connections, then at random | |
 
 use std::{
     collections::HashMap,
@@ -145,8 +145,9 @@ impl Balancer {
         let best = candidates.iter().map(|it| it.preference(now)).min()?;
         candidates.retain(|it| it.preference(now) == best);
         self.point = self.point.wrapping_add(GOLDEN_STEP);
-        let weight = weight_at(self.point, candidates.iter().map(|it| it.weight()))?;
-        candidates.retain(|it| it.weight() == weight);
+        let drawn = candidates.get(position_at(self.point, candidates.iter().map(|it| it.weight()))?)?;
+        let peers = (drawn.instance.group, drawn.weight());
+        candidates.retain(|it| (it.instance.group, it.weight()) == peers);
         let fewest = candidates.iter().map(|it| it.open).min()?;
         candidates.retain(|it| it.open == fewest);
         let chosen = candidates.choose_mut(&mut self.random)?;
@@ -225,12 +226,12 @@ impl Balancer {
     }
 }
 
-/// The weight that covers `point`, if all are laid end to end over the range of `u32`.
-fn weight_at(point: u32, mut weights: impl Iterator<Item = u64> + Clone) -> Option<u64> {
+/// The position of the weight that covers `point`, if all are laid end to end over the range of `u32`.
+fn position_at(point: u32, mut weights: impl Iterator<Item = u64> + Clone) -> Option<usize> {
     let offset = (u128::from(point) * u128::from(weights.clone().sum::<u64>())) >> u32::BITS;
     let mut end = 0;
-    weights.find(|weight| {
-        end += u128::from(*weight);
+    weights.position(|weight| {
+        end += u128::from(weight);
         offset < end
     })
 }
@@ -248,7 +249,7 @@ mod tests {
     }
 
     fn instance(name: &str, rank: u64, weight: u16) -> Instance {
-        Instance { name: name.to_owned(), addresses: Vec::new(), rank, weight }
+        Instance { name: name.to_owned(), addresses: Vec::new(), rank, weight, group: 0 }
     }
 
     fn balancer(instances: &[(&str, u64, u16)]) -> Balancer {

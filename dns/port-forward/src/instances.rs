@@ -14,6 +14,8 @@ pub struct Instance {
     /// Its share of the connections among instances of equal rank. With 0 it gets some only if no other instance
     /// accepts any.
     pub weight: u16,
+    /// Each group keeps the share of its weights, however many connections it has open.
+    pub group: usize,
 }
 
 /// The state of a registered instance that gets no new connections. Of two registrations with one address, the lower counts.

@@ -89,8 +89,13 @@ mod tests {
     }
 
     fn instances(addresses: &[&str]) -> Vec<Instance> {
-        let instance =
-            |it: &&str| Instance { name: (*it).to_owned(), addresses: vec![it.parse().unwrap()], rank: 1, weight: 1 };
+        let instance = |it: &&str| Instance {
+            name: (*it).to_owned(),
+            addresses: vec![it.parse().unwrap()],
+            rank: 1,
+            weight: 1,
+            group: 0,
+        };
         addresses.iter().map(instance).collect()
     }
 

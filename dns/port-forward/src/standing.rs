@@ -84,8 +84,13 @@ mod tests {
 
     /// `origin` is `SERVICE` or `SERVICE@FAILOVER`, with `+` in front if there is another instance.
     fn set(origin: &str, state: Option<UnlistedState>) -> InstanceSet {
-        let other =
-            origin.starts_with('+').then(|| Instance { name: "b".into(), addresses: Vec::new(), rank: 1, weight: 1 });
+        let other = origin.starts_with('+').then(|| Instance {
+            name: "b".into(),
+            addresses: Vec::new(),
+            rank: 1,
+            weight: 1,
+            group: 0,
+        });
         let origin = origin.trim_start_matches('+');
         let (service, failover) = origin.split_once('@').unwrap_or((origin, ""));
         InstanceSet {

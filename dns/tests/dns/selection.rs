@@ -94,7 +94,7 @@ fn srv_ranks(fixture: &DnsFixture) -> BTreeMap<u8, (u16, usize)> {
 /// The percentages of the weight among the SRV records with priority 1.
 fn srv_percent_by_network(fixture: &DnsFixture) -> BTreeMap<u8, usize> {
     let mut ranks = srv_ranks(fixture);
-    ranks.retain(|_, (priority, _)| *priority == 1);
+    ranks.retain(|_, (priority, weight)| *priority == 1 && *weight > 0);
     let total: usize = ranks.values().map(|(_, weight)| weight).sum();
     ranks.into_iter().map(|(network, (_, weight))| (network, weight * 100 / total)).collect()
 }

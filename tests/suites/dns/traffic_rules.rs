@@ -1,7 +1,12 @@
 //! `usher services traffic`, and its effect on every agent.
 
+use std::net::TcpStream;
+
 use serde_json::json;
-use usher_tests::{agent::AgentBuilder, cluster::TestCluster, poll::eventually};
+use usher_tests::{
+    agent::AgentBuilder, backends::http::HttpBackend, cluster::TestCluster, http::HttpClient, poll::eventually,
+    ports::free_port,
+};
 
 const WEB: &str = "web.service.consul A";
 const OLD: &str = "10.0.0.1";
@@ -67,4 +72,40 @@ fn mistakes_are_refused_or_get_a_warning() {
         assert_eq!((ended.code == 0, ended.err().is_empty()), (is_stored, message.is_empty()), "{words}: {ended:?}");
         assert!(ended.err().contains(message), "{words}: {}", ended.err());
     }
+}
+
+#[test]
+fn a_forward_keeps_the_shares_beside_idle_connections_and_falls_back_to_any_group() {
+    let port = free_port();
+    let agent = AgentBuilder::dev().config(json!({"forward": {format!("127.0.0.1:{port}"): "web"}})).start();
+    let register = |tag: &str, port: u16| {
+        agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "ID": tag, "Tags": [tag], "Port": port}))
+    };
+    let set_share = |share| assert_eq!(agent.cli(&["services", "traffic", "web", share]).code, 0);
+    let wait_for = |port: u16, field: &str, expected: serde_json::Value| {
+        eventually(field, || {
+            let listed = agent.get("/v1/agent/forwards").json();
+            let mut instances = listed[0]["Instances"].as_array().into_iter().flatten();
+            instances
+                .find(|it| it["Address"] == format!("127.0.0.1:{port}") && it[field] == expected)
+                .map(drop)
+                .ok_or(listed.clone())
+        });
+    };
+    let request = || assert_eq!(HttpClient::local(port).get("/").unwrap().status, 200);
+    let [old, new] = [(); 2].map(|()| HttpBackend::start());
+    set_share("v2=50");
+    register("v1", old.acceptor().port());
+    wait_for(old.acceptor().port(), "State", "ready".into());
+    let _idle = [(); 5].map(|()| TcpStream::connect(("127.0.0.1", port)).unwrap());
+    wait_for(old.acceptor().port(), "Open", 5.into());
+    register("v2", new.acceptor().port());
+    wait_for(new.acceptor().port(), "State", "ready".into());
+    (0..100).for_each(|_| request());
+    assert!((40..=60).contains(&new.count()), "{}", new.count());
+
+    register("v2", free_port());
+    set_share("v2=100");
+    wait_for(old.acceptor().port(), "State", "draining".into());
+    request();
 }

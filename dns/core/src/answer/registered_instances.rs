@@ -25,8 +25,16 @@ pub(crate) struct RegisteredInstance {
     pub(crate) is_critical: bool,
     /// The reason if the name does not return it.
     pub(crate) reason: UnlistedReason,
-    /// The instance with the weight 0, if it is healthy and drains.
+    /// The instance with the weight 0, if it is healthy, but drains or has no share of the traffic.
     pub(crate) last_resort: Option<ListedInstance>,
+    pub(crate) traffic_group: Option<usize>,
+}
+
+impl RegisteredInstance {
+    /// Each `HOST:PORT` that identifies it.
+    pub(crate) fn names(&self) -> impl Iterator<Item = String> {
+        self.addresses.iter().map(SocketAddr::to_string).chain(self.host.clone())
+    }
 }
 
 /// The instances in one datacenter that `read_scope` has. With `port_name` their port is the one with that name.
@@ -49,14 +57,19 @@ pub(crate) fn registered_instances(
         };
         let host = host.as_deref().map(|host| host.trim_end_matches('.'));
         let group = service.selection.group_of(rendered);
-        let is_draining = group.is_some_and(|it| it.is_healthy && it.readiness == InstanceReadiness::Draining);
-        let last_resort = (is_draining && port != 0).then(|| ListedInstance {
+        let rules = &service.selection.rules;
+        let traffic_group = group.map(|it| it.traffic_group).filter(|_| rules.traffic_groups.len() > 1);
+        let reachable = group.filter(|it| it.is_healthy && it.readiness <= InstanceReadiness::Draining && port != 0);
+        let is_passed_over =
+            reachable.is_some_and(|it| it.readiness == InstanceReadiness::Draining || rules.judge(&it).is_err());
+        let last_resort = is_passed_over.then(|| ListedInstance {
             addresses: rendered.ip_addresses().collect(),
             host: host.unwrap_or(instance_address(&instance.node, &instance.service)).to_owned(),
             has_host_name: host.is_some(),
             port,
             priority: instance.service.srv_priority(),
             weight: 0,
+            traffic_group,
         });
         Some(RegisteredInstance {
             addresses: rendered.ip_addresses().map(|address| SocketAddr::new(address, port)).collect(),
@@ -64,6 +77,7 @@ pub(crate) fn registered_instances(
             is_critical: instance.status == HealthStatus::Critical,
             reason: reason(group.map(|group| group.is_healthy), instance, ignored_checks),
             last_resort,
+            traffic_group,
         })
     };
     service.rendered.iter().filter_map(registered).collect()

@@ -100,7 +100,7 @@ fn a_forward_is_not_its_own_instance() {
     assert!(status.instances.is_empty() && status.reason.starts_with("its only instance is the forward itself"));
 
     let name = format!("localhost:{}", fixture.address.port());
-    fixture.feed.send(set(vec![Instance { name, addresses: Vec::new(), rank: 1, weight: 1 }]));
+    fixture.feed.send(set(vec![Instance { name, addresses: Vec::new(), rank: 1, weight: 1, group: 0 }]));
     assert!(fixture.is_refused());
     assert_eq!(fixture.status().instances[0].connections, 0);
 }

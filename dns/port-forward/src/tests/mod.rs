@@ -45,7 +45,7 @@ impl EchoServer {
 }
 
 fn instance(address: SocketAddr, weight: u16) -> Instance {
-    Instance { name: address.to_string(), addresses: vec![address], rank: 1, weight }
+    Instance { name: address.to_string(), addresses: vec![address], rank: 1, weight, group: 0 }
 }
 
 fn set(instances: Vec<Instance>) -> InstanceSet {

@@ -197,6 +197,7 @@ fn use_services(client: &mut CheckingClient<'_>, agent: &TestAgent) {
          GET /v1/catalog/fail-open
          DELETE /v1/catalog/fail-open/web
          GET /v1/catalog/traffic
+         GET /v1/agent/dns/instances?name=web
          GET /v1/status/instances?service=web
          DELETE /v1/catalog/traffic/web
          GET /v1/agent/dns/explain?name=web.service.consul&type=SRV

@@ -104,8 +104,11 @@ api_types! {
         port: u16,
         /// Clients use the lowest first.
         priority: u16,
-        /// Its share of connections among those of equal priority; 0 while it drains.
+        /// Its share of connections among those of equal priority; 0 while it drains or its group has no share.
         weight: u16,
+        /// The number of its group by the service's traffic rule, if that has shares.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        traffic_group: Option<usize>,
     }
 
     /// An address of an instance that a name does not return.

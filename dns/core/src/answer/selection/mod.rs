@@ -136,7 +136,7 @@ pub(crate) struct InstanceGroup {
     pub(crate) is_healthy: bool,
     pub(crate) readiness: InstanceReadiness,
     /// Its number by the shares of the traffic rule; 0 without any.
-    traffic_group: usize,
+    pub(crate) traffic_group: usize,
 }
 
 impl InstanceGroup {
