@@ -3,7 +3,12 @@
 //! Of the healthy instances that a request selects, those with the best [`InstanceReadiness`] are in service. A failover goes
 //! to a datacenter with a better one. So the last instances of a name stay in service, whatever their state.
 
+use std::time::Duration;
+
 use crate::entry::ServiceInstance;
+
+/// Maximum wait for data that would only improve a usable answer, such as the instances that may replace draining ones.
+pub const MAX_OPTIONAL_WAIT: Duration = Duration::from_millis(500);
 
 /// How fit an instance is for new clients, apart from its health. The best is the lowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

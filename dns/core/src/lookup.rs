@@ -122,6 +122,8 @@ pub enum AsyncLookup {
 /// A part of a catalog that is not held here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissingData {
+    /// Whether there is a usable answer without it.
+    pub is_optional: bool,
     /// The datacenter that has it; `None` for the agent's own.
     pub datacenter: Option<String>,
     pub key: SubscriptionKey,

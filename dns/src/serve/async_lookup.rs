@@ -18,7 +18,7 @@ use std::{
 
 use futures_util::future::join_all;
 use tokio::{sync::OwnedSemaphorePermit, task::JoinSet, time::timeout};
-use usher_catalog::{NoServers, SubscriptionPin, SubscriptionSource};
+use usher_catalog::{NoServers, SubscriptionPin, SubscriptionSource, in_service::MAX_OPTIONAL_WAIT};
 use usher_dns_core::{
     answer::{AliasTarget, AnswerContext},
     client::{DnsClient, DnsTransport},
@@ -37,8 +37,6 @@ use super::{
 
 /// Maximum duration of a lookup. Clients have given up by then.
 const MAX_TIME: Duration = Duration::from_secs(15);
-/// Maximum duration of resolving a host name for a client that follows aliases itself. It then gets the alias.
-const MAX_REPLACED_ALIAS_TIME: Duration = Duration::from_millis(500);
 /// Maximum number of names resolved, and of subscriptions made, for one request. An answer follows at most 32 names.
 const MAX_NAMES: usize = 32;
 /// Maximum number of attempts to answer. One name may lead to the next.
@@ -246,11 +244,12 @@ impl<'q> LookupRounds<'q> {
 
     /// Fails only for the agent's own datacenter. The answer decides what it means that another one is unreachable.
     async fn subscribe(&mut self, missing: Vec<MissingData>) -> Result<(), LookupFailure> {
-        let subscriptions = missing.into_iter().take(MAX_NAMES).map(|MissingData { datacenter, key }| {
+        let subscriptions = missing.into_iter().take(MAX_NAMES).map(|MissingData { datacenter, key, is_optional }| {
             let source = self.source_of(datacenter.as_deref());
             async move {
                 let pin = async { source.ok_or(NoServers)?.subscribe(key).await };
-                (pin.await, datacenter)
+                let limit = if is_optional { MAX_OPTIONAL_WAIT } else { MAX_TIME };
+                (timeout(limit, pin).await.unwrap_or(Err(NoServers)), datacenter)
             }
         });
         let mut has_own_failed = false;
@@ -287,7 +286,8 @@ impl<'q> LookupRounds<'q> {
     async fn resolve_names(&mut self, mut names: Vec<(Vec<u8>, u16)>) {
         self.name_rounds += 1;
         let wants_recursion = read_u16(self.query.packet, 2).is_some_and(|flags| flags & flag::RD != 0);
-        let time_max = if wants_recursion { MAX_TIME } else { MAX_REPLACED_ALIAS_TIME };
+        // A client that follows aliases itself can do with the alias.
+        let time_max = if wants_recursion { MAX_TIME } else { MAX_OPTIONAL_WAIT };
         names.retain(|name| self.resolved_names.len() < MAX_NAMES && self.resolved_names.insert(name.clone()));
         let mut lookups = JoinSet::new();
         for (name, qtype) in names {

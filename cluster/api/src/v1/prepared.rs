@@ -4,7 +4,7 @@
 //!   name or ID ─► query ─► matching instances ─► shuffled or sorted, then limited ─► none ready? other datacenters
 //! ```
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use http::StatusCode;
 use rand::seq::SliceRandom;
@@ -14,7 +14,7 @@ use usher_catalog::{
     acl::Secret,
     authz::Authorizer,
     command::Command,
-    in_service::{InstanceReadiness, retain_in_service},
+    in_service::{InstanceReadiness, MAX_OPTIONAL_WAIT, retain_in_service},
     prepared_query::{PreparedQuery, QueryChange, QueryFailover, QueryTemplate, ServiceQuery},
 };
 use usher_model::{
@@ -206,7 +206,10 @@ async fn execute(cx: &RequestContext, name: &str) -> Result<Reply, ApiError> {
     if readiness != Some(InstanceReadiness::Ready) {
         for other in query.service.failover.select_datacenters(&own.other_datacenters()) {
             failovers += 1;
-            match own.remote_service(other, &query.service.name, &authorizer).await {
+            let wait = if instances.is_empty() { Duration::MAX } else { MAX_OPTIONAL_WAIT };
+            let fetching = own.remote_service(other, &query.service.name, &authorizer);
+            let Ok(fetched) = tokio::time::timeout(wait, fetching).await else { continue };
+            match fetched {
                 Ok(remote) => {
                     // The caller's rules may differ there. The tokens are in this datacenter's catalog.
                     let authorizer = authorizer

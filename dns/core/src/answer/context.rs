@@ -192,6 +192,10 @@ impl Answer<'_> {
             self.failure = Some(LookupFailure::DATACENTER_UNREACHABLE);
             return;
         }
-        self.add_missing(MissingData { datacenter: context.remote_datacenter().map(str::to_owned), key });
+        self.add_missing(MissingData {
+            datacenter: context.remote_datacenter().map(str::to_owned),
+            key,
+            is_optional: false,
+        });
     }
 }

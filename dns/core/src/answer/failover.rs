@@ -50,7 +50,11 @@ pub(super) fn search<'a, 'q>(
             is_uncertain = true;
             continue;
         }
-        let found = found?;
+        let Some(found) = found else {
+            let can_answer = best.as_ref().unwrap_or(named).readiness() == Some(InstanceReadiness::Draining);
+            out.missing_data.iter_mut().for_each(|it| it.is_optional = can_answer && it.datacenter.is_some());
+            return None;
+        };
         let is_cut_off = found.context.stale_seconds.is_some();
         is_uncertain |= is_cut_off;
         let to_beat = best.as_ref().unwrap_or(named).readiness();

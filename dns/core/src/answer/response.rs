@@ -130,7 +130,7 @@ impl<'a> Answer<'a> {
 
     /// Notes that the permissions of a token are not held here. They are in the agent's own datacenter.
     pub(super) fn need_permissions(&mut self, key: &SubscriptionKey) {
-        self.add_missing(MissingData { datacenter: None, key: key.clone() });
+        self.add_missing(MissingData { datacenter: None, key: key.clone(), is_optional: false });
     }
 
     /// Notes what the answer for another name lacks.
