@@ -161,14 +161,14 @@ fn an_instance_whose_address_does_not_resolve_gives_way_to_any_other() {
         Service { draining: true, ..usual() },
     ] {
         let mut fixture = zone_fixture(DnsPolicy::default());
-        for node in ["a", "b", "c", "d", "e"] {
-            fixture.add(node, "10.1.0.1", Service { address: format!("{node}.service.consul"), port: 81, ..usual() });
+        for node in (0..40).map(|number| format!("dead{number}")) {
+            fixture.add(&node, "10.1.0.1", Service { address: format!("{node}.service.consul"), port: 81, ..usual() });
         }
         assert!(fixture.ask("web.service.consul A").starts_with("NON-EXISTENT"));
-        assert_eq!(values(&fixture, "web.service.consul SRV tcp").len(), 5, "the last ones stay");
+        assert_eq!(values(&fixture, "web.service.consul SRV tcp").len(), 40, "the last ones stay");
         fixture.add("other", "10.2.0.1", other);
         fixture.add("other", "10.2.0.1", service("db", "", 80));
-        assert_about(&percent_by_network(&fixture, "web.service.consul A", 0), &[(2, 100)]);
+        assert_eq!(values(&fixture, "web.service.consul A"), ["10.2.0.1"]);
         let listed = values(&fixture, "web.service.consul SRV tcp");
         assert!(matches!(&*listed, [only] if only.contains(" 80 ")), "{listed:?}");
     }

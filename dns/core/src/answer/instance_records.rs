@@ -7,7 +7,7 @@ use super::{
     InstancePicker,
     chase::{self, ChaseResult},
     context::AnswerContext,
-    record_query::{RecordQuery, matches_qtype},
+    record_query::{MAX_CHASES, RecordQuery, matches_qtype},
     rendered::{AddressFamily, RenderedAddress, SRV_KEY, SrvRank, low_word, node_ip, node_ips, record_key},
     rendered_service::{RenderedInstance, RenderedService},
     response::{Answer, DeadHost},
@@ -173,6 +173,7 @@ impl<'a> ServiceLookup<'a, '_> {
         let chased = chase::chase(host, self.query, self.context, picker, out);
         if chased.rcode != rcode::NOERROR {
             self.note_dead_host(host, chased.rcode, out);
+            self.find_further_dead_hosts(picker, out);
         }
         let may_replace = is_rfc_mode && (chased.is_own_name || self.query.replaces_aliases);
         if may_replace && self.add_addresses_of_host(host, &chased, picker, out) {
@@ -192,6 +193,23 @@ impl<'a> ServiceLookup<'a, '_> {
         // The alias itself is the complete answer to a CNAME query.
         if is_rfc_mode && rcode != rcode::NOERROR && self.query.qtype != rtype::CNAME {
             out.set_final_rcode(rcode);
+        }
+    }
+
+    /// Looks up the host names of the next instances, so that many dead ones take few selections. It does so only for the
+    /// client's own name, because the costs of aliases multiply.
+    fn find_further_dead_hosts(&self, picker: &mut InstancePicker, out: &mut Answer<'a>) {
+        if self.query.chases_left < MAX_CHASES || !self.context.config.policy.is_rfc_mode() {
+            return;
+        }
+        for at in 1..MAX_CHASED {
+            let Some(drawn) = self.pick(at, picker) else { break };
+            let RenderedAddress::HostName(host) = drawn.address(AddressFamily::Any) else { continue };
+            let host = drawn.rendered.rendering.bytes(host);
+            match chase::chase(host, self.query, self.context, picker, out).rcode {
+                rcode::NOERROR => {}
+                rcode => self.note_dead_host(host, rcode, out),
+            }
         }
     }
 
