@@ -81,3 +81,18 @@ fn draining_lasts_until_it_is_ended_and_changes_nothing_else() {
     agent.kill();
     assert_eq!(services(&builder.start()), serving);
 }
+
+#[test]
+fn a_lease_ends_for_good_only_if_its_own_registration_was_drained() {
+    let agent = AgentBuilder::dev().start();
+    let register = || agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Lease": "1h"}));
+    let end = || drain(&agent, &["-id=web", "-off"]);
+    for (meanwhile, status) in [(&(|| ()) as &dyn Fn(), 410), (&register, 404), (&end, 404)] {
+        register();
+        drain(&agent, &["-id=web"]);
+        meanwhile();
+        agent.put_ok("/v1/agent/service/renew/web", &Value::Null);
+        agent.put_ok("/v1/agent/service/deregister/web", &Value::Null);
+        assert_eq!(agent.put("/v1/agent/service/renew/web", &Value::Null).status, status);
+    }
+}

@@ -9,8 +9,8 @@ use usher_model::{Service, ServiceId};
 
 use super::{FileChange, LocalError, OperationEffect, RegistrationTable, SyncTarget};
 
-/// Maximum number of drained services that are remembered. The oldest is forgotten.
-const MAX_DRAINED: usize = 1024;
+/// Maximum number of retired services that are remembered. The oldest is forgotten.
+const MAX_RETIRED: usize = 1024;
 
 /// Contents of a mark's file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -21,25 +21,31 @@ pub(crate) struct StoredDraining {
 #[derive(Clone, Debug, Default)]
 pub(super) struct DrainingMarks {
     pub(super) marked: OrdSet<ServiceId>,
-    /// The services that were removed with a mark, and have not been registered since.
-    drained: Vector<ServiceId>,
+    /// The services that nobody has registered since they got their mark. A later registration may be that of a successor.
+    retired: Vector<ServiceId>,
 }
 
 impl DrainingMarks {
-    pub(super) fn note_registration(&mut self, id: &ServiceId) {
-        if let Some(at) = self.drained.index_of(id) {
-            self.drained.remove(at);
+    /// Returns whether the mark is new.
+    fn set(&mut self, id: &ServiceId) -> bool {
+        self.allow_return(id);
+        self.retired.push_back(id.clone());
+        if self.retired.len() > MAX_RETIRED {
+            self.retired.pop_front();
+        }
+        self.marked.insert(id.clone()).is_none()
+    }
+
+    pub(super) fn remove(&mut self, id: &ServiceId, effect: &mut OperationEffect) {
+        if self.marked.remove(id).is_some() {
+            effect.files.push(FileChange::RemoveDraining(id.clone()));
         }
     }
 
-    pub(super) fn note_removal(&mut self, id: &ServiceId, effect: &mut OperationEffect) {
-        if self.marked.remove(id).is_none() {
-            return;
-        }
-        effect.files.push(FileChange::RemoveDraining(id.clone()));
-        self.drained.push_back(id.clone());
-        if self.drained.len() > MAX_DRAINED {
-            self.drained.pop_front();
+    /// Lets the holder of the service's lease register it again once it is gone.
+    pub(super) fn allow_return(&mut self, id: &ServiceId) {
+        if let Some(at) = self.retired.index_of(id) {
+            self.retired.remove(at);
         }
     }
 }
@@ -47,13 +53,13 @@ impl DrainingMarks {
 impl RegistrationTable {
     /// Whether the service was drained and then removed, so that the holder of its lease must not register it again.
     pub(crate) fn is_drained(&self, id: &ServiceId) -> bool {
-        self.draining.drained.contains(id)
+        !self.services.contains_key(id) && self.draining.retired.contains(id)
     }
 
     /// Restores saved marks. Those of unknown services wait for configuration files to declare these.
     pub(crate) fn restore_draining(&mut self, marks: Vec<StoredDraining>) {
         for StoredDraining { id } in marks {
-            self.draining.marked.insert(id.clone());
+            self.draining.set(&id);
             self.refresh_draining(&id);
         }
     }
@@ -68,10 +74,11 @@ impl RegistrationTable {
         if !self.services.contains_key(id) {
             return Err(LocalError::NoSuchService(id.to_string()));
         }
-        if enable && self.draining.marked.insert(id.clone()).is_none() {
+        if !enable {
+            self.draining.remove(id, effect);
+            self.draining.allow_return(id);
+        } else if self.draining.set(id) {
             effect.files.push(FileChange::WriteDraining(id.clone()));
-        } else if !enable && self.draining.marked.remove(id).is_some() {
-            effect.files.push(FileChange::RemoveDraining(id.clone()));
         }
         self.refresh_draining(id);
         effect.targets.push(SyncTarget::Service(id.clone()));
@@ -81,7 +88,7 @@ impl RegistrationTable {
     /// Removes the saved marks of services that are gone. Call it when all services are known.
     pub(super) fn remove_orphaned_marks(&mut self, effect: &mut OperationEffect) {
         for id in self.draining.marked.clone().iter().filter(|id| !self.services.contains_key(*id)) {
-            self.draining.note_removal(id, effect);
+            self.draining.remove(id, effect);
         }
     }
 

@@ -401,7 +401,7 @@ impl RegistrationTable {
         let key = service.id.clone();
         let declares_draining = service.draining;
         service.draining |= self.draining.marked.contains(&key);
-        self.draining.note_registration(&key);
+        self.draining.allow_return(&key);
         let old = self.services.get(&key).cloned();
         let declared_tags = service.enable_tag_override.then(|| service.tags.clone());
         match old.as_ref().filter(|old| old.declared_tags.is_some() && old.declared_tags == declared_tags) {
@@ -531,7 +531,7 @@ impl RegistrationTable {
         if entry.declared_tags.is_some() {
             effect.declared_tags.push((key.clone(), None));
         }
-        self.draining.note_removal(key, effect);
+        self.draining.remove(key, effect);
         self.services.remove(key);
         Arc::make_mut(&mut self.state).services.remove(entry.service.id.as_str());
         true

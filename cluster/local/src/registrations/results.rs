@@ -57,6 +57,7 @@ impl RegistrationTable {
             return false;
         }
         let service = entry.check.service_id.clone();
+        self.draining.allow_return(&service);
         self.remove_service(&service, effect)
     }
 }
