@@ -221,6 +221,19 @@ fn sigterm_drains_the_instance_until_a_second_one() {
 }
 
 #[test]
+fn an_agent_that_hangs_does_not_keep_sigterm_from_the_program() {
+    let mut agent = AgentBuilder::dev().start();
+    let mut exec = Exec::start(&agent, "1h", TELLING);
+    exec.program();
+    agent.signal(Signal::STOP);
+    exec.process.signal(Signal::TERM);
+    exec.prints("got TERM");
+    exec.prints("Error draining service \"web\": no response");
+    agent.signal(Signal::CONT);
+    exec.end();
+}
+
+#[test]
 fn a_drained_instance_stays_out_and_its_program_stops_at_once() {
     let agent = AgentBuilder::dev().start();
     let mut exec = Exec::with_drain(&agent, "3s", "1h", TELLING);

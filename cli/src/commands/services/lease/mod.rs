@@ -17,7 +17,7 @@ mod renewal;
 use std::{cell::Cell, convert::Infallible, io, ops::ControlFlow::Break, process::ExitCode, time::Duration};
 
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use usher_client::{
     ApiClient, ClientError,
     error::without_os_codes,
@@ -112,16 +112,16 @@ pub async fn run(
     let mut leased = LeasedService { service, lease, client, phase: Cell::new(LeasePhase::Serving) };
     let mut signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     tokio::select! {
-            registered = leased.register_first() => {
-                for warning in registered.context(leased.failed_to_register())? {
-                    out.problem(warning);
-                }
-            }
-            signal = signals.next() => {
-    leased.deregister(out).await;
-                return Ok(signal_exit_code(signal));
+        registered = leased.register_first() => {
+            for warning in registered.context(leased.failed_to_register())? {
+                out.problem(warning);
             }
         }
+        signal = signals.next() => {
+            leased.deregister(out).await;
+            return Ok(signal_exit_code(signal));
+        }
+    }
     let mut program = match LeaseChild::start(&flags.exec, leased.variables(out)) {
         // Messages go to standard error, because standard output belongs to the child process.
         Ok(program) => {
@@ -241,21 +241,32 @@ impl LeasedService<'_> {
 
     /// Takes the service out of service, and keeps its lease for `time`. It does not wait if the service was removed.
     async fn drain(&self, time: Duration, out: &mut Output) {
-        if self.send_request(LeaseRequest::Renew).await == LeaseOutcome::Removed {
-            return;
-        }
-        self.phase.set(LeasePhase::Draining);
-        out.problem(format!("Draining service for {}: {}", duration::format(time), self.id()));
-        if let Err(problem) = retry_for(time.max(RENEWAL_MIN), async || self.register().await.map(drop)).await {
+        let end = Instant::now() + time;
+        if let Err(problem) = retry_for(time.max(RENEWAL_MIN), async || self.start_draining().await).await {
             return out.problem(format!("Error draining service \"{}\": {problem}", self.id()));
         }
-        let Err(_elapsed) = timeout(time, self.renew_for_ever(out)).await;
+        if self.phase.get() == LeasePhase::Draining && !time.is_zero() {
+            out.problem(format!("Draining service for {}: {}", duration::format(time), self.id()));
+            let Err(_elapsed) = timeout_at(end, self.renew_for_ever(out)).await;
+        }
+    }
+
+    async fn start_draining(&self) -> Result<(), ClientError> {
+        if self.send_request(LeaseRequest::Renew).await == LeaseOutcome::Removed {
+            return Ok(());
+        }
+        self.phase.set(LeasePhase::Draining);
+        match self.register().await {
+            // The successor's registration has taken this instance out.
+            Err(ClientError::Status { code: ID_TAKEN, .. }) => Ok(()),
+            result => result.map(drop),
+        }
     }
 
     async fn renew_for_ever(&self, out: &mut Output) -> Infallible {
         let mut renewal = LeaseRenewal::new(self.id(), self.lease);
         let mut step = renewal.first_step();
-        loop {
+        while self.phase.get() != LeasePhase::Removed {
             sleep(step.wait).await;
             let outcome = self.send_request(step.request).await;
             if outcome == LeaseOutcome::Removed {
@@ -263,13 +274,14 @@ impl LeasedService<'_> {
                     "Service \"{}\" was drained and deregistered. The process keeps running.",
                     self.id()
                 ));
-                return std::future::pending().await;
+                break;
             }
             step = renewal.next_step(step.request, outcome);
             if let Some(message) = &step.message {
                 out.problem(message);
             }
         }
+        std::future::pending().await
     }
 
     async fn send_request(&self, request: LeaseRequest) -> LeaseOutcome {
