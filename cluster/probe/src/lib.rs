@@ -36,7 +36,7 @@ use usher_net::dial::{
 };
 use usher_platform::{error_codes::is_exhausted, net::is_out_of_ports};
 
-pub use self::service_target::{CompletedCheck, lacks_host};
+pub use self::service_target::CompletedCheck;
 use self::{
     dns::DnsProbe, docker::DockerProbe, grpc::GrpcProbe, h2ping::H2PingProbe, http::HttpProbe,
     os_service::OsServiceProbe, script::ScriptProbe, service_target::complete_target, tcp::TcpProbe, udp::UdpProbe,

@@ -2,7 +2,7 @@
 
 use usher_model::{Service, check::CheckSpec};
 
-/// A check whose target has got its host.
+/// A check of its service's address, with a host in its target.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CompletedCheck {
     pub(crate) spec: CheckSpec,
@@ -12,22 +12,36 @@ pub struct CompletedCheck {
 
 impl CompletedCheck {
     /// A port of the service is probed at the address that its clients get. If it has no address of its own, any other port,
-    /// such as one for administration, is that of localhost.
-    pub fn new(spec: &CheckSpec, service: &Service, node_address: &str) -> Self {
+    /// such as one for administration, is that of localhost. `None` if the check is of another host.
+    pub fn new(spec: &CheckSpec, service: &Service, node_address: &str) -> Option<Self> {
+        if hostless_target(spec).is_none() {
+            let hostless = (service.address == node_address).then(|| without_host(spec, node_address))??;
+            return Some(Self { spec: spec.clone(), of_localhost: Some(complete_target(&hostless, "", 0)) });
+        }
         let is_of_service =
             |port| port != 0 && (port == service.port || service.ports.iter().any(|it| it.port == port));
         let has_node_address = service.address.is_empty() && is_of_service(target_port(spec).unwrap_or(service.port));
         let address = if has_node_address { node_address } else { &service.address };
-        Self {
+        Some(Self {
             spec: complete_target(spec, address, service.port),
             of_localhost: (address == node_address).then(|| complete_target(spec, "", service.port)),
-        }
+        })
     }
 }
 
-/// Whether a target of the check has no host.
-pub fn lacks_host(spec: &CheckSpec) -> bool {
-    hostless_target(spec).is_some()
+/// The check without the host of its target, if that is `address` and has a port.
+fn without_host(spec: &CheckSpec, address: &str) -> Option<CheckSpec> {
+    let host = format!("{}:", bracketed(address));
+    let mut spec = spec.clone();
+    for target in [&mut spec.http, &mut spec.tcp, &mut spec.udp, &mut spec.h2ping, &mut spec.grpc] {
+        *target = target.replacen(&host, ":", 1);
+    }
+    hostless_target(&spec).is_some().then_some(spec)
+}
+
+/// An address as it stands before a port.
+fn bracketed(address: &str) -> String {
+    if address.contains(':') && !address.starts_with('[') { format!("[{address}]") } else { address.to_owned() }
 }
 
 /// The target without a host, from its port or path on.
@@ -43,8 +57,7 @@ fn target_port(spec: &CheckSpec) -> Option<i64> {
 
 /// The check of this address, or of localhost if it is empty. `port` is for a URL without one.
 pub(crate) fn complete_target(spec: &CheckSpec, address: &str, port: i64) -> CheckSpec {
-    let host =
-        if address.contains(':') && !address.starts_with('[') { format!("[{address}]") } else { address.to_owned() };
+    let host = bracketed(address);
     let mut spec = spec.clone();
     for address in [&mut spec.tcp, &mut spec.udp, &mut spec.h2ping, &mut spec.grpc, &mut spec.dns_server] {
         if address.starts_with(':') {
@@ -80,7 +93,7 @@ mod tests {
         ] {
             let spec = CheckSpec { http: given.to_owned(), ..CheckSpec::default() };
             let service = Service { address: address.to_owned(), port, ..Service::default() };
-            assert_eq!(CompletedCheck::new(&spec, &service, "10.0.0.1").spec.http, expected);
+            assert_eq!(CompletedCheck::new(&spec, &service, "10.0.0.1").unwrap().spec.http, expected);
         }
     }
 
@@ -96,7 +109,7 @@ mod tests {
         ] {
             let spec = CheckSpec { http: given.to_owned(), ..CheckSpec::default() };
             assert_eq!(complete_target(&spec, address, port).http, expected);
-            assert_eq!(lacks_host(&spec), given != expected, "{given}");
+            assert_eq!(hostless_target(&spec).is_some(), given != expected, "{given}");
         }
         let spec = CheckSpec { grpc: ":9090/web".to_owned(), ..CheckSpec::default() };
         assert_eq!(complete_target(&spec, "10.0.0.1", 81).grpc, "10.0.0.1:9090/web");

@@ -8,12 +8,24 @@ fn a_program_on_localhost_fails_with_advice_unless_the_check_names_that_host() {
     cluster.wait_until_formed();
     let backend = HttpBackend::start();
     let port = format!("-port={}", backend.acceptor().port());
-    for (name, check, status) in [
-        ("http", "-check-http=/", "critical"),
-        ("tcp", "-check-tcp=true", "critical"),
-        ("named", &format!("-check-http={}", backend.url("/")), "passing"),
+    let of_node = cluster.address("s1").to_string();
+    for (name, address, check, status) in [
+        ("given", of_node.as_str(), "-check-http=/", "critical"),
+        ("http", "", "-check-http=/", "critical"),
+        ("tcp", "", "-check-tcp=true", "critical"),
+        ("named", "", &format!("-check-http={}", backend.url("/")), "passing"),
     ] {
-        cluster["s1"].cli_ok(&["services", "register", "-name", name, &port, check, "-check-interval=1s"]);
+        cluster["s1"].cli_ok(&[
+            "services",
+            "register",
+            "-name",
+            name,
+            "-address",
+            address,
+            &port,
+            check,
+            "-check-interval=1s",
+        ]);
         let result =
             eventually("a result", || match &cluster["s1"].json("/v1/agent/checks")[format!("service:{name}")] {
                 result if result["Output"] == "" => Err(name),

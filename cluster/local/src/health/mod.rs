@@ -258,10 +258,9 @@ impl HealthShared {
         restored
     }
 
-    /// The definition with the address of its service, if its target has no host.
+    /// The definition with the address of its service, if its target has no host or that one.
     fn completed_spec(&self, spec: &CheckSpec) -> Option<CompletedCheck> {
-        let service = usher_probe::lacks_host(spec).then(|| self.local.service_of_check(spec))?.unwrap_or_default();
-        Some(CompletedCheck::new(spec, &service, &self.local.node_address()))
+        CompletedCheck::new(spec, &self.local.service_of_check(spec).unwrap_or_default(), &self.local.node_address())
     }
 
     /// Records since when a check is critical.
