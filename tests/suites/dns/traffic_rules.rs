@@ -57,7 +57,7 @@ fn mistakes_are_refused_or_get_a_warning() {
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Tags": ["a=b"]}));
     for (words, is_stored, message) in [
         ("web a=b=10%", true, ""),
-        ("web v2=10", true, "No instance with the tag \"v2\""),
+        ("web v2=0", true, "No instance with the tag \"v2\""),
         ("wbe v2=10", true, "no service \"wbe\""),
         ("web", false, "TAG=PERCENT"),
         ("web v2=10 -off", false, "TAG=PERCENT"),

@@ -62,7 +62,9 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         waiting_for("the end of the draining", sleep(time)).await;
     }
     for id in ids {
-        let is_missing = is_missing(&id, client).await;
+        let known: Result<Value, _> = client.get(client.agent_request("/v1/agent/service").segment(&id)).await;
+        // As in Consul, removing a service that does not exist is no error.
+        let is_missing = matches!(known, Err(ClientError::Status { code: 404, .. }));
         let request =
             client.agent_request("/v1/agent/service/deregister").segment(&id).with_nonempty("ns", &args.namespace);
         let warnings = client.put_for_warnings(request, None).await;
@@ -72,6 +74,11 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
             out.step(format!("Deregistered service: {id}"))?;
         }
         warnings.into_iter().for_each(|warning| out.problem(warning));
+        if known.is_ok_and(|service| service.pointer("/Meta/registrar").is_some()) {
+            out.problem(
+                "The registrar registers it again while its container runs. Stop that, or use 'usher services drain'.",
+            );
+        }
         if is_missing {
             let advice = match client.get(client.agent_request("/v1/agent/services")).await {
                 Ok(known) => advice_for_missing(&id, &known),
@@ -81,12 +88,6 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Whether the agent says that it has no such service. As in Consul, removing it is no error.
-async fn is_missing(id: &str, client: &ApiClient) -> bool {
-    let known: Result<Value, _> = client.get(client.agent_request("/v1/agent/service").segment(id)).await;
-    matches!(known, Err(ClientError::Status { code: 404, .. }))
 }
 
 /// Names what may be meant by an unknown ID. `known` has the agent's services by their IDs.

@@ -33,8 +33,8 @@ pub struct Args {
     #[arg(value_name = "service")]
     service: Option<String>,
     /// A tag and its percentage, 0 to 100.
-    #[arg(value_name = "tag=percent", value_parser = share)]
-    shares: Vec<TrafficShareView>,
+    #[arg(value_name = "tag=percent")]
+    shares: Vec<String>,
     /// Maximum number of addresses in an answer, drawn by weight. With 1, weights hold behind any resolver.
     #[arg(long, value_name = "number", value_parser = clap::value_parser!(u16).range(1..))]
     addresses: Option<u16>,
@@ -58,7 +58,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         (None, false, None, false) => print_rules(&endpoint.list().await?, args.format, out)?,
         (Some(service), true, time, false) => {
             let rule = TrafficRuleView {
-                shares: args.shares.clone(),
+                shares: args.shares.iter().map(|text| parse_share(text)).collect::<Result<_, _>>()?,
                 addresses: args.addresses.unwrap_or(0),
                 ..TrafficRuleView::default()
             };
@@ -89,10 +89,12 @@ fn print_rules(rules: &[TrafficRuleView], format: FormatFlags, out: &mut Output)
 }
 
 /// A tag may itself contain `=`.
-fn share(text: &str) -> Result<TrafficShareView, String> {
+fn parse_share(text: &str) -> Result<TrafficShareView, CommandError> {
     let parsed = text.rsplit_once('=').and_then(|(tag, percent)| {
         let percent = percent.trim_end_matches('%').parse().ok().filter(|percent| *percent <= 100)?;
         Some(TrafficShareView { tag: tag.to_owned(), percent })
     });
-    parsed.ok_or_else(|| "expected a tag and a whole percentage from 0 to 100, such as v2=10".to_owned())
+    parsed.ok_or_else(|| {
+        CommandError::Usage(format!("{text:?} is not a tag with a whole percentage from 0 to 100, such as v2=10."))
+    })
 }

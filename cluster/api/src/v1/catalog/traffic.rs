@@ -51,13 +51,13 @@ fn old_agents_warning(cx: &RequestContext, old: &[Member]) -> Option<String> {
     })
 }
 
-/// A warning for each tag whose share goes to other instances, as after a typing error.
+/// A warning for each tag without an instance, as after a typing error.
 fn empty_group_warnings(rule: &TrafficRule, state: &CatalogState) -> Vec<String> {
     let Some(entry) = state.service_entry(&rule.pattern).found() else { return Vec::new() };
     let sizes = rule.group_sizes(entry.instances.iter().map(AsRef::as_ref).collect(), failing_open(state, entry));
-    let empty = rule.shares.iter().zip(sizes).filter(|(share, size)| share.percent > 0 && *size == 0);
+    let empty = rule.shares.iter().zip(sizes).filter(|(_, size)| *size == 0);
     let warning =
-        |tag| format!("No instance with the tag {tag:?} is in service. Until one is, the others get its share.");
+        |tag| format!("No instance with the tag {tag:?} is in service. Until one is, the others get all traffic.");
     empty.map(|(share, _)| warning(&share.tag)).collect()
 }
 
