@@ -27,8 +27,8 @@ pub(super) async fn mark_revisions(catalog: Arc<Catalog>, consensus: Consensus, 
     if last.wait_for(Option::is_some).await.is_err() {
         return;
     }
-    let [mut nodes, mut acl, mut signing] =
-        [Topic::Catalog, Topic::Acl, Topic::Signing].map(|topic| catalog.watch(topic));
+    let [mut nodes, mut acl, mut signing, mut rules] =
+        [Topic::Catalog, Topic::Acl, Topic::Signing, Topic::ServiceRules].map(|topic| catalog.watch(topic));
     let mut seen_at: Option<Instant> = None;
     loop {
         let before = *last.borrow_and_update();
@@ -36,6 +36,7 @@ pub(super) async fn mark_revisions(catalog: Arc<Catalog>, consensus: Consensus, 
             () = nodes.changed() => {}
             () = acl.changed() => {}
             () = signing.changed() => {}
+            () = rules.changed() => {}
             _wanted = last.wait_for(|last| *last == Some(0)) => {}
         }
         if let Some(seen_at) = seen_at {

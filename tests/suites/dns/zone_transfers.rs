@@ -47,6 +47,18 @@ fn a_server_whose_name_has_a_domain_has_a_zone() {
 
 #[test]
 #[ignore = "needs dig"]
+fn a_change_of_a_rule_alone_makes_a_new_version() {
+    let agent = primary(json!({}));
+    register(&agent, "old", "10.0.0.1", &json!({"Service": "web"}));
+    register(&agent, "new", "10.0.0.2", &json!({"Service": "web", "Tags": ["v2"]}));
+    for (percent, node) in [(100, "new"), (0, "old"), (100, "new")] {
+        agent.put_ok("/v1/catalog/traffic/web", &json!({"Shares": [{"Tag": "v2", "Percent": percent}]}));
+        zone_with(&agent, &format!("web.service.consul. 0 IN SRV 1 65535 0 {node}.node.dc1.consul."));
+    }
+}
+
+#[test]
+#[ignore = "needs dig"]
 fn no_zone_is_sent_once_the_token_of_dns_is_deleted() {
     const MANAGEMENT: &str = "11111111-2222-4333-8444-555555555555";
     let acl = json!({"enabled": true, "default_policy": "deny",
