@@ -74,6 +74,13 @@ fn a_prepared_query_uses_its_own_token_in_both_datacenters() {
         with_token.iter().for_each(|(host, name)| wait_for(host, name, &[address]));
     }
     ["db.service.dc2", "plain.query", "plain.query.dc2"].iter().for_each(|name| wait_for("s1", name, &[]));
+    let rules = r#"agent_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
+    send("s1", "PUT", "/v1/acl/policy", json!({"Name": "hosts", "Rules": rules}));
+    let without_services = send("s1", "PUT", "/v1/acl/token", json!({"Policies": [{"Name": "hosts"}]}));
+    for (secret, shown) in [(root, 1), (without_services["SecretID"].as_str().unwrap(), 0)] {
+        let explained = cluster["s1"].json(&format!("/v1/agent/dns/explain?name=db.service.dc2.consul&token={secret}"));
+        assert_eq!(explained["Instances"].as_array().unwrap().len(), shown, "{explained}");
+    }
     for (draining, datacenter) in [(true, "dc1"), (false, "dc2")] {
         register("t1", "10.2.0.2", draining);
         eventually(datacenter, || match cluster["s1"].json("/v1/query/own/execute") {

@@ -52,7 +52,7 @@ impl CatalogState {
         let failing_over =
             self.prepared_queries.all().filter(|it| !it.token.is_empty() && it.service.failover.is_set());
         let of_service =
-            failing_over.filter(|it| it.template.is_set() || AnyCase(&it.service.name) == AnyCase(service));
+            failing_over.filter(|it| it.service.name.contains("${") || AnyCase(&it.service.name) == AnyCase(service));
         of_service.map(|query| query.token.clone()).collect()
     }
 

@@ -46,6 +46,7 @@ pub(super) struct InstanceExplainer<'e> {
 impl InstanceExplainer<'_> {
     pub(super) fn explain(&self, explanation: &mut Explanation) {
         let name = self.service;
+        explanation.service = Some(name.to_owned());
         let context = &self.found.context;
         let steps = &mut explanation.steps;
         let selected_from = self.found.service.as_ref().map(|selected| Ok(Some(selected.entry)));

@@ -44,16 +44,11 @@ pub(crate) async fn explain_to_caller(
 ) -> Result<Explanation, ApiError> {
     let mut explanation = dns.explain(name, kind, over_tcp).await?;
     explanation.instances.retain(|instance| cx.may_read_item(&ItemPermission::node(&instance.node)));
-    if !may_read_service_of(cx, dns, name) {
+    if explanation.service.as_ref().is_some_and(|service| !cx.may_read_item(&ItemPermission::service(service))) {
         explanation.instances.clear();
         explanation.steps.clear();
     }
     Ok(explanation)
-}
-
-/// Whether the caller may read the service that a DNS name belongs to, if it belongs to one.
-pub(crate) fn may_read_service_of(cx: &AgentContext, dns: &dyn DnsInspector, name: &str) -> bool {
-    dns.service_of(name).is_none_or(|service| cx.may_read_item(&ItemPermission::service(&service)))
 }
 
 /// `GET /v1/agent/dns/instances?name=NAME`.

@@ -51,6 +51,9 @@ api_types! {
         question: String,
         /// The target that the name was parsed as.
         read_as: String,
+        /// The service that steps and instances are about, in any datacenter. They need the permission to read it.
+        #[serde(skip)]
+        service: Option<String>,
         /// Lookups in the catalog, and their results.
         steps: Vec<String>,
         instances: Vec<InstanceExplanation>,
