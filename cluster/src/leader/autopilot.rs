@@ -77,6 +77,8 @@ struct HealthSince {
     healthy: bool,
     at: Instant,
     wall: SystemTime,
+    /// The end of the leader's log at that time.
+    last_index: u64,
 }
 
 impl HealthTracker {
@@ -98,7 +100,7 @@ impl HealthTracker {
         let member = input.member_of(peer);
         let progress = input.progress.iter().find(|progress| progress.raft_id == peer.raft_id);
         let healthy = input.is_healthy(peer, member, progress);
-        let fresh = HealthSince { healthy, at: input.now, wall: input.wall };
+        let fresh = HealthSince { healthy, at: input.now, wall: input.wall, last_index: input.last_index };
         let since = self.servers.entry(peer.raft_id).or_insert(fresh);
         if since.healthy != healthy {
             *since = fresh;
@@ -132,11 +134,12 @@ impl HealthTracker {
     fn promotion(&self, input: &AutopilotInput<'_>) -> Option<AutopilotStep> {
         let stabilization_time = input.config.server_stabilization_time;
         let ready = |peer: &&RaftPeer| {
+            let Some(since) = self.servers.get(&peer.raft_id).filter(|since| since.healthy) else { return false };
+            // A short log hides that a learner is stuck, as one of an older version is at a command that it does not know.
+            let has_caught_up = |it: &PeerProgress| it.raft_id == peer.raft_id && it.matched_index >= since.last_index;
             !peer.voter
-                && self
-                    .servers
-                    .get(&peer.raft_id)
-                    .is_some_and(|since| since.healthy && input.now.duration_since(since.at) >= stabilization_time)
+                && input.now.duration_since(since.at) >= stabilization_time
+                && input.progress.iter().any(has_caught_up)
         };
         input.peers.iter().find(ready).map(|peer| AutopilotStep::Promote(peer.raft_id))
     }
@@ -411,6 +414,8 @@ mod tests {
         assert_eq!(step(&cluster, 6), None);
         assert_eq!(step(&cluster, 15), None);
         assert_eq!(step(&cluster, 16), Some(AutopilotStep::Promote(4)));
+        cluster.progress[3].matched_index = 999;
+        assert_eq!(step(&cluster, 17), None, "it lacks an entry from before that time");
     }
 
     #[test]
