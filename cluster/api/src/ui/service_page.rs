@@ -138,6 +138,7 @@ fn instances(
     let mut instances: Vec<&ServiceInstance> = entry.instances.iter().map(AsRef::as_ref).filter(is_shown).collect();
     instances.sort_by_key(|it| widgets::severity(aggregated_status(it)));
     let report = list_instances(&ClusterFacts::gather(cx, datacenter), entry.name());
+    let draining = report.instances.iter().filter(|it| it.health == "draining").count();
     let findings: HashMap<_, _> = report.instances.iter().map(|it| ((&*it.node, &*it.id), it)).collect();
     html! {
         @for traffic in &report.traffic { p.notice { "DNS and forwards follow the " (traffic) "." } }
@@ -152,7 +153,7 @@ fn instances(
             @if instances.is_empty() { (widgets::empty("No instance matches.")) }
             @for instance in query.page_of(&instances) {
                 @let finding = findings.get(&(&*instance.node.name, &*instance.service.id)).copied();
-                (instance_row(site, instance, finding, &removal_effect(instance, counts, open)))
+                (instance_row(site, instance, finding, &removal_effect(instance, counts.healthy(), draining, open)))
             }
             (query.pager(instances.len()))
         }
@@ -163,15 +164,19 @@ fn address_of(instance: &ServiceInstance) -> &String {
     if instance.service.address.is_empty() { &instance.node.address } else { &instance.service.address }
 }
 
-/// The warning before an instance is taken out.
-fn removal_effect(instance: &ServiceInstance, counts: InstanceCounts, open: Option<FailingOpen>) -> String {
+/// The warning before an instance is taken out. Of the `healthy` instances of its service, some are `draining`.
+fn removal_effect(instance: &ServiceInstance, healthy: usize, draining: usize, open: Option<FailingOpen>) -> String {
     let is_failing = instance.status == HealthStatus::Critical;
-    match counts.healthy().saturating_sub(1) {
+    let others_draining = draining.saturating_sub(instance.service.draining.into());
+    match healthy.saturating_sub(1) {
         _ if is_failing && open.is_some_and(|open| open.admits(instance.into())) => {
             "DNS returns this instance although it is unhealthy.".to_owned()
         }
         _ if is_failing => "DNS does not return this instance at the moment.".to_owned(),
         0 => format!("It is the last healthy instance of {}.", instance.service.name),
+        others if others_draining > 0 => {
+            format!("Other healthy instances: {others}, of which draining: {others_draining}.")
+        }
         1 => "One other healthy instance remains.".to_owned(),
         others => format!("{others} other healthy instances remain."),
     }
