@@ -14,9 +14,9 @@ use usher_tests::{
     environment::{clean_command, run_in},
 };
 
-/// Commands that use any number of words: addresses, files, or the command line of a program.
-const VARIADIC: [&str; 7] =
-    ["forward", "join", "lock", "services deregister", "services register", "validate", "watch"];
+/// Commands that use any number of words: addresses, files, shares, or the command line of a program.
+const VARIADIC: [&str; 8] =
+    ["forward", "join", "lock", "services deregister", "services register", "services traffic", "validate", "watch"];
 
 fn run_usher(address: &str, line: &str) -> Finished {
     let directory = tempfile::tempdir().unwrap();
