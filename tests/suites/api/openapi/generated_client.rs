@@ -1,6 +1,6 @@
 //! A client that openapi-python-client generates from the document works against an agent.
 
-use std::{env, path::PathBuf};
+use std::{env, path::PathBuf, time::Duration};
 
 use usher_tests::{
     agent::AgentBuilder,
@@ -9,6 +9,9 @@ use usher_tests::{
     programs::find_program,
     workspace,
 };
+
+/// The generator computes for many seconds, on CPUs that it shares with all other tests.
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 const PROGRAM: &str = r#"
 import io, sys
@@ -35,7 +38,7 @@ fn it_registers_a_service_finds_it_and_takes_a_lock() {
     let python = |arguments: &[&str]| {
         let mut command = clean_command(find_program("python3"));
         run_in(&mut command, directory.path()).args(arguments).env("PYTHONPATH", &libraries);
-        let ended = run(&mut command, &RunOptions::default()).unwrap();
+        let ended = run(&mut command, &RunOptions { timeout: Some(TIMEOUT), ..RunOptions::default() }).unwrap();
         assert_eq!(ended.code, 0, "{}\n{}", ended.out(), ended.err());
         ended.out() + &ended.err()
     };
