@@ -61,6 +61,9 @@ fn site_with_backends() -> BalancedSite {
 /// Registers hosts by their numbers, each with its address and further fields of its instance.
 fn register(site: &BalancedSite, hosts: impl IntoIterator<Item = (String, Value)>) {
     let request = |(number, (address, mut service)): (usize, (String, Value))| {
+        // Traefik confuses instances with one ID on nodes without IDs.
+        let id = format!("shop-{number}");
+        service["ID"] = id.as_str().into();
         service["Service"] = "shop".into();
         service["Address"] = address.as_str().into();
         service["Port"] = 8080.into();
@@ -68,7 +71,7 @@ fn register(site: &BalancedSite, hosts: impl IntoIterator<Item = (String, Value)
         let meta = json!({"rack": "r12", "instance_type": "m6i.large", "env": "production", "os": "debian-12"});
         let body = json!({
             "Node": format!("ip-10-20-30-{number}"), "Address": "10.20.30.1", "NodeMeta": meta, "Service": service,
-            "Check": {"Name": "up", "ServiceID": "shop", "Status": "passing", "Output": address},
+            "Check": {"Name": "up", "ServiceID": id, "Status": "passing", "Output": address},
         });
         format!("url 127.0.0.1:8500/v1/catalog/register\nfail\nrequest PUT\ndata {body}\n")
     };
