@@ -1,4 +1,4 @@
-//! Which instances are in service, and so get new clients.
+//! Selection of the instances that are in service, and so get new clients.
 //!
 //! Of the healthy instances that a request selects, those with the best [`InstanceReadiness`] are in service. A failover goes
 //! to a datacenter with a better one. So the last instances of a name stay in service, whatever their state.

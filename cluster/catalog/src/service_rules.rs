@@ -1,4 +1,4 @@
-//! What all rules for services have in common: their patterns, their end, their changes and their table.
+//! Shared parts of fail-open and traffic rules: patterns, expiry, changes and the table.
 //!
 //! A rule is for one service, or for all whose names begin alike (`web*`). Of each kind the most specific one applies.
 

@@ -102,7 +102,7 @@ impl SubscriberAcl {
         SubscriptionUpdate { content, ..update }
     }
 
-    /// What the prepared query with this name returns by its own token. `None` if it has none, or an invalid one.
+    /// Executes the named prepared query with its own token. `None` if it has none, or an invalid one.
     pub(super) fn execute_query(&self, name: &str, state: &CatalogState) -> Option<QueryResult> {
         let query = state.resolve_prepared_query(name).found().filter(|query| !query.token.is_empty())?;
         let authorizer =

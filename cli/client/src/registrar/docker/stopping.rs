@@ -17,7 +17,7 @@ const SIGNALS: [(&str, u8); 9] = [
     ("RTMIN+3", 37),
 ];
 
-/// What is known about the end of a container's current run.
+/// The stop state of a container's current run.
 #[derive(Default)]
 pub(super) struct StopTracker {
     started_at: String,

@@ -1,4 +1,4 @@
-//! What the endpoints of all rules for services have in common.
+//! Shared code of the endpoints for fail-open and traffic rules.
 
 use usher_catalog::{
     command::Command,
