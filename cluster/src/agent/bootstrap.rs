@@ -1,8 +1,8 @@
 //! Cluster bootstrap: exactly once, by exactly `bootstrap_expect` servers.
 //!
 //! ```text
-//!   gossip shows N servers that expect N ─► Identify to each: if one is in a cluster already, wait to be added to it
-//!     ─► the N servers with the smallest Raft ids are the initial servers; the one with the smallest id acts:
+//!   gossip shows N servers ─► Identify to each: if one is in a cluster already, wait to be added to it
+//!     ─► the first N are the initial servers, those with `bootstrap_expect` first, then by Raft id; the first acts:
 //!     ─► VoteForBootstrap to each, itself first: the voter founds with exactly these servers (kept on disk)
 //!     ─► all voted ─► its log begins with the configuration of these N; the others are its followers
 //! ```
@@ -170,7 +170,10 @@ impl Bootstrap {
         if alone && self.is_cluster_among(failed, ANSWER_TIME).await {
             return CLUSTER_EXISTS;
         }
-        self.bootstrap_cluster(pick_initial_servers(found, expect)).await
+        let bootstraps = |found: &ServerIdentity| {
+            alone || servers.iter().any(|server| server.node_id == found.node_id && server.bootstrap_expect != 0)
+        };
+        self.bootstrap_cluster(pick_initial_servers(found, expect, bootstraps)).await
     }
 
     /// The servers of this datacenter with that status.
@@ -259,10 +262,15 @@ fn duplicate_raft_ids(found: &[ServerIdentity]) -> Option<[&str; 2]> {
     })
 }
 
-/// The initial servers: the `expect` smallest Raft ids, in order. All servers that see the same members choose the same
-/// initial servers.
-fn pick_initial_servers(mut found: Vec<ServerIdentity>, expect: usize) -> Vec<ServerIdentity> {
-    found.sort_by_key(|server| server.raft_id);
+/// The initial servers, the one that acts first. All servers that see the same members choose the same ones.
+///
+/// A server without `bootstrap_expect` counts and votes, but never acts, so it comes after those that `bootstraps` accepts.
+fn pick_initial_servers(
+    mut found: Vec<ServerIdentity>,
+    expect: usize,
+    bootstraps: impl Fn(&ServerIdentity) -> bool,
+) -> Vec<ServerIdentity> {
+    found.sort_by_key(|server| (!bootstraps(server), server.raft_id));
     found.dedup_by_key(|server| server.raft_id);
     found.truncate(expect);
     found
@@ -276,10 +284,18 @@ mod tests {
     fn initial_servers_are_the_smallest_ids_in_order() {
         let server = |raft_id| ServerIdentity { raft_id, ..ServerIdentity::default() };
         let ids = |found: Vec<u64>, expect| -> Vec<u64> {
-            pick_initial_servers(found.into_iter().map(server).collect(), expect).iter().map(|it| it.raft_id).collect()
+            let picked = pick_initial_servers(found.into_iter().map(server).collect(), expect, |_| true);
+            picked.iter().map(|it| it.raft_id).collect()
         };
         assert_eq!(ids(vec![5, 3, 9, 1], 3), [1, 3, 5]);
         assert_eq!(ids(vec![2, 2, 1], 3), [1, 2], "one server that is seen twice is one");
+    }
+
+    #[test]
+    fn a_server_without_bootstrap_expect_is_never_the_one_that_acts() {
+        let found = [1, 2, 3].map(|raft_id| ServerIdentity { raft_id, ..ServerIdentity::default() });
+        let picked = pick_initial_servers(found.to_vec(), 2, |server| server.raft_id == 3);
+        assert_eq!(picked.iter().map(|it| it.raft_id).collect::<Vec<_>>(), [3, 1]);
     }
 
     #[test]

@@ -102,7 +102,7 @@ pub(crate) enum RpcRequest {
     /// only.
     #[serde(rename = "Pledge")]
     VoteForBootstrap {
-        /// All initial servers, the receiver included, ordered by Raft id.
+        /// All initial servers, the receiver included.
         #[serde(rename = "founders")]
         initial_servers: Vec<ServerIdentity>,
     },

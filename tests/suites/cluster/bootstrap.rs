@@ -48,6 +48,16 @@ fn a_cluster_is_founded_once() {
     assert_eq!(leaders.len(), 1, "{leaders:?}");
 }
 
+/// Raft ids are random, so the smallest is usually that of a server which does not bootstrap.
+#[test]
+fn one_server_with_bootstrap_expect_is_enough() {
+    let mut cluster = TestCluster::loopback();
+    for (name, bootstrap_expect) in [("s1", 0), ("s2", 0), ("s3", 3)] {
+        cluster.add(name, HostRole::Server { bootstrap_expect }, json!({}));
+    }
+    cluster.wait_until_formed();
+}
+
 #[test]
 #[ignore = "needs time"]
 fn more_servers_join_and_vote() {
