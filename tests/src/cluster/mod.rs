@@ -230,7 +230,8 @@ impl Drop for TestCluster {
         }
         for host in &self.hosts {
             let log = host.log();
-            let lines: Vec<&str> = log.lines().collect();
+            // The polls of a wait that has failed would displace all other lines.
+            let lines: Vec<&str> = log.lines().filter(|line| !line.contains("Request finished: method=GET")).collect();
             let tail = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
             eprintln!("the end of the log of {} ({}):\n{tail}\n", host.name, host.address);
         }
