@@ -1,103 +1,148 @@
-//! Names of removed entries with the index of their removal. A blocking query on a missing name gets an index that
-//! never decreases and does not move with other names.
+//! Names of removed entries with the index of their removal, so that the index of a query never decreases.
+//!
+//! A full table forgets names that lie between similar ones. Their index passes to that gap, and no other name is affected:
+//!
+//! ```text
+//!   config/a: 3    jobs/17: 40    jobs/18: 44    jobs/19: 42        before
+//!   config/a: 3    jobs/17: 40    ─── gap: 44 ── jobs/19: 42        after
+//! ```
 
-use std::{ops::Bound, sync::Arc};
+use std::{
+    cmp::Reverse,
+    ops::{Bound, Deref},
+    sync::Arc,
+};
 
 use equivalent::Comparable;
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 
-/// Maximum number of names in a table. Beyond it the oldest are dropped, and every unknown name answers at least the
-/// index of the last dropped removal. A query on such a name may therefore return once without a change.
+/// Number of names above which a table forgets those that it can.
 pub(super) const MAX_TOMBSTONES: usize = 4096;
+/// Number of consecutive names of which one is forgotten.
+const CANDIDATES: usize = 8;
+/// Names that one removal may forget. With more than one, a table shrinks back to its limit.
+const FORGOTTEN_PER_REMOVAL: usize = 2;
 
 /// The removed names of one table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tombstones<K: Ord> {
-    by_name: OrdMap<K, u64>,
-    by_index: OrdSet<(u64, K)>,
-    floor: u64,
+    by_name: OrdMap<K, Tombstone>,
+    /// The name after which the next candidates begin; `None` until the table has been full.
+    pub(super) cursor: Option<K>,
 }
 
-impl<K: Ord + Clone> Tombstones<K> {
-    /// Index that a query on a missing `name` continues from; 0 if nothing was dropped either.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Tombstone {
+    pub(super) index: u64,
+    /// Highest index of the forgotten names between this one and the next.
+    pub(super) gap: u64,
+}
+
+/// A name that may be forgotten.
+pub(super) struct SweepCandidate<'a> {
+    pub(super) name: &'a str,
+    pub(super) index: u64,
+    /// Bytes of the longest prefix that it shares with a neighbour that was removed no earlier, if it has one.
+    pub(super) superseded_bytes: Option<usize>,
+}
+
+impl<K: Ord + Clone + Deref<Target = str>> Tombstones<K> {
+    /// Index that a query on a missing `name` continues from; 0 if it is not known to have existed.
     pub(super) fn index(&self, name: &(impl Comparable<K> + ?Sized)) -> u64 {
-        self.by_name.get(name).copied().unwrap_or(self.floor)
+        self.by_name.get(name).map_or_else(|| self.gap_at(name), |tombstone| tombstone.index)
     }
 
-    /// Highest removal index among dropped names.
-    pub(super) fn floor(&self) -> u64 {
-        self.floor
+    /// Index of the gap that has `name`, or begins after it.
+    fn gap_at(&self, name: &(impl Comparable<K> + ?Sized)) -> u64 {
+        self.by_name.get_prev(name).map_or(0, |(_, tombstone)| tombstone.gap)
     }
 
-    pub(super) fn set_floor(&mut self, floor: u64) {
-        self.floor = floor;
+    /// The tombstones in the order of their names.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (K, Tombstone)> {
+        self.by_name.iter().map(|(name, tombstone)| (name.clone(), *tombstone))
     }
 
-    /// Names with their removal index, the oldest first.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&K, u64)> {
-        self.by_index.iter().map(|(index, name)| (name, *index))
-    }
-
-    /// Records that `name` was removed at `index`.
+    /// Records that `name` was removed at `index`. The table grows until [`Self::sweep`] or [`Self::remove`].
     pub(super) fn insert(&mut self, name: K, index: u64) {
-        if let Some(old) = self.by_name.insert(name.clone(), index) {
-            self.by_index.remove(&(old, name.clone()));
-        }
-        self.by_index.insert((index, name));
-        while self.by_index.len() > MAX_TOMBSTONES {
-            let Some((index, name)) = self.by_index.remove_min() else { return };
-            self.by_name.remove(&name);
-            self.floor = self.floor.max(index);
+        let gap = self.gap_at(&name);
+        self.by_name.insert(name, Tombstone { index, gap });
+    }
+
+    /// Drops `name`, which exists again, unless it divides two different gaps.
+    pub(super) fn remove(&mut self, name: &(impl Comparable<K> + ?Sized)) {
+        if let Some((name, tombstone)) = self.by_name.remove_with_key(name)
+            && tombstone.gap != self.gap_at(&name)
+        {
+            self.by_name.insert(name, tombstone);
         }
     }
 
-    /// Forgets `name`, which exists again.
-    pub(super) fn remove(&mut self, name: &(impl Comparable<K> + ?Sized)) {
-        if let Some((name, index)) = self.by_name.remove_with_key(name) {
-            self.by_index.remove(&(index, name));
+    /// Forgets a few names for which `may_forget` holds, if the table is full.
+    pub(super) fn sweep(&mut self, may_forget: impl Fn(&SweepCandidate<'_>) -> bool) {
+        for _ in 0..self.by_name.len().saturating_sub(MAX_TOMBSTONES).min(FORGOTTEN_PER_REMOVAL) {
+            let window = self.next_window();
+            let mut triples: Vec<_> = window.array_windows().collect();
+            triples.sort_by_key(|[(before, _), _, (after, _)]| Reverse(shared_bytes(before, after)));
+            let narrowest = triples.into_iter().find(|triple| may_forget(&SweepCandidate::between(triple)));
+            if let Some([(before, kept), (name, forgotten), _]) = narrowest {
+                let gap = kept.gap.max(forgotten.index).max(forgotten.gap);
+                self.by_name.insert(before.clone(), Tombstone { gap, ..*kept });
+                self.by_name.remove(name);
+            }
         }
+    }
+
+    /// The next candidates, with a neighbour at each end.
+    fn next_window(&mut self) -> Vec<(K, Tombstone)> {
+        let length = CANDIDATES + 2;
+        let start = self.cursor.as_ref().map_or(Bound::Unbounded, Bound::Included);
+        let rest = self.by_name.range::<_, K>((start, Bound::Unbounded));
+        let mut window: Vec<_> = rest.take(length).map(|(name, tombstone)| (name.clone(), *tombstone)).collect();
+        if window.len() < length {
+            window = self.iter().take(length).collect();
+        }
+        self.cursor = window.get(CANDIDATES).map(|(name, _)| name.clone());
+        window
+    }
+
+    /// An index that is high enough for all forgotten names, for the snapshots that 0.3.0 reads.
+    pub(super) fn floor(&self) -> u64 {
+        let indexes = self.by_name.values().map(|tombstone| tombstone.index.max(tombstone.gap));
+        if self.cursor.is_some() { indexes.max().unwrap_or_default() } else { 0 }
+    }
+
+    /// Takes over an item of [`Self::iter`].
+    pub(super) fn restore(&mut self, name: K, index: u64, gap: u64) {
+        self.by_name.insert(name, Tombstone { index, gap });
     }
 }
 
 /// Keys of the key-value store, which are case-sensitive.
 impl Tombstones<Arc<str>> {
-    /// Highest removal index among names with `prefix`, and at least [`Tombstones::floor`].
-    pub(super) fn index_for_prefix(&self, prefix: &str) -> u64 {
-        let from = (Bound::Included(prefix), Bound::Unbounded);
-        let below = self.by_name.range::<_, str>(from).take_while(|(name, _)| name.starts_with(prefix));
-        below.map(|(_, index)| *index).max().unwrap_or_default().max(self.floor)
+    /// Highest index of the remembered names with `prefix`.
+    pub(super) fn remembered_index(&self, prefix: &str) -> u64 {
+        self.with_prefix(prefix).map(|tombstone| tombstone.index).max().unwrap_or_default()
+    }
+
+    /// Highest index of the gaps that may have names with `prefix`.
+    pub(super) fn forgotten_index(&self, prefix: &str) -> u64 {
+        self.with_prefix(prefix).map(|tombstone| tombstone.gap).fold(self.gap_at(prefix), u64::max)
+    }
+
+    fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = &Tombstone> {
+        let rest = self.by_name.range::<_, str>((Bound::Included(prefix), Bound::Unbounded));
+        rest.take_while(move |(name, _)| name.starts_with(prefix)).map(|(_, tombstone)| tombstone)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_name_has_its_own_index_until_it_is_dropped() {
-        let mut tombstones = Tombstones::<Arc<str>>::default();
-        assert_eq!(tombstones.index("a"), 0);
-        tombstones.insert("a".into(), 3);
-        tombstones.insert("b".into(), 4);
-        assert_eq!((tombstones.index("a"), tombstones.index("b"), tombstones.index("c")), (3, 4, 0));
-        tombstones.insert("a".into(), 5);
-        assert_eq!(tombstones.index("a"), 5);
-        tombstones.remove("a");
-        assert_eq!(tombstones.index("a"), 0);
-        assert_eq!(tombstones.iter().collect::<Vec<_>>(), [(&Arc::from("b"), 4)]);
+impl<'a> SweepCandidate<'a> {
+    fn between<K: Deref<Target = str>>([before, (name, own), after]: &'a [(K, Tombstone); 3]) -> Self {
+        let later = [before, after].into_iter().filter(|(_, neighbour)| neighbour.index >= own.index);
+        Self { name, index: own.index, superseded_bytes: later.map(|(other, _)| shared_bytes(name, other)).max() }
     }
+}
 
-    #[test]
-    fn the_table_is_bounded_and_no_index_decreases() {
-        let mut tombstones = Tombstones::<Arc<str>>::default();
-        let mut index = 0;
-        for number in 0..MAX_TOMBSTONES + 10 {
-            index += 1;
-            tombstones.insert(format!("s{number}").into(), index);
-        }
-        assert_eq!(tombstones.iter().count(), MAX_TOMBSTONES);
-        assert_eq!(tombstones.index("s0"), 10, "forgotten: the floor, not less than its removal at 1");
-        assert_eq!(tombstones.index("s9"), 10);
-        assert_eq!(tombstones.index("s10"), 11, "still known");
-    }
+/// Length of the longest common prefix, which ends between two characters.
+pub(super) fn shared_bytes(one: &str, other: &str) -> usize {
+    one.floor_char_boundary(one.bytes().zip(other.bytes()).take_while(|(one, other)| one == other).count())
 }

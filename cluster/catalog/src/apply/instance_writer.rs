@@ -59,6 +59,7 @@ impl NodeWriter<'_> {
         if was_last {
             self.state.services.remove(&name);
             self.state.service_tombstones.insert(name.clone(), self.index);
+            self.state.service_tombstones.sweep(|_| true);
             let ancestors = self.state.service_ancestors.remove(&name);
             ancestors.into_iter().for_each(|name| self.changes.add(Topic::ServicesBelow(name)));
         }

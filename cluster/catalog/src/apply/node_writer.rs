@@ -126,6 +126,7 @@ impl<'a> NodeWriter<'a> {
         ancestors.into_iter().for_each(|name| self.changes.add(Topic::NodesBelow(name)));
         node_coordinates::remove_coordinates(self.state, self.index, name, self.changes);
         self.state.node_tombstones.insert(name.clone(), self.index);
+        self.state.node_tombstones.sweep(|_| true);
         self.touch_node_list();
         self.changes.add(Topic::Node(name.clone()));
         self.changes.add(Topic::NodeServices(name.clone()));

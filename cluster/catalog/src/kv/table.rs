@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{KvPair, tree::KvTree};
-use crate::tombstones::Tombstones;
+use crate::tombstones::{SweepCandidate, Tombstones, shared_bytes};
 
 /// All keys, and the removal indexes of deleted ones. A clone shares everything.
 #[derive(Clone, Debug, Default)]
@@ -39,9 +39,12 @@ impl KvTable {
         self.pairs.iter_after(skipped).take_while(move |pair| pair.key.starts_with(prefix))
     }
 
-    /// Index of the last change or removal of a key with `prefix`.
+    /// Index of the last change or removal of a key with `prefix`. It may be higher for a prefix without keys.
     pub(crate) fn index_for_prefix(&self, prefix: &str) -> u64 {
-        self.pairs.highest_index(prefix).max(self.tombstones.index_for_prefix(prefix))
+        self.tombstones.remembered_index(prefix).max(match self.pairs.highest_index(prefix) {
+            0 => self.tombstones.forgotten_index(prefix),
+            changed => changed,
+        })
     }
 
     /// Adds a key or replaces it.
@@ -55,8 +58,19 @@ impl KvTable {
         let pair = self.pairs.remove(key)?;
         self.len -= 1;
         self.tombstones.insert(Arc::from(key), index);
+        self.tombstones.sweep(|removed| is_superseded(removed, &self.pairs));
         Some(pair)
     }
+}
+
+/// Whether every prefix of a removed key that still has keys has a later change, and so keeps its index without it.
+fn is_superseded(removed: &SweepCandidate<'_>, pairs: &KvTree) -> bool {
+    let name = removed.name;
+    let neighbours = [pairs.last_before(name), pairs.iter_after(|key| key < name).next()];
+    let longest = neighbours.into_iter().flatten().map(|pair| shared_bytes(name, &pair.key)).max();
+    longest.is_none_or(|bytes| {
+        removed.superseded_bytes >= Some(bytes) || pairs.highest_index(&name[..bytes]) >= removed.index
+    })
 }
 
 impl PartialEq for KvTable {

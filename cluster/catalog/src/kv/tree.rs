@@ -46,6 +46,17 @@ impl KvTree {
         }
     }
 
+    /// The last pair whose key sorts before `key`.
+    pub(super) fn last_before(&self, key: &str) -> Option<&Arc<KvPair>> {
+        let mut node = &*self.0;
+        loop {
+            match node {
+                TreeNode::Leaf(pairs) => return pairs.iter().rfind(|pair| *pair.key < *key),
+                TreeNode::Branch(subtrees) => node = &subtrees.get(position(subtrees, |first| first < key))?.node,
+            }
+        }
+    }
+
     /// The pairs in order, after those at the beginning whose keys are `skipped`.
     pub(super) fn iter_after(&self, skipped: impl Fn(&str) -> bool) -> PairIter<'_> {
         let mut iter = PairIter { branches: Vec::new(), leaf: [].iter() };

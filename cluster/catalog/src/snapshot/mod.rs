@@ -41,6 +41,7 @@ use super::{
     staged_restore::StagedRestore,
     state::{CatalogState, sorted_by_name},
     table_indexes::TableIndexes,
+    tombstones::Tombstone,
     traffic::TrafficRule,
 };
 
@@ -69,6 +70,9 @@ pub enum SnapshotRecord {
     GoneNode {
         name: FoldedName,
         index: u64,
+        /// Highest index of the forgotten removals between this name and the next.
+        #[serde(default, skip_serializing_if = "is_default")]
+        gap: u64,
     },
     /// The restart grace of a node whose agent has announced its stop.
     AnnouncedStop {
@@ -79,12 +83,16 @@ pub enum SnapshotRecord {
     GoneService {
         name: FoldedName,
         index: u64,
+        #[serde(default, skip_serializing_if = "is_default")]
+        gap: u64,
     },
     Autopilot(StoredAutopilotConfig),
     Key(Arc<KvPair>),
     GoneKey {
         name: Arc<str>,
         index: u64,
+        #[serde(default, skip_serializing_if = "is_default")]
+        gap: u64,
     },
     Session(Arc<Session>),
     LockDelay {
@@ -111,7 +119,8 @@ pub enum SnapshotRecord {
     Indexes {
         /// Indexes of whole-table queries.
         lists: TableIndexes,
-        /// Minimum index of queries on a missing node.
+        /// Minimum index of queries on a missing node. Only 0.3.0 reads these three: each of its snapshots has other values,
+        /// so servers that took them over would disagree permanently.
         unknown_node: u64,
         /// Minimum index of queries on a missing service.
         unknown_service: u64,
@@ -124,7 +133,21 @@ pub enum SnapshotRecord {
         /// Index at which the last prepared query was removed.
         #[serde(default)]
         removed_query: u64,
+        #[serde(default, skip_serializing_if = "is_default")]
+        sweeps: Box<SweepCursors>,
     },
+}
+
+/// The names at which the tables of removals continue to forget.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct SweepCursors {
+    nodes: Option<FoldedName>,
+    services: Option<FoldedName>,
+    keys: Option<Arc<str>>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl CatalogState {
@@ -165,15 +188,20 @@ impl CatalogState {
         let service_indexes = sorted_by_name(services).into_iter().map(|(name, entry)| {
             SnapshotRecord::ServiceIndexes { name: name.clone(), index: entry.index, checks_index: entry.checks_index }
         });
-        let gone_nodes =
-            node_tombstones.iter().map(|(name, index)| SnapshotRecord::GoneNode { name: name.clone(), index });
-        let gone_services =
-            service_tombstones.iter().map(|(name, index)| SnapshotRecord::GoneService { name: name.clone(), index });
+        let gone_nodes = node_tombstones.iter().map(|(name, Tombstone { index, gap })| SnapshotRecord::GoneNode {
+            name,
+            index,
+            gap,
+        });
+        let gone_services = service_tombstones
+            .iter()
+            .map(|(name, Tombstone { index, gap })| SnapshotRecord::GoneService { name, index, gap });
         let delays = sessions
             .lock_delays()
             .iter()
             .map(|(key, delay)| SnapshotRecord::LockDelay { key: key.clone(), delay: *delay });
-        let gone_keys = kv.tombstones.iter().map(|(name, index)| SnapshotRecord::GoneKey { name: name.clone(), index });
+        let gone_keys =
+            kv.tombstones.iter().map(|(name, Tombstone { index, gap })| SnapshotRecord::GoneKey { name, index, gap });
         let restoring = staged_restore.iter().flat_map(|staged| {
             let pieces = staged.packed_pieces().cloned().map(SnapshotRecord::Staged);
             [SnapshotRecord::Restoring(staged.id())].into_iter().chain(pieces)
@@ -189,6 +217,11 @@ impl CatalogState {
             unknown_key: kv.tombstones.floor(),
             ended_session: sessions.last_end_index,
             removed_query: prepared_queries.last_removal_index,
+            sweeps: Box::new(SweepCursors {
+                nodes: node_tombstones.cursor.clone(),
+                services: service_tombstones.cursor.clone(),
+                keys: kv.tombstones.cursor.clone(),
+            }),
         };
         sorted_by_name(nodes)
             .into_iter()
@@ -239,18 +272,18 @@ impl StateBuilder {
                 let known = self.service_indexes.insert(name.clone(), (index, checks_index));
                 refuse_second(known.is_some(), &format!("indexes of service {name:?}"))?;
             }
-            SnapshotRecord::GoneNode { name, index } => state.node_tombstones.insert(name, index),
+            SnapshotRecord::GoneNode { name, index, gap } => state.node_tombstones.restore(name, index, gap),
             SnapshotRecord::AnnouncedStop { node, grace } => {
                 let what = format!("the stop of node {node:?}");
                 refuse_second(state.announced_stops.insert(node, grace).is_some(), &what)?;
             }
-            SnapshotRecord::GoneService { name, index } => state.service_tombstones.insert(name, index),
+            SnapshotRecord::GoneService { name, index, gap } => state.service_tombstones.restore(name, index, gap),
             SnapshotRecord::Autopilot(autopilot) => {
                 refuse_second(state.autopilot.modify_index > 0, "the settings of autopilot")?;
                 state.autopilot = autopilot;
             }
             SnapshotRecord::Key(pair) => self.add_key(pair)?,
-            SnapshotRecord::GoneKey { name, index } => state.kv.tombstones.insert(name, index),
+            SnapshotRecord::GoneKey { name, index, gap } => state.kv.tombstones.restore(name, index, gap),
             SnapshotRecord::Session(session) => {
                 refuse_second(state.sessions.get(&session.id).is_some(), &format!("session {}", session.id))?;
                 state.sessions.put(session);
@@ -286,17 +319,10 @@ impl StateBuilder {
                 refuse_second(state.traffic.put(rule).is_some(), &what)?;
             }
             SnapshotRecord::Rotations(rotations) => state.rotations = rotations,
-            SnapshotRecord::Indexes {
-                lists,
-                unknown_node,
-                unknown_service,
-                unknown_key,
-                ended_session,
-                removed_query,
-            } => {
-                state.node_tombstones.set_floor(unknown_node);
-                state.service_tombstones.set_floor(unknown_service);
-                state.kv.tombstones.set_floor(unknown_key);
+            SnapshotRecord::Indexes { lists, ended_session, removed_query, sweeps, .. } => {
+                state.node_tombstones.cursor = sweeps.nodes;
+                state.service_tombstones.cursor = sweeps.services;
+                state.kv.tombstones.cursor = sweeps.keys;
                 state.sessions.last_end_index = ended_session;
                 state.prepared_queries.last_removal_index = removed_query;
                 state.table_indexes = lists;

@@ -209,6 +209,7 @@ impl StateConverter {
             unknown_key: index,
             ended_session: index,
             removed_query: index,
+            sweeps: Box::default(),
         });
         (records, self.skipped)
     }
