@@ -112,6 +112,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_long_response_is_read_to_its_end() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let handler = handler(format!("http://{}/", listener.local_addr().unwrap()));
+        let serve = async {
+            let (mut stream, _) = listener.accept().await?;
+            let mut request = Vec::new();
+            while !request.ends_with(b"[1]\n") && stream.read_buf(&mut request).await? > 0 {}
+            let response = format!("HTTP/1.1 200 OK\r\nContent-Length: 60000\r\n\r\n{}", "x".repeat(60_000));
+            stream.write_all(response.as_bytes()).await?;
+            // A socket that is closed with unread data resets its connection.
+            stream.read_buf(&mut request).await
+        };
+        let change = change();
+        let (text, served) = tokio::join!(send(&handler, &change), serve);
+        assert_eq!((text.unwrap().len(), served.unwrap()), (handler.output_size, 0));
+    }
+
+    #[tokio::test]
     async fn redirects_are_followed() {
         let (address, mut received) = server().await;
         for (path, last) in [("302/end", "GET /end"), ("307/end", "POST /end"), ("308/303/end", "GET /end")] {

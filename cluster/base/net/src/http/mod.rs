@@ -125,7 +125,7 @@ impl HttpClient {
         Err(failed(redirected.as_ref().unwrap_or(first), HttpError::Redirects))
     }
 
-    /// Like [`Self::send`], with the first `max_bytes` of the body.
+    /// Like [`Self::send`], with the first `max_bytes` of the body. The rest is [drained](ResponseBody::drain).
     pub async fn fetch(
         &self,
         request: &UrlRequest,
@@ -135,7 +135,10 @@ impl HttpClient {
         let (head, mut body) = self.send(request, limit).await?.into_parts();
         let mut bytes = Vec::new();
         match timeout_at(limit.deadline, body.read(&mut bytes, max_bytes)).await {
-            Ok(Ok(())) => Ok(Response::from_parts(head, bytes)),
+            Ok(Ok(())) => {
+                body.drain(limit.deadline).await;
+                Ok(Response::from_parts(head, bytes))
+            }
             Ok(Err(error)) => Err(failed(request, error.into())),
             Err(_) => Err(failed(request, HttpError::SlowBody)),
         }
