@@ -1,23 +1,23 @@
 //! The agent's log: to standard output, a file, syslog, and clients of `usher monitor`.
 //!
 //! ```text
-//!   tracing event ─► Layer: level enabled? ─► line ─┬─► queue ─► writer thread ─► stdout, log_file, syslog
+//!   tracing event ─► Layer: level enabled? ─► line ─┬─► a queue and a thread each ─► stdout, log_file, syslog
 //!                                                   └─► queues of the monitors
 //! ```
 //!
 //! No event waits for a slow reader. Every queue has a limit; lines beyond it are dropped, and the log itself reports
 //! their number. Standard output is buffered until the start banner is printed.
 
+mod destination;
 mod record;
 mod syslog;
 
 use std::{
     cell::LazyCell,
-    io::{self, BufWriter, Write},
+    io,
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
-        mpsc as std_mpsc,
     },
     time::SystemTime,
 };
@@ -32,20 +32,18 @@ use tracing_subscriber::{
     layer::{Context, SubscriberExt as _},
 };
 
-use self::record::LogRecord;
-pub use self::syslog::SyslogTarget;
+pub use self::{destination::JOURNAL_ERROR, syslog::SyslogTarget};
+use self::{
+    destination::{LogDestination, WriterCommand},
+    record::LogRecord,
+};
 pub use crate::rotating_file::LogRotation;
-use crate::{audit::AuditLog, flush::flush_queue, rotating_file::RotatingFile};
+use crate::{audit::AuditLog, rotating_file::RotatingFile};
 
-/// Limit of lines waiting for the writer, and of lines buffered before the banner.
-const WRITER_QUEUE: usize = 4_096;
 /// Limit of lines waiting for a monitor.
 const MONITOR_QUEUE: usize = 512;
 /// Limit of concurrent monitors; further ones are refused.
 const MAX_MONITORS: usize = 64;
-/// The starts of lines from which the journal takes their priority, by [`verbosity`].
-const JOURNAL_PREFIXES: [&str; 5] = [JOURNAL_ERROR, "<4>", "<6>", "<7>", "<7>"];
-pub const JOURNAL_ERROR: &str = "<3>";
 
 /// Options of the log.
 #[derive(Clone, Debug)]
@@ -83,9 +81,9 @@ struct Inner {
     /// The most verbose level of any destination, as [`verbosity`].
     max_level: AtomicUsize,
     monitors: Mutex<Vec<MonitorQueue>>,
-    writer: std_mpsc::SyncSender<WriterCommand>,
-    /// Lines dropped because the writer's queue was full.
-    dropped: AtomicU64,
+    stdout: LogDestination,
+    /// The file and syslog, if they are configured.
+    additional: Vec<LogDestination>,
     audit: ArcSwapOption<AuditLog>,
 }
 
@@ -94,17 +92,6 @@ struct MonitorQueue {
     json: bool,
     lines: mpsc::Sender<String>,
     dropped: Arc<AtomicU64>,
-}
-
-enum WriterCommand {
-    /// A log line, with the [`verbosity`] of its level.
-    Line(usize, String),
-    /// Output of the command itself, for standard output alone. Never buffered.
-    Print(String),
-    /// Prints the buffered lines, and stops buffering.
-    ReleaseStdout,
-    /// Signals the sender once everything before this is written.
-    Flush(std_mpsc::SyncSender<()>),
 }
 
 /// The log lines of one monitor.
@@ -131,17 +118,21 @@ impl LogHub {
     /// Opens the log. It receives no events before [`LogHub::install`], and prints nothing before
     /// [`LogHub::release_stdout`].
     pub fn open(options: Options) -> io::Result<Self> {
-        let mut sinks = Vec::new();
+        Self::with_stdout(options, LogDestination::stdout()?)
+    }
+
+    fn with_stdout(options: Options, stdout: LogDestination) -> io::Result<Self> {
+        let mut additional = Vec::new();
         if let Some(rotation) = options.file {
             let mut file = RotatingFile::open(rotation, SystemTime::now())?;
-            sinks.push(LogSink::new("the log file", move |_, line| file.write_line(line, SystemTime::now())));
+            let write = move |_, line: &str| file.write_line(line, SystemTime::now());
+            additional.push(LogDestination::additional("the log file", stdout.clone(), write)?);
         }
         if let Some(syslog) = options.syslog {
             let mut connection = syslog::SyslogConnection::new(syslog);
-            sinks.push(LogSink::new("to syslog", move |rank, line| connection.write_line(rank, line)));
+            let write = move |rank, line: &str| connection.write_line(rank, line);
+            additional.push(LogDestination::additional("to syslog", stdout.clone(), write)?);
         }
-        let (writer, commands) = std_mpsc::sync_channel(WRITER_QUEUE);
-        usher_platform::supervisor::spawn_thread("log", move || write_all(&commands, sinks))?;
         let rank = verbosity(options.level);
         Ok(Self {
             inner: Arc::new(Inner {
@@ -149,8 +140,8 @@ impl LogHub {
                 level: AtomicUsize::new(rank),
                 max_level: AtomicUsize::new(rank),
                 monitors: Mutex::new(Vec::new()),
-                writer,
-                dropped: AtomicU64::new(0),
+                stdout,
+                additional,
                 audit: ArcSwapOption::empty(),
             }),
         })
@@ -175,18 +166,20 @@ impl LogHub {
 
     /// Prints the lines buffered so far, and stops buffering standard output.
     pub fn release_stdout(&self) {
-        self.send_to_writer(WriterCommand::ReleaseStdout);
+        self.inner.stdout.send(WriterCommand::ReleaseStdout);
     }
 
     /// Prints a line of the command itself (`==> …`), in order with the log.
     pub fn print(&self, line: impl Into<String>) {
-        self.send_to_writer(WriterCommand::Print(line.into()));
+        self.inner.stdout.send(WriterCommand::Print(line.into()));
     }
 
-    /// Waits until everything logged so far is written, or until the output has been blocked for two seconds.
+    /// Waits until everything logged so far is written, but at most two seconds for each destination.
     pub fn flush(&self) {
-        // A blocked log has no other place to report that.
-        let _blocked = flush_queue(&self.inner.writer, WriterCommand::Flush);
+        for destination in self.destinations() {
+            // A blocked log has no other place to report that.
+            let _blocked = destination.flush();
+        }
     }
 
     /// Changes the level of standard output and file.
@@ -218,10 +211,9 @@ impl LogHub {
         tracing::callsite::rebuild_interest_cache();
     }
 
-    fn send_to_writer(&self, command: WriterCommand) {
-        if self.inner.writer.try_send(command).is_err() {
-            self.inner.dropped.fetch_add(1, Ordering::Relaxed);
-        }
+    /// Standard output is the last, since the others report to it.
+    fn destinations(&self) -> impl Iterator<Item = &LogDestination> {
+        self.inner.additional.iter().chain([&self.inner.stdout])
     }
 
     fn max_level_for(&self, metadata: &Metadata<'_>) -> usize {
@@ -249,15 +241,13 @@ impl LogHub {
         if verbosity(level) > self.inner.level.load(Ordering::Relaxed) {
             return;
         }
-        let dropped = self.inner.dropped.swap(0, Ordering::Relaxed);
-        if dropped > 0 {
-            let note = LogRecord::message_only(format!("{dropped} log lines were dropped, the output is too slow"));
-            self.send_to_writer(WriterCommand::Line(
-                verbosity(Level::WARN),
-                note.line(self.inner.json, now, Level::WARN, "agent"),
-            ));
+        for destination in self.destinations() {
+            destination.report_dropped(|dropped| {
+                let note = LogRecord::message_only(format!("{dropped} log lines were dropped, the output is too slow"));
+                WriterCommand::Line(verbosity(Level::WARN), note.line(self.inner.json, now, Level::WARN, "agent"))
+            });
+            destination.send(WriterCommand::Line(verbosity(level), line.clone()));
         }
-        self.send_to_writer(WriterCommand::Line(verbosity(level), line));
     }
 
     /// Sends a line to the monitors. `other` renders it in the format that the agent's own log does not have.
@@ -289,78 +279,6 @@ fn verbosity(level: Level) -> usize {
         Level::INFO => 2,
         Level::DEBUG => 3,
         Level::TRACE => 4,
-    }
-}
-
-/// Writes a line with the [`verbosity`] of its level.
-type WriteLine = Box<dyn FnMut(usize, &str) -> io::Result<()> + Send>;
-
-/// An additional destination. It may fail for a while (a full disk, a restarted daemon): each line is tried, and the
-/// first failure is reported.
-struct LogSink {
-    name: &'static str,
-    write: WriteLine,
-    fails: bool,
-}
-
-impl LogSink {
-    fn new(name: &'static str, write: impl FnMut(usize, &str) -> io::Result<()> + Send + 'static) -> Self {
-        Self { name, write: Box::new(write), fails: false }
-    }
-
-    /// Writes a line. Returns a report if it fails and the one before did not.
-    fn write_line(&mut self, rank: usize, line: &str) -> Option<String> {
-        let failure = (self.write)(rank, line).err();
-        let failed = std::mem::replace(&mut self.fails, failure.is_some());
-        let error = failure.filter(|_| !failed)?;
-        let Self { name, .. } = self;
-        Some(format!(
-            "    [ERROR] agent: cannot write {name}, lines are dropped until it works again: error=\"{error}\""
-        ))
-    }
-}
-
-/// The writer thread. Ends when the hub is dropped.
-fn write_all(commands: &std_mpsc::Receiver<WriterCommand>, mut sinks: Vec<LogSink>) {
-    let mut buffered: Option<Vec<String>> = Some(Vec::new());
-    // Lines that wait in the queue are written together.
-    let mut out = BufWriter::new(io::stdout());
-    // A failure of standard output cannot be reported anywhere, so it is ignored.
-    let print = |out: &mut BufWriter<_>, line: &str| drop(out.write_all([line, "\n"].concat().as_bytes()));
-    let is_journal = usher_platform::service::is_journal(io::stdout());
-    let with_priority = |rank: usize, line: String| match JOURNAL_PREFIXES.get(rank).filter(|_| is_journal) {
-        Some(prefix) => [*prefix, &line].concat(),
-        None => line,
-    };
-    let next = |out: &mut BufWriter<_>| {
-        commands.try_recv().or_else(|_| {
-            let _closed = out.flush();
-            commands.recv()
-        })
-    };
-    while let Ok(command) = next(&mut out) {
-        match command {
-            WriterCommand::Print(line) => print(&mut out, &line),
-            WriterCommand::ReleaseStdout => {
-                buffered.take().into_iter().flatten().for_each(|line| print(&mut out, &line))
-            }
-            WriterCommand::Flush(done) => {
-                let _closed = out.flush();
-                let _ = done.send(());
-            }
-            WriterCommand::Line(rank, line) => {
-                sinks
-                    .iter_mut()
-                    .filter_map(|sink| sink.write_line(rank, &line))
-                    .for_each(|report| print(&mut out, &with_priority(verbosity(Level::ERROR), report)));
-                let line = with_priority(rank, line);
-                match &mut buffered {
-                    Some(buffered) if buffered.len() < WRITER_QUEUE => buffered.push(line),
-                    Some(_) => {}
-                    None => print(&mut out, &line),
-                }
-            }
-        }
     }
 }
 
@@ -502,6 +420,32 @@ mod tests {
         let text = std::fs::read_to_string(file).unwrap();
         let messages: Vec<&str> = text.lines().filter_map(|line| line.rsplit(": ").next()).collect();
         assert_eq!(messages, ["two", "three"]);
+    }
+
+    #[test]
+    fn a_stalled_destination_holds_up_no_other_and_is_told_what_it_missed() {
+        let _turn = TURN.blocking_lock();
+        let (sender, printed) = std::sync::mpsc::sync_channel(0);
+        let print = move |_, line: &str| sender.send(line.to_owned()).map_err(io::Error::other);
+        let stdout = LogDestination::additional("the test", LogDestination::stdout().unwrap(), print).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let path = format!("{}/", directory.path().display());
+        let file =
+            Some(LogRotation { path, max_bytes: 0, max_age: std::time::Duration::from_secs(3600), max_files: 0 });
+        let hub = LogHub::with_stdout(Options { level: Level::INFO, json: false, file, syslog: None }, stdout).unwrap();
+        let log = |count| with_hub(&hub, || (0..count).for_each(|_| tracing::info!(target: "agent", "line")));
+        for count in [destination::WRITER_QUEUE, 10] {
+            log(count);
+            assert!((0..30).any(|_| hub.inner.additional[0].flush().is_ok()));
+        }
+        let file = std::fs::read_dir(directory.path()).unwrap().next().unwrap().unwrap().path();
+        assert_eq!(std::fs::read_to_string(file).unwrap().lines().count(), destination::WRITER_QUEUE + 10);
+
+        printed.iter().take(destination::WRITER_QUEUE).for_each(drop);
+        log(1);
+        drop(hub);
+        let lines_in = |line: String| line.split(' ').find_map(|word| word.parse().ok()).unwrap_or(1);
+        assert_eq!(printed.iter().map(lines_in).sum::<u64>(), 11, "each line is printed or counted");
     }
 
     #[test]
