@@ -71,6 +71,7 @@ async fn initialize_acl(context: &LeaderContext) {
     loop {
         let all_know = members
             .borrow_and_update()
+            .servers()
             .iter()
             .all(|member| ServerMember::of(member).is_none_or(|server| server.has_acl || !server.is_alive()));
         let state = context.node.catalog.state();
@@ -152,11 +153,11 @@ async fn reap_expired_tokens(context: &LeaderContext) {
     loop {
         let mut changed = context.node.catalog.watch(Topic::Acl);
         let now = now();
-        let tokens = context.node.catalog.state().tokens().value;
+        let state = context.node.catalog.state();
         let ended: Vec<Uuid> =
-            tokens.iter().filter(|token| token.until.is_some_and(|it| it <= now)).map(|token| token.accessor).collect();
-        let next = tokens.iter().filter_map(|token| token.until).filter(|until| *until > now).min();
-        drop(tokens);
+            state.token_expiries().take_while(|(until, _)| *until <= now).map(|(_, accessor)| accessor).collect();
+        let next = state.token_expiries().nth(ended.len()).map(|(until, _)| until);
+        drop(state);
         if !ended.is_empty()
             && let Err(error) = context.proposer.propose(Command::Access(AclChange::DeleteTokens(ended))).await
         {

@@ -49,7 +49,7 @@ impl HostWatch {
     fn observe(&mut self, state: &CatalogState, members: &MemberList, now: Instant) -> Vec<Arc<AclToken>> {
         let before = std::mem::take(&mut self.by_token);
         let mut departed = Vec::new();
-        for token in state.tokens().value {
+        for token in state.host_tokens() {
             let Some(host) = token.host().filter(|_| token.nodes.iter().any(|it| it.datacenter == self.datacenter))
             else {
                 continue;

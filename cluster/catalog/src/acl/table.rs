@@ -21,6 +21,10 @@ pub(crate) struct AclTables {
     pub(crate) by_secret: OrdSet<(SecretDigest, Uuid)>,
     /// Accessor ids of the tokens, tickets and revocations of hosts, by the host's name.
     by_host: OrdSet<(NodeName, Uuid)>,
+    /// Accessor ids of the tokens of hosts.
+    pub(crate) of_hosts: OrdSet<Uuid>,
+    /// Accessor ids of the tokens that expire, by that time.
+    pub(crate) by_expiry: OrdSet<(u64, Uuid)>,
     pub(crate) policy_set: Arc<PolicySet>,
     pub(crate) auth_methods: OrdMap<String, Arc<AuthMethod>>,
     pub(crate) binding_rules: OrdMap<Uuid, Arc<BindingRule>>,
@@ -99,6 +103,8 @@ impl AclTables {
         self.remove_token(&token.accessor);
         self.by_secret.insert((token.secret.digest(), token.accessor));
         self.by_host.extend(token.named_host().map(|host| (NodeName::from(host), token.accessor)));
+        self.of_hosts.extend(token.host().is_some().then_some(token.accessor));
+        self.by_expiry.extend(token.until.map(|until| (until, token.accessor)));
         self.tokens.insert(token.accessor, Arc::new(TokenEntry { token: Arc::new(token), compiled: OnceLock::new() }));
     }
 
@@ -107,6 +113,10 @@ impl AclTables {
         self.by_secret.remove(&(entry.token.secret.digest(), *accessor));
         if let Some(host) = entry.token.named_host() {
             self.by_host.remove(&(NodeName::from(host), *accessor));
+        }
+        self.of_hosts.remove(accessor);
+        if let Some(until) = entry.token.until {
+            self.by_expiry.remove(&(until, *accessor));
         }
         #[cfg(feature = "simulation")]
         if usher_platform::simulation::Bug::SecretOfOneToken.is_reintroduced() {

@@ -23,6 +23,16 @@ impl CatalogState {
         self.with_acl_index(self.acl.tokens.values().map(|entry| entry.token.clone()).collect())
     }
 
+    /// The times at which tokens expire, each with the accessor id, the earliest first.
+    pub fn token_expiries(&self) -> impl Iterator<Item = (u64, Uuid)> {
+        self.acl.by_expiry.iter().copied()
+    }
+
+    /// The tokens of hosts, without tickets and revocations.
+    pub fn host_tokens(&self) -> impl Iterator<Item = Arc<AclToken>> {
+        self.acl.of_hosts.iter().filter_map(|accessor| self.token(accessor).value)
+    }
+
     /// The token with that accessor id.
     pub fn token(&self, accessor: &Uuid) -> Indexed<Option<Arc<AclToken>>> {
         self.with_acl_index(self.acl.tokens.get(accessor).map(|entry| entry.token.clone()))
