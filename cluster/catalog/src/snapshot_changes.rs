@@ -1,4 +1,4 @@
-//! The difference between two snapshots of a service, a node or the service names. A server sends it instead of the later.
+//! The difference between two snapshots of a subscription. A server sends it instead of the later.
 
 use std::sync::Arc;
 
@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use usher_model::{CheckId, NodeName, ServiceId};
 
 use crate::{
+    acl::{AclRecordId, ReplicatedAcl},
     entry::{InstanceList, ItemChange, NodeEntry},
     service_names::{NameChange, ServiceNames},
     subscription::SubscriptionSnapshot,
@@ -27,12 +28,16 @@ pub struct RemovedItems {
     /// Names of services.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     names: Vec<String>,
+    /// Policies, roles and tokens.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    acl: Vec<AclRecordId>,
 }
 
 impl SubscriptionSnapshot {
-    /// Whether the next snapshot may be sent as its changes: this one has a service, a node or service names.
+    /// Whether the next snapshot may be sent as its changes: this one has a service, a node, service names or ACLs.
     pub fn is_base_for_changes(&self) -> bool {
-        matches!(self, Self::Service { .. } | Self::Node { .. } | Self::Services(_)) && !self.is_absent()
+        matches!(self, Self::Service { .. } | Self::Node { .. } | Self::Services(_) | Self::Access(_))
+            && !self.is_absent()
     }
 
     /// This snapshot with only the items that are new or changed since `earlier`, and the items that are gone. `None` for
@@ -81,6 +86,16 @@ impl SubscriptionSnapshot {
                 }
                 Self::Services(added)
             }
+            (Self::Access(Some((index, records))), Self::Access(Some((_, old)))) => {
+                let mut changed = ReplicatedAcl::default();
+                for id in records.changed_since(old) {
+                    match records.get(id) {
+                        Some(record) => changed.put(record),
+                        None => removed.acl.push(id),
+                    }
+                }
+                Self::Access(Some((*index, changed)))
+            }
             _ => return None,
         };
         Some((changed, removed))
@@ -109,6 +124,11 @@ impl SubscriptionSnapshot {
                 removed.names.iter().for_each(|name| _ = names.remove(name));
                 changed.iter().for_each(|name| _ = names.put(name));
                 *changed = names;
+            }
+            (Self::Access(Some((_, changed))), Self::Access(Some((_, mut records)))) => {
+                removed.acl.iter().for_each(|id| records.remove(*id));
+                Vec::from(changed.clone()).into_iter().for_each(|record| records.put(record));
+                *changed = records;
             }
             _ => return None,
         }

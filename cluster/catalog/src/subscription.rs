@@ -14,7 +14,7 @@ use usher_model::{
 use uuid::Uuid;
 
 use super::{
-    acl::{AclRecord, Secret},
+    acl::{ReplicatedAcl, Secret},
     entry::{InstanceList, ItemChange, NodeEntry, ServiceEntry, ServiceInstance},
     fail_open::FailOpenRule,
     node_coordinates::{DistanceRanks, Origin},
@@ -168,7 +168,7 @@ pub enum SubscriptionSnapshot {
     /// The token's rules; `None` if no token has the secret.
     Rights(Option<Arc<TokenRules>>),
     /// All of access control, with its index; `None` for subscribers without permission.
-    Access(Option<(u64, Vec<AclRecord>)>),
+    Access(Option<(u64, ReplicatedAcl)>),
     Services(ServiceNames),
     /// The DNSSEC keys; `None` for subscribers without permission.
     Signing(Option<Arc<SigningKeys>>),
@@ -235,9 +235,10 @@ impl SubscriptionSnapshot {
             Self::Services(names) => *names = last.update_names(names, service),
             Self::Access(found) => {
                 found.take_if(|_| !may(&Permission::read(Resource::Acl, "")));
-                if let Some((_, records)) = found {
-                    let secrets = may(&Permission::write(Resource::Acl, ""));
-                    records.retain(|record| secrets || !matches!(record, AclRecord::Token(_)));
+                if let Some((_, records)) = found
+                    && !may(&Permission::write(Resource::Acl, ""))
+                {
+                    records.remove_tokens();
                 }
             }
             Self::Signing(found) => _ = found.take_if(|_| !may(&Permission::read(Resource::Keyring, ""))),
@@ -302,7 +303,7 @@ pub(crate) struct SubscribedTables {
 }
 
 /// Access control of another datacenter, with its index.
-type SubscribedAcl = Option<Arc<(u64, Vec<AclRecord>)>>;
+type SubscribedAcl = Option<Arc<(u64, ReplicatedAcl)>>;
 
 /// Token permissions received from servers.
 pub(crate) type SubscribedTokens = HashMap<Secret, (SubscriptionMeta, Option<Arc<CachedTokenRules>>)>;

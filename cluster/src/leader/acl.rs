@@ -1,14 +1,14 @@
 //! The leader's duties for ACLs: creates the default records, removes expired tokens, and replicates from the primary
 //! datacenter.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use usher_catalog::{
     CatalogState, RemoteDatacenters as _, SubscriptionKey, Topic, TopicWatch,
-    acl::{AclChange, AclDefaults, AclRecord, AclToken, Secret},
+    acl::{AclChange, AclDefaults, AclRecord, AclRecordId, AclToken, ReplicatedAcl, Secret},
     command::{Command, split_into_batches},
 };
 use usher_platform::clock;
@@ -190,8 +190,9 @@ async fn replicate_acl(context: &LeaderContext) {
     report.0.lock().running = true;
     let _stops = ReplicationGuard(report);
     let mut pauses = RETRY_PAUSES;
+    let mut compared = AclComparison::default();
     loop {
-        match replicate_once(context, primary).await {
+        match replicate_once(context, primary, &mut compared).await {
             Ok((index, mut changed)) => {
                 note(report, Ok(index));
                 pauses.reset();
@@ -219,7 +220,11 @@ fn follows_restores() -> bool {
 }
 
 /// Takes over the current records of the primary datacenter. Returns their index, and a watch for later ones.
-async fn replicate_once(context: &LeaderContext, primary: &str) -> Result<(u64, TopicWatch), DutyError> {
+async fn replicate_once(
+    context: &LeaderContext,
+    primary: &str,
+    compared: &mut AclComparison,
+) -> Result<(u64, TopicWatch), DutyError> {
     let catalog = context
         .node
         .router
@@ -236,7 +241,8 @@ async fn replicate_once(context: &LeaderContext, primary: &str) -> Result<(u64, 
              them?"
         ))
     })?;
-    take_over(context, &records).await?;
+    let (put, gone) = compared.advance_to(context.node.catalog.state().replicated_acl(), records);
+    take_over(context, put, compared.deletion_of(gone)).await?;
     Ok((index, changed))
 }
 
@@ -266,15 +272,12 @@ fn note(report: &AclReplicationReport, outcome: Result<u64, DutyError>) {
     }
 }
 
-async fn take_over(context: &LeaderContext, records: &[AclRecord]) -> Result<(), DutyError> {
-    let (put, gone) = difference(&context.node.catalog.state(), records);
+async fn take_over(context: &LeaderContext, put: Vec<AclRecord>, deletion: Option<AclChange>) -> Result<(), DutyError> {
     let mut changes: Vec<AclChange> = split_into_batches(put, RECORDS_PER_COMMAND)
         .into_iter()
         .map(|put| AclChange::Mirror { put, gone: Vec::new() })
         .collect();
-    if !gone.is_empty() {
-        changes.push(AclChange::Mirror { put: Vec::new(), gone });
-    }
+    changes.extend(deletion);
     for change in changes {
         let applied = context.proposer.propose(Command::Access(change)).await?;
         applied.outcome?;
@@ -282,29 +285,40 @@ async fn take_over(context: &LeaderContext, records: &[AclRecord]) -> Result<(),
     Ok(())
 }
 
-/// Compares with the primary datacenter: returns the records to write and the ids to delete here.
-fn difference(state: &CatalogState, records: &[AclRecord]) -> (Vec<AclRecord>, Vec<Uuid>) {
-    let mut remote_ids = HashSet::new();
-    let mut put = Vec::new();
-    for record in records {
-        let (id, is_local) = match record {
-            AclRecord::Policy(policy) => (policy.id, state.policy(&policy.id).value.as_ref() == Some(policy)),
-            AclRecord::Role(role) => (role.id, state.role(&role.id).value.as_ref() == Some(role)),
-            AclRecord::Token(token) if !token.local => {
-                (token.accessor, state.token(&token.accessor).value.as_ref() == Some(token))
-            }
-            _ => continue,
+/// The last comparison with the primary datacenter. The next one reads only what differed, or has changed on either side.
+#[derive(Default)]
+struct AclComparison {
+    local: ReplicatedAcl,
+    remote: ReplicatedAcl,
+    differing: BTreeSet<AclRecordId>,
+}
+
+impl AclComparison {
+    /// Returns the records to write and the ids to delete here.
+    fn advance_to(&mut self, local: ReplicatedAcl, remote: ReplicatedAcl) -> (Vec<AclRecord>, Vec<Uuid>) {
+        let global = |acl: &ReplicatedAcl, id| {
+            acl.get(id).filter(|record| !matches!(record, AclRecord::Token(token) if token.local))
         };
-        remote_ids.insert(id);
-        if !is_local {
-            put.push(record.clone());
+        self.differing.extend(local.changed_since(&self.local).chain(remote.changed_since(&self.remote)));
+        self.differing.retain(|id| global(&local, *id) != global(&remote, *id));
+        let mut put = Vec::new();
+        let mut gone = Vec::new();
+        for &id in &self.differing {
+            match global(&remote, id) {
+                Some(record) => put.push(record),
+                None => gone.push(id.uuid()),
+            }
         }
+        (self.local, self.remote) = (local, remote);
+        (put, gone)
     }
-    let policies = state.policies().value.into_iter().map(|policy| policy.id);
-    let roles = state.roles().value.into_iter().map(|role| role.id);
-    let tokens = state.tokens().value.into_iter().filter(|token| !token.local);
-    let local_ids = policies.chain(roles).chain(tokens.map(|token| token.accessor));
-    (put, local_ids.filter(|id| !remote_ids.contains(id)).collect())
+
+    /// A deletion takes every kind of record with an id, so it puts back those that the primary datacenter still has.
+    fn deletion_of(&self, gone: Vec<Uuid>) -> Option<AclChange> {
+        let ids = gone.iter().flat_map(|&id| [AclRecordId::Policy(id), AclRecordId::Role(id), AclRecordId::Token(id)]);
+        let put = ids.filter_map(|id| self.remote.get(id)).collect();
+        (!gone.is_empty()).then_some(AclChange::Mirror { put, gone })
+    }
 }
 
 #[cfg(test)]
@@ -353,7 +367,19 @@ mod tests {
         };
         let local = state(&[policy(10, "a"), policy(11, "old"), token(20, false)]);
         let remote = [policy(10, "a"), policy(12, "new"), token(21, false), token(22, true)];
-        let (put, gone) = difference(&local, &remote);
-        assert_eq!((put, gone), (vec![policy(12, "new"), token(21, false)], [11, 20].map(Uuid::from_u128).to_vec()));
+        let mut compared = AclComparison::default();
+        let mut difference = |local: &CatalogState| compared.advance_to(local.replicated_acl(), remote.to_vec().into());
+        let expected = (vec![policy(12, "new"), token(21, false)], [11, 20].map(Uuid::from_u128).to_vec());
+        assert_eq!(difference(&local), expected);
+        assert_eq!(difference(&local), expected, "the write has failed");
+        assert_eq!(difference(&state(&remote)), (Vec::new(), Vec::new()));
+        assert_eq!(difference(&local), expected, "a snapshot was restored");
+
+        let mut with_one_id = state(&[policy(10, "a"), token(10, false)]);
+        let remote = ReplicatedAcl::from(vec![policy(10, "a")]);
+        let (_, gone) = compared.advance_to(with_one_id.replicated_acl(), remote.clone());
+        let deletion = Command::Access(compared.deletion_of(gone).unwrap());
+        with_one_id.apply(2, deletion, &mut usher_catalog::ChangeSet::default()).unwrap();
+        assert_eq!(with_one_id.replicated_acl(), remote);
     }
 }

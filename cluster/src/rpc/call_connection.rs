@@ -235,7 +235,13 @@ impl CallConnection {
     async fn subscribe(&mut self, frame: &RpcFrame) -> io::Result<()> {
         let id = frame.id;
         let (window, body) = wire::split_window(&frame.body).ok_or_else(|| invalid("a subscription is too short"))?;
-        let plain = |key| SubscribeRequest { datacenter: String::new(), key, tokens: Vec::new(), takes_changes: false };
+        let plain = |key| SubscribeRequest {
+            datacenter: String::new(),
+            key,
+            tokens: Vec::new(),
+            takes_changes: false,
+            takes_acl_changes: false,
+        };
         let request = match wire::decode(body).map(plain).or_else(|_| wire::decode::<SubscribeRequest>(body)) {
             Ok(request) => request,
             Err(reason) => {
@@ -252,10 +258,10 @@ impl CallConnection {
         };
         let is_listed = request.datacenter.is_empty() && matches!(request.key, SubscriptionKey::Service(_));
         let subscriber = is_listed.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
-        let SubscribeRequest { datacenter, key, tokens, takes_changes } = request;
+        let SubscribeRequest { datacenter, key, tokens, takes_changes, takes_acl_changes } = request;
         let mut publisher = SubscriptionPublisher {
             id,
-            takes_changes,
+            takes_changes: if key == SubscriptionKey::Access { takes_acl_changes } else { takes_changes },
             subscriber,
             credit,
             outbox: self.outbox.clone(),

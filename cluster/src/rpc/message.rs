@@ -78,6 +78,9 @@ pub(crate) struct SubscribeRequest {
     /// Whether the subscriber knows updates that have only changes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) takes_changes: bool,
+    /// The same for [`SubscriptionKey::Access`], which 0.3.0 only takes whole.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) takes_acl_changes: bool,
 }
 
 /// The DNS queries of a node, with the proof that they come from its agent.

@@ -88,7 +88,13 @@ impl SubscriptionUpstream for RpcUpstream {
         key: SubscriptionKey,
     ) -> BoxFuture<'_, Result<BoxStream<'static, Result<SubscriptionUpdate, ClusterError>>, ClusterError>> {
         let datacenter = self.relayed.as_deref().unwrap_or_default().to_owned();
-        let request = SubscribeRequest { datacenter, tokens: self.tokens.for_key(&key), key, takes_changes: true };
+        let request = SubscribeRequest {
+            datacenter,
+            tokens: self.tokens.for_key(&key),
+            takes_changes: true,
+            takes_acl_changes: key == SubscriptionKey::Access,
+            key,
+        };
         let subscription = self.connections.subscribe(server, &request);
         std::future::ready(subscription.map(updates)).boxed()
     }

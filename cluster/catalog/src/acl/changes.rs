@@ -6,12 +6,12 @@ use std::{
     sync::Arc,
 };
 
-use imbl::{OrdMap, ordmap::DiffItem};
 use uuid::Uuid;
 
 use super::{
     built_in_policies::management_policy,
     model::{AclChange, AclDefaults, AclPolicy, AclRecord, AclRole, AclToken},
+    replicated::changed_ids,
     table::{AclTables, PolicySet},
 };
 use crate::{
@@ -75,8 +75,8 @@ impl AclWriter {
 
     /// Drops the compiled rules of the tokens whose policies or roles differ from those `before`.
     fn invalidate_tokens(&mut self, before: &PolicySet) {
-        let policies = changed_ids(&before.policies, &self.policy_set.policies);
-        let mut roles = changed_ids(&before.roles, &self.policy_set.roles);
+        let policies: HashSet<_> = changed_ids(&before.policies, &self.policy_set.policies).collect();
+        let mut roles: HashSet<_> = changed_ids(&before.roles, &self.policy_set.roles).collect();
         let has_changed_policy = |links: &[Uuid]| links.iter().any(|id| policies.contains(id));
         let holders = self.policy_set.roles.values().filter(|role| has_changed_policy(&role.policies));
         roles.extend(holders.map(|role| role.id));
@@ -84,14 +84,6 @@ impl AclWriter {
             |token: &AclToken| has_changed_policy(&token.policies) || token.roles.iter().any(|id| roles.contains(id));
         update_tokens(self, is_affected, |_| {});
     }
-}
-
-/// The IDs of the entries that were added, changed or removed.
-fn changed_ids<T: PartialEq>(before: &OrdMap<Uuid, T>, after: &OrdMap<Uuid, T>) -> HashSet<Uuid> {
-    let id = |change: DiffItem<'_, '_, Uuid, T>| match change {
-        DiffItem::Add(id, _) | DiffItem::Remove(id, _) | DiffItem::Update { new: (id, _), .. } => *id,
-    };
-    before.diff(after).map(id).collect()
 }
 
 impl Deref for AclWriter {

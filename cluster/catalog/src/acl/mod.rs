@@ -13,6 +13,7 @@ mod built_in_policies;
 mod changes;
 mod membership;
 mod model;
+mod replicated;
 mod restored;
 mod table;
 #[cfg(test)]
@@ -26,6 +27,7 @@ pub use self::{
         AclChange, AclDefaults, AclPolicy, AclRecord, AclRole, AclTemplatedPolicy, AclToken, AuthMethod, BindType,
         BindingRule, NodeIdentity, ServiceIdentity,
     },
+    replicated::{AclRecordId, ReplicatedAcl},
     token_rules::template_rules,
 };
 pub use crate::secret::{Secret, SecretDigest};

@@ -210,3 +210,29 @@ fn a_rotation_moves_rights_and_is_in_raft_snapshots_alone() {
         );
     }
 }
+
+#[test]
+fn other_datacenters_are_sent_only_what_has_changed() {
+    let token = |number: u128| {
+        let secret = Secret::new(number.to_string());
+        AclRecord::Token(AclToken { accessor: Uuid::from_u128(number), secret, ..AclToken::default() }.into())
+    };
+    let mut state = CatalogState::default();
+    let mut snapshot_after = |index, put, gone| {
+        state.apply(index, Command::Access(AclChange::Mirror { put, gone }), &mut ChangeSet::default()).unwrap();
+        state.subscription_snapshot(&crate::SubscriptionKey::Access)
+    };
+    // These ids are scattered, so that each change touches several parts of the table.
+    let id = |number: u128| 100 + number * 7919 % 100_003;
+    let mut before = snapshot_after(1, (0..1000).map(id).map(token).collect(), Vec::new());
+    let mut received = before.clone();
+    for (index, first) in (2..).zip((0..3000).step_by(3)) {
+        let put = (first + 1000..first + 1003).map(id).map(token).collect();
+        let after = snapshot_after(index, put, (first..first + 3).map(id).map(Uuid::from_u128).collect());
+        let (changed, removed) = after.changes_since(&before).unwrap();
+        received = changed.clone().completed_by(received, &removed).unwrap();
+        assert_eq!((changed.item_count(), received.item_count()), (3, 1000), "at {index}");
+        before = after;
+    }
+    assert!(received == before);
+}

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::Indexed;
 use crate::{
-    acl::{AclPolicy, AclRole, AclTables, AclToken, AuthMethod, BindingRule, Secret},
+    acl::{AclPolicy, AclRole, AclTables, AclToken, AuthMethod, BindingRule, ReplicatedAcl, Secret},
     rules::{CompiledRules, TokenRules},
     state::CatalogState,
     subscription::{SubscribedTokens, TokenLookup},
@@ -21,6 +21,11 @@ impl CatalogState {
     /// All tokens, ordered by accessor id.
     pub fn tokens(&self) -> Indexed<Vec<Arc<AclToken>>> {
         self.with_acl_index(self.acl.tokens.values().map(|entry| entry.token.clone()).collect())
+    }
+
+    /// All policies, roles and tokens.
+    pub fn replicated_acl(&self) -> ReplicatedAcl {
+        ReplicatedAcl::of(&self.acl)
     }
 
     /// The times at which tokens expire, each with the accessor id, the earliest first.

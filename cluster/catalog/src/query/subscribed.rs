@@ -11,7 +11,7 @@ use usher_model::AnyCase;
 
 use super::distances::NodeDistances;
 use crate::{
-    acl::AclRecord,
+    acl::ReplicatedAcl,
     node_coordinates::Origin,
     service_names::ServiceNames,
     signing_keys::SigningKeys,
@@ -76,13 +76,7 @@ impl CatalogState {
                 SubscriptionSnapshot::Near(self.nodes_by_distance(service, Origin::Address(*address)))
             }
             SubscriptionKey::Rights(secret) => SubscriptionSnapshot::Rights(self.token_rules(secret).map(Arc::new)),
-            SubscriptionKey::Access => {
-                let shared = |it: &AclRecord| {
-                    !matches!(it, AclRecord::Meta { .. } | AclRecord::Method(_) | AclRecord::Binding(_))
-                };
-                let records = self.acl.records().into_iter().filter(shared).collect();
-                SubscriptionSnapshot::Access(Some((self.tokens().index, records)))
-            }
+            SubscriptionKey::Access => SubscriptionSnapshot::Access(Some((self.acl.index, self.replicated_acl()))),
             SubscriptionKey::Services => {
                 SubscriptionSnapshot::Services(self.sorted_service_names().cloned().unwrap_or_default())
             }
@@ -143,7 +137,7 @@ impl CatalogState {
     }
 
     /// Access control of another datacenter with its index, if it is subscribed to and allowed.
-    pub fn subscribed_acl(&self) -> Option<(u64, Vec<AclRecord>)> {
+    pub fn subscribed_acl(&self) -> Option<(u64, ReplicatedAcl)> {
         let (_, found) = self.subscribed.as_ref()?.acl.as_ref()?;
         found.as_deref().cloned()
     }
