@@ -74,6 +74,21 @@ fn an_instance_is_answered_while_it_is_up() {
     assert_eq!(agent.dns_answers("orders.service.consul SRV").len(), 1);
 }
 
+/// Clients may come from another server, with a list that is older than all that this one has seen.
+#[test]
+fn the_first_deltas_of_a_server_have_every_instance() {
+    let agent = AgentBuilder::dev().start();
+    for app in ["apps/ORDERS", "apps/STOCK"] {
+        assert_eq!(ask(&agent, "POST", app, &instance(3600)).status, 204);
+    }
+    for _client in 0..3 {
+        assert_eq!(ask(&agent, "GET", "apps/delta", "").text().matches("<instance>").count(), 2);
+    }
+    assert_eq!(ask(&agent, "DELETE", "apps/ORDERS/one", "").status, 200);
+    let delta = ask(&agent, "GET", "apps/delta", "").text();
+    assert_eq!(["ADDED", "UP_1_"].map(|word| delta.matches(word).count()), [1; 2], "{delta}");
+}
+
 #[test]
 fn who_is_silent_is_removed() {
     let agent = AgentBuilder::dev().start();

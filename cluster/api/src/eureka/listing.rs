@@ -1,6 +1,6 @@
 //! Lists of applications with their instances, and deltas between two versions of the catalog.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashSet, ptr, sync::Arc};
 
 use serde_json::{Value, json};
 use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance};
@@ -88,7 +88,8 @@ fn item_changes<'a>(
     changes
 }
 
-/// The changes of one application. The status of a draining instance also changes with the other instances.
+/// The changes of one application. The status of a draining instance also changes with the other instances, so it
+/// may have changed and changed back.
 fn app_changes<'a>(
     old: &'a ServiceEntry,
     new: &'a ServiceEntry,
@@ -96,11 +97,9 @@ fn app_changes<'a>(
 ) -> Vec<InstanceVersions<'a>> {
     let [old_best, new_best] = [old, new].map(|entry| best_readiness(entry, is_readable));
     let mut changes: Vec<_> = new.instances.changes_since(&old.instances).map(|it| (it.before(), it.after())).collect();
-    if old_best != new_best {
-        let changed: HashSet<_> = changes.iter().filter_map(|(_, after)| after.map(Arc::as_ptr)).collect();
-        let draining = new.instances.iter().filter(|it| it.service.draining && !changed.contains(&Arc::as_ptr(it)));
-        changes.extend(draining.map(|instance| (Some(instance), Some(instance))));
-    }
+    let changed: HashSet<_> = changes.iter().filter_map(|(_, after)| after.map(Arc::as_ptr)).collect();
+    let draining = new.instances.iter().filter(|it| it.service.draining && !changed.contains(&Arc::as_ptr(it)));
+    changes.extend(draining.map(|instance| (Some(instance), Some(instance))));
     changes.retain(|(before, after)| after.or(*before).is_some_and(|instance| is_readable(instance)));
     let listed = |instance: Option<&'a Arc<ServiceInstance>>, best| instance.map(|it| AppInstance::new(it, best));
     changes.into_iter().map(|(before, after)| (listed(before, old_best), listed(after, new_best))).collect()
@@ -118,6 +117,20 @@ pub(super) fn changes_between<'a>(
         (old, None) => Some((old?, "DELETED")),
     };
     item_changes(before, after, is_readable).into_iter().filter_map(with_action).collect()
+}
+
+/// The delta for a client whose list may be older than `before`: every instance counts as changed. The client then lacks
+/// none, and if it has one too many its hash differs, so that it reads the whole list.
+pub(super) fn changes_and_all_others<'a>(
+    before: &'a CatalogState,
+    after: &'a CatalogState,
+    is_readable: InstanceFilter<'_>,
+) -> Vec<InstanceChange<'a>> {
+    let mut changes = changes_between(before, after, is_readable);
+    let changed: HashSet<_> = changes.iter().map(|(it, _)| ptr::from_ref(it.instance)).collect();
+    changes.extend(all_instances(after, is_readable).filter(|(it, _)| !changed.contains(&ptr::from_ref(it.instance))));
+    changes.sort_by_key(|(it, _)| &it.instance.service.name);
+    changes
 }
 
 /// Updates the counts of another version of the catalog to `state`.
@@ -250,6 +263,10 @@ mod tests {
         let found: Vec<_> =
             changes.iter().map(|(it, action)| format!("{action} {}", instance::shown_status(*it))).collect();
         assert_eq!(found, ["ADDED UP", "MODIFIED OUT_OF_SERVICE"]);
+        let mut alone_again = CatalogState::clone(&replaced);
+        let gone = Deregistration { node: "n".into(), service_id: "new".into(), ..Deregistration::default() };
+        alone_again.apply(3, Command::Deregister(gone), &mut ChangeSet::default()).unwrap();
+        assert_eq!(changes_between(&alone, &alone_again, &|_| true).len(), 1, "a client may have seen it replaced");
         let mut counts = StatusCounts::default();
         for (state, hash) in [(&alone, "UP_1_"), (&replaced, "OUT_OF_SERVICE_1_UP_1_"), (&alone, "UP_1_")] {
             counts = count_statuses(counts, state, &|_| true);

@@ -43,6 +43,7 @@ use self::{
 use crate::handler::{
     body,
     context::{AgentContext, ItemPermission, RequestContext},
+    eureka_deltas::DeltaBase,
     list_read, query,
     reply::{ApiError, Consistency, Reply},
     shared_replies::{DataVersion, RenderedData},
@@ -116,8 +117,8 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
             read_list(cx, format, kind).await
         }
         EurekaPath::Delta => {
-            let before = cx.api.eureka_deltas.state_before(&state, Instant::now());
-            read_list(cx, format, before.map_or(ListKind::All, ListKind::ChangesSince)).await
+            let base = cx.api.eureka_deltas.base(&state, Instant::now());
+            read_list(cx, format, ListKind::Delta(base)).await
         }
         EurekaPath::App(app) => {
             let instances: Vec<Value> = of_app(app).map(instance_json).collect();
@@ -145,7 +146,7 @@ enum ListKind {
     All,
     /// Those with a virtual address: the field's name, and its value.
     Vip(&'static str, String),
-    ChangesSince(Arc<CatalogState>),
+    Delta(DeltaBase),
 }
 
 /// Replies with a list of applications, which all clients with the same permissions share.
@@ -154,7 +155,9 @@ async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Re
     let request = match &kind {
         ListKind::All => format!("eureka {format:?}"),
         ListKind::Vip(field, name) => format!("eureka {format:?} {field} {name}"),
-        ListKind::ChangesSince(before) => format!("eureka {format:?} since {}", before.applied_index()),
+        ListKind::Delta(base) => {
+            format!("eureka {format:?} since {} {}", base.state.applied_index(), base.covers_window)
+        }
     };
     let seen = DataVersion::Catalog(cx.datacenter()?.catalog().load().applied_index());
     let render = move |cx: &RequestContext| {
@@ -165,7 +168,8 @@ async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Re
         let hash = listing::apps_hashcode(&counts);
         api.eureka_deltas.keep_counts(class, counts);
         let instances = match &kind {
-            ListKind::ChangesSince(before) => listing::changes_between(before, &state, &is_readable),
+            ListKind::Delta(base) if base.covers_window => listing::changes_between(&base.state, &state, &is_readable),
+            ListKind::Delta(base) => listing::changes_and_all_others(&base.state, &state, &is_readable),
             _ => listing::all_instances(&state, &is_readable).collect(),
         };
         let is_listed = |fields: &EurekaInstance| {

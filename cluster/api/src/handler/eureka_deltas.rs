@@ -7,7 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use usher_catalog::{CatalogState, authz::ReadClass};
+use usher_catalog::{CatalogState, authz::ReadClass, virtual_node::VirtualNode};
 
 /// Minimum time a change stays in the delta. Clients poll every 30 seconds, and read the full list if they missed a
 /// change.
@@ -15,7 +15,7 @@ const DELTA_WINDOW: Duration = Duration::from_secs(180);
 /// Sets of permissions whose status counts are kept.
 const MAX_COUNTED_CLASSES: usize = 32;
 
-/// Past versions of the catalog, as the base for deltas. Nothing is kept until a client asks for a delta.
+/// Past versions of the catalog, as the base for deltas. Nothing is kept until Eureka's API is used.
 #[derive(Default)]
 pub struct EurekaDeltas {
     past: Mutex<Option<PastStates>>,
@@ -30,27 +30,39 @@ pub(crate) struct StatusCounts {
 }
 
 struct PastStates {
-    older: Arc<CatalogState>,
+    /// `None` until this server has seen a whole window.
+    older: Option<Arc<CatalogState>>,
     newer: Arc<CatalogState>,
     since: Instant,
 }
 
+/// The version of the catalog with which a delta begins.
+pub(crate) struct DeltaBase {
+    pub(crate) state: Arc<CatalogState>,
+    /// Whether it is at least [`DELTA_WINDOW`] old. Otherwise a client may lack earlier changes.
+    pub(crate) covers_window: bool,
+}
+
 impl EurekaDeltas {
-    /// Returns the catalog of at least [`DELTA_WINDOW`] ago, or of the first call if that is more recent. `None` on the first
-    /// call.
-    pub(crate) fn state_before(&self, state: &Arc<CatalogState>, now: Instant) -> Option<Arc<CatalogState>> {
+    /// Keeps the base current on a server that no client asks, since clients may fail over to it.
+    pub(crate) fn observe(&self, state: &Arc<CatalogState>, now: Instant) {
+        let is_used = self.past.lock().is_some() || state.node_entry(VirtualNode::EUREKA.name()).is_found();
+        if is_used {
+            self.base(state, now);
+        }
+    }
+
+    /// The base for a delta to `state`.
+    pub(crate) fn base(&self, state: &Arc<CatalogState>, now: Instant) -> DeltaBase {
         let mut kept = self.past.lock();
-        let Some(kept) = &mut *kept else {
-            *kept = Some(PastStates { older: state.clone(), newer: state.clone(), since: now });
-            return None;
-        };
+        let kept = kept.get_or_insert_with(|| PastStates { older: None, newer: state.clone(), since: now });
         if now.saturating_duration_since(kept.since) >= DELTA_WINDOW {
-            kept.older = std::mem::replace(&mut kept.newer, state.clone());
+            let oldest_index = kept.older.insert(std::mem::replace(&mut kept.newer, state.clone())).applied_index();
             kept.since = now;
             // Counts that nobody asks for would keep their version of the catalog in memory.
-            self.counts.lock().retain(|_, counts| counts.state.applied_index() >= kept.older.applied_index());
+            self.counts.lock().retain(|_, counts| counts.state.applied_index() >= oldest_index);
         }
-        Some(kept.older.clone())
+        DeltaBase { state: kept.older.as_ref().unwrap_or(&kept.newer).clone(), covers_window: kept.older.is_some() }
     }
 
     /// The counts that were kept last for readers of this class.
@@ -75,10 +87,11 @@ mod tests {
         let (recent, start) = (EurekaDeltas::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         let states: Vec<_> = (1..=4).map(|_| Arc::new(CatalogState::default())).collect();
-        assert!(recent.state_before(&states[0], start).is_none());
+        assert!(!recent.base(&states[0], start).covers_window);
         for (state, seconds, expected) in [(1, 100, 0), (2, 180, 0), (3, 359, 0), (3, 360, 2)] {
-            let before = recent.state_before(&states[state], at(seconds)).unwrap();
-            assert!(Arc::ptr_eq(&before, &states[expected]), "after {seconds} s");
+            let before = recent.base(&states[state], at(seconds));
+            assert_eq!(before.covers_window, seconds >= 180);
+            assert!(Arc::ptr_eq(&before.state, &states[expected]), "after {seconds} s");
         }
     }
 }

@@ -21,7 +21,7 @@ use std::{
     net::IpAddr,
     pin::pin,
     sync::{Arc, Weak},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use futures_util::{StreamExt as _, future::BoxFuture};
@@ -160,6 +160,9 @@ async fn run_upkeep(server: Arc<HttpServer>) {
     while server.shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
         server.api.metrics.upkeep();
         server.api.shared_replies.sweep();
+        if server.api.agent.is_server() {
+            server.api.eureka_deltas.observe(&server.api.agent.catalog().state(), Instant::now());
+        }
     }
 }
 
