@@ -90,6 +90,25 @@ fn the_first_deltas_of_a_server_have_every_instance() {
 }
 
 #[test]
+fn lookups_follow_the_changes_of_instances() {
+    let agent = AgentBuilder::dev().start();
+    let register = |app: &str, vips: &str| {
+        let lease = json!({"durationInSecs": 3600});
+        let fields = json!({"instanceId": "one", "ipAddr": "10.0.0.7", "vipAddress": vips, "leaseInfo": lease});
+        assert_eq!(ask(&agent, "POST", &format!("apps/{app}"), &fields.to_string()).status, 204);
+    };
+    let paths = ["vips/SHOP", "vips/old", "svips/orders", "instances/one", "apps/ORDERS/one", "vips/consul"];
+    let counts = || paths.map(|path| ask(&agent, "GET", path, "").text().matches("<instance>").count());
+    register("ORDERS", "old, Shop");
+    assert_eq!(counts(), [1, 1, 1, 1, 1, 0]);
+    register("ORDERS", "shop");
+    register("STOCK", "shop");
+    assert_eq!(counts(), [2, 0, 1, 1, 1, 0]);
+    assert_eq!(ask(&agent, "DELETE", "apps/ORDERS/one", "").status, 200);
+    assert_eq!(counts(), [1, 0, 0, 1, 0, 0]);
+}
+
+#[test]
 fn who_is_silent_is_removed() {
     let agent = AgentBuilder::dev().start();
     assert_eq!(ask(&agent, "POST", "apps/ORDERS", &instance(1)).status, 204);

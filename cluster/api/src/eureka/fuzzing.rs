@@ -19,5 +19,5 @@ pub fn registration(body: &[u8], state: &CatalogState) -> Option<Command> {
 pub fn listings(state: &CatalogState) -> [Vec<u8>; 2] {
     let hash = listing::apps_hashcode(&listing::count_statuses(Default::default(), &state.clone().into(), &|_| true));
     [EurekaFormat::Json, EurekaFormat::Xml]
-        .map(|format| listing::write_applications(format, listing::all_instances(state, &|_| true), |_| true, &hash))
+        .map(|format| listing::write_applications(format, listing::all_instances(state, &|_| true), &hash))
 }

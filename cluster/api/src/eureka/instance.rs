@@ -13,6 +13,8 @@ use serde_json::{Map, Value, json};
 use usher_catalog::{ServiceEntry, ServiceInstance, in_service::InstanceReadiness, lease};
 use usher_model::{Check, HealthStatus, Locality, NamedPort, Service};
 
+use crate::handler::eureka_index::LookupKey;
+
 /// Default duration of a lease in seconds, as in Eureka.
 const DEFAULT_DURATION_SECONDS: u64 = 90;
 /// The longest duration of a lease in seconds.
@@ -244,6 +246,16 @@ pub(super) fn from_catalog(listed: AppInstance<'_>) -> EurekaInstance {
     fields.insert("metadata".to_owned(), metadata.into());
     fields.insert("status".to_owned(), shown_status(listed).into());
     fields
+}
+
+/// Its ID, and each of its virtual addresses in lower case.
+pub(super) fn lookup_keys(instance: &ServiceInstance) -> Vec<LookupKey> {
+    let fields = from_catalog(AppInstance::new(instance, None));
+    let mut keys = vec![("instanceId", text(&fields, "instanceId"))];
+    for field in ["vipAddress", "secureVipAddress"] {
+        keys.extend(text(&fields, field).split(',').map(|name| (field, name.trim().to_ascii_lowercase())));
+    }
+    keys
 }
 
 /// The status that Eureka's clients see.

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance};
 
 use super::{
-    instance::{self, AppInstance, EurekaInstance, best_readiness},
+    instance::{self, AppInstance, best_readiness},
     xml,
 };
 use crate::handler::eureka_deltas::StatusCounts;
@@ -64,6 +64,27 @@ pub(super) fn all_instances<'a>(
 ) -> impl Iterator<Item = InstanceChange<'a>> {
     let entries = state.service_entries().filter(|entry| entry.name() != SERVER_SERVICE);
     entries.flat_map(move |entry| app_instances(entry, is_readable)).map(|instance| (instance, "ADDED"))
+}
+
+/// Whether an instance is found without the name of its application.
+pub(super) fn is_listed(instance: &ServiceInstance) -> bool {
+    instance.service.name.as_str() != SERVER_SERVICE
+}
+
+/// The readable ones of these instances of `state`, which are ordered by application.
+pub(super) fn selected_instances<'a>(
+    state: &CatalogState,
+    selected: &'a [Arc<ServiceInstance>],
+    is_readable: InstanceFilter<'_>,
+) -> Vec<InstanceChange<'a>> {
+    let mut listed = Vec::new();
+    for app in selected.chunk_by(|one, other| one.service.name == other.service.name) {
+        if let Some(entry) = app.first().and_then(|first| state.service_entry(&first.service.name).found()) {
+            let best = best_readiness(entry, is_readable);
+            listed.extend(app.iter().filter(|it| is_readable(it)).map(|it| (AppInstance::new(it, best), "ADDED")));
+        }
+    }
+    listed
 }
 
 /// An instance before and after a change.
@@ -162,7 +183,6 @@ pub(super) fn apps_hashcode(counts: &StatusCounts) -> String {
 pub(super) fn write_applications<'a>(
     format: EurekaFormat,
     instances: impl Iterator<Item = InstanceChange<'a>>,
-    filter: impl Fn(&EurekaInstance) -> bool,
     hash: &str,
 ) -> Vec<u8> {
     let mut text = String::new();
@@ -171,9 +191,6 @@ pub(super) fn write_applications<'a>(
     text.push_str(if is_json { "{\"applications\":{\"application\":[" } else { "<applications>" });
     for (instance, action) in instances {
         let mut fields = instance::from_catalog(instance);
-        if !filter(&fields) {
-            continue;
-        }
         fields.insert("actionType".to_owned(), action.into());
         let name = fields.get("app").and_then(Value::as_str).unwrap_or_default().to_owned();
         let fields = Value::Object(fields);
@@ -277,8 +294,8 @@ mod tests {
     #[test]
     fn both_forms_hold_the_same() {
         let state = with(&with(&CatalogState::default(), 1, "a", 1), 2, "b", 2);
-        let written = |format, filter: fn(&EurekaInstance) -> bool| {
-            String::from_utf8(write_applications(format, all_instances(&state, &|_| true), filter, "UP_2_")).unwrap()
+        let written = |format, filter: fn(&ServiceInstance) -> bool| {
+            String::from_utf8(write_applications(format, all_instances(&state, &filter), "UP_2_")).unwrap()
         };
         let json: Value = serde_json::from_str(&written(EurekaFormat::Json, |_| true)).unwrap();
         let apps = &json["applications"]["application"];

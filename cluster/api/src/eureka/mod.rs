@@ -32,9 +32,10 @@ use usher_catalog::{
     virtual_node::VirtualNode,
 };
 use usher_model::{
-    Check, CheckId,
+    Check, CheckId, ServiceName,
     permission::{Permission, Resource},
 };
+use usher_platform::blocking;
 
 use self::{
     instance::{AppInstance, EurekaInstance, LeasedInstance},
@@ -44,9 +45,11 @@ use crate::handler::{
     body,
     context::{AgentContext, ItemPermission, RequestContext},
     eureka_deltas::DeltaBase,
+    eureka_index::LookupKey,
     list_read, query,
     reply::{ApiError, Consistency, Reply},
     shared_replies::{DataVersion, RenderedData},
+    state::ApiState,
 };
 
 /// Prefix of all Eureka routes.
@@ -105,15 +108,12 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
         "" if cx.wants_json => EurekaFormat::Json,
         _ => EurekaFormat::Xml,
     };
-    let is_readable = |instance: &ServiceInstance| may_read(&cx, instance);
-    let of_app =
-        |app| state.service_entry(app).found().into_iter().flat_map(|it| listing::app_instances(it, &is_readable));
     let one = |name: &str, value: Value| Ok(Reply::bytes(format.content_type(), format.write_element(name, &value)));
     let missing = || Err(ApiError::not_found());
     match parse_path(&cx.path_param)? {
         EurekaPath::Apps => read_list(cx, format, ListKind::All).await,
         EurekaPath::Vip(field, name) => {
-            let kind = ListKind::Vip(field, name.to_owned());
+            let kind = ListKind::Vip((field, name.to_ascii_lowercase()));
             read_list(cx, format, kind).await
         }
         EurekaPath::Delta => {
@@ -121,31 +121,47 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
             read_list(cx, format, ListKind::Delta(base)).await
         }
         EurekaPath::App(app) => {
-            let instances: Vec<Value> = of_app(app).map(instance_json).collect();
+            let is_readable = |instance: &ServiceInstance| may_read(&cx, instance);
+            let entry = state.service_entry(app).found().ok_or_else(ApiError::not_found)?;
+            let instances: Vec<Value> = listing::app_instances(entry, &is_readable).map(instance_json).collect();
             if instances.is_empty() {
                 return missing();
             }
             one("application", serde_json::json!({"name": app.to_uppercase(), "instance": instances}))
         }
-        EurekaPath::Instance(app, id) => match of_app(app).find(|it| has_instance_id(*it, id)) {
-            Some(found) => one("instance", instance_json(found)),
-            None => missing(),
-        },
-        EurekaPath::InstanceOfAnyApp(id) => {
-            match listing::all_instances(&state, &is_readable).find(|(it, _)| has_instance_id(*it, id)) {
-                Some((found, _)) => one("instance", instance_json(found)),
-                None => missing(),
-            }
-        }
+        EurekaPath::Instance(app, id) => one("instance", read_instance(&cx, Some(app), id).await?),
+        EurekaPath::InstanceOfAnyApp(id) => one("instance", read_instance(&cx, None, id).await?),
         EurekaPath::Status(..) | EurekaPath::Metadata(..) => missing(),
     }
+}
+
+/// The instance with that ID, in one application or in any.
+async fn read_instance(cx: &AgentContext, app: Option<&str>, id: &str) -> Result<Value, ApiError> {
+    let api = cx.api.clone();
+    let key = ("instanceId", id.to_owned());
+    let found = blocking::run(move || look_up(&api, &key)).await;
+    let (state, mut found) =
+        found.map_err(|error| ApiError::internal(format!("cannot look up the instance: {error}")))?;
+    found.retain(|instance| match app {
+        Some(app) => instance.service.name == ServiceName::from(app),
+        None => listing::is_listed(instance),
+    });
+    let listed = listing::selected_instances(&state, &found, &|instance| may_read(cx, instance));
+    listed.first().map(|(instance, _)| instance_json(*instance)).ok_or_else(ApiError::not_found)
+}
+
+/// The current catalog, and its instances with that key. The first call reads all instances.
+fn look_up(api: &ApiState, key: &LookupKey) -> (Arc<CatalogState>, Vec<Arc<ServiceInstance>>) {
+    let mut index = api.eureka_deltas.index.lock();
+    index.update(api.agent.catalog().state(), instance::lookup_keys);
+    (index.state.clone(), index.find(key))
 }
 
 /// The instances in a list of applications.
 enum ListKind {
     All,
-    /// Those with a virtual address: the field's name, and its value.
-    Vip(&'static str, String),
+    /// Those with a virtual address.
+    Vip(LookupKey),
     Delta(DeltaBase),
 }
 
@@ -154,14 +170,18 @@ async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Re
     let AgentContext { cx, api, .. } = cx;
     let request = match &kind {
         ListKind::All => format!("eureka {format:?}"),
-        ListKind::Vip(field, name) => format!("eureka {format:?} {field} {name}"),
+        ListKind::Vip((field, name)) => format!("eureka {format:?} {field} {name}"),
         ListKind::Delta(base) => {
             format!("eureka {format:?} since {} {}", base.state.applied_index(), base.covers_window)
         }
     };
     let seen = DataVersion::Catalog(cx.datacenter()?.catalog().load().applied_index());
     let render = move |cx: &RequestContext| {
-        let state = cx.datacenter()?.catalog().state();
+        let (state, mut selected) = match &kind {
+            ListKind::Vip(key) => look_up(&api, key),
+            ListKind::All | ListKind::Delta(_) => (cx.datacenter()?.catalog().state(), Vec::new()),
+        };
+        selected.retain(|instance| listing::is_listed(instance));
         let is_readable = |instance: &ServiceInstance| may_read(cx, instance);
         let class = cx.authorizer.read_class();
         let counts = listing::count_statuses(api.eureka_deltas.last_counts(class), &state, &is_readable);
@@ -170,15 +190,11 @@ async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Re
         let instances = match &kind {
             ListKind::Delta(base) if base.covers_window => listing::changes_between(&base.state, &state, &is_readable),
             ListKind::Delta(base) => listing::changes_and_all_others(&base.state, &state, &is_readable),
-            _ => listing::all_instances(&state, &is_readable).collect(),
-        };
-        let is_listed = |fields: &EurekaInstance| {
-            let ListKind::Vip(field, name) = &kind else { return true };
-            let names = fields.get(*field).and_then(Value::as_str).unwrap_or_default();
-            names.split(',').any(|it| it.trim().eq_ignore_ascii_case(name))
+            ListKind::Vip(_) => listing::selected_instances(&state, &selected, &is_readable),
+            ListKind::All => listing::all_instances(&state, &is_readable).collect(),
         };
         let may_age = instances.len().max(state.service_count()) > MAX_ALWAYS_CURRENT;
-        let text = listing::write_applications(format, instances.into_iter(), is_listed, &hash);
+        let text = listing::write_applications(format, instances.into_iter(), &hash);
         let index = state.applied_index();
         let data = RenderedData { version: DataVersion::Catalog(index), index, is_filtered: false, may_age };
         Ok((Reply::bytes(format.content_type(), text).body, data))
@@ -193,10 +209,6 @@ fn may_read(cx: &RequestContext, instance: &ServiceInstance) -> bool {
 
 fn instance_json(instance: AppInstance<'_>) -> Value {
     instance::from_catalog(instance).into()
-}
-
-fn has_instance_id(instance: AppInstance<'_>, id: &str) -> bool {
-    instance::from_catalog(instance).get("instanceId").and_then(Value::as_str) == Some(id)
 }
 
 /// Parses a body in XML or JSON.

@@ -9,6 +9,8 @@ use std::{
 use parking_lot::Mutex;
 use usher_catalog::{CatalogState, authz::ReadClass, virtual_node::VirtualNode};
 
+use super::eureka_index::EurekaIndex;
+
 /// Minimum time a change stays in the delta. Clients poll every 30 seconds, and read the full list if they missed a
 /// change.
 const DELTA_WINDOW: Duration = Duration::from_secs(180);
@@ -20,6 +22,8 @@ const MAX_COUNTED_CLASSES: usize = 32;
 pub struct EurekaDeltas {
     past: Mutex<Option<PastStates>>,
     counts: Mutex<HashMap<ReadClass, StatusCounts>>,
+    /// Locked while it is updated, so only blocking threads may wait for it.
+    pub(crate) index: Mutex<EurekaIndex>,
 }
 
 /// The number of instances with each status in a version of the catalog. The default is that of an empty catalog.
@@ -46,7 +50,9 @@ pub(crate) struct DeltaBase {
 impl EurekaDeltas {
     /// Keeps the base current on a server that no client asks, since clients may fail over to it.
     pub(crate) fn observe(&self, state: &Arc<CatalogState>, now: Instant) {
-        let is_used = self.past.lock().is_some() || state.node_entry(VirtualNode::EUREKA.name()).is_found();
+        let has_index = self.index.try_lock().is_none_or(|index| index.state.applied_index() > 0);
+        let is_used =
+            has_index || self.past.lock().is_some() || state.node_entry(VirtualNode::EUREKA.name()).is_found();
         if is_used {
             self.base(state, now);
         }
@@ -59,8 +65,13 @@ impl EurekaDeltas {
         if now.saturating_duration_since(kept.since) >= DELTA_WINDOW {
             let oldest_index = kept.older.insert(std::mem::replace(&mut kept.newer, state.clone())).applied_index();
             kept.since = now;
-            // Counts that nobody asks for would keep their version of the catalog in memory.
+            // Counts and an index that nobody asks for would keep their version of the catalog in memory.
             self.counts.lock().retain(|_, counts| counts.state.applied_index() >= oldest_index);
+            if let Some(mut index) = self.index.try_lock()
+                && index.state.applied_index() < oldest_index
+            {
+                *index = EurekaIndex::default();
+            }
         }
         DeltaBase { state: kept.older.as_ref().unwrap_or(&kept.newer).clone(), covers_window: kept.older.is_some() }
     }

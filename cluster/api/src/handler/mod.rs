@@ -10,6 +10,7 @@ pub(crate) mod body_encoding;
 pub(crate) mod body_limit;
 pub(crate) mod context;
 pub(crate) mod eureka_deltas;
+pub(crate) mod eureka_index;
 pub(crate) mod event_buffer;
 pub(crate) mod forward;
 pub(crate) mod limits;
