@@ -36,6 +36,10 @@ const UP: &str = "UP";
 /// The status with which an operator keeps traffic away.
 const OUT_OF_SERVICE: &str = "OUT_OF_SERVICE";
 
+/// The Java class of `dataCenterInfo`, in Amazon's cloud and elsewhere. Clients cannot read a list in which it is missing.
+const AMAZON_DATA_CENTER_CLASS: &str = "com.netflix.appinfo.AmazonInfo";
+const DEFAULT_DATA_CENTER_CLASS: &str = "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo";
+
 /// An instance in Eureka's JSON.
 pub(super) type EurekaInstance = Map<String, Value>;
 
@@ -240,6 +244,10 @@ pub(super) fn from_catalog(listed: AppInstance<'_>) -> EurekaInstance {
             }
         }
     }
+    if let Some(Value::Object(info)) = fields.get_mut("dataCenterInfo") {
+        let class = if text(info, "name") == "Amazon" { AMAZON_DATA_CENTER_CLASS } else { DEFAULT_DATA_CENTER_CLASS };
+        info.entry("@class").or_insert_with(|| class.into());
+    }
     if metadata.is_empty() {
         metadata.insert("@class".to_owned(), "java.util.Collections$EmptyMap".into());
     }
@@ -284,7 +292,7 @@ fn default_fields(service: &Service) -> EurekaInstance {
         "port": port(plain, 80),
         "securePort": port(secure, 443),
         "countryId": 1,
-        "dataCenterInfo": {"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"},
+        "dataCenterInfo": {"@class": DEFAULT_DATA_CENTER_CLASS, "name": "MyOwn"},
         "leaseInfo": {
             "renewalIntervalInSecs": DEFAULT_INTERVAL_SECONDS, "durationInSecs": DEFAULT_DURATION_SECONDS,
             "registrationTimestamp": 0, "lastRenewalTimestamp": 0, "evictionTimestamp": 0, "serviceUpTimestamp": 0,
@@ -400,6 +408,12 @@ mod tests {
         let registration = Registration { node: node.into(), address, service, checks, ..Registration::default() };
         state.apply(1, Command::Register(registration), &mut ChangeSet::default()).unwrap();
         state.service_entry("orders").found().unwrap().instances.first().unwrap().clone()
+    }
+
+    #[test]
+    fn the_data_center_always_has_a_class() {
+        let registered = read_it(json!({"ipAddr": "10.0.0.7", "dataCenterInfo": {"name": "MyOwn"}})).unwrap();
+        assert_eq!(from_catalog(&in_catalog(registered))["dataCenterInfo"]["@class"], DEFAULT_DATA_CENTER_CLASS);
     }
 
     #[test]
