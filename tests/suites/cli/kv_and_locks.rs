@@ -339,13 +339,17 @@ fn a_standby_replaces_its_lost_session() {
 fn a_holder_and_a_standby_last_through_a_restart_of_their_agent() {
     let (directory, file) = directory();
     let builder = AgentBuilder::server(&directory.path().join("data"))
-        .config(json!({"restart_grace": "5m", "leave_on_terminate": false}))
+        .config(json!({"restart_grace": "5m", "leave_on_terminate": false, "log_level": "debug"}))
         .ports(Ports::free());
     let mut agent = builder.start();
     let mut first = start(&agent, directory.path(), "first", &["lock", "jobs/h", &two_idle(&file)]);
     let running = ids(&file, 2);
     let mut standby = start(&agent, directory.path(), "standby", &["lock", "jobs/h", "echo ran"]);
     let before = sessions(&agent, 2);
+    // A command learns of the stop by its blocking query, which it opens well before its first renewal.
+    for renewal in before.iter().map(|id| format!("/v1/session/renew/{id}")) {
+        eventually("a renewal", || agent.output().contains(&renewal).then_some(()).ok_or("none yet"));
+    }
 
     agent.signal(Signal::TERM);
     agent.wait();
