@@ -6,8 +6,8 @@ tests:
     interval: 1m
     input_series:
       - { series: 'up{job="usher", instance="a"}', values: "1x30" }
-      - { series: 'consul_server_isLeader{instance="a"}', values: "1x30" }
-      - { series: 'consul_server_isLeader{instance="b"}', values: "0x30" }
+      - { series: 'consul_server_isLeader{job="usher", instance="a"}', values: "1x30" }
+      - { series: 'consul_server_isLeader{job="usher", instance="b"}', values: "0x30" }
       - { series: 'consul_autopilot_failure_tolerance{instance="a"}', values: "1x30" }
       - { series: 'consul_members_servers{instance="a"}', values: "3x30" }
       - { series: 'consul_raft_state_leader{instance="a"}', values: "1x30" }
@@ -26,7 +26,7 @@ tests:
     interval: 1m
     input_series:
       - { series: 'up{job="usher", instance="a"}', values: "0x30" }
-      - { series: 'consul_server_isLeader{instance="a"}', values: "0x30" }
+      - { series: 'consul_server_isLeader{job="usher", instance="a"}', values: "0x30" }
       - { series: 'consul_autopilot_failure_tolerance{instance="a"}', values: "0x30" }
       - { series: 'consul_members_servers{instance="a"}', values: "2x30" }
       - { series: 'consul_raft_state_leader{instance="a"}', values: "0+1x30" }
@@ -75,3 +75,16 @@ tests:
             exp_annotations:
               summary: web has no healthy instance
               action: usher status gives the cause, and usher dns history NAME the clients that are hit
+  - name: a server dies and leaves the targets, and later the last one does
+    interval: 1m
+    input_series:
+      - { series: 'consul_server_isLeader{job="usher", instance="a"}', values: "1x9 stale" }
+      - { series: 'consul_server_isLeader{job="usher", instance="b"}', values: "0 stale" }
+      - { series: 'consul_usher_problem_critical{instance="a", kind="failed-hosts"}', values: "_ 1x8 stale" }
+    promql_expr_test:
+      - expr: 'count by (alertname, kind) (ALERTS{alertstate="firing"})'
+        eval_time: 4m
+        exp_samples: [{ labels: '{alertname="UsherHasCriticalProblem", kind="failed-hosts"}', value: 1 }]
+      - expr: 'count by (alertname, kind) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples: [{ labels: '{alertname="UsherServersAreGone"}', value: 1 }]

@@ -10,13 +10,29 @@ groups:
         annotations:
           summary: "The agent at {{ $labels.instance }} does not answer"
           action: "Look at its log. On a server: do the others still have a majority (usher operator autopilot state)?"
+      # Discovery by DNS drops dead servers, so that no target is left to be down.
+      - alert: UsherServersAreGone
+        expr: absent(consul_server_isLeader{job="usher"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus reaches no server"
+          action: "Check the servers, and the targets of the job. See docs/outages.md#no-server-is-reachable"
+      # All that usher status calls critical, except for two kinds that other rules report in more detail.
+      - alert: UsherHasCriticalProblem
+        expr: max by (kind) (consul_usher_problem_critical{kind!~"held-back|no-healthy-instance"})
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "usher status reports {{ $labels.kind }}"
+          action: "usher status gives the hosts, the cause and the next step. See docs/troubleshooting.md"
       - alert: UsherNoLeader
         expr: sum(consul_server_isLeader) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: "No server leads: names are answered as they were last known, nothing can be changed"
-          action: "Start servers until there is a quorum. If they are lost for good, see 'A majority of the servers is lost' in docs/recovery.md"
+          action: "Start servers until there is a quorum. If they are lost for good, see docs/recovery.md#recover-from-quorum-loss-with-peersjson"
       - alert: UsherNoServerMayFail
         expr: max(consul_autopilot_failure_tolerance) < 1 and max(consul_members_servers) > 1
         for: 10m
@@ -49,7 +65,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          action: "Put a new one in its place, it is read by itself: docs/tls.md"
+          action: "Replace its file, and the agent reloads it. See docs/tls.md#renew-a-certificate"
       - alert: UsherNamesFail
         expr: >-
           sum by (instance) (rate(consul_dns_replies{rcode="servfail"}[5m]))
@@ -71,7 +87,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} hosts are unreachable from the leader, {{ $labels.instance }}, and stay in DNS"
-          action: "Check the network of the servers. See 'The servers lose their hosts' in docs/outages.md"
+          action: "Check the network of the servers. See docs/outages.md#network-partition-between-servers-and-hosts"
       - alert: UsherHostsReachNoServer
         expr: consul_usher_members_cut_off > 0
         for: 1m
@@ -107,4 +123,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Agents of another cluster are in the same pool"
-          action: "See 'Two clusters meet in one pool' in docs/recovery.md"
+          action: "See docs/recovery.md#two-clusters-share-a-gossip-pool"

@@ -58,12 +58,18 @@ fn an_incident_is_shown_by_its_cause() {
     assert_eq!(agent.cli(&["services", "list", "nothing"]).code, 1);
 
     let metrics = || agent.get("/v1/agent/metrics?format=prometheus").text();
-    for series in ["services_down 2", "service_down{service=\"orders\"} 1", "agent_without_server 0"] {
+    for series in [
+        "services_down 2",
+        "service_down{service=\"orders\"} 1",
+        "agent_without_server 0",
+        "problem_critical{kind=\"failing-checks\"} 1",
+    ] {
         assert!(metrics().contains(&format!("\nconsul_usher_{series}\n")), "{series}: {}", metrics());
     }
     instances.iter().for_each(|(_, id)| report(&agent, id, "passing", ""));
     wait_for_status(&agent, 0, &["all is well"]);
     assert!(!metrics().contains("consul_usher_service_down"));
+    assert!(!metrics().contains("consul_usher_problem_critical"));
 }
 
 #[test]

@@ -320,8 +320,13 @@ fn the_readme_lists_every_page_of_the_manual() {
 /// Messages, comments and alerts send their readers to pages.
 #[test]
 fn pages_that_sources_name_exist() {
-    let page = Regex::new(r"\bdocs/[a-z/-]+\.md").unwrap();
-    let is_broken = |line: &str| page.find_iter(line).any(|found| !workspace().join(found.as_str()).exists());
+    let page = Regex::new(r"\b(docs/[a-z/-]+\.md)(?:#([a-z0-9_-]+))?").unwrap();
+    let exists = |found: regex::Captures<'_>| {
+        let Ok(text) = fs::read_to_string(workspace().join(&found[1])) else { return false };
+        let mut anchors = text.lines().filter(|line| line.starts_with('#')).map(anchor);
+        found.get(2).is_none_or(|wanted| anchors.any(|anchor| anchor == wanted.as_str()))
+    };
+    let is_broken = |line: &str| !page.captures_iter(line).all(exists);
     rule("a page that is named exists", |source| lines_where(source, is_broken));
     let alerts = fs::read_to_string(workspace().join("docs/monitoring/alerts.yml")).unwrap();
     assert_eq!(alerts.lines().find(|line| is_broken(line)), None);

@@ -106,6 +106,31 @@ impl CallerView for &RequestContext {
     }
 }
 
+/// The view for metrics, which name no host and no service.
+pub(super) struct WholeView;
+
+impl CallerView for WholeView {
+    fn may_read(&self, _: ItemPermission<'_>) -> bool {
+        true
+    }
+
+    fn is_operator(&self) -> bool {
+        true
+    }
+
+    fn may_read_agent(&self, _: &str) -> bool {
+        true
+    }
+
+    fn has_hidden_items(&self) -> bool {
+        false
+    }
+
+    fn is_filtered(&self) -> bool {
+        false
+    }
+}
+
 impl<'a> ClusterFacts<'a> {
     /// Reads the facts from this agent. Asks no other one, and does not wait.
     pub(crate) fn gather(cx: &'a RequestContext, datacenter: &'a Datacenter) -> Self {

@@ -22,8 +22,10 @@ mod services;
 mod timeline;
 mod wording;
 
+use std::collections::BTreeSet;
+
 use usher_cluster::agent::Datacenter;
-use usher_model::api::StatusReport;
+use usher_model::api::{ProblemKind, ProblemSeverity, StatusReport};
 
 pub(crate) use self::{
     conditions::{merge_conditions, own_conditions},
@@ -36,6 +38,19 @@ use crate::handler::context::RequestContext;
 /// The report from this agent's own catalog, as the caller may see it.
 pub(crate) fn status_report(cx: &RequestContext, datacenter: &Datacenter) -> StatusReport {
     find_problems(&ClusterFacts::gather(cx, datacenter))
+}
+
+/// The kinds of all critical problems, whatever the caller may read. A condition has its own name.
+pub(crate) fn critical_kinds(cx: &RequestContext, datacenter: &Datacenter) -> BTreeSet<String> {
+    let facts = ClusterFacts { caller: Box::new(facts::WholeView), ..ClusterFacts::gather(cx, datacenter) };
+    let critical = find_problems(&facts).problems.into_iter().filter(|it| it.severity == ProblemSeverity::Critical);
+    critical
+        .filter_map(|problem| {
+            // An id has the severity, the kind and the name of a condition.
+            let word = if problem.kind == ProblemKind::AgentCondition { 2 } else { 1 };
+            problem.id.split(' ').nth(word).map(str::to_owned)
+        })
+        .collect()
 }
 
 #[cfg(test)]

@@ -6,15 +6,19 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use metrics::Label;
 use usher_catalog::{CatalogState, ServiceEntry};
-use usher_cluster::agent::ClusterHealth;
+use usher_cluster::agent::{ClusterHealth, Datacenter};
 use usher_gossip::membership::API_VERSION;
 use usher_model::HealthStatus;
+use usher_platform::blocking;
 use usher_telemetry::metrics::{AgentMetrics, wait_for_interval_end};
 
-use crate::handler::{
-    context::{AgentContext, ItemPermission},
-    reply::{ApiError, Reply, ReplyBody},
-    state::ApiState,
+use crate::{
+    handler::{
+        context::{AgentContext, ItemPermission},
+        reply::{ApiError, Reply, ReplyBody},
+        state::ApiState,
+    },
+    problems,
 };
 
 /// Services without a healthy instance that get a series of their own. The others are only counted.
@@ -24,18 +28,30 @@ const MAX_NAMED_SERVICES: usize = 500;
 /// text.
 pub(crate) async fn metrics(cx: AgentContext) -> Result<Reply, ApiError> {
     if cx.params.value("format") == "prometheus" || (cx.wants_text && !cx.params.has("format")) {
-        let text = current_metrics(&cx.api).render_prometheus() + &render_down_services(&cx);
+        let mut text = current_metrics(&cx.api).render_prometheus();
+        if cx.api.agent.is_server() {
+            let datacenter = cx.api.agent.datacenter("", &cx.authorizer)?;
+            let flags =
+                blocking::run(move || render_down_services(&cx) + &render_critical_problems(&cx, &datacenter)).await;
+            text += &flags.map_err(|error| ApiError::internal(format!("cannot render the metrics: {error}")))?;
+        }
         return Ok(Reply::text("text/plain; version=0.0.4; charset=utf-8", text));
     }
     Reply::json(&current_metrics(&cx.api).summary())
 }
 
-/// On a server, a series for each service without a healthy instance that the caller may read.
+/// A series for each service without a healthy instance that the caller may read.
 fn render_down_services(cx: &AgentContext) -> String {
     let state = cx.api.agent.catalog().state();
     let is_readable = |name: &&str| ItemPermission::service(name).is_granted_to(&cx.authorizer);
-    let names = down_services(&state).filter(|_| cx.api.agent.is_server()).filter(is_readable);
+    let names = down_services(&state).filter(is_readable);
     cx.api.metrics.render_flags("usher.service.down", "service", names.take(MAX_NAMED_SERVICES))
+}
+
+/// A series for each kind of problem that `usher status` calls critical.
+fn render_critical_problems(cx: &AgentContext, datacenter: &Datacenter) -> String {
+    let kinds = problems::critical_kinds(cx, datacenter);
+    cx.api.metrics.render_flags("usher.problem.critical", "kind", kinds.iter().map(String::as_str))
 }
 
 /// Names of the services whose instances are all critical.
