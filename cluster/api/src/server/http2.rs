@@ -10,7 +10,10 @@ use hyper::{server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{HttpServer, NoHalfClose, RequestSource, TCP_KEEPALIVE, idle_tracker::IdleTracker, respond};
+use super::{
+    HttpServer, NoHalfClose, RequestSource, TCP_KEEPALIVE, idle_tracker::IdleTracker, respond,
+    unread_body::drop_if_unread,
+};
 use crate::handler::reply::ClientCertificate;
 
 /// Limit of concurrent requests on a connection; more wait.
@@ -39,7 +42,8 @@ pub(super) async fn serve_connection<S>(
         let work = tracker.start_work();
         let request = ClientCertificate::attach(certificate.as_ref(), to_http1_request(request));
         async move {
-            let response = respond(server, peer, NoHalfClose, request).await?;
+            let write_timeout = server.api.options.load().write_timeout;
+            let response = drop_if_unread(respond(server, peer, NoHalfClose, request).await?, write_timeout);
             Ok::<_, Infallible>(response.map(|body| work.track_body(body)))
         }
     });

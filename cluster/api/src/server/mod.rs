@@ -13,6 +13,7 @@ pub(crate) mod request_line_repair;
 pub(crate) mod routes;
 mod socket;
 mod tls;
+mod unread_body;
 pub(crate) mod write_timeout;
 
 use std::{
