@@ -25,6 +25,7 @@ pub(crate) mod remote_action;
 pub(crate) mod reply;
 pub(crate) mod request_limiter;
 pub(crate) mod response;
+pub(crate) mod response_memory;
 pub(crate) mod route;
 pub(crate) mod shared_body;
 pub(crate) mod shared_replies;

@@ -11,7 +11,7 @@ use usher_catalog::{command::CommandRefusal, proposal::ClusterError};
 use usher_local::{LocalError, health::ReportError};
 use usher_model::permission::PermissionDenied;
 
-use super::{body_encoding, limits::MAX_BUFFERED_LIST, shared_body::SharedBody};
+use super::{body_encoding, limits::MAX_BUFFERED_LIST, response_memory::MemoryCharge, shared_body::SharedBody};
 
 /// Content type of a snapshot.
 pub(crate) const SNAPSHOT: &str = "application/x-gzip";
@@ -74,8 +74,8 @@ pub(crate) enum ReplyBody {
     Json(Vec<u8>),
     /// Any other body, with its content type.
     Text(Cow<'static, str>, Vec<u8>),
-    /// A large body that other responses send, too.
-    Shared(Arc<SharedBody>),
+    /// A large body that other responses may send, too. It has a charge once it is admitted.
+    Shared(Arc<SharedBody>, Option<Box<MemoryCharge>>),
     /// JSON or text that is too large to buffer, with its content type, as a stream.
     Pieces(Cow<'static, str>, mpsc::Receiver<io::Result<Bytes>>),
     /// A file with its content type, as a stream. An error closes the connection, so that the client notices the
@@ -91,7 +91,7 @@ impl ReplyBody {
         match self {
             Self::Empty | Self::Endless(_) => None,
             Self::Json(bytes) | Self::Text(_, bytes) => Some(bytes),
-            Self::Shared(body) => Some(body.plain.to_vec()),
+            Self::Shared(body, _) => Some(body.plain.to_vec()),
             Self::Pieces(_, mut pieces) | Self::Stream(_, mut pieces) => {
                 let mut bytes = Vec::new();
                 while let Some(piece) = pieces.recv().await {

@@ -22,7 +22,8 @@ use super::{
     limits::COMPRESS_INLINE,
     options::Options,
     reply::{ApiError, QueryMeta, Reply, ReplyBody},
-    shared_body::SharedBody,
+    response_memory::MemoryCharge,
+    shared_body::pieces_of,
 };
 
 /// The body of every response.
@@ -90,9 +91,10 @@ pub(crate) async fn build(
             insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
             compressed_body(text, format.gzip, &mut headers).await
         }
-        ReplyBody::Shared(body) => {
+        ReplyBody::Shared(body, charge) => {
             insert(&mut headers, CONTENT_TYPE.as_str(), &body.content_type);
-            shared_body(&body, format, &mut headers).await
+            let encoded = body.encoded(format.pretty, format.gzip).await;
+            full(charged_bytes(encoded_or_plain(encoded, format.gzip, body.plain.clone(), &mut headers), charge))
         }
         ReplyBody::Pieces(content_type, content) => {
             insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
@@ -195,9 +197,9 @@ pub(crate) fn to_api_response(outcome: Result<Reply, ApiError>) -> ApiResponse {
             insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
             text
         }
-        ReplyBody::Shared(body) => {
+        ReplyBody::Shared(body, charge) => {
             insert(&mut headers, CONTENT_TYPE.as_str(), &body.content_type);
-            rest = Some(body.pieces());
+            rest = Some(pieces_of(&charged_bytes(body.plain.clone(), charge)));
             Vec::new()
         }
         ReplyBody::Pieces(content_type, content) | ReplyBody::Stream(content_type, content) => {
@@ -224,26 +226,29 @@ async fn compressed_body(bytes: Vec<u8>, gzip: bool, headers: &mut HeaderMap) ->
     } else {
         blocking::run(move || compress(&source)).await.flatten()
     };
-    encoded_or_plain(compressed.map(Bytes::from), true, plain, headers)
-}
-
-async fn shared_body(body: &SharedBody, format: ResponseFormat, headers: &mut HeaderMap) -> ResponseBody {
-    encoded_or_plain(body.encoded(format.pretty, format.gzip).await, format.gzip, body.plain.clone(), headers)
+    full(encoded_or_plain(compressed.map(Bytes::from), true, plain, headers))
 }
 
 /// The encoded body, or the plain one if encoding has failed.
-fn encoded_or_plain(encoded: io::Result<Bytes>, gzip: bool, plain: Bytes, headers: &mut HeaderMap) -> ResponseBody {
+fn encoded_or_plain(encoded: io::Result<Bytes>, gzip: bool, plain: Bytes, headers: &mut HeaderMap) -> Bytes {
     match encoded {
         Ok(encoded) => {
             if gzip {
                 headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
             }
-            full(encoded)
+            encoded
         }
         Err(error) => {
             tracing::warn!(%error, "cannot encode a response, sending it as it is");
-            full(plain)
+            plain
         }
+    }
+}
+
+fn charged_bytes(bytes: Bytes, charge: Option<Box<MemoryCharge>>) -> Bytes {
+    match charge {
+        Some(charge) => charge.attach_to(bytes),
+        None => bytes,
     }
 }
 

@@ -90,13 +90,17 @@ impl SharedBody {
         form.get_or_try_init(async || Ok(self.held.count(blocking::run(encode).await??))).await.cloned()
     }
 
-    /// The body as a stream of pieces, which share its memory.
-    pub(crate) fn pieces(&self) -> mpsc::Receiver<io::Result<Bytes>> {
-        let (sender, pieces) = mpsc::channel(self.plain.len() / PIECE_SIZE + 1);
-        for piece in self.plain.chunks(PIECE_SIZE) {
-            // The channel has room for all of them.
-            let _sent = sender.try_send(Ok(self.plain.slice_ref(piece)));
-        }
-        pieces
+    pub(crate) fn has_content_of(&self, other: &Self) -> bool {
+        (&self.content_type, self.may_indent, &self.plain) == (&other.content_type, other.may_indent, &other.plain)
     }
+}
+
+/// A body as a stream of pieces, which share its memory.
+pub(crate) fn pieces_of(body: &Bytes) -> mpsc::Receiver<io::Result<Bytes>> {
+    let (sender, pieces) = mpsc::channel(body.len() / PIECE_SIZE + 1);
+    for piece in body.chunks(PIECE_SIZE) {
+        // The channel has room for all of them.
+        let _sent = sender.try_send(Ok(body.slice_ref(piece)));
+    }
+    pieces
 }

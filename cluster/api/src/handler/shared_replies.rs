@@ -26,16 +26,13 @@ use usher_catalog::{ServiceEntry, authz::ReadClass};
 use usher_platform::blocking;
 
 use super::{
-    reply::{ApiError, ReplyBody},
+    reply::{ApiError, Reply, ReplyBody},
+    response_memory::{MAX_BYTES, MIN_LARGE_BYTES, MemoryHolder, ResponseMemory},
     shared_body::{HeldBytes, SharedBody},
 };
 
 /// Longest time that a reader waits for its turn. Then it gets status 429.
 const MAX_WAIT: Duration = Duration::from_secs(20);
-/// Memory of all renderings that are kept or being sent. Above it, readers of further large ones get status 429.
-const MAX_HELD_BYTES: usize = 256 << 20;
-/// A smaller body is copied for each reader, and never refused.
-const MIN_LARGE_BYTES: usize = 64 << 10;
 /// Slots that are kept without a reader.
 const MAX_IDLE_SLOTS: usize = 1024;
 /// Time that a rendering is kept without a reader.
@@ -99,13 +96,19 @@ pub struct SharedReplies {
     slots: Arc<Mutex<HashMap<ReplyKey, (RenderSlot, Instant)>>>,
     permits: Arc<Semaphore>,
     held: HeldBytes,
+    sending: ResponseMemory,
 }
 
 impl Default for SharedReplies {
     fn default() -> Self {
         // Half of the CPUs stay free for DNS and Raft. With two permits, one slow rendering does not block all others.
         let permits = (thread::available_parallelism().map_or(1, usize::from) / 2).max(2);
-        Self { slots: Arc::default(), permits: Arc::new(Semaphore::new(permits)), held: HeldBytes::default() }
+        Self {
+            slots: Arc::default(),
+            permits: Arc::new(Semaphore::new(permits)),
+            held: HeldBytes::default(),
+            sending: ResponseMemory::default(),
+        }
     }
 }
 
@@ -139,6 +142,28 @@ impl SharedReplies {
         rendering.await.map_err(|error| ApiError::internal(format!("cannot render the response: {error}")))?
     }
 
+    /// Charges a large reply of any handler to the `holders` of its client. Only that of a read may be refused, since a
+    /// change has taken effect. Above the limit any other is sent uncharged, so that it cannot displace other clients.
+    pub(crate) fn admit(
+        &self,
+        reply: Reply,
+        holders: impl FnOnce() -> Vec<MemoryHolder>,
+        is_read: bool,
+    ) -> Result<Reply, ApiError> {
+        let body = match reply.body {
+            ReplyBody::Json(ref bytes) | ReplyBody::Text(_, ref bytes) if bytes.len() >= MIN_LARGE_BYTES => {
+                self.sending.share(self.hold(reply.body)?)
+            }
+            ReplyBody::Shared(body, None) => body,
+            _ => return Ok(reply),
+        };
+        let charge = self.sending.charge(&body, holders());
+        if charge.is_none() && is_read {
+            return Err(too_busy());
+        }
+        Ok(Reply { body: ReplyBody::Shared(body, charge.map(Box::new)), ..reply })
+    }
+
     /// Drops the renderings that have had no reader for a while.
     pub(crate) fn sweep(&self) {
         self.drop_idle(KEEP);
@@ -159,19 +184,15 @@ impl SharedReplies {
         slot.clone()
     }
 
-    /// Counts a body towards the limit of memory.
+    /// Counts a body. Renderings without a reader make room for it.
     fn hold(&self, body: ReplyBody) -> Result<SharedBody, ApiError> {
         let (content_type, may_indent, bytes) = match body {
             ReplyBody::Json(json) => (Cow::Borrowed("application/json"), true, json),
             ReplyBody::Text(content_type, text) => (content_type, false, text),
             _ => return Err(ApiError::internal("only a buffered body can be shared")),
         };
-        let is_full = || self.held.total() > MAX_HELD_BYTES;
-        if is_full() {
+        if self.held.total() > MAX_BYTES {
             self.drop_idle(Duration::ZERO);
-        }
-        if is_full() && bytes.len() >= MIN_LARGE_BYTES {
-            return Err(too_busy());
         }
         Ok(SharedBody::new(content_type, may_indent, bytes, &self.held))
     }
@@ -181,7 +202,7 @@ impl SharedRendering {
     fn share(&self) -> (ReplyBody, RenderedData) {
         let SharedBody { content_type, may_indent, plain, .. } = &*self.body;
         let body = match may_indent {
-            _ if plain.len() >= MIN_LARGE_BYTES => ReplyBody::Shared(self.body.clone()),
+            _ if plain.len() >= MIN_LARGE_BYTES => ReplyBody::Shared(self.body.clone(), None),
             true => ReplyBody::Json(plain.to_vec()),
             false => ReplyBody::Text(content_type.clone(), plain.to_vec()),
         };
@@ -252,9 +273,14 @@ mod tests {
     async fn large_responses_are_refused_while_slow_readers_hold_too_much_memory() {
         let replies = SharedReplies::default();
         let renderings = Arc::default();
-        let get = async |request, bytes| read(&replies, &renderings, (request, ReadClass::Everything), 0, bytes).await;
-        let unread = get("a", MAX_HELD_BYTES + 1).await;
+        let admit =
+            |body| replies.admit(Reply { body, ..Reply::empty() }, Vec::new, true).map_err(|error| error.status);
+        let get = async |request, bytes| {
+            admit(read(&replies, &renderings, (request, ReadClass::Everything), 0, bytes).await?.0)
+        };
+        let unread = get("a", MAX_BYTES).await;
         assert_eq!(get("b", MIN_LARGE_BYTES).await.err(), Some(StatusCode::TOO_MANY_REQUESTS));
+        assert!(admit(ReplyBody::Json(vec![0; MIN_LARGE_BYTES])).is_err(), "its handler has rendered it");
         assert!(get("c", 10).await.is_ok());
         drop(unread);
         assert!(get("b", MIN_LARGE_BYTES).await.is_ok());

@@ -16,7 +16,7 @@ const ADDRESS_FIELDS: [(&str, &str, &str); 2] =
 pub(crate) async fn translate_reply(mut reply: Reply) -> Result<Reply, ApiError> {
     let json = match reply.body {
         ReplyBody::Json(json) => json,
-        ReplyBody::Shared(body) if body.may_indent => body.plain.to_vec(),
+        ReplyBody::Shared(body, _) if body.may_indent => body.plain.to_vec(),
         ReplyBody::Pieces(Cow::Owned(kind), mut pieces) if kind == "application/json" => {
             let mut json = Vec::new();
             while let Some(piece) = pieces.recv().await {

@@ -25,7 +25,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt as _, future::BoxFuture};
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode,
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode,
     header::{ACCEPT, CACHE_CONTROL, ORIGIN},
     request::Parts,
 };
@@ -55,6 +55,7 @@ use crate::{
         params::QueryParams,
         reply::{ApiError, Reply, ReplyBody, RequestSource},
         response::{self, ResponseBody, ResponseFormat},
+        response_memory::MemoryHolder,
         route::{AnsweredBy, Auth, Route, RouteHandler, UI_PATH},
         state::ApiState,
     },
@@ -124,8 +125,16 @@ async fn process_and_record(
     audited: Option<AuditedRequest>,
 ) -> Result<Reply, ApiError> {
     let caller = CallerSlot::new();
+    let is_read = request.method() == Method::GET;
     let mut outcome = process_request(api, options, peer, shutdown, request, &caller).await;
     let remote = take_report(&mut outcome);
+    let holders = || match peer {
+        RequestSource::Tcp(address) => {
+            vec![MemoryHolder::Address(Some(address.ip().to_canonical())), MemoryHolder::Connection(address)]
+        }
+        RequestSource::Unix | RequestSource::Agent => vec![MemoryHolder::Address(None)],
+    };
+    let outcome = outcome.and_then(|reply| api.shared_replies.admit(reply, holders, is_read));
     if let Some(audited) = audited {
         audited.finish(&caller, remote, &outcome);
     }
@@ -142,7 +151,10 @@ pub(crate) async fn answer_agent(
     let options = api.options.load_full();
     let log = RequestLog::of(&request, RequestSource::Agent);
     let caller = CallerSlot::new();
+    let is_read = request.method() == Method::GET;
+    let holder = MemoryHolder::Agent(header(request.headers(), forward::SOURCE_NODE_HEADER).to_owned());
     let outcome = process_request(&api, &options, RequestSource::Agent, &shutdown, request, &caller).await;
+    let outcome = outcome.and_then(|reply| api.shared_replies.admit(reply, || vec![holder], is_read));
     log.log(&outcome, started.elapsed());
     add_report(&caller, outcome)
 }
