@@ -32,7 +32,7 @@ use usher_catalog::{
     virtual_node::VirtualNode,
 };
 use usher_model::{
-    Check, CheckId, ServiceName,
+    Check, CheckId,
     permission::{Permission, Resource},
 };
 use usher_platform::blocking;
@@ -143,7 +143,7 @@ async fn read_instance(cx: &AgentContext, app: Option<&str>, id: &str) -> Result
     let (state, mut found) =
         found.map_err(|error| ApiError::internal(format!("cannot look up the instance: {error}")))?;
     found.retain(|instance| match app {
-        Some(app) => instance.service.name == ServiceName::from(app),
+        Some(app) => instance.service.name == app,
         None => listing::is_listed(instance),
     });
     let listed = listing::selected_instances(&state, &found, &|instance| may_read(cx, instance));
@@ -169,10 +169,10 @@ enum ListKind {
 async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Result<Reply, ApiError> {
     let AgentContext { cx, api, .. } = cx;
     let request = match &kind {
-        ListKind::All => format!("eureka {format:?}"),
-        ListKind::Vip((field, name)) => format!("eureka {format:?} {field} {name}"),
+        ListKind::All => format!("{format:?}"),
+        ListKind::Vip((field, name)) => format!("{format:?} {field} {name}"),
         ListKind::Delta(base) => {
-            format!("eureka {format:?} since {} {}", base.state.applied_index(), base.covers_window)
+            format!("{format:?} since {} {}", base.state.applied_index(), base.covers_window)
         }
     };
     let seen = DataVersion::Catalog(cx.datacenter()?.catalog().load().applied_index());
@@ -199,7 +199,7 @@ async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Re
         let data = RenderedData { version: DataVersion::Catalog(index), index, is_filtered: false, may_age };
         Ok((Reply::bytes(format.content_type(), text).body, data))
     };
-    let (body, _) = list_read::share(cx, request, &seen, Arc::new(render)).await?;
+    let (body, _) = list_read::share(cx, PATH, request, &seen, Arc::new(render)).await?;
     Ok(Reply { body, ..Reply::empty() })
 }
 

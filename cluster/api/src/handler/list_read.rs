@@ -39,7 +39,7 @@ pub(crate) async fn read(
     let is_corrected = meta.consistency == Consistency::Stale
         && matches!(topic, Topic::Service(_))
         && cx.datacenter()?.catalog().staleness().is_some();
-    let request = format!("{name} {is_corrected} {}", describe(&cx));
+    let request = format!("{is_corrected} {}", describe(&cx));
     let render_current = move |cx: &RequestContext| {
         let read = |state: &CatalogState| Indexed { index: index_of(state), value: state.clone() };
         let Indexed { index, value: state } = query::read_current(cx.datacenter()?, meta.consistency, &topic, read);
@@ -47,7 +47,7 @@ pub(crate) async fn read(
         Ok((render(cx, &state)?.body, data))
     };
     // Boxed: the future of a waiting query must stay small.
-    let (body, data) = Box::pin(share(cx, request, &seen, Arc::new(render_current))).await?;
+    let (body, data) = Box::pin(share(cx, name, request, &seen, Arc::new(render_current))).await?;
     let index = if data.version.is_same(&seen) { meta.index } else { data.index.max(1) };
     Ok(Reply { body, ..Reply::empty() }.with_meta(QueryMeta { index, ..meta }))
 }
@@ -59,6 +59,7 @@ pub(crate) type RenderCurrent =
 /// The body for `request` with the data of version `seen` or newer, as the caller may read it.
 pub(crate) async fn share(
     cx: RequestContext,
+    route: &'static str,
     request: String,
     seen: &DataVersion,
     render: RenderCurrent,
@@ -74,7 +75,7 @@ pub(crate) async fn share(
             Ok((body, RenderedData { is_filtered: reader.filtered_by_acls.load(Ordering::Relaxed), ..data }))
         });
         let (body, data) =
-            cx.shared_replies.get(ReplyKey { request: request.clone(), read_class }, seen, render).await?;
+            cx.shared_replies.get(ReplyKey { route, request: request.clone(), read_class }, seen, render).await?;
         if !data.version.is_same(seen) {
             // The data may be newer than the caller's permissions.
             cx.access.verify().await?;

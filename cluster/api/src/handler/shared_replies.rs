@@ -19,7 +19,7 @@ use std::{
 use http::StatusCode;
 use parking_lot::Mutex;
 use tokio::{
-    sync::Semaphore,
+    sync::{AcquireError, OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout_at},
 };
 use usher_catalog::{ServiceEntry, authz::ReadClass};
@@ -44,6 +44,7 @@ const MAX_REUSE: Duration = Duration::from_secs(20);
 /// Everything that decides a response, apart from the data.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ReplyKey {
+    pub(crate) route: &'static str,
     pub(crate) request: String,
     pub(crate) read_class: ReadClass,
 }
@@ -87,6 +88,7 @@ struct SharedRendering {
     serves_until: Instant,
 }
 
+type RouteTurn = Arc<tokio::sync::Mutex<()>>;
 type RenderSlot = Arc<tokio::sync::Mutex<Option<SharedRendering>>>;
 
 /// The last rendering of each key. Clones share them.
@@ -94,6 +96,8 @@ type RenderSlot = Arc<tokio::sync::Mutex<Option<SharedRendering>>>;
 pub struct SharedReplies {
     /// Each slot with the arrival of its last reader.
     slots: Arc<Mutex<HashMap<ReplyKey, (RenderSlot, Instant)>>>,
+    /// Only one reader of each route waits for a permit, so that routes take turns.
+    turns: Arc<Mutex<HashMap<&'static str, RouteTurn>>>,
     permits: Arc<Semaphore>,
     held: HeldBytes,
     sending: ResponseMemory,
@@ -105,6 +109,7 @@ impl Default for SharedReplies {
         let permits = (thread::available_parallelism().map_or(1, usize::from) / 2).max(2);
         Self {
             slots: Arc::default(),
+            turns: Arc::default(),
             permits: Arc::new(Semaphore::new(permits)),
             held: HeldBytes::default(),
             sending: ResponseMemory::default(),
@@ -122,13 +127,14 @@ impl SharedReplies {
     ) -> Result<(ReplyBody, RenderedData), ApiError> {
         let arrived = Instant::now();
         let deadline = arrived + MAX_WAIT;
+        let route = key.route;
         let mut slot = timeout_at(deadline, self.slot_of(key).lock_owned()).await.map_err(|_| too_busy())?;
         if let Some(last) = slot.as_ref().filter(|last| last.data.version.is_same(seen) || arrived < last.serves_until)
         {
             return Ok(last.share());
         }
         *slot = None;
-        let permit = timeout_at(deadline, self.permits.clone().acquire_owned()).await.map_err(|_| too_busy())?;
+        let permit = timeout_at(deadline, self.wait_for_permit(route)).await.map_err(|_| too_busy())?;
         let replies = self.clone();
         // The slot and the permit go along, so that the result is kept even if this reader disconnects.
         let rendering = blocking::run(move || {
@@ -140,6 +146,12 @@ impl SharedReplies {
             Ok(slot.insert(SharedRendering { data, body, serves_until: began + reuse }).share())
         });
         rendering.await.map_err(|error| ApiError::internal(format!("cannot render the response: {error}")))?
+    }
+
+    async fn wait_for_permit(&self, route: &'static str) -> Result<OwnedSemaphorePermit, AcquireError> {
+        let turn = self.turns.lock().entry(route).or_default().clone();
+        let _turn = turn.lock().await;
+        self.permits.clone().acquire_owned().await
     }
 
     /// Charges a large reply of any handler to the `holders` of its client. Only that of a read may be refused, since a
@@ -236,7 +248,7 @@ mod tests {
             let data = RenderedData { version: DataVersion::Catalog(index), index, is_filtered: false, may_age: false };
             Ok((ReplyBody::Json(vec![0; bytes]), data))
         });
-        let key = ReplyKey { request: request.to_owned(), read_class };
+        let key = ReplyKey { route: "test", request: request.to_owned(), read_class };
         let found = replies.get(key, &DataVersion::Catalog(seen), render).await;
         found.map(|(body, data)| (body, data.index)).map_err(|error| error.status)
     }
@@ -267,6 +279,18 @@ mod tests {
         drop(permits);
         assert!(join_all(readers).await.iter().all(Result::is_ok));
         assert_eq!(renderings.load(Ordering::SeqCst), 1);
+    }
+
+    #[tokio::test]
+    async fn a_route_waits_for_only_one_reader_of_another() {
+        let replies = SharedReplies { permits: Arc::new(Semaphore::new(0)), ..SharedReplies::default() };
+        let served = Mutex::new(Vec::new());
+        let readers = ["large", "large", "large", "small"].map(async |route| {
+            let _permit = replies.wait_for_permit(route).await;
+            served.lock().push(route);
+        });
+        tokio::join!(biased; join_all(readers), async { replies.permits.add_permits(1) });
+        assert_eq!(*served.lock(), ["large", "small", "large", "large"]);
     }
 
     #[tokio::test]
