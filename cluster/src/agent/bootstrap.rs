@@ -185,12 +185,24 @@ impl Bootstrap {
 
     /// Whether a server at one of these addresses responds within `time`, and is in a cluster.
     async fn is_cluster_among(&self, addresses: Vec<SocketAddr>, time: Duration) -> bool {
-        let calls = addresses.into_iter().map(|address| self.connections.call(address, &RpcRequest::Identify, time));
+        let calls = addresses.into_iter().map(|address| self.identify_within(address, time));
         let is_in_cluster = |response| match response {
             Ok(RpcResponse::Identity(identity)) => !identity.pristine && identity.datacenter == self.datacenter,
             _ => false,
         };
         calls.collect::<FuturesUnordered<_>>().any(|response| ready(is_in_cluster(response))).await
+    }
+
+    /// Calls again while the server is slow, since a connection has a shorter time limit of its own.
+    async fn identify_within(&self, address: SocketAddr, time: Duration) -> Result<RpcResponse, ClusterError> {
+        let deadline = Instant::now() + time;
+        loop {
+            let began = Instant::now();
+            let response = self.connections.call(address, &RpcRequest::Identify, deadline - began).await;
+            if response.is_ok() || began.elapsed() < ANSWER_TIME || Instant::now() >= deadline {
+                return response;
+            }
+        }
     }
 
     async fn identify(&self, server: &ServerMember) -> Result<Identity, ClusterError> {
