@@ -3739,6 +3739,7 @@ components:
         AccessControl: {type: string}
         TLS: {type: array, items: {type: string}}
         Authorities: {type: string, description: Hash of the trusted CAs.}
+        AuthorityKeys: {type: string, description: Hash of their names and keys.}
         Signer: {type: string}
         CertificateEnds: {type: [integer, 'null'], description: In seconds since 1970.}
         SignedUntil: {type: integer}

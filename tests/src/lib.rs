@@ -26,6 +26,7 @@ pub mod dns;
 pub mod dns_frontend;
 pub mod doc_examples;
 pub mod environment;
+pub mod fake_date;
 pub mod file_tree;
 #[cfg(target_os = "linux")]
 pub mod fleet;
@@ -44,7 +45,6 @@ pub mod ports;
 pub mod process;
 pub mod programs;
 pub mod recorded_messages;
-pub mod reissued_certificate;
 pub mod released;
 pub mod run_time_limit;
 #[cfg(target_os = "linux")]

@@ -1,5 +1,4 @@
-//! Certificates of the agent. They are loaded at the start, at a reload and when their files change. The log warns
-//! before they expire.
+//! Certificates of the agent. They are loaded at the start, at a reload and when their files change.
 //!
 //! ```text
 //!   configuration ─► CertificateUse: purpose, files ─► load ─► activate for new connections
@@ -12,15 +11,15 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use jiff::Timestamp;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info, warn};
+use tracing::{error, info};
+use usher_cluster::agent::CertificateLister;
 use usher_config::Config;
 use usher_dns::serve::TlsIdentity;
+use usher_model::api::format_time;
 use usher_net::tls::{
-    CertificateAuthorities, ClientVerifier, TlsConfig, TlsConfigurator,
+    CertificateAuthorities, ClientVerifier, DatedCertificate, TlsConfig, TlsConfigurator,
     certificate::{CertificateFiles, ReloadableCertificate},
 };
 use usher_platform::{
@@ -34,10 +33,6 @@ use super::{AgentError, file_stamps::FileStamps};
 /// Interval at which files are checked. A change counts once two checks in a row see the same files, because a
 /// certificate and its key are seldom replaced at the same moment.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Time before its expiry at which a certificate causes warnings, and the time between them.
-const WARN_BEFORE: Duration = Duration::from_secs(28 * DAY);
-const WARN_EVERY: Duration = Duration::from_secs(DAY);
-const DAY: u64 = 24 * 3600;
 
 /// All certificates in use.
 pub(crate) struct AgentCertificates {
@@ -69,7 +64,6 @@ struct ReloadState {
     read: FileStamps,
     /// Stamps of the files at the last check.
     seen: FileStamps,
-    warned: Option<Instant>,
 }
 
 /// Loaded files that are not active yet.
@@ -80,11 +74,11 @@ enum LoadedCertificate {
 }
 
 impl LoadedCertificate {
-    fn expires_at(&self) -> Option<SystemTime> {
+    fn dates(&self, path: &Path) -> Vec<DatedCertificate> {
         match self {
-            Self::Dns(certificate) => certificate.expires_at(),
-            Self::DnsClients(_) => None,
-            Self::Tls(config) => config.ends(),
+            Self::Dns(certificate) => certificate.dates(path),
+            Self::DnsClients(_) => Vec::new(),
+            Self::Tls(config) => config.dates().to_vec(),
         }
     }
 }
@@ -144,7 +138,22 @@ impl AgentCertificates {
         }
     }
 
-    /// Reloads changed files and reports expiry until `stop`.
+    /// Lists the certificates that are in use whenever it is called.
+    pub(crate) fn lister(&self) -> CertificateLister {
+        let uses = Arc::clone(&self.uses);
+        Arc::new(move || {
+            let mut uses = uses.lock().clone();
+            // Encrypted DNS knows no authorities, so it counts cross certificates. Another use of its file knows better.
+            let of_tls = uses.iter().filter(|entry| matches!(entry.files, CertificateSource::Tls(..)));
+            let tls_files: Vec<PathBuf> = of_tls.map(|entry| entry.certificate_path().to_owned()).collect();
+            uses.retain(
+                |it| !matches!(&it.files, CertificateSource::Dns(files, _) if tls_files.contains(&files.certificate)),
+            );
+            uses.iter().flat_map(|entry| entry.dates()).collect()
+        })
+    }
+
+    /// Reloads changed files until `stop`.
     pub(crate) fn watch_files(&self, conditions: ConditionRegistry, stop: CancellationToken) {
         let state = (Arc::clone(&self.uses), conditions, stop);
         tasks::spawn(supervisor::restarting("certificate-files", state, |(uses, conditions, stop)| async move {
@@ -157,8 +166,7 @@ impl AgentCertificates {
                 }
                 let check = tokio::task::spawn_blocking(move || {
                     uses.iter().for_each(|entry| entry.reload_if_changed());
-                    report_expiry(&uses);
-                    uses.iter().find_map(|entry| entry.fault())
+                    uses.iter().find_map(|entry| entry.state.lock().reload_error.clone())
                 });
                 match check.await {
                     Ok(fault) => conditions.set(ConditionKind::CertificateInvalid, "", fault),
@@ -172,10 +180,8 @@ impl AgentCertificates {
 /// Loads the certificates as an agent would at its start. Returns each with its end.
 pub(crate) fn list(config: &Config) -> Result<Vec<(PathBuf, String)>, AgentError> {
     config.agent.health.probe.tls.check().map_err(AgentError::Certificates)?;
-    let certificates = AgentCertificates::load(config)?;
-    let uses = certificates.uses.lock();
-    let mut all: Vec<_> =
-        uses.iter().filter_map(|used| Some((used.certificate_path().to_owned(), date(used.expires_at()?)))).collect();
+    let list_certificates = AgentCertificates::load(config)?.lister();
+    let mut all: Vec<_> = list_certificates().into_iter().map(|it| (it.path, format_time(it.validity.end))).collect();
     all.sort();
     all.dedup();
     Ok(all)
@@ -204,12 +210,16 @@ impl CertificateUse {
     /// Refuses an expired certificate in place of one that is still valid.
     fn check_not_overtaken(&self, fresh: &LoadedCertificate) -> Result<(), AgentError> {
         let now = SystemTime::now();
-        let Some(ended) = fresh.expires_at().filter(|ends| *ends <= now) else { return Ok(()) };
-        if self.expires_at().is_none_or(|ends| ends <= now) {
+        // Agents accept an expired CA.
+        let has_expired = |it: &DatedCertificate| it.path == self.certificate_path() && it.validity.end <= now;
+        let find_expired = |dates: Vec<DatedCertificate>| dates.into_iter().find(has_expired);
+        let Some(expired) = find_expired(fresh.dates(self.certificate_path())) else { return Ok(()) };
+        let current = self.dates();
+        if current.is_empty() || find_expired(current).is_some() {
             return Ok(());
         }
-        let certificate = self.certificate_path().display().to_string();
-        Err(AgentError::ExpiredCertificate { certificate, ended: date(ended) })
+        let certificate = expired.path.display().to_string();
+        Err(AgentError::ExpiredCertificate { certificate, ended: format_time(expired.validity.end) })
     }
 
     fn activate(&self, fresh: LoadedCertificate) {
@@ -223,14 +233,13 @@ impl CertificateUse {
             // `load` returns the variant that belongs to the source, so no other pair occurs.
             (CertificateSource::Dns(..) | CertificateSource::DnsClients(..) | CertificateSource::Tls(..), _) => {}
         }
-        self.state.lock().warned = None;
     }
 
-    /// Whether there is neither a file that could change nor a certificate that could expire.
+    /// Whether there is no file that could change.
     fn is_unused(&self) -> bool {
         let CertificateSource::Tls(options, _) = &self.files else { return false };
         let has_authorities = options.authorities.file.is_some() || options.authorities.directory.is_some();
-        options.identity.is_none() && options.signing_key.is_none() && !has_authorities && self.expires_at().is_none()
+        options.identity.is_none() && options.signing_key.is_none() && !has_authorities
     }
 
     /// Reloads the files if they have changed, or could not be loaded: their stamps do not show their permissions.
@@ -258,13 +267,6 @@ impl CertificateUse {
         }
     }
 
-    /// Describes changed files that cannot be used, or a certificate that has expired.
-    fn fault(&self) -> Option<String> {
-        let expired = self.expires_at().filter(|ends| *ends <= SystemTime::now());
-        let expiry = expired.map(|ends| format!("{} expired on {}", self.certificate_path().display(), date(ends)));
-        expiry.or_else(|| self.state.lock().reload_error.clone())
-    }
-
     fn stamp(&self) -> FileStamps {
         FileStamps::read(self.paths())
     }
@@ -289,49 +291,11 @@ impl CertificateUse {
         }
     }
 
-    fn expires_at(&self) -> Option<SystemTime> {
+    fn dates(&self) -> Vec<DatedCertificate> {
         match &self.files {
-            CertificateSource::Dns(_, certificate) => certificate.expires_at(),
-            CertificateSource::DnsClients(..) => None,
-            CertificateSource::Tls(_, tls) => tls.current().ends(),
+            CertificateSource::Dns(files, certificate) => certificate.dates(&files.certificate),
+            CertificateSource::DnsClients(..) => Vec::new(),
+            CertificateSource::Tls(_, tls) => tls.current().dates().to_vec(),
         }
     }
-}
-
-/// Sets the metric of the first expiry, and warns of each certificate that expires soon.
-fn report_expiry(uses: &[Arc<CertificateUse>]) {
-    let now = SystemTime::now();
-    let left = |ends: SystemTime| ends.duration_since(now).unwrap_or_default();
-    if let Some(first) = uses.iter().filter_map(|entry| entry.expires_at()).min() {
-        metrics::gauge!("agent.tls.cert.expiry").set(left(first).as_secs() as f64);
-    }
-    let mut reported: Vec<&Path> = Vec::new();
-    for entry in uses {
-        let Some(ends) = entry.expires_at().filter(|ends| left(*ends) <= WARN_BEFORE) else { continue };
-        let mut state = entry.state.lock();
-        if state.warned.is_some_and(|warned| warned.elapsed() < WARN_EVERY) {
-            continue;
-        }
-        state.warned = Some(Instant::now());
-        // Several uses may share a file.
-        if reported.contains(&entry.certificate_path()) {
-            continue;
-        }
-        reported.push(entry.certificate_path());
-        let certificate = entry.certificate_path().display();
-        let date = date(ends);
-        match left(ends).as_secs() / DAY {
-            0 if ends <= now => {
-                error!(target: "agent", %certificate, ends = date, "A certificate has expired, so clients reject it")
-            }
-            days => warn!(
-                target: "agent", %certificate, ends = date, days,
-                "A certificate expires soon: replace its file, and the agent reloads it"
-            ),
-        }
-    }
-}
-
-fn date(time: SystemTime) -> String {
-    Timestamp::try_from(time).map(|date| date.to_string()).unwrap_or_default()
 }

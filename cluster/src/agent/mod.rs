@@ -21,6 +21,7 @@ mod coordinate_updates;
 mod crash_loop;
 mod datacenter;
 mod events;
+mod expiry;
 mod freshness;
 mod identity;
 mod join;
@@ -75,6 +76,7 @@ use self::{
 };
 pub use self::{
     datacenter::{CommandObserver, Datacenter, PeerChangeError},
+    expiry::{CertificateLister, EXPIRY_NOTICE},
     join::{JoinFailure, TargetError},
     rpc_handler::ServerPort,
     secrets::{FirstStart, RotationError, TicketsUnavailable},

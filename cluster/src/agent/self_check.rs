@@ -13,7 +13,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 use usher_catalog::{
     acl::Secret,
-    authz::{EntryPoint, NeedsSubscription},
+    authz::{AgentTokens, EntryPoint, NeedsSubscription},
 };
 use usher_gossip::membership::Member;
 use usher_platform::{
@@ -113,16 +113,9 @@ fn observe_parts(agent: &Inner, conditions: &ConditionRegistry) {
 async fn test_tokens(agent: &Inner, unknown_before: &[Secret]) -> Vec<Secret> {
     let is_stale = agent.node.catalog.staleness().is_some_and(|staleness| staleness.age.is_some());
     let tokens = Arc::clone(&agent.node.acl_resolver.agent_tokens());
-    let own = [
-        ("agent", &tokens.agent),
-        ("default", &tokens.default),
-        ("dns", &tokens.dns),
-        ("config_file_service_registration", &tokens.config_file_registration),
-    ];
-    let of_clients = tokens.dns_clients.iter().map(|(_, secret)| ("dns_clients", secret));
     let mut invalid = BTreeSet::new();
     let mut unknown = Vec::new();
-    for (name, secret) in own.into_iter().chain(of_clients).filter(|(_, secret)| !secret.is_empty()) {
+    for (name, secret) in own_tokens(&tokens) {
         let is_invalid = if is_stale { unknown_before.contains(secret) } else { is_unknown(agent, secret).await };
         if is_invalid {
             invalid.insert(name);
@@ -132,6 +125,18 @@ async fn test_tokens(agent: &Inner, unknown_before: &[Secret]) -> Vec<Secret> {
     let detail = (!invalid.is_empty()).then(|| format!("acl.tokens: {}", Vec::from_iter(invalid).join(", ")));
     agent.node.conditions.set(ConditionKind::TokenInvalid, "", detail);
     unknown
+}
+
+/// The tokens that the agent uses in its datacenter, by their keys in `acl.tokens`.
+pub(super) fn own_tokens(tokens: &AgentTokens) -> Vec<(&'static str, &Secret)> {
+    let own = [
+        ("agent", &tokens.agent),
+        ("default", &tokens.default),
+        ("dns", &tokens.dns),
+        ("config_file_service_registration", &tokens.config_file_registration),
+    ];
+    let of_clients = tokens.dns_clients.iter().map(|(_, secret)| ("dns_clients", secret));
+    own.into_iter().chain(of_clients).filter(|(_, secret)| !secret.is_empty()).collect()
 }
 
 /// Whether the servers are known not to have the token. One that is not held here is subscribed to for the next test.

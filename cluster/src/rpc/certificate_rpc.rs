@@ -121,7 +121,11 @@ where
         Ok(answer) => answer,
         Err(error) => {
             let reason = error.to_string();
-            tracing::info!(target: "agent.rpc", reason, "a request of the client agent at {caller} is refused");
+            if request.kind == JOIN && !error.is_transient() {
+                tracing::warn!(target: "agent.rpc", reason, "the host at {caller} is not admitted");
+            } else {
+                tracing::info!(target: "agent.rpc", reason, "a request of the client agent at {caller} is refused");
+            }
             RpcFrame::new(if error.is_transient() { UNDECIDED } else { FAILED }, 0, reason)
         }
     };

@@ -14,15 +14,20 @@ use std::{
     fs, io,
     net::SocketAddr,
     path::{Path, PathBuf},
+    time::SystemTime,
 };
 
 use serde_json::{Value, json};
 use usher_catalog::{acl::Secret, rotation::ClusterSecrets};
-use usher_net::tls::issuing::{self, IssuedCertificate};
+use usher_net::tls::{
+    issuing::{self, IssuedCertificate},
+    renewal,
+};
 use usher_platform::datadir;
 use uuid::Uuid;
 
 use super::{
+    authority_rules::identities,
     error::SecureError,
     join_string::{JoinBundle, JoinString, ServerSecrets},
 };
@@ -166,7 +171,8 @@ impl SecureDirectory {
         let former_ca = self.read(CA)?;
         let own_chain = self.read(CERTIFICATE)?;
         let (successor, cross_certificate) = issuing::create_successor(&former_ca, &self.read(CA_KEY)?)?;
-        let chain = certificates(&cross_certificate).chain(certificates(&own_chain).skip(1));
+        let lasts = |cross: &&str| issuing::first_certificate(cross).is_ok_and(|(_, it)| it.end > SystemTime::now());
+        let chain = certificates(&cross_certificate).chain(certificates(&own_chain).skip(1).take_while(lasts));
         let config = self.read_config()?;
         let former = ["initial_management", "initial_agents"].map(|name| token_in(&config, name).unwrap_or_default());
         // Version 0.1.0 keeps its journal until the rotation ends, so an interrupted one has left tokens that are still
@@ -211,9 +217,9 @@ impl SecureDirectory {
     /// Ends the trust in the former authorities.
     pub(crate) fn finish_rotation(&self) -> Result<(), SecureError> {
         let all = self.read(CA)?;
-        let former = self.read_optional(FORMER_CA)?.unwrap_or_default();
+        let former = identities(&self.read_optional(FORMER_CA)?.unwrap_or_default());
         // The first one signs. It is among the former ones if the rotation has not got further than to note them.
-        let is_kept = |(position, it): &(usize, &str)| *position == 0 || certificates(&former).all(|old| old != *it);
+        let is_kept = |(position, it): &(usize, &str)| *position == 0 || identities(it).is_disjoint(&former);
         self.write(CA, &to_file(certificates(&all).enumerate().filter(is_kept).map(|(_, certificate)| certificate)))?;
         self.remove(FORMER_CA)
     }
@@ -254,6 +260,31 @@ impl SecureDirectory {
     fn read_journal(&self) -> Result<Option<ClusterSecrets>, SecureError> {
         let parse = |text: String| serde_json::from_str(&text).map_err(|error| self.error(JOURNAL, error.into()));
         self.read_optional(JOURNAL)?.map(parse).transpose()
+    }
+}
+
+/// The renewal of certificates. Keys stay, so each step replaces a single file.
+impl SecureDirectory {
+    /// Renews a server's certificates if they are due. Returns whether a file has changed.
+    pub(crate) fn renew_certificates(&self, now: SystemTime) -> Result<bool, SecureError> {
+        let (ca, ca_key, chain) = (self.read(CA)?, self.read(CA_KEY)?, self.read(CERTIFICATE)?);
+        // A rotation recognises its authority by the certificate.
+        let is_rotating = self.trusts_former_authorities()?;
+        let next_ca = if is_rotating { None } else { renewal::renew_authority(&ca, &ca_key, now)? };
+        if let Some(next) = &next_ca {
+            self.write(CA, &to_file(certificates(next).chain(certificates(&ca).skip(1))))?;
+        }
+        let next_own = renewal::renew_certificate((&chain, &self.read(KEY)?), (&ca, &ca_key), now)?;
+        if let Some(next) = &next_own {
+            // Cross certificates stay, since nobody can make them again if this clock is wrong.
+            self.write(CERTIFICATE, &to_file(certificates(next).chain(certificates(&chain).skip(1))))?;
+        }
+        Ok(next_ca.is_some() || next_own.is_some())
+    }
+
+    /// Takes the certificate that a server has renewed for a host's authority.
+    pub(crate) fn use_renewed_authority(&self, ca: &str) -> Result<(), SecureError> {
+        self.write(CA, ca)
     }
 }
 
@@ -397,6 +428,40 @@ mod tests {
             assert_eq!((read(CA), read(CERTIFICATE)), (secrets.ca, chain.clone()));
             assert_eq!(certificates(&chain).count(), 1 + round.min(MAX_CROSS_CERTIFICATES));
         }
+    }
+
+    fn in_years(years: u64) -> SystemTime {
+        SystemTime::now() + std::time::Duration::from_secs(years * 365 * 86_400)
+    }
+
+    #[test]
+    fn a_renewal_keeps_cross_certificates_and_the_authority_of_a_running_rotation() {
+        let data = tempfile::tempdir().unwrap();
+        let directory = of_server(&data);
+        let secrets = directory.make_secrets().unwrap();
+        directory.use_secrets(&secrets).unwrap();
+        let renew = |years| {
+            let has_changed = directory.renew_certificates(in_years(years)).unwrap();
+            (has_changed, certificates(&directory.read(CERTIFICATE).unwrap()).count())
+        };
+        assert_eq!(renew(6), (true, 2));
+        assert!(directory.read(CA).unwrap().starts_with(&secrets.ca));
+        directory.finish_rotation().unwrap();
+        assert_eq!([1, 4, 4, 9, 9].map(renew), [(false, 2), (true, 2), (false, 2), (true, 2), (false, 2)]);
+    }
+
+    #[test]
+    fn a_rotation_ends_the_trust_in_every_certificate_of_the_former_authority() {
+        let data = tempfile::tempdir().unwrap();
+        let directory = of_server(&data);
+        let secrets = directory.make_secrets().unwrap();
+        assert!(directory.renew_certificates(in_years(3)).unwrap());
+        directory.use_secrets(&secrets).unwrap();
+        // A server that joins during the rotation gets all files but this one.
+        directory.remove(FORMER_CA).unwrap();
+        directory.use_secrets(&secrets).unwrap();
+        directory.finish_rotation().unwrap();
+        assert_eq!(directory.read(CA).unwrap(), secrets.ca);
     }
 
     #[test]

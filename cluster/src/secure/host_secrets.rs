@@ -8,15 +8,17 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Notify};
 use usher_catalog::acl::Secret;
 use usher_local::LocalRegistry;
 use usher_net::{
-    tls::{TlsConfig, TlsConfigurator, certificate, pem},
+    tls::{TlsConfig, TlsConfigurator, pem},
     transport::AgentTransport,
 };
+use usher_platform::clock;
 
 use super::{
+    authority_rules::{is_current_or_later, is_other, is_renewed},
     directory::SecureDirectory,
     error::SecureError,
     join_string::{JoinString, JoinTicket},
@@ -39,6 +41,8 @@ pub(crate) struct HostSecrets {
     /// The ticket of this start.
     ticket: Option<JoinTicket>,
     one_at_a_time: Mutex<()>,
+    /// Signals that the certificate of its authority is due for renewal.
+    pub(crate) authority_due: Notify,
 }
 
 /// Presents a ticket or a token to a server.
@@ -71,7 +75,7 @@ impl HostSecrets {
             _ => None,
         };
         let own = if node.options.server { None } else { OwnSecrets::of(node) };
-        Self { node: node.clone(), local, own, ticket, one_at_a_time: Mutex::default() }
+        Self { node: node.clone(), local, own, ticket, one_at_a_time: Mutex::default(), authority_due: Notify::new() }
     }
 
     pub(crate) fn node(&self) -> &NodeContext {
@@ -100,15 +104,8 @@ impl HostSecrets {
     /// others may have.
     pub(crate) async fn refresh_by_ticket(&self) -> Option<Result<JoinReply, SecureError>> {
         let ticket = self.ticket.as_ref()?;
-        if !self.is_renewable() {
-            return None;
-        }
-        let newest_end = |authorities: &[_]| authorities.chunks(1).filter_map(certificate::expires_at).max();
-        let of_ticket = pem::certificates_in(&ticket.ca).ok()?;
-        let tls = self.node.transport.current();
-        if !of_ticket.iter().any(|it| tls.authorities().contains(it))
-            && newest_end(&of_ticket) <= newest_end(tls.authorities())
-        {
+        let trusted: String = self.node.transport.current().authorities().iter().map(pem::to_text).collect();
+        if !self.is_renewable() || !is_current_or_later(&ticket.ca, &trusted) {
             return None;
         }
         let transport = match ticket.transport() {
@@ -148,6 +145,10 @@ impl HostSecrets {
         match (standing(current()).await, ticket) {
             (Ok(reply), _) if reply.must_renew || is_other(&reply.authority, &trusted) => {
                 self.renew(own, transport, server, current(), &reply.replaced).await
+            }
+            (Ok(reply), _) if is_renewed(&reply.authority, &trusted, clock::now()) => {
+                let authority = reply.authority.clone();
+                own.change(move |directory| directory.use_renewed_authority(&authority)).await.map(|()| reply)
             }
             (Err(SecureError::Refused(reason)), Some(ticket)) => {
                 match self.renew(own, transport, server, ticket, &[]).await {
@@ -202,9 +203,4 @@ impl HostSecrets {
         tracing::info!(target: "agent.client", "This agent has a new token and a new certificate");
         Ok(())
     }
-}
-
-/// Whether the servers sign with another authority than the only one that this agent trusts.
-fn is_other(authority: &str, trusted: &str) -> bool {
-    !authority.is_empty() && pem::certificates_in(authority).ok() != pem::certificates_in(trusted).ok()
 }

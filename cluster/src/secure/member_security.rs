@@ -15,7 +15,10 @@ use usher_gossip::{
     membership::{Member, MemberStatus},
 };
 use usher_model::api::SecuritySettings;
-use usher_net::{tls::pem, transport::AgentTransport};
+use usher_net::{
+    tls::{AuthorityIdentity, pem},
+    transport::AgentTransport,
+};
 use usher_platform::clock;
 
 use crate::{context::NodeContext, server_member::ServerMember};
@@ -63,13 +66,19 @@ fn settings(acl: &AclSettings, transport: &AgentTransport, keyring: &Keyring) ->
         ("verify_incoming", options.verify_incoming),
     ];
     let authorities: BTreeSet<&[u8]> = tls.authorities().iter().map(AsRef::as_ref).collect();
+    let identities: BTreeSet<_> = tls.authorities().iter().map(AuthorityIdentity::of).collect();
     let since_1970 = |time: SystemTime| clock::since_1970(time);
     SecuritySettings {
         access_control: access_control(acl),
         tls: switches.into_iter().filter(|(_, is_on)| *is_on).map(|(name, _)| name.to_owned()).collect(),
         authorities: if authorities.is_empty() { String::new() } else { hash(authorities) },
+        authority_keys: if identities.is_empty() {
+            String::new()
+        } else {
+            hash(identities.iter().map(AuthorityIdentity::as_bytes))
+        },
         signer: tls.signing_authority().map(|authority| hash([authority.as_ref()])).unwrap_or_default(),
-        certificate_ends: tls.ends().map(|ends| since_1970(ends).as_secs()),
+        certificate_ends: tls.dates().iter().map(|it| since_1970(it.validity.end).as_secs()).min(),
         signed_until: transport.signed_until().map(|ends| since_1970(ends).as_secs()),
         problem: String::new(),
         gossip_key: keyring.primary_key().map(|key| hash([key.as_bytes()])).unwrap_or_default(),

@@ -9,6 +9,7 @@
 //! hosts by the rules in `admission_rules`.
 
 pub(crate) mod admission_rules;
+mod authority_rules;
 mod directory;
 mod error;
 pub(crate) mod host_secrets;

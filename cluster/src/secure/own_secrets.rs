@@ -51,6 +51,11 @@ impl OwnSecrets {
         self.with_directory(write).await
     }
 
+    /// Uses the certificates and tokens that the files have.
+    pub(crate) async fn reload(&self) -> Result<(), SecureError> {
+        self.change(|_| Ok(())).await
+    }
+
     /// Changes the files, and uses the certificates and tokens that they have then.
     pub(crate) async fn change(
         &self,

@@ -25,7 +25,7 @@ pub(crate) struct ClosedCluster {
 }
 
 /// A secured server. The HTTPS API has no port, so that tests can run in parallel.
-fn secured(data: PathBuf, node: &str) -> AgentBuilder {
+pub(super) fn secured(data: PathBuf, node: &str) -> AgentBuilder {
     let settings = json!({"secure": true, "node_name": node, "ports": {"https": -1}});
     AgentBuilder::server(&data).config(settings)
 }
@@ -124,6 +124,14 @@ impl ClosedCluster {
             // Metadata come from the agent itself, with its own token.
             let is_there = found.is_some_and(|found| found["Node"]["TaggedAddresses"]["lan"].is_string());
             if is_there && self.is_valid(&self.host_token(node)) { Ok(()) } else { Err(host.output()) }
+        });
+    }
+
+    pub(crate) fn wait_for_voters(&self, count: usize) {
+        eventually("the voters", || {
+            let peers = self.server.get(&format!("/v1/operator/raft/configuration?token={}", self.token()));
+            let is_voter = |server: usize| peers.json()["Servers"][server]["Voter"] == true;
+            if peers.status == 200 && (0..count).all(is_voter) { Ok(()) } else { Err(peers.text()) }
         });
     }
 

@@ -3,6 +3,8 @@
 mod certificate_files;
 pub(crate) mod closed_cluster;
 #[cfg(target_os = "linux")]
+mod expiry;
+#[cfg(target_os = "linux")]
 mod lost_servers;
 mod restore;
 mod rotation;

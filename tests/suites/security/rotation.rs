@@ -90,10 +90,7 @@ fn all_secrets_are_replaced_while_the_cluster_works() {
 fn another_leader_goes_on_with_a_rotation_that_waits_for_a_server() {
     let mut cluster = ClosedCluster::start();
     let [s2, s3] = ["s2", "s3"].map(|node| cluster.other_server(node).spawn());
-    eventually("three voters", || {
-        let peers = cluster.get("/v1/operator/raft/configuration");
-        if (0..3).all(|server| peers["Servers"][server]["Voter"] == true) { Ok(()) } else { Err(peers) }
-    });
+    cluster.wait_for_voters(3);
     let former = cluster.token();
     // This server cannot write its files.
     let obstacle = cluster.directory.path().join("s3/secure/former-ca.pem");

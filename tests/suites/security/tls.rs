@@ -130,15 +130,15 @@ fn files_that_change_are_read_by_themselves() {
 }
 
 #[test]
-fn an_end_that_comes_near_is_told() {
+fn a_metric_has_the_time_until_the_certificate_expires() {
     let (authority, port) = (Authority::new(), free_port());
     authority.renew(0, 20);
     let agent = started(&authority, port);
-    let told = "A certificate expires soon";
-    eventually(told, || agent.output().contains(told).then_some(()).ok_or(()));
-    let gauges = agent.get("/v1/agent/metrics").json()["Gauges"].clone();
-    let expiry = gauges.as_array().unwrap().iter().find(|gauge| gauge["Name"] == "consul.agent.tls.cert.expiry");
-    let seconds = expiry.unwrap()["Value"].as_f64().unwrap();
+    let seconds = eventually("the metric", || {
+        let gauges = agent.get("/v1/agent/metrics").json()["Gauges"].clone();
+        let expiry = gauges.as_array().unwrap().iter().find(|gauge| gauge["Name"] == "consul.agent.tls.cert.expiry");
+        expiry.and_then(|gauge| gauge["Value"].as_f64()).ok_or(gauges)
+    });
     assert!((19.0 * 86_400.0..=20.0 * 86_400.0).contains(&seconds), "{seconds}");
 }
 

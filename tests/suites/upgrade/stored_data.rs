@@ -19,7 +19,6 @@ use usher_tests::{
     http::Request,
     poll::eventually,
     ports::free_port,
-    reissued_certificate::reissue,
     released,
 };
 
@@ -190,9 +189,6 @@ fn assert_stays_secured(archive: &Path) {
     // The settings name the directory's own path.
     let settings = read(&secure("agent.json")).replace("DIRECTORY", data.to_str().unwrap());
     fs::write(secure("agent.json"), settings).unwrap();
-    for certificate in ["ca.pem", "server.pem"] {
-        reissue(&secure(certificate), &secure("ca-key.pem"));
-    }
     let https = free_port();
     let agent = AgentBuilder::server(&data).config(json!({"node_name": "secured", "ports": {"https": https}})).spawn();
     let over_tls = [

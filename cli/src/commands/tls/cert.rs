@@ -7,8 +7,9 @@ use std::{
 };
 
 use rcgen::{Issuer, KeyPair};
+use usher_model::api::format_time;
 use usher_net::tls::{
-    certificate,
+    ValidityPeriod, certificate,
     issuing::{self, CertificateSubject},
     pem,
 };
@@ -76,7 +77,7 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandErro
     let default_path = |suffix: &str| PathBuf::from(format!("{}-agent-{suffix}.pem", args.domain));
     let ca = args.ca.clone().unwrap_or_else(|| default_path("ca"));
     let key = args.key.clone().unwrap_or_else(|| default_path("ca-key"));
-    let issuer = issuer(&ca, &key)?;
+    let (issuer, ca_validity) = issuer(&ca, &key)?;
     if args.server {
         out.step(SERVER_WARNING)?;
     }
@@ -84,18 +85,25 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandErro
 
     let certificate = issuing::create_certificate(args.subject(kind)?, args.days, &issuer)?;
     save(&certificate, &free_files(&format!("{}-{kind}-{}", args.dc, args.domain)), out)?;
+    let (_, validity) = issuing::first_certificate(&certificate.certificate).map_err(issuing::IssueError::from)?;
+    if let Some(ca_validity) = ca_validity.filter(|of_ca| of_ca.end < validity.end) {
+        out.problem(format!(
+            "Warning: the CA expires on {}, before this certificate. Replace it by then: see docs/tls.md#rotate-the-ca",
+            format_time(ca_validity.end)
+        ));
+    }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Loads the authority, after checking that its certificate and key match.
-fn issuer(ca: &Path, key: &Path) -> Result<Issuer<'static, KeyPair>, CommandError> {
+fn issuer(ca: &Path, key: &Path) -> Result<(Issuer<'static, KeyPair>, Option<ValidityPeriod>), CommandError> {
     let failed = |error: &dyn std::fmt::Display| CommandError::Other(format!("Error reading the CA: {error}"));
     certificate::load(ca, key).map_err(|error| failed(&error))?;
     let certificates = pem::read_certificates(ca).map_err(|error| failed(&error))?;
     let key = pem::read_private_key(key).map_err(|error| failed(&error))?;
     let key = KeyPair::try_from(&key).map_err(|error| failed(&error))?;
     let first = certificates.first().ok_or_else(|| failed(&pem::PemError::NoCertificate))?;
-    issuing::issuer(first, key).map_err(|error| failed(&error))
+    Ok((issuing::issuer(first, key).map_err(|error| failed(&error))?, ValidityPeriod::of(first)))
 }
 
 /// Names of the files with the first free number.

@@ -17,7 +17,14 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         AddressUnreachable => (Critical, "No member reaches the agent", "Check advertise_addr and the firewall."),
         AuditLogFailing => (Critical, "Audit events are dropped", "Make the audit log writable."),
         AwaitingRestore => (Critical, "The cluster is waiting for a snapshot", "Run usher snapshot restore."),
-        CertificateInvalid => (Warning, "A certificate has expired or cannot be loaded", "Replace its files."),
+        CertificateExpiring => (
+            Warning,
+            "A certificate or its CA needs renewal",
+            "Replace its files, for example by usher tls cert create. For a CA, see docs/tls.md#rotate-the-ca.",
+        ),
+        CertificateInvalid => {
+            (Warning, "A certificate is not valid or cannot be loaded", "Check the clock, or replace its files.")
+        }
         CrashLoop => (Critical, "The agent is in a crash loop", "See its log, and the kernel's for a lack of memory."),
         DiskError => (Critical, "A write to the data directory has failed", "Check the disk and its permissions."),
         DiskFull => (Critical, "The disk is full", "Free space in the data directory's file system."),
@@ -58,9 +65,20 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
             "A task has panicked",
             "Report the bug with the log. This clears after 10 minutes without a panic.",
         ),
+        TicketExpiring => (
+            Warning,
+            "A reusable ticket expires soon",
+            "Give new hosts another one from usher secure ticket -reusable, or run usher secure ticket -delete=ID.",
+        ),
+        TokenExpiring => (Warning, "A token of the agent expires soon", "Set another with usher acl set-agent-token."),
         TokenInvalid => {
             (Critical, "A token of the agent does not exist", "Set a valid one with usher acl set-agent-token.")
         }
+        TrustAnchorExpiring => (
+            Warning,
+            "A DNSSEC key that resolvers may trust is removed soon",
+            "Update static trust anchors and the parent's DS record. dig DOMAIN CDS returns the new key.",
+        ),
         WanJoinFailing => (Warning, "Servers of retry_join_wan cannot be joined", "Check the addresses and port 8302."),
     };
     ConditionText { severity, summary, advice }

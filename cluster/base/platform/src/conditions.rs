@@ -45,6 +45,7 @@ condition_kinds! {
     AddressUnreachable = "address-unreachable", AT_ONCE;
     AuditLogFailing = "audit-log-failing", LASTING;
     AwaitingRestore = "awaiting-restore", AT_ONCE;
+    CertificateExpiring = "certificate-expiring", AT_ONCE;
     CertificateInvalid = "certificate-invalid", AT_ONCE;
     CrashLoop = "crash-loop", AT_ONCE;
     DiskError = "disk-error", AT_ONCE;
@@ -68,7 +69,10 @@ condition_kinds! {
     ServerRenamed = "server-renamed", LASTING;
     SyncRefused = "sync-refused", LASTING;
     TaskEnded = "task-ended", AT_ONCE;
+    TicketExpiring = "ticket-expiring", AT_ONCE;
+    TokenExpiring = "token-expiring", AT_ONCE;
     TokenInvalid = "token-invalid", LASTING;
+    TrustAnchorExpiring = "trust-anchor-expiring", AT_ONCE;
     WanJoinFailing = "wan-join-failing", LASTING;
 }
 

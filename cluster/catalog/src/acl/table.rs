@@ -23,6 +23,8 @@ pub(crate) struct AclTables {
     by_host: OrdSet<(NodeName, Uuid)>,
     /// Accessor ids of the tokens of hosts.
     pub(crate) of_hosts: OrdSet<Uuid>,
+    /// Accessor ids of the tickets for any number of hosts.
+    pub(crate) reusable_tickets: OrdSet<Uuid>,
     /// Accessor ids of the tokens that expire, by that time.
     pub(crate) by_expiry: OrdSet<(u64, Uuid)>,
     pub(crate) policy_set: Arc<PolicySet>,
@@ -104,6 +106,7 @@ impl AclTables {
         self.by_secret.insert((token.secret.digest(), token.accessor));
         self.by_host.extend(token.named_host().map(|host| (NodeName::from(host), token.accessor)));
         self.of_hosts.extend(token.host().is_some().then_some(token.accessor));
+        self.reusable_tickets.extend(token.as_ticket().is_some_and(|it| it.is_reusable).then_some(token.accessor));
         self.by_expiry.extend(token.until.map(|until| (until, token.accessor)));
         self.tokens.insert(token.accessor, Arc::new(TokenEntry { token: Arc::new(token), compiled: OnceLock::new() }));
     }
@@ -115,6 +118,7 @@ impl AclTables {
             self.by_host.remove(&(NodeName::from(host), *accessor));
         }
         self.of_hosts.remove(accessor);
+        self.reusable_tickets.remove(accessor);
         if let Some(until) = entry.token.until {
             self.by_expiry.remove(&(until, *accessor));
         }

@@ -38,6 +38,11 @@ impl CatalogState {
         self.acl.of_hosts.iter().filter_map(|accessor| self.token(accessor).value)
     }
 
+    /// The tickets for any number of hosts.
+    pub fn reusable_tickets(&self) -> impl Iterator<Item = Arc<AclToken>> {
+        self.acl.reusable_tickets.iter().filter_map(|accessor| self.token(accessor).value)
+    }
+
     /// The token with that accessor id.
     pub fn token(&self, accessor: &Uuid) -> Indexed<Option<Arc<AclToken>>> {
         self.with_acl_index(self.acl.tokens.get(accessor).map(|entry| entry.token.clone()))

@@ -8,6 +8,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use usher_gossip::event::{RENEWAL_EVENT, UserEvent};
+use usher_net::tls::renewal;
 use usher_platform::{backoff::Backoff, clock};
 
 use crate::{
@@ -47,6 +48,9 @@ pub(super) async fn maintain(secrets: Arc<HostSecrets>) {
         }
         node.secrets_problem.lock().clear();
         let signed = clock::now();
+        if node.transport.current().dates().iter().any(|it| renewal::is_due(it.validity, signed)) {
+            secrets.authority_due.notify_one();
+        }
         let ends = node.transport.signed_until();
         let validity = ends.and_then(|ends| ends.duration_since(signed).ok()).unwrap_or_default();
         let renewal = signed + (validity / 2).max(LONGEST_PAUSE);
@@ -91,17 +95,21 @@ async fn obtain(secrets: &HostSecrets, server: SocketAddr) -> Result<(), Certifi
     }
 }
 
-/// Has a server check this agent's secrets whenever the leader says so, and after a renewal that was interrupted.
+/// Has a server check this agent's secrets when the leader says so, when its CA certificate is due, and after a renewal
+/// that was interrupted.
 pub(super) async fn renew_when_told(secrets: Arc<HostSecrets>, mut events: broadcast::Receiver<Arc<UserEvent>>) {
     let mut is_due = secrets.is_unfinished().await;
     loop {
         if is_due {
             renew(&secrets).await;
         }
-        is_due = match events.recv().await {
-            Ok(event) => event.event.name == RENEWAL_EVENT,
-            Err(RecvError::Lagged(_)) => false,
-            Err(RecvError::Closed) => return,
+        is_due = tokio::select! {
+            () = secrets.authority_due.notified() => true,
+            event = events.recv() => match event {
+                Ok(event) => event.event.name == RENEWAL_EVENT,
+                Err(RecvError::Lagged(_)) => false,
+                Err(RecvError::Closed) => return,
+            },
         };
     }
 }

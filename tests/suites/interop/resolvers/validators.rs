@@ -10,6 +10,7 @@ use usher_tests::{
     dns::{self, QuestionOptions, TIMEOUT},
     dns_frontend::{DnsFrontend, address_with_port},
     environment::clean_command,
+    fake_date::FakeDate,
     poll::eventually,
     ports::Ports,
     programs::find_program,
@@ -53,12 +54,12 @@ fn unbound_believes_every_answer() {
 #[test]
 #[ignore = "needs unbound and faketime"]
 fn keys_that_were_made_with_a_clock_ahead_sign_after_its_correction() {
-    let [unbound, _] = ["unbound", "faketime"].map(find_program);
+    let unbound = find_program("unbound");
     let directory = tempfile::tempdir().unwrap();
     let builder = AgentBuilder::server(directory.path()).ports(Ports::free());
-    // The library itself, since the program `faketime` would stay as the agent's parent.
-    let ahead = builder.clone().env("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1").env("FAKETIME", "+20h");
-    let ahead = ahead.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("FAKETIME_DISABLE_SHM", "1");
+    let date = FakeDate::default();
+    date.set_hours(20);
+    let ahead = date.apply_to(builder.clone());
     let (mut agent, key) = signing("ed25519", ahead, Ipv4Addr::LOCALHOST);
     assert!(!agent.output().contains("cannot be preloaded"), "{}", agent.output());
     agent.kill();

@@ -8,7 +8,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use usher_cluster::secure::MemberSecurity;
+use usher_cluster::{agent::EXPIRY_NOTICE, secure::MemberSecurity};
 use usher_model::{
     AnyCase,
     api::{AgentSecurity, RotationStatus, SecurityDifference, SecuritySettings},
@@ -22,8 +22,6 @@ use crate::handler::{
 
 /// Difference between clocks that is reported, in milliseconds.
 const MAX_CLOCK_DIFFERENCE: i64 = 1000;
-/// Time before a certificate's end from which on it is reported.
-const EXPIRY_NOTICE: Duration = Duration::from_secs(28 * 24 * 3600);
 /// Setting that only servers need.
 const SERVERS_SETTING: &str = "verify_incoming";
 
@@ -118,6 +116,7 @@ struct ExpectedSettings<'a> {
     access_control: &'a str,
     tls: &'a BTreeSet<String>,
     authorities: &'a str,
+    authority_keys: &'a str,
     gossip_key: &'a str,
     gossip_keys: usize,
     /// The middle one of all clocks.
@@ -131,6 +130,7 @@ impl<'a> ExpectedSettings<'a> {
             access_control: most_common(all().map(|it| it.access_control.as_str()))?,
             tls: most_common(all().map(|it| &it.tls))?,
             authorities: most_common(all().map(|it| it.authorities.as_str()))?,
+            authority_keys: most_common(all().map(|it| it.authority_keys.as_str()))?,
             gossip_key: most_common(all().map(|it| it.gossip_key.as_str()))?,
             gossip_keys: most_common(all().map(|it| it.gossip_keys))?,
             clock_ahead: *clocks.get(clocks.len() / 2)?,
@@ -168,13 +168,14 @@ impl<'a> ExpectedSettings<'a> {
                 "give it the TLS settings of the others (docs/tls.md), and reload it",
             );
         }
-        if settings.authorities != self.authorities {
+        let has_same_keys = !self.authority_keys.is_empty() && settings.authority_keys == self.authority_keys;
+        if settings.authorities != self.authorities && !has_same_keys {
             add("TLS", "it trusts other CAs".to_owned(), "give it the ca_file of the others");
         }
         let ends = settings.certificate_ends.and_then(|ends| UNIX_EPOCH.checked_add(Duration::from_secs(ends)));
         if let Some(ends) = ends.filter(|ends| *ends <= now + EXPIRY_NOTICE) {
             let date = Timestamp::try_from(ends).map(|date| date.to_string()).unwrap_or_default();
-            add("TLS", format!("its certificate expires on {date}"), "replace it");
+            add("TLS", format!("its certificate or its CA expires on {date}"), "replace it");
         }
         if settings.signed_until.is_some_and(|ends| Duration::from_secs(ends) <= clock::since_1970(now)) {
             let advice = "it gets a new one as soon as it reaches a server: see its log";
@@ -250,7 +251,7 @@ mod tests {
             (|it| it.access_control = "off".into(), "access control: off, in the cluster deny"),
             (|it| it.tls.clear(), "TLS: off, in the cluster verify_outgoing"),
             (|it| it.authorities = "b".into(), "TLS: it trusts other CAs"),
-            (|it| it.certificate_ends = Some(0), "TLS: its certificate expires on 1970-01-01T00:00:00Z"),
+            (|it| it.certificate_ends = Some(0), "TLS: its certificate or its CA expires on 1970-01-01T00:00:00Z"),
             (|it| it.gossip_key = "l".into(), "gossip: it encrypts gossip with another key"),
             (|it| it.gossip_key.clear(), "gossip: its gossip is not encrypted"),
             (|it| it.gossip_keys = 2, "gossip: it has 2 keys, the cluster 1"),

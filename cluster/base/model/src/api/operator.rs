@@ -217,9 +217,12 @@ pub struct SecuritySettings {
     pub tls: BTreeSet<String>,
     /// Hash of the trusted certificate authorities; empty if there are none.
     pub authorities: String,
+    /// Hash of their names and keys, which a renewal keeps. Empty before version 0.4.0.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub authority_keys: String,
     /// Hash of the authority with which a server signs certificates; empty if it signs none.
     pub signer: String,
-    /// Expiry of the certificate for other agents, in seconds since 1970.
+    /// Expiry of the certificate for other agents, or of its CA if that is earlier, in seconds since 1970.
     pub certificate_ends: Option<u64>,
     /// Expiry of the certificate that a server has signed for a client agent, in seconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,7 +1,7 @@
 //! Trusted certificate authorities: those of PEM files, or the system's.
 
 use std::{
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, LazyLock},
 };
 
@@ -56,6 +56,11 @@ impl CertificateAuthorities {
     /// Whether any are configured.
     pub fn is_configured(&self) -> bool {
         self.file.is_some() || self.directory.is_some()
+    }
+
+    /// The file or the directory that is read.
+    pub(super) fn path(&self) -> Option<&Path> {
+        self.file.as_deref().or(self.directory.as_deref())
     }
 
     fn used_directory(&self) -> Option<&PathBuf> {

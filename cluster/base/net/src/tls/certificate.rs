@@ -5,7 +5,6 @@
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime},
 };
 
 use arc_swap::ArcSwap;
@@ -17,7 +16,10 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 use x509_parser::{extensions::GeneralName, x509::X509Version};
 
-use super::{CertificateError, TlsError, pem, provider};
+use super::{
+    CertificateError, TlsError, pem, provider,
+    validity::{DatedCertificate, verified_path},
+};
 
 /// Paths of a certificate with its chain, and of its key, both in PEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,9 +52,9 @@ impl ReloadableCertificate {
         self.0.store(other.0.load_full());
     }
 
-    /// Expiration time of the certificate, or of its chain if that is earlier.
-    pub fn expires_at(&self) -> Option<SystemTime> {
-        expires_at(&self.0.load().cert)
+    /// The dates of the certificate, which was read from `path`, and of the issuers in its chain.
+    pub fn dates(&self, path: &Path) -> Vec<DatedCertificate> {
+        verified_path(Some((path, &self.0.load().cert)), None)
     }
 }
 
@@ -60,16 +62,6 @@ impl ResolvesServerCert for ReloadableCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.0.load_full())
     }
-}
-
-/// The earliest expiration time of the certificates that can be parsed.
-pub fn expires_at(chain: &[CertificateDer<'_>]) -> Option<SystemTime> {
-    let end = |certificate: &CertificateDer<'_>| {
-        let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
-        u64::try_from(certificate.validity().not_after.timestamp()).ok()
-    };
-    let seconds = chain.iter().filter_map(end).min()?;
-    SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
 }
 
 /// The names a certificate is valid for, in lower case: its alternative names and the subject's common names.

@@ -22,9 +22,10 @@ use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 
 use super::{
     CertificateAuthorities, ServerVerifier, TlsError, TrustedRoots,
-    certificate::{self, CertificateFiles},
+    certificate::CertificateFiles,
     certificate_signer::{CertificateSigner, SigningError},
     provider,
+    validity::{DatedCertificate, ValidityPeriod, verified_path},
 };
 
 /// First byte of a TLS handshake.
@@ -62,20 +63,22 @@ pub struct TlsConfig {
     roots: Option<Arc<RootCertStore>>,
     authorities: Arc<[CertificateDer<'static>]>,
     signer: Option<Arc<CertificateSigner>>,
-    expires_at: Option<SystemTime>,
+    dates: Vec<DatedCertificate>,
 }
 
 impl TlsConfig {
     /// Reads the files. Blocks.
     pub fn read(options: &Options) -> Result<Self, TlsError> {
         let identity = options.identity.as_ref().map(CertificateFiles::read).transpose()?.map(Arc::new);
-        let expires_at = identity.as_ref().and_then(|identity| certificate::expires_at(&identity.cert));
         let authorities = options.authorities.read()?;
         let signer = options.signing_key.as_ref().map(|key| {
             let signing_error = |source| TlsError::Signing { path: key.display().to_string(), source };
             CertificateSigner::read(key, &authorities.certificates).map(Arc::new).map_err(signing_error)
         });
         let TrustedRoots { roots, certificates } = authorities;
+        let chain = options.identity.as_ref().zip(identity.as_ref());
+        let chain = chain.map(|(files, identity)| (files.certificate.as_path(), identity.cert.as_slice()));
+        let dates = verified_path(chain, options.authorities.path().map(|path| (path, certificates.as_slice())));
         let signer = signer.transpose()?;
         let roots = Arc::new(roots);
         let client = match options.verify_outgoing {
@@ -84,7 +87,7 @@ impl TlsConfig {
         };
         let server = identity.map(|identity| server(options, identity, roots.clone())).transpose()?.map(Arc::new);
         let authorities = certificates.into();
-        Ok(Self { options: options.clone(), server, client, roots: Some(roots), authorities, signer, expires_at })
+        Ok(Self { options: options.clone(), server, client, roots: Some(roots), authorities, signer, dates })
     }
 
     /// For connections to servers that these authorities, in PEM, have signed for.
@@ -143,9 +146,9 @@ impl TlsConfig {
         LazyConfigAcceptor::new(acceptor, stream).await?.into_stream(config).await
     }
 
-    /// Expiry of this agent's certificate.
-    pub fn ends(&self) -> Option<SystemTime> {
-        self.expires_at
+    /// The dates of this agent's certificate and of its issuers. Without a certificate, those of its newest authority.
+    pub fn dates(&self) -> &[DatedCertificate] {
+        &self.dates
     }
 }
 
@@ -175,7 +178,7 @@ impl TlsConfigurator {
 
     /// Expiry of the certificate that a server has signed; `None` without one.
     pub fn signed_until(&self) -> Option<SystemTime> {
-        certificate::expires_at(&self.0.signed_identity.load().as_ref()?.cert)
+        Some(ValidityPeriod::of(self.0.signed_identity.load().as_ref()?.cert.first()?)?.end)
     }
 
     /// Uses a certificate signed by a server for new connections.

@@ -19,7 +19,9 @@ mod error;
 pub mod issuing;
 mod p521_exchange;
 pub mod pem;
+pub mod renewal;
 mod server_verifier;
+mod validity;
 
 use std::sync::Arc;
 
@@ -33,6 +35,7 @@ pub use self::{
     config::{FIRST_BYTE, Options, TlsConfig, TlsConfigurator, client_config},
     error::{CertificateError, TlsError},
     server_verifier::ServerVerifier,
+    validity::{AuthorityIdentity, DatedCertificate, ValidityPeriod},
 };
 
 /// The cryptography that all of Usher's TLS uses.
