@@ -50,6 +50,8 @@ const REPLACED_TOKENS: &str = "replaced-tokens";
 const HTTPS: u16 = 8501;
 /// Former authorities whose agents still accept a server. Verifiers follow chains of up to six.
 const MAX_CROSS_CERTIFICATES: usize = 4;
+/// Addresses of present and former servers in the configuration.
+const MAX_JOIN_ADDRESSES: usize = 16;
 
 /// The directory of one agent.
 #[derive(Clone, Debug)]
@@ -141,11 +143,23 @@ impl SecureDirectory {
         if is_known { Ok(()) } else { self.change_config(json!({"encrypt": key})) }
     }
 
+    /// Adds the gossip addresses of the live `servers` to the configuration, if it has only those of others.
+    pub(crate) fn follow_servers(&self, servers: &[String]) -> Result<(), SecureError> {
+        let config = self.read_config()?;
+        let known: Vec<&str> = join_addresses(&config).collect();
+        let servers = servers.iter().map(String::as_str);
+        if known.is_empty() || servers.clone().any(|server| known.contains(&server)) {
+            return Ok(());
+        }
+        // The others may only be down. Besides, an agent with an entirely new list ignores its former peers.
+        self.change_config(json!({"retry_join": Vec::from_iter(servers.chain(known).take(MAX_JOIN_ADDRESSES))}))
+    }
+
     /// Writes a server's strings for further agents. `own` is its gossip address.
     pub(crate) fn write_join_strings(&self, own: SocketAddr, gossip_key: String) -> Result<(), SecureError> {
         let config = self.read_config()?;
         let own = own.to_string();
-        let known = config.get("retry_join").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
+        let known = join_addresses(&config);
         let clients = JoinBundle {
             join: [own.as_str()].into_iter().chain(known.filter(|known| *known != own)).map(str::to_owned).collect(),
             encrypt: gossip_key,
@@ -381,6 +395,10 @@ fn token_from(seed: &str, proof: &Secret) -> Secret {
     let digest = Secret::new(format!("{seed} {}", proof.reveal())).digest();
     let bytes = digest.as_bytes().first_chunk().copied().unwrap_or_default();
     Secret::new(uuid::Builder::from_random_bytes(bytes).into_uuid().to_string())
+}
+
+fn join_addresses(config: &Value) -> impl Iterator<Item = &str> {
+    config.get("retry_join").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
 
 fn token_in(config: &Value, name: &str) -> Option<Secret> {

@@ -11,6 +11,8 @@ use usher_tests::{
     process::Signal,
 };
 
+use super::closed_cluster::ClosedCluster;
+
 /// An agent configured by a file, as under systemd. The HTTPS API has no port, so that tests can run in parallel.
 fn agent(data: &Path, settings: Value) -> AgentBuilder {
     AgentBuilder::server(data).config(json!({"ports": {"https": -1}})).config(settings)
@@ -142,4 +144,18 @@ fn the_strings_have_the_current_gossip_key() {
         assert_eq!(changed.code, 0, "{changed:?}");
     }
     eventually("the string changes", || if string() == before { Err(agent.output()) } else { Ok(()) });
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_host_joins_the_successor_of_the_server_that_admitted_it() {
+    let cluster = ClosedCluster::start();
+    let host = cluster.join("c1", &cluster.ticket(&[]));
+    let _successor = cluster.other_server("s2").spawn();
+    cluster.wait_for_voters(2);
+    let before = cluster.read("c1/secure/agent.json");
+    assert_eq!(cluster.server.cli(&["leave", &format!("-token={}", cluster.token())]).code, 0);
+    eventually("other addresses", || (cluster.read("c1/secure/agent.json") != before).then_some(()).ok_or(()));
+    stop(host);
+    cluster.host("c1", "").spawn().wait_for_output("Join cluster completed");
 }

@@ -3,7 +3,7 @@
 //! | module | |
 //! |---|---|
 //! | `first_start` | creates `secure/`, for a new cluster or from a join string |
-//! | `certificate`, `gossip_key` | keep an agent connected |
+//! | `certificate`, `gossip_key`, `join_addresses` | keep an agent connected |
 //! | `server_secrets`, `host_admission` | a server follows rotations, and admits hosts |
 //! | `operator` | tickets, revocations and rotations, as operators ask for them |
 
@@ -11,6 +11,7 @@ mod certificate;
 mod first_start;
 mod gossip_key;
 pub(super) mod host_admission;
+mod join_addresses;
 mod operator;
 mod server_secrets;
 
@@ -51,6 +52,7 @@ impl Inner {
             }));
         }
         let Some(own) = OwnSecrets::of(node) else { return };
+        node.spawn(supervisor::restarting("join-addresses", own.clone(), join_addresses::keep_current));
         let state = (own.clone(), self.lan.keyring().clone());
         node.spawn(supervisor::restarting("gossip-key-files", state, |(own, keys)| {
             gossip_key::keep_in_files(own, keys)
