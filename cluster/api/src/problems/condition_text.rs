@@ -30,7 +30,11 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         DiskFull => (Critical, "The disk is full", "Free space in the data directory's file system."),
         DiskHung => (Critical, "The disk does not respond", "Check the disk of the data directory."),
         DiskSpaceLow => (Warning, "Less than 256 MiB of disk space is free", "Free space, or enlarge the disk."),
-        DnssecUnsigned => (Warning, "DNS answers are not signed", "Check usher dnssec status and the agent's token."),
+        DnssecUnsigned => (
+            Warning,
+            "DNS answers are not signed",
+            "Enable DNSSEC on all servers, and give the agent's token keyring:read.",
+        ),
         DuplicateNode => (
             Critical,
             "Another running agent has this one's node ID or name",
