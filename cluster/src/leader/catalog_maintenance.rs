@@ -157,6 +157,12 @@ async fn reconcile(
     census: &mut HostCensus<'_>,
 ) -> Result<ReconcileOutcome, DutyError> {
     let (hosts, state) = census.review(members).await?;
+    let with_index =
+        |host: &SurveyedHost| Some((host.name.clone(), host.entry.as_ref()?.check(SERF_HEALTH)?.modify_index));
+    context
+        .absent_nodes
+        .lock()
+        .observe(hosts.iter().filter(|it| it.member.is_none()).filter_map(with_index), Instant::now());
     let planner = ReconciliationPlanner {
         own: &context.local_server,
         state: &state,
@@ -194,8 +200,9 @@ async fn reconcile(
 fn is_gone(context: &LeaderContext, host: &SurveyedHost, entry: &NodeEntry, before: &MemberList) -> bool {
     let is_closed = context.node.has_closed_catalog();
     let reserved = if is_closed { context.node.options.lan.gossip.reconnect_timeout } else { Duration::ZERO };
+    let absent_for = context.absent_nodes.lock().absent_for(&host.name, Instant::now()).max(host.evidence.lasted);
     before.named(&host.name).is_some_and(|old| !is_closed || is_registered_as(old, entry))
-        || !host.is_in() && host.evidence.lasted >= reserved.max(RECONCILE_INTERVAL)
+        || !host.is_in() && host.evidence.lasted >= RECONCILE_INTERVAL && absent_for >= reserved
 }
 
 /// The generation of commands that all servers know. One that gossip does not show may be of the first version.

@@ -16,6 +16,7 @@
 //!
 //! Every duty only writes differences, so a new leader in a stable cluster writes nothing.
 
+mod absent_nodes;
 mod acl;
 pub(crate) mod autopilot;
 mod autopilot_loop;
@@ -39,6 +40,7 @@ mod sessions;
 
 use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use usher_gossip::Gossip;
 use usher_local::{LocalRegistry, Proposer};
 use usher_platform::backoff::Backoff;
@@ -68,6 +70,7 @@ pub(crate) struct LeaderContext {
     pub(crate) gossip: Gossip,
     /// The pool between datacenters.
     pub(crate) wan: Option<Gossip>,
+    pub(crate) absent_nodes: Mutex<absent_nodes::AbsentNodes>,
     pub(crate) rotation_report: RotationReport,
     pub(crate) health_report: HealthReport,
     pub(crate) renewals: RenewalService,

@@ -113,6 +113,7 @@ impl Inner {
             local: self.local.clone(),
             gossip: self.lan.clone(),
             wan: self.wan.clone(),
+            absent_nodes: Default::default(),
             rotation_report: self.rotation_report.clone(),
             health_report: self.health_report.clone(),
             renewals: self.renewals.clone(),
