@@ -48,7 +48,7 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// The nodes and services that a token may read. Tokens with equal values get the same results, and can share them.
+/// The items that a token may read. Tokens with equal values get the same results, and can share them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ReadClass {
     Everything,
@@ -187,6 +187,13 @@ impl CompiledRules {
             let rules = format!("{:?} {:?}", self.default, self.catalog_read_rules());
             ReadClass::Rules(Sha256::digest(rules).into())
         })
+    }
+
+    /// The class of the tokens that have the same rules for these resources at this agent.
+    pub(crate) fn class_for(&self, resources: &[Resource]) -> ReadClass {
+        let groups = self.token_rules.rules.distinct().filter(|group| group.applies_in(&self.datacenter));
+        let rules = groups.flat_map(|group| &group.set.rules).filter(|rule| resources.contains(&rule.resource));
+        ReadClass::Rules(Sha256::digest(format!("{:?} {:?}", self.default, BTreeSet::from_iter(rules))).into())
     }
 
     /// The token and its uncompiled rules.

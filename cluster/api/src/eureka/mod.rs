@@ -26,7 +26,7 @@ use http::{
 };
 use serde_json::Value;
 use usher_catalog::{
-    CatalogState, ServiceInstance,
+    CatalogState, ServiceInstance, Topic,
     command::{Command, CommandRefusal, Deregistration, Registration},
     transaction::TxnOp,
     virtual_node::VirtualNode,
@@ -197,10 +197,10 @@ async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Re
         let text = listing::write_applications(format, instances.into_iter(), &hash);
         let index = state.applied_index();
         let data = RenderedData { version: DataVersion::Catalog(index), index, is_filtered: false, may_age };
-        Ok((Reply::bytes(format.content_type(), text).body, data))
+        Ok((Reply::bytes(format.content_type(), text), data))
     };
-    let (body, _) = list_read::share(cx, PATH, request, &seen, Arc::new(render)).await?;
-    Ok(Reply { body, ..Reply::empty() })
+    let (reply, _) = list_read::share(cx, &Topic::Catalog, request, &seen, Arc::new(render)).await?;
+    Ok(reply)
 }
 
 fn may_read(cx: &RequestContext, instance: &ServiceInstance) -> bool {

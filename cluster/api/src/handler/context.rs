@@ -37,6 +37,7 @@ use super::{
     params::QueryParams,
     pinned_subscription::PinnedSubscription,
     reply::{ApiError, Reply, RequestSource},
+    response_sizes::RequestShape,
     shared_replies::SharedReplies,
     state::ApiState,
 };
@@ -48,6 +49,7 @@ pub(crate) struct RequestContext {
     pub(crate) params: QueryParams,
     /// The decoded path after the route's prefix; empty on exact routes.
     pub(crate) path_param: String,
+    pub(crate) shape: RequestShape,
     /// The node name of the agent that the client sent the request to. That agent may have forwarded it.
     pub(crate) source_node: String,
     /// The client's address, if known.

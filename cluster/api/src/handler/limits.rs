@@ -47,8 +47,8 @@ pub(crate) const MAX_CONNECTIONS_PER_CLIENT: usize = 200;
 /// The same for applications on this host, together. Many keep a blocking query open for each service that they watch.
 pub(crate) const MAX_LOCAL_CONNECTIONS: usize = 8192;
 
-/// Limit of a list serialised at once, in bytes; a larger one is streamed.
-pub(crate) const MAX_BUFFERED_LIST: usize = 1024 * 1024;
+/// Limit of a list serialised at once, in bytes; a larger one is streamed to each reader.
+pub(crate) const MAX_BUFFERED_LIST: usize = 16 * 1024 * 1024;
 
 /// Responses above this size in bytes are compressed on a blocking thread.
 pub(crate) const COMPRESS_INLINE: usize = 64 * 1024;

@@ -3,34 +3,31 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use usher_catalog::{CatalogState, Indexed, Topic};
+use usher_catalog::{CatalogState, Indexed, Topic, authz::ReadClass};
+use usher_model::permission::Resource;
 
 use super::{
     context::RequestContext,
     query,
-    reply::{ApiError, Consistency, QueryMeta, Reply, ReplyBody},
+    reply::{ApiError, Consistency, QueryMeta, Reply},
+    response_memory::MIN_LARGE_BYTES,
     shared_replies::{DataVersion, RenderedData, ReplyKey},
 };
 
-/// A service with more instances is rendered on a blocking thread, and shared.
-const MAX_INLINE_INSTANCES: usize = 64;
+/// A service with more instances, or a prefix with more keys, is rendered on a blocking thread, and shared.
+const MAX_INLINE_ITEMS: usize = 64;
 
-/// Parameters that decide when and for whom a list is read, but not what it has.
-const READ_PARAMS: [&str; 9] =
-    ["index", "wait", "token", "stale", "max_stale", "consistent", "leader", "cached", "pretty"];
-
-/// Reads a list. `name` identifies the route, `index_of` is the index that pairs with `topic`, and `render` serialises the
-/// list for the caller.
+/// Reads a list. `index_of` is the index that pairs with `topic`, and `render` serialises the list for the caller. It may
+/// consult only the permissions that [`read_class`] names for the topic.
 pub(crate) async fn read(
     cx: RequestContext,
-    name: &'static str,
     topic: Topic,
     index_of: impl Fn(&CatalogState) -> u64 + Send + Sync + 'static,
     render: impl Fn(&RequestContext, &CatalogState) -> Result<Reply, ApiError> + Send + Sync + 'static,
 ) -> Result<Reply, ApiError> {
     let read = |state: &CatalogState| Indexed { index: index_of(state), value: state.clone() };
     let (state, meta) = query::read(&cx, topic.clone(), read).await?;
-    if is_small(&state, &topic) {
+    if is_small(&state, &topic) && cx.shared_replies.queue.large_rendering(cx.shape).is_none() {
         return Ok(render(&cx, &state)?.with_meta(meta));
     }
     let seen = version_of(&cx, &state, &topic);
@@ -40,56 +37,79 @@ pub(crate) async fn read(
         && matches!(topic, Topic::Service(_))
         && cx.datacenter()?.catalog().staleness().is_some();
     let request = format!("{is_corrected} {}", describe(&cx));
+    let subject = topic.clone();
     let render_current = move |cx: &RequestContext| {
         let read = |state: &CatalogState| Indexed { index: index_of(state), value: state.clone() };
         let Indexed { index, value: state } = query::read_current(cx.datacenter()?, meta.consistency, &topic, read);
         let data = RenderedData { version: version_of(cx, &state, &topic), index, is_filtered: false, may_age: false };
-        Ok((render(cx, &state)?.body, data))
+        Ok((render(cx, &state)?, data))
     };
     // Boxed: the future of a waiting query must stay small.
-    let (body, data) = Box::pin(share(cx, name, request, &seen, Arc::new(render_current))).await?;
+    let (reply, data) = Box::pin(share(cx, &subject, request, &seen, Arc::new(render_current))).await?;
     let index = if data.version.is_same(&seen) { meta.index } else { data.index.max(1) };
-    Ok(Reply { body, ..Reply::empty() }.with_meta(QueryMeta { index, ..meta }))
+    Ok(reply.with_meta(QueryMeta { index, ..meta }))
 }
 
-/// Renders a body from the current data.
-pub(crate) type RenderCurrent =
-    Arc<dyn Fn(&RequestContext) -> Result<(ReplyBody, RenderedData), ApiError> + Send + Sync>;
+/// Renders a reply from the current data.
+pub(crate) type RenderCurrent = Arc<dyn Fn(&RequestContext) -> Result<(Reply, RenderedData), ApiError> + Send + Sync>;
 
-/// The body for `request` with the data of version `seen` or newer, as the caller may read it.
+/// The reply for `request` with the data of version `seen` or newer, as the caller may read it.
 pub(crate) async fn share(
     cx: RequestContext,
-    route: &'static str,
+    topic: &Topic,
     request: String,
     seen: &DataVersion,
     render: RenderCurrent,
-) -> Result<(ReplyBody, RenderedData), ApiError> {
+) -> Result<(Reply, RenderedData), ApiError> {
     let cx = Arc::new(cx);
     loop {
-        let read_class = cx.authorizer.read_class();
+        let class = read_class(&cx, topic);
         let reader = Arc::clone(&cx);
         let render = Arc::clone(&render);
         let render = Box::new(move || {
             reader.filtered_by_acls.store(false, Ordering::Relaxed);
-            let (body, data) = render(&reader)?;
-            Ok((body, RenderedData { is_filtered: reader.filtered_by_acls.load(Ordering::Relaxed), ..data }))
+            let (reply, data) = render(&reader)?;
+            Ok((reply, RenderedData { is_filtered: reader.filtered_by_acls.load(Ordering::Relaxed), ..data }))
         });
-        let (body, data) =
-            cx.shared_replies.get(ReplyKey { route, request: request.clone(), read_class }, seen, render).await?;
+        let key = ReplyKey { route: cx.shape.route, request: request.clone(), read_class: class };
+        let (reply, data) = cx.shared_replies.get(cx.shape, key, seen, render).await?;
         if !data.version.is_same(seen) {
             // The data may be newer than the caller's permissions.
             cx.access.verify().await?;
         }
-        if cx.authorizer.read_class() == read_class {
+        if read_class(&cx, topic) == class {
             cx.filtered_by_acls.store(data.is_filtered, Ordering::Relaxed);
-            return Ok((body, data));
+            return Ok((reply, data));
         }
     }
 }
 
+/// The class of the callers who may read the same items of the topic.
+fn read_class(cx: &RequestContext, topic: &Topic) -> ReadClass {
+    match topic {
+        Topic::Key(_) | Topic::KeyPrefix(_) => cx.authorizer.class_for(&[Resource::Key]),
+        Topic::Sessions | Topic::SessionsOfNode(_) => cx.authorizer.class_for(&[Resource::Session]),
+        Topic::Acl | Topic::Queries => cx.authorizer.class_for(&[Resource::Acl, Resource::Query]),
+        _ => cx.authorizer.read_class(),
+    }
+}
+
+/// Whether the topic has too few items to be worth another thread.
 fn is_small(state: &CatalogState, topic: &Topic) -> bool {
-    let (Topic::Service(name) | Topic::ServiceChecks(name)) = topic else { return false };
-    state.service(name).value.is_none_or(|entry| entry.instances.len() <= MAX_INLINE_INSTANCES)
+    match topic {
+        Topic::Service(name) | Topic::ServiceChecks(name) => {
+            state.service(name).value.is_none_or(|entry| entry.instances.len() <= MAX_INLINE_ITEMS)
+        }
+        Topic::KeyPrefix(prefix) => {
+            let mut pairs = state.pairs_with_prefix(prefix).value;
+            let bytes: usize = pairs.by_ref().take(MAX_INLINE_ITEMS).map(|pair| pair.value.len()).sum();
+            bytes < MIN_LARGE_BYTES && pairs.next().is_none()
+        }
+        Topic::Key(_) | Topic::Node(_) | Topic::NodeServices(_) | Topic::NodeChecks(_) | Topic::SessionsOfNode(_) => {
+            true
+        }
+        _ => false,
+    }
 }
 
 fn version_of(cx: &RequestContext, state: &CatalogState, topic: &Topic) -> DataVersion {
@@ -99,6 +119,8 @@ fn version_of(cx: &RequestContext, state: &CatalogState, topic: &Topic) -> DataV
         Topic::Service(name) | Topic::ServiceChecks(name) => {
             state.service(name).value.map_or(DataVersion::Unknown, |entry| DataVersion::Service(Arc::downgrade(&entry)))
         }
+        Topic::Key(key) => DataVersion::Keys(state.key(key).index, state.min_client_index()),
+        Topic::KeyPrefix(prefix) => DataVersion::Keys(state.pairs_with_prefix(prefix).index, state.min_client_index()),
         _ if state.is_complete() => DataVersion::Catalog(state.applied_index()),
         _ => DataVersion::Unknown,
     }
@@ -106,7 +128,7 @@ fn version_of(cx: &RequestContext, state: &CatalogState, topic: &Topic) -> DataV
 
 /// The parts of a request that select and order the items.
 fn describe(cx: &RequestContext) -> String {
-    let params: Vec<_> = cx.params.pairs().filter(|(name, _)| !READ_PARAMS.contains(&name.as_str())).collect();
+    let params: Vec<_> = cx.params.content_pairs().collect();
     let origin = cx.params.has("near").then_some(&cx.source_node);
     format!("{:?}", (&cx.path_param, params, origin))
 }

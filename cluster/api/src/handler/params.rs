@@ -63,6 +63,13 @@ impl QueryParams {
         self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
+    /// The parameters that decide what a read returns, without those that decide when and for whom.
+    pub(crate) fn content_pairs(&self) -> impl Iterator<Item = &(String, String)> {
+        const OTHERS: [&str; 10] =
+            ["index", "hash", "wait", "token", "stale", "max_stale", "consistent", "leader", "cached", "pretty"];
+        self.pairs().filter(|(name, _)| !OTHERS.contains(&name.as_str()))
+    }
+
     /// All parameters, in order.
     pub(crate) fn pairs(&self) -> impl Iterator<Item = &(String, String)> {
         self.0.iter()

@@ -1,8 +1,8 @@
-//! Renders large responses on a few blocking threads, once for all readers with the same request and permissions.
+//! Renders large responses once for all readers with the same request and permissions.
 //!
 //! ```text
 //!   reader ─► the slot of its key, one at a time ─► is the last rendering new enough? ─ yes ─► shared
-//!                                                    └ no ─► a render permit ─► rendered from the current data
+//!                                                    └ no ─► the render queue ─► rendered from the current data
 //! ```
 //!
 //! A rendering is new enough if it has the version that the reader has seen, or began after the reader arrived. So however
@@ -12,27 +12,22 @@ use std::{
     borrow::Cow,
     collections::HashMap,
     sync::{Arc, Weak},
-    thread,
     time::Duration,
 };
 
 use http::StatusCode;
 use parking_lot::Mutex;
-use tokio::{
-    sync::{AcquireError, OwnedSemaphorePermit, Semaphore},
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 use usher_catalog::{ServiceEntry, authz::ReadClass};
-use usher_platform::blocking;
 
 use super::{
+    render_queue::{MAX_WAIT, RenderQueue, too_busy},
     reply::{ApiError, Reply, ReplyBody},
     response_memory::{MAX_BYTES, MIN_LARGE_BYTES, MemoryHolder, ResponseMemory},
+    response_sizes::RequestShape,
     shared_body::{HeldBytes, SharedBody},
 };
 
-/// Longest time that a reader waits for its turn. Then it gets status 429.
-const MAX_WAIT: Duration = Duration::from_secs(20);
 /// Slots that are kept without a reader.
 const MAX_IDLE_SLOTS: usize = 1024;
 /// Time that a rendering is kept without a reader.
@@ -55,6 +50,8 @@ pub(crate) enum DataVersion {
     Service(Weak<ServiceEntry>),
     /// The applied index of a complete catalog.
     Catalog(u64),
+    /// The index of a key or a prefix, and that of the last restore.
+    Keys(u64, u64),
     /// Equal to no other version.
     Unknown,
 }
@@ -64,6 +61,7 @@ impl DataVersion {
         match (self, other) {
             (Self::Service(one), Self::Service(other)) => one.ptr_eq(other),
             (Self::Catalog(one), Self::Catalog(other)) => one == other,
+            (Self::Keys(index, restore), Self::Keys(other, its_restore)) => (index, restore) == (other, its_restore),
             _ => false,
         }
     }
@@ -83,75 +81,56 @@ pub(crate) struct RenderedData {
 
 struct SharedRendering {
     data: RenderedData,
+    status: StatusCode,
     body: Arc<SharedBody>,
     /// It serves all readers that arrive before this time.
     serves_until: Instant,
 }
 
-type RouteTurn = Arc<tokio::sync::Mutex<()>>;
 type RenderSlot = Arc<tokio::sync::Mutex<Option<SharedRendering>>>;
 
 /// The last rendering of each key. Clones share them.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct SharedReplies {
     /// Each slot with the arrival of its last reader.
     slots: Arc<Mutex<HashMap<ReplyKey, (RenderSlot, Instant)>>>,
-    /// Only one reader of each route waits for a permit, so that routes take turns.
-    turns: Arc<Mutex<HashMap<&'static str, RouteTurn>>>,
-    permits: Arc<Semaphore>,
+    pub(crate) queue: RenderQueue,
     held: HeldBytes,
     sending: ResponseMemory,
 }
 
-impl Default for SharedReplies {
-    fn default() -> Self {
-        // Half of the CPUs stay free for DNS and Raft. With two permits, one slow rendering does not block all others.
-        let permits = (thread::available_parallelism().map_or(1, usize::from) / 2).max(2);
-        Self {
-            slots: Arc::default(),
-            turns: Arc::default(),
-            permits: Arc::new(Semaphore::new(permits)),
-            held: HeldBytes::default(),
-            sending: ResponseMemory::default(),
-        }
-    }
-}
-
 impl SharedReplies {
-    /// A body for `key` with the data of version `seen` or newer. `render` renders the data that is current when it runs.
+    /// A reply for `key` with the data of version `seen` or newer. `render` renders the data that is current when it runs.
+    /// Only its status and its body count.
     pub(crate) async fn get(
         &self,
+        shape: RequestShape,
         key: ReplyKey,
         seen: &DataVersion,
-        render: Box<dyn FnOnce() -> Result<(ReplyBody, RenderedData), ApiError> + Send>,
-    ) -> Result<(ReplyBody, RenderedData), ApiError> {
+        render: Box<dyn FnOnce() -> Result<(Reply, RenderedData), ApiError> + Send>,
+    ) -> Result<(Reply, RenderedData), ApiError> {
         let arrived = Instant::now();
         let deadline = arrived + MAX_WAIT;
-        let route = key.route;
         let mut slot = timeout_at(deadline, self.slot_of(key).lock_owned()).await.map_err(|_| too_busy())?;
         if let Some(last) = slot.as_ref().filter(|last| last.data.version.is_same(seen) || arrived < last.serves_until)
         {
             return Ok(last.share());
         }
         *slot = None;
-        let permit = timeout_at(deadline, self.wait_for_permit(route)).await.map_err(|_| too_busy())?;
         let replies = self.clone();
-        // The slot and the permit go along, so that the result is kept even if this reader disconnects.
-        let rendering = blocking::run(move || {
-            let _permit = permit;
+        // The slot goes along, so that the result is kept even if this reader disconnects.
+        let rendering = self.queue.run(shape, deadline, move || {
             let began = Instant::now();
-            let (body, data) = render()?;
+            let (reply, data) = render()?;
+            // A stream has one reader.
+            if matches!(reply.body, ReplyBody::Empty | ReplyBody::Pieces(..)) {
+                return Ok((reply, data));
+            }
             let reuse = if data.may_age { (began.elapsed() * REUSE_FACTOR).min(MAX_REUSE) } else { Duration::ZERO };
-            let body = Arc::new(replies.hold(body)?);
-            Ok(slot.insert(SharedRendering { data, body, serves_until: began + reuse }).share())
+            let body = Arc::new(replies.hold(reply.body)?);
+            Ok(slot.insert(SharedRendering { data, status: reply.status, body, serves_until: began + reuse }).share())
         });
-        rendering.await.map_err(|error| ApiError::internal(format!("cannot render the response: {error}")))?
-    }
-
-    async fn wait_for_permit(&self, route: &'static str) -> Result<OwnedSemaphorePermit, AcquireError> {
-        let turn = self.turns.lock().entry(route).or_default().clone();
-        let _turn = turn.lock().await;
-        self.permits.clone().acquire_owned().await
+        rendering.await?
     }
 
     /// Charges a large reply of any handler to the `holders` of its client. Only that of a read may be refused, since a
@@ -211,19 +190,15 @@ impl SharedReplies {
 }
 
 impl SharedRendering {
-    fn share(&self) -> (ReplyBody, RenderedData) {
+    fn share(&self) -> (Reply, RenderedData) {
         let SharedBody { content_type, may_indent, plain, .. } = &*self.body;
         let body = match may_indent {
             _ if plain.len() >= MIN_LARGE_BYTES => ReplyBody::Shared(self.body.clone(), None),
             true => ReplyBody::Json(plain.to_vec()),
             false => ReplyBody::Text(content_type.clone(), plain.to_vec()),
         };
-        (body, self.data.clone())
+        (Reply { status: self.status, body, ..Reply::empty() }, self.data.clone())
     }
-}
-
-fn too_busy() -> ApiError {
-    ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too many large responses are in progress, try again later")
 }
 
 #[cfg(test)]
@@ -233,6 +208,7 @@ mod tests {
     use futures_util::future::join_all;
 
     use super::*;
+    use crate::handler::response_sizes::ExpectedSize;
 
     /// Reads version `seen`. Each rendering gets the next number as its version.
     async fn read(
@@ -246,11 +222,11 @@ mod tests {
         let render = Box::new(move || {
             let index = renderings.fetch_add(1, Ordering::SeqCst) + 1;
             let data = RenderedData { version: DataVersion::Catalog(index), index, is_filtered: false, may_age: false };
-            Ok((ReplyBody::Json(vec![0; bytes]), data))
+            Ok((Reply::bytes("text/plain", vec![0; bytes]), data))
         });
         let key = ReplyKey { route: "test", request: request.to_owned(), read_class };
-        let found = replies.get(key, &DataVersion::Catalog(seen), render).await;
-        found.map(|(body, data)| (body, data.index)).map_err(|error| error.status)
+        let found = replies.get(RequestShape::default(), key, &DataVersion::Catalog(seen), render).await;
+        found.map(|(reply, data)| (reply.body, data.index)).map_err(|error| error.status)
     }
 
     #[tokio::test]
@@ -270,7 +246,8 @@ mod tests {
     async fn readers_of_different_versions_are_served_by_a_rendering_that_began_after_them() {
         let replies = SharedReplies::default();
         let renderings = Arc::default();
-        let permits = replies.permits.acquire_many(replies.permits.available_permits().try_into().unwrap()).await;
+        let lane = replies.queue.permits(ExpectedSize::Unknown);
+        let permits = lane.acquire_many(lane.available_permits().try_into().unwrap()).await;
         let readers = (100..600).map(|seen| read(&replies, &renderings, ("web", ReadClass::Everything), seen, 10));
         let mut readers: Vec<_> = readers.map(Box::pin).collect();
         for reader in &mut readers {
@@ -279,18 +256,6 @@ mod tests {
         drop(permits);
         assert!(join_all(readers).await.iter().all(Result::is_ok));
         assert_eq!(renderings.load(Ordering::SeqCst), 1);
-    }
-
-    #[tokio::test]
-    async fn a_route_waits_for_only_one_reader_of_another() {
-        let replies = SharedReplies { permits: Arc::new(Semaphore::new(0)), ..SharedReplies::default() };
-        let served = Mutex::new(Vec::new());
-        let readers = ["large", "large", "large", "small"].map(async |route| {
-            let _permit = replies.wait_for_permit(route).await;
-            served.lock().push(route);
-        });
-        tokio::join!(biased; join_all(readers), async { replies.permits.add_permits(1) });
-        assert_eq!(*served.lock(), ["large", "small", "large", "large"]);
     }
 
     #[tokio::test]

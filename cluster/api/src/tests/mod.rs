@@ -2,6 +2,7 @@
 
 mod client_agent;
 mod filters;
+mod large_responses;
 mod permissions;
 
 use std::{net::Ipv4Addr, path::Path, sync::Arc, time::Duration};

@@ -16,7 +16,7 @@ use super::{TestServer, agent_options, serve_agent};
 use crate::{Control, Options, UiOptions, handler::access::GrantedAccess, server::routes::ROUTES};
 
 /// Secret of a token with all permissions.
-const KEY: &str = "5ec2e7a0-1111-4222-8333-444455556666";
+pub(super) const KEY: &str = "5ec2e7a0-1111-4222-8333-444455556666";
 /// Timeout of each step; no step should come near it.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -25,7 +25,7 @@ const RESOURCES: [&str; 10] =
 
 /// The permissions that a route needs.
 #[derive(Clone, Copy)]
-enum ExpectedPermission {
+pub(super) enum ExpectedPermission {
     /// None; the token may even be unknown.
     Nothing,
     /// None, but the route works only before there is a first token.
@@ -41,7 +41,7 @@ use ExpectedPermission::{All, Known, Nothing, Once, ToSee};
 
 /// For each route: path suffix, body, and the permissions needed. Each request would succeed.
 #[rustfmt::skip]
-const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
+pub(super) const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("GET /v1/agent/self", "", "", All(&["agent"])),
     ("GET /v1/agent/version", "", "", Nothing),
     ("GET /v1/agent/host", "", "", All(&["operator"])),
@@ -217,19 +217,21 @@ const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
 ];
 
 /// The head of a response: some bodies never end.
-struct Head {
-    status: u16,
+pub(super) struct Head {
+    pub(super) status: u16,
+    /// 0 for a stream.
+    pub(super) length: usize,
     is_filtered: bool,
 }
 
-struct AclServer {
-    server: TestServer,
+pub(super) struct AclServer {
+    pub(super) server: TestServer,
     port: u16,
     tokens: BTreeMap<String, String>,
 }
 
 impl AclServer {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let mut options = agent_options();
         (options.history, options.coordinate_period) = (true, Duration::from_millis(50));
         options.acl = agent::acl::Options {
@@ -269,14 +271,14 @@ impl AclServer {
         tokio::time::timeout(TIMEOUT, polling).await.unwrap();
     }
 
-    async fn as_management(&self, method: &str, path: &str, body: &Value) -> Value {
+    pub(super) async fn as_management(&self, method: &str, path: &str, body: &Value) -> Value {
         let response = self.server.ask(method, &with(path, KEY), &body.to_string()).await;
         assert_eq!(response.status, 200, "{method} {path}: {}", response.body);
         if response.body.is_empty() { Value::Null } else { response.json() }
     }
 
     /// A token with write permission for these resources, whatever their names.
-    async fn token(&mut self, resources: &[&str]) -> String {
+    pub(super) async fn token(&mut self, resources: &[&str]) -> String {
         let name = resources.join("-");
         if let Some(known) = self.tokens.get(&name) {
             return known.clone();
@@ -294,7 +296,7 @@ impl AclServer {
         secret
     }
 
-    async fn head(&self, method: &str, path: &str, token: &str, body: &str) -> Head {
+    pub(super) async fn head(&self, method: &str, path: &str, token: &str, body: &str) -> Head {
         let exchange = async {
             let mut stream = usher_platform::net::connect_tcp((Ipv4Addr::LOCALHOST, self.port).into()).await.unwrap();
             let (path, length) = (with(path, token), body.len());
@@ -309,7 +311,8 @@ impl AclServer {
         let head =
             tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|_| panic!("{method} {path} says nothing"));
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap();
-        Head { status, is_filtered: head.contains("x-consul-results-filtered-by-acls: true") }
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
+        Head { status, length, is_filtered: head.contains("x-consul-results-filtered-by-acls: true") }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use usher_catalog::{CatalogState, CoordinateEntry, Indexed, Topic};
+use usher_catalog::{CatalogState, CoordinateEntry, Topic};
 use usher_model::{
     api::{DatacenterCoordinates, NodeCoordinate},
     coordinate::{Coordinate, DIMENSIONS},
@@ -13,36 +13,35 @@ use usher_model::{
 use crate::handler::{
     body::{self, BodyError, BodyFields},
     context::{AgentContext, ItemPermission, RequestContext},
-    query,
-    reply::{ApiError, Reply, ReplyBody},
+    list_read, query,
+    reply::{ApiError, Reply},
 };
 
 /// `GET /v1/coordinate/nodes`.
 pub(crate) async fn nodes(cx: RequestContext) -> Result<Reply, ApiError> {
-    list(&cx, CatalogState::coordinates).await.map(|(reply, _)| reply)
+    let index_of = |state: &CatalogState| state.coordinates().index;
+    let reply = list_read::read(cx, Topic::Coordinates, index_of, |cx, state| {
+        Reply::json(&views(cx, state.coordinates().value))
+    });
+    Ok(reply.await?.without_cache())
 }
 
 /// `GET /v1/coordinate/node/:node`. Returns 404 for a node without coordinates, which a client can block on.
 pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
     cx.authorize(&Permission::read(Resource::Node, &cx.path_param))?;
-    match list(&cx, |state| state.node_coordinates(&cx.path_param)).await? {
-        (reply, 0) => Ok(Reply { body: ReplyBody::Empty, ..reply.with_status(StatusCode::NOT_FOUND) }),
-        (reply, _) => Ok(reply),
-    }
+    let (entries, meta) = query::read(&cx, Topic::Coordinates, |state| state.node_coordinates(&cx.path_param)).await?;
+    let views = views(&cx, entries);
+    let reply = if views.is_empty() { Reply::empty().with_status(StatusCode::NOT_FOUND) } else { Reply::json(&views)? };
+    Ok(reply.with_meta(meta.without_cache()))
 }
 
-/// Lists the coordinates that match `?segment=` and that the caller may read, and returns their number, too.
-async fn list(
-    cx: &RequestContext,
-    read: impl Fn(&CatalogState) -> Indexed<Vec<Arc<CoordinateEntry>>>,
-) -> Result<(Reply, usize), ApiError> {
-    let (mut entries, meta) = query::read(cx, Topic::Coordinates, read).await?;
+/// The coordinates that match `?segment=` and that the caller may read.
+fn views(cx: &RequestContext, mut entries: Vec<Arc<CoordinateEntry>>) -> Vec<NodeCoordinate> {
     if cx.params.has("segment") {
         entries.retain(|entry| entry.segment == cx.params.value("segment"));
     }
     cx.retain_readable(&mut entries, |entry| ItemPermission::node(&entry.node));
-    let views: Vec<_> = entries.iter().map(|entry| node_coordinate(entry)).collect();
-    Ok((Reply::json(&views)?.with_meta(meta.without_cache()), views.len()))
+    entries.iter().map(|entry| node_coordinate(entry)).collect()
 }
 
 /// `GET /v1/coordinate/datacenters`: the servers' coordinates in the WAN pool.

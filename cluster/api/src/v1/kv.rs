@@ -8,7 +8,7 @@ use base64::{display::Base64Display, engine::general_purpose::STANDARD};
 use http::StatusCode;
 use serde::{Serialize, Serializer};
 use usher_catalog::{
-    Topic,
+    CatalogState, Topic,
     command::{Command, CommandRefusal},
     kv::{KvOperation, KvPair, KvVerb},
 };
@@ -17,61 +17,64 @@ use uuid::Uuid;
 
 use crate::handler::{
     context::RequestContext,
-    query,
-    reply::{ApiError, QueryMeta, Reply},
+    list_read,
+    reply::{ApiError, Reply},
 };
 
 const NO_KEY: &str = "Missing key name";
 
 /// `GET /v1/kv/:key`. `?raw` returns the value alone, `?recurse` all pairs with the prefix, `?keys` their keys.
 pub(crate) async fn get(cx: RequestContext) -> Result<Reply, ApiError> {
-    if cx.params.has("keys") {
-        return list_keys(&cx).await;
+    if !cx.params.has("keys") && !cx.params.has("recurse") {
+        return read_key(cx).await;
     }
-    if cx.params.has("recurse") {
-        return read_recursive(&cx).await;
-    }
+    authorize_listing(&cx, &cx.path_param)?;
+    let render = if cx.params.has("keys") { render_keys } else { render_pairs };
+    let prefix: Arc<str> = cx.path_param.as_str().into();
+    let topic = Topic::KeyPrefix(Arc::clone(&prefix));
+    let index_of = move |state: &CatalogState| state.pairs_with_prefix(&prefix).index;
+    Ok(list_read::read(cx, topic, index_of, render).await?.without_cache())
+}
+
+async fn read_key(cx: RequestContext) -> Result<Reply, ApiError> {
     let key: Arc<str> = cx.require_path_param(NO_KEY)?.into();
     cx.authorize(&Permission::read(Resource::Key, &key))?;
-    let (pair, meta) = query::read(&cx, Topic::Key(Arc::clone(&key)), |state| state.key(&key)).await?;
-    let Some(pair) = pair else { return Ok(not_found(meta)) };
-    let reply = match cx.params.has("raw") {
-        // Keeps a browser from rendering a value as a page.
-        true => Reply::bytes("text/plain", pair.value.to_vec())
-            .with_header("x-content-type-options", "nosniff")
-            .with_header("content-security-policy", "sandbox"),
-        false => Reply::json(&[KvPairView(&pair)])?,
-    };
-    Ok(reply.with_meta(meta.without_cache()))
+    let is_raw = cx.params.has("raw");
+    let topic = Topic::Key(Arc::clone(&key));
+    let index_of = move |state: &CatalogState| state.key(&key).index;
+    let reply = list_read::read(cx, topic, index_of, move |cx, state| match state.key(&cx.path_param).value {
+        Some(pair) if is_raw => Ok(Reply::bytes("text/plain", pair.value.to_vec())),
+        Some(pair) => Reply::json(&[KvPairView(&pair)]),
+        None => Ok(not_found()),
+    });
+    let reply = reply.await?.without_cache();
+    if !is_raw || reply.status != StatusCode::OK {
+        return Ok(reply);
+    }
+    // Keeps a browser from rendering a value as a page.
+    Ok(reply.with_header("x-content-type-options", "nosniff").with_header("content-security-policy", "sandbox"))
 }
 
-async fn read_recursive(cx: &RequestContext) -> Result<Reply, ApiError> {
-    authorize_listing(cx, &cx.path_param)?;
-    let prefix: Arc<str> = cx.path_param.as_str().into();
-    let topic = Topic::KeyPrefix(Arc::clone(&prefix));
-    let (mut pairs, meta) = query::read(cx, topic, |state| state.keys_with_prefix(&prefix)).await?;
+fn render_pairs(cx: &RequestContext, state: &CatalogState) -> Result<Reply, ApiError> {
+    let mut pairs = state.keys_with_prefix(&cx.path_param).value;
     pairs.retain(|pair| cx.may_see(&Permission::read(Resource::Key, &pair.key)));
     if pairs.is_empty() {
-        return Ok(not_found(meta));
+        return Ok(not_found());
     }
-    let size = |pair: &Arc<KvPair>| 128 + pair.key.len() + pair.value.len() / 3 * 4;
-    let reply = Reply::list(pairs, size, |pair, into| serde_json::to_writer(into, &KvPairView(pair)))?;
-    Ok(reply.with_meta(meta.without_cache()))
+    Reply::list(pairs, |pair| json_size(pair), |pair, into| serde_json::to_writer(into, &KvPairView(pair)))
 }
 
-async fn list_keys(cx: &RequestContext) -> Result<Reply, ApiError> {
-    authorize_listing(cx, &cx.path_param)?;
-    let prefix: Arc<str> = cx.path_param.as_str().into();
-    let separator = cx.params.value("separator");
-    let topic = Topic::KeyPrefix(Arc::clone(&prefix));
+/// The approximate size of a pair in JSON.
+pub(super) fn json_size(pair: &KvPair) -> usize {
+    128 + pair.key.len() + pair.value.len() / 3 * 4
+}
+
+fn render_keys(cx: &RequestContext, state: &CatalogState) -> Result<Reply, ApiError> {
     let sees = |key: &str| cx.may_see(&Permission::read(Resource::Key, key));
     let varies_in = |directory: &str| cx.authorizer.has_key_rules_below(directory);
-    let (names, meta) = query::read(cx, topic, |state| state.key_names(&prefix, separator, sees, varies_in)).await?;
+    let names = state.key_names(&cx.path_param, cx.params.value("separator"), sees, varies_in).value;
     // Consul's rule: without a prefix the list may be empty, with one it is 404.
-    if names.is_empty() && !prefix.is_empty() {
-        return Ok(not_found(meta));
-    }
-    Ok(Reply::json(&names)?.with_meta(meta.without_cache()))
+    if names.is_empty() && !cx.path_param.is_empty() { Ok(not_found()) } else { Reply::json(&names) }
 }
 
 /// Whoever lists the keys with a prefix needs the `list` permission where that is enforced
@@ -83,9 +86,9 @@ pub(crate) fn authorize_listing(cx: &RequestContext, prefix: &str) -> Result<(),
     }
 }
 
-/// A 404 with an index, on which a client can block.
-fn not_found(meta: QueryMeta) -> Reply {
-    Reply::empty().with_status(StatusCode::NOT_FOUND).with_meta(meta.without_cache())
+/// A 404 that gets an index, on which a client can block.
+fn not_found() -> Reply {
+    Reply::empty().with_status(StatusCode::NOT_FOUND)
 }
 
 /// `PUT /v1/kv/:key`. `?cas=` writes only if the key has that `ModifyIndex`; `?acquire=` and `?release=` lock and

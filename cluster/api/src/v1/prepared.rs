@@ -28,16 +28,19 @@ use super::catalog::views::HealthView;
 use crate::handler::{
     body::{self, BodyError, BodyFields},
     context::{ItemPermission, RequestContext},
-    query,
+    list_read, query,
     reply::{ApiError, QueryMeta, Reply},
 };
 
 /// `GET /v1/query`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (mut queries, meta) = query::read(&cx, Topic::Queries, CatalogState::prepared_queries).await?;
-    queries.retain(|query| is_listed(&cx, query));
-    let views: Vec<_> = queries.iter().map(|query| QueryView::of(query, may_see_all(&cx))).collect();
-    Ok(Reply::json(&views)?.with_meta(meta.without_cache()))
+    let index_of = |state: &CatalogState| state.prepared_queries().index;
+    let reply = list_read::read(cx, Topic::Queries, index_of, |cx, state| {
+        let mut queries = state.prepared_queries().value;
+        queries.retain(|query| is_listed(cx, query));
+        Reply::json(&queries.iter().map(|query| QueryView::of(query, may_see_all(cx))).collect::<Vec<_>>())
+    });
+    Ok(reply.await?.without_cache())
 }
 
 /// Whether the caller may see every query, and the tokens stored in them: `acl:write` permits both.

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::time::Instant;
 use usher_catalog::{
-    Topic,
+    CatalogState, Topic,
     command::Command,
     session::{Session, SessionBehavior, SessionChange},
 };
@@ -22,7 +22,7 @@ use uuid::Uuid;
 use crate::handler::{
     body::{self, BodyError, BodyFields},
     context::RequestContext,
-    query,
+    list_read, query,
     reply::{ApiError, Consistency, Reply},
 };
 
@@ -92,16 +92,21 @@ pub(crate) async fn info(cx: RequestContext) -> Result<Reply, ApiError> {
 
 /// `GET /v1/session/list`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (found, meta) = query::read(&cx, Topic::Sessions, |state| state.sessions()).await?;
-    Ok(Reply::json(&views(&cx, &found))?.with_meta(meta.without_cache()))
+    let index_of = |state: &CatalogState| state.sessions().index;
+    let reply =
+        list_read::read(cx, Topic::Sessions, index_of, |cx, state| Reply::json(&views(cx, &state.sessions().value)));
+    Ok(reply.await?.without_cache())
 }
 
 /// `GET /v1/session/node/:node`.
 pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
     let node: FoldedName = cx.require_path_param("Missing node name")?.into();
     let topic = Topic::SessionsOfNode(node.clone());
-    let (found, meta) = query::read(&cx, topic, |state| state.sessions_of_node(&node)).await?;
-    Ok(Reply::json(&views(&cx, &found))?.with_meta(meta.without_cache()))
+    let index_of = move |state: &CatalogState| state.sessions_of_node(&node).index;
+    let reply = list_read::read(cx, topic, index_of, |cx, state| {
+        Reply::json(&views(cx, &state.sessions_of_node(&cx.path_param).value))
+    });
+    Ok(reply.await?.without_cache())
 }
 
 /// The sessions that the caller may read.

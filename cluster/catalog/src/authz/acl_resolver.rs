@@ -464,6 +464,11 @@ impl Authorizer {
         }
     }
 
+    /// The class of the callers that have the same permissions for these resources.
+    pub fn class_for(&self, resources: &[Resource]) -> ReadClass {
+        self.compiled_rules().map_or_else(|| self.read_class(), |rules| rules.class_for(resources))
+    }
+
     /// The token's public id.
     pub fn accessor(&self) -> Option<Uuid> {
         self.compiled_rules().map(|rules| rules.token_rules().accessor)

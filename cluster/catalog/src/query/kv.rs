@@ -19,6 +19,11 @@ impl CatalogState {
         Indexed::new(self.kv.index_for_prefix(prefix), self.kv.with_prefix(prefix).cloned().collect())
     }
 
+    /// The same without a copy of the list.
+    pub fn pairs_with_prefix<'a>(&'a self, prefix: &'a str) -> Indexed<impl Iterator<Item = &'a Arc<KvPair>>> {
+        Indexed::new(self.kv.index_for_prefix(prefix), self.kv.with_prefix(prefix))
+    }
+
     /// Names of the keys with `prefix`, in order (`Topic::KeyPrefix`). Keys with a `separator` behind the prefix are
     /// cut after it, and listed once as a folder; an empty separator cuts nothing.
     ///

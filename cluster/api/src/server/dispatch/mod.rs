@@ -56,6 +56,7 @@ use crate::{
         reply::{ApiError, Reply, ReplyBody, RequestSource},
         response::{self, ResponseBody, ResponseFormat},
         response_memory::MemoryHolder,
+        response_sizes::RequestShape,
         route::{AnsweredBy, Auth, Route, RouteHandler, UI_PATH},
         state::ApiState,
     },
@@ -257,6 +258,7 @@ async fn prepare<B>(
         login,
         has_https_origin: header(&head.headers, ORIGIN).starts_with("https://"),
         cache_control: header(&head.headers, CACHE_CONTROL).to_owned(),
+        shape: RequestShape::new(route.pattern, &tail, &params, &secret),
         params,
         path_param: tail,
         body: Bytes::new(),
@@ -402,9 +404,15 @@ async fn run_handler(api: &Arc<ApiState>, route: &'static Route, mut cx: Request
     let filtered = cx.filtered_by_acls.clone();
     let authorizer = cx.authorizer.clone();
     let access = cx.access.clone();
-    let response = match route.handler {
+    let shape = cx.shape;
+    let handler = match route.handler {
         RouteHandler::Agent(handler) => handler(AgentContext { cx, api: Arc::clone(api), internal_get }),
         RouteHandler::Datacenter(handler) => handler(cx),
+    };
+    // The queue may give up on a handler, which must not happen in the middle of a change.
+    let response = match route.method {
+        "GET" => api.shared_replies.queue.run_handler(shape, handler).left_future(),
+        _ => handler.right_future(),
     };
     let result = AssertUnwindSafe(response).catch_unwind().await;
     let result = result.unwrap_or_else(|_| {
@@ -546,6 +554,7 @@ mod tests {
             options: server.api.options.load_full(),
             params: QueryParams::default(),
             path_param: String::new(),
+            shape: Default::default(),
             source_node: String::new(),
             client_ip: None,
             datacenter: server.api.agent.datacenter("", &Authorizer::allow_all()),

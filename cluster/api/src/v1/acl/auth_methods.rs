@@ -30,9 +30,10 @@ const MAX_TOKEN_TTL: std::time::Duration = std::time::Duration::from_secs(24 * 6
 
 /// `GET /v1/acl/auth-methods`.
 pub(crate) async fn list_methods(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (methods, meta) = super::read(&cx, |state| state.auth_methods()).await?;
-    let views: Vec<_> = methods.iter().map(|method| views::auth_method(method, false)).collect();
-    Ok(Reply::json(&views)?.with_meta(meta))
+    let reply = super::read_list(cx, |_, state| {
+        Reply::json(&state.auth_methods().value.iter().map(|it| views::auth_method(it, false)).collect::<Vec<_>>())
+    });
+    reply.await
 }
 
 /// Its binding rules and tokens are deleted with it.
@@ -136,11 +137,14 @@ fn decode_method(bytes: &[u8]) -> Result<(AuthMethod, String, i64), BodyError> {
 
 /// `GET /v1/acl/binding-rules`. `?authmethod=` selects those of a method.
 pub(crate) async fn list_bindings(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (mut rules, meta) = super::read(&cx, |state| state.binding_rules()).await?;
-    if cx.params.has("authmethod") {
-        rules.retain(|rule| rule.method == cx.params.value("authmethod"));
-    }
-    Ok(Reply::json(&rules.iter().map(|rule| views::binding_rule(rule)).collect::<Vec<_>>())?.with_meta(meta))
+    let reply = super::read_list(cx, |cx, state| {
+        let mut rules = state.binding_rules().value;
+        if cx.params.has("authmethod") {
+            rules.retain(|rule| rule.method == cx.params.value("authmethod"));
+        }
+        Reply::json(&rules.iter().map(|rule| views::binding_rule(rule)).collect::<Vec<_>>())
+    });
+    reply.await
 }
 
 impl AclObject for BindingRule {

@@ -45,7 +45,7 @@ pub(crate) use self::{
 };
 use crate::handler::{
     context::RequestContext,
-    forward, query,
+    forward, list_read, query,
     reply::{ApiError, QueryMeta, Reply},
 };
 
@@ -62,10 +62,20 @@ pub(crate) async fn replication(cx: RequestContext) -> Result<Reply, ApiError> {
     Reply::json(&views::ReplicationView::new(datacenter.remote_primary(), datacenter.acl_replication()))
 }
 
-/// Reads ACL data with the consistency and blocking options of the request.
+/// Reads an ACL object with the consistency and blocking options of the request.
 async fn read<T>(cx: &RequestContext, read: impl Fn(&CatalogState) -> Indexed<T>) -> Result<(T, QueryMeta), ApiError> {
     let (found, meta) = query::read(cx, Topic::Acl, read).await?;
     Ok((found, meta.without_cache()))
+}
+
+/// The same for a list.
+async fn read_list(
+    cx: RequestContext,
+    render: impl Fn(&RequestContext, &CatalogState) -> Result<Reply, ApiError> + Send + Sync + 'static,
+) -> Result<Reply, ApiError> {
+    // All ACL data has one index.
+    let index_of = |state: &CatalogState| state.token(&Uuid::nil()).index;
+    Ok(list_read::read(cx, Topic::Acl, index_of, render).await?.without_cache())
 }
 
 /// Commits a change. An invalid one gets status 500, as from Consul.

@@ -26,8 +26,10 @@ const BUILT_IN: &str = "builtin";
 
 /// `GET /v1/acl/policies`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (policies, meta) = super::read(&cx, |state| state.policies()).await?;
-    Ok(Reply::json(&policies.iter().map(|policy| views::policy_summary(policy)).collect::<Vec<_>>())?.with_meta(meta))
+    let reply = super::read_list(cx, |_, state| {
+        Reply::json(&state.policies().value.iter().map(|policy| views::policy_summary(policy)).collect::<Vec<_>>())
+    });
+    reply.await
 }
 
 impl AclObject for AclPolicy {

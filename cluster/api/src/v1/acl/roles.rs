@@ -23,14 +23,12 @@ use crate::handler::{
 /// `GET /v1/acl/roles`. `?policy=` selects the roles with that policy.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     let policy = Some(cx.params.value("policy")).filter(|id| !id.is_empty()).map(parse_id).transpose()?;
-    let (views, meta) = super::read(&cx, |state| {
-        let mut roles = state.roles();
-        roles.value.retain(|role| policy.is_none_or(|policy| role.policies.contains(&policy)));
-        let views = roles.value.iter().map(|role| views::role(role, state)).collect::<Vec<_>>();
-        Indexed { index: roles.index, value: views }
-    })
-    .await?;
-    Ok(Reply::json(&views)?.with_meta(meta))
+    let reply = super::read_list(cx, move |_, state| {
+        let mut roles = state.roles().value;
+        roles.retain(|role| policy.is_none_or(|policy| role.policies.contains(&policy)));
+        Reply::json(&roles.iter().map(|role| views::role(role, state)).collect::<Vec<_>>())
+    });
+    reply.await
 }
 
 impl AclObject for AclRole {

@@ -2,10 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use usher_catalog::{
-    CatalogState,
-    acl::{AclChange, AclToken, Secret, ServiceIdentity, Ticket},
-};
+use usher_catalog::acl::{AclChange, AclToken, Secret, ServiceIdentity, Ticket};
 use usher_cluster::secure::JoinString;
 use usher_model::api::{TicketEntry, TicketView};
 use usher_syntax::duration;
@@ -63,7 +60,6 @@ pub(crate) async fn create(cx: AgentContext) -> Result<Reply, ApiError> {
 
 /// `GET /v1/acl/tickets`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (tokens, meta) = super::read(&cx, CatalogState::tokens).await?;
     let entry = |token: &Arc<AclToken>| {
         let ticket = token.as_ticket()?;
         let kind = match ticket {
@@ -79,7 +75,8 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
             expiration_time: token.until.map(views::format_time).unwrap_or_default(),
         })
     };
-    Ok(Reply::json(&tokens.iter().filter_map(entry).collect::<Vec<_>>())?.with_meta(meta))
+    super::read_list(cx, move |_, state| Reply::json(&Vec::from_iter(state.tokens().value.iter().filter_map(entry))))
+        .await
 }
 
 struct TicketRequest {

@@ -38,22 +38,20 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     let given = |name| Some(cx.params.value(name)).filter(|value| !value.is_empty());
     let policy = given("policy").map(parse_id).transpose()?;
     let role = given("role").map(parse_id).transpose()?;
-    let method = given("authmethod");
+    let method = given("authmethod").map(str::to_owned);
     let service = given("servicename").map(ServiceName::from);
-    let with_secret = may_see_secrets(&cx);
-    let is_wanted = |token: &AclToken| {
+    let is_wanted = move |token: &AclToken| {
         policy.is_none_or(|policy| token.policies.contains(&policy))
             && role.is_none_or(|role| token.roles.contains(&role))
-            && method.is_none_or(|method| token.method == method)
+            && method.as_ref().is_none_or(|method| token.method == *method)
             && service.as_ref().is_none_or(|service| token.services.iter().any(|it| it.name == *service))
     };
-    let (views, meta) = super::read(&cx, |state| {
-        let Indexed { index, value } = state.tokens();
-        let views = value.iter().filter(|token| is_wanted(token)).map(|token| views::token(token, state, with_secret));
-        Indexed { index, value: views.collect::<Vec<_>>() }
-    })
-    .await?;
-    Ok(Reply::json(&views)?.with_meta(meta))
+    let reply = super::read_list(cx, move |cx, state| {
+        let (tokens, with_secret) = (state.tokens().value, may_see_secrets(cx));
+        let views = tokens.iter().filter(|token| is_wanted(token)).map(|token| views::token(token, state, with_secret));
+        Reply::json(&views.collect::<Vec<_>>())
+    });
+    reply.await
 }
 
 fn may_see_secrets(cx: &RequestContext) -> bool {

@@ -18,8 +18,11 @@ pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
     let name: FoldedName = cx.require_path_param("Missing node name")?.into();
     let filter = cx.compile_read_filter(selectors::CHECK)?;
     let topic = Topic::NodeChecks(name.clone());
-    let (checks, meta) = query::read(&cx, topic, |state| state.node_checks(&name)).await?;
-    Ok(checks_reply(&cx, checks, &filter)?.with_meta(meta.without_cache()))
+    let index_of = move |state: &CatalogState| state.node_checks(&name).index;
+    let reply = list_read::read(cx, topic, index_of, move |cx, state| {
+        checks_reply(cx, state.node_checks(&cx.path_param).value, &filter)
+    });
+    Ok(reply.await?.without_cache())
 }
 
 /// `GET /v1/health/checks/:service`: the checks of a service's instances, without those of their nodes.
@@ -28,7 +31,7 @@ pub(crate) async fn checks(cx: RequestContext) -> Result<Reply, ApiError> {
     let filter = cx.compile_read_filter(selectors::CHECK)?;
     let topic = Topic::ServiceChecks(name.clone());
     let index_of = move |state: &CatalogState| state.service_checks_index(&name);
-    let reply = list_read::read(cx, "health/checks", topic, index_of, move |cx, state| {
+    let reply = list_read::read(cx, topic, index_of, move |cx, state| {
         checks_reply(cx, retain_on_nodes(cx, state, state.service_checks(&cx.path_param).value), &filter)
     });
     Ok(reply.await?.without_cache())
@@ -42,7 +45,7 @@ pub(crate) async fn state(cx: RequestContext) -> Result<Reply, ApiError> {
     let topic = status.clone().map_or(Topic::Checks, Topic::ChecksInState);
     let watched = status.clone();
     let index_of = move |state: &CatalogState| state.checks_index(watched.as_ref());
-    let reply = list_read::read(cx, "health/state", topic, index_of, move |cx, state| {
+    let reply = list_read::read(cx, topic, index_of, move |cx, state| {
         let mut checks = state.checks_in_state(status.as_ref()).value;
         // Alerts read the lists of one status, and draining is no failure.
         if status.is_none() {
@@ -85,7 +88,7 @@ pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
     let filter = cx.compile_read_filter(selectors::HEALTH)?;
     let topic = Topic::Service(name.clone());
     let index_of = move |state: &CatalogState| state.service(&name).index;
-    let reply = list_read::read(cx, "health/service", topic, index_of, move |cx, state| {
+    let reply = list_read::read(cx, topic, index_of, move |cx, state| {
         let entry = state.service(&cx.path_param).value;
         let mut instances = instances(cx, entry.as_deref(), &filter);
         if passing {

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use usher_catalog::{Indexed, NodeEntry, ServiceEntry, ServiceInstance, Topic};
+use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, Topic};
 use usher_model::{FoldedName, HealthStatus};
 
 use super::views::{CheckView, NodeServiceView, map_or_null, node_meta};
 use crate::handler::{
     context::{ItemPermission, RequestContext},
-    query,
+    list_read,
     reply::{ApiError, Reply},
 };
 
@@ -18,35 +18,40 @@ const SOURCE: &str = "external-source";
 
 /// `GET /v1/internal/ui/services`: each service with its number of checks per status.
 pub(crate) async fn services(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (entries, meta) = query::read(&cx, Topic::Catalog, |state| {
-        let entry = |name: &str| state.service_entry(name).found().cloned();
+    let reply = list_read::read(cx, Topic::Catalog, catalog_index, |cx, state| {
         let listed = state.services(&[]).value;
-        let value = listed.iter().filter_map(|(name, _)| entry(name)).collect::<Vec<_>>();
-        Indexed { index: state.node_dump().index, value }
-    })
-    .await?;
-    let may = |entry: &&ServiceEntry| cx.may_read_item(&ItemPermission::service(entry.name()));
-    let readable = entries.iter().map(AsRef::as_ref).filter(may);
-    let views: Vec<_> = readable.filter_map(|entry| ServiceSummary::new(&cx, entry)).collect();
-    Ok(Reply::json(&views)?.with_meta(meta.without_cache()))
+        let entries = listed.iter().filter_map(|(name, _)| state.service_entry(name).found());
+        let readable = entries.filter(|entry| cx.may_read_item(&ItemPermission::service(entry.name())));
+        Reply::json(&readable.filter_map(|entry| ServiceSummary::new(cx, entry)).collect::<Vec<_>>())
+    });
+    Ok(reply.await?.without_cache())
 }
 
 /// `GET /v1/internal/ui/nodes`: each node with its services and checks.
 pub(crate) async fn nodes(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (entries, meta) = query::read(&cx, Topic::Catalog, |state| state.node_dump()).await?;
-    let may = |entry: &&NodeEntry| cx.may_read_item(&ItemPermission::node(&entry.node.name));
-    let views: Vec<_> = entries.iter().map(AsRef::as_ref).filter(may).map(|entry| NodeInfo::new(&cx, entry)).collect();
-    Ok(Reply::json(&views)?.with_meta(meta.without_cache()))
+    let reply = list_read::read(cx, Topic::Catalog, catalog_index, |cx, state| {
+        let mut entries = state.node_dump().value;
+        cx.retain_readable(&mut entries, |entry| ItemPermission::node(&entry.node.name));
+        Reply::json(&entries.iter().map(|entry| NodeInfo::new(cx, entry)).collect::<Vec<_>>())
+    });
+    Ok(reply.await?.without_cache())
+}
+
+fn catalog_index(state: &CatalogState) -> u64 {
+    state.node_dump().index
 }
 
 /// `GET /v1/internal/ui/node/:node`: one node with its services and checks.
 pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
     let name: FoldedName = cx.require_path_param("Missing node name")?.into();
-    let (entry, meta) = query::read(&cx, Topic::Node(name.clone()), |state| state.node(&name)).await?;
-    match entry.filter(|entry| cx.may_read_item(&ItemPermission::node(&entry.node.name))) {
-        Some(entry) => Ok(Reply::json(&NodeInfo::new(&cx, &entry))?.with_meta(meta.without_cache())),
-        None => Err(ApiError::not_found()),
-    }
+    let topic = Topic::Node(name.clone());
+    let index_of = move |state: &CatalogState| state.node(&name).index;
+    let reply = list_read::read(cx, topic, index_of, |cx, state| {
+        let entry = state.node(&cx.path_param).value;
+        let entry = entry.filter(|entry| cx.may_read_item(&ItemPermission::node(&entry.node.name)));
+        Reply::json(&NodeInfo::new(cx, entry.as_deref().ok_or_else(ApiError::not_found)?))
+    });
+    Ok(reply.await?.without_cache())
 }
 
 #[derive(Serialize)]

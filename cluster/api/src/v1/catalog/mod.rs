@@ -20,12 +20,12 @@ pub(crate) mod write;
 use std::sync::Arc;
 
 use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, Topic};
-use usher_model::{FoldedName, Node};
+use usher_model::{FoldedName, Node, Service};
 use usher_syntax::filter::Filter;
 
 use crate::handler::{
     context::{AgentContext, ItemPermission, RequestContext},
-    list_read, query,
+    list_read,
     reply::{ApiError, Reply},
 };
 
@@ -38,7 +38,7 @@ pub(crate) async fn datacenters(cx: AgentContext) -> Result<Reply, ApiError> {
 /// `GET /v1/catalog/nodes`.
 pub(crate) async fn nodes(cx: RequestContext) -> Result<Reply, ApiError> {
     let filter = cx.compile_read_filter(selectors::NODE)?;
-    let reply = list_read::read(cx, "catalog/nodes", Topic::Nodes, CatalogState::nodes_index, move |cx, state| {
+    let reply = list_read::read(cx, Topic::Nodes, CatalogState::nodes_index, move |cx, state| {
         let mut nodes = state.nodes().value;
         let wanted = cx.params.node_meta();
         cx.retain_readable(&mut nodes, |node| ItemPermission::node(&node.name));
@@ -55,7 +55,7 @@ pub(crate) async fn nodes(cx: RequestContext) -> Result<Reply, ApiError> {
 pub(crate) async fn services(cx: RequestContext) -> Result<Reply, ApiError> {
     let filter = cx.compile_read_filter(selectors::SERVICE_NODE)?;
     let index_of = CatalogState::instances_index;
-    let reply = list_read::read(cx, "catalog/services", Topic::Instances, index_of, move |cx, state| {
+    let reply = list_read::read(cx, Topic::Instances, index_of, move |cx, state| {
         let wanted = cx.params.node_meta();
         let found = match cx.params.value("filter") {
             "" => state.services(&wanted),
@@ -78,7 +78,7 @@ pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
     let filter = cx.compile_read_filter(selectors::SERVICE_NODE)?;
     let topic = Topic::Service(name.clone());
     let index_of = move |state: &CatalogState| state.service(&name).index;
-    let reply = list_read::read(cx, "catalog/service", topic, index_of, move |cx, state| {
+    let reply = list_read::read(cx, topic, index_of, move |cx, state| {
         let entry = state.service(&cx.path_param).value;
         let instances = instances(cx, entry.as_deref(), &filter);
         let views: Vec<_> = instances.iter().map(|instance| views::ServiceNodeView::from(&***instance)).collect();
@@ -111,33 +111,36 @@ pub(crate) fn instances<'a>(
 
 /// `GET /v1/catalog/node/:node`: the node and its services by ID; `null` if unknown.
 pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
-    let filter = cx.compile_read_filter(selectors::SERVICE)?;
-    let (entry, meta) = node_entry(&cx).await?;
-    let Some(entry) = entry else { return Ok(Reply::json(&())?.with_meta(meta)) };
-    let mut services: Vec<_> = entry.services.iter().cloned().collect();
-    cx.retain_readable(&mut services, |service| ItemPermission::service(&service.name));
-    filter.retain(&mut services, |service| service);
-    Ok(Reply::json(&views::NodeServicesView::new(&entry, &services))?.with_meta(meta))
+    read_node(cx, |found| Reply::json(&found.map(|(entry, services)| views::NodeServicesView::new(entry, services))))
+        .await
 }
 
 /// `GET /v1/catalog/node-services/:node`: the node and its services as a list.
 pub(crate) async fn node_services(cx: RequestContext) -> Result<Reply, ApiError> {
-    let filter = cx.compile_read_filter(selectors::SERVICE)?;
-    let (entry, meta) = node_entry(&cx).await?;
-    let mut services: Vec<_> = entry.iter().flat_map(|entry| entry.services.iter().cloned()).collect();
-    cx.retain_readable(&mut services, |service| ItemPermission::service(&service.name));
-    filter.retain(&mut services, |service| service);
-    let found = entry.as_deref().map(|entry| (entry, services.as_slice()));
-    Ok(Reply::json(&views::NodeServiceListView::new(found))?.with_meta(meta))
+    read_node(cx, |found| Reply::json(&views::NodeServiceListView::new(found))).await
 }
 
-/// Returns the node that the path names, if the caller may read it.
-async fn node_entry(
-    cx: &RequestContext,
-) -> Result<(Option<Arc<NodeEntry>>, crate::handler::reply::QueryMeta), ApiError> {
+/// A node with some of its services.
+type NodeWithServices<'a> = (&'a NodeEntry, &'a [Arc<Service>]);
+
+/// Renders the node that the path names and its services that match the filter, as far as the caller may read them.
+async fn read_node(
+    cx: RequestContext,
+    render: fn(Option<NodeWithServices<'_>>) -> Result<Reply, ApiError>,
+) -> Result<Reply, ApiError> {
+    let filter = cx.compile_read_filter(selectors::SERVICE)?;
     let name: FoldedName = cx.require_path_param("Missing node name")?.into();
-    let (entry, meta) = query::read(cx, Topic::NodeServices(name.clone()), |state| state.node_services(&name)).await?;
-    Ok((entry.filter(|entry| cx.may_read_item(&ItemPermission::node(&entry.node.name))), meta.without_cache()))
+    let topic = Topic::NodeServices(name.clone());
+    let index_of = move |state: &CatalogState| state.node_services(&name).index;
+    let reply = list_read::read(cx, topic, index_of, move |cx, state| {
+        let entry = state.node_services(&cx.path_param).value;
+        let entry = entry.filter(|entry| cx.may_read_item(&ItemPermission::node(&entry.node.name)));
+        let mut services: Vec<_> = entry.iter().flat_map(|entry| entry.services.iter().cloned()).collect();
+        cx.retain_readable(&mut services, |service| ItemPermission::service(&service.name));
+        filter.retain(&mut services, |service| service);
+        render(entry.as_deref().map(|entry| (entry, services.as_slice())))
+    });
+    Ok(reply.await?.without_cache())
 }
 
 /// Whether the node has all of the metadata pairs.
