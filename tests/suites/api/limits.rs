@@ -95,3 +95,15 @@ fn input_above_a_limit_is_refused() {
     let long_name = Request::new("GET", &format!("/v1/query/q-{}/execute", "x".repeat(1023)));
     assert_refused(&client, &long_name, "1025 bytes in its name");
 }
+
+#[test]
+fn the_large_results_of_a_transaction_are_streamed() {
+    let agent = AgentBuilder::dev().start();
+    agent.put_ok("/v1/kv/a", &json!("x".repeat(100_000)));
+    let [one, many] =
+        [1, 5].map(|count| agent.put("/v1/txn", &list(count, |_| json!({"KV": {"Verb": "get", "Key": "a"}}))));
+    assert!(one.header("content-length").is_some() && many.header("content-length").is_none());
+    let mut expected = one.json();
+    expected["Results"] = list(5, |_| expected["Results"][0].clone());
+    assert!(many.json() == expected);
+}

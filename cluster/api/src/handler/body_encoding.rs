@@ -33,11 +33,15 @@ pub(crate) fn json_list<T>(items: &[T], write: WriteItem<T>) -> serde_json::Resu
     Ok(json)
 }
 
-/// Serialises a list as JSON in pieces, while the client reads them.
-pub(crate) fn stream_json_list<T: Send + 'static>(items: Vec<T>, write: WriteItem<T>) -> Pieces {
+/// Serialises a list as JSON in pieces, while the client reads them. It stands between `before` and `after`.
+pub(crate) fn stream_json_list<T: Send + 'static>(
+    items: Vec<T>,
+    write: WriteItem<T>,
+    [before, after]: [String; 2],
+) -> Pieces {
     let (sender, pieces) = mpsc::channel(MAX_WAITING_PIECES);
     tasks::spawn(async move {
-        let mut json = Vec::with_capacity(PIECE_SIZE);
+        let mut json = before.into_bytes();
         let mut separator = b'[';
         for item in items {
             json.push(separator);
@@ -55,6 +59,7 @@ pub(crate) fn stream_json_list<T: Send + 'static>(items: Vec<T>, write: WriteIte
             json.push(separator);
         }
         json.push(b']');
+        json.extend(after.bytes());
         let _ = sender.send(Ok(json.into())).await;
     });
     pieces
@@ -223,7 +228,10 @@ mod tests {
             let whole = json_list(&items, number).unwrap();
             assert_eq!(serde_json::from_slice::<Vec<serde_json::Value>>(&whole).unwrap().len(), items.len());
             for (readable, gzip) in [(false, false), (true, false), (false, true), (true, true)] {
-                let pieces = encode_chunks(stream_json_list(items.clone(), number), BodyEncoder::new(readable, gzip));
+                let pieces = encode_chunks(
+                    stream_json_list(items.clone(), number, Default::default()),
+                    BodyEncoder::new(readable, gzip),
+                );
                 let pieces: Vec<Bytes> = pieces.map(|piece| piece.unwrap().into_data().unwrap()).collect().await;
                 assert!(pieces.iter().all(|piece| !piece.is_empty()), "an empty one would end a chunked body");
                 let mut body = pieces.concat();

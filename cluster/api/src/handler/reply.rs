@@ -134,7 +134,10 @@ impl Reply {
         let json = "application/json";
         if items.iter().map(size).sum::<usize>() > MAX_BUFFERED_LIST {
             return Ok(Self {
-                body: ReplyBody::Pieces(Cow::Borrowed(json), body_encoding::stream_json_list(items, write)),
+                body: ReplyBody::Pieces(
+                    Cow::Borrowed(json),
+                    body_encoding::stream_json_list(items, write, Default::default()),
+                ),
                 ..Self::empty()
             });
         }

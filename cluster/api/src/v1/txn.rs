@@ -25,19 +25,22 @@ use super::{
         views::{CheckView, NodeServiceView, NodeView},
         write::{decode_check, decode_service, validate_service, validate_uuid},
     },
-    kv::{KvPairView, authorize_listing},
+    kv::{KvPairView, authorize_listing, json_size},
     session,
 };
 use crate::handler::{
     body::{self, BodyError, BodyFields},
+    body_encoding::stream_json_list,
     context::RequestContext,
     query::{self, QueryOptions},
-    reply::{ApiError, Consistency, Reply},
+    reply::{ApiError, Consistency, Reply, ReplyBody},
     warnings,
 };
 
 /// Limit of operations in a transaction, as in Consul since 1.14.
 const MAX_OPERATIONS: usize = 128;
+/// Results with more bytes of keys are streamed. A change has taken effect, so its response cannot be refused for its size.
+const MAX_BUFFERED_BYTES: usize = 256 << 10;
 
 /// `PUT /v1/txn`. Replies with the results, or with 409 and the errors of the failed operations; nothing is changed
 /// then.
@@ -309,20 +312,34 @@ fn render_outcome(
     outcome: CommandOutcome,
     reads: bool,
 ) -> Result<Reply, ApiError> {
-    let (results, errors) = match &outcome {
-        Ok(found) => (Some(found.iter().map(result).collect()), None),
-        Err(CommandRefusal::Transaction(failed)) => (None, Some(failed.iter().map(TxnErrorView::from).collect())),
-        Err(refusal) => return Err(refusal.clone().into()),
-    };
     let known_leader = query::knows_leader(cx, datacenter, Consistency::Leader);
     let read = reads.then_some(TxnMetaView { index: 0, last_contact: 0, known_leader, consistency_level: "" });
-    let status = if outcome.is_ok() { StatusCode::OK } else { StatusCode::CONFLICT };
-    let reply = Reply::json(&TxnView { results, errors, meta: read })?.with_status(status);
+    let reply = match outcome {
+        Ok(found) => render_results(found, read)?,
+        Err(CommandRefusal::Transaction(failed)) => {
+            let errors = Some(failed.iter().map(TxnErrorView::from).collect());
+            Reply::json(&TxnView { results: None, errors, meta: read })?.with_status(StatusCode::CONFLICT)
+        }
+        Err(refusal) => return Err(refusal.into()),
+    };
     if !reads {
         return Ok(reply);
     }
     let known_leader = if known_leader { "true" } else { "false" };
     Ok(reply.with_header("x-consul-knownleader", known_leader).with_header("x-consul-lastcontact", "0"))
+}
+
+fn render_results(found: Vec<OperationResult>, meta: Option<TxnMetaView>) -> Result<Reply, ApiError> {
+    let size = |found: &OperationResult| if let OperationResult::Key(pair) = found { json_size(pair) } else { 0 };
+    if found.iter().map(size).sum::<usize>() <= MAX_BUFFERED_BYTES {
+        return Reply::json(&TxnView { results: Some(found.iter().map(result).collect()), errors: None, meta });
+    }
+    let empty =
+        serde_json::to_string(&TxnView { results: Some(Vec::new()), errors: None, meta }).map_err(ApiError::failed)?;
+    let (before, after) = empty.split_once("[]").unwrap_or_default();
+    let around = [before, after].map(str::to_owned);
+    let pieces = stream_json_list(found, |found, into| serde_json::to_writer(into, &result(found)), around);
+    Ok(Reply { body: ReplyBody::Pieces("application/json".into(), pieces), ..Reply::empty() })
 }
 
 #[derive(Serialize)]
