@@ -1,6 +1,6 @@
 //! The resources that an agent holds at one time.
 
-use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
+use std::{fs, os::unix::fs::MetadataExt as _, path::Path, time::Instant};
 
 use anyhow::{Context, Result, ensure};
 use usher_tests::cluster::ClusterHost;
@@ -10,14 +10,17 @@ use crate::many::private_memory;
 const MIB: f64 = 1024.0 * 1024.0;
 
 /// Headings, with the decimal places of their figures.
-const COLUMNS: [(&str, usize); 7] = [
-    ("memory MiB", 2),
+const COLUMNS: [(&str, usize); 10] = [
+    ("RSS MiB", 1),
+    ("private MiB", 1),
     ("files", 0),
     ("threads", 0),
     ("series", 0),
     ("members", 0),
     ("data MiB", 2),
     ("processor s", 1),
+    ("DNS µs", 0),
+    ("HTTP µs", 0),
 ];
 
 pub(super) struct AgentHoldings {
@@ -40,6 +43,7 @@ impl AgentHoldings {
         let metrics = host.try_get("/v1/agent/metrics?format=prometheus").ok().filter(|reply| reply.status == 200);
         let is_series = |line: &&str| !line.is_empty() && !line.starts_with('#');
         let figures = [
+            resident_memory(host)?,
             private_memory(host),
             entries("fd")?,
             entries("task")?,
@@ -47,6 +51,8 @@ impl AgentHoldings {
             host.try_members().map_or(f64::NAN, |members| members.len() as f64),
             bytes_on_disk(&host.data_dir()) as f64 / MIB,
             host.processor_time().as_secs_f64(),
+            query_time(|| host.try_dns("consul.service.consul SRV").is_ok()),
+            query_time(|| host.try_get("/v1/health/service/consul?stale").is_ok()),
         ];
         Ok(Self { name: host.name.clone(), figures })
     }
@@ -65,11 +71,25 @@ impl AgentHoldings {
         println!("{minute:6} {rounds:6} {:>5}{}", self.name, cells.collect::<String>());
     }
 
-    pub(super) fn print_change(&self, earlier: &Self) {
-        let changes = self.figures.iter().zip(earlier.figures).map(|(figure, earlier)| figure - earlier);
-        let cells = changes.zip(COLUMNS).map(|(change, (_, places))| format!("{change:+12.places$}"));
+    pub(super) fn print_ratio(&self, other: &Self) {
+        let cells = self.figures.iter().zip(other.figures).map(|(figure, other)| format!("{:12.2}", figure / other));
         println!("{:>19}{}", self.name, cells.collect::<String>());
     }
+}
+
+fn resident_memory(host: &ClusterHost) -> Result<f64> {
+    let status = fs::read_to_string(format!("/proc/{}/status", host.id()))?;
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB")).context("no VmRSS")?;
+    Ok(kib.trim().parse::<f64>()? / 1024.0)
+}
+
+/// The microseconds of the fastest of some queries, which other work on the machine has delayed least.
+fn query_time(query: impl Fn() -> bool) -> f64 {
+    let times = (0..50).map_while(|_| {
+        let began = Instant::now();
+        query().then(|| began.elapsed().as_secs_f64() * 1e6)
+    });
+    times.fold(f64::NAN, f64::min)
 }
 
 /// Files that the agent removes meanwhile count as empty.

@@ -2,9 +2,9 @@
 //!
 //!     cargo run --release -p usher-tests --example measure -- soak target/release/usher
 //!
-//! Three servers and two client agents with ACLs run in a network namespace of their own. That needs root. Each minute it
-//! prints what every agent holds, and at the end the change since minute ten. `MEASURE_MINUTES` is the length,
-//! 120 by default.
+//! Three servers and two client agents, secured, run in a network namespace of their own. That needs root. Each minute it
+//! prints what every agent holds. At the end it compares that with half time, and with the fresh agents at the moment when
+//! the live set was first complete. `MEASURE_MINUTES` is the length, 60 by default.
 //!
 //! The load is such that the tables of removed things reach their limits within ten minutes: the history of instances, the
 //! catalog's tombstones, the statistics of queries and the Raft log. What grows later is a leak or is kept by the
@@ -12,19 +12,16 @@
 
 mod holdings;
 mod names;
+mod secured_cluster;
 mod visitors;
 
-use std::{
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use serde_json::json;
 use usher_tests::cluster::TestCluster;
 
 use self::{holdings::AgentHoldings, names::NameChurn};
-use crate::{cluster::plain, figures::size, isolation};
+use crate::{figures::size, isolation};
 
 /// The subcommand of this measurement.
 pub(crate) const PART: &str = "soak";
@@ -33,24 +30,21 @@ const SERVERS: usize = 3;
 const CLIENTS: usize = 2;
 /// The agents that run to the end: the first hosts of the cluster.
 const RESIDENTS: usize = SERVERS + CLIENTS;
-/// The token of all agents, and of requests without one.
-const MANAGEMENT_TOKEN: &str = "5f0c1d7e-3b7a-4c59-9a41-6d2e8b0f7c13";
 /// Time from one round of new names to the next. A busy machine makes fewer rounds.
-const ROUND: Duration = Duration::from_millis(1500);
-const ROUNDS_OF_A_VISITOR: u32 = 14;
-/// The minute with which the end is compared.
-const BASELINE: usize = 10;
+const ROUND: Duration = Duration::from_millis(500);
+const ROUNDS_OF_A_VISITOR: u32 = 40;
 /// Readings whose median is compared. A single one varies with the moment at which memory was last given back.
 const READINGS: usize = 5;
 
 /// Runs the soak and prints its figures.
 pub(crate) fn run(binaries: &[String]) -> Result<()> {
     let [binary] = binaries else { bail!("usage: measure {PART} BINARY") };
-    let minutes = size("MEASURE_MINUTES", 120)?;
+    let minutes = size("MEASURE_MINUTES", 60)?;
     isolation::enter_own_network()?;
-    let mut cluster = start(&std::fs::canonicalize(binary)?);
+    let mut cluster = secured_cluster::start(&std::fs::canonicalize(binary)?, SERVERS, CLIENTS)?;
     let (began, mut churn, mut round) = (Instant::now(), NameChurn::default(), 0);
     let mut samples: Vec<Vec<AgentHoldings>> = Vec::new();
+    let mut fresh = Vec::new();
     holdings::print_heading();
     for minute in 1..=minutes {
         while began.elapsed().as_secs() < 60 * minute as u64 {
@@ -62,30 +56,31 @@ pub(crate) fn run(binaries: &[String]) -> Result<()> {
             report(churn.add(&hosts, round));
             churn.remove_old(&hosts).into_iter().for_each(report);
             round += 1;
+            if round as usize == names::POPULATION {
+                fresh = take_sample(&cluster, 0, round)?;
+            }
             std::thread::sleep(next.saturating_duration_since(Instant::now()));
         }
-        let sample: Vec<_> = cluster.hosts().iter().take(RESIDENTS).map(AgentHoldings::of).collect::<Result<_>>()?;
-        sample.iter().for_each(|agent| agent.print(minute, round));
-        samples.push(sample);
+        samples.push(take_sample(&cluster, minute, round)?);
     }
-    if let (Some(then), Some(end)) =
-        (samples.get(BASELINE - 1..BASELINE - 1 + READINGS), samples.last_chunk::<READINGS>())
-    {
-        println!("\nthe median of the last {READINGS} minutes, less that of the {READINGS} from minute {BASELINE} on");
-        let median =
-            |minutes: &[Vec<_>], agent| AgentHoldings::median(minutes.iter().map(|minute| &minute[agent]).collect());
-        (0..RESIDENTS).for_each(|agent| median(end, agent).print_change(&median(then, agent)));
+    if let (Some(half), Some(end)) = (samples[..minutes / 2].last_chunk(), samples.last_chunk()) {
+        let end = medians(end);
+        for (name, earlier) in [("half time", medians(half)), ("the fresh agents", fresh)] {
+            println!("\nthe median of the last {READINGS} minutes, relative to {name}");
+            end.iter().zip(&earlier).for_each(|(end, earlier)| end.print_ratio(earlier));
+        }
     }
     Ok(())
 }
 
-fn start(binary: &Path) -> TestCluster {
-    let tokens =
-        json!({"initial_management": MANAGEMENT_TOKEN, "agent": MANAGEMENT_TOKEN, "default": MANAGEMENT_TOKEN});
-    let settings = json!({"log_level": "info", "acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}});
-    let cluster = plain(TestCluster::loopback(), binary).with(settings).servers(SERVERS).clients(CLIENTS);
-    cluster.wait_until_formed();
-    cluster
+fn take_sample(cluster: &TestCluster, minute: usize, round: u32) -> Result<Vec<AgentHoldings>> {
+    let sample: Vec<_> = cluster.hosts().iter().take(RESIDENTS).map(AgentHoldings::of).collect::<Result<_>>()?;
+    sample.iter().for_each(|agent| agent.print(minute, round));
+    Ok(sample)
+}
+
+fn medians(minutes: &[Vec<AgentHoldings>; READINGS]) -> Vec<AgentHoldings> {
+    (0..RESIDENTS).map(|agent| AgentHoldings::median(minutes.iter().map(|minute| &minute[agent]).collect())).collect()
 }
 
 /// Prints a failed request. The soak goes on, since a busy machine may cost the cluster its leader for a moment.

@@ -12,7 +12,7 @@ use socket2::{Domain, Socket, Type};
 use usher_tests::{cluster::ClusterHost, dns, poll::within};
 
 /// The number of rounds whose objects exist at a time.
-const POPULATION: usize = 30;
+pub(super) const POPULATION: usize = 30;
 /// External nodes and keys of a round that nobody asks for. So many fill the servers' tables within ten minutes.
 const BULK: u32 = 20;
 
@@ -179,7 +179,7 @@ impl RoundObjects {
     fn ask(&self, host: &ClusterHost) -> anyhow::Result<()> {
         let socket = UdpSocket::bind((self.source(), 0))?;
         socket.set_read_timeout(Some(Duration::from_secs(10)))?;
-        let questions = [
+        let mut questions = vec![
             format!("{}.{}.service.consul A", self.name("tag"), self.name("service")),
             format!("{}.service.consul SRV", self.name("external")),
             format!("{}.node.consul A", self.name("node")),
@@ -187,6 +187,10 @@ impl RoundObjects {
             format!("{}.service.consul A", self.name("missing")),
             format!("{}.node.consul A", self.name("missing")),
         ];
+        questions.extend(
+            (0..BULK)
+                .map(|at| format!("{}.{}.service.consul A", self.name(&format!("tag-{at}")), self.name("service"))),
+        );
         for question in &questions {
             socket.send_to(&dns::query(question, &dns::QuestionOptions::default())?.to_vec()?, host.dns_address())?;
         }

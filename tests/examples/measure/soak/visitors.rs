@@ -1,12 +1,9 @@
 //! Client agents that stay for a short time, each with a new name and address.
 
 use serde_json::json;
-use usher_tests::{
-    cluster::{HostRole, TestCluster},
-    process::Signal,
-};
+use usher_tests::{cluster::TestCluster, process::Signal};
 
-use super::RESIDENTS;
+use super::{RESIDENTS, secured_cluster::add_client};
 
 /// The ways in which visitors go, in turn.
 const DEPARTURES: [VisitorDeparture; 3] =
@@ -38,7 +35,7 @@ pub(super) fn replace(cluster: &mut TestCluster, number: u32) -> Result<(), Stri
     if departure(number) == VisitorDeparture::Expires {
         settings["advertise_reconnect_timeout"] = json!("1m");
     }
-    cluster.add(&name(number), HostRole::Client, settings);
+    add_client(cluster, &name(number), settings)?;
     if let Some(dead) = number.checked_sub(UNTIL_FORCED_OUT + 1)
         && departure(dead) == VisitorDeparture::ForcedOut
     {
