@@ -2547,6 +2547,7 @@ components:
         Draining: {type: boolean, description: It will stop soon.}
         Locality: {$ref: '#/components/schemas/Locality'}
         SocketPath: {type: string}
+        PrivateMeta: {type: array, items: {type: string}, description: Keys that TXT records omit.}
         Check: {$ref: '#/components/schemas/CheckDefinition'}
         Checks: {type: array, items: {$ref: '#/components/schemas/CheckDefinition'}}
         Lease: {type: string, description: 'Such as `60s`: DNS returns it as long as it is renewed within this time.'}
@@ -2662,6 +2663,7 @@ components:
         Draining: {type: boolean, description: It will stop soon.}
         Locality: {$ref: '#/components/schemas/Locality'}
         SocketPath: {type: string}
+        PrivateMeta: {type: array, items: {type: string}, description: Keys that TXT records omit.}
         ContentHash: {type: string, description: Only for a single instance of the agent.}
         CreateIndex: {type: integer, description: Only from the catalog.}
         ModifyIndex: {type: integer, description: Only from the catalog.}
@@ -2767,6 +2769,7 @@ components:
         ServiceDraining: {type: boolean}
         ServiceLocality: {$ref: '#/components/schemas/Locality'}
         ServiceSocketPath: {type: string}
+        ServicePrivateMeta: {type: array, items: {type: string}, description: Keys that TXT records omit.}
         CreateIndex: {type: integer}
         ModifyIndex: {type: integer}
 
@@ -3368,6 +3371,7 @@ components:
         Draining: {type: boolean}
         Locality: {$ref: '#/components/schemas/Locality'}
         SocketPath: {type: string}
+        PrivateMeta: {type: array, items: {type: string}, description: Keys that TXT records omit.}
         ModifyIndex: {type: integer, description: For `cas`.}
 
     CheckInput:

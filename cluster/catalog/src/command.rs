@@ -153,15 +153,24 @@ impl fmt::Display for Command {
 
 impl Registration {
     fn generation(&self) -> u32 {
-        if self.stop.is_some() {
+        let of_node = if self.stop.is_some() {
             Self::STOPS_SINCE
         } else if self.keeps_sessions {
             Self::KEEPS_SESSIONS_SINCE
-        } else if self.service.as_ref().is_some_and(usher_model::Service::has_dotted_meta) {
-            5
         } else {
             1
-        }
+        };
+        of_node.max(self.service.as_ref().map_or(1, service_generation))
+    }
+}
+
+fn service_generation(service: &usher_model::Service) -> u32 {
+    if !service.private_meta.is_empty() {
+        8
+    } else if service.has_dotted_meta() {
+        5
+    } else {
+        1
     }
 }
 
@@ -195,7 +204,7 @@ impl Command {
         };
         let generation = |operation: &TxnOp| match operation {
             TxnOp::Register(registration) => registration.generation(),
-            TxnOp::Service(_, _, service) if service.has_dotted_meta() => 5,
+            TxnOp::Service(_, _, service) => service_generation(service),
             TxnOp::Key(operation) if operation.verb == KvVerb::GetOrEmpty => 2,
             TxnOp::Unchanged { .. } => 2,
             _ => 1,

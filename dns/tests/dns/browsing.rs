@@ -158,3 +158,20 @@ fn lists_are_complete_or_truncated() {
     assert_eq!(additionals.len(), 40 * 3);
     assert!(additionals.iter().all(|record| record.ttl == 9));
 }
+
+#[test]
+fn private_metadata_is_in_no_answer_and_a_setting_omits_all_metadata() {
+    for service_meta_txt in [true, false] {
+        let mut fixture = DnsFixture::new(DnsPolicy { service_meta_txt, ..DnsPolicy::default() });
+        let (meta, private_meta) = (pairs(&[("rack", "a1"), ("password", "x")]), vec!["password".to_owned()]);
+        fixture.add("n1", "127.0.0.1", Service { meta, private_meta, ..instance("web1", "web", 80) });
+        for query in ["web.service.consul TXT", "web1._web._tcp.service.consul TXT", "_web._tcp.service.consul PTR"] {
+            let response = fixture.message(query).1.to_string();
+            assert_eq!(
+                [response.contains("rack=a1"), response.contains("password")],
+                [service_meta_txt, false],
+                "{response}"
+            );
+        }
+    }
+}

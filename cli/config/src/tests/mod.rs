@@ -53,6 +53,7 @@ const OURS: &[&str] = &[
     "dns_config.notify",
     "dns_config.transfers",
     "dns_config.log_queries",
+    "dns_config.enable_service_meta_txt",
     "dns_config.minimal_any",
     "dns_config.name_servers",
     "dns_config.domain_recursors",

@@ -156,15 +156,20 @@ impl<'a> ServiceLookup<'a, '_> {
         let mut seen = HashSet::new();
         for at in 0.. {
             let Some(rendered) = self.pick(at, picker) else { break };
-            if seen.insert(rendered.rendering.txt()) {
+            if seen.insert(self.text_of(rendered)) {
                 out.answers.push(self.description(rendered));
             }
         }
     }
 
+    fn text_of(&self, rendered: DrawnInstance<'a>) -> &'a [u8] {
+        let text = rendered.rendering.txt();
+        if text.is_empty() || !self.context.config.policy.service_meta_txt { NO_TEXT } else { text }
+    }
+
     /// The instance's metadata as the TXT record of the query's name.
     fn description(&self, rendered: DrawnInstance<'a>) -> ResourceRecord<'a> {
-        let text = Some(rendered.rendering.txt()).filter(|text| !text.is_empty()).unwrap_or(NO_TEXT);
+        let text = self.text_of(rendered);
         ResourceRecord { owner: self.query.owner, ttl: self.ttl, data: RecordData::Txt(RecordBytes::Borrowed(text)) }
     }
 }

@@ -251,7 +251,8 @@ impl InstanceRendering {
         let [txt, mongodb_txt] = match service.meta.is_empty() {
             true => Default::default(),
             false => {
-                [&service.meta, &txt::mongodb_options(&service.meta)].map(|pairs| render_txt_strings(pairs, bytes))
+                let meta = instance.service.public_meta();
+                [&*meta, &txt::mongodb_options(&meta)].map(|pairs| render_txt_strings(pairs, bytes))
             }
         };
         let key_of = |address| match address {

@@ -150,6 +150,7 @@ fn use_services(client: &mut CheckingClient<'_>, agent: &TestAgent) {
     let complete = json!({
         "Name": "web", "ID": "web1", "Address": "127.0.0.1", "Tags": ["a"], "Meta": {"a": "b"}, "Priority": 2,
         "Ports": [{"Name": "http", "Port": 80, "Default": true}], "Locality": {"Region": "r", "Zone": "z"},
+        "PrivateMeta": ["password"],
         "Draining": true, "SocketPath": "/run/web", "Weights": {"Passing": 2, "Warning": 1}, "Lease": "1h",
     });
     client.send("PUT /v1/agent/service/register?replace-existing-checks", &complete);

@@ -1,10 +1,10 @@
 //! Limits of the metadata of nodes and instances. They are Consul's, but the keys of instances may have dots.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use crate::Service;
 
-const MAX_META_PAIRS: usize = 64;
+pub const MAX_META_PAIRS: usize = 64;
 const MAX_META_KEY_BYTES: usize = 128;
 const MAX_META_VALUE_BYTES: usize = 512;
 /// Prefix of metadata keys that are reserved for the system.
@@ -22,6 +22,15 @@ impl Service {
     pub fn may_add_meta(&self, key: &str, value: &str) -> bool {
         let has_room = self.meta.len() < MAX_META_PAIRS || self.meta.contains_key(key);
         has_room && !key.starts_with(RESERVED_META_PREFIX) && validate_meta_pair(key, value, MetaOwner::Node).is_ok()
+    }
+
+    /// The metadata that DNS may return.
+    pub fn public_meta(&self) -> Cow<'_, BTreeMap<String, String>> {
+        let mut meta = Cow::Borrowed(&self.meta);
+        for key in &self.private_meta {
+            meta.to_mut().remove(key);
+        }
+        meta
     }
 
     /// Whether a key of its metadata has a dot, which servers of earlier versions refuse.

@@ -39,6 +39,9 @@ service_fields! {
     tagged_addresses: BTreeMap<String, ServiceAddress> = "TaggedAddresses", Always;
     /// Metadata of the instance.
     meta: BTreeMap<String, String> = "Meta", Always;
+    /// Keys of its metadata that TXT records omit.
+    #[serde(skip_serializing_if = "is_unset")]
+    private_meta: Vec<String> = "PrivateMeta", IfSet;
     /// Port of the instance.
     port: i64 = "Port", Always, default: "0";
     /// Named ports. DNS returns the default one.
