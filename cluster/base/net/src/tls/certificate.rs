@@ -86,6 +86,11 @@ pub(crate) fn parse(certificate: &str, key: &str) -> Result<CertifiedKey, TlsErr
     let unusable = |reason: &dyn std::fmt::Display| TlsError::unusable(format_args!("client certificate: {reason}"));
     let chain = pem::certificates_in(certificate).map_err(|error| unusable(&error))?;
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| unusable(&pem::PemError::NoKey))?;
+    if chain.first().and_then(x509_version) == Some(X509Version::V1) {
+        // MicroK8s issues these, and Go's servers accept them. rustls cannot parse one to compare it with the key.
+        let signing = provider().key_provider.load_private_key(key).map_err(|error| unusable(&error))?;
+        return Ok(CertifiedKey::new(chain, signing));
+    }
     CertifiedKey::from_der(chain, key, &provider()).map_err(|error| unusable(&error))
 }
 

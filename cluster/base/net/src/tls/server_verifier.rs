@@ -60,7 +60,8 @@ impl Trusted {
         let certificate = ParsedCertificate::try_from(end_entity)?;
         let roots = &self.roots;
         match verify_server_cert_signed_by_trust_anchor(&certificate, roots, intermediates, now, algorithms.all) {
-            // webpki has checked the dates before it returns this error.
+            // webpki has checked the dates before it returns these errors.
+            Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) if self.is_root(end_entity) => {}
             Err(error) if is_marked_as_authority(&error) && self.is_root(end_entity) => {}
             Err(error) if is_marked_as_authority(&error) => {
                 verify_marked(end_entity, roots, intermediates, now, algorithms.all)?
@@ -125,5 +126,33 @@ impl ServerCertVerifier for ServerVerifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::tls::{TrustedRoots, issuing};
+
+    #[test]
+    fn a_certificate_that_is_trusted_itself_needs_no_trusted_issuer() {
+        let ca = issuing::create_authority(1, &[]).unwrap();
+        let issue =
+            || issuing::create_server_certificate(&ca.certificate, &ca.key, "dc1", "consul").unwrap().certificate;
+        let (trusted, sibling) = (issue(), issue());
+        let verifier = ServerVerifier::new(Arc::new(TrustedRoots::parse(&trusted).unwrap().roots), true).unwrap();
+        let accepts = |pem: &str, name: &'static str, days: u64| {
+            let time = UnixTime::since_unix_epoch(Duration::from_secs(UnixTime::now().as_secs() + days * 86_400));
+            let (certificate, _) = issuing::first_certificate(pem).unwrap();
+            verifier.verify_server_cert(&certificate, &[], &name.try_into().unwrap(), &[], time).is_ok()
+        };
+        assert!(accepts(&trusted, "localhost", 0));
+        assert!(
+            !accepts(&sibling, "localhost", 0)
+                && !accepts(&trusted, "other", 0)
+                && !accepts(&trusted, "localhost", 2000)
+        );
     }
 }
