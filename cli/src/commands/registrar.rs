@@ -94,6 +94,9 @@ pub struct KubernetesArgs {
     /// Kubeconfig file. The default is KUBECONFIG, then ~/.kube/config, then the service account of this pod.
     #[arg(long, value_name = "file")]
     kubeconfig: Option<PathBuf>,
+    /// Context in the kubeconfig. The default is the one that is current at the start.
+    #[arg(long, value_name = "name")]
+    context: Option<String>,
     /// Register all Services, except those whose annotation service-sync is "false".
     #[arg(long)]
     all: bool,
@@ -181,7 +184,8 @@ fn kubernetes(args: KubernetesArgs, out: &mut Output) -> Result<ExitCode, Comman
         denied_namespaces: args.deny_namespace,
         adds_namespace: args.add_namespace_suffix,
     };
-    let options = KubernetesOptions { cluster: args.cluster, kubeconfig: args.kubeconfig, selection };
+    let options =
+        KubernetesOptions { cluster: args.cluster, kubeconfig: args.kubeconfig, context: args.context, selection };
     run_until_signal(out, async |report| {
         registrar::kubernetes::run(&usher, &options, report)
             .await

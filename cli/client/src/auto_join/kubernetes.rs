@@ -104,11 +104,11 @@ impl Kubernetes {
     }
 
     async fn find_addresses(&self) -> Result<Vec<String>, LookupError> {
-        let (api, token) = self.access.log_in().await?;
+        let login = self.access.log_in().await?;
         let request = RequestTarget::new("/api/v1/namespaces").segment(&self.namespace);
         let request = RequestTarget::new(format!("{}/pods", request.target()));
         let request = request.with_nonempty("labelSelector", &self.labels).with_nonempty("fieldSelector", &self.fields);
-        let pods: PodList = api.get(&token, request).await?;
+        let pods: PodList = login.api.get(&login.token, request).await?;
         Ok(pods.items.iter().filter_map(|pod| self.address_of(pod)).collect())
     }
 

@@ -6,9 +6,10 @@
 
 use std::{env, path::PathBuf};
 
+pub(crate) use super::kubeconfig::{ClusterLogin, CredentialOrigin};
 use super::{
     cloud_api::{CloudApi, trusting_file},
-    kubeconfig,
+    kubeconfig::KubeContext,
     local::{home_directory, read_text},
     lookup_error::LookupError,
 };
@@ -32,8 +33,9 @@ pub(crate) enum ClusterAccess {
         ca_file: PathBuf,
         token_file: String,
     },
-    /// Files that are merged. There is at least one.
+    /// Files that are merged. There is at least one. Each login uses their current context.
     Kubeconfig(Vec<PathBuf>),
+    Context(KubeContext),
 }
 
 impl ClusterAccess {
@@ -57,16 +59,40 @@ impl ClusterAccess {
         })
     }
 
-    /// The API and a bearer token, which is empty if the client has none.
-    pub(crate) async fn log_in(&self) -> Result<(CloudApi, String), LookupError> {
-        match self {
-            Self::Token { url, ca_file, token_file } => {
-                let api = CloudApi::at(url).map_err(LookupError::Settings)?;
-                Ok((api.with_tls(trusting_file(Some(ca_file.clone()))), read_text(token_file).await?))
+    /// Keeps all later logins to one context: that with the name, or else the current one.
+    pub(crate) async fn pin_context(self, name: Option<&str>) -> Result<Self, LookupError> {
+        match (self, name) {
+            (Self::Kubeconfig(files), _) => {
+                KubeContext::read(&files, name).await.map(Self::Context).map_err(in_kubeconfig)
             }
-            Self::Kubeconfig(files) => kubeconfig::log_in(files).await.map_err(|error| error.in_step("kubeconfig")),
+            (_, Some(_)) => Err(LookupError::settings("a context needs a kubeconfig")),
+            (access, None) => Ok(access),
         }
     }
+
+    pub(crate) async fn log_in(&self) -> Result<ClusterLogin, LookupError> {
+        let context = match self {
+            Self::Token { url, ca_file, token_file } => {
+                let api =
+                    CloudApi::at(url).map_err(LookupError::Settings)?.with_tls(trusting_file(Some(ca_file.clone())));
+                // A connection that needs the file reports its error.
+                let server = [url.clone(), read_text(ca_file).await.unwrap_or_default()];
+                return Ok(ClusterLogin {
+                    api,
+                    token: read_text(token_file).await?,
+                    origin: CredentialOrigin::Files,
+                    server,
+                });
+            }
+            Self::Kubeconfig(files) => KubeContext::read(files, None).await.map_err(in_kubeconfig)?,
+            Self::Context(context) => context.refreshed().await,
+        };
+        context.log_in().await.map_err(in_kubeconfig)
+    }
+}
+
+fn in_kubeconfig(error: LookupError) -> LookupError {
+    error.in_step("kubeconfig")
 }
 
 /// The files that `kubectl` would read.

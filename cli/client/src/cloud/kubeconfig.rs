@@ -1,6 +1,9 @@
-//! The cluster and the user of the current context in kubeconfig files. They are read for each lookup.
+//! The cluster and the user of a context in kubeconfig files.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
@@ -33,25 +36,80 @@ struct UserCredentials {
     token: String,
     certificate: String,
     key: String,
+    origin: CredentialOrigin,
 }
 
-/// The API and a bearer token. Of several files, the first that has a setting or a name decides.
-pub(super) async fn log_in(paths: &[PathBuf]) -> Result<(CloudApi, String), LookupError> {
-    let mut documents = Vec::new();
-    for path in paths {
-        let document = yaml::parse(&read_text(path).await?);
-        let document = document.map_err(|problem| LookupError::settings(format!("{}: {problem}", path.display())))?;
-        documents.push((document, path.parent()));
+/// The API of a cluster, with credentials.
+pub(crate) struct ClusterLogin {
+    pub(crate) api: CloudApi,
+    /// A bearer token; empty if the client has none.
+    pub(crate) token: String,
+    pub(crate) origin: CredentialOrigin,
+    /// The server's URL and its authorities in PEM, which tell one cluster from another.
+    pub(crate) server: [String; 2],
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum CredentialOrigin {
+    Files,
+    Plugin { expires_at: Option<SystemTime> },
+}
+
+/// A context in the content of some files. Of these, the first that has a setting or a name decides.
+#[derive(Clone)]
+pub(crate) struct KubeContext {
+    documents: Vec<(PathBuf, Value)>,
+    name: String,
+}
+
+impl KubeContext {
+    /// Reads the context with that name, or else the current one.
+    pub(super) async fn read(paths: &[PathBuf], name: Option<&str>) -> Result<Self, LookupError> {
+        let mut context = Self { documents: Vec::new(), name: String::new() };
+        for path in paths {
+            let document = yaml::parse(&read_text(path).await?);
+            let document =
+                document.map_err(|problem| LookupError::settings(format!("{}: {problem}", path.display())))?;
+            context.documents.push((path.clone(), document));
+        }
+        let name = name.or_else(|| context.files().iter().find_map(|file| file.text("current-context")));
+        context.name = name.ok_or_else(|| LookupError::settings("current-context is not set"))?.to_owned();
+        Ok(context)
     }
-    let files = documents
-        .iter()
-        .map(|(settings, directory)| ConfigSection { settings, directory: directory.unwrap_or(Path::new("")) });
-    let files: Vec<_> = files.collect();
-    let current = files.iter().find_map(|file| file.text("current-context"));
-    let context = find(&files, "context", current.ok_or_else(|| LookupError::settings("current-context is not set"))?)?;
-    let cluster = find(&files, "cluster", context.text("cluster").unwrap_or_default())?;
+
+    /// The same context with the credentials that the files have at present. It stays as it is if the files lack it, are
+    /// being written, or name another server for it.
+    pub(super) async fn refreshed(&self) -> Self {
+        let paths: Vec<PathBuf> = self.documents.iter().map(|(path, _)| path.clone()).collect();
+        match Self::read(&paths, Some(&self.name)).await {
+            Ok(current) if current.server_url() == self.server_url() => current,
+            _ => self.clone(),
+        }
+    }
+
+    pub(super) async fn log_in(&self) -> Result<ClusterLogin, LookupError> {
+        log_in(&self.files(), &self.name).await
+    }
+
+    fn server_url(&self) -> Option<&str> {
+        let files = self.files();
+        let cluster = find(&files, "context", &self.name).ok()?.text("cluster")?;
+        find(&files, "cluster", cluster).ok()?.text("server")
+    }
+
+    fn files(&self) -> Vec<ConfigSection<'_>> {
+        let files = self.documents.iter();
+        files
+            .map(|(path, settings)| ConfigSection { settings, directory: path.parent().unwrap_or(Path::new("")) })
+            .collect()
+    }
+}
+
+async fn log_in(files: &[ConfigSection<'_>], context: &str) -> Result<ClusterLogin, LookupError> {
+    let context = find(files, "context", context)?;
+    let cluster = find(files, "cluster", context.text("cluster").unwrap_or_default())?;
     let user = match context.text("user") {
-        Some(name) => find(&files, "user", name)?,
+        Some(name) => find(files, "user", name)?,
         None => ConfigSection { settings: &Value::Null, ..context },
     };
     let is_used = |name: &str| cluster.is_set(name) || user.is_set(name);
@@ -61,13 +119,14 @@ pub(super) async fn log_in(paths: &[PathBuf]) -> Result<(CloudApi, String), Look
     let server = cluster.text("server").ok_or_else(|| LookupError::settings("the cluster has no server"))?;
     let api = CloudApi::at(server).map_err(LookupError::Settings)?;
     let authorities = cluster.pem("certificate-authority").await?;
-    let UserCredentials { token, certificate, key } = user.credentials(cluster, &authorities).await?;
+    let UserCredentials { token, certificate, key, origin } = user.credentials(cluster, &authorities).await?;
     let tls = trusting_file(None)
         .trusting(&authorities)
         .presenting(&certificate, &key)
         .skip_verify(cluster.is_true("insecure-skip-tls-verify"))
         .named(cluster.text("tls-server-name").unwrap_or_default());
-    Ok((api.with_tls(tls.map_err(|error| LookupError::settings(format!("tls-server-name: {error}")))?), token))
+    let tls = tls.map_err(|error| LookupError::settings(format!("tls-server-name: {error}")))?;
+    Ok(ClusterLogin { api: api.with_tls(tls), token, origin, server: [server.to_owned(), authorities] })
 }
 
 /// The context, cluster or user with this name.
@@ -122,7 +181,7 @@ impl<'a> ConfigSection<'a> {
         let certificate = self.pem("client-certificate").await?;
         let key = self.pem("client-key").await?;
         if !self.is_set("exec") || !token.is_empty() || !certificate.is_empty() {
-            return Ok(UserCredentials { token, certificate, key });
+            return Ok(UserCredentials { token, certificate, key, origin: CredentialOrigin::Files });
         }
         let plugin = self.child("exec");
         let name = plugin.text("command").ok_or_else(|| LookupError::settings("exec has no command"))?;
@@ -163,5 +222,12 @@ fn credentials_in(output: &str) -> Result<UserCredentials, LookupError> {
             "it printed no ExecCredential in JSON with a token or a certificate".to_owned(),
         ));
     }
-    Ok(UserCredentials { token, certificate, key: text("/status/clientKeyData") })
+    // Without a valid time they are used until the server refuses them.
+    let expires_at = text("/status/expirationTimestamp").parse::<jiff::Timestamp>().ok().map(SystemTime::from);
+    Ok(UserCredentials {
+        token,
+        certificate,
+        key: text("/status/clientKeyData"),
+        origin: CredentialOrigin::Plugin { expires_at },
+    })
 }

@@ -1,7 +1,7 @@
 //! Lists and watches objects, by the rules in "Kubernetes API Concepts": pages, bookmarks, 410 Gone, and 429 with
 //! `Retry-After`.
 
-use std::{cell::RefCell, rc::Rc, time::Duration};
+use std::{rc::Rc, time::Duration};
 
 use futures_util::{
     StreamExt as _,
@@ -13,8 +13,9 @@ use tokio::time::{Instant, error::Elapsed, sleep, sleep_until, timeout, timeout_
 use usher_model::api::or_empty;
 use usher_net::http::ResponseBody;
 
+use super::credentials::CredentialCache;
 use crate::{
-    cloud::{cloud_api::CloudApi, cluster_access::ClusterAccess, lookup_error::LookupError},
+    cloud::lookup_error::LookupError,
     registrar::line_buffer::{LineBuffer, LineTooLong},
     request_target::RequestTarget,
 };
@@ -22,14 +23,12 @@ use crate::{
 /// Objects in a page. One slice can have 1,000 endpoints.
 const PAGE_SIZE: &str = "100";
 const MAX_BODY_BYTES: usize = 256 << 20;
-/// Time limit for the head of a response, and again for its body.
+/// Time limit for the body of a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The server ends each watch after this time. One that outlasts it by the grace has a dead connection.
 const WATCH_TIME: Duration = Duration::from_secs(20);
 const WATCH_GRACE: Duration = Duration::from_secs(10);
 const MIN_WATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Age at which credentials are read again, because tokens are rotated.
-const MAX_LOGIN_AGE: Duration = Duration::from_secs(60);
 /// Attempts of a request that is throttled.
 const MAX_ATTEMPTS: usize = 5;
 const MAX_RETRY_AFTER_SECONDS: u64 = 60;
@@ -37,7 +36,7 @@ const MAX_RETRY_AFTER_SECONDS: u64 = 60;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum KubernetesError {
     #[error("Kubernetes: {0}")]
-    Request(#[from] LookupError),
+    Request(Rc<LookupError>),
     #[error("Kubernetes: {message} (status {code})")]
     Status { code: u16, message: String },
     #[error("Kubernetes: the connection to the API server is lost: {0}")]
@@ -92,30 +91,11 @@ struct ObjectHeader {
 /// A changed object, and whether it was deleted.
 pub(super) type ChangeStream<'a, T> = LocalBoxStream<'a, Result<(T, bool), KubernetesError>>;
 
-struct ApiLogin {
-    api: CloudApi,
-    token: String,
-    at: Instant,
-}
-
-impl ApiLogin {
-    async fn new(access: &ClusterAccess) -> Result<Rc<Self>, LookupError> {
-        let (api, token) = access.log_in().await?;
-        Ok(Rc::new(Self { api: api.with_timeout(RESPONSE_TIMEOUT), token, at: Instant::now() }))
-    }
-}
-
 pub(super) struct KubernetesApi {
-    access: ClusterAccess,
-    login: RefCell<Rc<ApiLogin>>,
+    pub(super) credentials: CredentialCache,
 }
 
 impl KubernetesApi {
-    /// Reads the credentials, without a request.
-    pub(super) async fn log_in(access: ClusterAccess) -> Result<Self, LookupError> {
-        Ok(Self { login: RefCell::new(ApiLogin::new(&access).await?), access })
-    }
-
     /// Passes all objects of a collection to `take`, and returns their later changes. The stream does not end, but is
     /// useless after an error.
     pub(super) async fn list_and_watch<T: DeserializeOwned + 'static>(
@@ -139,14 +119,11 @@ impl KubernetesApi {
 
     /// Returns the body of a successful response.
     async fn open(&self, request: &RequestTarget) -> Result<ResponseBody, KubernetesError> {
-        let mut response = self.send(request, MAX_LOGIN_AGE).await?;
-        if response.status() == StatusCode::UNAUTHORIZED {
-            response = self.send(request, Duration::ZERO).await?;
-        }
+        let mut response = self.send(request).await.map_err(KubernetesError::Request)?;
         for _ in 1..MAX_ATTEMPTS {
             let Some(pause) = retry_after(&response) else { break };
             sleep(pause).await;
-            response = self.send(request, MAX_LOGIN_AGE).await?;
+            response = self.send(request).await.map_err(KubernetesError::Request)?;
         }
         let pause = retry_after(&response);
         let (head, body) = response.into_parts();
@@ -162,17 +139,14 @@ impl KubernetesApi {
         Err(KubernetesError::Status { code: head.status.as_u16(), message })
     }
 
-    async fn send(
-        &self,
-        request: &RequestTarget,
-        max_login_age: Duration,
-    ) -> Result<Response<ResponseBody>, LookupError> {
-        let mut login = self.login.borrow().clone();
-        if login.at.elapsed() >= max_login_age {
-            login = ApiLogin::new(&self.access).await?;
-            self.login.replace(login.clone());
+    async fn send(&self, request: &RequestTarget) -> Result<Response<ResponseBody>, Rc<LookupError>> {
+        let login = self.credentials.get(None).await?;
+        let response = login.api.open(&login.token, request).await?;
+        if response.status() != StatusCode::UNAUTHORIZED {
+            return Ok(response);
         }
-        login.api.open(&login.token, request).await
+        let login = self.credentials.get(Some(&login)).await?;
+        Ok(login.api.open(&login.token, request).await?)
     }
 }
 

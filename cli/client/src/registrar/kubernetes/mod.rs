@@ -16,6 +16,7 @@ mod api;
 mod catalog_instance;
 mod catalog_store;
 mod cluster_state;
+mod credentials;
 mod objects;
 mod service_instances;
 mod source;
@@ -25,7 +26,7 @@ mod tests;
 use std::{convert::Infallible, path::PathBuf};
 
 pub use self::annotations::ServiceSelection;
-use self::{api::KubernetesApi, catalog_store::CatalogStore, source::KubernetesSource};
+use self::{api::KubernetesApi, catalog_store::CatalogStore, credentials::CredentialCache, source::KubernetesSource};
 use super::sync_loop::{self, RegistrarReport};
 use crate::{
     ApiClient,
@@ -38,6 +39,8 @@ pub struct KubernetesOptions {
     pub cluster: String,
     /// Without it: `KUBECONFIG`, `~/.kube/config`, or the service account of this pod.
     pub kubeconfig: Option<PathBuf>,
+    /// The context in the kubeconfig. Without it, the one that is current at the start.
+    pub context: Option<String>,
     pub selection: ServiceSelection,
 }
 
@@ -54,7 +57,10 @@ pub async fn run(
 ) -> Result<Infallible, KubernetesAccessError> {
     let access = AccessOptions { kubeconfig: options.kubeconfig.clone(), ..AccessOptions::default() };
     let access = ClusterAccess::new(access, &process_environment).map_err(KubernetesAccessError)?;
-    let api = KubernetesApi::log_in(access).await.map_err(|error| KubernetesAccessError(error.to_string()))?;
+    let access = access.pin_context(options.context.as_deref()).await;
+    let credentials = CredentialCache::new(access.map_err(|error| KubernetesAccessError(error.to_string()))?);
+    credentials.get(None).await.map_err(|error| KubernetesAccessError(error.to_string()))?;
+    let api = KubernetesApi { credentials };
     let source = KubernetesSource { api, selection: &options.selection };
     Ok(sync_loop::run(source, CatalogStore::new(agent, &options.cluster), report).await)
 }
