@@ -31,7 +31,7 @@ pub(super) struct ClusterState<'a> {
     slices: HashMap<ObjectKey, BTreeMap<String, EndpointSlice>>,
     /// The Service of each slice.
     slice_owners: HashMap<ObjectKey, ObjectKey>,
-    node_addresses: HashMap<String, String>,
+    node_addresses: HashMap<String, Vec<String>>,
     /// The reason why the nodes could not be listed.
     nodes_error: Option<String>,
     /// Services whose instances may differ from those that were last taken.
@@ -88,12 +88,11 @@ impl<'a> ClusterState<'a> {
 
     fn apply_node(&mut self, node: &KubeNode, is_deleted: bool) {
         let name = &node.metadata.name;
-        let address = node.address().filter(|_| !is_deleted);
-        let before = match address {
-            Some(address) => self.node_addresses.insert(name.clone(), address.to_owned()),
-            None => self.node_addresses.remove(name),
+        let before = match is_deleted {
+            true => self.node_addresses.remove(name),
+            false => self.node_addresses.insert(name.clone(), node.addresses()),
         };
-        if before.as_deref() != address {
+        if before.as_ref() != self.node_addresses.get(name) {
             self.mark_node_ports_changed();
         }
     }

@@ -1,6 +1,6 @@
 //! The fields of Kubernetes objects that the registrar reads.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use serde::Deserialize;
 use usher_model::api::or_empty;
@@ -79,6 +79,9 @@ pub(super) struct LoadBalancerStatus {
 pub(super) struct LoadBalancerIngress {
     pub(super) ip: Option<String>,
     pub(super) hostname: Option<String>,
+    /// `Proxy` if the load balancer opens connections of its own.
+    #[serde(rename = "ipMode")]
+    pub(super) ip_mode: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -140,9 +143,17 @@ struct NodeAddress {
 }
 
 impl KubeNode {
-    /// Its first external address, or else its first internal one.
-    pub(super) fn address(&self) -> Option<&str> {
-        let of_kind = |kind: &str| self.status.addresses.iter().find(|address| address.kind == kind);
-        of_kind("ExternalIP").or_else(|| of_kind("InternalIP")).map(|found| found.address.as_str())
+    /// Its external addresses, and then its internal ones.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        let of_kind = |kind: &'static str| self.status.addresses.iter().filter(move |address| address.kind == kind);
+        of_kind("ExternalIP").chain(of_kind("InternalIP")).map(|found| found.address.clone()).collect()
+    }
+}
+
+impl SliceEndpoint {
+    /// Whether kube-proxy can pass it connections to this address. A host name has any family.
+    pub(super) fn has_family_of(&self, address: &str) -> bool {
+        let Ok(address) = address.parse::<IpAddr>() else { return true };
+        self.addresses.iter().any(|own| own.contains(':') == address.is_ipv6())
     }
 }

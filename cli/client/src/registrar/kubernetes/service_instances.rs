@@ -1,4 +1,6 @@
 //! The instances of one Kubernetes Service. Pure.
+//!
+//! Each has the health of the best endpoint that serves its port in its address family.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -39,6 +41,8 @@ struct ServiceTarget<'a> {
     ports: &'a [KubePort],
     /// Whether the address is a node's, with the node ports.
     is_node: bool,
+    health: EndpointHealth,
+    /// `None` for an address of the whole Service.
     endpoint: Option<&'a SliceEndpoint>,
 }
 
@@ -57,12 +61,12 @@ pub(super) fn instances_of(
     service: &KubeService,
     settings: &ServiceSettings,
     slices: &[&EndpointSlice],
-    nodes: &HashMap<String, String>,
+    nodes: &HashMap<String, Vec<String>>,
 ) -> Vec<CatalogInstance> {
     let prefix = id_prefix(&service.metadata.namespace, &service.metadata.name);
-    let mut targets = targets_of(service, slices, nodes);
+    let mut targets = targets_of(service, &serving_slices(service, &settings.port, slices), nodes);
     // An endpoint can be in several slices for a moment, and a node can have several. The healthiest counts.
-    targets.sort_by_key(ServiceTarget::health);
+    targets.sort_by_key(|target| target.health);
     let mut instances = BTreeMap::new();
     for instance in targets.iter().map(|target| target.to_instance(&prefix, settings)) {
         instances.entry(instance.service.id.clone()).or_insert(instance);
@@ -70,42 +74,75 @@ pub(super) fn instances_of(
     instances.into_values().collect()
 }
 
+/// The slices whose endpoints have the chosen port. Pods with other ports are in other slices.
+fn serving_slices<'a>(
+    service: &KubeService,
+    choice: &PortChoice,
+    slices: &[&'a EndpointSlice],
+) -> Vec<&'a EndpointSlice> {
+    let port = match choice {
+        PortChoice::Named(name) => service.spec.ports.iter().find(|port| port.name == *name),
+        PortChoice::Number(number) => {
+            let has_number = |port: &&KubePort| [port.port, port.node_port].contains(&i64::from(*number));
+            match service.spec.kind == ServiceType::ClusterIp && service.spec.external_ips.is_empty() {
+                true => slices.iter().flat_map(|slice| &slice.ports).find(has_number),
+                false => service.spec.ports.iter().find(has_number),
+            }
+        }
+    };
+    // Kubernetes does not know who serves a port that only the annotation has.
+    let serves = |slice: &&EndpointSlice| port.is_none_or(|port| slice.ports.iter().any(|it| it.name == port.name));
+    slices.iter().copied().filter(serves).collect()
+}
+
 fn targets_of<'a>(
     service: &'a KubeService,
     slices: &[&'a EndpointSlice],
-    nodes: &'a HashMap<String, String>,
+    nodes: &'a HashMap<String, Vec<String>>,
 ) -> Vec<ServiceTarget<'a>> {
     let ports = service.spec.ports.as_slice();
-    let external = |address: &'a String| ServiceTarget { address, ports, is_node: false, endpoint: None };
     let endpoints = slices.iter().flat_map(|slice| slice.endpoints.iter().map(|endpoint| (&slice.ports, endpoint)));
+    let of_service = |address: &'a String, is_proxy: bool| {
+        let behind = endpoints.clone().filter(|(_, endpoint)| is_proxy || endpoint.has_family_of(address));
+        let health = behind.map(|(_, endpoint)| EndpointHealth::of(&endpoint.conditions)).min();
+        ServiceTarget {
+            address,
+            ports,
+            is_node: false,
+            health: health.unwrap_or(EndpointHealth::NotReady),
+            endpoint: None,
+        }
+    };
+    let of_endpoint = |address: &'a String, ports: &'a [KubePort], endpoint: &'a SliceEndpoint| {
+        let health = EndpointHealth::of(&endpoint.conditions);
+        ServiceTarget { address, ports, is_node: needs_nodes(service), health, endpoint: Some(endpoint) }
+    };
     match service.spec.kind {
-        _ if !service.spec.external_ips.is_empty() => service.spec.external_ips.iter().map(external).collect(),
+        _ if !service.spec.external_ips.is_empty() => {
+            service.spec.external_ips.iter().map(|address| of_service(address, false)).collect()
+        }
         ServiceType::ClusterIp => endpoints
             .flat_map(|(ports, endpoint)| {
-                let target =
-                    |address: &'a String| ServiceTarget { address, ports, is_node: false, endpoint: Some(endpoint) };
-                endpoint.addresses.iter().map(target)
+                endpoint.addresses.iter().map(|address| of_endpoint(address, ports, endpoint))
             })
             .collect(),
         ServiceType::NodePort => endpoints
             .filter_map(|(_, endpoint)| {
-                let address = nodes.get(endpoint.node_name.as_ref()?)?;
-                Some(ServiceTarget { address, ports, is_node: true, endpoint: Some(endpoint) })
+                let addresses = nodes.get(endpoint.node_name.as_ref()?)?;
+                Some(of_endpoint(addresses.iter().find(|address| endpoint.has_family_of(address))?, ports, endpoint))
             })
             .collect(),
         ServiceType::LoadBalancer => {
-            let ingress = service.status.load_balancer.ingress.iter();
-            ingress.filter_map(|it| it.ip.as_ref().or(it.hostname.as_ref())).map(external).collect()
+            let targets = service.status.load_balancer.ingress.iter().filter_map(|it| {
+                Some(of_service(it.ip.as_ref().or(it.hostname.as_ref())?, it.ip_mode.as_deref() == Some("Proxy")))
+            });
+            targets.collect()
         }
         ServiceType::Other => Vec::new(),
     }
 }
 
 impl ServiceTarget<'_> {
-    fn health(&self) -> EndpointHealth {
-        self.endpoint.map_or(EndpointHealth::Ready, |endpoint| EndpointHealth::of(&endpoint.conditions))
-    }
-
     fn to_instance(&self, id_prefix: &str, settings: &ServiceSettings) -> CatalogInstance {
         let (port, ports) = NamedPort::normalise(0, self.named_ports(&settings.port));
         let mut meta = settings.meta.clone();
@@ -130,11 +167,11 @@ impl ServiceTarget<'_> {
             tags: settings.tags.clone(),
             meta,
             weights: Weights { passing: settings.weight, ..Weights::default() },
-            draining: self.health() == EndpointHealth::Draining,
+            draining: self.health == EndpointHealth::Draining,
             locality: zone.and_then(|zone| Locality { zone, ..Locality::default() }.non_empty()),
             ..Service::default()
         };
-        CatalogInstance { service, is_passing: Some(self.health() != EndpointHealth::NotReady) }
+        CatalogInstance { service, is_passing: Some(self.health != EndpointHealth::NotReady) }
     }
 
     fn named_ports(&self, choice: &PortChoice) -> Vec<NamedPort> {

@@ -90,6 +90,28 @@ fn each_type_of_service_has_its_addresses() {
 }
 
 #[test]
+fn only_endpoints_with_the_port_and_the_address_family_count() {
+    let table: [(Value, &[&str]); 4] = [
+        (json!({}), &["10.1.0.1:8080 critical", "fd00::1:8080"]),
+        (json!({"type": "NodePort"}), &["10.0.0.1:30080 critical", "2001:db8::1:30080"]),
+        (json!({"type": "LoadBalancer"}), &["192.0.2.1:80 critical", "b.example:80"]),
+        (json!({"externalIPs": ["203.0.113.9", "2001:db8::9"]}), &["2001:db8::9:80", "203.0.113.9:80 critical"]),
+    ];
+    for (spec, expected) in table {
+        let ClusterObject::Slice(mut workers) = slice("workers", json!([pod(2, "n1", json!({}))])) else { panic!() };
+        workers.ports.retain(|port| port.name == "admin");
+        let objects = vec![
+            ClusterObject::Slice(workers),
+            slice("v4", json!([pod(1, "n1", json!({"ready": false}))])),
+            slice("v6", json!([{"addresses": ["fd00::1"], "nodeName": "n1"}])),
+            service(json!({}), spec.clone()),
+            node("n1", &[("InternalIP", "10.0.0.1"), ("ExternalIP", "2001:db8::1")]),
+        ];
+        assert_eq!(summary(&instances(&ServiceSelection::default(), objects).unwrap()), expected, "{spec}");
+    }
+}
+
+#[test]
 fn annotations_configure_the_instances() {
     let annotations = json!({"name": " store ", "port": "admin", "tags": "a\\,b, c,", "meta-team": "x", "meta-port-http": "1", "weight": "7"});
     let service = with_one_pod(annotations).unwrap().service;
