@@ -4,7 +4,7 @@ node "_k8s-default" {
   policy = "write"
 }
 
-# Its sessions show `usher status` that it runs.
+# Its sessions show that it runs, for `usher status` and -expire-after.
 session "_k8s-default" {
   policy = "write"
 }

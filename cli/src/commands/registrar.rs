@@ -5,6 +5,7 @@ use std::{
     convert::Infallible,
     path::{Path, PathBuf},
     process::ExitCode,
+    time::Duration,
 };
 
 use clap::Subcommand;
@@ -21,6 +22,7 @@ use usher_client::{
     subprocess::listen_for_signals,
 };
 use usher_platform::user::{NeededFiles, ProcessUser};
+use usher_syntax::values::go_duration;
 
 use super::{CommandError, agent_client, block_on};
 use crate::output::Output;
@@ -71,6 +73,9 @@ pub struct DockerArgs {
     /// Tag for every service. May be given several times.
     #[arg(long, value_name = "tag", action = clap::ArgAction::Append)]
     tag: Vec<String>,
+    /// Replace the services of the engine with this ID, for example after it was reinstalled. May be given several times.
+    #[arg(long, value_name = "id", action = clap::ArgAction::Append)]
+    take_over: Vec<String>,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -109,6 +114,12 @@ pub struct KubernetesArgs {
     /// Name services NAME-NAMESPACE, unless they have the annotation service-name.
     #[arg(long)]
     add_namespace_suffix: bool,
+    /// Replace the instances of the cluster with this ID, for example after it was rebuilt. May be given several times.
+    #[arg(long, value_name = "id", action = clap::ArgAction::Append)]
+    take_over: Vec<String>,
+    /// Let instances drain once no registrar has confirmed them for this long, so that others take their clients.
+    #[arg(long, value_name = "duration", value_parser = go_duration)]
+    expire_after: Option<Duration>,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -165,7 +176,8 @@ fn docker(args: &DockerArgs, out: &mut Output) -> Result<ExitCode, CommandError>
     let docker = ApiClient::new(settings).map_err(CommandError::Client)?;
     change_user(socket.as_deref(), out)?;
     let options = ContainerOptions {
-        owner: format!("docker {address}"),
+        engine_address: address,
+        takes_over: args.take_over.clone(),
         host: usher_platform::host::name(),
         address: args.ip.clone(),
         internal: args.internal,
@@ -184,8 +196,14 @@ fn kubernetes(args: KubernetesArgs, out: &mut Output) -> Result<ExitCode, Comman
         denied_namespaces: args.deny_namespace,
         adds_namespace: args.add_namespace_suffix,
     };
-    let options =
-        KubernetesOptions { cluster: args.cluster, kubeconfig: args.kubeconfig, context: args.context, selection };
+    let options = KubernetesOptions {
+        cluster: args.cluster,
+        kubeconfig: args.kubeconfig,
+        context: args.context,
+        selection,
+        takes_over: args.take_over,
+        expire_after: args.expire_after.filter(|time| !time.is_zero()),
+    };
     run_until_signal(out, async |report| {
         registrar::kubernetes::run(&usher, &options, report)
             .await

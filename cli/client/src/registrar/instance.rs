@@ -8,14 +8,22 @@ pub(super) trait RegistrarInstance: PartialEq {
 
     /// The name of its service.
     fn name(&self) -> &str;
+
+    /// The ID of the cluster or the engine that it comes from. `None` if any registrar may adopt it.
+    fn source(&self) -> Option<&str>;
+
+    /// Describes the conflict that this instance of another `source` causes, if any. `is_desired`: its ID is needed.
+    fn describe_conflict(&self, source: &str, is_desired: bool) -> Option<String>;
 }
 
 /// The instances of one container or one Kubernetes Service.
 pub(super) struct InstanceGroup<I> {
     /// Identifies the group. The IDs of its instances begin with it, unless a user has chosen them.
     pub(super) id_prefix: String,
-    /// The error is a message that says why they are unknown. Those that are registered then stay as they are.
-    pub(super) instances: Result<Vec<I>, String>,
+    /// `None` if they are unknown. Those that are registered then stay as they are.
+    pub(super) instances: Option<Vec<I>>,
+    /// A message for the operator.
+    pub(super) problem: Option<String>,
 }
 
 /// A write to the store.

@@ -15,6 +15,7 @@ mod instance;
 pub mod kubernetes;
 mod line_buffer;
 mod reconciler;
+mod state_session;
 mod sync_loop;
 
 pub use self::sync_loop::RegistrarReport;

@@ -2,6 +2,7 @@
 //!
 //! Nothing is written before the first complete list of the source, or while the source is lost. A difference that shows up
 //! only in the store may be the work of another replica that knows more, so it is repaired only after a new list.
+//! An instance of another source is neither replaced nor removed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,8 +42,14 @@ struct RefusedChange<I> {
 pub(super) struct Reconciler<I> {
     source: SourceState,
     desired: InstanceMap<I>,
-    /// The groups whose instances are unknown, with the reason, by their ID prefix.
-    skipped: BTreeMap<String, String>,
+    /// The ID of the source, and then those of the sources whose instances it takes over.
+    source_ids: Vec<String>,
+    /// The ID prefixes of the groups whose instances are unknown.
+    skipped: BTreeSet<String>,
+    /// The problems of groups, by their ID prefix.
+    problems: BTreeMap<String, String>,
+    /// A conflict with another source, as of the last list or read.
+    conflict: Option<String>,
     /// `None` until the store has been read.
     registered: Option<InstanceMap<I>>,
     /// IDs that were written since the store was last asked for its content, which may lack these writes.
@@ -57,7 +64,10 @@ impl<I: RegistrarInstance> Reconciler<I> {
         Self {
             source: SourceState::NotListed,
             desired: BTreeMap::new(),
-            skipped: BTreeMap::new(),
+            source_ids: Vec::new(),
+            skipped: BTreeSet::new(),
+            problems: BTreeMap::new(),
+            conflict: None,
             registered: None,
             written: BTreeSet::new(),
             pending: BTreeSet::new(),
@@ -65,23 +75,59 @@ impl<I: RegistrarInstance> Reconciler<I> {
         }
     }
 
-    /// Takes a complete list of the source. Returns the new reasons for skipping a group.
+    /// Takes the ID of the source, and then those of the sources whose instances it takes over.
+    pub(super) fn set_source_ids(&mut self, ids: Vec<String>) {
+        self.source_ids = ids;
+    }
+
+    /// Empty until the source has been reached.
+    pub(super) fn source_id(&self) -> &str {
+        self.source_ids.first().map_or("", String::as_str)
+    }
+
+    /// The source of an instance, if that is another one.
+    fn other_source<'i>(&self, instance: &'i I) -> Option<&'i str> {
+        instance.source().filter(|source| self.source_ids.iter().all(|own| own != source))
+    }
+
+    /// The registered instances of this source whose IDs have the prefix.
+    pub(super) fn own_instances(&self, prefix: &str) -> Vec<Rc<I>> {
+        let Some(registered) = &self.registered else { return Vec::new() };
+        with_prefix(registered, prefix).filter(|it| self.other_source(it).is_none()).cloned().collect()
+    }
+
+    /// Looks for a conflict with another source. Returns it if it is new.
+    pub(super) fn review_conflict(&mut self) -> Option<String> {
+        if self.source != SourceState::Current {
+            return None;
+        }
+        let found = self.registered.iter().flatten().find_map(|(id, instance)| {
+            instance.describe_conflict(self.other_source(instance)?, self.desired.contains_key(id))
+        });
+        if std::mem::replace(&mut self.conflict, found.clone()) == found { None } else { found }
+    }
+
+    /// Takes a complete list of the source. Returns the new problems.
     pub(super) fn replace_all(&mut self, groups: impl IntoIterator<Item = InstanceGroup<I>>) -> Vec<String> {
-        let known = std::mem::take(&mut self.skipped);
+        let known = std::mem::take(&mut self.problems);
+        self.skipped.clear();
         self.source = SourceState::Current;
         self.desired.clear();
         groups.into_iter().for_each(|group| self.insert_group(group));
         if let Some(registered) = &self.registered {
             self.pending = registered.keys().chain(self.desired.keys()).cloned().collect();
         }
-        let new = self.skipped.iter().filter(|(prefix, reason)| known.get(*prefix) != Some(reason));
-        new.map(|(_, reason)| reason.clone()).collect()
+        let new = self.problems.iter().filter(|(prefix, reason)| known.get(*prefix) != Some(reason));
+        let mut new: Vec<String> = new.map(|(_, reason)| reason.clone()).collect();
+        new.extend(self.review_conflict());
+        new
     }
 
-    /// Takes a change of one group, whose IDs all have its prefix. Returns the reason for skipping it, if that is new.
+    /// Takes a change of one group, whose IDs all have its prefix. Returns its problem, if that is new.
     pub(super) fn replace_group(&mut self, group: InstanceGroup<I>) -> Option<String> {
         let prefix = group.id_prefix.clone();
-        let known = self.skipped.remove(&prefix);
+        let known = self.problems.remove(&prefix);
+        self.skipped.remove(&prefix);
         for id in ids_with_prefix(&self.desired, &prefix) {
             self.desired.remove(&id);
         }
@@ -89,13 +135,14 @@ impl<I: RegistrarInstance> Reconciler<I> {
         if let Some(registered) = &self.registered {
             self.pending.extend([registered, &self.desired].into_iter().flat_map(|it| ids_with_prefix(it, &prefix)));
         }
-        self.skipped.get(&prefix).filter(|reason| known.as_ref() != Some(reason)).cloned()
+        self.problems.get(&prefix).filter(|reason| known.as_ref() != Some(reason)).cloned()
     }
 
     fn insert_group(&mut self, group: InstanceGroup<I>) {
+        self.problems.extend(group.problem.map(|problem| (group.id_prefix.clone(), problem)));
         match group.instances {
-            Ok(instances) => self.desired.extend(index_sharing(instances, self.registered.as_ref())),
-            Err(reason) => _ = self.skipped.insert(group.id_prefix, reason),
+            Some(instances) => self.desired.extend(index_sharing(instances, self.registered.as_ref())),
+            None => _ = self.skipped.insert(group.id_prefix),
         }
     }
 
@@ -128,10 +175,16 @@ impl<I: RegistrarInstance> Reconciler<I> {
         let registered = self.registered.as_ref().filter(|_| self.source == SourceState::Current)?;
         match (self.desired.get(id), registered.get(id)) {
             (Some(desired), Some(registered)) if Rc::ptr_eq(desired, registered) || desired == registered => None,
+            (_, Some(registered)) if self.other_source(registered).is_some() => None,
             (Some(desired), _) => Some(InstanceChange::Register(desired.clone())),
-            (None, _) if self.skipped.keys().any(|prefix| id.starts_with(prefix)) => None,
+            (None, _) if self.is_skipped(id) => None,
             (None, registered) => registered.cloned().map(InstanceChange::Remove),
         }
+    }
+
+    fn is_skipped(&self, id: &str) -> bool {
+        let nearest = self.skipped.range::<str, _>((Bound::Unbounded, Bound::Included(id))).next_back();
+        nearest.is_some_and(|prefix| id.starts_with(prefix))
     }
 
     /// The IDs to write next. Registrations come before removals, so that a service is never empty in between.
@@ -183,19 +236,24 @@ impl<I: RegistrarInstance> Reconciler<I> {
 
     /// `None` until the source has been listed or lost.
     pub(super) fn state(&self) -> Option<RegistrarState> {
-        Some(match (&self.source, self.refused.values().next(), self.skipped.values().next()) {
+        Some(match (&self.source, &self.conflict, self.refused.values().next(), self.problems.values().next()) {
             (SourceState::NotListed, ..) => return None,
             (SourceState::Lost(reason), ..) => RegistrarState::SourceUnreachable(reason.clone()),
-            (_, Some(refused), _) => RegistrarState::Refused(refused.reason.clone()),
-            (_, None, Some(reason)) => RegistrarState::Skipping(reason.clone()),
-            (_, None, None) => RegistrarState::Current,
+            (_, Some(conflict), ..) => RegistrarState::Conflict(conflict.clone()),
+            (.., Some(refused), _) => RegistrarState::Refused(refused.reason.clone()),
+            (.., Some(reason)) => RegistrarState::Skipping(reason.clone()),
+            (.., None) => RegistrarState::Current,
         })
     }
 }
 
-fn ids_with_prefix<I>(instances: &InstanceMap<I>, prefix: &str) -> Vec<String> {
+fn with_prefix<'m, I>(instances: &'m InstanceMap<I>, prefix: &'m str) -> impl Iterator<Item = &'m Rc<I>> {
     let from_prefix = instances.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-    from_prefix.map(|(id, _)| id).take_while(|id| id.starts_with(prefix)).cloned().collect()
+    from_prefix.take_while(move |(id, _)| id.starts_with(prefix)).map(|(_, instance)| instance)
+}
+
+fn ids_with_prefix<I: RegistrarInstance>(instances: &InstanceMap<I>, prefix: &str) -> Vec<String> {
+    with_prefix(instances, prefix).map(|instance| instance.id().to_owned()).collect()
 }
 
 /// Pairs instances with their IDs. Those that `other` has, too, share its memory.
@@ -213,7 +271,7 @@ fn index_sharing<I: RegistrarInstance>(
 mod tests {
     use super::*;
 
-    /// `ID=VERSION`.
+    /// `ID=VERSION@SOURCE`.
     impl RegistrarInstance for &'static str {
         fn id(&self) -> &str {
             self.split('=').next().unwrap()
@@ -222,16 +280,24 @@ mod tests {
         fn name(&self) -> &str {
             self
         }
+
+        fn source(&self) -> Option<&str> {
+            self.split('@').nth(1)
+        }
+
+        fn describe_conflict(&self, source: &str, is_desired: bool) -> Option<String> {
+            is_desired.then(|| source.to_owned())
+        }
     }
 
     type TestReconciler = Reconciler<&'static str>;
 
     fn group(prefix: &str, instances: &[&'static str]) -> InstanceGroup<&'static str> {
-        InstanceGroup { id_prefix: prefix.to_owned(), instances: Ok(instances.to_vec()) }
+        InstanceGroup { id_prefix: prefix.to_owned(), instances: Some(instances.to_vec()), problem: None }
     }
 
     fn skipped(prefix: &str) -> InstanceGroup<&'static str> {
-        InstanceGroup { id_prefix: prefix.to_owned(), instances: Err("bad".to_owned()) }
+        InstanceGroup { id_prefix: prefix.to_owned(), instances: None, problem: Some("bad".to_owned()) }
     }
 
     fn with_registered(instances: &[&'static str]) -> TestReconciler {
@@ -267,6 +333,21 @@ mod tests {
         assert_eq!(write(&mut reconciler, now), ["-a:1=new"]);
         assert!(!reconciler.set_registered(vec!["a:0", "a:1=old", "a:2", "ab:1"]), "read before these writes");
         assert!(write(&mut reconciler, now).is_empty());
+    }
+
+    #[test]
+    fn instances_of_another_source_stay_until_they_are_taken_over() {
+        let now = Instant::now();
+        let mut reconciler = with_registered(&["a:1=@west", "a:2=@west", "a:3", "a:4", "a:5=@east"]);
+        let list = || [group("a:", &["a:1=@east", "a:3=@east"])];
+        reconciler.set_source_ids(vec!["east".to_owned()]);
+        assert_eq!(reconciler.replace_all(list()), ["west"]);
+        assert_eq!(write(&mut reconciler, now), ["+a:3=@east", "-a:4", "-a:5=@east"]);
+        assert_eq!(reconciler.state(), Some(RegistrarState::Conflict("west".to_owned())));
+        reconciler.set_source_ids(vec!["east".to_owned(), "west".to_owned()]);
+        reconciler.replace_all(list());
+        assert_eq!(write(&mut reconciler, now), ["+a:1=@east", "-a:2=@west"]);
+        assert_eq!(reconciler.state(), Some(RegistrarState::Current));
     }
 
     #[test]

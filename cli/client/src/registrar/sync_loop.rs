@@ -6,6 +6,7 @@ use std::{
     collections::HashSet,
     convert::Infallible,
     fmt::Display,
+    rc::Rc,
     time::Duration,
 };
 
@@ -53,14 +54,14 @@ pub(super) trait InstanceStore {
     const BATCH_SIZE: usize;
     const HEARTBEAT_INTERVAL: Duration;
 
-    /// The instances that belong to this registrar.
+    /// The instances of this registrar, and those of other sources that share the store.
     async fn read(&self) -> Result<Vec<Self::Instance>, ClientError>;
 
     /// Returns for each change the reason why it was refused, or `None` if it was written.
     async fn write(&self, changes: &[InstanceChange<Self::Instance>]) -> Result<Vec<Option<String>>, ClientError>;
 
-    /// Tells the store that the registrar is alive.
-    async fn heartbeat(&self, state: &RegistrarState) -> Result<HeartbeatResult, ClientError>;
+    /// Tells the store that the registrar of the source with this ID is alive.
+    async fn heartbeat(&self, state: &RegistrarState, source: &str) -> Result<HeartbeatResult, ClientError>;
 }
 
 #[derive(PartialEq)]
@@ -84,18 +85,28 @@ pub(super) struct SourceFeed<'a, I> {
 }
 
 impl<I: RegistrarInstance> SourceFeed<'_, I> {
+    /// See [`Reconciler::set_source_ids`]. It has to precede the first list.
+    pub(super) fn set_source_ids(&self, ids: Vec<String>) {
+        self.reconciler.borrow_mut().set_source_ids(ids);
+    }
+
+    /// See [`Reconciler::own_instances`].
+    pub(super) fn own_instances(&self, prefix: &str) -> Vec<Rc<I>> {
+        self.reconciler.borrow().own_instances(prefix)
+    }
+
     /// Takes a complete list.
     pub(super) fn replace_all(&self, groups: impl IntoIterator<Item = InstanceGroup<I>>) {
-        let skipped = self.reconciler.borrow_mut().replace_all(groups);
-        skipped.iter().for_each(|reason| self.report_problem(reason));
+        let problems = self.reconciler.borrow_mut().replace_all(groups);
+        problems.iter().for_each(|reason| self.report_problem(reason));
         self.is_listing.set(false);
         self.changed.notify_one();
     }
 
     /// Takes a change of one group, whose IDs all have its prefix.
     pub(super) fn replace_group(&self, group: InstanceGroup<I>) {
-        let skipped = self.reconciler.borrow_mut().replace_group(group);
-        skipped.iter().for_each(|reason| self.report_problem(reason));
+        let problems = self.reconciler.borrow_mut().replace_group(group);
+        problems.iter().for_each(|reason| self.report_problem(reason));
         self.changed.notify_one();
     }
 
@@ -173,6 +184,8 @@ async fn audit_store<I: RegistrarInstance>(
         let read = store.read().await.inspect_err(|error| feed.report_store_error(error));
         let is_read = read.is_ok();
         let has_drift = read.is_ok_and(|instances| feed.reconciler.borrow_mut().set_registered(instances));
+        let conflict = feed.reconciler.borrow_mut().review_conflict();
+        conflict.iter().for_each(|conflict| feed.report_problem(conflict));
         let needs_list = has_drift || feed.reconciler.borrow().state().is_none();
         if needs_list && !feed.is_listing.replace(true) {
             feed.list_requested.notify_one();
@@ -260,7 +273,8 @@ impl<S: InstanceStore<Instance: RegistrarInstance>> StoreWriter<'_, S> {
 
     async fn send_heartbeat_if_due(&mut self) -> Result<(), ClientError> {
         let Some((_, state)) = self.next_heartbeat().filter(|(at, _)| *at <= Instant::now()) else { return Ok(()) };
-        let sent = match self.store.heartbeat(&state).await {
+        let source = self.feed.reconciler.borrow().source_id().to_owned();
+        let sent = match self.store.heartbeat(&state, &source).await {
             Ok(HeartbeatResult::Renewed) => {
                 self.feed.store_problems.take();
                 Some(state)

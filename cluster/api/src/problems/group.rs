@@ -147,8 +147,7 @@ impl<'a> ProblemGroup<'a> {
             }
             ProblemKind::Registrar => match severity {
                 ProblemSeverity::Critical => format!("No registrar keeps the instances of {nodes} current"),
-                ProblemSeverity::Warning => format!("The catalog refuses changes of the registrar of {nodes}"),
-                ProblemSeverity::Notice => format!("The registrar of {nodes} skips Services"),
+                _ => format!("The registrar of {nodes} cannot keep all instances current"),
             },
             ProblemKind::RestartingHosts => format!("{hosts} {} restarting", by_nodes("is", "are")),
             ProblemKind::NoServer => "This agent has no answer from a server".to_owned(),
@@ -195,7 +194,7 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::AgentCondition => ("", Vec::new()),
             ProblemKind::RestoredHosts => ("Their instances leave DNS 30 s after the restore.", Vec::new()),
             ProblemKind::Registrar => (
-                "See the log of usher registrar kubernetes. DNS returns the affected instances as they were last written.",
+                "See the log of usher registrar. DNS returns the affected instances as they were last written.",
                 Vec::new(),
             ),
             ProblemKind::RestartingHosts => ("Instances and sessions stay for restart_grace.", Vec::new()),

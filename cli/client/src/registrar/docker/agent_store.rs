@@ -1,4 +1,4 @@
-//! The services of an agent that belong to this registrar.
+//! The services of an agent that come from containers.
 
 use std::{
     cell::RefCell,
@@ -11,11 +11,12 @@ use serde::Deserialize;
 use serde_json::json;
 use usher_model::{api::or_empty, registrar::RegistrarState};
 
-use super::container::{ContainerService, OWNER_META_KEY};
+use super::container::{ContainerOptions, ContainerService, OWNER_META_KEY, OWNER_PREFIX};
 use crate::{
     ApiClient, ClientError,
     registrar::{
         instance::InstanceChange,
+        state_session::StateSession,
         sync_loop::{HeartbeatResult, InstanceStore},
     },
 };
@@ -24,20 +25,35 @@ use crate::{
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct AgentService {
+    #[serde(default)]
+    address: String,
     #[serde(default, deserialize_with = "or_empty")]
     meta: BTreeMap<String, String>,
 }
 
 pub(super) struct AgentStore<'a> {
     agent: &'a ApiClient,
-    owner: &'a str,
+    options: &'a ContainerOptions,
+    conflict: StateSession,
     /// The registrations of this process by their ID. The agent does not return the definitions of their checks.
     sent: RefCell<HashMap<String, Rc<ContainerService>>>,
 }
 
 impl<'a> AgentStore<'a> {
-    pub(super) fn new(agent: &'a ApiClient, owner: &'a str) -> Self {
-        Self { agent, owner, sent: RefCell::default() }
+    pub(super) fn new(agent: &'a ApiClient, options: &'a ContainerOptions) -> Self {
+        Self { agent, options, conflict: StateSession::default(), sent: RefCell::default() }
+    }
+
+    /// The source of a service; `None` if it is no container's.
+    fn engine_of(&self, id: &str, service: &AgentService) -> Option<String> {
+        let engine = service.meta.get(OWNER_META_KEY)?.strip_prefix(OWNER_PREFIX)?;
+        // Several hosts may share the agent, each with -ip. Their sockets have one path, and cloned engines have one ID.
+        let ContainerOptions { host, address, .. } = self.options;
+        let is_of_host = address.is_empty()
+            || service.address == *address
+            || id.starts_with(&format!("{host}:"))
+            || self.sent.borrow().get(id).is_some_and(|sent| sent.body.get("Address") == Some(&json!(service.address)));
+        Some(if is_of_host { engine.to_owned() } else { format!("{engine}@{}", service.address) })
     }
 
     async fn apply(&self, change: &InstanceChange<ContainerService>) -> Result<(), ClientError> {
@@ -73,16 +89,17 @@ impl InstanceStore for AgentStore<'_> {
 
     async fn read(&self) -> Result<Vec<ContainerService>, ClientError> {
         let sent_before: HashSet<String> = self.sent.borrow().keys().cloned().collect();
-        let mut services: HashMap<String, AgentService> =
+        let services: HashMap<String, AgentService> =
             self.agent.get(self.agent.agent_request("/v1/agent/services")).await?;
-        services.retain(|_, service| service.meta.get(OWNER_META_KEY).is_some_and(|owner| owner == self.owner));
+        let engines = services.iter().filter_map(|(id, service)| Some((id, self.engine_of(id, service)?)));
+        let engines: HashMap<&String, String> = engines.collect();
         let mut sent = self.sent.borrow_mut();
-        sent.retain(|id, _| services.contains_key(id) || !sent_before.contains(id));
-        let with_content = |id: String| match sent.get(&id) {
+        sent.retain(|id, service| engines.get(id) == service.engine.as_ref() || !sent_before.contains(id));
+        let with_content = |(id, engine): (&String, String)| match sent.get(id) {
             Some(sent) => ContainerService::clone(sent),
-            None => ContainerService { id, ..ContainerService::default() },
+            None => ContainerService { id: id.clone(), engine: Some(engine), ..ContainerService::default() },
         };
-        Ok(services.into_keys().map(with_content).collect())
+        Ok(engines.into_iter().map(with_content).collect())
     }
 
     async fn write(&self, changes: &[InstanceChange<ContainerService>]) -> Result<Vec<Option<String>>, ClientError> {
@@ -99,7 +116,7 @@ impl InstanceStore for AgentStore<'_> {
     }
 
     /// Renews the checks that expire when the engine or the registrar has stopped.
-    async fn heartbeat(&self, state: &RegistrarState) -> Result<HeartbeatResult, ClientError> {
+    async fn heartbeat(&self, state: &RegistrarState, source: &str) -> Result<HeartbeatResult, ClientError> {
         if matches!(state, RegistrarState::SourceUnreachable(_)) {
             return Ok(HeartbeatResult::Renewed);
         }
@@ -115,6 +132,9 @@ impl InstanceStore for AgentStore<'_> {
                 }
                 Err(error) => return Err(error),
             }
+        }
+        if matches!(state, RegistrarState::Conflict(_)) {
+            self.conflict.publish(self.agent, None, state.to_session_name(source)).await?;
         }
         Ok(result)
     }
@@ -142,7 +162,8 @@ mod tests {
         };
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let client = ApiClient::new(settings).unwrap();
-        let store = AgentStore::new(&client, "engine");
+        let options = ContainerOptions::default();
+        let store = AgentStore::new(&client, &options);
         let service = ContainerService { health: Some(("runs".to_owned(), "passing")), ..ContainerService::default() };
         runtime.block_on(store.apply(&InstanceChange::Register(Rc::new(service)))).unwrap();
         for (state, renewals) in [
@@ -152,7 +173,7 @@ mod tests {
             (RegistrarState::SourceUnreachable(String::new()), 0),
         ] {
             let before = agent.count();
-            assert!(runtime.block_on(store.heartbeat(&state)).unwrap() == HeartbeatResult::Renewed);
+            assert!(runtime.block_on(store.heartbeat(&state, "")).unwrap() == HeartbeatResult::Renewed);
             assert_eq!(agent.count() - before, renewals, "{state:?}");
         }
     }

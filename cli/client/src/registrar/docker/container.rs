@@ -14,8 +14,9 @@ use usher_model::{
 
 use crate::registrar::instance::{RegistrarInstance, split_tags};
 
-/// Metadata key that marks the services of a registrar.
+/// Metadata key that marks the services of a registrar. Its value is the prefix and the ID of their engine.
 pub(super) const OWNER_META_KEY: &str = "registrar";
+pub(super) const OWNER_PREFIX: &str = "docker ";
 
 /// TTL of the registrar's check, after which a container leaves DNS if the engine or the registrar has stopped.
 const HEARTBEAT_TTL: &str = "45s";
@@ -28,8 +29,9 @@ const POD_IMAGES: [&str; 2] = ["pause", "podman-pause"];
 /// Options for all containers.
 #[derive(Clone, Debug, Default)]
 pub struct ContainerOptions {
-    /// The value of the metadata key `registrar`, which marks the services of this registrar.
-    pub owner: String,
+    pub engine_address: String,
+    /// The IDs of other engines whose services are replaced.
+    pub takes_over: Vec<String>,
     /// The host's name, with which the IDs of services begin.
     pub host: String,
     /// Address of published ports. Empty for the node's address.
@@ -46,11 +48,20 @@ pub struct ContainerOptions {
 pub(super) struct ContainerService {
     pub(super) id: String,
     pub(super) body: Value,
+    /// The ID of its engine.
+    pub(super) engine: Option<String>,
     /// ID and status of the check that the registrar reports: that the container runs, and passes its own health check.
     pub(super) health: Option<(String, &'static str)>,
 }
 
 impl ContainerService {
+    pub(super) fn set_engine(&mut self, id: &str) {
+        self.engine = Some(id.to_owned());
+        if let Some(Value::Object(meta)) = self.body.get_mut("Meta") {
+            meta.insert(OWNER_META_KEY.to_owned(), format!("{OWNER_PREFIX}{id}").into());
+        }
+    }
+
     pub(super) fn set_draining(&mut self) {
         if let Value::Object(body) = &mut self.body {
             body.insert("Draining".to_owned(), true.into());
@@ -65,6 +76,20 @@ impl RegistrarInstance for ContainerService {
 
     fn name(&self) -> &str {
         self.body.get("Name").and_then(Value::as_str).unwrap_or_default()
+    }
+
+    fn source(&self) -> Option<&str> {
+        self.engine.as_deref()
+    }
+
+    fn describe_conflict(&self, source: &str, is_desired: bool) -> Option<String> {
+        let id = &self.id;
+        is_desired.then(|| {
+            format!(
+                "another engine has registered {id}: give each host its own name or SERVICE_ID, or use -take-over={source} \
+                 to replace its services"
+            )
+        })
     }
 }
 
@@ -197,13 +222,12 @@ fn service_for_port(
     };
     let options_given: Map<_, _> =
         SERVICE_FIELDS.iter().filter(|field| field.is_simple_option()).filter_map(option).collect();
-    let mut meta: Map<String, Value> = settings.into_iter().map(|(key, value)| (key, value.into())).collect();
-    meta.insert(OWNER_META_KEY.to_owned(), options.owner.as_str().into());
+    let meta: Map<String, Value> = settings.into_iter().map(|(key, value)| (key, value.into())).collect();
     let mut body = json!({
         "ID": id, "Name": name, "Address": port.address, "Port": port.port, "Tags": tags, "Meta": meta, "Checks": checks,
     });
     body.as_object_mut()?.extend(options_given);
-    Some(ContainerService { id, body, health })
+    Some(ContainerService { id, body, engine: None, health })
 }
 
 /// Ports that others can reach, each once.
@@ -361,7 +385,7 @@ mod tests {
     }
 
     fn options() -> ContainerOptions {
-        ContainerOptions { owner: "docker".into(), host: "h1".into(), ..ContainerOptions::default() }
+        ContainerOptions { host: "h1".into(), ..ContainerOptions::default() }
     }
 
     fn summary(services: &[ContainerService]) -> Vec<(&str, &str, &str, u64)> {
@@ -380,7 +404,7 @@ mod tests {
             json!({"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": "32768"}, {"HostIp": "::", "HostPort": "32768"}]});
         let web = services_of(&container(&[], both), &options());
         assert_eq!(summary(&web), [("h1:shop_web_1:80", "nginx", "", 32768)]);
-        assert_eq!(web[0].body["Meta"], json!({"zone": "a", "registrar": "docker"}));
+        assert_eq!(web[0].body["Meta"], json!({"zone": "a"}));
         let several = json!({
             "80/tcp": [{"HostIp": "10.0.0.5", "HostPort": "80"}], "53/udp": [{"HostIp": "", "HostPort": "53"}],
             "443/tcp": null, "81/tcp": [{"HostIp": "127.0.0.1", "HostPort": "81"}],
@@ -409,7 +433,7 @@ mod tests {
         let web = &services_of(&container(&env, port.clone()), &options())[0].body;
         assert_eq!((&web["Name"], &web["Tags"]), (&json!("shop"), &json!(["blue", "v2"])));
         assert_eq!(web["Checks"], json!([{"HTTP": "http://:8080/health", "Interval": "5s"}]));
-        assert_eq!(web["Meta"], json!({"region": "eu", "zone": "a", "registrar": "docker"}));
+        assert_eq!(web["Meta"], json!({"region": "eu", "zone": "a"}));
         assert_eq!(services_of(&container(&["SERVICE_IGNORE=1"], port.clone()), &options()), []);
         assert_eq!(services_of(&container(&[], port), &ContainerOptions { explicit: true, ..options() }), []);
     }
@@ -429,7 +453,7 @@ mod tests {
         let body = &services_of(&shop, &options())[0].body;
         assert_eq!((&body["Name"], &body["Tags"]), (&json!("shop"), &json!(["urlprefix-/a,b", "blue"])));
         let check = json!({"HTTP": "https://:4443/up", "Method": "HEAD", "TLSSkipVerify": true, "Interval": "10s"});
-        assert_eq!((&body["Checks"], &body["Meta"]), (&json!([check]), &json!({"registrar": "docker"})));
+        assert_eq!((&body["Checks"], &body["Meta"]), (&json!([check]), &json!({})));
         shop["State"]["Restarting"] = true.into();
         assert_eq!(services_of(&shop, &options()), []);
     }

@@ -16,6 +16,10 @@ pub(super) enum EngineError {
     InvalidEvent(#[source] serde_json::Error),
     #[error("Docker: {0}")]
     LongEvent(#[from] LineTooLong),
+    #[error(
+        "Docker is another engine than at the start. If it was reinstalled, restart the registrar with -take-over={0}"
+    )]
+    OtherEngine(String),
 }
 
 impl From<ClientError> for EngineError {

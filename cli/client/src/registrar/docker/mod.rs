@@ -6,6 +6,7 @@
 mod agent_store;
 mod container;
 mod engine_error;
+mod engine_identity;
 mod events;
 mod source;
 mod stopping;
@@ -24,5 +25,5 @@ pub async fn run(
     options: &ContainerOptions,
     report: &dyn Fn(RegistrarReport),
 ) -> Infallible {
-    sync_loop::run(DockerSource::new(docker, options), AgentStore::new(agent, &options.owner), report).await
+    sync_loop::run(DockerSource::new(docker, options), AgentStore::new(agent, options), report).await
 }

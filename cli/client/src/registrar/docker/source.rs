@@ -17,6 +17,7 @@ use usher_model::api::or_empty;
 use super::{
     container::{self, ContainerOptions, ContainerService},
     engine_error::EngineError,
+    engine_identity::identify,
     events::{ContainerEvent, DockerEvents},
     stopping::StopTracker,
 };
@@ -61,6 +62,10 @@ struct KnownContainer {
 pub(super) struct DockerSource<'a> {
     docker: &'a ApiClient,
     options: &'a ContainerOptions,
+    /// The ID of the engine; empty until it has responded.
+    engine: String,
+    /// Whether the engine may have been replaced since its ID was read.
+    was_lost: bool,
     /// By their IDs.
     containers: BTreeMap<String, KnownContainer>,
 }
@@ -70,6 +75,36 @@ impl InstanceSource for DockerSource<'_> {
     type Error = EngineError;
 
     async fn follow(&mut self, feed: &SourceFeed<'_, ContainerService>) -> Result<(), EngineError> {
+        let result = self.follow_for_a_while(feed).await;
+        self.was_lost = result.is_err();
+        result
+    }
+}
+
+impl<'a> DockerSource<'a> {
+    pub(super) fn new(docker: &'a ApiClient, options: &'a ContainerOptions) -> Self {
+        Self { docker, options, engine: String::new(), was_lost: true, containers: BTreeMap::new() }
+    }
+
+    /// Reads the ID of the engine, which has to stay the same. For want of one, its address counts.
+    async fn verify_engine(&mut self, feed: &SourceFeed<'_, ContainerService>) -> Result<(), EngineError> {
+        let address = &self.options.engine_address;
+        match timeout(LIST_TIMEOUT, identify(self.docker)).await?? {
+            id if self.engine.is_empty() || self.engine == *address => {
+                self.engine = id.unwrap_or_else(|| address.clone())
+            }
+            Some(id) if id != self.engine => return Err(EngineError::OtherEngine(self.engine.clone())),
+            _ => {}
+        }
+        // Version 0.3.0 has recorded the address.
+        feed.set_source_ids([&self.engine, address].into_iter().chain(&self.options.takes_over).cloned().collect());
+        Ok(())
+    }
+
+    async fn follow_for_a_while(&mut self, feed: &SourceFeed<'_, ContainerService>) -> Result<(), EngineError> {
+        if self.was_lost {
+            self.verify_engine(feed).await?;
+        }
         let end = Instant::now() + RESYNC_INTERVAL;
         // Events are subscribed to before containers are listed, so that no change is missed.
         let mut events = timeout(LIST_TIMEOUT, DockerEvents::subscribe(self.docker)).await??;
@@ -86,12 +121,6 @@ impl InstanceSource for DockerSource<'_> {
                 changed.insert(self.note_event(event?));
             }
         }
-    }
-}
-
-impl<'a> DockerSource<'a> {
-    pub(super) fn new(docker: &'a ApiClient, options: &'a ContainerOptions) -> Self {
-        Self { docker, options, containers: BTreeMap::new() }
     }
 
     /// Returns the ID of the event's container.
@@ -130,8 +159,8 @@ impl<'a> DockerSource<'a> {
         }
         feed.replace_all(self.containers.values().map(|known| InstanceGroup {
             id_prefix: container::id_prefix(&known.name, self.options),
-            instances:
-                known.services.clone().ok_or_else(|| format!("{} is skipped until it can be inspected", known.name)),
+            instances: known.services.clone(),
+            problem: known.services.is_none().then(|| format!("{} is skipped until it can be inspected", known.name)),
         }));
         Ok(())
     }
@@ -150,6 +179,7 @@ impl<'a> DockerSource<'a> {
         let problem = match inspected {
             Ok(Some(described)) => {
                 let services = known.services.insert(container::services_of(&described, self.options));
+                services.iter_mut().for_each(|service| service.set_engine(&self.engine));
                 if known.stop.update(&described) {
                     services.iter_mut().for_each(ContainerService::set_draining);
                 }

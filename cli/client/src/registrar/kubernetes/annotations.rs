@@ -3,8 +3,10 @@
 use std::{collections::BTreeMap, num::IntErrorKind};
 
 use usher_model::{
+    Service,
     discoverability::are_host_labels,
-    service::meta::{MetaOwner, validate_meta},
+    registrar::{EXPIRY_KEY, SOURCE_KEY},
+    service::meta::{MAX_META_PAIRS, MetaOwner, validate_meta},
 };
 use usher_syntax::values::go_bool;
 
@@ -12,6 +14,13 @@ use super::objects::KubeService;
 use crate::registrar::instance::split_tags;
 
 const PREFIX: &str = "consul.hashicorp.com/service-";
+/// Name of a default port that an annotation gives by number, and that the Service does not have.
+pub(super) const ANNOTATED_PORT: &str = "service-port";
+/// Metadata keys that differ between the instances of a Service.
+pub(super) const ENDPOINT_KEYS: [&str; 4] =
+    ["external-k8s-ref-kind", "external-k8s-ref-name", "external-k8s-node-name", "external-k8s-topology-zone"];
+/// Metadata keys that are equal in a whole cluster. No annotation can set them.
+const CLUSTER_KEYS: [&str; 2] = [SOURCE_KEY, EXPIRY_KEY];
 
 /// The Services to register.
 #[derive(Clone, Debug, Default)]
@@ -81,6 +90,23 @@ impl ServiceSettings {
         tags.extend(split_tags(annotation("tags").unwrap_or_default()));
         Ok(Some(Self { name, port, tags, meta: metadata_of(service)?, weight: weight.max(1).into() }))
     }
+
+    /// The settings with which an instance of the Service was registered.
+    pub(super) fn of_instance(instance: &Service, service: &KubeService) -> Option<Self> {
+        let port = match instance.ports.iter().find(|port| port.default) {
+            Some(port) if port.name == ANNOTATED_PORT => port.port.to_string(),
+            port => port.map(|port| port.name.clone()).unwrap_or_default(),
+        };
+        let mut meta = instance.meta.clone();
+        meta.retain(|key, _| ENDPOINT_KEYS.iter().chain(&CLUSTER_KEYS).all(|other| other != key));
+        Some(Self {
+            name: instance.name.to_string(),
+            port: choose_port(service, &port)?,
+            tags: instance.tags.clone(),
+            meta,
+            weight: instance.weights.passing,
+        })
+    }
 }
 
 /// An unknown name stands for the first port. `None` for a number that is no port.
@@ -101,13 +127,17 @@ fn metadata_of(service: &KubeService) -> Result<BTreeMap<String, String>, Annota
         ("external-source".to_owned(), "kubernetes".to_owned()),
         ("external-k8s-ns".to_owned(), service.metadata.namespace.clone()),
     ]);
-    meta.extend(service.spec.ports.iter().map(|port| (format!("port-{}", port.name), port.port.to_string())));
     let annotated =
         service.metadata.annotations.iter().filter_map(|(key, value)| {
             Some((key.strip_prefix(PREFIX)?.strip_prefix("meta-")?.to_owned(), value.clone()))
         });
     let annotated: BTreeMap<String, String> = annotated.collect();
     validate_meta(&annotated, MetaOwner::Instance).map_err(AnnotationError::Meta)?;
-    meta.extend(annotated);
+    meta.extend(annotated.into_iter().filter(|(key, _)| !CLUSTER_KEYS.contains(&key.as_str())));
+    // The other ports are still named ports.
+    let room = (MAX_META_PAIRS - ENDPOINT_KEYS.len() - CLUSTER_KEYS.len()).saturating_sub(meta.len());
+    for port in service.spec.ports.iter().take(room) {
+        meta.entry(format!("port-{}", port.name)).or_insert_with(|| port.port.to_string());
+    }
     Ok(meta)
 }

@@ -47,6 +47,11 @@ pub(super) enum KubernetesError {
     Json(#[from] serde_json::Error),
     #[error("Kubernetes: {0}")]
     LongEvent(#[from] LineTooLong),
+    #[error(
+        "Kubernetes: the API server belongs to another cluster than at the start. If the cluster was rebuilt, \
+         restart the registrar with -take-over={0}"
+    )]
+    OtherCluster(String),
 }
 
 impl KubernetesError {
@@ -54,14 +59,19 @@ impl KubernetesError {
     pub(super) fn is_expired(&self) -> bool {
         matches!(self, Self::Status { code: 410, .. })
     }
+
+    /// Whether the server refuses this request, whatever it does with others.
+    pub(super) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Status { code: 403 | 404, .. })
+    }
 }
 
 #[derive(Deserialize)]
 #[serde(bound = "T: Deserialize<'de>")]
-struct ListPage<T> {
+pub(super) struct ListPage<T> {
     metadata: VersionMeta,
     #[serde(deserialize_with = "or_empty")]
-    items: Vec<T>,
+    pub(super) items: Vec<T>,
 }
 
 #[derive(Default, Deserialize)]
@@ -96,6 +106,10 @@ pub(super) struct KubernetesApi {
 }
 
 impl KubernetesApi {
+    pub(super) async fn get<T: DeserializeOwned>(&self, request: &RequestTarget) -> Result<T, KubernetesError> {
+        Ok(serde_json::from_slice(&read_body(self.open(request).await?).await?)?)
+    }
+
     /// Passes all objects of a collection to `take`, and returns their later changes. The stream does not end, but is
     /// useless after an error.
     pub(super) async fn list_and_watch<T: DeserializeOwned + 'static>(
@@ -106,7 +120,7 @@ impl KubernetesApi {
         let mut position = VersionMeta::default();
         loop {
             let request = collection.clone().with("limit", PAGE_SIZE).with_nonempty("continue", &position.next_page);
-            let page: ListPage<T> = serde_json::from_slice(&read_body(self.open(&request).await?).await?)?;
+            let page: ListPage<T> = self.get(&request).await?;
             page.items.into_iter().for_each(&mut take);
             position = page.metadata;
             if position.next_page.is_empty() {

@@ -1,6 +1,6 @@
 //! An instance of a Kubernetes Service, as the catalog has it.
 
-use usher_model::Service;
+use usher_model::{Service, registrar::SOURCE_KEY};
 
 use crate::registrar::instance::RegistrarInstance;
 
@@ -18,5 +18,16 @@ impl RegistrarInstance for CatalogInstance {
 
     fn name(&self) -> &str {
         &self.service.name
+    }
+
+    fn source(&self) -> Option<&str> {
+        self.service.meta.get(SOURCE_KEY).map(String::as_str)
+    }
+
+    fn describe_conflict(&self, source: &str, _: bool) -> Option<String> {
+        Some(format!(
+            "another cluster has instances under the same name: give each its own -cluster, or use \
+             -take-over={source} to replace them"
+        ))
     }
 }

@@ -1,12 +1,12 @@
-//! The virtual node of a cluster in the catalog. All instances on it belong to that cluster's registrars.
+//! The virtual node of a cluster in the catalog.
 
-use std::{cell::RefCell, collections::HashMap, time::Duration};
+use std::{collections::HashMap, time::Duration};
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use usher_model::{
     Service, ServiceDefinition,
-    api::{CreatedSession, or_empty},
+    api::or_empty,
     registrar::{CLUSTER_NODE_PREFIX, RegistrarState},
 };
 
@@ -15,6 +15,7 @@ use crate::{
     ApiClient, ClientError,
     registrar::{
         instance::InstanceChange,
+        state_session::StateSession,
         sync_loop::{HeartbeatResult, InstanceStore},
     },
 };
@@ -23,8 +24,6 @@ use crate::{
 const NODE_ADDRESS: &str = "100::";
 /// An instance's check has this prefix before the instance's ID.
 const CHECK_PREFIX: &str = "readiness:";
-/// The leader ends a session after twice its TTL.
-const SESSION_TTL: &str = "10s";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -70,13 +69,12 @@ struct TxnError {
 pub(super) struct CatalogStore<'a> {
     agent: &'a ApiClient,
     node: String,
-    /// The ID of this replica's session, and the state in its name.
-    session: RefCell<Option<(String, RegistrarState)>>,
+    session: StateSession,
 }
 
 impl<'a> CatalogStore<'a> {
     pub(super) fn new(agent: &'a ApiClient, cluster: &str) -> Self {
-        Self { agent, node: format!("{CLUSTER_NODE_PREFIX}{cluster}"), session: RefCell::default() }
+        Self { agent, node: format!("{CLUSTER_NODE_PREFIX}{cluster}"), session: StateSession::default() }
     }
 
     fn operations(&self, change: &InstanceChange<CatalogInstance>) -> Vec<Value> {
@@ -177,25 +175,7 @@ impl InstanceStore for CatalogStore<'_> {
         Ok(changes.iter().map(|change| refusals.remove(&change.instance().service.id)).collect())
     }
 
-    /// Renews the session, or replaces it if the state has changed.
-    async fn heartbeat(&self, state: &RegistrarState) -> Result<HeartbeatResult, ClientError> {
-        let agent = self.agent;
-        let current = self.session.borrow().clone();
-        if let Some((id, published)) = &current {
-            match agent.put(agent.leader_request("/v1/session/renew").segment(id), None).await {
-                Ok(()) if published == state => return Ok(HeartbeatResult::Renewed),
-                Err(ClientError::Status { code: 404, .. }) => {
-                    self.session.take();
-                    return Ok(HeartbeatResult::Forgotten);
-                }
-                other => other?,
-            }
-        }
-        let session = json!({"Node": self.node, "Name": state.to_session_name(), "TTL": SESSION_TTL, "NodeChecks": []});
-        let CreatedSession { id } = agent.put_and_read(agent.leader_request("/v1/session/create"), &session).await?;
-        if let Some((replaced, _)) = self.session.replace(Some((id, state.clone()))) {
-            agent.put(agent.leader_request("/v1/session/destroy").segment(&replaced), None).await?;
-        }
-        Ok(HeartbeatResult::Renewed)
+    async fn heartbeat(&self, state: &RegistrarState, source: &str) -> Result<HeartbeatResult, ClientError> {
+        self.session.publish(self.agent, Some(&self.node), state.to_session_name(source)).await
     }
 }

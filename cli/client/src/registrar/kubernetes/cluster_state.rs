@@ -1,9 +1,14 @@
 //! The objects of a cluster, and the Services that a change of one of them affects. Pure.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    rc::Rc,
+};
+
+use usher_model::discoverability::are_host_labels;
 
 use super::{
-    annotations::{ServiceSelection, ServiceSettings},
+    annotations::{AnnotationError, ServiceSelection, ServiceSettings},
     catalog_instance::CatalogInstance,
     objects::{EndpointSlice, KubeNode, KubeService, ObjectMeta, SERVICE_LABEL},
     service_instances::{id_prefix, instances_of, needs_nodes},
@@ -23,10 +28,22 @@ pub(super) enum ClusterObject {
     Node(KubeNode),
 }
 
+/// A Service that is registered, or has an invalid annotation.
+struct SelectedService {
+    service: KubeService,
+    /// The last valid ones.
+    settings: Option<ServiceSettings>,
+    error: Option<AnnotationError>,
+}
+
+/// Returns the registered instances whose IDs have a prefix.
+pub(super) type RegisteredInstances<'f> = &'f dyn Fn(&str) -> Vec<Rc<CatalogInstance>>;
+
 pub(super) struct ClusterState<'a> {
     selection: &'a ServiceSelection,
-    /// The Services that are registered, or have an invalid annotation.
-    services: BTreeMap<ObjectKey, (KubeService, Result<ServiceSettings, String>)>,
+    /// Metadata of all instances.
+    cluster_meta: BTreeMap<String, String>,
+    services: BTreeMap<ObjectKey, SelectedService>,
     /// Slices by their Service and their name.
     slices: HashMap<ObjectKey, BTreeMap<String, EndpointSlice>>,
     /// The Service of each slice.
@@ -39,9 +56,10 @@ pub(super) struct ClusterState<'a> {
 }
 
 impl<'a> ClusterState<'a> {
-    pub(super) fn new(selection: &'a ServiceSelection) -> Self {
+    pub(super) fn new(selection: &'a ServiceSelection, cluster_meta: BTreeMap<String, String>) -> Self {
         Self {
             selection,
+            cluster_meta,
             services: BTreeMap::new(),
             slices: HashMap::new(),
             slice_owners: HashMap::new(),
@@ -63,11 +81,20 @@ impl<'a> ClusterState<'a> {
     fn apply_service(&mut self, service: KubeService, is_deleted: bool) {
         let key = key_of(&service.metadata);
         self.mark_changed(&key);
-        self.services.remove(&key);
-        if let Some(settings) = ServiceSettings::of(&service, self.selection).transpose().filter(|_| !is_deleted) {
-            self.services.insert(key.clone(), (service, settings.map_err(|error| error.to_string())));
-            self.mark_changed(&key);
-        }
+        let before = self.services.remove(&key);
+        let (settings, error) = match ServiceSettings::of(&service, self.selection) {
+            _ if is_deleted => return,
+            Ok(None) => return,
+            Ok(settings) => (settings, None),
+            Err(error) => (before.and_then(|before| before.settings), Some(error)),
+        };
+        self.services.insert(key.clone(), SelectedService { service, settings, error });
+        self.mark_changed(&key);
+    }
+
+    pub(super) fn has_services_in(&self, namespace: &str) -> bool {
+        let first = self.services.range((namespace.to_owned(), String::new())..).next();
+        first.is_some_and(|((found, _), _)| found == namespace)
     }
 
     fn apply_slice(&mut self, slice: EndpointSlice, is_deleted: bool) {
@@ -108,7 +135,7 @@ impl<'a> ClusterState<'a> {
 
     /// Whether a changed Service has the addresses of nodes.
     pub(super) fn changes_need_nodes(&self) -> bool {
-        self.changed.iter().filter_map(|key| self.services.get(key)).any(|(service, _)| needs_nodes(service))
+        self.changed.iter().filter_map(|key| self.services.get(key)).any(|it| needs_nodes(&it.service))
     }
 
     fn mark_changed(&mut self, key: &ObjectKey) {
@@ -118,26 +145,52 @@ impl<'a> ClusterState<'a> {
     }
 
     fn mark_node_ports_changed(&mut self) {
-        let node_ports = self.services.iter().filter(|(_, (service, _))| needs_nodes(service));
+        let node_ports = self.services.iter().filter(|(_, it)| needs_nodes(&it.service));
         self.changed.extend(node_ports.map(|(key, _)| key.clone()));
     }
 
     /// The instances of all Services that have changed since the last call.
-    pub(super) fn take_changes(&mut self) -> impl Iterator<Item = InstanceGroup<CatalogInstance>> {
+    pub(super) fn take_changes(
+        &mut self,
+        registered: RegisteredInstances<'_>,
+    ) -> impl Iterator<Item = InstanceGroup<CatalogInstance>> + use<'_, 'a> {
         let changed = std::mem::take(&mut self.changed);
+        for key in &changed {
+            // The catalog has the last valid settings from before a restart.
+            if let Some(SelectedService { service, settings: settings @ None, .. }) = self.services.get_mut(key) {
+                let instances = registered(&id_prefix(&key.0, &key.1));
+                *settings = instances.first().and_then(|it| ServiceSettings::of_instance(&it.service, service));
+            }
+        }
         changed.into_iter().map(|key| {
             let (namespace, name) = &key;
-            let skip = |reason: &String| format!("Service {namespace}/{name} is skipped: {reason}");
-            InstanceGroup { id_prefix: id_prefix(namespace, name), instances: self.instances(&key).map_err(skip) }
+            let (instances, problem) = self.instances(&key);
+            let problem = problem.map(|problem| format!("Service {namespace}/{name} {problem}"));
+            InstanceGroup { id_prefix: id_prefix(namespace, name), instances, problem }
         })
     }
 
-    fn instances(&self, key: &ObjectKey) -> Result<Vec<CatalogInstance>, &String> {
-        let Some((service, settings)) = self.services.get(key) else { return Ok(Vec::new()) };
-        if let Some(error) = self.nodes_error.as_ref().filter(|_| needs_nodes(service)) {
-            return Err(error);
+    /// The instances of a Service if they are known, and its problem.
+    fn instances(&self, key: &ObjectKey) -> (Option<Vec<CatalogInstance>>, Option<String>) {
+        let Some(SelectedService { service, settings, error }) = self.services.get(key) else {
+            return (Some(Vec::new()), None);
+        };
+        if let (Some(error), true) = (&self.nodes_error, needs_nodes(service)) {
+            return (None, Some(format!("is skipped: {error}")));
         }
+        let Some(settings) = settings else {
+            return (None, error.as_ref().map(|error| format!("is skipped: {error}")));
+        };
         let slices: Vec<&EndpointSlice> = self.slices.get(key).into_iter().flat_map(BTreeMap::values).collect();
-        Ok(instances_of(service, settings.as_ref()?, &slices, &self.node_addresses))
+        let mut instances = instances_of(service, settings, &slices, &self.node_addresses);
+        instances.iter_mut().for_each(|instance| instance.service.meta.extend(self.cluster_meta.clone()));
+        let problem = match error {
+            Some(error) => Some(format!("keeps its last valid settings: {error}")),
+            None if are_host_labels(&settings.name) => None,
+            None => Some(
+                "is not in DNS, because its name exceeds 63 characters: set the annotation service-name".to_owned(),
+            ),
+        };
+        (Some(instances), problem)
     }
 }

@@ -15,34 +15,30 @@ mod annotations;
 mod api;
 mod catalog_instance;
 mod catalog_store;
+mod cluster_identity;
 mod cluster_state;
 mod credentials;
+mod lost_namespaces;
 mod objects;
+mod options;
 mod service_instances;
 mod source;
 #[cfg(test)]
 mod tests;
 
-use std::{convert::Infallible, path::PathBuf};
+use std::convert::Infallible;
 
-pub use self::annotations::ServiceSelection;
-use self::{api::KubernetesApi, catalog_store::CatalogStore, credentials::CredentialCache, source::KubernetesSource};
+pub use self::{annotations::ServiceSelection, options::KubernetesOptions};
+use self::{
+    api::KubernetesApi, catalog_store::CatalogStore, cluster_identity::ClusterIdentity, credentials::CredentialCache,
+    lost_namespaces::ForbiddenNamespaces, source::KubernetesSource,
+};
 use super::sync_loop::{self, RegistrarReport};
 use crate::{
     ApiClient,
     cloud::cluster_access::{AccessOptions, ClusterAccess},
     settings::process_environment,
 };
-
-pub struct KubernetesOptions {
-    /// The name of the cluster, which is part of the name of its node.
-    pub cluster: String,
-    /// Without it: `KUBECONFIG`, `~/.kube/config`, or the service account of this pod.
-    pub kubeconfig: Option<PathBuf>,
-    /// The context in the kubeconfig. Without it, the one that is current at the start.
-    pub context: Option<String>,
-    pub selection: ServiceSelection,
-}
 
 /// The registrar has no address or no credentials for the API server.
 #[derive(Debug, thiserror::Error)]
@@ -59,8 +55,13 @@ pub async fn run(
     let access = ClusterAccess::new(access, &process_environment).map_err(KubernetesAccessError)?;
     let access = access.pin_context(options.context.as_deref()).await;
     let credentials = CredentialCache::new(access.map_err(|error| KubernetesAccessError(error.to_string()))?);
-    credentials.get(None).await.map_err(|error| KubernetesAccessError(error.to_string()))?;
+    let login = credentials.get(None).await.map_err(|error| KubernetesAccessError(error.to_string()))?;
     let api = KubernetesApi { credentials };
-    let source = KubernetesSource { api, selection: &options.selection };
+    let source = KubernetesSource {
+        api,
+        options,
+        identity: ClusterIdentity::new(&login.server),
+        forbidden: ForbiddenNamespaces::default(),
+    };
     Ok(sync_loop::run(source, CatalogStore::new(agent, &options.cluster), report).await)
 }

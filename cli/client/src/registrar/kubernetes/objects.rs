@@ -13,6 +13,7 @@ pub(super) const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 pub(super) struct ObjectMeta {
     pub(super) name: String,
     pub(super) namespace: String,
+    pub(super) uid: String,
     #[serde(deserialize_with = "or_empty")]
     pub(super) labels: BTreeMap<String, String>,
     #[serde(deserialize_with = "or_empty")]

@@ -7,13 +7,10 @@ use std::collections::{BTreeMap, HashMap};
 use usher_model::{Locality, NamedPort, Service, Weights};
 
 use super::{
-    annotations::{PortChoice, ServiceSettings},
+    annotations::{ANNOTATED_PORT, ENDPOINT_KEYS, PortChoice, ServiceSettings},
     catalog_instance::CatalogInstance,
     objects::{EndpointConditions, EndpointSlice, KubePort, KubeService, ServiceType, SliceEndpoint},
 };
-
-/// Name of a default port that an annotation gives by number, and that the Service does not have.
-const ANNOTATED_PORT: &str = "service-port";
 
 /// The health of an endpoint, the best first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +46,12 @@ struct ServiceTarget<'a> {
 /// The beginning of the IDs of a Service's instances. Neither name can contain a dot or a colon.
 pub(super) fn id_prefix(namespace: &str, name: &str) -> String {
     format!("{name}.{namespace}:")
+}
+
+/// The namespace and the name of the Service in an instance's ID.
+pub(super) fn service_of(id: &str) -> Option<(&str, &str)> {
+    let (name, namespace) = id.split_once(':')?.0.split_once('.')?;
+    Some((namespace, name))
 }
 
 /// Whether the instances of a Service have the addresses of nodes.
@@ -149,13 +152,15 @@ impl ServiceTarget<'_> {
         if let Some(endpoint) = self.endpoint {
             // A node stands for all its pods.
             let pod = endpoint.target_ref.as_ref().filter(|_| !self.is_node);
-            let pairs = [
-                ("external-k8s-ref-kind", pod.map(|pod| &pod.kind)),
-                ("external-k8s-ref-name", pod.map(|pod| &pod.name)),
-                ("external-k8s-node-name", endpoint.node_name.as_ref()),
-                ("external-k8s-topology-zone", endpoint.zone.as_ref()),
+            let values = [
+                pod.map(|pod| &pod.kind),
+                pod.map(|pod| &pod.name),
+                endpoint.node_name.as_ref(),
+                endpoint.zone.as_ref(),
             ];
-            meta.extend(pairs.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?.clone()))));
+            meta.extend(
+                ENDPOINT_KEYS.into_iter().zip(values).filter_map(|(key, value)| Some((key.to_owned(), value?.clone()))),
+            );
         }
         let zone = self.endpoint.and_then(|endpoint| endpoint.zone.clone());
         let service = Service {

@@ -1,51 +1,68 @@
 //! Follows the Services and EndpointSlices of a cluster, and its nodes once a NodePort Service needs them.
+//!
+//! A refusal stops only what needs the refused collection: one namespace, or the NodePort Services. Any other error ends all
+//! watches, and the core starts again with a list. A resumed watch would replay states that another replica has replaced.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream::SelectAll};
-use serde::de::DeserializeOwned;
+use futures_util::{
+    FutureExt as _, StreamExt as _, TryStreamExt as _,
+    stream::{self, SelectAll},
+};
+use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::time::{Instant, sleep_until};
+use usher_model::registrar::{EXPIRY_KEY, SOURCE_KEY};
+use usher_syntax::duration;
 
 use super::{
-    annotations::ServiceSelection,
     api::{ChangeStream, KubernetesApi, KubernetesError},
     catalog_instance::CatalogInstance,
+    cluster_identity::ClusterIdentity,
     cluster_state::{ClusterObject, ClusterState},
+    lost_namespaces::{ForbiddenNamespaces, namespace_group},
     objects::SERVICE_LABEL,
+    options::KubernetesOptions,
 };
 use crate::{
-    registrar::sync_loop::{InstanceSource, SourceFeed},
+    registrar::{
+        instance::InstanceGroup,
+        sync_loop::{InstanceSource, SourceFeed},
+    },
     request_target::RequestTarget,
 };
 
 /// Maximum number of events that are applied before their instances are computed.
 const MAX_EVENTS_AT_ONCE: usize = 256;
-/// Pause before the nodes are listed again after the server has refused that.
-const NODES_RETRY: Duration = Duration::from_secs(30);
+const MAX_CONCURRENT_NAMESPACES: usize = 16;
+/// Interval at which refused collections and empty namespaces are requested again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(super) struct KubernetesSource<'a> {
     pub(super) api: KubernetesApi,
-    pub(super) selection: &'a ServiceSelection,
+    pub(super) options: &'a KubernetesOptions,
+    pub(super) identity: ClusterIdentity,
+    pub(super) forbidden: ForbiddenNamespaces,
 }
 
 impl InstanceSource for KubernetesSource<'_> {
     type Instance = CatalogInstance;
     type Error = KubernetesError;
 
-    /// After an error the core starts again with a list. A resumed watch would replay states that another replica has
-    /// long replaced.
     async fn follow(&mut self, feed: &SourceFeed<'_, CatalogInstance>) -> Result<(), KubernetesError> {
-        let state = ClusterState::new(self.selection);
+        let Self { api, options, identity, forbidden } = self;
+        let id = identity.verify(api).await?;
+        feed.set_source_ids([&id, &identity.of_server].into_iter().chain(&options.takes_over).cloned().collect());
+        let mut meta = BTreeMap::from([(SOURCE_KEY.to_owned(), id)]);
+        meta.extend(options.expire_after.map(|time| (EXPIRY_KEY.to_owned(), duration::format(time))));
+        let state = ClusterState::new(&options.selection, meta);
         let mut cluster =
-            WatchedCluster { api: &self.api, state, changes: SelectAll::new(), nodes: NodeWatch::Unneeded };
-        cluster.watch_services(self.selection).await?;
-        feed.replace_all(cluster.state.take_changes());
-        loop {
-            match cluster.apply_next_changes().await {
-                Ok(()) => cluster.state.take_changes().for_each(|group| feed.replace_group(group)),
-                Err(error) if error.is_expired() => return Ok(()),
-                Err(error) => return Err(error),
-            }
+            WatchedCluster { api, options, forbidden, state, changes: SelectAll::new(), nodes: NodeWatch::Unneeded };
+        cluster.watch_services().await?;
+        let of_namespaces = cluster.review_namespaces(feed).await;
+        feed.replace_all(cluster.state.take_changes(&|prefix| feed.own_instances(prefix)).chain(of_namespaces));
+        match cluster.follow_changes(feed).await {
+            Err(error) if error.is_expired() || error.is_refusal() => Ok(()),
+            result => result,
         }
     }
 }
@@ -54,68 +71,100 @@ impl InstanceSource for KubernetesSource<'_> {
 enum NodeWatch {
     Unneeded,
     Running,
-    RetryAt(Instant),
+    Refused,
 }
+
+/// The objects of a collection, and their later changes.
+type WatchedCollection<'a> = (Vec<ClusterObject>, ChangeStream<'a, ClusterObject>);
 
 struct WatchedCluster<'a> {
     api: &'a KubernetesApi,
+    options: &'a KubernetesOptions,
+    forbidden: &'a mut ForbiddenNamespaces,
     state: ClusterState<'a>,
     changes: SelectAll<ChangeStream<'a, ClusterObject>>,
     nodes: NodeWatch,
 }
 
-impl WatchedCluster<'_> {
-    async fn watch_services(&mut self, selection: &ServiceSelection) -> Result<(), KubernetesError> {
-        for request in collections("/api/v1", "services", selection) {
-            self.watch(request, ClusterObject::Service).await?;
+impl<'a> WatchedCluster<'a> {
+    /// Watches the whole cluster, or the allowed namespaces, which need no ClusterRole. Fails if all are refused.
+    async fn watch_services(&mut self) -> Result<(), KubernetesError> {
+        let namespaces = &self.options.selection.allowed_namespaces;
+        if namespaces.is_empty() {
+            watch_namespace(self.api, None).await?.into_iter().for_each(|collection| self.add(collection));
         }
-        for request in collections("/apis/discovery.k8s.io/v1", "endpointslices", selection) {
-            self.watch(request.with("labelSelector", SERVICE_LABEL), ClusterObject::Slice).await?;
+        let api = self.api;
+        let watches = stream::iter(namespaces).map(|name| watch_namespace(api, Some(name)).map(move |it| (name, it)));
+        let mut watches = watches.buffered(MAX_CONCURRENT_NAMESPACES);
+        let mut refusal = None;
+        while let Some((name, watched)) = watches.next().await {
+            self.forbidden.record(name, watched.as_ref().err().map(ToString::to_string), Instant::now());
+            match watched {
+                Err(error) if error.is_refusal() => refusal = Some(error),
+                watched => watched?.into_iter().for_each(|collection| self.add(collection)),
+            }
         }
-        self.watch_nodes_if_needed().await
+        match refusal {
+            Some(error) if self.changes.is_empty() => Err(error),
+            _ => self.watch_nodes_if_needed().await,
+        }
     }
 
     async fn watch_nodes_if_needed(&mut self) -> Result<(), KubernetesError> {
-        let is_due = match self.nodes {
-            NodeWatch::Unneeded => self.state.changes_need_nodes(),
-            NodeWatch::Running => false,
-            NodeWatch::RetryAt(at) => at <= Instant::now(),
-        };
-        if !is_due {
-            return Ok(());
+        if self.nodes == NodeWatch::Unneeded && self.state.changes_need_nodes() {
+            self.watch_nodes().await
+        } else {
+            Ok(())
         }
-        match self.watch(RequestTarget::new("/api/v1/nodes"), ClusterObject::Node).await {
-            Ok(()) => {
+    }
+
+    async fn watch_nodes(&mut self) -> Result<(), KubernetesError> {
+        match watch(self.api, RequestTarget::new("/api/v1/nodes"), ClusterObject::Node).await {
+            // A role for single namespaces cannot grant this.
+            Err(error) if error.is_refusal() => {
+                self.nodes = NodeWatch::Refused;
+                self.state.set_nodes_error(Some(error.to_string()));
+            }
+            watched => {
+                self.add(watched?);
                 self.nodes = NodeWatch::Running;
                 self.state.set_nodes_error(None);
             }
-            // A role for single namespaces cannot grant this. Only NodePort Services are affected.
-            Err(error @ KubernetesError::Status { code: 403, .. }) => {
-                self.nodes = NodeWatch::RetryAt(Instant::now() + NODES_RETRY);
-                self.state.set_nodes_error(Some(error.to_string()));
-            }
-            Err(error) => return Err(error),
         }
         Ok(())
     }
 
-    async fn watch<T: DeserializeOwned + 'static>(
-        &mut self,
-        collection: RequestTarget,
-        wrap: fn(T) -> ClusterObject,
-    ) -> Result<(), KubernetesError> {
-        let changes = self.api.list_and_watch(collection, |object| self.state.apply(wrap(object), false)).await?;
-        self.changes.push(changes.map_ok(move |(object, is_deleted)| (wrap(object), is_deleted)).boxed_local());
-        Ok(())
+    fn add(&mut self, (objects, changes): WatchedCollection<'a>) {
+        objects.into_iter().for_each(|object| self.state.apply(object, false));
+        self.changes.push(changes);
     }
 
-    /// Waits for a change, and applies it with those that have arrived behind it.
-    async fn apply_next_changes(&mut self) -> Result<(), KubernetesError> {
-        let retry_at = if let NodeWatch::RetryAt(at) = self.nodes { Some(at) } else { None };
-        let first = tokio::select! {
-            change = self.changes.next() => change,
-            () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => None,
-        };
+    /// Passes changes to the feed. Returns `Ok` once a forbidden namespace can be read.
+    async fn follow_changes(&mut self, feed: &SourceFeed<'_, CatalogInstance>) -> Result<(), KubernetesError> {
+        let mut retry_at = Instant::now() + RETRY_INTERVAL;
+        loop {
+            tokio::select! {
+                change = self.changes.next() => self.apply_changes(change).await?,
+                () = sleep_until(retry_at) => {
+                    if self.has_regained_namespace().await {
+                        return Ok(());
+                    }
+                    if self.nodes == NodeWatch::Refused {
+                        self.watch_nodes().await?;
+                    }
+                    self.review_namespaces(feed).await.into_iter().for_each(|group| feed.replace_group(group));
+                    retry_at = Instant::now() + RETRY_INTERVAL;
+                }
+            }
+            self.state.take_changes(&|prefix| feed.own_instances(prefix)).for_each(|group| feed.replace_group(group));
+        }
+    }
+
+    /// Applies a change with those that have arrived behind it.
+    async fn apply_changes(
+        &mut self,
+        first: Option<Result<(ClusterObject, bool), KubernetesError>>,
+    ) -> Result<(), KubernetesError> {
         let arrived = std::iter::from_fn(|| self.changes.next().now_or_never().flatten());
         for change in first.into_iter().chain(arrived).take(MAX_EVENTS_AT_ONCE) {
             let (object, is_deleted) = change?;
@@ -123,13 +172,53 @@ impl WatchedCluster<'_> {
         }
         self.watch_nodes_if_needed().await
     }
+
+    async fn has_regained_namespace(&self) -> bool {
+        let names = self.options.selection.allowed_namespaces.iter().filter(|name| self.forbidden.contains(name));
+        let watches = stream::iter(names).map(|name| watch_namespace(self.api, Some(name)));
+        watches.buffer_unordered(MAX_CONCURRENT_NAMESPACES).any(async |watched| watched.is_ok()).await
+    }
+
+    /// The groups for the problems of the allowed namespaces.
+    async fn review_namespaces(&self, feed: &SourceFeed<'_, CatalogInstance>) -> Vec<InstanceGroup<CatalogInstance>> {
+        let readable = self.options.selection.allowed_namespaces.iter().filter(|name| !self.forbidden.contains(name));
+        let reviews = stream::iter(readable).map(async |name| {
+            // A namespace that does not exist has empty lists. Without the permission to get it, it passes for an empty one.
+            let request = RequestTarget::new("/api/v1/namespaces").segment(name);
+            let is_missing = !self.state.has_services_in(name)
+                && matches!(self.api.get::<IgnoredAny>(&request).await, Err(KubernetesError::Status { code: 404, .. }));
+            namespace_group(name, is_missing.then_some("does not exist: correct -allow-namespace"))
+        });
+        let mut groups: Vec<_> = reviews.buffered(MAX_CONCURRENT_NAMESPACES).collect().await;
+        groups.extend(self.forbidden.groups(
+            &|prefix| feed.own_instances(prefix),
+            self.options.expire_after,
+            Instant::now(),
+        ));
+        groups
+    }
 }
 
-/// The collection of the whole cluster, or those of the allowed namespaces, which need no ClusterRole.
-fn collections(group: &str, resource: &str, selection: &ServiceSelection) -> Vec<RequestTarget> {
-    if selection.allowed_namespaces.is_empty() {
-        return vec![RequestTarget::new(group).segment(resource)];
-    }
-    let in_namespace = |name: &String| RequestTarget::new(group).segment("namespaces").segment(name).segment(resource);
-    selection.allowed_namespaces.iter().map(in_namespace).collect()
+/// The Services and the slices of a namespace, or of all.
+async fn watch_namespace<'a>(
+    api: &'a KubernetesApi,
+    namespace: Option<&str>,
+) -> Result<[WatchedCollection<'a>; 2], KubernetesError> {
+    let collection = |group: &str, resource| match namespace {
+        Some(name) => RequestTarget::new(group).segment("namespaces").segment(name).segment(resource),
+        None => RequestTarget::new(group).segment(resource),
+    };
+    let services = watch(api, collection("/api/v1", "services"), ClusterObject::Service).await?;
+    let slices = collection("/apis/discovery.k8s.io/v1", "endpointslices").with("labelSelector", SERVICE_LABEL);
+    Ok([services, watch(api, slices, ClusterObject::Slice).await?])
+}
+
+async fn watch<T: DeserializeOwned + 'static>(
+    api: &KubernetesApi,
+    collection: RequestTarget,
+    wrap: fn(T) -> ClusterObject,
+) -> Result<WatchedCollection<'_>, KubernetesError> {
+    let mut objects = Vec::new();
+    let changes = api.list_and_watch(collection, |object| objects.push(wrap(object))).await?;
+    Ok((objects, changes.map_ok(move |(object, is_deleted)| (wrap(object), is_deleted)).boxed_local()))
 }

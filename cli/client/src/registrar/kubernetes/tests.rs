@@ -1,5 +1,7 @@
 //! Objects of Kubernetes, and the instances that they give.
 
+use std::rc::Rc;
+
 use serde_json::{Value, from_value, json};
 
 use super::{
@@ -42,9 +44,10 @@ fn node(name: &str, addresses: &[(&str, &str)]) -> ClusterObject {
 }
 
 fn instances(selection: &ServiceSelection, objects: Vec<ClusterObject>) -> Result<Vec<CatalogInstance>, String> {
-    let mut state = ClusterState::new(selection);
+    let mut state = ClusterState::new(selection, Default::default());
     objects.into_iter().for_each(|object| state.apply(object, false));
-    state.take_changes().next().map_or(Ok(Vec::new()), |group| group.instances)
+    let Some(group) = state.take_changes(&|_| Vec::new()).next() else { return Ok(Vec::new()) };
+    group.problem.map_or(Ok(group.instances.unwrap_or_default()), Err)
 }
 
 fn with_one_pod(annotations: Value) -> Result<CatalogInstance, String> {
@@ -149,6 +152,36 @@ fn an_invalid_annotation_is_named() {
 }
 
 #[test]
+fn the_last_valid_settings_come_from_memory_or_from_the_catalog() {
+    let selection = ServiceSelection::default();
+    for valid in
+        [json!({}), json!({"name": "store", "port": "admin", "tags": "a", "weight": "7"}), json!({"port": "9000"})]
+    {
+        let registered = Rc::new(with_one_pod(valid.clone()).unwrap());
+        for (before, in_catalog) in [(Some(service(valid, json!({}))), Vec::new()), (None, vec![registered.clone()])] {
+            let mut state = ClusterState::new(&selection, Default::default());
+            let objects = [service(json!({"weight": ""}), json!({})), slice("a", json!([pod(1, "n1", json!({}))]))];
+            before.into_iter().chain(objects).for_each(|object| state.apply(object, false));
+            let group = state.take_changes(&|_| in_catalog.clone()).next().unwrap();
+            assert_eq!(group.instances.unwrap()[0], *registered);
+            assert!(group.problem.unwrap().contains("keeps its last valid settings"));
+        }
+    }
+}
+
+#[test]
+fn many_ports_fit_and_a_name_that_does_not_is_reported() {
+    let ports: Value = (1..=70).map(|port| json!({"name": format!("p{port}"), "port": port})).collect();
+    let large = || service(json!({}), json!({"externalIPs": ["192.0.2.1"], "ports": ports}));
+    let selection = ServiceSelection { adds_namespace: true, ..ServiceSelection::default() };
+    let instance = instances(&selection, vec![large()]).unwrap().remove(0).service;
+    assert_eq!((instance.ports.len(), instance.meta.len()), (70, 58));
+    let ClusterObject::Service(mut long) = large() else { panic!() };
+    long.metadata.name = "x".repeat(60);
+    assert!(instances(&selection, vec![ClusterObject::Service(long)]).unwrap_err().contains("63 characters"));
+}
+
+#[test]
 fn flags_select_and_name_services() {
     let names = |selection: &ServiceSelection, sync: Option<&str>| {
         let ClusterObject::Service(mut shop) = service(json!({}), json!({"externalIPs": ["192.0.2.1"]})) else {
@@ -170,10 +203,13 @@ fn flags_select_and_name_services() {
 #[test]
 fn only_affected_services_are_computed_again() {
     let selection = ServiceSelection::default();
-    let mut state = ClusterState::new(&selection);
+    let mut state = ClusterState::new(&selection, Default::default());
     let mut apply = |object, is_deleted| {
         state.apply(object, is_deleted);
-        state.take_changes().map(|group| summary(&group.instances.unwrap()).join(" ")).collect::<Vec<_>>()
+        state
+            .take_changes(&|_| Vec::new())
+            .map(|group| summary(&group.instances.unwrap()).join(" "))
+            .collect::<Vec<_>>()
     };
     let endpoints = || slice("a", json!([pod(1, "n1", json!({}))]));
     let node_port = || service(json!({}), json!({"type": "NodePort"}));
