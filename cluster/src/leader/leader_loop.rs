@@ -13,7 +13,7 @@ use usher_raft::RaftPeer;
 
 use super::{
     LeaderContext, acl, autopilot_loop, catalog_maintenance, departed_hosts, dnssec_keys, host_census::HELD_BACK_GAUGE,
-    rotation, sessions,
+    lost_sources, rotation, sessions,
 };
 use crate::rpc::message::{RpcRequest, RpcResponse};
 
@@ -52,6 +52,7 @@ async fn lead(context: &LeaderContext) {
         hand_over_when_disk_full(context),
         acl::maintain_acl(context),
         departed_hosts::end_their_tokens(context),
+        lost_sources::drain_their_instances(context),
         rotation::drive_rotations(context),
         dnssec_keys::roll_over_keys(context)
     );

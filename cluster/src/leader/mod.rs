@@ -11,6 +11,7 @@
 //!   DNSSEC keys, here and in other datacenters ─► dnssec_rollover (pure) ─► commands ─► catalog
 //!   configuration, expired tokens, the primary datacenter ─► acl ─► commands ─► catalog
 //!   hosts that are gone ─► departed_hosts ─► commands ─► catalog
+//!   Kubernetes clusters without a registrar ─► lost_sources ─► commands ─► catalog
 //!   a rotation of secrets, what members say of theirs ─► rotation ─► gossip keys, commands ─► catalog
 //! ```
 //!
@@ -32,6 +33,7 @@ mod host_sessions;
 mod host_survey;
 mod leader_loop;
 mod lease_timers;
+mod lost_sources;
 pub(crate) mod node_takeover;
 pub(crate) mod reconcile;
 mod rotation;
