@@ -73,6 +73,10 @@ pub struct DockerArgs {
     /// Tag for every service. May be given several times.
     #[arg(long, value_name = "tag", action = clap::ArgAction::Append)]
     tag: Vec<String>,
+    /// Let DNS return this key of the metadata from a container's environment, such as region for SERVICE_REGION. May be
+    /// given several times.
+    #[arg(long, value_name = "key", action = clap::ArgAction::Append)]
+    publish_meta: Vec<String>,
     /// Replace the services of the engine with this ID, for example after it was reinstalled. May be given several times.
     #[arg(long, value_name = "id", action = clap::ArgAction::Append)]
     take_over: Vec<String>,
@@ -183,6 +187,7 @@ fn docker(args: &DockerArgs, out: &mut Output) -> Result<ExitCode, CommandError>
         internal: args.internal,
         explicit: args.explicit,
         tags: args.tag.clone(),
+        published_keys: args.publish_meta.clone(),
     };
     run_until_signal(out, async |report| Ok(registrar::docker::run(&docker, &usher, &options, report).await))
 }

@@ -17,7 +17,7 @@ use crate::{
     registrar::{
         instance::InstanceChange,
         state_session::StateSession,
-        sync_loop::{HeartbeatResult, InstanceStore},
+        sync_loop::{HeartbeatResult, InstanceStore, RegistrarReport},
     },
 };
 
@@ -34,14 +34,19 @@ struct AgentService {
 pub(super) struct AgentStore<'a> {
     agent: &'a ApiClient,
     options: &'a ContainerOptions,
+    report: &'a dyn Fn(RegistrarReport),
     conflict: StateSession,
     /// The registrations of this process by their ID. The agent does not return the definitions of their checks.
     sent: RefCell<HashMap<String, Rc<ContainerService>>>,
 }
 
 impl<'a> AgentStore<'a> {
-    pub(super) fn new(agent: &'a ApiClient, options: &'a ContainerOptions) -> Self {
-        Self { agent, options, conflict: StateSession::default(), sent: RefCell::default() }
+    pub(super) fn new(
+        agent: &'a ApiClient,
+        options: &'a ContainerOptions,
+        report: &'a dyn Fn(RegistrarReport),
+    ) -> Self {
+        Self { agent, options, report, conflict: StateSession::default(), sent: RefCell::default() }
     }
 
     /// The source of a service; `None` if it is no container's.
@@ -60,7 +65,7 @@ impl<'a> AgentStore<'a> {
         let agent = self.agent;
         match change {
             InstanceChange::Register(service) => {
-                agent.put(agent.agent_request("/v1/agent/service/register"), Some(&service.body)).await?;
+                self.register(service).await?;
                 self.sent.borrow_mut().insert(service.id.clone(), service.clone());
                 // A check that existed before keeps its status when the service is registered again.
                 self.report_health(service).await
@@ -72,6 +77,23 @@ impl<'a> AgentStore<'a> {
                     other => other,
                 }
             }
+        }
+    }
+
+    async fn register(&self, service: &ContainerService) -> Result<(), ClientError> {
+        let request = self.agent.agent_request("/v1/agent/service/register").with("replace-existing-checks", "true");
+        match (self.agent.put(request.clone(), Some(&service.body)).await, service.without_private_meta()) {
+            // The refusal is not shown, since it may quote a secret.
+            (Err(ClientError::Status { .. }), Some(public)) => {
+                self.agent.put(request, Some(&public)).await?;
+                (self.report)(RegistrarReport::Problem(format!(
+                    "{} lacks the metadata from its environment: it is invalid, or the agent or a server is too old \
+                     to keep it out of DNS",
+                    service.id
+                )));
+                Ok(())
+            }
+            (result, _) => result,
         }
     }
 
@@ -163,7 +185,7 @@ mod tests {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let client = ApiClient::new(settings).unwrap();
         let options = ContainerOptions::default();
-        let store = AgentStore::new(&client, &options);
+        let store = AgentStore::new(&client, &options, &drop);
         let service = ContainerService { health: Some(("runs".to_owned(), "passing")), ..ContainerService::default() };
         runtime.block_on(store.apply(&InstanceChange::Register(Rc::new(service)))).unwrap();
         for (state, renewals) in [

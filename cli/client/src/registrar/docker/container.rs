@@ -2,7 +2,7 @@
 //!
 //! Ports that are published to the host are services. Variables and labels configure them, with registrator's names:
 //! `SERVICE_NAME`, `SERVICE_TAGS`, `SERVICE_80_NAME` for one of several ports, `SERVICE_CHECK_HTTP` and so on. A label
-//! may also be written `service.80.name`. Unknown names become metadata.
+//! may also be written `service.80.name`. Unknown names become metadata, which DNS omits if they are variables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +41,8 @@ pub struct ContainerOptions {
     /// Whether only containers that name their service are registered.
     pub explicit: bool,
     pub tags: Vec<String>,
+    /// Keys of metadata that DNS may return although they come from variables.
+    pub published_keys: Vec<String>,
 }
 
 /// A service to register.
@@ -60,6 +62,14 @@ impl ContainerService {
         if let Some(Value::Object(meta)) = self.body.get_mut("Meta") {
             meta.insert(OWNER_META_KEY.to_owned(), format!("{OWNER_PREFIX}{id}").into());
         }
+    }
+
+    /// The body without its private metadata; `None` if it has none.
+    pub(super) fn without_private_meta(&self) -> Option<Value> {
+        let mut body = self.body.clone();
+        let Value::Array(private) = body.as_object_mut()?.remove("PrivateMeta")? else { return None };
+        body.get_mut("Meta")?.as_object_mut()?.retain(|key, _| private.iter().all(|it| it != key));
+        Some(body)
     }
 
     pub(super) fn set_draining(&mut self) {
@@ -181,7 +191,8 @@ fn service_for_port(
     health: Option<&'static str>,
     options: &ContainerOptions,
 ) -> Option<ContainerService> {
-    let (mut settings, port_specific) = service_metadata(container, port.container_port);
+    let PortSettings { mut settings, port_specific, mut of_variables } =
+        service_metadata(container, port.container_port);
     let mut take = |key: &str| settings.remove(key).filter(|value| !value.is_empty());
     if take("ignore").is_some() {
         return None;
@@ -222,11 +233,16 @@ fn service_for_port(
     };
     let options_given: Map<_, _> =
         SERVICE_FIELDS.iter().filter(|field| field.is_simple_option()).filter_map(option).collect();
+    let is_published = |key: &str| options.published_keys.iter().any(|it| it.eq_ignore_ascii_case(key));
+    of_variables.retain(|key| settings.contains_key(key) && !is_published(key) && key != OWNER_META_KEY);
     let meta: Map<String, Value> = settings.into_iter().map(|(key, value)| (key, value.into())).collect();
     let mut body = json!({
         "ID": id, "Name": name, "Address": port.address, "Port": port.port, "Tags": tags, "Meta": meta, "Checks": checks,
     });
     body.as_object_mut()?.extend(options_given);
+    if !of_variables.is_empty() {
+        body.as_object_mut()?.insert("PrivateMeta".to_owned(), json!(of_variables));
+    }
     Some(ContainerService { id, body, engine: None, health })
 }
 
@@ -279,30 +295,44 @@ fn image_name(image: &str) -> &str {
     name.split(':').next().unwrap_or_default()
 }
 
-/// Settings for a port from variables and labels, and the names of those that apply to this port alone. The image may
-/// have variables of its own, so a label, which the operator gives, overrides them.
-fn service_metadata(container: &Value, port: u16) -> (BTreeMap<String, String>, BTreeSet<String>) {
+/// The settings of one port.
+#[derive(Default)]
+struct PortSettings {
+    settings: BTreeMap<String, String>,
+    /// The keys of those that apply to this port alone.
+    port_specific: BTreeSet<String>,
+    /// The keys of those that come from the environment, and so may be secrets of the application.
+    of_variables: BTreeSet<String>,
+}
+
+/// Settings for a port from variables and labels. The image may have variables of its own, so a label, which the operator
+/// gives, overrides them.
+fn service_metadata(container: &Value, port: u16) -> PortSettings {
     let variables = container.pointer("/Config/Env").and_then(Value::as_array).into_iter().flatten();
     let variables = variables.filter_map(|pair| pair.as_str()?.split_once('='));
     let labels = container.pointer("/Config/Labels").and_then(Value::as_object).into_iter().flatten();
     let labels = labels.filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)));
-    let mut settings = BTreeMap::new();
-    let mut port_specific = BTreeSet::new();
-    for (name, value) in variables.chain(labels) {
+    let mut found = PortSettings::default();
+    for ((name, value), is_variable) in variables.map(|pair| (pair, true)).chain(labels.map(|pair| (pair, false))) {
         let name = name.to_ascii_lowercase().replace('.', "_");
         let Some(key) = name.strip_prefix("service_") else { continue };
         let numbered = key.split_once('_').and_then(|(number, key)| Some((number.parse::<u16>().ok()?, key)));
-        match numbered {
+        let key = match numbered {
             Some((number, key)) if number == port => {
-                port_specific.insert(key.to_owned());
-                settings.insert(key.to_owned(), value.to_owned());
+                found.port_specific.insert(key.to_owned());
+                key
             }
-            Some(_) => {}
-            None if port_specific.contains(key) => {}
-            None => _ = settings.insert(key.to_owned(), value.to_owned()),
+            None if !found.port_specific.contains(key) => key,
+            _ => continue,
+        };
+        found.settings.insert(key.to_owned(), value.to_owned());
+        if is_variable {
+            found.of_variables.insert(key.to_owned());
+        } else {
+            found.of_variables.remove(key);
         }
     }
-    (settings, port_specific)
+    found
 }
 
 /// Definition of the check, if a variable says what to check. Registrator's variables come first; any other
@@ -434,6 +464,9 @@ mod tests {
         assert_eq!((&web["Name"], &web["Tags"]), (&json!("shop"), &json!(["blue", "v2"])));
         assert_eq!(web["Checks"], json!([{"HTTP": "http://:8080/health", "Interval": "5s"}]));
         assert_eq!(web["Meta"], json!({"region": "eu", "zone": "a"}));
+        assert_eq!(web["PrivateMeta"], json!(["region"]));
+        let public = services_of(&container(&env, port.clone()), &options())[0].without_private_meta().unwrap();
+        assert_eq!((&public["Meta"], public.get("PrivateMeta")), (&json!({"zone": "a"}), None));
         assert_eq!(services_of(&container(&["SERVICE_IGNORE=1"], port.clone()), &options()), []);
         assert_eq!(services_of(&container(&[], port), &ContainerOptions { explicit: true, ..options() }), []);
     }

@@ -25,5 +25,5 @@ pub async fn run(
     options: &ContainerOptions,
     report: &dyn Fn(RegistrarReport),
 ) -> Infallible {
-    sync_loop::run(DockerSource::new(docker, options), AgentStore::new(agent, options), report).await
+    sync_loop::run(DockerSource::new(docker, options), AgentStore::new(agent, options, report), report).await
 }
