@@ -67,6 +67,10 @@ pub struct DockerArgs {
     /// Register the addresses and exposed ports of the containers instead of published ports.
     #[arg(long)]
     internal: bool,
+    /// With -internal: prefer addresses in this network. The default is one that the container shares with the agent. The
+    /// label SERVICE_DOCKER_NETWORK overrides both.
+    #[arg(long, value_name = "name", requires = "internal")]
+    network: Option<String>,
     /// Register only containers that name their service.
     #[arg(long)]
     explicit: bool,
@@ -185,6 +189,7 @@ fn docker(args: &DockerArgs, out: &mut Output) -> Result<ExitCode, CommandError>
         host: usher_platform::host::name(),
         address: args.ip.clone(),
         internal: args.internal,
+        network: args.network.clone(),
         explicit: args.explicit,
         tags: args.tag.clone(),
         published_keys: args.publish_meta.clone(),

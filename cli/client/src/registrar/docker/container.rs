@@ -12,6 +12,7 @@ use usher_model::{
     service::{SERVICE_FIELDS, ServiceField},
 };
 
+use super::networks::addresses_in;
 use crate::registrar::instance::{RegistrarInstance, split_tags};
 
 /// Metadata key that marks the services of a registrar. Its value is the prefix and the ID of their engine.
@@ -38,6 +39,8 @@ pub struct ContainerOptions {
     pub address: String,
     /// Whether services have the container's own address and ports. Published ports are then ignored.
     pub internal: bool,
+    /// The network whose addresses are preferred then.
+    pub network: Option<String>,
     /// Whether only containers that name their service are registered.
     pub explicit: bool,
     pub tags: Vec<String>,
@@ -96,8 +99,8 @@ impl RegistrarInstance for ContainerService {
         let id = &self.id;
         is_desired.then(|| {
             format!(
-                "another engine has registered {id}: give each host its own name or SERVICE_ID, or use -take-over={source} \
-                 to replace its services"
+                "another engine has registered {id}: give each host its own name or SERVICE_ID, or use \
+                 -take-over={source} to replace its services"
             )
         })
     }
@@ -282,11 +285,12 @@ fn ports(container: &Value, options: &ContainerOptions) -> BTreeSet<ContainerPor
 /// Address of the container in the first of its networks that has one.
 fn container_address(container: &Value) -> Option<String> {
     let networks = container.pointer("/NetworkSettings/Networks").and_then(Value::as_object).into_iter().flatten();
-    let of = |network: &Value| {
-        let address = |name: &str| network.get(name).and_then(Value::as_str).filter(|it| !it.is_empty());
-        address("IPAddress").or_else(|| address("GlobalIPv6Address")).map(str::to_owned)
-    };
-    networks.map(|(_, network)| network).chain(container.get("NetworkSettings")).find_map(of)
+    networks
+        .map(|(_, network)| network)
+        .chain(container.get("NetworkSettings"))
+        .flat_map(addresses_in)
+        .next()
+        .map(str::to_owned)
 }
 
 /// Name of an image: `nginx` for `docker.io/library/nginx:1.25@sha256:…`.

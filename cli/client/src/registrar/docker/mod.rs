@@ -8,6 +8,7 @@ mod container;
 mod engine_error;
 mod engine_identity;
 mod events;
+mod networks;
 mod source;
 mod stopping;
 
@@ -25,5 +26,6 @@ pub async fn run(
     options: &ContainerOptions,
     report: &dyn Fn(RegistrarReport),
 ) -> Infallible {
-    sync_loop::run(DockerSource::new(docker, options), AgentStore::new(agent, options, report), report).await
+    sync_loop::run(DockerSource::new(docker, agent.address(), options), AgentStore::new(agent, options, report), report)
+        .await
 }

@@ -13,16 +13,18 @@ use tokio::{
     time::{Instant, sleep_until, timeout, timeout_at},
 };
 use usher_model::api::or_empty;
+use usher_platform::net::resolver::resolve;
 
 use super::{
     container::{self, ContainerOptions, ContainerService},
     engine_error::EngineError,
     engine_identity::identify,
     events::{ContainerEvent, DockerEvents},
+    networks::{self, ContainerNetworks},
     stopping::StopTracker,
 };
 use crate::{
-    ApiClient, ClientError,
+    ApiAddress, ApiClient, ClientError,
     registrar::{
         instance::InstanceGroup,
         sync_loop::{InstanceSource, SourceFeed},
@@ -46,6 +48,8 @@ struct ContainerSummary {
     id: String,
     #[serde(default, deserialize_with = "or_empty")]
     names: Vec<String>,
+    #[serde(default, deserialize_with = "or_empty")]
+    network_settings: ContainerNetworks,
 }
 
 /// A running container.
@@ -61,6 +65,9 @@ struct KnownContainer {
 
 pub(super) struct DockerSource<'a> {
     docker: &'a ApiClient,
+    agent: &'a ApiAddress,
+    /// The networks in which the agent was last seen.
+    agent_networks: Vec<String>,
     options: &'a ContainerOptions,
     /// The ID of the engine; empty until it has responded.
     engine: String,
@@ -82,8 +89,16 @@ impl InstanceSource for DockerSource<'_> {
 }
 
 impl<'a> DockerSource<'a> {
-    pub(super) fn new(docker: &'a ApiClient, options: &'a ContainerOptions) -> Self {
-        Self { docker, options, engine: String::new(), was_lost: true, containers: BTreeMap::new() }
+    pub(super) fn new(docker: &'a ApiClient, agent: &'a ApiAddress, options: &'a ContainerOptions) -> Self {
+        Self {
+            docker,
+            agent,
+            agent_networks: Vec::new(),
+            options,
+            engine: String::new(),
+            was_lost: true,
+            containers: BTreeMap::new(),
+        }
     }
 
     /// Reads the ID of the engine, which has to stay the same. For want of one, its address counts.
@@ -142,6 +157,9 @@ impl<'a> DockerSource<'a> {
         let ids: HashSet<&String> = running.iter().map(|summary| &summary.id).collect();
         self.containers.retain(|id, _| ids.contains(id));
 
+        if self.options.internal {
+            self.find_agent_networks(&running).await;
+        }
         let docker = self.docker;
         let permits = &Semaphore::new(MAX_CONCURRENT_INSPECTIONS);
         let due = running.iter().filter(|it| changed.contains(&it.id) || !self.containers.contains_key(&it.id));
@@ -165,6 +183,21 @@ impl<'a> DockerSource<'a> {
         Ok(())
     }
 
+    /// They stay as they are while the agent restarts, and its name may not resolve.
+    async fn find_agent_networks(&mut self, running: &[ContainerSummary]) {
+        let addresses = match self.agent {
+            ApiAddress::Tcp { host, port, .. } => match timeout(INSPECT_TIMEOUT, resolve(host, *port)).await {
+                Ok(Ok(addresses)) => addresses.iter().map(|address| address.ip()).collect(),
+                _ => return,
+            },
+            ApiAddress::Unix(_) => Vec::new(),
+        };
+        let containers: Vec<_> = running.iter().map(|it| (it.id.as_str(), &it.network_settings)).collect();
+        if let Some(found) = networks::of_agent(&containers, &addresses, &self.options.host) {
+            self.agent_networks = found;
+        }
+    }
+
     /// A container that cannot be inspected keeps the services that it had.
     fn record(
         &mut self,
@@ -177,14 +210,20 @@ impl<'a> DockerSource<'a> {
         let own_name = summary.names.iter().map(|name| name.trim_start_matches('/')).find(|name| !name.contains('/'));
         own_name.unwrap_or(&summary.id).clone_into(&mut known.name);
         let problem = match inspected {
-            Ok(Some(described)) => {
-                let services = known.services.insert(container::services_of(&described, self.options));
+            Ok(Some(mut described)) => {
+                let preferred: Vec<_> = self.options.network.iter().chain(&self.agent_networks).collect();
+                let missing =
+                    self.options.internal.then(|| networks::keep_chosen(&mut described, &preferred).err()).flatten();
+                let services =
+                    if missing.is_some() { Vec::new() } else { container::services_of(&described, self.options) };
+                let services = known.services.insert(services);
                 services.iter_mut().for_each(|service| service.set_engine(&self.engine));
                 if known.stop.update(&described) {
                     services.iter_mut().for_each(ContainerService::set_draining);
                 }
                 let name = described.get("Name").and_then(Value::as_str).unwrap_or(&known.name).trim_start_matches('/');
-                let reason = container::unreachable_reason(&described, self.options);
+                let reason = container::unreachable_reason(&described, self.options).map(str::to_owned);
+                let reason = missing.map(|error| error.to_string()).or(reason);
                 reason.map(|reason| format!("{name} is not registered: {reason}"))
             }
             Ok(None) => {
