@@ -274,12 +274,19 @@ fn run_with(
     audit_gaps: &AuditGaps,
 ) -> Result<AgentEnd, AgentError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let running = async {
+        let agent = start.await?;
+        tokio::select! {
+            end = agent.until_end(addresses) => Ok(end),
+            never = usher_platform::process::reap_orphans() => match never {},
+        }
+    };
     let ended = runtime.block_on(async {
         tokio::select! {
             biased;
             // No orderly shutdown follows, since that may wait for the task that has panicked.
             panic = supervisor::wait_for_fatal_panic() => Err(panic.into()),
-            ended = async { Ok(start.await?.until_end(addresses).await) } => ended,
+            ended = running => ended,
         }
     });
     let _unwritten_events = log.audit_log().and_then(|audit| {

@@ -6,6 +6,7 @@
 mod guard;
 #[cfg(linux)]
 mod linux;
+mod orphans;
 mod program;
 mod signal;
 #[cfg(unix)]
@@ -33,6 +34,7 @@ pub(crate) use self::windows::raise;
 #[cfg(windows)]
 use self::windows::{self as system, ParentTie};
 pub use self::{
+    orphans::reap_orphans,
     program::command,
     signal::Signal,
     system::{
