@@ -23,6 +23,7 @@ mod listeners;
 pub mod open_files;
 mod pid_file;
 mod process_conditions;
+pub mod ready_socket;
 pub mod reload_socket;
 mod running_agent;
 mod secure_setup;

@@ -13,7 +13,7 @@ use usher_api::{
     self as http, ApiState, Control, EurekaDeltas, EventBuffer, LivePages, ReloadedSettings, RequestLimiter,
     SharedReplies,
 };
-use usher_client::watch::agent::RunningWatches;
+use usher_client::{settings::process_environment, watch::agent::RunningWatches};
 use usher_cluster::agent::{Agent, Options, ReloadableConfig, SecureOptions};
 use usher_config::{AgentFlags, Config, EncryptedDns, HttpListenAddr, config_files, reload::SettingChange};
 use usher_dns::serve::{DnsListeners, DnsServer, DnsSources, EncryptedListeners, InheritedSockets, TlsIdentity};
@@ -43,7 +43,7 @@ use super::{
     host_address::HostAddresses,
     listeners,
     pid_file::PidFile,
-    print_error, process_conditions, reload_socket,
+    print_error, process_conditions, ready_socket, reload_socket,
     service_manager::{self, ServiceManager},
     signals,
     socket_handover::{self, HandedSockets},
@@ -173,6 +173,10 @@ impl RunningAgent {
         tasks::spawn(essential("watchdog", watchdog));
         if let Some(path) = manager.reload_socket.clone() {
             let serving = essential("reload-socket", reload_socket::serve(path, control_sender.clone()));
+            tasks::spawn(stop_http.clone().run_until_cancelled_owned(serving));
+        }
+        if let Some(path) = process_environment(ready_socket::VARIABLE) {
+            let serving = essential("ready-socket", ready_socket::serve(path.into(), api.clone()));
             tasks::spawn(stop_http.clone().run_until_cancelled_owned(serving));
         }
         if config.process.auto_reload {

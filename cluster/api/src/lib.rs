@@ -38,6 +38,7 @@ pub use self::{
     },
     server::{HttpListener, ListenSocket, TLS_PROTOCOLS, serve},
     ui::is_ui_path,
+    v1::status::readiness::readiness,
 };
 
 #[cfg(test)]

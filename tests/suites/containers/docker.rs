@@ -16,12 +16,13 @@ const CONSUL_USER: &str = "100 1000 0000000000000400";
 fn the_image_and_the_compose_files_run_on_docker() {
     let docker = EngineSandbox::start("docker", &[]);
     docker.run(r#"packages/image "$WORK/usher" "docker-archive:$WORK/usher_VERSION_image_amd64.tar:usher:VERSION""#);
-    let steps: [fn(&EngineSandbox); 9] = [
+    let steps: [fn(&EngineSandbox); 10] = [
         the_documented_containers_start,
         consuls_conventions_apply,
         consuls_data_is_not_overwritten,
         a_volume_of_the_release_before_opens,
         restricted_containers_work,
+        an_agent_without_an_api_is_healthy_and_reaps_orphans,
         a_container_with_only_ipv6_works,
         containers_of_one_host_find_each_other,
         three_servers_outlast_one,
@@ -135,6 +136,12 @@ fn restricted_containers_work(docker: &EngineSandbox) {
     docker.run(r#"install --directory --owner=1234 --group=1235 "$WORK/owned""#);
     start_healthy(docker, "owner", &format!(r#"-v "$WORK/owned:/usher/data" {server}"#));
     assert_eq!(privileges(docker, "owner"), "1234 1235 0000000000000400", "a directory stays with its owner");
+}
+
+fn an_agent_without_an_api_is_healthy_and_reaps_orphans(docker: &EngineSandbox) {
+    start_healthy(docker, "hidden", &format!("--read-only usher {SERVER} -http-port=-1"));
+    let orphan = docker.run("docker exec hidden sh -c 'sleep 1 >/dev/null 2>&1 & echo $!'");
+    docker.wait_for(&format!("docker exec hidden test ! -e /proc/{orphan}"), "");
 }
 
 /// Docker 26 gives each container an IPv4 address, so this one replaces its own.

@@ -2,10 +2,13 @@
 
 mod render;
 
-use std::{process::ExitCode, time::Duration};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use serde::de::DeserializeOwned;
-use usher_client::{ApiClient, ClientError, flags::ClusterFlags, request_target::RequestTarget};
+use usher_agent::ready_socket;
+use usher_client::{
+    ApiClient, ClientError, flags::ClusterFlags, request_target::RequestTarget, settings::process_environment,
+};
 use usher_model::api::{ReadinessView, StatusReport, StatusVerdict};
 
 pub use self::render::{describe_source, time_since};
@@ -72,18 +75,33 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
 
 /// Never ends with 2, which Docker reserves in health checks.
 async fn test_readiness(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
-    let request = client.agent_request("/v1/status/ready");
-    let request = if args.current { request.with_flag("current") } else { request };
-    let (view, is_enough): (ReadinessView, _) = match fetch(client, request).await {
-        Ok(view) => (view, true),
-        Err(CommandError::Request { source: ClientError::Status { code: 503, text }, .. }) => {
-            // A proxy may have answered in place of the agent.
-            (serde_json::from_str(&text).unwrap_or(ReadinessView { reason: text, ..ReadinessView::default() }), false)
+    let view = match own_socket(args) {
+        Some(path) => {
+            let response = tokio::time::timeout(RESPONSE_TIMEOUT, ready_socket::request(&path)).await;
+            let response = response.unwrap_or_else(|elapsed| Err(elapsed.into()));
+            response.map_err(|error| CommandError::Other(format!("Not ready: {}: {error}", path.display())))?
         }
-        Err(error) => return Err(error),
+        None => fetch_readiness(client).await?,
     };
     args.format.print_if_json(out, &view)?;
+    let is_enough = if args.current { view.current } else { view.ready };
     if is_enough { Ok(ExitCode::SUCCESS) } else { Err(CommandError::Other(format!("Not ready: {}", view.reason))) }
+}
+
+/// The socket of the agent in this container, unless the flag names an agent.
+fn own_socket(args: &Args) -> Option<PathBuf> {
+    let path = PathBuf::from(process_environment(ready_socket::VARIABLE)?);
+    (args.cluster.http.http_addr.is_none() && path.exists()).then_some(path)
+}
+
+async fn fetch_readiness(client: &ApiClient) -> Result<ReadinessView, CommandError> {
+    match fetch(client, client.agent_request("/v1/status/ready")).await {
+        Err(CommandError::Request { source: ClientError::Status { code: 503, text }, .. }) => {
+            // A proxy may have answered in place of the agent.
+            Ok(serde_json::from_str(&text).unwrap_or(ReadinessView { reason: text, ..ReadinessView::default() }))
+        }
+        result => result,
+    }
 }
 
 /// Prints each report that differs from the one before, until it is interrupted. Only the first request must succeed.

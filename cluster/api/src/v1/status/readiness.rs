@@ -30,7 +30,8 @@ pub(crate) async fn ready(cx: AgentContext) -> Result<Reply, ApiError> {
     Ok(Reply::json(&view)?.with_status(if is_enough { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }))
 }
 
-fn readiness(agent: &Agent, max_stale: Duration) -> ReadinessView {
+/// Whether the agent can answer queries from a catalog of at most this age.
+pub fn readiness(agent: &Agent, max_stale: Duration) -> ReadinessView {
     let view = |ready, reason: &str| ReadinessView { ready, current: reason.is_empty(), reason: reason.to_owned() };
     let state = agent.catalog().state();
     let staleness = agent.catalog().staleness().unwrap_or_default();
