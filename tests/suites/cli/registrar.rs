@@ -1,4 +1,4 @@
-//! `usher registrar docker` with containers that crash or move to another network.
+//! `usher registrar docker` with engines that change at the test's command.
 
 use std::sync::{Arc, Mutex};
 
@@ -31,9 +31,11 @@ impl FakeEngine {
     fn start(container: Value) -> (Self, String) {
         let state = Arc::new(Mutex::new(EngineState { container, events: String::new() }));
         let (server, shared) = (HttpBackend::start(), state.clone());
+        let info = json!({"ID": format!("engine-{}", server.acceptor().address().port())});
         server.set_script(move |request| {
             let container = shared.lock().unwrap().container.clone();
             match request.target.split('?').next() {
+                Some("/info") => HttpBehavior::Status(200, info.to_string()),
                 Some("/events") => HttpBehavior::Stream(new_events(shared.clone())),
                 Some("/containers/json") => HttpBehavior::Status(200, json!([{"Id": container["Id"]}]).to_string()),
                 _ => HttpBehavior::Status(200, container.to_string()),
@@ -75,18 +77,21 @@ fn registrar(agent: &TestAgent, engine: &str, flags: &[&str]) -> ChildProcess {
     ChildProcess::spawn(&mut command, &agent.directory().join("registrar")).unwrap()
 }
 
+fn wait_for_addresses(agent: &TestAgent, expected: &[&str]) {
+    eventually("the containers' addresses", || {
+        let found = agent.dns_answers("nginx.service.consul A");
+        let mut found: Vec<&str> = found.iter().filter_map(|line| line.rsplit(' ').next()).collect();
+        found.sort_unstable();
+        if found == expected { Ok(()) } else { Err(format!("{found:?}")) }
+    });
+}
+
 #[test]
 fn a_container_that_crashes_or_moves_is_answered_rightly() {
     let agent = AgentBuilder::dev().start();
     let (engine, address) = FakeEngine::start(container("bridge", "172.17.0.2", false));
-    let registrar = registrar(&agent, &address, &["-internal"]);
-    let answered = |expected: &[&str]| {
-        eventually("the container's address", || {
-            let found = agent.dns_answers("nginx.service.consul A");
-            let found: Vec<&str> = found.iter().filter_map(|line| line.rsplit(' ').next()).collect();
-            if found == expected { Ok(()) } else { Err(format!("{found:?}: {}", registrar.output())) }
-        });
-    };
+    let _registrar = registrar(&agent, &address, &["-internal"]);
+    let answered = |expected: &[&str]| wait_for_addresses(&agent, expected);
     answered(&["172.17.0.2"]);
     let network = json!({
         "Type": "network", "Action": "connect", "Actor": {"ID": "n1", "Attributes": {"container": "c1", "name": "shop"}},
@@ -109,4 +114,42 @@ fn a_container_that_nobody_reaches_is_reported() {
         let output = registrar.output();
         if output.contains("web is not registered: it has no published port") { Ok(()) } else { Err(output) }
     });
+}
+
+#[test]
+fn a_container_replaces_its_registration_by_the_release_before_and_keeps_its_secrets() {
+    let agent = AgentBuilder::dev().start();
+    let mut web = container("bridge", "172.17.0.2", false);
+    web["Config"]["Env"] = json!(["SERVICE_ID=web", "SERVICE_PASSWORD=hunter2", "SERVICE_REGION=eu", "SERVICE_RACK=a"]);
+    web["Config"]["Labels"] = json!({"SERVICE_RACK": "b"});
+    let (_engine, address) = FakeEngine::start(web);
+    let meta = json!({"registrar": format!("docker {address}")});
+    agent.put_ok(
+        "/v1/agent/service/register",
+        &json!({"ID": "web", "Name": "nginx", "Meta": meta, "Check": {"TTL": "1h"}}),
+    );
+    let _registrar = registrar(&agent, &address, &["-internal", "-publish-meta=region"]);
+    wait_for_addresses(&agent, &["172.17.0.2"]);
+    let text = agent.dns_answers("nginx.service.consul TXT").concat();
+    assert!(text.contains("region=eu") && text.contains("rack=b") && !text.contains("hunter2"), "{text}");
+    assert_eq!(agent.get("/v1/agent/service/web").json()["Meta"]["password"], "hunter2");
+}
+
+#[test]
+fn an_id_of_another_engine_is_reported_and_replaced_only_on_request() {
+    let agent = AgentBuilder::dev().start();
+    let [(_one, first), (_other, second)] =
+        ["10.1.0.1", "10.2.0.1"].map(|it| FakeEngine::start(container("a", it, false)));
+    let of_first = registrar(&agent, &first, &["-internal"]);
+    wait_for_addresses(&agent, &["10.1.0.1"]);
+    let of_second = registrar(&agent, &second, &["-internal"]);
+    let flag = eventually("the conflict", || {
+        let report = agent.get("/v1/status/problems").text();
+        report.split(' ').find(|word| word.starts_with("-take-over=")).map(str::to_owned).ok_or(report.clone())
+    });
+    assert_eq!(agent.cli(&["status"]).code, 2);
+    wait_for_addresses(&agent, &["10.1.0.1"]);
+    drop((of_first, of_second));
+    let _successor = registrar(&agent, &second, &["-internal", &flag]);
+    wait_for_addresses(&agent, &["10.2.0.1"]);
 }

@@ -24,6 +24,10 @@ use usher_tests::{
 #[derive(Default)]
 struct ApiState {
     token: String,
+    /// That of the Service `kubernetes`.
+    uid: String,
+    /// Requests with this part in their path get 403.
+    forbidden: Option<&'static str>,
     /// Objects by their resource and name.
     objects: BTreeMap<(&'static str, String), Value>,
     /// Events with their resource. An event's position is its version.
@@ -51,9 +55,21 @@ impl ApiServer {
         });
         fs::write(server.directory.path().join("kubeconfig"), kubeconfig.to_string()).unwrap();
         server.set_token("first");
+        server.change(|state| state.uid = server.uid());
         let state = server.state.clone();
         server.http.set_script(move |request| Self::respond(&state, request));
         server
+    }
+
+    fn uid(&self) -> String {
+        format!("uid-{}", self.http.acceptor().address().port())
+    }
+
+    fn edit_kubeconfig(&self, edit: impl FnOnce(&mut Value)) {
+        let path = self.directory.path().join("kubeconfig");
+        let mut kubeconfig = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        edit(&mut kubeconfig);
+        fs::write(path, kubeconfig.to_string()).unwrap();
     }
 
     fn change(&self, change: impl FnOnce(&mut ApiState)) {
@@ -75,16 +91,19 @@ impl ApiServer {
         });
     }
 
+    /// A name may begin with a namespace and a slash.
     fn set_service(&self, name: &str, weight: &str) {
+        let (namespace, name) = name.split_once('/').unwrap_or(("default", name));
         let annotations =
             json!({"consul.hashicorp.com/service-sync": "true", "consul.hashicorp.com/service-weight": weight});
-        let metadata = json!({"name": name, "namespace": "default", "annotations": annotations});
+        let metadata = json!({"name": name, "namespace": namespace, "annotations": annotations});
         self.send_event("services", "MODIFIED", json!({"metadata": metadata, "spec": {"ports": [{"port": 80}]}}));
     }
 
     fn set_endpoints(&self, service: &str, addresses: &[&str]) {
+        let (namespace, service) = service.split_once('/').unwrap_or(("default", service));
         let metadata =
-            json!({"name": service, "namespace": "default", "labels": {"kubernetes.io/service-name": service}});
+            json!({"name": service, "namespace": namespace, "labels": {"kubernetes.io/service-name": service}});
         let endpoints: Vec<Value> =
             addresses.iter().map(|address| json!({"addresses": [address], "zone": "a"})).collect();
         self.send_event(
@@ -108,14 +127,25 @@ impl ApiServer {
         let resource = if target.contains("/services?") { "services" } else { "endpointslices" };
         let mut state = shared.lock().unwrap();
         let unauthorized = (request.headers.get("authorization") != Some(&state.token)).then_some(401);
+        let unauthorized = unauthorized
+            .or(state.forbidden.is_some_and(|part| target.contains(part)).then_some(403))
+            .or(target.ends_with("/namespaces/missing").then_some(404));
+        let namespace = target.split('/').skip_while(|part| *part != "namespaces").nth(1).map(str::to_owned);
+        let is_selected =
+            move |object: &Value| namespace.as_ref().is_none_or(|name| object["metadata"]["namespace"] == *name);
         let page = number("continue=");
         if let Some(status) = unauthorized.or_else(|| state.next_statuses.pop()).or(page.and(state.later_pages_status))
         {
             let body = json!({"message": "not today"}).to_string();
             return HttpBehavior::WithHeader(status, ("Retry-After", "1".to_owned()), body);
         }
+        if target.contains("fieldSelector") {
+            let items = json!([{"metadata": {"name": "kubernetes", "uid": state.uid}}]);
+            return HttpBehavior::Status(200, json!({"metadata": {}, "items": items}).to_string());
+        }
         let Some(mut sent) = number("resourceVersion=") else {
-            let mut items = state.objects.iter().filter(|(key, _)| key.0 == resource).skip(page.unwrap_or(0));
+            let mut items =
+                state.objects.iter().filter(|(key, it)| key.0 == resource && is_selected(it)).skip(page.unwrap_or(0));
             let item = Vec::from_iter(items.next().map(|(_, object)| object));
             let next = items.next().map(|_| (page.unwrap_or(0) + 1).to_string());
             let metadata = json!({"resourceVersion": state.events.len().to_string(), "continue": next});
@@ -128,7 +158,8 @@ impl ApiServer {
                 return None;
             }
             let state = shared.lock().unwrap();
-            let events = state.events[sent..].iter().filter(|event| event.0 == resource);
+            let events =
+                state.events[sent..].iter().filter(|event| event.0 == resource && is_selected(&event.1["object"]));
             sent = state.events.len();
             has_ended = state.watch_generation != generation;
             Some(events.map(|(_, event)| event.to_string() + "\n").collect())
@@ -142,6 +173,13 @@ impl ApiServer {
         let log = tempfile::NamedTempFile::new_in(self.directory.path()).unwrap().keep().unwrap().1;
         ChildProcess::spawn(&mut command, &log).unwrap()
     }
+}
+
+fn cluster_with_shop(address: &str) -> ApiServer {
+    let api = ApiServer::start();
+    api.set_service("shop", "1");
+    api.set_endpoints("shop", &[address]);
+    api
 }
 
 fn addresses(agent: &TestAgent, service: &str) -> Vec<String> {
@@ -214,21 +252,21 @@ fn a_restart_an_incomplete_list_and_a_bad_annotation_remove_nothing() {
     assert_eq!(addresses(&agent, "zoo"), ["10.1.0.3"]);
 
     api.change(|state| state.later_pages_status = None);
-    wait_for_problem(&agent, "notice Service default/shop is skipped: consul.hashicorp.com/service-weight");
+    wait_for_problem(
+        &agent,
+        "warning Service default/shop keeps its last valid settings: consul.hashicorp.com/service-weight",
+    );
     wait_for_addresses(&agent, "zoo", &[]);
     assert_eq!(addresses(&agent, "shop"), ["10.1.0.2"]);
     assert!(!second.output().contains("registered"), "it wrote what had not changed: {}", second.output());
+    api.set_endpoints("shop", &["10.1.0.4"]);
+    wait_for_addresses(&agent, "shop", &["10.1.0.4"]);
 }
 
 #[test]
 fn replicas_share_their_node_and_clusters_do_not() {
     let agent = AgentBuilder::dev().start();
-    let [east, west] = [ApiServer::start(), ApiServer::start()];
-    for api in [&east, &west] {
-        api.set_service("shop", "1");
-    }
-    east.set_endpoints("shop", &["10.1.0.1"]);
-    west.set_endpoints("shop", &["10.2.0.1"]);
+    let [east, west] = ["10.1.0.1", "10.2.0.1"].map(cluster_with_shop);
     let _registrars = [(&east, "east"), (&east, "east"), (&west, "west")]
         .map(|(api, name)| api.registrar(&agent, &["-cluster", name]));
     wait_for_addresses(&agent, "shop", &["10.1.0.1", "10.2.0.1"]);
@@ -261,4 +299,107 @@ fn a_refused_service_blocks_no_other_and_is_retried() {
     );
     wait_for_addresses(&agent, "cart", &["10.1.0.1"]);
     wait_for_problem(&agent, "");
+}
+
+#[test]
+fn two_clusters_with_one_name_keep_their_instances_until_one_takes_over() {
+    let agent = AgentBuilder::dev().start();
+    let [east, west] = ["10.1.0.1", "10.2.0.1"].map(cluster_with_shop);
+    let of_east = east.registrar(&agent, &[]);
+    wait_for_addresses(&agent, "shop", &["10.1.0.1"]);
+    let of_west = west.registrar(&agent, &[]);
+    wait_for_problem(&agent, "warning another cluster has instances under the same name");
+    west.set_endpoints("shop", &["10.2.0.2"]);
+    wait_for_addresses(&agent, "shop", &["10.1.0.1", "10.2.0.2"]);
+    let flag = format!("-take-over={}", east.uid());
+    assert!(of_west.output().contains(&flag) && !of_west.output().contains("10.1.0.1"), "{}", of_west.output());
+    drop((of_east, of_west));
+    let _successor = west.registrar(&agent, &[&flag]);
+    wait_for_addresses(&agent, "shop", &["10.2.0.2"]);
+}
+
+#[test]
+fn a_registrar_stays_with_the_cluster_at_which_it_started() {
+    let agent = AgentBuilder::dev().start();
+    let [prod, staging] = ["10.1.0.1", "10.2.0.1"].map(cluster_with_shop);
+    prod.edit_kubeconfig(|file| file["current-context"] = json!("other"));
+    let _registrar = prod.registrar(&agent, &["-context=test"]);
+    wait_for_addresses(&agent, "shop", &["10.1.0.1"]);
+    prod.edit_kubeconfig(|file| file["clusters"][0]["cluster"]["server"] = json!(staging.http.url("")));
+    prod.set_token("second");
+    prod.send_event("services", "ERROR", json!({"code": 410}));
+    prod.set_service("cart", "1");
+    prod.set_endpoints("cart", &["10.1.0.2"]);
+    wait_for_addresses(&agent, "cart", &["10.1.0.2"]);
+    assert_eq!(staging.http.count(), 0);
+
+    prod.change(|state| (state.uid, state.objects) = ("rebuilt".to_owned(), BTreeMap::new()));
+    prod.send_event("services", "ERROR", json!({"code": 410}));
+    wait_for_problem(&agent, "critical Kubernetes: the API server belongs to another cluster");
+    assert_eq!(addresses(&agent, "shop"), ["10.1.0.1"]);
+}
+
+#[test]
+#[cfg(unix)]
+fn a_plugin_runs_once_for_all_watches_and_again_after_a_refusal() {
+    let agent = AgentBuilder::dev().start();
+    let api = cluster_with_shop("10.1.0.1");
+    let script = r#"cd "$0"; echo >>runs; read token <token; printf '{"status": {"token": "%s"}}' $token"#;
+    let plugin = json!({"exec": {"command": "/bin/sh", "args": ["-c", script, api.directory.path()]}});
+    api.edit_kubeconfig(|file| file["users"][0]["user"] = plugin);
+    let _registrar = api.registrar(&agent, &["-allow-namespace=default", "-allow-namespace=missing"]);
+    wait_for_addresses(&agent, "shop", &["10.1.0.1"]);
+    wait_for_problem(&agent, "warning Namespace missing does not exist");
+    api.set_token("second");
+    api.change(|state| state.watch_generation += 1);
+    eventually("four new watches", || {
+        let is_new =
+            |it: &&ReceivedRequest| it.headers["authorization"].ends_with("second") && it.target.contains("watch");
+        (api.http.requests().iter().filter(is_new).count() >= 4).then_some(()).ok_or(())
+    });
+    assert_eq!(fs::read(api.directory.path().join("runs")).unwrap().len(), 2);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_forbidden_namespace_stops_no_other_and_expires_until_it_returns() {
+    let agent = AgentBuilder::dev().start();
+    let api = cluster_with_shop("10.1.0.1");
+    api.set_service("preview/cart", "1");
+    api.set_endpoints("preview/cart", &["10.1.0.2"]);
+    let _registrar =
+        api.registrar(&agent, &["-allow-namespace=default", "-allow-namespace=preview", "-expire-after=5s"]);
+    wait_for_addresses(&agent, "cart", &["10.1.0.2"]);
+    api.change(|state| (state.forbidden, state.watch_generation) = (Some("/preview/"), 1));
+    wait_for_problem(&agent, "warning Namespace preview is skipped");
+    api.set_endpoints("shop", &["10.1.0.3"]);
+    wait_for_addresses(&agent, "shop", &["10.1.0.3"]);
+    assert_eq!(addresses(&agent, "cart"), ["10.1.0.2"]);
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "cart", "Address": "10.9.0.1"}));
+    wait_for_addresses(&agent, "cart", &["10.9.0.1"]);
+    api.change(|state| state.forbidden = None);
+    wait_for_addresses(&agent, "cart", &["10.1.0.2", "10.9.0.1"]);
+    wait_for_problem(&agent, "");
+}
+
+#[test]
+#[ignore = "needs time"]
+fn the_instances_of_a_lost_cluster_are_the_last_resort_until_it_returns() {
+    let agent = AgentBuilder::dev().start();
+    let [east, west] = ["10.1.0.1", "10.2.0.1"].map(cluster_with_shop);
+    let start = |api: &ApiServer, name| api.registrar(&agent, &["-cluster", name, "-expire-after=2s"]);
+    let [of_east, _of_west] = [start(&east, "east"), start(&west, "west")];
+    wait_for_addresses(&agent, "shop", &["10.1.0.1", "10.2.0.1"]);
+    drop(of_east);
+    wait_for_addresses(&agent, "shop", &["10.2.0.1"]);
+    west.set_endpoints("shop", &[]);
+    wait_for_addresses(&agent, "shop", &["10.1.0.1"]);
+    west.set_endpoints("shop", &["10.2.0.1"]);
+    let _of_east = start(&east, "east");
+    wait_for_addresses(&agent, "shop", &["10.1.0.1", "10.2.0.1"]);
+
+    west.change(|state| (state.forbidden, state.watch_generation) = (Some("/"), 1));
+    wait_for_addresses(&agent, "shop", &["10.1.0.1"]);
+    west.change(|state| state.forbidden = None);
+    wait_for_addresses(&agent, "shop", &["10.1.0.1", "10.2.0.1"]);
 }

@@ -72,6 +72,43 @@ fn a_secured_cluster_serves_dns_through_rolling_updates() {
     assert!(failed.is_empty(), "{failed}\n{}", cluster.run(&format!("{KUBECTL} {LOGS}")));
 
     a_server_that_cannot_join_is_not_ready(&cluster);
+    a_name_fails_over_to_another_cluster(&cluster);
+}
+
+/// Both clusters have the default name, and publish `front` by an external IP.
+fn a_name_fails_over_to_another_cluster(cluster: &EngineSandbox) {
+    let set_readiness = |context: &str, number: u8, is_ready: bool| {
+        let objects = format!(
+            "kubectl --context={context} apply --validate=false --filename=- >/dev/null <<END
+apiVersion: v1
+kind: Service
+metadata: {{ name: front, annotations: {{ consul.hashicorp.com/service-sync: 'true' }} }}
+spec: {{ externalIPs: [203.0.113.{number}], ports: [{{ port: 80 }}] }}
+---
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: {{ name: front, labels: {{ kubernetes.io/service-name: front }} }}
+addressType: IPv4
+ports: [{{ port: 80 }}]
+endpoints: [{{ addresses: [10.{number}.0.1], conditions: {{ ready: {is_ready} }} }}]
+END"
+        );
+        cluster.wait_for(&objects, "");
+    };
+    let addresses = "dig @127.0.0.1 -p 18600 front.service.consul +short | sort | xargs";
+    cluster.run(
+        r#"component start second-api
+        usher agent -dev -hcl='ports { http = 18500, dns = 18600, server = 18300, serf_lan = 18301, serf_wan = -1 }' \
+          &>"$WORK/agent.log" &"#,
+    );
+    for (context, number, expected) in [("own", 1, "203.0.113.1"), ("second", 2, "203.0.113.1 203.0.113.2")] {
+        set_readiness(context, number, true);
+        cluster.run(&format!("usher registrar kubernetes -http-addr=127.0.0.1:18500 -context={context} &>/dev/null &"));
+        cluster.wait_for(addresses, expected);
+    }
+    cluster.wait_for("curl -s 127.0.0.1:18500/v1/status/problems | grep -- -take-over= >/dev/null", "");
+    set_readiness("own", 1, false);
+    cluster.wait_for(addresses, "203.0.113.2");
 }
 
 fn forward_from_coredns(cluster: &EngineSandbox) {

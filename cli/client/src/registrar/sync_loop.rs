@@ -97,6 +97,10 @@ impl<I: RegistrarInstance> SourceFeed<'_, I> {
 
     /// Takes a complete list.
     pub(super) fn replace_all(&self, groups: impl IntoIterator<Item = InstanceGroup<I>>) {
+        // The instances may have expired meanwhile.
+        if matches!(self.reconciler.borrow().state(), Some(RegistrarState::SourceUnreachable(_))) {
+            self.read_requested.notify_one();
+        }
         let problems = self.reconciler.borrow_mut().replace_all(groups);
         problems.iter().for_each(|reason| self.report_problem(reason));
         self.is_listing.set(false);
