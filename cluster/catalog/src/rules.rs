@@ -196,6 +196,19 @@ impl CompiledRules {
         ReadClass::Rules(Sha256::digest(format!("{:?} {:?}", self.default, BTreeSet::from_iter(rules))).into())
     }
 
+    /// The class of the tokens that read the same keys with this prefix at this agent.
+    pub(crate) fn key_class(&self, prefix: &str) -> ReadClass {
+        let layers = self.by_resource.get(&Resource::Key);
+        let base =
+            layers.and_then(|layers| layers.deciding_prefix_rule(prefix)).map_or(self.default, |rule| rule.access);
+        let within = || layers.iter().flat_map(|layers| &layers.0).flat_map(|rules| rules.rules_within(prefix));
+        if base != AccessLevel::Deny && within().all(|rule| rule.access != AccessLevel::Deny) {
+            return ReadClass::Everything;
+        }
+        let rules = BTreeSet::from_iter(within().map(|rule| (rule.name, rule.prefix, rule.access)));
+        ReadClass::Rules(Sha256::digest(format!("{base:?} {rules:?}")).into())
+    }
+
     /// The token and its uncompiled rules.
     pub fn token_rules(&self) -> &Arc<TokenRules> {
         &self.token_rules

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use usher_catalog::{CatalogState, Indexed, Topic, authz::ReadClass};
+use usher_catalog::{CatalogState, Indexed, Topic, authz::ReadClass, kv::KvPair};
 use usher_model::permission::Resource;
 
 use super::{
@@ -14,8 +14,8 @@ use super::{
     shared_replies::{DataVersion, RenderedData, ReplyKey},
 };
 
-/// A service with more instances, or a prefix with more keys, is rendered on a blocking thread, and shared.
-const MAX_INLINE_ITEMS: usize = 64;
+/// A service with more instances is rendered on a blocking thread, and shared.
+const MAX_INLINE_INSTANCES: usize = 64;
 
 /// Reads a list. `index_of` is the index that pairs with `topic`, and `render` serialises the list for the caller. It may
 /// consult only the permissions that [`read_class`] names for the topic.
@@ -27,7 +27,7 @@ pub(crate) async fn read(
 ) -> Result<Reply, ApiError> {
     let read = |state: &CatalogState| Indexed { index: index_of(state), value: state.clone() };
     let (state, meta) = query::read(&cx, topic.clone(), read).await?;
-    if is_small(&state, &topic) && cx.shared_replies.queue.large_rendering(cx.shape).is_none() {
+    if is_small(&cx, &state, &topic) {
         return Ok(render(&cx, &state)?.with_meta(meta));
     }
     let seen = version_of(&cx, &state, &topic);
@@ -87,7 +87,9 @@ pub(crate) async fn share(
 /// The class of the callers who may read the same items of the topic.
 fn read_class(cx: &RequestContext, topic: &Topic) -> ReadClass {
     match topic {
-        Topic::Key(_) | Topic::KeyPrefix(_) => cx.authorizer.class_for(&[Resource::Key]),
+        // The handler refuses all others.
+        Topic::Key(_) => ReadClass::Everything,
+        Topic::KeyPrefix(prefix) => cx.authorizer.key_class(prefix),
         Topic::Sessions | Topic::SessionsOfNode(_) => cx.authorizer.class_for(&[Resource::Session]),
         Topic::Acl | Topic::Queries => cx.authorizer.class_for(&[Resource::Acl, Resource::Query]),
         _ => cx.authorizer.read_class(),
@@ -95,21 +97,25 @@ fn read_class(cx: &RequestContext, topic: &Topic) -> ReadClass {
 }
 
 /// Whether the topic has too few items to be worth another thread.
-fn is_small(state: &CatalogState, topic: &Topic) -> bool {
+fn is_small(cx: &RequestContext, state: &CatalogState, topic: &Topic) -> bool {
+    let was_small = || cx.shared_replies.queue.large_rendering(cx.shape).is_none();
     match topic {
         Topic::Service(name) | Topic::ServiceChecks(name) => {
-            state.service(name).value.is_none_or(|entry| entry.instances.len() <= MAX_INLINE_ITEMS)
+            state.service(name).value.is_none_or(|entry| entry.instances.len() <= MAX_INLINE_INSTANCES) && was_small()
         }
+        Topic::Node(_) | Topic::NodeServices(_) | Topic::NodeChecks(_) | Topic::SessionsOfNode(_) => was_small(),
+        Topic::Key(key) => state.key(key).value.is_none_or(|pair| json_size(&pair) < MIN_LARGE_BYTES),
         Topic::KeyPrefix(prefix) => {
             let mut pairs = state.pairs_with_prefix(prefix).value;
-            let bytes: usize = pairs.by_ref().take(MAX_INLINE_ITEMS).map(|pair| pair.value.len()).sum();
-            bytes < MIN_LARGE_BYTES && pairs.next().is_none()
-        }
-        Topic::Key(_) | Topic::Node(_) | Topic::NodeServices(_) | Topic::NodeChecks(_) | Topic::SessionsOfNode(_) => {
-            true
+            pairs.try_fold(MIN_LARGE_BYTES, |room, pair| room.checked_sub(json_size(pair))).is_some()
         }
         _ => false,
     }
+}
+
+/// The approximate size of a pair in JSON.
+pub(crate) fn json_size(pair: &KvPair) -> usize {
+    128 + pair.key.len() + pair.value.len() / 3 * 4
 }
 
 fn version_of(cx: &RequestContext, state: &CatalogState, topic: &Topic) -> DataVersion {

@@ -1,9 +1,8 @@
 //! Runs the work for large responses on a few blocking threads. Every `GET` handler runs under it.
 //!
 //! ```text
-//!   a handler whose path has had a large response ─┐                  ┌─ small ───┐
-//!   a shared rendering of many items ──────────────┴─► expected size ─┼─ unknown ─┼─► the route's turn ─► a thread
-//!                                                                     └─ large ───┘
+//!   a handler whose path has had a large response ─┐
+//!   a shared rendering of many items ──────────────┴─► the lane of its expected size ─► the route's turn ─► a thread
 //! ```
 //!
 //! Each size has threads of its own, so a small response does not wait for a large one.
@@ -44,6 +43,7 @@ struct QueueState {
     sizes: Mutex<ResponseSizes>,
     small: RenderLane,
     unknown: RenderLane,
+    likely_large: RenderLane,
     large: RenderLane,
 }
 
@@ -148,6 +148,7 @@ impl RenderQueue {
         match size {
             ExpectedSize::Small => &self.0.small,
             ExpectedSize::Unknown => &self.0.unknown,
+            ExpectedSize::LikelyLarge => &self.0.likely_large,
             ExpectedSize::Large => &self.0.large,
         }
     }

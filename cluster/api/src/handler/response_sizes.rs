@@ -24,7 +24,10 @@ pub(crate) struct RequestShape {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ExpectedSize {
     Small,
+    /// The path has had no large response.
     Unknown,
+    /// Other selections of the path have had large responses.
+    LikelyLarge,
     Large,
 }
 
@@ -64,7 +67,10 @@ impl ResponseSizes {
 
     /// The size for a request that is queued. Its next response is recorded.
     pub(super) fn predict(&mut self, shape: RequestShape) -> ExpectedSize {
-        *with_room(&mut self.selections).entry(shape.selection).or_insert(ExpectedSize::Unknown)
+        match *with_room(&mut self.selections).entry(shape.selection).or_insert(ExpectedSize::Unknown) {
+            ExpectedSize::Unknown if self.large_paths.contains_key(&shape.path) => ExpectedSize::LikelyLarge,
+            size => size,
+        }
     }
 
     pub(super) fn record(&mut self, shape: RequestShape, body: &ReplyBody) {
@@ -98,9 +104,9 @@ mod tests {
         let mut sizes = ResponseSizes::default();
         sizes.record(shape("", ""), &ReplyBody::Json(vec![0; MIN_LARGE_BYTES]));
         let others = [shape("near=a&index=7", ""), shape("tag=v1", ""), shape("", "narrow")];
-        assert_eq!(others.map(|shape| sizes.predict(shape)), [Large, Unknown, Unknown]);
+        assert_eq!(others.map(|shape| sizes.predict(shape)), [Large, LikelyLarge, LikelyLarge]);
         sizes.record(shape("tag=v1", ""), &ReplyBody::Empty);
-        assert_eq!(others.map(|shape| sizes.predict(shape)), [Large, Small, Unknown]);
+        assert_eq!(others.map(|shape| sizes.predict(shape)), [Large, Small, LikelyLarge]);
         assert_eq!(others.map(|shape| sizes.large_rendering(shape).is_some()), [true, false, true]);
     }
 }

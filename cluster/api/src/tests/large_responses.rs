@@ -36,7 +36,7 @@ async fn walk_routes<T>(overload: impl FnOnce(&AclServer) -> T) {
     assert!(are_large.iter().filter(|(is_large, _)| *is_large).count() >= 15, "{are_large:?}");
     // This outdates the shared renderings.
     server.as_management("PUT", "/v1/agent/service/deregister/web0", &Value::Null).await;
-    server.as_management("PUT", "/v1/kv/b", &Value::Null).await;
+    server.as_management("PUT", "/v1/kv/a", &json!("y".repeat(MIN_LARGE_BYTES))).await;
     let _overload = overload(&server);
     for (is_large, path) in are_large {
         let head = server.head("GET", &path, KEY, "").await;
@@ -59,10 +59,11 @@ async fn the_large_responses_of_all_routes_need_memory_that_no_small_one_needs()
 async fn callers_share_a_rendering_only_if_they_may_read_the_same() {
     let mut server = start_full_server().await;
     server.as_management("PUT", "/v1/session/create", &json!({})).await;
-    let rules = r#"acl = "read" node_prefix "" { policy = "write" } service_prefix "" { policy = "write" }"#;
+    let rules = r#"acl = "read" key_prefix "" { policy = "read" } key "a" { policy = "deny" }
+        node_prefix "" { policy = "write" } service_prefix "" { policy = "write" }"#;
     server.as_management("PUT", "/v1/acl/policy", &json!({"Name": "narrow", "Rules": rules})).await;
     let narrow = server.as_management("PUT", "/v1/acl/token", &json!({"Policies": [{"Name": "narrow"}]})).await;
-    let of_keys = [server.token(&["key"]).await, server.token(&["key", "event"]).await];
+    let of_keys = [KEY.to_owned(), server.token(&["key"]).await];
     for path in ["/v1/kv/?recurse", "/v1/kv/?keys", "/v1/session/list", "/v1/query", "/v1/acl/tokens"] {
         let whole = server.head("GET", path, KEY, "").await;
         let part = server.head("GET", path, narrow["SecretID"].as_str().unwrap(), "").await;
@@ -70,6 +71,6 @@ async fn callers_share_a_rendering_only_if_they_may_read_the_same() {
     }
     assert_eq!(server.head("GET", "/v1/kv/?recurse", &of_keys[0], "").await.status, 200);
     server.as_management("PUT", "/v1/catalog/register", &json!({"Node": "other", "Address": "10.0.0.1"})).await;
-    server.server.api.shared_replies.queue.permits(ExpectedSize::Unknown).close();
+    server.server.api.shared_replies.queue.permits(ExpectedSize::LikelyLarge).close();
     assert_eq!(server.head("GET", "/v1/kv/?recurse", &of_keys[1], "").await.status, 200, "it needs no thread");
 }

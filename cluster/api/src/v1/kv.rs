@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::handler::{
     context::RequestContext,
-    list_read,
+    list_read::{self, json_size},
     reply::{ApiError, Reply},
 };
 
@@ -62,11 +62,6 @@ fn render_pairs(cx: &RequestContext, state: &CatalogState) -> Result<Reply, ApiE
         return Ok(not_found());
     }
     Reply::list(pairs, |pair| json_size(pair), |pair, into| serde_json::to_writer(into, &KvPairView(pair)))
-}
-
-/// The approximate size of a pair in JSON.
-pub(super) fn json_size(pair: &KvPair) -> usize {
-    128 + pair.key.len() + pair.value.len() / 3 * 4
 }
 
 fn render_keys(cx: &RequestContext, state: &CatalogState) -> Result<Reply, ApiError> {

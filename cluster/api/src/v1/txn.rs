@@ -25,13 +25,14 @@ use super::{
         views::{CheckView, NodeServiceView, NodeView},
         write::{decode_check, decode_service, validate_service, validate_uuid},
     },
-    kv::{KvPairView, authorize_listing, json_size},
+    kv::{KvPairView, authorize_listing},
     session,
 };
 use crate::handler::{
     body::{self, BodyError, BodyFields},
     body_encoding::stream_json_list,
     context::RequestContext,
+    list_read::json_size,
     query::{self, QueryOptions},
     reply::{ApiError, Consistency, Reply, ReplyBody},
     warnings,

@@ -469,6 +469,11 @@ impl Authorizer {
         self.compiled_rules().map_or_else(|| self.read_class(), |rules| rules.class_for(resources))
     }
 
+    /// The class of the callers that read the same keys with this prefix.
+    pub fn key_class(&self, prefix: &str) -> ReadClass {
+        self.compiled_rules().map_or_else(|| self.read_class(), |rules| rules.key_class(prefix))
+    }
+
     /// The token's public id.
     pub fn accessor(&self) -> Option<Uuid> {
         self.compiled_rules().map(|rules| rules.token_rules().accessor)
