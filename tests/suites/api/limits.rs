@@ -97,13 +97,11 @@ fn input_above_a_limit_is_refused() {
 }
 
 #[test]
-fn the_large_results_of_a_transaction_are_streamed() {
+fn the_large_results_of_a_transaction_are_streamed_if_it_writes() {
     let agent = AgentBuilder::dev().start();
     agent.put_ok("/v1/kv/a", &json!("x".repeat(100_000)));
-    let [one, many] =
-        [1, 5].map(|count| agent.put("/v1/txn", &list(count, |_| json!({"KV": {"Verb": "get", "Key": "a"}}))));
-    assert!(one.header("content-length").is_some() && many.header("content-length").is_none());
-    let mut expected = one.json();
-    expected["Results"] = list(5, |_| expected["Results"][0].clone());
-    assert!(many.json() == expected);
+    let [get, delete] = ["get", "delete"].map(|verb| json!({"KV": {"Verb": verb, "Key": "a"}}));
+    let [read, written] = [json!([get, get]), json!([get, get, delete])].map(|it| agent.put("/v1/txn", &it));
+    assert!(read.header("content-length").is_some() && written.header("content-length").is_none());
+    assert!(written.json() == json!({"Results": read.json()["Results"], "Errors": null}));
 }

@@ -13,7 +13,7 @@ use usher_platform::tasks;
 /// Size of a piece of a streamed list in bytes, about.
 pub(crate) const PIECE_SIZE: usize = 64 * 1024;
 /// Pieces buffered before the writer waits for the client.
-const MAX_WAITING_PIECES: usize = 2;
+const MAX_WAITING_PIECES: usize = 1;
 
 type Pieces = mpsc::Receiver<io::Result<Bytes>>;
 
@@ -50,8 +50,10 @@ pub(crate) fn stream_json_list<T: Send + 'static>(
                 let _ = sender.send(Err(error.into())).await;
                 return;
             }
-            // Stops if the client has disconnected.
-            if json.len() >= PIECE_SIZE && sender.send(Ok(std::mem::take(&mut json).into())).await.is_err() {
+            // Stops if the client has disconnected. The next piece is rendered only once there is room for it.
+            if json.len() >= PIECE_SIZE
+                && (sender.send(Ok(std::mem::take(&mut json).into())).await.is_err() || sender.reserve().await.is_err())
+            {
                 return;
             }
         }

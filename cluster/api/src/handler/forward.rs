@@ -275,7 +275,7 @@ pub(crate) fn reply_from_agent(response: ApiResponse) -> Reply {
     };
     let headers = response.headers.into_iter().filter(|(name, _)| belongs(name));
     let headers = headers.map(|(name, value)| (Cow::Owned(name), value)).collect();
-    Reply { status, body, meta: None, headers }
+    Reply { status, body, headers, ..Reply::empty() }
 }
 
 #[cfg(test)]

@@ -100,6 +100,17 @@ impl RenderQueue {
         Ok(reply)
     }
 
+    /// Renders a large reply to a request that has changed nothing, although its method is not `GET`.
+    pub(crate) async fn render_read(
+        &self,
+        shape: RequestShape,
+        render: impl FnOnce() -> Result<Reply, ApiError> + Send + 'static,
+    ) -> Result<Reply, ApiError> {
+        let reply = self.run(shape, Instant::now() + MAX_WAIT, render).await??;
+        self.0.sizes.lock().record(shape, &reply.body);
+        Ok(Reply { is_of_read: true, ..reply })
+    }
+
     pub(super) fn large_rendering(&self, shape: RequestShape) -> Option<RenderedBy> {
         self.0.sizes.lock().large_rendering(shape)
     }

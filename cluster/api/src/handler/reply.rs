@@ -110,12 +110,14 @@ pub(crate) struct Reply {
     /// Metadata of a catalog read.
     pub(crate) meta: Option<QueryMeta>,
     pub(crate) headers: Vec<(Cow<'static, str>, String)>,
+    /// Whether the request has changed nothing, whatever its method, so that the reply may be refused.
+    pub(crate) is_of_read: bool,
 }
 
 impl Reply {
     /// Status 200 without a body.
     pub(crate) fn empty() -> Self {
-        Self { status: StatusCode::OK, body: ReplyBody::Empty, meta: None, headers: Vec::new() }
+        Self { status: StatusCode::OK, body: ReplyBody::Empty, meta: None, headers: Vec::new(), is_of_read: false }
     }
 
     /// Status 200 with JSON.

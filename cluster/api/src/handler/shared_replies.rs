@@ -149,7 +149,7 @@ impl SharedReplies {
             _ => return Ok(reply),
         };
         let charge = self.sending.charge(&body, holders());
-        if charge.is_none() && is_read {
+        if charge.is_none() && (is_read || reply.is_of_read) {
             return Err(too_busy());
         }
         Ok(Reply { body: ReplyBody::Shared(body, charge.map(Box::new)), ..reply })

@@ -35,13 +35,12 @@ use crate::handler::{
     list_read::json_size,
     query::{self, QueryOptions},
     reply::{ApiError, Consistency, Reply, ReplyBody},
+    response_memory::MIN_LARGE_BYTES,
     warnings,
 };
 
 /// Limit of operations in a transaction, as in Consul since 1.14.
 const MAX_OPERATIONS: usize = 128;
-/// Results with more bytes of keys are streamed. A change has taken effect, so its response cannot be refused for its size.
-const MAX_BUFFERED_BYTES: usize = 256 << 10;
 
 /// `PUT /v1/txn`. Replies with the results, or with 409 and the errors of the failed operations; nothing is changed
 /// then.
@@ -79,7 +78,7 @@ pub(crate) async fn txn(cx: RequestContext) -> Result<Reply, ApiError> {
     if outcome.is_err() {
         warnings.clear();
     }
-    Ok(warnings::report(render_outcome(&cx, datacenter, outcome, reads)?, &warnings))
+    Ok(warnings::report(render_outcome(&cx, datacenter, outcome, reads).await?, &warnings))
 }
 
 /// Warnings of the node or instance that an operation writes.
@@ -307,7 +306,7 @@ fn unknown(kind: &str, verb: &str) -> InvalidOperation {
     InvalidOperation { reason: format!("unknown {kind} verb {verb:?}"), writes: true }
 }
 
-fn render_outcome(
+async fn render_outcome(
     cx: &RequestContext,
     datacenter: &Datacenter,
     outcome: CommandOutcome,
@@ -316,7 +315,7 @@ fn render_outcome(
     let known_leader = query::knows_leader(cx, datacenter, Consistency::Leader);
     let read = reads.then_some(TxnMetaView { index: 0, last_contact: 0, known_leader, consistency_level: "" });
     let reply = match outcome {
-        Ok(found) => render_results(found, read)?,
+        Ok(found) => render_results(cx, found, read).await?,
         Err(CommandRefusal::Transaction(failed)) => {
             let errors = Some(failed.iter().map(TxnErrorView::from).collect());
             Reply::json(&TxnView { results: None, errors, meta: read })?.with_status(StatusCode::CONFLICT)
@@ -330,11 +329,24 @@ fn render_outcome(
     Ok(reply.with_header("x-consul-knownleader", known_leader).with_header("x-consul-lastcontact", "0"))
 }
 
-fn render_results(found: Vec<OperationResult>, meta: Option<TxnMetaView>) -> Result<Reply, ApiError> {
+/// Only the results of a read have `meta`.
+async fn render_results(
+    cx: &RequestContext,
+    found: Vec<OperationResult>,
+    meta: Option<TxnMetaView>,
+) -> Result<Reply, ApiError> {
     let size = |found: &OperationResult| if let OperationResult::Key(pair) = found { json_size(pair) } else { 0 };
-    if found.iter().map(size).sum::<usize>() <= MAX_BUFFERED_BYTES {
-        return Reply::json(&TxnView { results: Some(found.iter().map(result).collect()), errors: None, meta });
+    let is_large = found.iter().map(size).sum::<usize>() >= MIN_LARGE_BYTES;
+    let render = |found: &[OperationResult], meta| {
+        Reply::json(&TxnView { results: Some(found.iter().map(result).collect()), errors: None, meta })
+    };
+    if !is_large {
+        return render(&found, meta);
     }
+    if meta.is_some() {
+        return cx.shared_replies.queue.render_read(cx.shape, move || render(&found, meta)).await;
+    }
+    // A change has taken effect, so its response cannot be refused. A stream holds the least memory.
     let empty =
         serde_json::to_string(&TxnView { results: Some(Vec::new()), errors: None, meta }).map_err(ApiError::failed)?;
     let (before, after) = empty.split_once("[]").unwrap_or_default();
