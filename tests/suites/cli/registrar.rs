@@ -153,3 +153,16 @@ fn an_id_of_another_engine_is_reported_and_replaced_only_on_request() {
     let _successor = registrar(&agent, &second, &["-internal", &flag]);
     wait_for_addresses(&agent, &["10.2.0.1"]);
 }
+
+#[test]
+fn a_registrar_with_another_ip_keeps_the_services_of_its_engine() {
+    let agent = AgentBuilder::dev().start();
+    let mut web = container("bridge", "172.17.0.2", false);
+    web["Config"]["Env"] = json!(["SERVICE_ID=web"]);
+    web["NetworkSettings"]["Ports"]["80/tcp"] = json!([{"HostIp": "", "HostPort": "8080"}]);
+    let (_engine, address) = FakeEngine::start(web);
+    for ip in ["10.0.0.1", "10.0.0.2"] {
+        let _registrar = registrar(&agent, &address, &["-ip", ip]);
+        wait_for_addresses(&agent, &[ip]);
+    }
+}

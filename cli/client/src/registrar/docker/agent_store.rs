@@ -49,16 +49,16 @@ impl<'a> AgentStore<'a> {
         Self { agent, options, report, conflict: StateSession::default(), sent: RefCell::default() }
     }
 
-    /// The source of a service; `None` if it is no container's.
+    /// The source of a service; `None` if it is no container's, or may be of another host without naming its engine.
     fn engine_of(&self, id: &str, service: &AgentService) -> Option<String> {
         let engine = service.meta.get(OWNER_META_KEY)?.strip_prefix(OWNER_PREFIX)?;
-        // Several hosts may share the agent, each with -ip. Their sockets have one path, and cloned engines have one ID.
-        let ContainerOptions { host, address, .. } = self.options;
+        // Several hosts may share the agent, each with -ip. Their sockets have one path.
+        let ContainerOptions { host, address, engine_address, .. } = self.options;
         let is_of_host = address.is_empty()
             || service.address == *address
             || id.starts_with(&format!("{host}:"))
-            || self.sent.borrow().get(id).is_some_and(|sent| sent.body.get("Address") == Some(&json!(service.address)));
-        Some(if is_of_host { engine.to_owned() } else { format!("{engine}@{}", service.address) })
+            || self.sent.borrow().contains_key(id);
+        (engine != engine_address || is_of_host).then(|| engine.to_owned())
     }
 
     async fn apply(&self, change: &InstanceChange<ContainerService>) -> Result<(), ClientError> {
@@ -84,11 +84,11 @@ impl<'a> AgentStore<'a> {
         let request = self.agent.agent_request("/v1/agent/service/register").with("replace-existing-checks", "true");
         match (self.agent.put(request.clone(), Some(&service.body)).await, service.without_private_meta()) {
             // The refusal is not shown, since it may quote a secret.
-            (Err(ClientError::Status { .. }), Some(public)) => {
+            (Err(ClientError::Status { code: 400 | 500, .. }), Some(public)) => {
                 self.agent.put(request, Some(&public)).await?;
                 (self.report)(RegistrarReport::Problem(format!(
                     "{} lacks the metadata from its environment: it is invalid, or the agent or a server is too old \
-                     to keep it out of DNS",
+                     to keep it out of DNS. After an upgrade, restart the registrar",
                     service.id
                 )));
                 Ok(())
