@@ -49,7 +49,7 @@ rules:
   # Only NodePort Services need the nodes.
   - { apiGroups: [""], resources: [services, nodes], verbs: [list, watch] }
   - { apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch] }
-  # To report a name in -allow-namespace that does not exist.
+  # To identify the cluster, and to report a name in -allow-namespace that does not exist.
   - { apiGroups: [""], resources: [namespaces], verbs: [get] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1

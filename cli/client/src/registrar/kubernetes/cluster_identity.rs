@@ -1,43 +1,65 @@
-//! The ID of a cluster: the UID of its Service `kubernetes`, which needs no permission beyond the list of Services. A
-//! registrar that may read only other namespaces uses a hash of the API server's URL and CA.
+//! The ID of a cluster: the first of these that the registrar may read. The others identify its instances, too.
+//!
+//! 1. The UID of the namespace `kube-system`, which cannot be deleted.
+//! 2. The UID of the Service `kubernetes`, which needs no permission beyond the list of Services.
+//! 3. A hash of the API server's URL and CA.
 
+use serde::{Deserialize, de::DeserializeOwned};
 use sha2::{Digest as _, Sha256};
 
 use super::{
     api::{KubernetesApi, KubernetesError, ListPage},
-    objects::KubeService,
+    objects::ObjectMeta,
 };
 use crate::request_target::RequestTarget;
 
 pub(super) struct ClusterIdentity {
-    /// The ID for want of a UID.
-    pub(super) of_server: String,
-    /// The ID at the first contact.
-    first: Option<String>,
+    of_server: String,
+    /// All that the cluster has had since the start.
+    uids: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct AnyObject {
+    metadata: ObjectMeta,
 }
 
 impl ClusterIdentity {
     /// `server` is the URL and the CA of the API server.
     pub(super) fn new(server: &[String; 2]) -> Self {
         let hash: String = Sha256::digest(server.join(" ")).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
-        Self { of_server: format!("api-{hash}"), first: None }
+        Self { of_server: format!("api-{hash}"), uids: Vec::new() }
     }
 
-    /// Returns the ID, unless the server has become that of another cluster.
-    pub(super) async fn verify(&mut self, api: &KubernetesApi) -> Result<String, KubernetesError> {
+    /// Returns all IDs, the one to record first, unless the server has become that of another cluster.
+    pub(super) async fn verify(&mut self, api: &KubernetesApi) -> Result<Vec<String>, KubernetesError> {
+        let namespace: Option<AnyObject> =
+            get_if_permitted(api, RequestTarget::new("/api/v1/namespaces/kube-system")).await?;
         let request =
             RequestTarget::new("/api/v1/namespaces/default/services").with("fieldSelector", "metadata.name=kubernetes");
-        let services = match api.get::<ListPage<KubeService>>(&request).await {
-            Err(error) if error.is_refusal() => Vec::new(),
-            listed => listed?.items,
-        };
-        let uid = services.into_iter().find(|it| it.metadata.name == "kubernetes").map(|it| it.metadata.uid);
-        match (&self.first, uid) {
-            (Some(first), Some(uid)) if *first != uid && *first != self.of_server => {
-                Err(KubernetesError::OtherCluster(first.clone()))
-            }
-            (_, Some(uid)) => Ok(self.first.insert(uid).clone()),
-            (_, None) => Ok(self.first.get_or_insert_with(|| self.of_server.clone()).clone()),
+        let services: Option<ListPage<AnyObject>> = get_if_permitted(api, request).await?;
+        let service = services.into_iter().flat_map(|page| page.items).find(|it| it.metadata.name == "kubernetes");
+        let uids = namespace.into_iter().chain(service).map(|it| it.metadata.uid).filter(|uid| !uid.is_empty());
+        let mut uids: Vec<String> = uids.collect();
+        if let Some(known) = self.uids.first()
+            && !uids.is_empty()
+            && uids.iter().all(|uid| !self.uids.contains(uid))
+        {
+            return Err(KubernetesError::OtherCluster(known.clone()));
         }
+        self.uids.retain(|known| !uids.contains(known));
+        uids.append(&mut self.uids);
+        self.uids = uids;
+        Ok(self.uids.iter().chain([&self.of_server]).cloned().collect())
+    }
+}
+
+async fn get_if_permitted<T: DeserializeOwned>(
+    api: &KubernetesApi,
+    request: RequestTarget,
+) -> Result<Option<T>, KubernetesError> {
+    match api.get(&request).await {
+        Err(error) if error.is_refusal() => Ok(None),
+        found => found.map(Some),
     }
 }

@@ -50,9 +50,9 @@ impl InstanceSource for KubernetesSource<'_> {
 
     async fn follow(&mut self, feed: &SourceFeed<'_, CatalogInstance>) -> Result<(), KubernetesError> {
         let Self { api, options, identity, forbidden } = self;
-        let id = identity.verify(api).await?;
-        feed.set_source_ids([&id, &identity.of_server].into_iter().chain(&options.takes_over).cloned().collect());
-        let mut meta = BTreeMap::from([(SOURCE_KEY.to_owned(), id)]);
+        let ids = identity.verify(api).await?;
+        let mut meta = BTreeMap::from_iter(ids.first().map(|id| (SOURCE_KEY.to_owned(), id.clone())));
+        feed.set_source_ids([ids, options.takes_over.clone()].concat());
         meta.extend(options.expire_after.map(|time| (EXPIRY_KEY.to_owned(), duration::format(time))));
         let state = ClusterState::new(&options.selection, meta);
         let mut cluster =
