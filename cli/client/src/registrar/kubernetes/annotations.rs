@@ -41,15 +41,19 @@ pub(super) enum AnnotationError {
     Value { key: &'static str, value: String, expected: &'static str },
     #[error("{PREFIX}meta-*: {0}")]
     Meta(String),
+    #[error("{PREFIX}meta-*: with the default metadata there are more than {MAX_META_PAIRS} pairs")]
+    TooMuchMeta,
 }
 
 /// The port that DNS returns by default.
+#[derive(Clone)]
 pub(super) enum PortChoice {
     Number(u16),
     Named(String),
 }
 
 /// What all instances of a Service have in common.
+#[derive(Clone)]
 pub(super) struct ServiceSettings {
     pub(super) name: String,
     pub(super) port: PortChoice,
@@ -135,7 +139,9 @@ fn metadata_of(service: &KubeService) -> Result<BTreeMap<String, String>, Annota
     validate_meta(&annotated, MetaOwner::Instance).map_err(AnnotationError::Meta)?;
     meta.extend(annotated.into_iter().filter(|(key, _)| !CLUSTER_KEYS.contains(&key.as_str())));
     // The other ports are still named ports.
-    let room = (MAX_META_PAIRS - ENDPOINT_KEYS.len() - CLUSTER_KEYS.len()).saturating_sub(meta.len());
+    let room = (MAX_META_PAIRS - ENDPOINT_KEYS.len() - CLUSTER_KEYS.len())
+        .checked_sub(meta.len())
+        .ok_or(AnnotationError::TooMuchMeta)?;
     for port in service.spec.ports.iter().take(room) {
         meta.entry(format!("port-{}", port.name)).or_insert_with(|| port.port.to_string());
     }

@@ -1,6 +1,7 @@
 //! The objects of a cluster, and the Services that a change of one of them affects. Pure.
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet, HashMap},
     rc::Rc,
 };
@@ -36,6 +37,9 @@ struct SelectedService {
     error: Option<AnnotationError>,
 }
 
+/// The last valid settings of the Services that have an invalid annotation. They outlast a new list.
+pub(super) type LastValidSettings = Rc<RefCell<BTreeMap<ObjectKey, ServiceSettings>>>;
+
 /// Returns the registered instances whose IDs have a prefix.
 pub(super) type RegisteredInstances<'f> = &'f dyn Fn(&str) -> Vec<Rc<CatalogInstance>>;
 
@@ -44,6 +48,7 @@ pub(super) struct ClusterState<'a> {
     /// Metadata of all instances.
     cluster_meta: BTreeMap<String, String>,
     services: BTreeMap<ObjectKey, SelectedService>,
+    pub(super) last_valid: LastValidSettings,
     /// Slices by their Service and their name.
     slices: HashMap<ObjectKey, BTreeMap<String, EndpointSlice>>,
     /// The Service of each slice.
@@ -61,6 +66,7 @@ impl<'a> ClusterState<'a> {
             selection,
             cluster_meta,
             services: BTreeMap::new(),
+            last_valid: Rc::default(),
             slices: HashMap::new(),
             slice_owners: HashMap::new(),
             node_addresses: HashMap::new(),
@@ -81,12 +87,16 @@ impl<'a> ClusterState<'a> {
     fn apply_service(&mut self, service: KubeService, is_deleted: bool) {
         let key = key_of(&service.metadata);
         self.mark_changed(&key);
-        let before = self.services.remove(&key);
+        let before =
+            self.services.remove(&key).and_then(|it| it.settings).or(self.last_valid.borrow_mut().remove(&key));
         let (settings, error) = match ServiceSettings::of(&service, self.selection) {
             _ if is_deleted => return,
             Ok(None) => return,
             Ok(settings) => (settings, None),
-            Err(error) => (before.and_then(|before| before.settings), Some(error)),
+            Err(error) => {
+                self.last_valid.borrow_mut().extend(before.clone().map(|settings| (key.clone(), settings)));
+                (before, Some(error))
+            }
         };
         self.services.insert(key.clone(), SelectedService { service, settings, error });
         self.mark_changed(&key);
@@ -160,6 +170,7 @@ impl<'a> ClusterState<'a> {
             if let Some(SelectedService { service, settings: settings @ None, .. }) = self.services.get_mut(key) {
                 let instances = registered(&id_prefix(&key.0, &key.1));
                 *settings = instances.first().and_then(|it| ServiceSettings::of_instance(&it.service, service));
+                self.last_valid.borrow_mut().extend(settings.clone().map(|settings| (key.clone(), settings)));
             }
         }
         changed.into_iter().map(|key| {

@@ -62,6 +62,7 @@ pub async fn run(
         options,
         identity: ClusterIdentity::new(&login.server),
         forbidden: ForbiddenNamespaces::default(),
+        last_valid: Default::default(),
     };
     Ok(sync_loop::run(source, CatalogStore::new(agent, &options.cluster), report).await)
 }

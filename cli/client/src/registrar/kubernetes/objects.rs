@@ -60,6 +60,8 @@ pub(super) struct KubePort {
     #[serde(deserialize_with = "or_empty")]
     pub(super) port: i64,
     pub(super) node_port: i64,
+    /// A number or a name.
+    pub(super) target_port: serde_json::Value,
 }
 
 #[derive(Default, Deserialize)]

@@ -87,10 +87,12 @@ fn serving_slices<'a>(
         PortChoice::Named(name) => service.spec.ports.iter().find(|port| port.name == *name),
         PortChoice::Number(number) => {
             let has_number = |port: &&KubePort| [port.port, port.node_port].contains(&i64::from(*number));
-            match service.spec.kind == ServiceType::ClusterIp && service.spec.external_ips.is_empty() {
-                true => slices.iter().flat_map(|slice| &slice.ports).find(has_number),
-                false => service.spec.ports.iter().find(has_number),
-            }
+            let has_pod_addresses = service.spec.kind == ServiceType::ClusterIp && service.spec.external_ips.is_empty();
+            let of_pods = || {
+                let targeted = service.spec.ports.iter().find(|port| port.target_port == *number);
+                targeted.or_else(|| slices.iter().flat_map(|slice| &slice.ports).find(has_number))
+            };
+            has_pod_addresses.then(of_pods).flatten().or_else(|| service.spec.ports.iter().find(has_number))
         }
     };
     // Kubernetes does not know who serves a port that only the annotation has.

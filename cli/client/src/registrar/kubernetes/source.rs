@@ -18,7 +18,7 @@ use super::{
     api::{ChangeStream, KubernetesApi, KubernetesError},
     catalog_instance::CatalogInstance,
     cluster_identity::ClusterIdentity,
-    cluster_state::{ClusterObject, ClusterState},
+    cluster_state::{ClusterObject, ClusterState, LastValidSettings},
     lost_namespaces::{ForbiddenNamespaces, namespace_group},
     objects::SERVICE_LABEL,
     options::KubernetesOptions,
@@ -42,6 +42,7 @@ pub(super) struct KubernetesSource<'a> {
     pub(super) options: &'a KubernetesOptions,
     pub(super) identity: ClusterIdentity,
     pub(super) forbidden: ForbiddenNamespaces,
+    pub(super) last_valid: LastValidSettings,
 }
 
 impl InstanceSource for KubernetesSource<'_> {
@@ -49,12 +50,13 @@ impl InstanceSource for KubernetesSource<'_> {
     type Error = KubernetesError;
 
     async fn follow(&mut self, feed: &SourceFeed<'_, CatalogInstance>) -> Result<(), KubernetesError> {
-        let Self { api, options, identity, forbidden } = self;
+        let Self { api, options, identity, forbidden, last_valid } = self;
         let ids = identity.verify(api).await?;
         let mut meta = BTreeMap::from_iter(ids.first().map(|id| (SOURCE_KEY.to_owned(), id.clone())));
         feed.set_source_ids([ids, options.takes_over.clone()].concat());
         meta.extend(options.expire_after.map(|time| (EXPIRY_KEY.to_owned(), duration::format(time))));
-        let state = ClusterState::new(&options.selection, meta);
+        let mut state = ClusterState::new(&options.selection, meta);
+        state.last_valid = last_valid.clone();
         let mut cluster =
             WatchedCluster { api, options, forbidden, state, changes: SelectAll::new(), nodes: NodeWatch::Unneeded };
         cluster.watch_services().await?;

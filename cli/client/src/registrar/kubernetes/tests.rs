@@ -170,6 +170,15 @@ fn the_last_valid_settings_come_from_memory_or_from_the_catalog() {
 }
 
 #[test]
+fn a_port_number_needs_endpoints_and_too_much_metadata_is_invalid() {
+    let shop = service(json!({"port": "9000"}), json!({"ports": [{"name": "grpc", "port": 90, "targetPort": 9000}]}));
+    let objects = vec![shop, slice("a", json!([pod(1, "n1", json!({}))]))];
+    assert_eq!(instances(&ServiceSelection::default(), objects), Ok(Vec::new()));
+    let annotations = (0..60).map(|key| (format!("meta-{key}"), "x")).collect();
+    assert!(with_one_pod(annotations).unwrap_err().contains("more than 64 pairs"));
+}
+
+#[test]
 fn many_ports_fit_and_a_name_that_does_not_is_reported() {
     let ports: Value = (1..=70).map(|port| json!({"name": format!("p{port}"), "port": port})).collect();
     let large = || service(json!({}), json!({"externalIPs": ["192.0.2.1"], "ports": ports}));
