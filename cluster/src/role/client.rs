@@ -30,6 +30,7 @@ use crate::{
         self,
         message::{RpcRequest, RpcResponse},
     },
+    server_member::check_servers_know,
     subscription::{SubscriptionCache, server_selector::ServerSelector as _},
 };
 
@@ -86,6 +87,12 @@ impl ClientRole {
                 attempts.after(NO_SERVER, self).await?;
                 continue;
             };
+            // An older server would drop the fields that it does not know, and so publish private metadata.
+            if matches!(*command, Command::Register(_) | Command::Transaction(_))
+                && let Err(refusal) = check_servers_know(&command, || self.node.servers.all())
+            {
+                return Ok(AppliedCommand { index: 0, outcome: Err(refusal) });
+            }
             let begun = self.cache.writes();
             let left = attempts.time_left();
             let request = RpcRequest::Propose {
