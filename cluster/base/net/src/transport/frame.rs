@@ -151,10 +151,13 @@ pub async fn send_frame<W: AsyncWrite + Unpin>(output: &mut W, frame: &RpcFrame)
 
 /// Writes frames in order until the senders are dropped or the peer stops reading. Flushes only when no frame waits, so
 /// that frames sent together share packets.
-pub async fn write_frames<W: AsyncWrite + Unpin>(output: W, mut frames: mpsc::Receiver<RpcFrame>) -> io::Result<()> {
-    // The size of a TLS record. A server has such a buffer for each of its agents.
-    let mut output = BufWriter::with_capacity(16 * 1024, output);
+pub async fn write_frames<W: AsyncWrite + Unpin>(
+    mut output: W,
+    mut frames: mpsc::Receiver<RpcFrame>,
+) -> io::Result<()> {
     while let Some(frame) = frames.recv().await {
+        // The size of a TLS record. An idle connection holds no buffer, since a server has one for each of its agents.
+        let mut output = BufWriter::with_capacity(16 * 1024, &mut output);
         with_write_deadline(write_frame(&mut output, &frame)).await?;
         while let Ok(frame) = frames.try_recv() {
             with_write_deadline(write_frame(&mut output, &frame)).await?;
