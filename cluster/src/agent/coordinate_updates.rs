@@ -20,7 +20,7 @@ use usher_catalog::{
     command::{Command, split_into_batches},
     proposal::ClusterError,
 };
-use usher_gossip::{PoolCoordinates, membership::MemberStatus};
+use usher_gossip::PoolCoordinates;
 use usher_local::Proposer;
 use usher_model::{FoldedName, NodeName, coordinate::Coordinate};
 
@@ -162,8 +162,7 @@ impl Inner {
                 if let Err(error) = self.update_coordinate(entry, min_change, token.reveal()).await {
                     tracing::debug!(target: "agent", %error, "cannot send this agent's coordinate to the servers");
                 }
-                let members = self.lan.members();
-                pause = interval(members.iter().filter(|it| it.status == MemberStatus::Alive).count());
+                pause = interval(self.lan.members().alive_count());
             }
         };
         stop.run_until_cancelled(reporting).await;

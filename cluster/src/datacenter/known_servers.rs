@@ -100,7 +100,7 @@ impl ServerSelector for KnownServers {
     }
 
     fn agent_count(&self) -> usize {
-        self.members.borrow().len()
+        self.members.borrow().alive_count()
     }
 
     fn notify_failed(&self, server: SocketAddr) {

@@ -11,12 +11,18 @@ pub struct MemberList {
     all: Vec<Member>,
     servers: Vec<Member>,
     duplicates: Vec<Member>,
+    alive_count: usize,
 }
 
 impl MemberList {
     /// The members that are servers, in any status.
     pub fn servers(&self) -> &[Member] {
         &self.servers
+    }
+
+    /// The number of members that are alive.
+    pub fn alive_count(&self) -> usize {
+        self.alive_count
     }
 
     /// Other live agents that have this one's node id. They are not among the members.
@@ -40,7 +46,10 @@ impl MemberList {
         let mut changes: BTreeMap<&str, Option<&Member>> = removed.collect();
         changes.extend(added.iter().map(|member| (member.name.as_str(), Some(member))));
         let of_servers = changes.iter().map(|(name, member)| (*name, member.filter(|member| member.is_server())));
+        let is_alive = |member: &&Member| member.status == MemberStatus::Alive;
+        let were_alive = changes.keys().filter_map(|name| self.named(name)).filter(is_alive).count();
         Self {
+            alive_count: self.alive_count - were_alive + changes.values().flatten().copied().filter(is_alive).count(),
             servers: merge(&self.servers, of_servers),
             all: merge(&self.all, changes.into_iter()),
             duplicates: self.duplicates.clone(),
@@ -85,11 +94,12 @@ mod tests {
     use super::*;
     use crate::membership::MemberInfo;
 
-    /// Every third port is a server's.
+    /// Every third port is a server's, and every second a failed member's.
     fn member(name: u16, port: u16) -> Member {
         let role = if port.is_multiple_of(3) { "consul" } else { "node" };
         let tags = [("role", role)].into_iter().collect();
-        let (address, status) = ([10, 0, 0, 1].into(), MemberStatus::Alive);
+        let address = [10, 0, 0, 1].into();
+        let status = if port.is_multiple_of(2) { MemberStatus::Failed } else { MemberStatus::Alive };
         Member::from(MemberInfo { name: format!("n{name}"), address, port, tags, status })
     }
 
@@ -106,6 +116,7 @@ mod tests {
             assert!(members.iter().eq(expected.values()));
             assert!(members.servers().iter().eq(expected.values().filter(|it| it.is_server())));
             assert_eq!(members.named("n7"), expected.get("n7"));
+            assert_eq!(members.alive_count(), expected.values().filter(|it| it.status == MemberStatus::Alive).count());
         }
     }
 }

@@ -44,7 +44,7 @@ impl Inner {
             let lan = agent.lan.clone();
             local::run_anti_entropy(
                 agent.local.clone(),
-                move || lan.members().len(),
+                move || lan.members().alive_count(),
                 rand::random,
                 agent.leaving.clone(),
             )
