@@ -243,12 +243,7 @@ impl ServerConnections {
     ) -> Result<UpdateStream, ClusterError> {
         let body = wire::encode_subscription(WINDOW, subscription)?;
         let link = self.pool.link(&self.transport, server, self.handshake, self.link_config);
-        Ok(UpdateStream {
-            server,
-            replies: link.subscribe(SUBSCRIBE, body, WINDOW as usize),
-            last: None,
-            owed_credit: 0,
-        })
+        Ok(UpdateStream { server, replies: link.subscribe(SUBSCRIBE, body, WINDOW as usize), last: None })
     }
 }
 
@@ -289,8 +284,6 @@ pub(crate) struct UpdateStream {
     replies: ReplyStream,
     /// The content of the last update, if the next one may have only its changes.
     last: Option<SubscriptionSnapshot>,
-    /// Updates that were taken, and for which the server has no new credit yet.
-    owed_credit: u32,
 }
 
 impl UpdateStream {
@@ -299,6 +292,7 @@ impl UpdateStream {
     pub(crate) async fn next(&mut self) -> Result<SubscriptionUpdate, ClusterError> {
         let mut next = Some(self.replies.next().await);
         let mut needed = Vec::new();
+        let mut taken = 0_u32;
         while let Some(reply) = next {
             match reply {
                 Ok(frame) if frame.kind == UPDATE => needed = vec![frame],
@@ -306,13 +300,9 @@ impl UpdateStream {
                 end => return Err(self.reason_for_end(end).await),
             }
             next = self.replies.try_next();
-            self.owed_credit += 1;
+            taken += 1;
         }
-        // A new name goes to all agents, whose replies would double its cost for the server. Other credit is returned at
-        // once, since it tells the server that the update has arrived.
-        if self.owed_credit >= WINDOW - 1 || !matches!(self.last, Some(SubscriptionSnapshot::Services(_))) {
-            self.replies.send(CREDIT, std::mem::take(&mut self.owed_credit).to_be_bytes().to_vec());
-        }
+        self.replies.send(CREDIT, taken.to_be_bytes().to_vec());
         let mut newest = None;
         for frame in needed {
             newest = Some(self.decode(frame).await?);

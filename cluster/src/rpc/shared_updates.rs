@@ -2,7 +2,7 @@
 //!
 //! Subscribers differ in their permissions and in what they got last, so each one's update is made on its own, from parts of
 //! the catalog that it shares with the others. Equal updates then share their bytes.
-//! Only the list of all names is kept for later subscribers: it is long, and every agent that connects needs it.
+//! Only the list of all names is kept for later subscribers: it is long, and many agents may need it in turn.
 
 use std::{
     collections::VecDeque,

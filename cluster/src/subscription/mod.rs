@@ -36,7 +36,6 @@ mod write_history;
 
 pub use usher_catalog::{SubscriptionKey, SubscriptionSnapshot};
 
-pub use self::subscription_cache::SubscriptionCache;
 pub(crate) use self::{
     datacenter_relay::{relay_once, relay_updates},
     saved_copy::CopyFile,
@@ -45,6 +44,7 @@ pub(crate) use self::{
     subscription_cache::RemoteCacheOptions,
     update_feed::{UpdateFeed, readable_update},
 };
+pub use self::{partial_catalog::registered_texts, subscription_cache::SubscriptionCache};
 pub use crate::rpc::message::SubscriptionUpdate;
 
 /// The parts that all tasks of a [`SubscriptionCache`] share.

@@ -27,6 +27,8 @@ const EVICTED_AT_ONCE: usize = MAX_SUBSCRIPTIONS / 16;
 const IDLE: Duration = Duration::from_secs(600);
 /// The same for one without data.
 const IDLE_ABSENT: Duration = Duration::from_secs(120);
+/// Subscriptions to services that do not exist, from which on the list of all names is cheaper than further ones.
+pub(super) const MAX_ABSENT_SERVICES: usize = 64;
 
 /// State of a subscription.
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,8 +54,7 @@ pub(super) enum ApplyResult {
 /// A partial catalog.
 pub(super) struct PartialCatalog {
     catalog: Arc<Catalog>,
-    /// The agent's own node. Its subscription never ends, as the agent compares its registrations with it. The list of
-    /// service names is permanent as well, so that a query for an unknown name needs no subscription.
+    /// The agent's own node. Its subscription never ends, as the agent compares its registrations with it.
     own_node: SubscriptionKey,
     /// Has the agent's own tokens, whose permissions are always kept.
     acl_resolver: Arc<AclResolver>,
@@ -99,10 +100,9 @@ pub(super) struct StoredPart {
     pub(super) age: Duration,
 }
 
-/// The parts that a client agent always has, to tell which names do not exist: all services, and the TXT records of DNS
-/// updates.
-pub(super) fn names_of_all() -> [SubscriptionKey; 2] {
-    [SubscriptionKey::Services, SubscriptionKey::node(VirtualNode::DNS_TXT.name())]
+/// The TXT records of DNS updates. Answers for any name read them, so a client agent always has them.
+pub fn registered_texts() -> SubscriptionKey {
+    SubscriptionKey::node(VirtualNode::DNS_TXT.name())
 }
 
 impl PartialCatalog {
@@ -170,9 +170,10 @@ impl PartialCatalog {
             return ApplyResult::Applied;
         }
         let Some(subscription) = subscriptions.get_mut(&key) else { return ApplyResult::Unsubscribed };
-        // The agent compares its registrations with its own node, which therefore has to come from a server.
-        let is_former = state.subscription_index(&key) == Some(0) && !subscription.absent && key != self.own_node;
-        if is_former && self.keeps_former_data() {
+        // The agent compares its registrations with its own node, which therefore has to come from a server. The registered
+        // texts give the age of the whole copy, so they stay even if there are none.
+        let is_former = self.keeps_former_data() && state.subscription_index(&key) == Some(0);
+        if is_former && key != self.own_node && (!subscription.absent || key == registered_texts()) {
             return ApplyResult::Kept;
         }
         let mut changes = ChangeSet::default();
@@ -220,6 +221,17 @@ impl PartialCatalog {
         let mut keys: Vec<_> = filled.map(|(key, _)| key.clone()).collect();
         keys.sort_unstable();
         keys
+    }
+
+    /// Whether this agent lacks the list of all names, and is asked for many services that do not exist.
+    pub(super) fn needs_service_names(&self) -> bool {
+        let subscriptions = &self.content.lock().subscriptions;
+        let absent = subscriptions.iter().filter(|(key, subscription)| {
+            matches!(key, SubscriptionKey::Service(_)) && subscription.absent && subscription.progress.borrow().filled
+        });
+        !self.is_relayed
+            && !subscriptions.contains_key(&SubscriptionKey::Services)
+            && absent.count() >= MAX_ABSENT_SERVICES
     }
 
     /// Number of updates from servers so far.
@@ -288,11 +300,11 @@ impl PartialCatalog {
         self.unsubscribe(&mut content, &ended);
     }
 
-    /// Ends the least used subscriptions, to make room.
+    /// Ends the least used subscriptions, to make room. The list of names stays, since it takes the place of many.
     fn evict(&self, content: &mut SubscribedContent) {
         let idle = content.note_used();
         let mut all: Vec<_> = idle
-            .filter(|(key, ..)| !self.is_pinned(key))
+            .filter(|(key, ..)| !self.is_pinned(key) && **key != SubscriptionKey::Services)
             .map(|(key, subscription, idle)| (false, !subscription.absent, std::cmp::Reverse(idle), key.clone()))
             .collect();
         for (is_followed, .., key) in &mut all {
@@ -327,7 +339,7 @@ impl PartialCatalog {
     fn is_pinned(&self, key: &SubscriptionKey) -> bool {
         match key {
             SubscriptionKey::Rights(secret) => self.acl_resolver.is_agent_token(secret),
-            key => *key == self.own_node || !self.is_relayed && names_of_all().contains(key),
+            key => *key == self.own_node || !self.is_relayed && *key == registered_texts(),
         }
     }
 

@@ -7,6 +7,10 @@
 //!
 //! Readers use the published catalog, and come here only for data that it lacks. If the server is lost its data stays:
 //! stale answers are better than none, and [`SubscriptionSource::age`] has their age.
+//!
+//! A service that does not exist is a subscription like any other, so its creation reaches only the agents that asked for it.
+//! An agent that is asked for many of them subscribes to the list of all names, which denies the rest until it is unused.
+//! In a small datacenter every agent has that list, so that it can deny names during an outage, too.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -20,7 +24,7 @@ use usher_platform::{supervisor::restarting, tasks::TaskSet};
 
 use super::{
     SubscriberTokens, SubscriptionContext, SubscriptionKey, SubscriptionUpdate,
-    partial_catalog::{ApplyResult, PartialCatalog, SubscriptionProgress, names_of_all},
+    partial_catalog::{ApplyResult, PartialCatalog, SubscriptionProgress, registered_texts},
     saved_rights::SavedRights,
     server_monitor,
     server_selector::ServerSelector,
@@ -31,6 +35,8 @@ use super::{
 };
 use crate::rpc::ServerConnections;
 
+/// Up to this many agents, a message to each for a new name costs next to nothing.
+pub(super) const SMALL_DATACENTER: usize = 128;
 /// Interval at which reads are checked.
 const SWEEP: Duration = Duration::from_secs(60);
 /// Longest time a query waits for a new subscription. Resolvers give up after five seconds.
@@ -81,7 +87,8 @@ impl SubscriptionCache {
         let upstream = Arc::new(RpcUpstream { connections, relayed: None, tokens });
         let catalog = PartialCatalog::new(catalog, own_node, acl_resolver, false);
         let cache = Self::start(catalog, UpstreamServers::new(servers, upstream, ServerTimeouts::LOCAL), tasks, &stop);
-        names_of_all().iter().for_each(|key| _ = cache.start_subscription(key));
+        cache.start_subscription(&registered_texts());
+        tasks.spawn_until(&stop, restarting("service-names", Arc::clone(&cache), Self::keep_names_while_small));
         cache
     }
 
@@ -112,6 +119,18 @@ impl SubscriptionCache {
         tasks.spawn_until(stop, restarting("upstream-servers", Arc::clone(&context), track_alive));
         tasks.spawn_until(stop, restarting("server-monitor", context, server_monitor::run));
         cache
+    }
+
+    /// Keeps the list of all names in use while the datacenter is small. Its size is known once a server is.
+    pub(super) async fn keep_names_while_small(self: Arc<Self>) {
+        let servers = &self.context.servers;
+        loop {
+            servers.wait_for_server(SWEEP).await;
+            if servers.selector.agent_count() <= SMALL_DATACENTER {
+                self.start_subscription(&SubscriptionKey::Services);
+            }
+            tokio::time::sleep(SWEEP).await;
+        }
     }
 
     /// Forgets the indexes of the servers known so far, as those of another cluster take their place. The data stays
@@ -147,7 +166,7 @@ impl SubscriptionCache {
 
     /// Time since the parts that this agent always has were last known to be current; `None` before it has any.
     pub(crate) fn copy_age(&self) -> Option<Duration> {
-        self.age(self.context.catalog.own_node()).max(self.age(&SubscriptionKey::Services))
+        self.age(self.context.catalog.own_node()).max(self.age(&registered_texts()))
     }
 
     /// The writes so far. A write that begins now belongs to their history.
@@ -259,6 +278,9 @@ impl SubscriptionSource for SubscriptionCache {
             let is_cut_off = catalog.published().staleness().is_some_and(|staleness| staleness.knowledge.is_cut_off);
             if is_cut_off || !servers.timeouts.waits_for_server && !servers.selector.has_alive() {
                 return self.pin_saved_rights(&key);
+            }
+            if catalog.needs_service_names() {
+                self.start_subscription(&SubscriptionKey::Services);
             }
             let mut progress = self.start_subscription(&key);
             tokio::select! {

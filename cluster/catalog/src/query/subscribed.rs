@@ -78,7 +78,9 @@ impl CatalogState {
             SubscriptionKey::Rights(secret) => SubscriptionSnapshot::Rights(self.token_rules(secret).map(Arc::new)),
             SubscriptionKey::Access => SubscriptionSnapshot::Access(Some((self.acl.index, self.replicated_acl()))),
             SubscriptionKey::Services => {
-                SubscriptionSnapshot::Services(self.sorted_service_names().cloned().unwrap_or_default())
+                // Saving a partial state is no use of its list.
+                let held = self.subscribed.as_ref().and_then(|subscribed| subscribed.service_names.as_ref());
+                SubscriptionSnapshot::Services(held.map_or(&self.service_names, |(_, names)| names).clone())
             }
             SubscriptionKey::Signing => SubscriptionSnapshot::Signing(Some(self.signing_keys.clone())),
         }

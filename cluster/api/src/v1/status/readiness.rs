@@ -6,8 +6,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use usher_catalog::SubscriptionKey;
-use usher_cluster::agent::Agent;
+use usher_cluster::{agent::Agent, subscription::registered_texts};
 use usher_model::api::ReadinessView;
 
 use crate::handler::{
@@ -36,7 +35,7 @@ pub fn readiness(agent: &Agent, max_stale: Duration) -> ReadinessView {
     let state = agent.catalog().state();
     let staleness = agent.catalog().staleness().unwrap_or_default();
     let has_leader = agent.leadership().is_known;
-    if !agent.is_server() && state.subscription_index(&SubscriptionKey::Services).is_none() {
+    if !agent.is_server() && state.subscription_index(&registered_texts()).is_none() {
         return view(false, "this agent has no catalog yet: it has not reached a server that has one");
     }
     // A first leader registers the servers.
