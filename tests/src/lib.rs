@@ -29,12 +29,12 @@ pub mod environment;
 pub mod fake_date;
 pub mod file_tree;
 #[cfg(target_os = "linux")]
-pub mod fleet;
-#[cfg(target_os = "linux")]
 pub mod hanging_disk;
 pub mod http;
 #[cfg(unix)]
 mod inherited_state;
+#[cfg(target_os = "linux")]
+pub mod isolation;
 pub mod linearizability;
 pub mod nginx;
 pub mod open_files;

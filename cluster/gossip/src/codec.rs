@@ -191,6 +191,18 @@ pub(super) fn encode_header(header: &Header<MemberIdentity>) -> Vec<u8> {
     bytes
 }
 
+/// The part of a message of foca that follows its header: updates, then broadcasts.
+pub(super) fn encode_news(updates: &[Member<MemberIdentity>], broadcasts: &[Vec<u8>]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    bytes.put_u16(u16::try_from(updates.len()).unwrap_or(u16::MAX));
+    updates.iter().for_each(|update| put_member(&mut bytes, update));
+    for broadcast in broadcasts {
+        bytes.put_u16(u16::try_from(broadcast.len()).unwrap_or(u16::MAX));
+        bytes.put_slice(broadcast);
+    }
+    bytes
+}
+
 /// An update in a message of foca that declares a member dead.
 pub(super) struct DeathVerdict {
     pub(super) member: MemberIdentity,

@@ -32,6 +32,8 @@ mod consul_detection;
 mod core;
 mod departed;
 mod driver;
+#[cfg(feature = "emulation")]
+pub mod emulation;
 mod envelope;
 pub mod event;
 mod event_buffer;

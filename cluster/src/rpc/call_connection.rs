@@ -235,14 +235,8 @@ impl CallConnection {
     async fn subscribe(&mut self, frame: &RpcFrame) -> io::Result<()> {
         let id = frame.id;
         let (window, body) = wire::split_window(&frame.body).ok_or_else(|| invalid("a subscription is too short"))?;
-        let plain = |key| SubscribeRequest {
-            datacenter: String::new(),
-            key,
-            tokens: Vec::new(),
-            takes_changes: false,
-            takes_acl_changes: false,
-        };
-        let request = match wire::decode(body).map(plain).or_else(|_| wire::decode::<SubscribeRequest>(body)) {
+        let plain = wire::decode::<SubscriptionKey>(body).map(SubscribeRequest::from);
+        let request = match plain.or_else(|_| wire::decode(body)) {
             Ok(request) => request,
             Err(reason) => {
                 tracing::debug!(target: "agent.rpc", "a subscription cannot be parsed: {reason}");

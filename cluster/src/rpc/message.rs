@@ -19,7 +19,7 @@ use uuid::Uuid;
 use crate::query_reports::QueryReport;
 
 /// Longest time that a server waits for its log to advance.
-pub(crate) const PROGRESS_HOLD: Duration = Duration::from_secs(30);
+pub const PROGRESS_HOLD: Duration = Duration::from_secs(30);
 
 /// The complete data of a subscription at one applied index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -67,26 +67,32 @@ impl SubscriptionUpdate {
 
 /// A subscription. Agents of early releases send the bare key if they have no tokens.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SubscribeRequest {
+pub struct SubscribeRequest {
     /// Name of the datacenter; empty for the server's own.
-    pub(crate) datacenter: String,
+    pub datacenter: String,
     #[serde(rename = "interest")]
-    pub(crate) key: SubscriptionKey,
+    pub key: SubscriptionKey,
     /// Secrets of the subscriber's tokens, whose permissions are combined.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) tokens: Vec<Secret>,
+    pub tokens: Vec<Secret>,
     /// Whether the subscriber knows updates that have only changes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) takes_changes: bool,
+    pub takes_changes: bool,
     /// The same for [`SubscriptionKey::Access`], which 0.3.0 only takes whole.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) takes_acl_changes: bool,
+    pub takes_acl_changes: bool,
+}
+
+impl From<SubscriptionKey> for SubscribeRequest {
+    fn from(key: SubscriptionKey) -> Self {
+        Self { datacenter: String::new(), key, tokens: Vec::new(), takes_changes: false, takes_acl_changes: false }
+    }
 }
 
 /// The DNS queries of a node, with the proof that they come from its agent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct QueryReportRequest {
+pub struct QueryReportRequest {
     pub(crate) node: NodeName,
     pub(crate) node_id: NodeId,
     pub(crate) report: QueryReport,
@@ -98,7 +104,7 @@ pub(crate) struct QueryReportRequest {
 
 /// A request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum RpcRequest {
+pub enum RpcRequest {
     /// Asks for the server's identity and its view of the cluster.
     Identify,
     /// Asks for a vote to bootstrap a cluster with exactly these servers. A server votes for one set of initial servers
@@ -231,7 +237,7 @@ impl RpcRequest {
 
 /// A response.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum RpcResponse {
+pub enum RpcResponse {
     /// Response to `Identify`.
     Identity(Identity),
     /// Response to `Propose`.
@@ -267,7 +273,7 @@ pub(crate) enum RpcResponse {
 /// Identity of a server, with its state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Identity {
+pub struct Identity {
     pub(crate) server: ServerIdentity,
     pub(crate) datacenter: String,
     /// Whether its log has never held anything: it may bootstrap a cluster or join one.

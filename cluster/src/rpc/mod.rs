@@ -37,7 +37,7 @@ pub(crate) mod snapshot_rpc;
 mod subscribers;
 #[cfg(test)]
 mod tests;
-mod wire;
+pub mod wire;
 
 use futures_util::{future::BoxFuture, stream::BoxStream};
 use usher_catalog::{SubscriptionKey, acl::Secret, proposal::ClusterError};

@@ -11,23 +11,23 @@ use usher_net::transport::frame::RpcFrame;
 use super::{message::RpcResponse, released::ReleasedError};
 
 /// Frame kind: a request.
-pub(super) const CALL: u8 = 16;
+pub const CALL: u8 = 16;
 /// Frame kind: a subscription. The window of updates (4, big endian) precedes the key.
-pub(super) const SUBSCRIBE: u8 = 17;
+pub const SUBSCRIBE: u8 = 17;
 /// Frame kind: credit for so many more updates (4, big endian).
-pub(super) const CREDIT: u8 = 18;
+pub const CREDIT: u8 = 18;
 /// Frame kind: the response to a request.
-pub(super) const ANSWER: u8 = 32;
+pub const ANSWER: u8 = 32;
 /// Frame kind: the failure of a request, or the reason a subscription ends.
-pub(super) const FAILURE: u8 = 33;
+pub const FAILURE: u8 = 33;
 /// Frame kind: an update of a subscription.
-pub(super) const UPDATE: u8 = 34;
+pub const UPDATE: u8 = 34;
 /// Frame kind: a chunk of a response.
 pub(super) const CHUNK: u8 = 35;
 /// Frame kind: the end of a response in chunks.
 pub(super) const END: u8 = 36;
 /// Frame kind: an update with only what is new or changed since the one before, and the items that are gone.
-pub(super) const CHANGES: u8 = 37;
+pub const CHANGES: u8 = 37;
 
 const VERSION: u8 = 1;
 
@@ -35,15 +35,15 @@ const VERSION: u8 = 1;
 const MAX_INLINE_BYTES: usize = 256 * 1024;
 
 /// The largest request, in bytes: enough for the body of an HTTP request, and for a command.
-pub(super) const REQUEST_LIMIT: usize = 8 * 1024 * 1024;
+pub const REQUEST_LIMIT: usize = 8 * 1024 * 1024;
 /// The largest response in one frame, in bytes.
-pub(super) const ANSWER_LIMIT: usize = 64 * 1024 * 1024;
+pub const ANSWER_LIMIT: usize = 64 * 1024 * 1024;
 /// The largest response in parts, in bytes: enough for a service with all its instances.
 pub(super) const LONG_LIMIT: usize = 1024 * 1024 * 1024;
 
 /// A message cannot be encoded or decoded.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum WireError {
+pub enum WireError {
     #[error("a message of {size} bytes is too large: the limit is {limit}")]
     TooLarge { size: usize, limit: usize },
     #[error("version {0} of a message is not known")]
@@ -65,7 +65,7 @@ impl From<WireError> for ClusterError {
 }
 
 /// Encodes a value, unless it is larger than `limit`.
-pub(super) fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, WireError> {
+pub fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, WireError> {
     let mut bytes = vec![VERSION];
     msgpack::encode(&mut bytes, value)?;
     if bytes.len() > limit {
@@ -107,14 +107,14 @@ fn for_caller(error: &ClusterError) -> ClusterError {
 }
 
 /// Decodes an error. Its released form serves if the other is missing, or of a kind that this version does not know.
-pub(super) fn decode_error(bytes: &[u8]) -> Result<ClusterError, WireError> {
+pub fn decode_error(bytes: &[u8]) -> Result<ClusterError, WireError> {
     let released: ReleasedError = decode(bytes)?;
     let rest = bytes.get(1 + msgpack::encoded_length(&released)..).unwrap_or_default();
     Ok(msgpack::decode(rest).unwrap_or_else(|_| released.into()))
 }
 
 /// Decodes a value.
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
     match bytes.split_first() {
         Some((&VERSION, body)) => Ok(msgpack::decode(body)?),
         Some((version, _)) => Err(WireError::Version(*version)),
@@ -152,7 +152,7 @@ where
 }
 
 /// Encodes a subscription: its window, then its key or request.
-pub(super) fn encode_subscription<T: Serialize>(window: u32, subscription: &T) -> Result<Bytes, WireError> {
+pub fn encode_subscription<T: Serialize>(window: u32, subscription: &T) -> Result<Bytes, WireError> {
     let mut bytes = window.to_be_bytes().to_vec();
     bytes.extend(encode(subscription, REQUEST_LIMIT)?);
     Ok(bytes.into())

@@ -44,7 +44,9 @@ pub(crate) use self::{
     subscription_cache::RemoteCacheOptions,
     update_feed::{UpdateFeed, readable_update},
 };
-pub use self::{partial_catalog::registered_texts, subscription_cache::SubscriptionCache};
+pub use self::{
+    partial_catalog::registered_texts, subscription_cache::SubscriptionCache, upstream_servers::MOVE_TIME_EACH,
+};
 pub use crate::rpc::message::SubscriptionUpdate;
 
 /// The parts that all tasks of a [`SubscriptionCache`] share.

@@ -35,7 +35,6 @@ use crate::{
     agent::Client,
     cluster::plain,
     figures::{self, Figure, figure, quantile, size},
-    isolation,
 };
 
 /// The subcommand of this measurement.
@@ -58,7 +57,7 @@ const CATCH_UP_LIMIT: Duration = Duration::from_secs(15);
 
 /// Measures every binary, and prints each figure with its ratio to the last binary's.
 pub(crate) fn compare(binaries: &[String]) -> Result<()> {
-    isolation::enter_own_network()?;
+    usher_tests::isolation::enter_own_network()?;
     figures::compare(PART, &[(PART, measure)], binaries)
 }
 

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use usher_emulation::PhaseUsage;
 
 use crate::median;
 
@@ -54,7 +55,7 @@ pub(crate) fn print(columns: &[Vec<Figure>]) {
         let texts: Vec<String> = values.iter().map(|value| format!("{value:>10.2} {:<4}", reference.unit)).collect();
         let ratios: Vec<String> =
             values.iter().take(values.len() - 1).map(|value| format!("x{:.3}", value / reference.value)).collect();
-        println!("{:58} {} {}", reference.name, texts.join(" "), ratios.join(" "));
+        println!("{:66} {} {}", reference.name, texts.join(" "), ratios.join(" "));
     }
 }
 
@@ -79,4 +80,16 @@ pub(crate) fn rounds(name: &str, unit: &'static str, values: &[f64]) -> Vec<Figu
 pub(crate) fn spread(name: &str, unit: &'static str, values: &[f64]) -> Vec<Figure> {
     let part = |label: &str, part| figure(format!("{name}, {label} of {}", values.len()), unit, quantile(values, part));
     vec![part("p50", 0.5), part("p90", 0.9), part("p99", 0.99), part("worst", 1.0)]
+}
+
+/// The figures that every phase of an emulated datacenter has, each with its name and unit.
+pub(crate) fn usage_rows(usage: &PhaseUsage) -> Vec<(&'static str, &'static str, f64)> {
+    let cores = usage.servers.iter().map(|server| server.cores);
+    vec![
+        ("elections", "", usage.elections as f64),
+        ("CPU of the busiest server", "core", cores.clone().fold(0.0, f64::max)),
+        ("CPU of all servers", "core", cores.sum()),
+        ("CPU of the generator", "core", usage.generator_cores),
+        ("peak memory of a server", "MiB", usage.servers.iter().map(|server| server.peak_memory).fold(0.0, f64::max)),
+    ]
 }

@@ -1,17 +1,16 @@
-//! Measures three servers under a busy fleet ([`usher_tests::fleet`]) of 1,000 and of 10,000 hosts:
+//! Measures three servers under a busy fleet ([`usher_emulation::fleet`]) of 300, 1,000 and 10,000 hosts:
 //!
 //!     cargo run --release -p usher-tests --example measure -- fleet target/release/usher [OTHER-BINARY ...]
 //!
-//! `MEASURE=1000` selects one size. `FLEET_SECONDS` is the length of each phase; the default is 60. The larger size needs
-//! 12,000 open files.
+//! `MEASURE=1000` selects one size. `FLEET_SECONDS` is the length of each phase; the default is 60. `FLEET_NAME_LISTS` is the
+//! percentage of agents that follow the list of service names: 1 by default, and 100 for agents of 0.3.0. It needs root,
+//! and 12,000 open files for the largest size.
 
 use std::{path::Path, time::Duration};
 
 use anyhow::Result;
-use usher_tests::{
-    cluster::TestCluster,
-    fleet::{self, FleetReport, FleetSize, PhaseReport},
-};
+use usher_emulation::fleet::{self, FleetReport, FleetSize, PhaseReport};
+use usher_tests::cluster::TestCluster;
 
 use crate::{
     cluster::plain,
@@ -21,7 +20,7 @@ use crate::{
 /// The subcommand of this measurement.
 pub(crate) const PART: &str = "fleet";
 
-const PARTS: [(&str, Measure); 2] = [("1000", measure::<1000>), ("10000", measure::<10_000>)];
+const PARTS: [(&str, Measure); 3] = [("300", measure::<300>), ("1000", measure::<1000>), ("10000", measure::<10_000>)];
 
 pub(crate) fn compare(binaries: &[String]) -> Result<()> {
     figures::compare(PART, &PARTS, binaries)
@@ -29,7 +28,8 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
 
 fn measure<const HOSTS: u32>(binary: &Path) -> Result<Vec<Figure>> {
     let phase = Duration::from_secs(figures::size("FLEET_SECONDS", 60)? as u64);
-    let size = FleetSize { hosts: HOSTS, watchers: 500, eureka_clients: 1000, phase };
+    let name_lists = HOSTS * figures::size("FLEET_NAME_LISTS", 1)? as u32 / 100;
+    let size = FleetSize { hosts: HOSTS, name_lists, watchers: 500, eureka_clients: 1000, phase };
     let FleetReport { steady, after_kill, recovery } = fleet::run(plain(TestCluster::loopback(), binary), size)?;
     let mut all = phase_figures(&format!("{HOSTS} hosts, steady"), &steady);
     let name = format!("{HOSTS} hosts, leader killed");
@@ -40,20 +40,17 @@ fn measure<const HOSTS: u32>(binary: &Path) -> Result<Vec<Figure>> {
 
 fn phase_figures(phase: &str, report: &PhaseReport) -> Vec<Figure> {
     let delays: Vec<f64> = report.probes.delays.iter().map(|delay| delay.as_secs_f64() * 1e3).collect();
-    let per_second = |total: u64| total as f64 / report.seconds;
+    let per_second = |total: u64| total as f64 / report.usage.seconds;
     let rows = [
-        ("elections", "", report.elections as f64),
+        ("timed changes", "", delays.len() as f64),
         ("healthy services denied", "", report.probes.denials as f64),
         ("change until in DNS, p50", "ms", quantile(&delays, 0.5)),
         ("change until in DNS, p99", "ms", quantile(&delays, 0.99)),
-        ("CPU of the busiest server", "core", quantile(&report.server_cpu, 1.0) / report.seconds),
-        ("CPU of all servers", "core", report.server_cpu.iter().sum::<f64>() / report.seconds),
-        ("CPU of the generator", "core", report.generator_cpu / report.seconds),
-        ("peak memory of a server", "MiB", report.peak_memory),
         ("writes of agents", "/s", per_second(report.writes)),
         ("updates to agents", "/s", per_second(report.updates)),
         ("HTTP responses", "/s", per_second(report.responses)),
         ("agents that moved", "", report.moves as f64),
     ];
-    rows.into_iter().map(|(name, unit, value)| figure(format!("{phase}: {name}"), unit, value)).collect()
+    let rows = figures::usage_rows(&report.usage).into_iter().chain(rows);
+    rows.map(|(name, unit, value)| figure(format!("{phase}: {name}"), unit, value)).collect()
 }

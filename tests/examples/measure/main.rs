@@ -32,9 +32,9 @@ mod fleet;
 #[cfg(target_os = "linux")]
 mod forward;
 #[cfg(target_os = "linux")]
-mod health;
+mod gossip;
 #[cfg(target_os = "linux")]
-mod isolation;
+mod health;
 #[cfg(target_os = "linux")]
 mod keys;
 #[cfg(target_os = "linux")]
@@ -63,13 +63,14 @@ const ROUNDS: usize = 5;
 type Comparison = fn(&[String]) -> Result<()>;
 
 #[cfg(target_os = "linux")]
-const PARTS: [(&str, Comparison); 11] = [
+const PARTS: [(&str, Comparison); 12] = [
     (answers::PART, answers::compare),
     (cluster::PART, cluster::compare),
     (datacenters::PART, datacenters::compare),
     (deploy::PART, deploy::compare),
     (fleet::PART, fleet::compare),
     (forward::PART, forward::compare),
+    (gossip::PART, gossip::compare),
     (health::PART, health::compare),
     (keys::PART, keys::compare),
     (many::PART, many::compare),

@@ -16,10 +16,8 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use usher_tests::{
-    cluster::{ClusterHost, HostRole, TestCluster},
-    fleet::idle_agent,
-};
+use usher_emulation::fleet::idle_agent;
+use usher_tests::cluster::{ClusterHost, HostRole, TestCluster};
 
 use crate::{
     cluster::plain,

@@ -1,17 +1,18 @@
-//! The fleet benchmark at a small size, without its timing.
+//! Real agents among emulated ones: the benchmarks at a small size, without their timing.
 
 use std::time::Duration;
 
 use serde_json::json;
-use usher_tests::{
-    cluster::TestCluster,
+use usher_emulation::{
+    autoscaling,
     fleet::{self, FleetSize},
 };
+use usher_tests::cluster::TestCluster;
 
 #[test]
-#[ignore = "needs time"]
+#[ignore = "needs root"]
 fn a_busy_fleet_loses_its_leader_and_no_healthy_service_is_denied() {
-    let size = FleetSize { hosts: 40, watchers: 20, eureka_clients: 20, phase: Duration::from_secs(4) };
+    let size = FleetSize { hosts: 40, name_lists: 4, watchers: 20, eureka_clients: 20, phase: Duration::from_secs(4) };
     let report = fleet::run(TestCluster::loopback().with(json!({"log_level": "info"})), size).unwrap();
 
     assert!(report.recovery.is_some() && report.after_kill.moves > 0, "{report:?}");
@@ -20,4 +21,15 @@ fn a_busy_fleet_loses_its_leader_and_no_healthy_service_is_denied() {
     let total = |count: fn(&fleet::PhaseReport) -> u64| phases.into_iter().map(count).sum::<u64>();
     let work = [total(|it| it.probes.queries), total(|it| it.writes), total(|it| it.updates), total(|it| it.responses)];
     assert!(!work.contains(&0), "{report:?}");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn dns_follows_hosts_that_come_and_go_in_a_large_pool() {
+    let cluster = TestCluster::loopback().with(json!({"log_level": "info"}));
+    // Each phase fails unless DNS and the member lists of all real agents follow it.
+    let phases = autoscaling::run(cluster, 150, Duration::from_secs(3)).unwrap();
+
+    assert_eq!(Vec::from_iter(phases.iter().map(|phase| phase.delays.len())), [0, 0, 0, 15, 1, 1]);
+    assert!(phases.iter().any(|phase| phase.traffic > 0), "{phases:?}");
 }

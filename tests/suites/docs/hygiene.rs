@@ -213,7 +213,8 @@ fn an_ignored_test_says_what_it_needs() {
 fn processes_of_tests_inherit_no_environment() {
     let constructor = format!("{}::new(", "Command");
     rule("a test creates its commands with `clean_command`", |source| {
-        let is_test = ["tests/src", "tests/suites"].iter().any(|directory| source.path.starts_with(directory));
+        let is_test =
+            ["tests/src", "tests/suites", "tests/emulation"].iter().any(|directory| source.path.starts_with(directory));
         lines_where(source, |line| is_test && !source.path.ends_with("environment.rs") && line.contains(&constructor))
     });
 }
@@ -242,9 +243,12 @@ fn the_layers_point_downwards() {
             // Health checks query resolvers as clients do, independently of the DNS server.
             let asks = ["cluster/probe/src/dns", "cluster/base/net/src/dial/resolver"];
             let asks = asks.iter().any(|module| source.path.starts_with(module));
-            // The simulation has a command line, the fuzz targets call parsers, and the log has a name for each crate.
+            // The simulation has a command line, the fuzz targets call parsers, emulated agents send the real messages,
+            // and the log has a name for each crate.
             let is_exempt = asks
-                || ["cluster/simulation", "tests/fuzz"].iter().any(|directory| source.path.starts_with(directory))
+                || ["cluster/simulation", "tests/fuzz", "tests/emulation"]
+                    .iter()
+                    .any(|directory| source.path.starts_with(directory))
                 || ["hygiene.rs", "logging/record.rs"].iter().any(|file| source.path.ends_with(file));
             if !source.path.starts_with(directory) || is_exempt {
                 return vec![];

@@ -36,7 +36,7 @@ const MEMBERS_PER_PULL_INTERVAL: f64 = 200.0;
 const MAX_PULL_INTERVALS: f64 = 4.0;
 /// Pulls of all members together that go to servers in one interval. Servers hear of new members first, since these join
 /// them. Each round of pulls doubles the members that have an item, so this saves seven rounds, at a fixed cost.
-const SERVER_PULLS: f64 = 128.0;
+pub(crate) const SERVER_PULLS: f64 = 128.0;
 /// Number of pulls that follow the last one that brought many new items. Each doubles the pause before the next.
 const CALM_PULLS: u32 = 4;
 

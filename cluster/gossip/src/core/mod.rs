@@ -32,6 +32,8 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
 use usher_model::coordinate::CoordinateEstimator;
 
+#[cfg(feature = "emulation")]
+pub(super) use self::catch_up::SERVER_PULLS;
 pub use self::coordinates::PoolCoordinates;
 pub(super) use self::exchange_handler::RequestOutcome;
 use self::{

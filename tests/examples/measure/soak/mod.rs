@@ -21,7 +21,7 @@ use anyhow::{Result, bail};
 use usher_tests::cluster::TestCluster;
 
 use self::{holdings::AgentHoldings, names::NameChurn};
-use crate::{figures::size, isolation};
+use crate::figures::size;
 
 /// The subcommand of this measurement.
 pub(crate) const PART: &str = "soak";
@@ -40,7 +40,7 @@ const READINGS: usize = 5;
 pub(crate) fn run(binaries: &[String]) -> Result<()> {
     let [binary] = binaries else { bail!("usage: measure {PART} BINARY") };
     let minutes = size("MEASURE_MINUTES", 60)?;
-    isolation::enter_own_network()?;
+    usher_tests::isolation::enter_own_network()?;
     let mut cluster = secured_cluster::start(&std::fs::canonicalize(binary)?, SERVERS, CLIENTS)?;
     let (began, mut churn, mut round) = (Instant::now(), NameChurn::default(), 0);
     let mut samples: Vec<Vec<AgentHoldings>> = Vec::new();

@@ -64,7 +64,8 @@ impl Handshake {
     /// Handshake for a user's snapshot.
     pub const USER_SNAPSHOT: Self = Self { rpc_type: RpcType::UserSnapshot, sender: 0, target: 0 };
 
-    fn to_bytes(self) -> [u8; LENGTH] {
+    /// The bytes with which a caller begins.
+    pub fn to_bytes(self) -> [u8; LENGTH] {
         let [a, b, c] = MAGIC;
         let mut bytes = [0; LENGTH];
         let (head, ids) = bytes.split_at_mut(5);
@@ -130,7 +131,8 @@ pub async fn dial(
     dialled.await.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connection timed out"))?
 }
 
-async fn read_answer<R: AsyncRead + Unpin>(stream: &mut R) -> io::Result<()> {
+/// Reads the server's response to a handshake. A refusal is an error.
+pub async fn read_answer<R: AsyncRead + Unpin>(stream: &mut R) -> io::Result<()> {
     let answer = stream.read_u8().await.map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => io::Error::new(error.kind(), "connection closed"),
         _ => error,

@@ -1,5 +1,5 @@
 //! A client agent as its server sees it: one TLS connection with its subscriptions, registrations, check results, requests
-//! for the applied index, coordinates and pings. It does not gossip, and does not keep the data that it receives.
+//! for the applied index, coordinates and pings. It does not decode the data that it receives.
 
 use std::{
     collections::HashSet,
@@ -11,32 +11,44 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, bail, ensure};
-use serde_json::{Value, json};
+use anyhow::{Result, ensure};
 use tokio::{
     sync::mpsc,
     time::{sleep, sleep_until},
 };
 use tokio_rustls::TlsConnector;
+use usher_catalog::{
+    SubscriptionKey,
+    command::{Command, Registration},
+    transaction::TxnOp,
+};
+use usher_cluster::{
+    rpc::{
+        message::{RpcRequest, RpcResponse},
+        wire::{self, ANSWER, CHANGES, CREDIT, FAILURE, UPDATE},
+    },
+    subscription::{MOVE_TIME_EACH, registered_texts},
+};
+use usher_model::{Check, HealthStatus, Service};
+use usher_net::transport::frame::RpcFrame;
 
 use super::{
-    layout::{self, APPLICATIONS, FleetLayout, INSTANCES_PER_HOST, NAMES_PER_HOST},
-    periodic_requests::{COORDINATE, CallResponse, PROGRESS, PeriodicRequests},
-    rpc_connection::{ANSWER, CALL, CHANGES, CREDIT, FAILURE, ReceivedFrame, RpcConnection, SUBSCRIBE, UPDATE},
+    periodic_requests::{COORDINATE, PROGRESS, PeriodicRequests},
+    rpc_connection::RpcConnection,
 };
+use crate::layout::{self, APPLICATIONS, FleetLayout, INSTANCES_PER_HOST, NAMES_PER_HOST};
 
-/// Ids of requests. Those below `PROGRESS` are subscriptions.
-const NAMES: u64 = 1;
+/// The id of the first write. Those below `PROGRESS` are subscriptions.
 const FIRST_WRITE: u64 = COORDINATE + 1;
 
 /// The timing of a real agent.
-const WINDOW: u32 = 4;
-const MOVE_TIME_PER_HOST: Duration = Duration::from_millis(1);
 const MIN_MOVE_TIME: Duration = Duration::from_millis(100);
 
 /// Shared state of all emulated agents.
 pub(super) struct FleetContext {
     pub(super) layout: FleetLayout,
+    /// Agents that follow the list of all service names.
+    pub(super) name_lists: u32,
     pub(super) servers: Vec<SocketAddr>,
     pub(super) tls: TlsConnector,
     /// Agents whose subscriptions all have data from a server that they are connected to.
@@ -61,40 +73,39 @@ pub(super) struct EmulatedAgent {
     /// Instances whose check fails.
     failing: HashSet<u32>,
     next_write: u64,
-    /// Updates of the names for which the server has no new credit yet.
-    owed_credit: u32,
     /// Subscriptions without data from the current server; `None` between servers.
     unfilled: Option<HashSet<u64>>,
 }
 
 impl EmulatedAgent {
     pub(super) fn new(context: Arc<FleetContext>, host: u32) -> Self {
-        Self { context, host, failing: HashSet::new(), next_write: FIRST_WRITE, owed_credit: 0, unfilled: None }
+        Self { context, host, failing: HashSet::new(), next_write: FIRST_WRITE, unfilled: None }
     }
 
     /// Registers the node and its instances. Returns the connection.
     pub(super) async fn register(&mut self) -> Result<RpcConnection> {
         let mut connection = self.connect(self.host as usize).await?;
-        let node =
-            json!({"node": layout::node_name(self.host), "address": layout::host_address(self.host).to_string()});
+        let node = Registration {
+            node: layout::node_name(self.host).into(),
+            node_id: layout::node_id(self.host).into(),
+            address: layout::host_address(self.host).to_string(),
+            ..Registration::default()
+        };
         let instances = (0..INSTANCES_PER_HOST).map(|instance| self.registration(instance, Some("v1")));
-        let operations: Vec<_> = [node].into_iter().chain(instances).map(|it| json!({"Register": it})).collect();
-        self.propose(&mut connection, json!({"Transaction": operations}))?;
+        let operations = [node].into_iter().chain(instances).map(|it| TxnOp::Register(it.into())).collect();
+        self.propose(&mut connection, Command::Transaction(operations))?;
         connection.flush().await?;
-        loop {
-            match connection.next_frame() {
-                Some(ReceivedFrame { kind: ANSWER, .. }) => return Ok(connection),
-                Some(frame) => bail!("a registration has failed: {}", String::from_utf8_lossy(&frame.body)),
-                None => connection.receive().await?,
-            }
+        for frame in connection.receive().await? {
+            ensure!(frame.kind == ANSWER, "a registration has failed: {}", wire::decode_error(&frame.body)?);
         }
+        Ok(connection)
     }
 
     /// Follows the catalog and sends the changes, at one server after the other.
     pub(super) async fn run(mut self, first: RpcConnection, mut changes: mpsc::Receiver<InstanceChange>) {
         let mut server = self.host as usize;
         let mut connection = Ok(first);
-        let move_time = (MOVE_TIME_PER_HOST * self.context.layout.hosts).max(MIN_MOVE_TIME).mul_f64(rand::random());
+        let move_time = (MOVE_TIME_EACH * self.context.layout.hosts).max(MIN_MOVE_TIME).mul_f64(rand::random());
         loop {
             if let Ok(mut connection) = connection {
                 // Whatever the reason, the agent moves on.
@@ -115,7 +126,7 @@ impl EmulatedAgent {
 
     async fn connect(&self, server: usize) -> Result<RpcConnection> {
         let FleetContext { tls, servers, .. } = &*self.context;
-        RpcConnection::open(Some(tls), layout::host_address(self.host), servers[server % servers.len()]).await
+        RpcConnection::open(Some(tls), self.host, servers[server % servers.len()]).await
     }
 
     async fn follow(
@@ -128,12 +139,14 @@ impl EmulatedAgent {
         let mut periodic = PeriodicRequests::new(node, token, self.context.layout.hosts);
         loop {
             connection.flush().await?;
+            let mut frames = Vec::new();
             tokio::select! {
-                received = connection.receive() => received.map(|()| periodic.note_input())?,
+                received = connection.receive() => frames = received?,
                 Some(change) = changes.recv() => self.send_change(connection, change)?,
                 () = sleep_until(periodic.next_due()) => periodic.queue_due(connection)?,
             }
-            while let Some(frame) = connection.next_frame() {
+            for frame in frames {
+                periodic.note_input();
                 if let Some(index) = self.handle(connection, frame)? {
                     periodic.note_progress(index);
                 }
@@ -145,52 +158,39 @@ impl EmulatedAgent {
         let application = self.host % APPLICATIONS;
         let token = layout::agent_token(self.host);
         let always = [
-            json!("Services"),
-            json!({"Node": layout::node_name(self.host)}),
-            json!({"Node": "_dns-txt"}),
-            json!({"Rights": token}),
-            json!({"Rights": layout::application_token(application)}),
-            json!({"Query": layout::application_name(application)}),
+            SubscriptionKey::node(&layout::node_name(self.host)),
+            registered_texts(),
+            SubscriptionKey::Rights(token.as_str().into()),
+            SubscriptionKey::Rights(layout::application_token(application).as_str().into()),
+            SubscriptionKey::query(&layout::application_name(application)),
         ];
-        let used =
-            (0..NAMES_PER_HOST).map(|name| json!({"Service": self.context.layout.service_used_by(self.host, name)}));
-        self.owed_credit = 0;
+        let names = (self.host < self.context.name_lists).then_some(SubscriptionKey::Services);
+        let used = (0..NAMES_PER_HOST)
+            .map(|name| SubscriptionKey::service(&self.context.layout.service_used_by(self.host, name)));
         let unfilled = self.unfilled.insert(HashSet::new());
-        for (id, key) in (NAMES..).zip(always.into_iter().chain(used)) {
-            let request = json!({"datacenter": "", "interest": key, "tokens": [token], "takes_changes": true});
-            connection.queue(SUBSCRIBE, id, &WINDOW.to_be_bytes(), Some(&request))?;
+        for (id, key) in (1..).zip(always.into_iter().chain(names).chain(used)) {
+            connection.queue_subscription(id, key, vec![token.as_str().into()])?;
             unfilled.insert(id);
         }
         Ok(())
     }
 
     /// Returns the server's applied index if the frame ends the request for it.
-    fn handle(&mut self, connection: &mut RpcConnection, frame: ReceivedFrame) -> Result<Option<u64>> {
+    fn handle(&mut self, connection: &mut RpcConnection, frame: RpcFrame) -> Result<Option<u64>> {
         match frame.kind {
             UPDATE | CHANGES => {
                 self.context.updates.fetch_add(1, Ordering::Relaxed);
                 if self.unfilled.as_mut().is_some_and(|unfilled| unfilled.remove(&frame.id) && unfilled.is_empty()) {
                     self.context.current_agents.fetch_add(1, Ordering::Relaxed);
                 }
-                if frame.id != NAMES {
-                    connection.queue(CREDIT, frame.id, &1_u32.to_be_bytes(), None)?;
-                } else if self.owed_credit + 1 < WINDOW - 1 {
-                    self.owed_credit += 1;
-                } else {
-                    connection.queue(
-                        CREDIT,
-                        NAMES,
-                        &(std::mem::take(&mut self.owed_credit) + 1).to_be_bytes(),
-                        None,
-                    )?;
-                }
+                connection.queue(RpcFrame::new(CREDIT, frame.id, 1_u32.to_be_bytes().to_vec()));
             }
-            ANSWER => match rmp_serde::from_slice(&frame.body[1..])? {
-                CallResponse::View { as_of } => return Ok(Some(as_of)),
-                CallResponse::Applied { outcome } => {
+            ANSWER => match wire::decode(&frame.body)? {
+                RpcResponse::View(update) => return Ok(Some(update.applied_index)),
+                RpcResponse::Applied { outcome, .. } => {
                     self.context.applied_writes.fetch_add(outcome.is_ok().into(), Ordering::Relaxed);
                 }
-                CallResponse::Done => {}
+                _ => {}
             },
             FAILURE if frame.id == PROGRESS => return Ok(Some(0)),
             // A write fails while there is no leader.
@@ -212,25 +212,37 @@ impl EmulatedAgent {
                 self.registration(instance, Some(&format!("build-{}", rand::random::<u32>())))
             }
         };
-        self.propose(connection, json!({"Register": registration}))
+        self.propose(connection, Command::Register(registration))
     }
 
     /// The registration of an instance's check. With a tag it has the instance, too.
-    fn registration(&self, instance: u32, tag: Option<&str>) -> Value {
+    fn registration(&self, instance: u32, tag: Option<&str>) -> Registration {
         let name = self.context.layout.service_on(self.host, instance);
-        let status = if self.failing.contains(&instance) { "critical" } else { "passing" };
-        let check = json!({
-            "id": format!("service:{name}"), "name": format!("Service '{name}' check"), "service_id": name,
-            "kind": "http", "status": status, "output": "HTTP GET http://localhost:8080/health: 200 OK",
+        let check = Check {
+            id: format!("service:{name}").into(),
+            name: format!("Service '{name}' check"),
+            service_id: name.as_str().into(),
+            kind: "http".to_owned(),
+            status: if self.failing.contains(&instance) { HealthStatus::Critical } else { HealthStatus::Passing },
+            output: "HTTP GET http://localhost:8080/health: 200 OK".to_owned(),
+            ..Check::default()
+        };
+        let service = tag.map(|tag| Service {
+            id: name.as_str().into(),
+            name: name.as_str().into(),
+            tags: ["http", tag].map(str::to_owned).into(),
+            port: (8000 + instance).into(),
+            ..Service::default()
         });
-        let service = tag.map(|tag| json!({"id": name, "name": name, "tags": ["http", tag], "port": 8000 + instance}));
-        json!({"node": layout::node_name(self.host), "skip_node_update": true, "service": service, "checks": [check]})
+        let node = layout::node_name(self.host).into();
+        Registration { node, skip_node_update: true, service, checks: vec![check], ..Registration::default() }
     }
 
-    fn propose(&mut self, connection: &mut RpcConnection, command: Value) -> Result<()> {
+    fn propose(&mut self, connection: &mut RpcConnection, command: Command) -> Result<()> {
         let token = layout::agent_token(self.host);
-        let request = json!({"Propose": {"command": command, "hold_ms": 7000, "forwarded": false, "token": token}});
+        let request =
+            RpcRequest::Propose { command: command.into(), hold_ms: 7000, forwarded: false, token, client: None };
         self.next_write += 1;
-        connection.queue(CALL, self.next_write, &[], Some(&request))
+        connection.queue_call(self.next_write, &request)
     }
 }

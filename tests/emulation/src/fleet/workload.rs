@@ -4,18 +4,17 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
-use tokio::{sync::mpsc, task::JoinSet};
+use tokio::sync::mpsc;
 
-use super::{
+use super::emulated_agent::{EmulatedAgent, FleetContext, InstanceChange};
+use crate::{
     api_clients::ApiClient,
-    emulated_agent::{EmulatedAgent, FleetContext, InstanceChange},
+    datacenter::for_each_host,
     layout::{self, APPLICATIONS, EUREKA_TOKEN, INSTANCES_PER_HOST},
 };
 
-/// Hosts that are set up at the same time.
-const AT_ONCE: u32 = 32;
-/// Changes per second, without the 10 that the probes make.
-const CHANGES_PER_SECOND: u32 = 90;
+/// Changes per second, without the 20 that the probes make.
+const CHANGES_PER_SECOND: u32 = 80;
 
 /// The paths at which an application's policy and prepared query are changed.
 #[derive(Clone)]
@@ -51,9 +50,9 @@ impl FleetWorkload {
             });
         }
         let hosts = context.layout.hosts;
-        for_each_host(hosts, |host| create_agent_token(api.at(host), host)).await?;
+        for_each_host(0..hosts, |host| create_agent_token(api.at(host), host)).await?;
         // All services exist before the first subscription, as in a cluster that has been running for a while.
-        let registered = for_each_host(hosts, |host| {
+        let registered = for_each_host(0..hosts, |host| {
             let mut agent = EmulatedAgent::new(context.clone(), host);
             async move { Ok((agent.register().await?, agent)) }
         });
@@ -67,7 +66,7 @@ impl FleetWorkload {
         Ok(Self { api, applications, agents })
     }
 
-    /// Each second: 72 check results, 14 new tags, 2 changed policies and 2 changed prepared queries.
+    /// Each second: 64 check results, 12 new tags, 2 changed policies and 2 changed prepared queries.
     pub(super) async fn keep_changing(self) {
         let mut ticks = tokio::time::interval(Duration::from_secs(1) / CHANGES_PER_SECOND);
         for step in (0..CHANGES_PER_SECOND / 2).cycle() {
@@ -94,26 +93,6 @@ impl FleetWorkload {
         // It fails at the server that was killed.
         tokio::spawn(async move { api.write("PUT", &target, &body).await });
     }
-}
-
-async fn for_each_host<T, F>(hosts: u32, mut start: impl FnMut(u32) -> F) -> Result<Vec<T>>
-where
-    T: Send + 'static,
-    F: Future<Output = Result<T>> + Send + 'static,
-{
-    let mut running = JoinSet::new();
-    let mut results = Vec::new();
-    for host in 0..hosts + AT_ONCE {
-        if host >= AT_ONCE
-            && let Some(result) = running.join_next().await
-        {
-            results.push(result??);
-        }
-        if host < hosts {
-            running.spawn(start(host));
-        }
-    }
-    Ok(results)
 }
 
 async fn create_agent_token(mut api: ApiClient, host: u32) -> Result<Value> {

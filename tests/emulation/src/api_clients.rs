@@ -17,7 +17,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::layout::{self, EUREKA_TOKEN, MANAGEMENT_TOKEN};
+use crate::layout::{self, EUREKA_TOKEN, MANAGEMENT_TOKEN};
 
 /// Pause after a failed request.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -27,31 +27,31 @@ const EUREKA_APPLICATIONS: u32 = 50;
 
 /// The HTTP API of the servers. A client moves to the next one when a request fails.
 #[derive(Clone)]
-pub(super) struct ApiClient {
+pub(crate) struct ApiClient {
     servers: Arc<[SocketAddr]>,
     current: usize,
     /// Successful requests of all clones.
-    pub(super) responses: Arc<AtomicU64>,
+    pub(crate) responses: Arc<AtomicU64>,
 }
 
 impl ApiClient {
-    pub(super) fn new(servers: Vec<SocketAddr>) -> Self {
+    pub(crate) fn new(servers: Vec<SocketAddr>) -> Self {
         Self { servers: servers.into(), current: 0, responses: Arc::default() }
     }
 
     /// Another client, which begins with the server of that number.
-    pub(super) fn at(&self, server: u32) -> Self {
+    pub(crate) fn at(&self, server: u32) -> Self {
         Self { current: server as usize, ..self.clone() }
     }
 
     /// Sends a write with the management token. Returns the JSON of the response.
-    pub(super) async fn write(&mut self, method: &str, target: &str, body: &Value) -> Result<Value> {
+    pub(crate) async fn write(&mut self, method: &str, target: &str, body: &Value) -> Result<Value> {
         let (_, body) = self.send(method, target, MANAGEMENT_TOKEN, &body.to_string()).await?;
         Ok(if body.is_empty() { Value::Null } else { serde_json::from_slice(&body)? })
     }
 
     /// Watches the health of a service, as a load balancer does.
-    pub(super) async fn watch(mut self, service: String, token: String) {
+    pub(crate) async fn watch(mut self, service: String, token: String) {
         let mut index = String::new();
         loop {
             match self.send("GET", &format!("/v1/health/service/{service}?stale&index={index}"), &token, "").await {
@@ -65,7 +65,7 @@ impl ApiClient {
     }
 
     /// Registers an instance with Eureka's API, then renews it and polls for changes.
-    pub(super) async fn use_eureka(mut self, number: u32) {
+    pub(crate) async fn use_eureka(mut self, number: u32) {
         let application = format!("/eureka/apps/EUREKA-{}", number % EUREKA_APPLICATIONS);
         let address = layout::host_address(number).to_string();
         let instance = json!({"instance": {"instanceId": number.to_string(), "ipAddr": address, "status": "UP"}});

@@ -1,13 +1,15 @@
 //! The requests that every client agent sends by the clock: for the applied index, with its coordinate, and pings.
 
-use std::time::Duration;
+use std::{net::Ipv4Addr, time::Duration};
 
 use anyhow::Result;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use tokio::time::Instant;
+use usher_catalog::{CoordinateEntry, SubscriptionKey};
+use usher_cluster::rpc::message::RpcRequest;
+use usher_model::coordinate::Coordinate;
+use usher_net::transport::{frame::RpcFrame, link::PING};
 
-use super::rpc_connection::{CALL, PING, RpcConnection};
+use super::rpc_connection::RpcConnection;
 
 /// Ids of requests. Those below are for subscriptions.
 pub(super) const PROGRESS: u64 = 100;
@@ -20,13 +22,6 @@ const MIN_COORDINATE_PAUSE: Duration = Duration::from_secs(15);
 const COORDINATES_PER_SECOND: u32 = 64;
 /// Longer than any run.
 const NEVER: Duration = Duration::from_secs(3600);
-
-#[derive(Deserialize)]
-pub(super) enum CallResponse {
-    View { as_of: u64 },
-    Applied { outcome: Result<serde::de::IgnoredAny, Value> },
-    Done,
-}
 
 /// The timers of one connection.
 pub(super) struct PeriodicRequests {
@@ -75,17 +70,24 @@ impl PeriodicRequests {
         let now = Instant::now();
         if self.progress_at <= now {
             self.progress_at += NEVER;
-            let key = json!({"Address": {"V4": [0, 0, 0, 0]}});
-            let fetch = json!({"interest": key, "at_least": 0, "consistent": false, "newer_than": self.applied_index});
-            connection.queue(CALL, PROGRESS, &[], Some(&json!({"Fetch": fetch})))
+            let request = RpcRequest::Fetch {
+                key: SubscriptionKey::Address(Ipv4Addr::UNSPECIFIED.into()),
+                at_least: 0,
+                consistent: false,
+                tokens: Vec::new(),
+                newer_than: Some(self.applied_index),
+            };
+            connection.queue_call(PROGRESS, &request)
         } else if self.coordinate_at <= now {
             self.coordinate_at += self.coordinate_pause;
-            let located = json!({"node": self.node, "coordinate": {"height": rand::random_range(0.001..0.002)}});
-            let request = json!({"Locate": {"located": located, "hair": 0.0, "token": self.token}});
-            connection.queue(CALL, COORDINATE, &[], Some(&request))
+            let coordinate = Coordinate { height: rand::random_range(0.001..0.002), ..Coordinate::default() };
+            let entry = CoordinateEntry { node: self.node.as_str().into(), segment: String::new(), coordinate };
+            let request = RpcRequest::UpdateCoordinate { entry, min_change: 0.0, token: self.token.clone() };
+            connection.queue_call(COORDINATE, &request)
         } else {
             self.ping_at += PING_AFTER;
-            connection.queue(PING, 0, &[], None)
+            connection.queue(RpcFrame::empty(PING, 0));
+            Ok(())
         }
     }
 }

@@ -12,15 +12,15 @@ use std::{
 
 use serde_json::json;
 use tokio::runtime::Handle;
+use usher_tests::dns;
 
-use super::{
+use crate::{
     api_clients::ApiClient,
     layout::{self, FleetLayout, NAMES_PER_HOST},
 };
-use crate::dns;
 
-/// Interval of the timed changes. Every tenth is a new name, and the others give a known one another address.
-const INTERVAL: Duration = Duration::from_millis(200);
+/// Interval of the timed changes. Every twentieth is a new name, and the others give a known one another address.
+const INTERVAL: Duration = Duration::from_millis(100);
 const POLL_PAUSE: Duration = Duration::from_millis(2);
 /// A change that takes longer is recorded with this time.
 const MAX_DELAY: Duration = Duration::from_secs(10);
@@ -52,7 +52,7 @@ impl DnsProbe {
         let mut name = String::new();
         for round in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
             let began = Instant::now();
-            if round % 10 == 0 {
+            if round % 20 == 0 {
                 name = format!("probe-{}-{round}", self.number);
             }
             let delay = self.time_change(&name, Ipv4Addr::from_bits((10 << 24) + round));
