@@ -2,20 +2,20 @@
 //! checks of identity, and key operations. A connection has one request and one reply; `stream` does the framing and
 //! encryption.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
 use bytes::{Buf, BufMut};
-use foca::{Member, State};
-use sha2::{Digest as _, Sha256};
+use foca::Member;
 
 use super::{
     admission::JoinReason,
-    codec::{WireError, get_bytes, get_member, get_text, put_address, put_identity, put_member, put_text},
-    event_buffer::{EVENT_TYPE_BYTE, MAX_BUFFERED_EVENTS, WireEvent},
+    codec::{WireError, get_bytes, get_member, get_text, put_member, put_text},
+    event_buffer::{MAX_BUFFERED_EVENTS, WireEvent},
     fingerprint::Fingerprint,
     identity::MemberIdentity,
     keyring::{KeyringOperation, KeyringReply},
     record::{MAX_RECORD_BYTES, MemberRecord},
+    sketch::StateSketch,
 };
 use crate::event::ServerSignature;
 
@@ -43,7 +43,14 @@ pub(super) enum ExchangeRequest {
         /// State of the sender, with its own record first.
         state: PushPullState,
     },
-    /// Asks whether the receiver's state has the same digest. A push/pull follows only if not.
+    /// Asks for the items that are not in the sketch of the sender's state. It travels behind an empty digest, so members up
+    /// to 0.3.0 take it for `CompareDigest`.
+    Pull {
+        /// The sender alone.
+        state: PushPullState,
+        sketch: StateSketch,
+    },
+    /// Members up to 0.3.0 send this before a push/pull, which follows if the digests differ.
     CompareDigest(StateDigest),
     /// Probes a member that datagrams did not reach.
     TcpPing {
@@ -71,8 +78,10 @@ pub(super) enum ExchangeRequest {
 /// Reply to an [`ExchangeRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum ExchangeReply {
-    /// To `PushPull`: the state of the receiver before the merge, without the items that the sender knows.
+    /// To `PushPull` and `Pull`: the state of the receiver before the merge, without the items that the sender knows.
     PushPull(PushPullState),
+    /// To `Pull`: the states differ by more than this capacity of its sketch.
+    SketchTooSmall(u16),
     /// To `CompareDigest`: whether the digests are equal.
     DigestMatches(bool),
     /// To `TcpPing`.
@@ -113,7 +122,9 @@ impl ExchangeRequest {
     /// Advertised address of the sender, if the request has it.
     pub(super) fn sender(&self) -> Option<SocketAddr> {
         match self {
-            Self::PushPull { state, .. } => state.sender().map(|(sender, _)| sender.address()),
+            Self::PushPull { state, .. } | Self::Pull { state, .. } => {
+                state.sender().map(|(sender, _)| sender.address())
+            }
             Self::TcpPing { asker, .. } => Some(asker.id().address()),
             Self::CompareDigest(_)
             | Self::Identify
@@ -157,6 +168,11 @@ impl ExchangeRequest {
                 buf.put_u8(4);
                 buf.put_slice(digest);
             }
+            Self::Pull { state, sketch } => {
+                buf = Self::CompareDigest(StateDigest::default()).encode();
+                sketch.encode(&mut buf);
+                state.put(&mut buf);
+            }
             Self::DescribeSecurity => buf.put_u8(5),
             Self::ReadTag(key) => {
                 buf.put_u8(6);
@@ -192,7 +208,10 @@ impl ExchangeRequest {
                 };
                 Ok(Self::Keyring { operation, signature: buf.first_chunk().copied() })
             }
-            4 => Ok(Self::CompareDigest(buf.try_get_u128()?.to_be_bytes())),
+            4 => match buf.try_get_u128()? {
+                0 => Ok(Self::Pull { sketch: StateSketch::decode(buf)?, state: PushPullState::get(buf)? }),
+                digest => Ok(Self::CompareDigest(digest.to_be_bytes())),
+            },
             5 => Ok(Self::DescribeSecurity),
             6 => Ok(Self::ReadTag(get_text(buf, MAX_TEXT_BYTES, "a tag")?)),
             kind => Err(WireError::Unknown("request", kind)),
@@ -243,6 +262,10 @@ impl ExchangeReply {
                 buf.put_u8(7);
                 put_text(&mut buf, value);
             }
+            Self::SketchTooSmall(capacity) => {
+                buf.put_u8(8);
+                buf.put_u16(*capacity);
+            }
         }
         buf
     }
@@ -272,6 +295,7 @@ impl ExchangeReply {
             5 => Ok(Self::DigestMatches(buf.try_get_u8()? != 0)),
             6 => Ok(Self::Security(get_packet(buf)?)),
             7 => Ok(Self::Tag(get_text(buf, MAX_COPIED_TAG_BYTES, "a tag")?)),
+            8 => Ok(Self::SketchTooSmall(buf.try_get_u16()?)),
             kind => Err(WireError::Unknown("reply", kind)),
         }
     }
@@ -339,43 +363,6 @@ impl PushPullState {
         Ok(Self { members, records, events, known })
     }
 
-    /// Digest of the state, whatever its order. Suspicions are left out because they come and go, and ages because each
-    /// member counts them by itself.
-    pub(super) fn digest(&self) -> StateDigest {
-        let mut lines: Vec<Vec<u8>> = Vec::with_capacity(self.members.len() + self.records.len());
-        let known: BTreeSet<_> = self.records.iter().map(|record| record.address).collect();
-        for (member, _) in &self.members {
-            let is_down = member.state() == State::Down;
-            // Members that are down and have no record were never met. Each member forgets them at its own time.
-            if is_down && !known.contains(&member.id().address()) {
-                continue;
-            }
-            let mut line = vec![u8::from(is_down)];
-            put_identity(&mut line, member.id());
-            line.put_u16(if is_down { 0 } else { member.incarnation() });
-            lines.push(line);
-        }
-        for record in &self.records {
-            let (started, version, leave_intent) = record.precedence();
-            let mut line = vec![2 + leave_intent as u8];
-            put_address(&mut line, record.address);
-            line.put_u64(started);
-            line.put_u32(version);
-            lines.push(line);
-        }
-        for wire_event in &self.events {
-            let mut line = vec![EVENT_TYPE_BYTE];
-            line.put_u64(wire_event.event.time);
-            line.put_slice(wire_event.event.id.as_bytes());
-            lines.push(line);
-        }
-        lines.sort_unstable();
-        let digest: [u8; 32] = Sha256::digest(lines.concat()).into();
-        let mut short = StateDigest::default();
-        short.iter_mut().zip(digest).for_each(|(to, from)| *to = from);
-        short
-    }
-
     /// Identity and record of the sender: the first record, if there is a liveness of the same process.
     pub(super) fn sender(&self) -> Option<(MemberIdentity, &Arc<MemberRecord>)> {
         let record = self.records.first()?;
@@ -426,13 +413,11 @@ fn get_packet(buf: &mut &[u8]) -> Result<Vec<u8>, WireError> {
 mod tests {
     use std::net::SocketAddr;
 
+    use foca::State;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{
-        event::{NewEvent, UserEvent},
-        record::LeaveIntent,
-    };
+    use crate::event::{NewEvent, UserEvent};
 
     fn address(last: u8) -> SocketAddr {
         SocketAddr::from(([10, 0, 0, last], 8301))
@@ -467,6 +452,7 @@ mod tests {
             ExchangeRequest::PushPull { join: Some(JoinReason::Configured), state: full_state() },
             ExchangeRequest::PushPull { join: Some(JoinReason::Remembered), state: full_state() },
             ExchangeRequest::CompareDigest([7; 16]),
+            ExchangeRequest::Pull { state: full_state(), sketch: StateSketch::new(&[7; 11], 2).unwrap() },
             ExchangeRequest::TcpPing { asker: member.clone(), suspicion: member.clone(), ping: vec![1, 2, 3] },
             ExchangeRequest::Identify,
             ExchangeRequest::ReadTag("key".into()),
@@ -487,6 +473,7 @@ mod tests {
         let replies = [
             ExchangeReply::PushPull(full_state()),
             ExchangeReply::DigestMatches(true),
+            ExchangeReply::SketchTooSmall(16),
             ExchangeReply::TcpAck { member, packets: vec![vec![1], vec![]] },
             ExchangeReply::Identity { name: "n".into(), id: "i".into() },
             ExchangeReply::Keyring(keys),
@@ -533,46 +520,9 @@ mod tests {
         assert!(PushPullState::default().sender().is_none());
     }
 
-    #[test]
-    fn the_digest_leaves_out_order_ages_and_suspicions() {
-        let digest = full_state().digest();
-        let changed = |change: fn(&mut PushPullState)| {
-            let mut other = full_state();
-            change(&mut other);
-            other.digest() != digest
-        };
-        let id = |last| MemberIdentity::new(address(last), 1);
-        assert!(!changed(|it| it.members.reverse()) && !changed(|it| it.records.reverse()), "order");
-        assert!(!changed(|it| it.members[0].1 = 100), "age");
-        assert!(!changed(|it| it.members.push((Member::down(MemberIdentity::new(address(9), 1)), 0))), "a rumour");
-        assert!(!changed(|_| ()));
-        let alive = |last| Member::new(MemberIdentity::new(address(last), 1), 3, State::Alive);
-        let mut refuted = full_state();
-        refuted.members[1].0 = alive(2);
-        assert_eq!(refuted.digest(), digest, "a suspicion");
-        let mut back = full_state();
-        back.members[2].0 = alive(3);
-        assert_ne!(back.digest(), digest, "somebody who is back");
-        let mut later = full_state();
-        later.members[0].0 = Member::new(id(1), 4, State::Alive);
-        assert_ne!(later.digest(), digest, "an incarnation");
-        assert!(
-            changed(|it| it.records[1] = Arc::new(MemberRecord { version: 2, ..(*it.records[1]).clone() })),
-            "tags"
-        );
-        assert!(
-            changed(|it| it.records[2] =
-                Arc::new(MemberRecord { leave_intent: LeaveIntent::Left, ..(*it.records[2]).clone() })),
-            "a standing"
-        );
-        assert!(changed(|it| drop(it.records.pop())), "a record that is missing");
-        assert!(!changed(|it| it.events = vec![event(2, 500), event(1, 0)]), "the age of events");
-        assert!(changed(|it| drop(it.events.pop())), "an event that is missing");
-    }
-
     proptest! {
         #[test]
-        fn garbage_never_panics(bytes: Vec<u8>, kind in 0..8u8) {
+        fn garbage_never_panics(bytes: Vec<u8>, kind in 0..9u8) {
             let bytes = [&[kind][..], &bytes].concat();
             let _ = (ExchangeRequest::decode(&bytes), ExchangeReply::decode(&bytes));
         }

@@ -1,7 +1,7 @@
 //! Fingerprints of the items in a member's state, by which a pull says what its sender knows.
 //!
 //! They have to be cheap, since every pull takes those of all items on both sides. Equal fingerprints of different items
-//! only delay an item until the next push/pull.
+//! are too rare to matter: they have 64 bits.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -43,7 +43,7 @@ fn of_address(address: SocketAddr) -> Fingerprint {
 }
 
 /// Multiplicative hashing by the golden ratio, with the high bits folded down after each word.
-fn mix<const N: usize>(start: Fingerprint, words: [u64; N]) -> Fingerprint {
+pub(super) fn mix<const N: usize>(start: Fingerprint, words: [u64; N]) -> Fingerprint {
     words.into_iter().fold(start, |hash, word| {
         let product = (hash ^ word).wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         product ^ (product >> 32)

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! foca detects failures by datagrams. Names and tags are Usher's own: they travel as foca's custom broadcasts and by
-//! push/pull over TCP, which also repairs the loss of datagrams. Member statuses are serf's.
+//! pulls over TCP, which also repair the loss of datagrams. Member statuses are serf's.
 
 #![forbid(unsafe_code)]
 
@@ -56,6 +56,7 @@ mod security_reporter;
 mod server_signature;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulation;
+mod sketch;
 mod snapshot;
 mod stream;
 mod table;

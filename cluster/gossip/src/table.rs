@@ -31,6 +31,7 @@ use usher_syntax::duration;
 use super::{
     address_map::{AddressMap, HasAddress},
     claims::ClaimCounts,
+    fingerprint::{self, Fingerprint},
     identity::MemberIdentity,
     leave_guard::LeaveGuard,
     liveness::{Liveness, LivenessTracker},
@@ -85,6 +86,8 @@ pub(super) struct MemberTable {
 #[derive(Clone, Debug)]
 pub(super) struct MemberEntry {
     pub(super) record: Arc<MemberRecord>,
+    /// That of the record. Every pull reads those of all members.
+    pub(super) fingerprint: Fingerprint,
     /// [`MemberStatus::None`] hides the member.
     pub(super) status: MemberStatus,
     published: Option<Member>,
@@ -110,6 +113,7 @@ impl MemberEntry {
     fn new(record: Arc<MemberRecord>, since: Instant) -> Self {
         let mut entry = Self {
             record: record.clone(),
+            fingerprint: 0,
             status: MemberStatus::None,
             published: None,
             owns_name: false,
@@ -128,6 +132,7 @@ impl MemberEntry {
         } else {
             self.grace.get_or_insert_default().on_record(&record, now);
         }
+        self.fingerprint = fingerprint::of_record(&record);
         self.record = record;
         self.has_left = None;
     }
@@ -567,6 +572,7 @@ impl MemberTable {
     fn supersede(&mut self, address: SocketAddr) {
         if let Some(entry) = self.entries.get_mut(address) {
             entry.record = Arc::new(MemberRecord { leave_intent: LeaveIntent::Pruned, ..(*entry.record).clone() });
+            entry.fingerprint = fingerprint::of_record(&entry.record);
             (entry.status, entry.has_left) = (MemberStatus::None, Some(true));
         }
     }

@@ -10,7 +10,8 @@ use super::identity::MemberIdentity;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TimerTask {
     Foca(foca::Timer<MemberIdentity>),
-    PushPull,
+    /// Pull from a random member.
+    Repair,
     ProbeFailed,
     RefreshMembers,
     /// The restart grace of a member ends.
@@ -132,13 +133,13 @@ mod tests {
             token: 0,
         });
         let probe = TimerTask::Foca(foca::Timer::ProbeRandomMember(0));
-        timers.schedule(now, TimerTask::PushPull);
+        timers.schedule(now, TimerTask::Repair);
         timers.schedule(now, probe.clone());
         timers.schedule(now, indirect.clone());
         timers.schedule(now + Duration::from_secs(1), TimerTask::Reap);
         assert_eq!(
             std::iter::from_fn(|| timers.take_due(now)).collect::<Vec<_>>(),
-            [indirect, probe, TimerTask::PushPull]
+            [indirect, probe, TimerTask::Repair]
         );
         assert_eq!(timers.next_due(), Some(now + Duration::from_secs(1)));
         timers.postpone(Duration::from_secs(5));

@@ -16,8 +16,8 @@ const MAX_DATAGRAM_BYTES: usize = 1400;
 /// Intervals and timeouts that foca does not handle.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PoolTiming {
-    /// Interval of push/pulls with a random member, in a pool of up to 32.
-    pub(super) push_pull: Duration,
+    /// Interval of pulls from a random member.
+    pub(super) repair: Duration,
     /// Interval of probes of failed members.
     pub(super) probe_failed: Duration,
     /// Interval of pulls while updates are missing, in a small pool. The first one follows after a quarter of it.
@@ -31,24 +31,18 @@ pub(super) struct PoolTiming {
 
 impl PoolTiming {
     pub(super) fn of(pool: GossipPool) -> Self {
-        let (push_pull, probe_failed, pull, leave_step, exchange) = match pool {
+        let (repair, probe_failed, pull, leave_step, exchange) = match pool {
             GossipPool::Lan => (30_000, 5_000, 1_200, 200, 10_000),
             GossipPool::Wan => (60_000, 15_000, 4_000, 500, 30_000),
         };
         Self {
-            push_pull: Duration::from_millis(push_pull),
+            repair: Duration::from_millis(repair),
             probe_failed: Duration::from_millis(probe_failed),
             pull: Duration::from_millis(pull),
             leave_step: Duration::from_millis(leave_step),
             reap: Duration::from_secs(15),
             exchange: Duration::from_millis(exchange),
         }
-    }
-
-    /// Interval of push/pulls in a pool of `members`: longer by `push_pull` whenever the pool doubles beyond 32.
-    pub(super) fn push_pull_among(&self, members: usize) -> Duration {
-        let doublings = u32::try_from(members.div_ceil(32)).unwrap_or(u32::MAX).next_power_of_two().trailing_zeros();
-        self.push_pull * (1 + doublings)
     }
 }
 
@@ -135,14 +129,6 @@ const MIN_TRANSMISSIONS: NonZeroU8 = NonZeroU8::new(20).expect("it is not zero")
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn push_pull_slows_down_as_the_pool_grows() {
-        let timing = PoolTiming::of(GossipPool::Lan);
-        for (members, expected) in [(0, 30), (1, 30), (32, 30), (33, 60), (64, 60), (65, 90), (128, 90), (1000, 180)] {
-            assert_eq!(timing.push_pull_among(members), Duration::from_secs(expected), "{members}");
-        }
-    }
 
     #[test]
     fn a_pool_that_grows_keeps_what_foca_does_not_let_change() {

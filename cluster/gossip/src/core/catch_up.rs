@@ -7,8 +7,8 @@
 //!
 //! A member cannot tell whether others are in a burst, so it pulls after many changes in any case.
 //!
-//! A pull lists fingerprints of what the member knows, and the reply has only the rest. So a member receives each record
-//! once, and gossip is at rest a few seconds after any number of updates.
+//! A pull has a sketch of what the member knows, and the reply has only the rest. So a member receives each record once,
+//! and gossip is at rest a few seconds after any number of updates.
 //!
 //! A fixed number of all pulls go to servers, which know new members first. That halves the time until all know each
 //! other, and a server gets no more pulls in a larger pool.
@@ -21,7 +21,11 @@ use tokio::time::Instant;
 
 use super::{CoreOutput, GossipCore};
 use crate::{
-    broadcast_handler::MAX_INFLIGHT_RECORDS, exchange::ExchangeRequest, membership::MemberStatus, timers::TimerTask,
+    broadcast_handler::MAX_INFLIGHT_RECORDS,
+    exchange::{ExchangeRequest, PushPullState},
+    membership::MemberStatus,
+    sketch::StateSketch,
+    timers::TimerTask,
 };
 
 /// Changes of liveness that wait for transmission before further ones are not repeated. This member's own verdicts
@@ -39,6 +43,8 @@ const MAX_PULL_INTERVALS: f64 = 4.0;
 pub(crate) const SERVER_PULLS: f64 = 128.0;
 /// Number of pulls that follow the last one that brought many new items. Each doubles the pause before the next.
 const CALM_PULLS: u32 = 4;
+/// Differences for which every sketch has room.
+const MIN_SKETCH_CAPACITY: u16 = 16;
 
 /// Schedule of the pulls.
 #[derive(Debug, Default)]
@@ -50,6 +56,14 @@ pub(super) struct PullSchedule {
     /// End of the burst, unless many updates keep arriving.
     burst_until: Option<Instant>,
     changes: RecentCount,
+    sketch_capacity: u16,
+}
+
+impl PullSchedule {
+    /// Sizes the next sketch by the items of the last reply. Each of them may have replaced another.
+    pub(super) fn expect_differences(&mut self, items: usize) {
+        self.sketch_capacity = u16::try_from(2 * items).unwrap_or(u16::MAX);
+    }
 }
 
 /// Counts occurrences in a window of time that begins with the first of them.
@@ -138,7 +152,7 @@ impl GossipCore {
         let alive = |member: &foca::Member<_>| member.state() == State::Alive;
         let source = self.server_to_pull().or(unknown);
         if let Some(to) = source.or_else(|| self.random_member(alive).map(|member| member.address())) {
-            self.pull(now, to);
+            self.pull(now, to, Some(self.pulls.sketch_capacity));
         }
         let doublings = if unknown.is_some() { 0 } else { CALM_PULLS - self.pulls.remaining };
         self.pulls.remaining = self.pulls.remaining.saturating_sub(1);
@@ -163,8 +177,20 @@ impl GossipCore {
         self.timing.pull.mul_f64(factor.clamp(1.0, MAX_PULL_INTERVALS))
     }
 
-    fn pull(&mut self, now: Instant, to: SocketAddr) {
-        let request = ExchangeRequest::PushPull { join: None, state: self.pull_state(now) };
+    /// The periodic pull from any member, which repairs whatever was missed without notice.
+    pub(super) fn pull_from_any(&mut self, now: Instant) {
+        if let Some(partner) = self.random_member(|member| member.state() != State::Down) {
+            self.pull(now, partner.address(), Some(self.pulls.sketch_capacity));
+        }
+    }
+
+    /// Pulls with a sketch of this capacity, or with the list of all fingerprints if that is shorter or there is no capacity.
+    pub(super) fn pull(&mut self, now: Instant, to: SocketAddr, capacity: Option<u16>) {
+        let state = self.pull_state(now);
+        let request = match capacity.and_then(|it| StateSketch::new(&state.known, it.max(MIN_SKETCH_CAPACITY))) {
+            Some(sketch) => ExchangeRequest::Pull { state: PushPullState { known: Vec::new(), ..state }, sketch },
+            None => ExchangeRequest::PushPull { join: None, state },
+        };
         self.outputs.push(CoreOutput::Request { to, request, deadline: self.timing.exchange });
     }
 

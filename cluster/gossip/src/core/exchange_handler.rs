@@ -15,11 +15,14 @@ use crate::{
     fingerprint::{self, Fingerprint},
     identity::MemberIdentity,
     record::MemberRecord,
+    sketch::StateSketch,
     timers::TimerTask,
 };
 
 /// Up to this many members of a state are looked up one by one.
 const FEW_MEMBERS: usize = 32;
+/// Factor by which a sketch is larger than one that was too small.
+const SKETCH_GROWTH: u16 = 8;
 
 /// Outcome of a request.
 #[derive(Clone, Debug, PartialEq)]
@@ -69,13 +72,12 @@ impl GossipCore {
             return RequestOutcome::Reply(ExchangeReply::Refused(format!("{} is leaving", self.settings.name)));
         }
         match request {
-            ExchangeRequest::PushPull { join, state } => self.handle_push_pull(now, join, state),
+            ExchangeRequest::PushPull { join, state } => self.handle_push_pull(now, join, state, None),
+            ExchangeRequest::Pull { state, sketch } => self.handle_push_pull(now, None, state, Some(sketch)),
             ExchangeRequest::TcpPing { asker, suspicion, ping } => {
                 RequestOutcome::Reply(self.handle_tcp_ping(now, asker, suspicion, &ping))
             }
-            ExchangeRequest::CompareDigest(digest) => {
-                RequestOutcome::Reply(ExchangeReply::DigestMatches(self.push_pull_state(now).digest() == digest))
-            }
+            ExchangeRequest::CompareDigest(_) => RequestOutcome::Reply(ExchangeReply::DigestMatches(false)),
             // Its former cluster would keep it in the catalog.
             ExchangeRequest::Identify if self.awaits_first_join() => {
                 RequestOutcome::Reply(ExchangeReply::Refused("it waits for the agents of its retry_join".to_owned()))
@@ -102,6 +104,9 @@ impl GossipCore {
                 // Members that this one did not know are known to the pool it joins, but not to the members it knew
                 // before.
                 let has_others = self.foca.num_members() > 0;
+                if has_others {
+                    self.pulls.expect_differences(state.members.len() + state.records.len());
+                }
                 self.merge_state(now, from, state, has_others);
             }
             ExchangeReply::TcpAck { member, packets } => {
@@ -123,8 +128,9 @@ impl GossipCore {
                     );
                 }
             }
-            ExchangeReply::DigestMatches(false) => self.push_pull(now, from),
-            ExchangeReply::DigestMatches(true) => {}
+            ExchangeReply::SketchTooSmall(capacity) => self.pull(now, from, capacity.checked_mul(SKETCH_GROWTH)),
+            // It knows no sketches.
+            ExchangeReply::DigestMatches(_) => self.pull(now, from, None),
             ExchangeReply::Refused(reason) => pool_log!(self.settings.pool, debug, "{from} refused: {reason}"),
             ExchangeReply::Identity { .. }
             | ExchangeReply::Keyring(_)
@@ -149,18 +155,6 @@ impl GossipCore {
         self.timers.schedule(first.map_or(now, |(_, at)| at) + 2 * interval, TimerTask::Foca(timer));
     }
 
-    /// Sends a digest of the local state to `to`. A push/pull follows only if the states differ, which is rare.
-    pub(super) fn compare_digest(&mut self, now: Instant, to: SocketAddr) {
-        let request = ExchangeRequest::CompareDigest(self.push_pull_state(now).digest());
-        self.outputs.push(CoreOutput::Request { to, request, deadline: self.timing.exchange });
-    }
-
-    /// Starts a push/pull with `to`.
-    fn push_pull(&mut self, now: Instant, to: SocketAddr) {
-        let request = ExchangeRequest::PushPull { join: None, state: self.push_pull_state(now) };
-        self.outputs.push(CoreOutput::Request { to, request, deadline: self.timing.exchange });
-    }
-
     /// Probes a member over TCP. The request has the local view of that member, so that it can refute a suspicion.
     pub(super) fn tcp_ping(&mut self, to: SocketAddr, ping: Vec<u8>) {
         let Some(suspicion) = self.foca_member(to).cloned() else { return };
@@ -169,7 +163,13 @@ impl GossipCore {
         self.outputs.push(CoreOutput::Request { to, request, deadline: Duration::from_secs(5) });
     }
 
-    fn handle_push_pull(&mut self, now: Instant, join: Option<JoinReason>, state: PushPullState) -> RequestOutcome {
+    fn handle_push_pull(
+        &mut self,
+        now: Instant,
+        join: Option<JoinReason>,
+        state: PushPullState,
+        sketch: Option<StateSketch>,
+    ) -> RequestOutcome {
         let Some((sender, record)) = state.sender() else {
             return RequestOutcome::Reply(ExchangeReply::Refused("it does not report its identity".to_owned()));
         };
@@ -195,7 +195,7 @@ impl GossipCore {
                 }
             };
         }
-        let reply = ExchangeReply::PushPull(self.state_without(now, &state.known));
+        let reply = self.reply_to_pull(now, &state.known, sketch);
         self.merge_state(now, sender.address(), state, true);
         RequestOutcome::Reply(reply)
     }

@@ -187,7 +187,7 @@ impl GossipCore {
         let members = table.lock().refresh(std::iter::empty()).added.into_iter().collect();
         let timing = PoolTiming::of(settings.pool);
         let mut timers = TimerQueue::default();
-        timers.schedule(now + timing.push_pull.mul_f64(rng.random_range(0.1..1.0)), TimerTask::PushPull);
+        timers.schedule(now + timing.repair.mul_f64(rng.random_range(0.1..1.0)), TimerTask::Repair);
         timers.schedule(now + timing.probe_failed, TimerTask::ProbeFailed);
         timers.schedule(now + timing.reap, TimerTask::Reap);
         Self {
@@ -378,14 +378,10 @@ impl GossipCore {
     fn run_task(&mut self, now: Instant, task: TimerTask) {
         match task {
             TimerTask::Foca(timer) => self.run_foca_timer(timer),
-            TimerTask::PushPull => {
-                let members = self.foca.num_members() + 1;
-                let next = self.timing.push_pull_among(members).mul_f64(self.rng.random_range(0.9..1.1));
-                self.timers.schedule(now + next, TimerTask::PushPull);
-                let partner = self.random_member(|member| member.state() != State::Down);
-                if let Some(partner) = partner {
-                    self.compare_digest(now, partner.address());
-                }
+            TimerTask::Repair => {
+                self.timers
+                    .schedule(now + self.timing.repair.mul_f64(self.rng.random_range(0.9..1.1)), TimerTask::Repair);
+                self.pull_from_any(now);
             }
             TimerTask::ProbeFailed => {
                 self.timers.schedule(now + self.timing.probe_failed, TimerTask::ProbeFailed);

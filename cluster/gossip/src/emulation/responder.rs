@@ -106,6 +106,13 @@ impl PoolResponder {
                 table.merge_state(state);
                 ExchangeReply::PushPull(table.state_without(&state.known))
             }
+            ExchangeRequest::Pull { state, sketch } => {
+                table.merge_state(state);
+                match sketch.clone().difference(&table.fingerprints()) {
+                    Some(difference) => ExchangeReply::PushPull(table.state_with(|item| difference.contains(&item))),
+                    None => ExchangeReply::SketchTooSmall(sketch.capacity()),
+                }
+            }
             ExchangeRequest::CompareDigest(_) => ExchangeReply::DigestMatches(!table.has_news()),
             ExchangeRequest::TcpPing { suspicion, ping, .. } => {
                 table.merge_update(suspicion.clone());
@@ -126,7 +133,9 @@ impl PoolResponder {
     /// Sends an exchange of states back to its sender, and the servers their share of all pulls.
     fn mirror(self: &Arc<Self>, mut request: ExchangeRequest) {
         let Some(sender) = request.sender() else { return };
-        let ExchangeRequest::PushPull { state, .. } = &mut request else { return };
+        let (ExchangeRequest::PushPull { state, .. } | ExchangeRequest::Pull { state, .. }) = &mut request else {
+            return;
+        };
         let table = self.table.lock();
         table.adopt(state);
         let stands_for_all = state.records.len() == 1 && self.clients.first() == Some(&sender);

@@ -122,6 +122,11 @@ impl SharedTable {
         (updates.len() + records.len() > 0).then(|| codec::encode_news(&updates, &records))
     }
 
+    pub(super) fn fingerprints(&self) -> Vec<Fingerprint> {
+        let of_members = self.liveness.values().map(|(member, _)| fingerprint::of_liveness(member));
+        of_members.chain(self.records.values().map(|record| fingerprint::of_record(record))).collect()
+    }
+
     /// All items but the `known` ones.
     pub(super) fn state_without(&self, known: &[Fingerprint]) -> PushPullState {
         let known: HashSet<Fingerprint> = known.iter().copied().collect();

@@ -1,11 +1,13 @@
 //! Large pools in which many members start, fail or restart at the same time.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
+    core::CoreOutput,
+    exchange::{ExchangeReply, ExchangeRequest},
     membership::MemberStatus,
     simulation::{
-        pool::{SimulatedPool, name},
+        pool::{SimulatedPool, address, name},
         scenarios::{SCENARIOS, SERVERS, start_all, until_all_count},
     },
 };
@@ -89,4 +91,37 @@ fn joining_a_member_of_the_same_large_pool_transfers_no_state() {
     pool.start(40, &name(40));
     pool.join_now(5, 40).unwrap();
     assert_eq!(pool.members(40).len(), 41, "a stranger gets all members");
+}
+
+#[test]
+fn a_member_that_has_missed_changes_repairs_them_with_sketches() {
+    const MEMBERS: usize = 60;
+    let mut pool = pool_at_rest(MEMBERS);
+    // The second number is too large for the first sketch.
+    for changed in [1, 40] {
+        let mark = changed.to_string();
+        let tags = BTreeMap::from([("mark".to_owned(), mark.clone()), ("no datagram".to_owned(), "x".repeat(1000))]);
+        for number in 10..10 + changed {
+            pool.with_core(number, |core, now| core.set_tags(now, tags.clone()));
+        }
+        until_all_count(&mut pool, MEMBERS, changed, |it| it.tags.get("mark") == Some(&mark));
+    }
+}
+
+#[test]
+fn a_pull_falls_back_to_the_list_of_fingerprints() {
+    let mut pool = pool_at_rest(40);
+    let mut request_after = |reply| {
+        pool.with_core(5, |core, now| {
+            core.on_reply(now, address(6), reply);
+            match core.take_outputs().pop() {
+                Some(CoreOutput::Request { request, .. }) => request,
+                other => panic!("{other:?}"),
+            }
+        })
+    };
+    assert!(matches!(request_after(ExchangeReply::SketchTooSmall(2)), ExchangeRequest::Pull { .. }));
+    for reply in [ExchangeReply::SketchTooSmall(16), ExchangeReply::DigestMatches(false)] {
+        assert!(matches!(request_after(reply), ExchangeRequest::PushPull { state, .. } if state.known.len() == 80));
+    }
 }
