@@ -1,8 +1,9 @@
 //! Catching up over TCP when there are more updates than datagrams carry, as when a rack starts or fails.
 //!
 //! ```text
-//!   few updates ─► every member repeats each item in about twenty datagrams
-//!   many updates ► a burst: fewer datagrams, in which items are passed on once, and every member pulls what it misses
+//!   rare updates ────► every member repeats each item in twenty datagrams or more
+//!   frequent updates ► it repeats each three times, and pulls the few that it misses
+//!   a burst ─────────► fewer datagrams, in which items are passed on once, and pulls bring most of them
 //! ```
 //!
 //! A member cannot tell whether others are in a burst, so it pulls after many changes in any case.
@@ -31,9 +32,12 @@ use crate::{
 /// Changes of liveness that wait for transmission before further ones are not repeated. This member's own verdicts
 /// on others are repeated in any case, and are sent first.
 const MAX_BACKLOG: usize = 32;
-/// New records in one exchange from which on there is a burst.
+/// New records in one exchange from which on there is a burst: at least this many, and one of so many members.
 const BURST_RECORDS: usize = 4;
-/// Changes of members within two pull intervals of a small pool from which on other members may be in a burst.
+const BURST_ONE_OF: usize = 100;
+/// Transmissions of an item while changes are frequent. It then reaches 94 % of the members.
+const FREQUENT_TRANSMISSIONS: NonZeroU8 = NonZeroU8::new(3).expect("it is not zero");
+/// Changes of members within two pull intervals from which on other members may be in a burst.
 const MANY_CHANGES: usize = 8;
 /// Members for which the pause between pulls is one interval longer, and the most intervals that it has.
 const MEMBERS_PER_PULL_INTERVAL: f64 = 200.0;
@@ -94,7 +98,7 @@ impl GossipCore {
 
     /// Records that an exchange has brought this many new records.
     pub(super) fn count_new_records(&mut self, now: Instant, count: usize) {
-        if count >= BURST_RECORDS && self.is_large() {
+        if count >= BURST_RECORDS.max(self.foca.num_members() / BURST_ONE_OF) && self.is_large() {
             self.prolong_burst(now);
         }
     }
@@ -102,21 +106,28 @@ impl GossipCore {
     /// Records that this many members have changed. After many changes this member pulls, also if its own backlog has room:
     /// members in a burst forward updates only once, so it may have missed some.
     pub(super) fn count_changes(&mut self, now: Instant, count: usize) {
-        if self.pulls.changes.add(now, count, 2 * self.timing.pull) >= MANY_CHANGES && self.is_large() {
+        let window = 2 * self.pull_interval();
+        if self.pulls.changes.add(now, count, window) >= MANY_CHANGES && self.is_large() {
             self.pulls.remaining = CALM_PULLS;
             self.pull_soon(now);
         }
     }
 
-    /// Passes a message to foca, which retransmits all updates in it; during a burst only once.
-    pub(super) fn pass_to_foca(&mut self, now: Instant, payload: &[u8]) -> Result<(), foca::Error> {
-        if self.repeats_news(now) {
-            return self.foca.handle_data(payload, &mut self.effects);
-        }
+    /// Gives foca the news of other members, which it retransmits the less often the more there are. A member's own news
+    /// get all transmissions.
+    pub(super) fn relay(&mut self, now: Instant, pass: impl FnOnce(&mut Self) -> Result<(), foca::Error>) {
         let config = self.foca_config();
-        self.foca.set_config(foca::Config { max_transmissions: NonZeroU8::MIN, ..config.clone() })?;
-        let handled = self.foca.handle_data(payload, &mut self.effects);
-        self.foca.set_config(config).and(handled)
+        let max_transmissions = if !self.repeats_news(now) {
+            NonZeroU8::MIN
+        } else if self.pulls.remaining > CALM_PULLS / 2 && self.is_large() {
+            FREQUENT_TRANSMISSIONS
+        } else {
+            config.max_transmissions
+        };
+        let passed =
+            self.foca.set_config(foca::Config { max_transmissions, ..config.clone() }).and_then(|()| pass(self));
+        let result = self.foca.set_config(config).and(passed);
+        self.log_foca_error(result);
     }
 
     /// Schedules a pull if this member may have missed updates.

@@ -267,7 +267,10 @@ impl GossipCore {
             let is_news = record.address != own && !self.table.lock().is_known(&record);
             news += usize::from(is_news);
             if is_news && repeats && news <= MAX_INFLIGHT_RECORDS {
-                self.broadcast_record(record);
+                self.relay(now, |core| {
+                    core.broadcast_record(record);
+                    Ok(())
+                });
             } else {
                 self.table.lock().merge_record(record);
             }
@@ -286,8 +289,7 @@ impl GossipCore {
         }
         for member in self.unknown_liveness(members) {
             let spread = spread && self.repeats_news(now);
-            let result = self.foca.apply_many(std::iter::once(member), spread, &mut self.effects);
-            self.log_foca_error(result);
+            self.relay(now, |core| core.foca.apply_many(std::iter::once(member), spread, &mut core.effects));
         }
         if spread {
             self.count_new_records(now, news);
