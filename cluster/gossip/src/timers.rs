@@ -1,6 +1,6 @@
 //! Timer queue of the core: one ordered heap, so that no task is lost and their order holds even when they run late.
 
-use std::{cmp::Reverse, collections::BinaryHeap, net::SocketAddr, time::Duration};
+use std::{cmp::Reverse, collections::BinaryHeap, time::Duration};
 
 use tokio::time::Instant;
 
@@ -21,8 +21,12 @@ pub(super) enum TimerTask {
     Reap,
     /// Contact the members that others take for dead.
     CheckAccusations,
-    /// Ask a suspect once more, just before it is declared dead.
-    LastCall(SocketAddr),
+    /// Ask a suspect again. foca's timer `verdict` is due after `limit`, of which `waited` has passed.
+    CallSuspect {
+        verdict: foca::Timer<MemberIdentity>,
+        waited: Duration,
+        limit: Duration,
+    },
     /// Next step of a graceful leave.
     Leave,
     RelayEvents,

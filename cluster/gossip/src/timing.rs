@@ -52,14 +52,15 @@ pub(super) const SMALL_POOL: usize = 32;
 const REFRESH_PAUSE_EACH: Duration = Duration::from_micros(500);
 /// Longest time that a change waits for its publication.
 const MAX_REFRESH_PAUSE: Duration = Duration::from_secs(1);
+/// The same at a server, since the catalog follows its list.
+const MAX_SERVER_REFRESH_PAUSE: Duration = Duration::from_millis(100);
 
 /// Shortest time between two publications of a list of `members`.
-pub(super) fn refresh_pause(members: usize) -> Duration {
-    match u32::try_from(members) {
-        Ok(_) if members <= SMALL_POOL => Duration::ZERO,
-        Ok(members) => (REFRESH_PAUSE_EACH * members).min(MAX_REFRESH_PAUSE),
-        Err(_) => MAX_REFRESH_PAUSE,
+pub(super) fn refresh_pause(members: usize, is_server: bool) -> Duration {
+    if members <= SMALL_POOL {
+        return Duration::ZERO;
     }
+    REFRESH_PAUSE_EACH.mul_f64(members as f64).min(if is_server { MAX_SERVER_REFRESH_PAUSE } else { MAX_REFRESH_PAUSE })
 }
 
 /// Gossip settings that an operator may change; `None` keeps the default.

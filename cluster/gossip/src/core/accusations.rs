@@ -14,10 +14,10 @@
 
 use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr, time::Duration};
 
-use foca::{Header, Member, Message, State};
+use foca::{Member, Message, State};
 use tokio::time::Instant;
 
-use super::{CoreOutput, GossipCore};
+use super::GossipCore;
 use crate::{codec, identity::MemberIdentity, record::LeaveIntent, timers::TimerTask};
 
 /// Probe intervals for which a member counts as returning. Older verdicts are ignored as well.
@@ -127,19 +127,9 @@ impl GossipCore {
         self.schedule_accusations(now + self.probe_time(now, self.foca_config().probe_rtt));
     }
 
-    /// Gives a suspect of this member a last chance. If this member was cut off, nobody has heard of its suspicion.
-    pub(super) fn call_suspect(&mut self, address: SocketAddr) {
-        if self.foca_member(address).is_some_and(|it| it.state() == State::Suspect) {
-            self.tcp_ping(address, Vec::new());
-        }
-    }
-
     /// Tells the accused of the verdict, and asks it for a sign of life.
     fn question(&mut self, accused: MemberIdentity, attempt: u32) {
-        let src = *self.foca.identity();
-        let src_incarnation = self.effects.incarnation;
-        let verdict = Header { src, src_incarnation, dst: accused, message: Message::TurnUndead };
-        self.outputs.push(CoreOutput::Datagram { to: accused.address(), payload: codec::encode_header(&verdict) });
+        self.send_directly(accused, Message::TurnUndead, &[]);
         // The only message that foca answers whatever identity it has by now.
         let result = self.foca.announce(accused, &mut self.effects);
         self.log_foca_error(result);
@@ -189,7 +179,7 @@ impl GossipCore {
     }
 
     /// Whether no suspicion has come before a verdict: its author may have been away without anybody noticing. In a large
-    /// pool a suspicion lasts too long for that, and its update may arrive late.
+    /// pool such a suspicion lasts too long for that, and its update may arrive late.
     fn is_unexpected(&self, accused: MemberIdentity) -> bool {
         !self.is_large() && self.foca_member(accused.address()).is_some_and(|it| it.state() == State::Alive)
     }

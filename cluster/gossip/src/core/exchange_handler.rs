@@ -16,7 +16,6 @@ use crate::{
     identity::MemberIdentity,
     record::MemberRecord,
     sketch::StateSketch,
-    timers::TimerTask,
 };
 
 /// Up to this many members of a state are looked up one by one.
@@ -138,21 +137,6 @@ impl GossipCore {
             | ExchangeReply::Tag(_) => {}
         }
         self.flush_effects(now);
-    }
-
-    /// Handles a refused connection: the host is up and the process is not. That confirms an accusation. A suspect at
-    /// this address has only two probe intervals to refute, from the refusal of the probe that made it one.
-    pub(crate) fn on_connection_refused(&mut self, now: Instant, address: SocketAddr) {
-        self.table.lock().set_now(now);
-        self.convict(address);
-        self.flush_effects(now);
-        let Some(timer) = self.suspicion_timers.remove(&address) else {
-            self.last_refusal = Some((address, now));
-            return;
-        };
-        let interval = self.awareness.scale_timeout(self.foca_config().probe_period);
-        let first = self.last_refusal.take().filter(|(of, at)| *of == address && now < *at + interval);
-        self.timers.schedule(first.map_or(now, |(_, at)| at) + 2 * interval, TimerTask::Foca(timer));
     }
 
     /// Probes a member over TCP. The request has the local view of that member, so that it can refute a suspicion.

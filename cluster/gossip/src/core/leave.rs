@@ -55,6 +55,8 @@ impl GossipCore {
                 pool_log!(self.settings.pool, debug, "announced that this member leaves");
                 let result = self.foca.leave_cluster(&mut self.effects);
                 self.log_foca_error(result);
+                let record = self.table.lock().own().encode();
+                self.tell_servers(&[foca::Member::down(*self.foca.identity())], &[record]);
                 self.table.lock().set_own_status(MemberStatus::Left);
                 LeaveProgress::AnnouncingLeft(self.announcement_rounds())
             }

@@ -14,6 +14,7 @@
 mod accusations;
 mod catch_up;
 mod coordinates;
+mod direct;
 mod effects;
 mod events;
 mod exchange_handler;
@@ -24,6 +25,7 @@ mod pace;
 mod periodic;
 mod reachability;
 mod strangers;
+mod suspicions;
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -66,8 +68,6 @@ use crate::{
 /// Largest broadcast: it has to fit into a datagram beside the header and a few updates. Larger records travel by
 /// push/pull.
 const MAX_BROADCAST_BYTES: usize = 1000;
-/// Limit of `suspects`, where a further entry replaces the oldest, and of `suspicion_timers`.
-const MAX_SUSPECTS: usize = 16;
 
 /// Identity and settings of the member.
 #[derive(Clone, Debug)]
@@ -397,7 +397,7 @@ impl GossipCore {
             }
             TimerTask::Leave => self.leave_step(now),
             TimerTask::CheckAccusations => self.check_accusations(now),
-            TimerTask::LastCall(address) => self.call_suspect(address),
+            TimerTask::CallSuspect { verdict, waited, limit } => self.call_suspect(now, verdict, waited, limit),
             TimerTask::RelayEvents => self.relay_events(now),
             TimerTask::DeliverEvents => self.deliver_delayed_events(now),
         }
@@ -414,43 +414,18 @@ impl GossipCore {
             self.tcp_ping(probed_id.address(), ping);
         }
         let was_probing = self.effects.probe.is_some();
+        let suspect = self.suspect_of(&timer);
         let result = self.foca.handle_timer(timer, &mut self.effects);
         self.log_foca_error(result);
+        let judged = suspect.and_then(|it| self.foca_member(it.id().address()).cloned());
+        if let Some(verdict) = judged.filter(|it| it.state() == State::Down) {
+            self.tell_servers(&[verdict], &[]);
+        }
         if is_probe {
             self.review_suspicions();
             match self.effects.failed_probe.take() {
                 Some(failed_probe) => self.suspect(failed_probe),
                 None if was_probing => self.awareness.probe_answered(),
-                None => {}
-            }
-        }
-    }
-
-    /// Records a new suspicion of foca, and informs the suspect directly over TCP, since datagrams may be what fails.
-    fn suspect(&mut self, failed_probe: MemberIdentity) {
-        let Some(incarnation) = self.foca_member(failed_probe.address()).map(foca::Member::incarnation) else { return };
-        pool_log!(
-            self.settings.pool,
-            info,
-            "Suspect {} has failed, no acks received",
-            self.name_at(failed_probe.address())
-        );
-        if self.suspects.len() >= MAX_SUSPECTS {
-            self.suspects.remove(0);
-        }
-        self.suspects.push((failed_probe, incarnation));
-        self.tcp_ping(failed_probe.address(), Vec::new());
-    }
-
-    fn review_suspicions(&mut self) {
-        let suspects = std::mem::take(&mut self.suspects);
-        for (identity, incarnation) in suspects {
-            match self.foca_member(identity.address()) {
-                Some(it) if it.id().started != identity.started || it.state() == State::Down => {}
-                Some(it) if it.id().renewals > identity.renewals || it.incarnation() > incarnation => {
-                    self.awareness.suspicion_refuted();
-                }
-                Some(_) => self.suspects.push((identity, incarnation)),
                 None => {}
             }
         }
@@ -510,13 +485,8 @@ impl GossipCore {
                 }
                 _ => after,
             };
-            if let ChangeSuspectToDown { member_id, .. } = &timer {
-                if self.suspicion_timers.len() >= MAX_SUSPECTS {
-                    self.suspicion_timers.pop_first();
-                }
-                self.suspicion_timers.insert(member_id.address(), timer.clone());
-                let reply_time = self.foca_config().probe_rtt;
-                self.timers.schedule(now + after.saturating_sub(reply_time), TimerTask::LastCall(member_id.address()));
+            if let ChangeSuspectToDown { .. } = timer {
+                self.await_verdict(now, timer.clone(), after);
             }
             self.timers.schedule(now + after, TimerTask::Foca(timer));
         }
@@ -549,7 +519,8 @@ impl GossipCore {
             self.members = Arc::new(members.with_duplicates(duplicates));
             self.outputs.push(CoreOutput::Members(self.members.clone()));
         }
-        self.next_refresh = now + timing::refresh_pause(self.foca.num_members() + 1);
+        let is_server = self.table.lock().own().alive.is_server();
+        self.next_refresh = now + timing::refresh_pause(self.foca.num_members() + 1, is_server);
         let result = self.foca.set_config(self.foca_config());
         self.log_foca_error(result);
     }
@@ -601,6 +572,7 @@ impl GossipCore {
     fn broadcast_own_record(&mut self) {
         let bytes = self.table.lock().own().encode();
         self.broadcast(&bytes);
+        self.tell_servers(&[], &[bytes]);
     }
 
     /// Merges a record, and broadcasts it if it is new.

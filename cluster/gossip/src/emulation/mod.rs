@@ -29,7 +29,7 @@ use tokio::{
 use self::responder::{EXCHANGE_TIME, PoolResponder};
 pub use self::shared_table::PORT;
 use crate::{
-    EncryptionPolicy, GossipPool, GossipTuning, JoinReason, Keyring,
+    EncryptionPolicy, GossipPool, GossipTuning, JoinReason, Keyring, codec,
     envelope::{Envelope, OVERHEAD},
     exchange::{ExchangeReply, ExchangeRequest, PushPullState},
     identity::MemberIdentity,
@@ -127,9 +127,9 @@ impl EmulatedPool {
         self.judge(member.gossip_address(), State::Down);
     }
 
-    /// Ends a host without any notice. Returns when the first emulated member has declared it failed.
-    pub async fn terminate(&self, address: SocketAddr) {
-        let members = self.0.table.lock().running.len();
+    /// Ends a host without any notice, alone or with many. Returns when the first emulated member has declared it failed.
+    pub async fn terminate(&self, address: SocketAddr, is_alone: bool) {
+        let members = if is_alone { 1 } else { self.0.table.lock().running.len() };
         self.0.table.lock().running.remove(&address);
         let config = foca_config(GossipPool::Lan, GossipTuning::default(), members, OVERHEAD);
         // Probes of a member arrive at random, one in each period on average.
@@ -152,12 +152,16 @@ impl EmulatedPool {
     }
 
     fn publish(&self, record: MemberRecord) {
+        self.0.gossip(&self.0.servers, &codec::encode_news(&[], &[record.encode()]));
         self.0.table.lock().merge_record(record.into());
     }
 
     fn judge(&self, address: SocketAddr, state: State) {
         let known = self.0.table.lock().member(address).unwrap();
         let update = Member::new(*known.id(), known.incarnation(), state);
+        if state == State::Down {
+            self.0.gossip(&self.0.servers, &codec::encode_news(std::slice::from_ref(&update), &[]));
+        }
         self.0.table.lock().merge_update(update);
     }
 }

@@ -125,3 +125,26 @@ fn a_pull_falls_back_to_the_list_of_fingerprints() {
         assert!(matches!(request_after(reply), ExchangeRequest::PushPull { state, .. } if state.known.len() == 80));
     }
 }
+
+#[test]
+fn the_servers_know_of_a_lone_failure_as_soon_as_in_a_small_pool() {
+    let mut pool = pool_at_rest(60);
+    pool.unplug(59);
+    let has_suspect = |pool: &mut SimulatedPool, at| pool.with_core(at, |core, _| core.awareness_and_suspects().1 > 0);
+    while !(0..59).any(|at| has_suspect(&mut pool, at)) {
+        pool.run_for(Duration::from_millis(20));
+    }
+    let is_known = |pool: &SimulatedPool| (0..SERVERS).all(|at| pool.status(at, "n59") == Some(MemberStatus::Failed));
+    pool.within(Duration::from_millis(2010), "the servers know it", is_known);
+}
+
+#[test]
+fn a_member_whose_probes_all_fail_and_a_silent_server_get_the_time_of_a_large_pool() {
+    let mut pool = pool_at_rest(60);
+    pool.records_statuses = true;
+    pool.partition(&[&[0], &Vec::from_iter(1..60)]);
+    pool.run_for(Duration::from_millis(3600));
+    pool.partition(&[]);
+    pool.run_for(Duration::from_secs(5));
+    assert_eq!(pool.false_alarms(Duration::ZERO), 0);
+}
