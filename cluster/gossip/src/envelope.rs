@@ -104,8 +104,9 @@ impl Envelope {
         }
         let head = self.head(ENCRYPTED);
         // The keyring is not empty and stays so: its last key cannot be removed.
-        let sealed = self.keyring.seal(&head, payload).unwrap_or_default();
-        [&head[..], &sealed].concat()
+        let mut sealed = self.keyring.seal(&head, payload).unwrap_or_default();
+        sealed.splice(..0, head);
+        sealed
     }
 
     fn wrap_plaintext(&self, payload: &[u8]) -> Vec<u8> {

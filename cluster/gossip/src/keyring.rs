@@ -207,13 +207,10 @@ impl Keyring {
         // from each of a hundred members that is seven weeks. As in Consul, only a rotation starts the count anew.
         let mut nonce = [0; NONCE_BYTES];
         rand::fill(&mut nonce).ok()?;
-        let mut sealed = Vec::with_capacity(ENCRYPTION_OVERHEAD_BYTES + text.len());
-        sealed.extend_from_slice(&nonce);
         // Only texts of more than 64 GiB cannot be encrypted. Frames are far smaller.
-        let nonce = Nonce::assume_unique_for_key(nonce);
-        cipher.seal_in_place_append_tag(nonce, Aad::from(context), &mut text).ok()?;
-        sealed.append(&mut text);
-        Some(sealed)
+        cipher.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(context), &mut text).ok()?;
+        text.splice(..0, nonce);
+        Some(text)
     }
 
     /// Decrypts with the first key that fits.

@@ -180,13 +180,11 @@ impl StreamTransport {
     }
 
     /// Writes one frame that is sealed already. The caller sets the deadline.
-    pub(super) async fn write(&self, stream: &mut (impl AsyncWrite + Unpin), sealed: Vec<u8>) -> io::Result<()> {
+    pub(super) async fn write(&self, stream: &mut (impl AsyncWrite + Unpin), mut sealed: Vec<u8>) -> io::Result<()> {
         let length = u32::try_from(sealed.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?;
         // A single write, so that a small frame is one packet.
-        let mut frame = Vec::with_capacity(4 + sealed.len());
-        frame.extend_from_slice(&length.to_be_bytes());
-        frame.extend_from_slice(&sealed);
-        stream.write_all(&frame).await?;
+        sealed.splice(..0, length.to_be_bytes());
+        stream.write_all(&sealed).await?;
         stream.flush().await
     }
 }

@@ -510,6 +510,9 @@ impl MemberTable {
 
     /// Conflict of a joining member with an active one over a name or id.
     pub(super) fn conflict_of(&self, claimant: &MemberRecord) -> Option<MemberConflict> {
+        if !self.has_rival(claimant) {
+            return None;
+        }
         let claimed = |holder: &MemberRecord| {
             let claim = if holder.address == claimant.address {
                 return None;
