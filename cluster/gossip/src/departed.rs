@@ -31,7 +31,7 @@ pub(super) struct DepartedLimits {
 }
 
 impl DepartedLimits {
-    pub(super) const DEFAULT: Self = Self { left: 2048, members: MAX_MEMBERS - 1000 };
+    pub(super) const DEFAULT: Self = Self { left: 2048, members: MAX_MEMBERS - 4000 };
 }
 
 /// The latest times of departure among the members that were reaped early.

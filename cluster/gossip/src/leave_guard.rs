@@ -23,7 +23,7 @@ use crate::event::ServerSignature;
 const SIGNATURE_TAG: &str = "leave_signature";
 /// Tag by which a member announces that it leaves with such a signature.
 pub const ANNOUNCEMENT_TAG: &str = "signed_leave";
-/// Fingerprints remembered, two for each member of the largest pool. With more of them every member needs a signature.
+/// Fingerprints remembered, two for each member. With more of them every member needs a signature.
 const MAX_FINGERPRINTS: usize = 40_000;
 
 type LeaveCheck = dyn Fn(&MemberRecord, Option<&ServerSignature>) -> Option<bool> + Send + Sync;

@@ -29,7 +29,7 @@ use super::{
     keyring::Keyring,
 };
 
-/// Largest frame: the state of 20,000 members fits.
+/// Largest frame: the state of 25,000 members fits.
 const MAX_FRAME_BYTES: usize = 12 * 1024 * 1024;
 /// Bytes read at a time.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -182,8 +182,12 @@ impl StreamTransport {
     /// Writes one frame that is sealed already. The caller sets the deadline.
     pub(super) async fn write(&self, stream: &mut (impl AsyncWrite + Unpin), mut sealed: Vec<u8>) -> io::Result<()> {
         let length = u32::try_from(sealed.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?;
-        // A single write, so that a small frame is one packet.
-        sealed.splice(..0, length.to_be_bytes());
+        // A small frame is one packet, and a large one is not moved in memory.
+        if sealed.len() <= CHUNK_BYTES {
+            sealed.splice(..0, length.to_be_bytes());
+        } else {
+            stream.write_u32(length).await?;
+        }
         stream.write_all(&sealed).await?;
         stream.flush().await
     }

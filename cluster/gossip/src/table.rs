@@ -42,7 +42,7 @@ use super::{
 use crate::membership::{Member, MemberPhase, MemberStatus, RECONNECT_TIMEOUT};
 
 /// Members in the table; records of further ones are refused.
-pub(super) const MAX_MEMBERS: usize = 20_000;
+pub(super) const MAX_MEMBERS: usize = 25_000;
 /// Time for which a record is kept without any liveness.
 const UNKNOWN_KEPT: Duration = Duration::from_secs(60);
 /// Conflicts remembered as logged, until one of their members is reaped; further ones are not logged.
