@@ -1,7 +1,7 @@
 //! The leader's duty of keeping the catalog in line with the members.
 //!
 //! ```text
-//!   members ─► host_survey (pure) ─► host_census (probes) ─► reconcile (pure), host_sessions ─► commands ─► catalog
+//!   members ─► review_scope, host_survey (pure) ─► host_census (probes) ─► reconcile (pure), host_sessions ─► catalog
 //! ```
 
 use std::{sync::Arc, time::Duration};
@@ -14,16 +14,17 @@ use usher_catalog::{
     command::{Command, CommandRefusal, Registration, StopNotice},
 };
 use usher_gossip::membership::MemberList;
-use usher_model::{CONSUL_SERVICE, HealthStatus, SERF_HEALTH};
+use usher_model::{CONSUL_SERVICE, HealthStatus, NodeName, SERF_HEALTH};
 use usher_raft::RaftPeer;
 
 use super::{
     LeaderContext, RETRY_PAUSES,
     duty_error::DutyError,
     host_census::HostCensus,
-    host_sessions::SessionEnds,
+    host_sessions::{SessionEnds, is_in_question},
     host_survey::{HostSurvey, SurveyedHost, is_registered_as},
     reconcile::{self, ReconciliationPlanner},
+    review_scope::{ReviewSchedule, ReviewScope},
     serf_health::RESTORED_OUTPUT,
 };
 use crate::{
@@ -44,6 +45,7 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
     let mut before: Arc<MemberList> = Arc::default();
     let mut nodes = context.node.catalog.watch(Topic::Nodes);
     let mut census = HostCensus::new(context, holds_back);
+    let mut schedule = ReviewSchedule::default();
     let takeover = reconcile::free_own_name(&context.local_server, &members.borrow(), &context.node.catalog.state());
     if let Some(command) = takeover
         && let Err(reason) = MemberWrite::new(context.local_server.name.clone(), command).propose(context).await
@@ -58,16 +60,18 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
     let mut pauses = RETRY_PAUSES;
     loop {
         let current = members.borrow_and_update().clone();
-        let pause = match reconcile(context, &before, &current, &mut census).await {
-            Ok(ReconcileOutcome::Overtaken) => continue,
-            Ok(outcome) => {
+        let scope = schedule.begin(&before, &current, Instant::now());
+        let pause = match reconcile(context, &scope, &before, &current, &mut census).await {
+            Ok((ReconcileOutcome::Overtaken, _)) => continue,
+            Ok((outcome, unsettled)) => {
+                schedule.complete(&scope, unsettled.iter(), current.len(), Instant::now());
                 before = current;
                 pauses.reset();
-                match outcome {
+                schedule.max_pause(&scope, Instant::now()).min(match outcome {
                     ReconcileOutcome::Pending => REVIEW_INTERVAL,
                     ReconcileOutcome::HasAbsent => ABSENCE_TIME / 4,
                     _ => RECONCILE_INTERVAL,
-                }
+                })
             }
             Err(reason) => {
                 tracing::warn!(
@@ -83,6 +87,7 @@ pub(super) async fn maintain_catalog(context: &LeaderContext, holds_back: watch:
             () = restored.changed() => {
                 initialize_autopilot(context).await;
                 mark_restored_nodes(context).await;
+                schedule = ReviewSchedule::default();
             }
             changed = members.changed() => if changed.is_err() { return std::future::pending().await },
             // Somebody may have removed the node of a live member.
@@ -116,7 +121,7 @@ async fn mark_restored_nodes(context: &LeaderContext) {
     loop {
         let members = context.node.members.borrow().clone();
         let state = context.node.catalog.state();
-        let hosts = HostSurvey::default().survey(&members, &state, |_| false, Instant::now());
+        let hosts = HostSurvey::default().survey(&ReviewScope::All, &members, &state, |_| false, Instant::now());
         let mark = |host: &SurveyedHost| {
             let command = reconcile::mark_restored(&context.local_server, host.entry.as_ref()?)?;
             Some(MemberWrite::new(host.name.to_string(), command))
@@ -149,14 +154,16 @@ enum ReconcileOutcome {
     Overtaken,
 }
 
-/// Writes the differences between members and catalog. `before` are the members of the last successful run.
+/// Writes the differences between members and catalog. `before` are the members of the last successful run. Also returns
+/// the hosts that the next run has to look at again.
 async fn reconcile(
     context: &LeaderContext,
+    scope: &ReviewScope,
     before: &MemberList,
     members: &MemberList,
     census: &mut HostCensus<'_>,
-) -> Result<ReconcileOutcome, DutyError> {
-    let (hosts, state) = census.review(members).await?;
+) -> Result<(ReconcileOutcome, Vec<NodeName>), DutyError> {
+    let (hosts, state) = census.review(scope, members).await?;
     let with_index =
         |host: &SurveyedHost| Some((host.name.clone(), host.entry.as_ref()?.check(SERF_HEALTH)?.modify_index));
     context
@@ -186,13 +193,16 @@ async fn reconcile(
     let ends = SessionEnds::find(&hosts, &context.node.catalog.state(), &context.gossip).await;
     let writes = ends.commands.into_iter().map(|(node, command)| MemberWrite::new(node.to_string(), command));
     let written = written.max(propose_all(context, writes.collect()).await?);
-    Ok(written.max(if census.is_holding() || ends.is_open || hosts.iter().any(|host| host.evidence.is_open()) {
-        ReconcileOutcome::Pending
-    } else if hosts.iter().any(|host| host.member.is_none()) {
-        ReconcileOutcome::HasAbsent
-    } else {
-        ReconcileOutcome::Done
-    }))
+    let outcome =
+        written.max(if census.is_holding() || ends.is_open || hosts.iter().any(|host| host.evidence.is_open()) {
+            ReconcileOutcome::Pending
+        } else if hosts.iter().any(|host| host.member.is_none()) {
+            ReconcileOutcome::HasAbsent
+        } else {
+            ReconcileOutcome::Done
+        });
+    let unsettled = hosts.into_iter().filter(|host| !host.is_settled() || is_in_question(host, &state));
+    Ok((outcome, unsettled.map(|host| host.name).collect()))
 }
 
 /// Whether a node that is no member is removed: gossip has just reaped it, or it has been out for a whole

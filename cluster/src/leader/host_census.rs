@@ -1,17 +1,19 @@
 //! Before the leader marks hosts as failed, it checks that the fault is not its own: by a roll call of the hosts, and
 //! by the number of those that cannot reach it.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use tokio::{sync::watch, time::Instant};
 use usher_catalog::CatalogState;
 use usher_gossip::membership::{Member, MemberList};
+use usher_model::NodeName;
 use usher_syntax::duration;
 
 use super::{
     LeaderContext,
     duty_error::DutyError,
     host_survey::{HostSurvey, SurveyedHost},
+    review_scope::ReviewScope,
     serf_health::is_only_restored,
 };
 use crate::{
@@ -35,6 +37,8 @@ const SAMPLE_SIZE: usize = 32;
 pub(super) struct HostCensus<'c> {
     context: &'c LeaderContext,
     survey: HostSurvey,
+    /// The client agents that are members, and are expected to respond.
+    witnesses: BTreeMap<NodeName, Member>,
     phase: HoldPhase,
     holds_back: watch::Sender<bool>,
     /// Whether there was a review. Members that failed before it may have done so only in this server's eyes.
@@ -44,26 +48,35 @@ pub(super) struct HostCensus<'c> {
 impl<'c> HostCensus<'c> {
     pub(super) fn new(context: &'c LeaderContext, holds_back: watch::Sender<bool>) -> Self {
         let survey = HostSurvey::new(context.node.options.restart_grace);
-        Self { context, survey, phase: HoldPhase::Watching, holds_back, has_reviewed: false }
+        Self {
+            context,
+            survey,
+            witnesses: BTreeMap::new(),
+            phase: HoldPhase::Watching,
+            holds_back,
+            has_reviewed: false,
+        }
     }
 
     pub(super) fn is_holding(&self) -> bool {
         self.phase.is_holding()
     }
 
-    /// All hosts, with the complete evidence about them, and the state of the catalog that they were read from.
+    /// The hosts in `scope`, with the complete evidence about them, and the state of the catalog that they were read from.
     pub(super) async fn review(
         &mut self,
+        scope: &ReviewScope,
         members: &MemberList,
     ) -> Result<(Vec<SurveyedHost>, Arc<CatalogState>), DutyError> {
         let options = self.context.node.options.hold_back;
         let began = Instant::now();
         let mut state = self.context.node.catalog.state();
-        let mut hosts = self.survey(members, &state, began);
-        let (witnesses, count) = witnesses(&hosts);
+        let mut hosts = self.survey(scope, members, &state, began);
+        let count = self.update_witnesses(scope, &hosts);
         let suspects: Vec<&SurveyedHost> = hosts.iter().filter(|host| is_suspect(host)).collect();
         let mut roll_call = RollCall::default();
         if !suspects.is_empty() || self.is_holding() {
+            let witnesses: Vec<Member> = self.witnesses.values().cloned().collect();
             let doubted: Vec<Member> = suspects.iter().filter_map(|host| host.member.clone()).collect();
             let is_settled = |host: &&SurveyedHost, roll_call: &RollCall| {
                 !self.needs_probe(host)
@@ -77,7 +90,7 @@ impl<'c> HostCensus<'c> {
             self.context.consensus.read_index().await?;
             // Agents may have registered their nodes meanwhile.
             state = self.context.node.catalog.state();
-            hosts = self.survey(members, &state, began);
+            hosts = self.survey(scope, members, &state, began);
         }
         let change = self.phase.advance(count.is_mass_silence(&roll_call, &options), options.max_time, Instant::now());
         self.report(change, count.silent(&roll_call), count.total());
@@ -86,7 +99,13 @@ impl<'c> HostCensus<'c> {
         Ok((hosts, state))
     }
 
-    fn survey(&mut self, members: &MemberList, state: &CatalogState, now: Instant) -> Vec<SurveyedHost> {
+    fn survey(
+        &mut self,
+        scope: &ReviewScope,
+        members: &MemberList,
+        state: &CatalogState,
+        now: Instant,
+    ) -> Vec<SurveyedHost> {
         let context = self.context;
         let is_closed = context.node.has_closed_catalog();
         let peers = context.consensus.status().peers;
@@ -100,7 +119,17 @@ impl<'c> HostCensus<'c> {
                 || member.node_name() == context.local_server.name
                 || ServerMember::of(member).is_some_and(is_peer)
         };
-        self.survey.survey(members, state, may_take_over, now)
+        self.survey.survey(scope, members, state, may_take_over, now)
+    }
+
+    /// Returns the number of all client agents that are expected to respond. Those that are no members are in every scope.
+    fn update_witnesses(&mut self, scope: &ReviewScope, hosts: &[SurveyedHost]) -> HostCount {
+        let clients = hosts.iter().filter(|host| host.is_in() && !host.is_server() && host.evidence.is_witness());
+        scope.take_from(&mut self.witnesses);
+        self.witnesses.extend(clients.clone().filter_map(|host| Some((host.name.clone(), host.member.clone()?))));
+        let absent =
+            clients.filter(|host| host.member.is_none() && !host.entry.as_deref().is_some_and(is_only_restored));
+        HostCount { members: self.witnesses.len(), absent: absent.count() }
     }
 
     /// Whether gossip's word is not enough to mark a host. A failure that gossip has just found counts as a probe.
@@ -179,13 +208,4 @@ impl Drop for HostCensus<'_> {
 /// Whether the catalog has the host as healthy, while it seems to be out.
 fn is_suspect(host: &SurveyedHost) -> bool {
     host.is_in() && host.evidence.judge() == Verdict::Unknown(UnknownReason::Unprobed)
-}
-
-/// The client agents that are expected to respond: the members among them, and the number of all.
-fn witnesses(hosts: &[SurveyedHost]) -> (Vec<Member>, HostCount) {
-    let clients = hosts.iter().filter(|host| host.is_in() && !host.is_server() && host.evidence.is_witness());
-    let members: Vec<Member> = clients.clone().filter_map(|host| host.member.clone()).collect();
-    let absent = clients.filter(|host| host.member.is_none() && !host.entry.as_deref().is_some_and(is_only_restored));
-    let count = HostCount { members: members.len(), absent: absent.count() };
-    (members, count)
 }

@@ -36,7 +36,8 @@ impl SessionEnds {
     }
 }
 
-fn is_in_question(host: &SurveyedHost, state: &CatalogState) -> bool {
+/// Whether the host has a session that may have to end.
+pub(super) fn is_in_question(host: &SurveyedHost, state: &CatalogState) -> bool {
     let is_out = matches!(host.evidence.judge(), Verdict::Out(_));
     is_out && has_session(host, state, |_| true) || new_boot(host, state).is_some()
 }

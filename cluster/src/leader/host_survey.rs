@@ -10,8 +10,8 @@ use usher_catalog::{CatalogState, NodeEntry};
 use usher_gossip::membership::{Member, MemberPhase, MemberStatus};
 use usher_model::{CONSUL_SERVICE, HealthStatus, NodeName, SERF_HEALTH};
 
-use super::node_takeover::is_other_agents_node;
-use crate::liveness::{HostEvidence, Sighting, times::ABSENCE_TIME};
+use super::{node_takeover::is_other_agents_node, review_scope::ReviewScope};
+use crate::liveness::{HostEvidence, Sighting, Verdict, times::ABSENCE_TIME};
 
 /// A member, the node of an agent, or both.
 #[derive(Clone, Debug)]
@@ -26,6 +26,15 @@ impl SurveyedHost {
     /// Whether the catalog has it as healthy.
     pub(super) fn is_in(&self) -> bool {
         self.entry.as_deref().is_some_and(is_healthy)
+    }
+
+    /// Whether the catalog has the verdict on this member, and time alone does not change that.
+    pub(super) fn is_settled(&self) -> bool {
+        match (self.evidence.sighting, self.evidence.judge()) {
+            (Sighting::Alive, Verdict::In) => self.is_in(),
+            (Sighting::Failed | Sighting::Left, Verdict::Out(_)) => !self.is_in(),
+            _ => false,
+        }
     }
 
     pub(super) fn is_server(&self) -> bool {
@@ -50,17 +59,18 @@ impl HostSurvey {
         Self { restart_grace, sightings: BTreeMap::new() }
     }
 
-    /// All hosts, without probes. `may_take_over` tells whether gossip alone gives a member the node of another agent
-    /// that had its name, and its own node another address.
+    /// The hosts in `scope`, without probes. `may_take_over` tells whether gossip alone gives a member the node of
+    /// another agent that had its name, and its own node another address.
     pub(super) fn survey(
         &mut self,
+        scope: &ReviewScope,
         members: &[Member],
         state: &CatalogState,
         may_take_over: impl Fn(&Member) -> bool,
         now: Instant,
     ) -> Vec<SurveyedHost> {
-        let holders = name_holders(members, state);
-        let absent = state.agent_nodes().filter(|entry| !holders.contains_key(&entry.node.name));
+        let holders = name_holders(members.iter().filter(|member| scope.includes(&member.name)), state);
+        let absent = agent_nodes(scope, state).into_iter().filter(|entry| !holders.contains_key(&entry.node.name));
         let mut hosts: Vec<SurveyedHost> = absent.map(|entry| absent_host(entry, state)).collect();
         hosts.extend(holders.into_iter().map(|(name, member)| {
             let entry = state.node_entry(&name).found().cloned();
@@ -68,7 +78,7 @@ impl HostSurvey {
             let evidence = HostEvidence { awaited: self.restart_grace, ..evidence };
             SurveyedHost { name, member: Some(member.clone()), entry, evidence }
         }));
-        let before = std::mem::take(&mut self.sightings);
+        let before = scope.take_from(&mut self.sightings);
         for host in hosts.iter_mut().filter(|host| host.evidence.sighting != Sighting::Alive) {
             let sighting = host.evidence.sighting;
             let since = before.get(&host.name).filter(|(known, _)| *known == sighting).map_or(now, |(_, since)| *since);
@@ -77,6 +87,12 @@ impl HostSurvey {
         }
         hosts
     }
+}
+
+fn agent_nodes<'s>(scope: &ReviewScope, state: &'s CatalogState) -> Vec<&'s Arc<NodeEntry>> {
+    let ReviewScope::Only(names) = scope else { return state.agent_nodes().collect() };
+    let nodes = names.iter().filter_map(|name| state.node_entry(name).found());
+    nodes.filter(|entry| entry.check(SERF_HEALTH).is_some()).collect()
 }
 
 /// Whether the member is the agent that registered the node, as far as gossip shows.
@@ -119,7 +135,7 @@ fn member_evidence(
 
 /// The member that has each name. Gossip distinguishes `Web` from `web`, the catalog does not. A live member has
 /// priority, then the one in the catalog, so that the name does not alternate.
-fn name_holders<'a>(members: &'a [Member], state: &CatalogState) -> BTreeMap<NodeName, &'a Member> {
+fn name_holders<'a>(members: impl Iterator<Item = &'a Member>, state: &CatalogState) -> BTreeMap<NodeName, &'a Member> {
     let mut holders: BTreeMap<NodeName, &Member> = BTreeMap::new();
     for member in members {
         let name = member.node_name();

@@ -36,6 +36,7 @@ mod lease_timers;
 mod lost_sources;
 pub(crate) mod node_takeover;
 pub(crate) mod reconcile;
+mod review_scope;
 mod rotation;
 mod serf_health;
 mod sessions;

@@ -311,7 +311,13 @@ mod tests {
                 generation: self.generation.unwrap_or(Command::GENERATION),
                 consul_is_taken: self.consul_is_taken,
             };
-            let hosts = HostSurvey::default().survey(members, &self.state, |_| !self.is_closed, Instant::now());
+            let hosts = HostSurvey::default().survey(
+                &crate::leader::review_scope::ReviewScope::All,
+                members,
+                &self.state,
+                |_| !self.is_closed,
+                Instant::now(),
+            );
             let plan = |mut host: SurveyedHost| {
                 host.evidence.lasted = self.lasted;
                 planner.plan(&SurveyedHost { evidence: host.evidence.trusting_gossip(), ..host })

@@ -40,6 +40,22 @@ impl MemberList {
         self.all.iter().any(|member| member.gossip_address() == address && member.status == MemberStatus::Alive)
     }
 
+    /// The members of either list that the other does not have as they are. Those that both share are not read.
+    pub fn differences<'m>(&'m self, other: &'m Self) -> Vec<&'m Member> {
+        let (mut own, mut others) = (self.iter().peekable(), other.iter().peekable());
+        let mut different = Vec::new();
+        while let (Some(one), Some(another)) = (own.peek(), others.peek()) {
+            if one == another {
+                own.next();
+                others.next();
+            } else {
+                different.extend(if one.name <= another.name { own.next() } else { others.next() });
+            }
+        }
+        different.extend(own.chain(others));
+        different
+    }
+
     /// The list without the `removed` members, and with the `added` ones in place of those of the same name.
     pub(crate) fn with_changes(&self, removed: &[Member], added: &[Member]) -> Self {
         let removed = removed.iter().map(|member| (member.name.as_str(), None));
@@ -112,7 +128,12 @@ mod tests {
                 [(); 2].map(|()| (0..rng.random_range(0..4)).map(|_| member(rng.random_range(0..30), port)).collect());
             removed.iter().for_each(|it| drop(expected.remove(&it.name)));
             expected.extend(added.iter().map(|it| (it.name.clone(), it.clone())));
+            let before = members.clone();
             members = members.with_changes(&removed, &added);
+            let mut different: Vec<_> = members.iter().chain(before.iter()).collect();
+            different.retain(|it| members.contains(it) != before.contains(it));
+            different.sort_by_key(|it| &it.name);
+            assert_eq!(members.differences(&before), different);
             assert!(members.iter().eq(expected.values()));
             assert!(members.servers().iter().eq(expected.values().filter(|it| it.is_server())));
             assert_eq!(members.named("n7"), expected.get("n7"));
