@@ -41,8 +41,8 @@ pub(crate) struct AutopilotInput<'a> {
     pub(crate) config: &'a AutopilotConfig,
     /// Servers of this datacenter that gossip knows, in any status.
     pub(crate) members: &'a [ServerMember],
-    /// Node ids of the client agents that are alive.
-    pub(crate) clients: &'a [String],
+    /// Whether a live client agent has this node id. It searches all members.
+    pub(crate) has_client: &'a dyn Fn(&str) -> bool,
     /// Servers of the Raft configuration.
     pub(crate) peers: &'a [RaftPeer],
     /// Progress of each peer, as far as the leader knows it.
@@ -231,7 +231,7 @@ impl AutopilotInput<'_> {
 
     /// Whether the server's node has a client agent, because its host was given another role.
     fn is_client_now(&self, peer: &RaftPeer) -> bool {
-        self.is_silent(peer) && self.clients.iter().any(|id| *id == peer.node_id)
+        self.is_silent(peer) && !peer.node_id.is_empty() && (self.has_client)(&peer.node_id)
     }
 
     fn is_silent(&self, peer: &RaftPeer) -> bool {
@@ -265,7 +265,7 @@ mod tests {
     struct Cluster {
         config: AutopilotConfig,
         members: Vec<ServerMember>,
-        clients: Vec<String>,
+        has_client: fn(&str) -> bool,
         peers: Vec<RaftPeer>,
         progress: Vec<PeerProgress>,
         start: Instant,
@@ -276,7 +276,7 @@ mod tests {
             Self {
                 config: AutopilotConfig::default(),
                 members: (1..=servers).map(member).collect(),
-                clients: Vec::new(),
+                has_client: |_| false,
                 peers: (1..=servers).map(peer).collect(),
                 progress: (1..=servers).map(progress).collect(),
                 start: Instant::now(),
@@ -287,7 +287,7 @@ mod tests {
             AutopilotInput {
                 config: &self.config,
                 members: &self.members,
-                clients: &self.clients,
+                has_client: &self.has_client,
                 peers: &self.peers,
                 progress: &self.progress,
                 last_index: 1000,
@@ -435,7 +435,7 @@ mod tests {
         let mut cluster = Cluster::of(3);
         cluster.config.cleanup_dead_servers = false;
         cluster.members.retain(|member| member.name != "n3");
-        cluster.clients.push("ID3".to_owned());
+        cluster.has_client = |id| id == "id3";
         assert_eq!(removed(cluster.step()), None, "it answers as a server");
         cluster.progress.retain(|it| it.raft_id != 3);
         assert_eq!(removed(cluster.step()), Some(3));

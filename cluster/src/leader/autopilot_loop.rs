@@ -4,7 +4,7 @@
 use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-use usher_gossip::membership::{Member, MemberStatus};
+use usher_gossip::membership::MemberStatus;
 use usher_raft::{RaftPeer, ServerIdentity};
 
 use super::duty_error::DutyError;
@@ -59,7 +59,7 @@ fn evaluate(context: &LeaderContext, health: &mut HealthTracker, attempts: &Iden
         return None;
     }
     let servers = servers_of(context);
-    let clients = clients_of(context);
+    let members = context.node.members.borrow().clone();
     let progress = context.consensus.peer_progress();
     for contact in progress.iter().filter_map(|peer| peer.last_contact) {
         metrics::histogram!("raft.leader.lastContact").record(contact.as_secs_f64() * 1e3);
@@ -70,7 +70,11 @@ fn evaluate(context: &LeaderContext, health: &mut HealthTracker, attempts: &Iden
     let input = AutopilotInput {
         config: &config,
         members: &servers,
-        clients: &clients,
+        has_client: &|id| {
+            members
+                .iter()
+                .any(|it| it.status == MemberStatus::Alive && !it.is_server() && it.id().eq_ignore_ascii_case(id))
+        },
         peers: &status.peers,
         progress: &progress,
         last_index: status.last_log_index,
@@ -110,13 +114,6 @@ fn servers_of(context: &LeaderContext) -> Vec<ServerMember> {
     let members = context.node.members.borrow();
     let servers = members.servers().iter().filter_map(ServerMember::of);
     servers.filter(|server| server.datacenter == context.local_server.datacenter).collect()
-}
-
-/// Node ids of the client agents that are alive.
-fn clients_of(context: &LeaderContext) -> Vec<String> {
-    let members = context.node.members.borrow();
-    let is_client = |member: &&Member| member.status == MemberStatus::Alive && ServerMember::of(member).is_none();
-    members.iter().filter(is_client).map(|member| member.id().to_owned()).filter(|id| !id.is_empty()).collect()
 }
 
 /// Applies a step. Returns whether it succeeded, so that the next evaluation is due at once.

@@ -46,7 +46,7 @@ pub(super) async fn roll_over_keys(context: &LeaderContext) {
     let mut pauses = RETRY_PAUSES;
     loop {
         let mut changed = context.node.catalog.watch(Topic::Signing);
-        let all_know = members.borrow_and_update().iter().all(|member| {
+        let all_know = members.borrow_and_update().servers().iter().all(|member| {
             let is_server = ServerMember::of(member).is_some_and(|server| server.is_alive());
             !is_server || member.tags.contains_key("dnssec")
         });
