@@ -22,7 +22,7 @@ pub struct HostKnowledge {
     /// Nodes whose agents are gone, each with the output for its `serfHealth`.
     pub dead_nodes: BTreeMap<NodeName, String>,
     /// Where gossip has the agents of nodes.
-    pub locations: BTreeMap<NodeName, AgentLocation>,
+    pub locations: Arc<BTreeMap<NodeName, AgentLocation>>,
     /// Whether only a token, and not gossip, can give a node another address.
     pub has_closed_catalog: bool,
     /// Nodes that gossip has as alive and that may have been healthy when the staleness began. Servers that

@@ -1,9 +1,16 @@
 //! The records of other hosts, as collected during an outage. A record stays valid after its author has died, and a
 //! new process replaces it only once it has come up. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
 
-use usher_catalog::{knowledge::AgentLocation, unreported::UnreportedChanges};
+use usher_catalog::{
+    knowledge::{AgentLocation, network_of},
+    unreported::UnreportedChanges,
+};
 use usher_gossip::membership::{MemberList, STARTING_TAG};
 use usher_model::NodeName;
 
@@ -16,14 +23,27 @@ pub(super) struct HostRecords {
     /// The changes of the hosts that list any.
     pub(super) unreported: BTreeMap<NodeName, UnreportedChanges>,
     /// The last address at which each host was in or restarting.
-    pub(super) locations: BTreeMap<NodeName, AgentLocation>,
+    pub(super) locations: Arc<BTreeMap<NodeName, AgentLocation>>,
+    /// The networks of all hosts.
+    pub(super) networks: BTreeSet<IpAddr>,
+    /// The members at the last look.
+    observed: Arc<MemberList>,
 }
 
 impl HostRecords {
-    pub(super) fn observe(&mut self, members: &MemberList) {
-        let were_living = std::mem::take(&mut self.living);
-        for member in members.iter() {
-            let name = member.node_name();
+    /// Begins with the changes that were listed before a restart.
+    pub(super) fn new(unreported: BTreeMap<NodeName, UnreportedChanges>) -> Self {
+        Self { unreported, ..Self::default() }
+    }
+
+    /// Takes in the members that have changed since the last look.
+    pub(super) fn observe(&mut self, members: &Arc<MemberList>) {
+        let before = std::mem::replace(&mut self.observed, members.clone());
+        for changed in members.differences(&before) {
+            let name = changed.node_name();
+            let was_living = self.living.remove(&name);
+            let Some(member) = members.named(&changed.name) else { continue };
+            self.networks.insert(network_of(member.address));
             let mut changes = record::unreported_changes(member);
             if let Some(earlier) = self.unreported.remove(&name).filter(|_| member.tags.contains_key(STARTING_TAG)) {
                 changes = changes.union(&earlier);
@@ -33,11 +53,12 @@ impl HostRecords {
             }
             let is_living = match HostEvidence::of(member).trusting_gossip().judge() {
                 Verdict::In | Verdict::CutOff => true,
-                Verdict::Unknown(UnknownReason::Restarting) => were_living.contains(&name),
+                Verdict::Unknown(UnknownReason::Restarting) => was_living,
                 Verdict::Unknown(_) | Verdict::Out(_) => continue,
             };
             self.living.extend(is_living.then(|| name.clone()));
-            self.locations.insert(name, AgentLocation { id: member.id().into(), address: member.address });
+            Arc::make_mut(&mut self.locations)
+                .insert(name, AgentLocation { id: member.id().into(), address: member.address });
         }
     }
 }
@@ -65,7 +86,7 @@ mod tests {
         ] {
             let (address, tags) = ([10, 0, 0, 1].into(), tags.into_iter().collect());
             let member = Member::from(MemberInfo { name: "n".to_owned(), address, port: 1, tags, status });
-            records.observe(&[member.clone()].into_iter().collect());
+            records.observe(&Arc::new([member.clone()].into_iter().collect()));
             let changes = &records.unreported[&member.node_name()];
             let found = (!records.living.is_empty(), ["a", "b"].map(|id| changes.unusable.contains(id)));
             assert_eq!(found, (is_living, unusable), "{member:?}");

@@ -20,7 +20,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 use usher_catalog::{
     Catalog, NodeEntry,
-    knowledge::{CatalogStaleness, HostKnowledge, network_of},
+    knowledge::{CatalogStaleness, HostKnowledge},
     unreported::UnreportedChanges,
 };
 use usher_gossip::membership::{MemberList, MemberStatus, STARTING_TAG};
@@ -115,7 +115,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
     let finding = dead_hosts::run(&agent, members.clone(), is_stale, dead_sender);
     let tracking = async {
         let started = Instant::now();
-        let records = HostRecords { unreported, ..HostRecords::default() };
+        let records = HostRecords::new(unreported);
         let mut tracker =
             FreshnessTracker { records, agent: &agent, outage: None, own_node: None, joined: None, is_up: false };
         loop {
@@ -184,7 +184,7 @@ impl FreshnessTracker<'_> {
     fn staleness(
         &mut self,
         contact: LeaderContact,
-        members: &MemberList,
+        members: &Arc<MemberList>,
         local: &Arc<LocalState>,
         dead_nodes: &DeadHosts,
     ) -> Option<CatalogStaleness> {
@@ -197,7 +197,7 @@ impl FreshnessTracker<'_> {
             let records = &mut self.records;
             records.observe(members);
             knowledge.living_nodes = records.living.intersection(healthy_nodes).cloned().collect();
-            knowledge.networks = members.iter().map(|member| network_of(member.address)).collect();
+            knowledge.networks.clone_from(&records.networks);
             let outputs = dead_nodes.iter().map(|(name, reason)| (name.clone(), reason.output(DEAD_OUTPUT)));
             (knowledge.dead_nodes, knowledge.is_cut_off) = (outputs.collect(), contact.is_cut_off);
             knowledge.is_old_file = contact.is_old_file;
