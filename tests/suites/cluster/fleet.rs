@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde_json::json;
 use usher_emulation::{
-    autoscaling,
+    EmulatedDatacenter, autoscaling,
     fleet::{self, FleetSize},
 };
-use usher_tests::cluster::TestCluster;
+use usher_tests::{cluster::TestCluster, dns::code_text, poll::eventually};
 
 #[test]
 #[ignore = "needs root"]
@@ -32,4 +32,28 @@ fn dns_follows_hosts_that_come_and_go_in_a_large_pool() {
 
     assert_eq!(Vec::from_iter(phases.iter().map(|phase| phase.delays.len())), [0, 0, 0, 15, 1, 1]);
     assert!(phases.iter().any(|phase| phase.traffic > 0), "{phases:?}");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn in_a_large_datacenter_only_an_agent_that_is_flooded_has_the_list_of_names() {
+    let mut datacenter = EmulatedDatacenter::start(TestCluster::loopback(), |_| json!({}), 150, 0).unwrap();
+    let cluster = &mut datacenter.cluster;
+    let wait_for_code = |cluster: &TestCluster, agent: &str, service: &str, expected: &str| {
+        eventually(expected, || {
+            let code = code_text(cluster[agent].try_dns(&format!("{service}.service.consul A"))?.response_code);
+            if code == expected { Ok(()) } else { Err(code) }
+        });
+    };
+    wait_for_code(cluster, "c1", "awaited", "NXDOMAIN");
+    wait_for_code(cluster, "c1", "typo", "NXDOMAIN");
+    (0..100).for_each(|number| wait_for_code(cluster, "c2", &format!("random-{number}"), "NXDOMAIN"));
+    cluster["s1"].register_external("awaited");
+    wait_for_code(cluster, "c1", "awaited", "NOERROR");
+    wait_for_code(cluster, "c2", "awaited", "NOERROR");
+
+    cluster.running_servers().iter().for_each(|server| cluster[server].kill());
+    wait_for_code(cluster, "c1", "typo", "NXDOMAIN");
+    wait_for_code(cluster, "c1", "never-asked", "SERVFAIL");
+    wait_for_code(cluster, "c2", "never-asked", "NXDOMAIN");
 }

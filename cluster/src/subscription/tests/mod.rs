@@ -2,6 +2,7 @@
 
 mod leader_loss;
 mod permissions;
+mod service_names;
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
