@@ -4,6 +4,7 @@
 
 #[cfg_attr(not(test), expect(dead_code, reason = "measurements cause few of its faults"))]
 pub(crate) mod pool;
+mod routine;
 pub(crate) mod scenarios;
 
 use std::{
@@ -23,7 +24,7 @@ use crate::{
     record::MemberRecord,
 };
 
-/// Prints the cost of each scenario for a member.
+/// Prints the cost of each scenario for a member, and then the figures of the routine.
 pub fn print_cost_of_pool(members: usize) {
     let mut pool = SimulatedPool::new(1);
     for (event, scenario) in SCENARIOS {
@@ -35,6 +36,7 @@ pub fn print_cost_of_pool(members: usize) {
         let kib = (pool.sent.0 + pool.asked - bytes) as f64 / 1024.0 / members as f64;
         println!("{members} members, {event}: known after {time:.1?}; {processor:.1} ms and {kib:.0} KiB for each");
     }
+    routine::print_routine(&mut pool, members);
 }
 
 /// Prints the cost for one member of a pool that is too large to be simulated as a whole: the others are only records.

@@ -60,6 +60,8 @@ pub(crate) struct SimulatedPool {
     pub(crate) records_statuses: bool,
     /// Member lists published while `seen` is not kept.
     pub(crate) publications: u64,
+    /// Running members that the first one has listed as failed while `seen` is not kept.
+    pub(crate) wrongly_failed: BTreeSet<SocketAddr>,
     /// All statuses ever published: time, observer, member, status.
     pub(crate) seen: Vec<(Duration, String, String, MemberStatus)>,
     /// Events delivered at each host since its start.
@@ -128,6 +130,7 @@ impl SimulatedPool {
             timer_calls: 0,
             records_statuses: true,
             publications: 0,
+            wrongly_failed: BTreeSet::new(),
             seen: Vec::new(),
             delivered: BTreeMap::new(),
         }
@@ -405,7 +408,14 @@ impl SimulatedPool {
                     }
                 }
                 CoreOutput::Request { to, request, deadline } => self.send_request(at, to, request, deadline),
-                CoreOutput::Members(_) if !self.records_statuses => self.publications += 1,
+                CoreOutput::Members(members) if !self.records_statuses => {
+                    self.publications += 1;
+                    if at == address(0) {
+                        let failed =
+                            members.iter().filter(|it| it.status == MemberStatus::Failed).map(|it| it.gossip_address());
+                        self.wrongly_failed.extend(failed.filter(|address| self.hosts.contains_key(address)));
+                    }
+                }
                 CoreOutput::Members(members) => {
                     let host = &self.hosts[&at];
                     let statuses =
