@@ -234,6 +234,22 @@ pub(super) fn find_verdicts(message: &[u8]) -> Option<(Header<MemberIdentity>, V
     Some((header, verdicts))
 }
 
+/// The updates and the broadcasts in a message of foca.
+type DatagramNews<'m> = (Vec<Member<MemberIdentity>>, Vec<&'m [u8]>);
+
+/// Reads the news of a whole message.
+pub(super) fn decode_news(mut message: &[u8]) -> Result<DatagramNews<'_>, WireError> {
+    let (header, _) = get_header(&mut message)?;
+    let count = if header.message == Message::Broadcast || message.is_empty() { 0 } else { message.try_get_u16()? };
+    let updates = (0..count).map(|_| get_member(&mut message)).collect::<Result<_, _>>()?;
+    let mut broadcasts = Vec::new();
+    while !message.is_empty() {
+        let length = usize::from(message.try_get_u16()?);
+        broadcasts.push(message.split_off(..length).ok_or(WireError::Short)?);
+    }
+    Ok((updates, broadcasts))
+}
+
 /// Reads a header, and the coordinate that follows that of an ack.
 fn get_header(buf: &mut impl Buf) -> Result<(Header<MemberIdentity>, Option<Coordinate>), WireError> {
     let kind = buf.try_get_u8()?;

@@ -23,6 +23,8 @@ use tokio::time::Instant;
 use super::{CoreOutput, GossipCore};
 use crate::{
     broadcast_handler::MAX_INFLIGHT_RECORDS,
+    codec,
+    event_buffer::EVENT_TYPE_BYTE,
     exchange::{ExchangeRequest, PushPullState},
     membership::MemberStatus,
     sketch::StateSketch,
@@ -114,12 +116,17 @@ impl GossipCore {
     }
 
     /// Gives foca the news of other members, which it retransmits the less often the more there are. A member's own news
-    /// get all transmissions.
-    pub(super) fn relay(&mut self, now: Instant, pass: impl FnOnce(&mut Self) -> Result<(), foca::Error>) {
+    /// get all transmissions, and so do urgent ones outside a burst.
+    pub(super) fn relay(
+        &mut self,
+        now: Instant,
+        is_urgent: bool,
+        pass: impl FnOnce(&mut Self) -> Result<(), foca::Error>,
+    ) {
         let config = self.foca_config();
         let max_transmissions = if !self.repeats_news(now) {
             NonZeroU8::MIN
-        } else if self.pulls.remaining > CALM_PULLS / 2 && self.is_large() {
+        } else if self.pulls.remaining > CALM_PULLS / 2 && self.is_large() && !is_urgent {
             FREQUENT_TRANSMISSIONS
         } else {
             config.max_transmissions
@@ -128,6 +135,16 @@ impl GossipCore {
             self.foca.set_config(foca::Config { max_transmissions, ..config.clone() }).and_then(|()| pass(self));
         let result = self.foca.set_config(config).and(passed);
         self.log_foca_error(result);
+    }
+
+    /// Whether a message has news that every agent acts on: about a server, or a user event.
+    pub(super) fn is_urgent(&self, message: &[u8]) -> bool {
+        let Ok((updates, broadcasts)) = codec::decode_news(message) else { return false };
+        let is_server = |address| self.members.servers().iter().any(|server| server.gossip_address() == address);
+        updates.iter().any(|update| is_server(update.id().address()))
+            || broadcasts
+                .into_iter()
+                .any(|mut it| it.starts_with(&[EVENT_TYPE_BYTE]) || codec::get_address(&mut it).is_ok_and(is_server))
     }
 
     /// Schedules a pull if this member may have missed updates.

@@ -251,7 +251,7 @@ impl GossipCore {
             let is_news = record.address != own && !self.table.lock().is_known(&record);
             news += usize::from(is_news);
             if is_news && repeats && news <= MAX_INFLIGHT_RECORDS {
-                self.relay(now, |core| {
+                self.relay(now, false, |core| {
                     core.broadcast_record(record);
                     Ok(())
                 });
@@ -273,7 +273,7 @@ impl GossipCore {
         }
         for member in self.unknown_liveness(members) {
             let spread = spread && self.repeats_news(now);
-            self.relay(now, |core| core.foca.apply_many(std::iter::once(member), spread, &mut core.effects));
+            self.relay(now, false, |core| core.foca.apply_many(std::iter::once(member), spread, &mut core.effects));
         }
         if spread {
             self.count_new_records(now, news);

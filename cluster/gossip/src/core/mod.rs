@@ -294,7 +294,7 @@ impl GossipCore {
         self.effects.acknowledged = false;
         self.table.lock().set_now(now);
         let Some(payload) = self.screen_datagram(now, payload) else { return };
-        self.relay(now, |core| core.foca.handle_data(&payload, &mut core.effects));
+        self.relay(now, self.is_urgent(&payload), |core| core.foca.handle_data(&payload, &mut core.effects));
         // foca insists on this timer, which does nothing after an ack: no need to wake up for it.
         if self.effects.acknowledged
             && let Some(task) = self.timers.take_indirect_probe()

@@ -2,7 +2,6 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use bytes::Buf as _;
 use foca::{Codec as _, Header, Member, Message};
 use parking_lot::Mutex;
 use tokio::{
@@ -15,6 +14,7 @@ use super::shared_table::SharedTable;
 use crate::{
     codec::{self, DatagramCodec, WireError},
     core::SERVER_PULLS,
+    event_buffer::EVENT_TYPE_BYTE,
     exchange::{ExchangeReply, ExchangeRequest},
     identity::MemberIdentity,
     record::MemberRecord,
@@ -153,18 +153,12 @@ impl PoolResponder {
 
 /// Merges the news of a datagram. Returns its header and its body.
 fn receive<'p>(table: &mut SharedTable, mut news: &'p [u8]) -> Result<(Header<MemberIdentity>, &'p [u8]), WireError> {
+    let (updates, broadcasts) = codec::decode_news(news)?;
     let header = DatagramCodec::default().decode_header(&mut news)?;
     table.merge_update(Member::new(header.src, header.src_incarnation, foca::State::Alive));
-    let mut rest = news;
-    let updates = if header.message == Message::Broadcast || rest.is_empty() { 0 } else { rest.try_get_u16()? };
-    for _ in 0..updates {
-        table.merge_update(codec::get_member(&mut rest)?);
-    }
-    while let Ok(length) = rest.try_get_u16() {
-        // The other broadcasts are user events.
-        if let Ok(record) = MemberRecord::decode(&codec::get_bytes(&mut rest, length.into())?) {
-            table.merge_record(record.into());
-        }
+    updates.into_iter().for_each(|update| table.merge_update(update));
+    for record in broadcasts.into_iter().filter(|it| !it.starts_with(&[EVENT_TYPE_BYTE])) {
+        table.merge_record(MemberRecord::decode(record)?.into());
     }
     Ok((header, news))
 }

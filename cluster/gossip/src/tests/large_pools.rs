@@ -148,3 +148,25 @@ fn a_member_whose_probes_all_fail_and_a_silent_server_get_the_time_of_a_large_po
     pool.run_for(Duration::from_secs(5));
     assert_eq!(pool.false_alarms(Duration::ZERO), 0);
 }
+
+#[test]
+fn frequent_changes_are_repeated_less_often_but_not_those_of_a_server() {
+    const MEMBERS: usize = 60;
+    let mut pool = pool_at_rest(MEMBERS);
+    let mut bytes_for_changes = |numbers: std::ops::Range<usize>| {
+        let before = pool.sent.0;
+        for number in numbers.clone() {
+            let role = if number < SERVERS { "consul" } else { "node" };
+            let tags = BTreeMap::from([("role".to_owned(), role.to_owned()), ("new".to_owned(), "x".repeat(200))]);
+            pool.with_core(number, |core, now| core.set_tags(now, tags));
+            pool.run_for(Duration::from_millis(250));
+        }
+        (pool.sent.0 - before) as usize / MEMBERS / numbers.len()
+    };
+    bytes_for_changes(10..45);
+    let sustained = bytes_for_changes(45..60);
+    assert!(sustained < 1600, "each member sends {sustained} bytes for a change");
+    bytes_for_changes(0..1);
+    pool.run_for(Duration::from_secs(2));
+    assert!((0..MEMBERS).all(|at| pool.with_core(at, |core, _| core.backlog()) > 0), "all still repeat it");
+}
