@@ -50,7 +50,8 @@ pub struct PhaseReport {
 }
 
 /// Runs all phases with that many hosts in `cluster`, which has none yet. Those without an end of their own take `length`.
-pub fn run(cluster: TestCluster, hosts: u32, length: Duration) -> Result<Vec<PhaseReport>> {
+/// The reports of completed phases are added to `reports`, even if a later one fails.
+pub fn run(cluster: TestCluster, hosts: u32, length: Duration, reports: &mut Vec<PhaseReport>) -> Result<()> {
     let datacenter = EmulatedDatacenter::start(cluster, |_| json!({}), hosts, hosts)?;
     packet_filter::count_traffic(datacenter.clients()[0].address)?;
     datacenter.runtime.block_on(for_each_host(0..2 * hosts, |host| {
@@ -60,14 +61,13 @@ pub fn run(cluster: TestCluster, hosts: u32, length: Duration) -> Result<Vec<Pha
     // The setup is not part of the rest.
     thread::sleep(length);
     let mut scaler = Autoscaler { datacenter, length, founders: 0..hosts, newcomers: 2 * hosts..2 * hosts };
-    Ok(vec![
-        scaler.measure("at rest", Autoscaler::rest)?,
-        scaler.measure("churn", Autoscaler::replace_hosts)?,
-        scaler.measure("packet loss", Autoscaler::lose_packets)?,
-        scaler.measure("hosts die one by one", Autoscaler::terminate_in_turn)?,
-        scaler.measure("a tenth joins", |scaler| scaler.start_at_once(hosts / 10))?,
-        scaler.measure("a third dies", |scaler| scaler.terminate_at_once(scaler.live_hosts() / 3))?,
-    ])
+    reports.push(scaler.measure("at rest", Autoscaler::rest)?);
+    reports.push(scaler.measure("churn", Autoscaler::replace_hosts)?);
+    reports.push(scaler.measure("packet loss", Autoscaler::lose_packets)?);
+    reports.push(scaler.measure("hosts die one by one", Autoscaler::terminate_in_turn)?);
+    reports.push(scaler.measure("a tenth joins", |scaler| scaler.start_at_once(hosts / 10))?);
+    reports.push(scaler.measure("a third dies", |scaler| scaler.terminate_at_once(scaler.live_hosts() / 3))?);
+    Ok(())
 }
 
 struct Autoscaler {

@@ -26,8 +26,15 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
 
 fn measure<const HOSTS: u32>(binary: &Path) -> Result<Vec<Figure>> {
     let length = Duration::from_secs(figures::size("GOSSIP_SECONDS", 60)? as u64);
-    let phases = autoscaling::run(plain(TestCluster::loopback(), binary), HOSTS, length)?;
-    Ok(phases.iter().flat_map(|report| phase_figures(&format!("{HOSTS} hosts, {}", report.name), report)).collect())
+    let mut phases = Vec::new();
+    let result = autoscaling::run(plain(TestCluster::loopback(), binary), HOSTS, length, &mut phases);
+    let all =
+        phases.iter().flat_map(|report| phase_figures(&format!("{HOSTS} hosts, {}", report.name), report)).collect();
+    if let Err(error) = result {
+        figures::print(&[all]);
+        return Err(error);
+    }
+    Ok(all)
 }
 
 fn phase_figures(phase: &str, report: &PhaseReport) -> Vec<Figure> {

@@ -27,8 +27,9 @@ fn a_busy_fleet_loses_its_leader_and_no_healthy_service_is_denied() {
 #[ignore = "needs root"]
 fn dns_follows_hosts_that_come_and_go_in_a_large_pool() {
     let cluster = TestCluster::loopback().with(json!({"log_level": "info"}));
+    let mut phases = Vec::new();
     // Each phase fails unless DNS and the member lists of all real agents follow it.
-    let phases = autoscaling::run(cluster, 150, Duration::from_secs(3)).unwrap();
+    autoscaling::run(cluster, 150, Duration::from_secs(3), &mut phases).unwrap();
 
     assert_eq!(Vec::from_iter(phases.iter().map(|phase| phase.delays.len())), [0, 0, 0, 15, 1, 1]);
     assert!(phases.iter().any(|phase| phase.traffic > 0), "{phases:?}");
