@@ -9,7 +9,8 @@ use std::{
 };
 
 use tokio::{
-    sync::{Semaphore, broadcast, mpsc, oneshot, watch},
+    io::AsyncReadExt as _,
+    sync::{Semaphore, SemaphorePermit, broadcast, mpsc, oneshot, watch},
     time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -43,6 +44,8 @@ const MAX_OUTGOING_REQUESTS: usize = 32;
 const MAX_CONNECTIONS: usize = 128;
 /// Incoming connections per address, so that one peer cannot lock out others.
 const MAX_CONNECTIONS_PER_PEER: usize = 32;
+/// Joins that are served at a time. Each reply has the whole state: hundreds at once would all miss their deadline.
+const MAX_JOINS: usize = 8;
 /// Timeout of an incoming exchange, from the first byte to the last.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the holder of a name to confirm its identity.
@@ -272,6 +275,7 @@ impl GossipDriver {
 pub(super) async fn accept(listener: TcpListener, shared: GossipShared) {
     let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let peers = Arc::new(PeerConnections::default());
+    let joins = Arc::new(Semaphore::new(MAX_JOINS));
     loop {
         let Some(Ok(permit)) = shared.stop.run_until_cancelled(connections.clone().acquire_owned()).await else {
             return;
@@ -289,10 +293,10 @@ pub(super) async fn accept(listener: TcpListener, shared: GossipShared) {
             continue;
         }
         let Some(peer_guard) = peers.try_acquire(peer.ip()) else { continue };
-        let shared = shared.clone();
+        let (shared, joins) = (shared.clone(), joins.clone());
         shared.tasks.clone().spawn(async move {
             let _guards = (permit, peer_guard);
-            let served = timeout(CONNECTION_TIMEOUT, serve(stream, peer, &shared));
+            let served = timeout(CONNECTION_TIMEOUT, serve(stream, peer, &shared, &joins));
             match shared.stop.clone().run_until_cancelled(served).await {
                 Some(Ok(Err(error))) => pool_log!(shared.pool, debug, "response to {peer}: {error}"),
                 Some(Err(_)) => pool_log!(shared.pool, debug, "{peer} took too long"),
@@ -302,7 +306,12 @@ pub(super) async fn accept(listener: TcpListener, shared: GossipShared) {
     }
 }
 
-async fn serve(mut stream: TcpStream, peer: SocketAddr, shared: &GossipShared) -> Result<(), FrameError> {
+async fn serve(
+    mut stream: TcpStream,
+    peer: SocketAddr,
+    shared: &GossipShared,
+    joins: &Semaphore,
+) -> Result<(), FrameError> {
     let opened = match shared.transport.read(&mut stream).await {
         Ok(opened) if opened.refusal => return Ok(()),
         Ok(opened) => opened,
@@ -322,6 +331,15 @@ async fn serve(mut stream: TcpStream, peer: SocketAddr, shared: &GossipShared) -
         Err(error) => return Err(error),
     };
     let request = ExchangeRequest::decode(&opened.payload)?;
+    let mut turn = match request {
+        ExchangeRequest::PushPull { join: Some(_), .. } => tokio::select! {
+            biased;
+            // A member sends nothing further, so this is the end of the stream: it has given up.
+            ended = stream.read_u8() => return Ok(ended.map(drop)?),
+            turn = joins.acquire() => turn.ok(),
+        },
+        _ => None,
+    };
     let reply = match request {
         ExchangeRequest::Keyring { .. } if !opened.encrypted => {
             ExchangeReply::Refused("keys are not sent unencrypted: gossip is not encrypted".to_owned())
@@ -346,7 +364,7 @@ async fn serve(mut stream: TcpStream, peer: SocketAddr, shared: &GossipShared) -
         request if request.sender().is_some_and(|sender| !shared.is_allowed(sender.ip())) => {
             ExchangeReply::Refused(shared.refusal(RejectReason::DisallowedNetwork))
         }
-        request => match shared.handle_request(request).await {
+        request => match shared.handle_request(request, &mut turn).await {
             Some(reply) => reply,
             None => return Ok(()),
         },
@@ -373,8 +391,12 @@ impl GossipShared {
     }
 
     /// Has the core handle a request, and checks the holder of a name or id if the core wants that. `None` after
-    /// shutdown.
-    async fn handle_request(&self, request: ExchangeRequest) -> Option<ExchangeReply> {
+    /// shutdown. Such a check takes seconds, so a join gives up its `turn` for it.
+    async fn handle_request(
+        &self,
+        request: ExchangeRequest,
+        turn: &mut Option<SemaphorePermit<'_>>,
+    ) -> Option<ExchangeReply> {
         let mut request = Box::new(request);
         // A joining member can conflict with two others at most, by name and by id. Each is checked once.
         for _ in 0..3 {
@@ -383,6 +405,7 @@ impl GossipShared {
             match outcome.await.ok()? {
                 RequestOutcome::Reply(reply) => return Some(reply),
                 RequestOutcome::VerifyHolder { holder, expected, refusal, request: retry } => {
+                    *turn = None;
                     match self.transport.exchange(holder, &ExchangeRequest::Identify, IDENTIFY_TIMEOUT).await {
                         Ok(reply) if reply == expected => return Some(ExchangeReply::Refused(refusal)),
                         other => pool_log!(
