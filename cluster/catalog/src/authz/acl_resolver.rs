@@ -481,29 +481,35 @@ impl Authorizer {
 
     /// Whether the permission is given.
     pub fn may(&self, permission: &Permission<'_>) -> bool {
-        self.require(permission).is_ok()
+        self.is_allowed(&self.0.status.load(), permission)
     }
 
     /// Passes if the permission is given.
     pub fn require(&self, permission: &Permission<'_>) -> Result<(), PermissionDenied> {
-        let resolver = &self.0.resolver;
         let status = self.0.status.load();
-        let rules = match &**status {
-            TokenStatus::Unrestricted => return Ok(()),
+        match (&**status, self.is_allowed(&status, permission)) {
+            (TokenStatus::Unrestricted, _) | (_, true) => Ok(()),
+            (TokenStatus::Known(rules), false) => Err(missing_permission(rules.token_rules(), permission)),
+            (TokenStatus::Unknown(denied), false) => Err(denied.clone()),
+        }
+    }
+
+    fn is_allowed(&self, status: &TokenStatus, permission: &Permission<'_>) -> bool {
+        let resolver = &self.0.resolver;
+        let is_enforced = resolver.settings.enforce || permission.resource == Resource::Acl;
+        let rules = match status {
+            TokenStatus::Unrestricted => return true,
             TokenStatus::Known(rules) => rules,
-            TokenStatus::Unknown(denied) if resolver.settings.enforce || permission.resource == Resource::Acl => {
-                return Err(denied.clone());
-            }
+            TokenStatus::Unknown(_) if is_enforced => return false,
             TokenStatus::Unknown(_) => &resolver.unknown_token_rules,
         };
         if rules.allows(permission) {
-            return Ok(());
+            return true;
         }
-        if !resolver.settings.enforce && permission.resource != Resource::Acl {
+        if !is_enforced {
             resolver.denials.record(rules.token_rules(), permission, self.0.entry_point);
-            return Ok(());
         }
-        Err(missing_permission(rules.token_rules(), permission))
+        !is_enforced
     }
 
     /// Whether the permission is given, and why.
