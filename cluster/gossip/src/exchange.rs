@@ -14,7 +14,7 @@ use super::{
     fingerprint::Fingerprint,
     identity::MemberIdentity,
     keyring::{KeyringOperation, KeyringReply},
-    record::{MAX_RECORD_BYTES, MemberRecord},
+    record::{MAX_RECORD_BYTES, MemberRecord, USUAL_RECORD_BYTES},
     sketch::StateSketch,
 };
 use crate::event::ServerSignature;
@@ -303,6 +303,7 @@ impl ExchangeReply {
 
 impl PushPullState {
     fn put(&self, buf: &mut Vec<u8>) {
+        buf.reserve(self.records.len() * USUAL_RECORD_BYTES);
         put_count(buf, self.members.len());
         for (member, seconds) in &self.members {
             put_member(buf, member);
@@ -373,7 +374,12 @@ impl PushPullState {
 
 fn put_records(buf: &mut Vec<u8>, records: &[Arc<MemberRecord>]) {
     put_count(buf, records.len());
-    records.iter().for_each(|record| put_packet(buf, &record.encode()));
+    let mut encoded = Vec::new();
+    for record in records {
+        encoded.clear();
+        record.put(&mut encoded);
+        put_packet(buf, &encoded);
+    }
 }
 
 fn get_records(buf: &mut &[u8]) -> Result<Vec<Arc<MemberRecord>>, WireError> {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use foca::State;
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 
 use super::{
     fingerprint::{self, Fingerprint},
@@ -37,7 +37,7 @@ impl LivenessTracker {
         members: impl Iterator<Item = &'a foca::Member<MemberIdentity>>,
         wanted: BTreeSet<SocketAddr>,
     ) -> BTreeMap<SocketAddr, Option<Liveness>> {
-        let mut found: BTreeMap<_, _> = wanted.into_iter().map(|address| (address, None)).collect();
+        let mut found: HashMap<_, _> = wanted.into_iter().map(|address| (address, None)).collect();
         let mut placed = Vec::new();
         let mut displaced = HashSet::new();
         let mut count = 0;
@@ -64,7 +64,7 @@ impl LivenessTracker {
         displaced.extend(self.in_order.drain(count..));
         placed.retain(|(current, ..)| !displaced.contains(current));
         found.extend(placed.into_iter().map(|(_, address, liveness)| (address, liveness)));
-        found
+        found.into_iter().collect()
     }
 }
 

@@ -17,6 +17,8 @@ const MAX_NAME_BYTES: usize = 512;
 const MAX_ID_BYTES: usize = 128;
 /// Largest encoded record; other members refuse larger ones.
 pub(super) const MAX_RECORD_BYTES: usize = 8 * 1024;
+/// Size that few encoded records exceed.
+pub(super) const USUAL_RECORD_BYTES: usize = 384;
 
 /// Leave intent of a member. Within one version of a record the later intent wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,15 +79,19 @@ impl MemberRecord {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut buf = Vec::with_capacity(384);
-        put_address(&mut buf, self.address);
+        let mut buf = Vec::with_capacity(USUAL_RECORD_BYTES);
+        self.put(&mut buf);
+        buf
+    }
+
+    pub(super) fn put(&self, buf: &mut Vec<u8>) {
+        put_address(buf, self.address);
         buf.put_u64(self.started);
         buf.put_u32(self.version);
         buf.put_u8(self.leave_intent as u8);
-        put_text(&mut buf, self.name());
-        put_text(&mut buf, &self.node_id);
-        self.tags().encode(&mut buf);
-        buf
+        put_text(buf, self.name());
+        put_text(buf, &self.node_id);
+        self.tags().encode(buf);
     }
 
     /// Decodes a record. Fields that later versions may have appended are ignored.

@@ -14,6 +14,7 @@ const MAX_TAG_BYTES: usize = 1024;
 pub struct MemberTags {
     /// Keys and values in turn, each after its length.
     texts: Arc<[u8]>,
+    count: u16,
 }
 
 impl MemberTags {
@@ -39,13 +40,13 @@ impl MemberTags {
     }
 
     pub(crate) fn encode(&self, buf: &mut impl BufMut) {
-        buf.put_u16(u16::try_from(self.pairs().count()).unwrap_or(u16::MAX));
+        buf.put_u16(self.count);
         buf.put_slice(&self.texts);
     }
 
     pub(crate) fn decode(buf: &mut &[u8]) -> Result<Self, WireError> {
-        let count = usize::from(buf.try_get_u16()?);
-        if count > MAX_TAGS {
+        let count = buf.try_get_u16()?;
+        if usize::from(count) > MAX_TAGS {
             return Err(WireError::TooLong("the list of a member's tags"));
         }
         let texts = *buf;
@@ -56,7 +57,7 @@ impl MemberTags {
             take_text(buf, MAX_TAG_BYTES, "a tag")?;
             is_ordered &= std::mem::replace(&mut last_key, key) < key;
         }
-        let tags = Self { texts: texts.get(..texts.len() - buf.len()).unwrap_or_default().into() };
+        let tags = Self { texts: texts.get(..texts.len() - buf.len()).unwrap_or_default().into(), count };
         Ok(if is_ordered { tags } else { tags.iter().collect() })
     }
 
@@ -85,7 +86,7 @@ impl From<&BTreeMap<String, String>> for MemberTags {
             put_text(&mut texts, key);
             put_text(&mut texts, value);
         }
-        Self { texts: texts.into() }
+        Self { texts: texts.into(), count: u16::try_from(tags.len()).unwrap_or(u16::MAX) }
     }
 }
 
