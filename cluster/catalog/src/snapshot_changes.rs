@@ -40,6 +40,14 @@ impl SubscriptionSnapshot {
             && !self.is_absent()
     }
 
+    /// A hash of the instances, if this is a service that has any. Snapshots with the same one are the same base for changes.
+    pub fn instance_digest(&self) -> Option<u64> {
+        match self {
+            Self::Service { instances, .. } if !instances.is_empty() => Some(instances.digest()),
+            _ => None,
+        }
+    }
+
     /// This snapshot with only the items that are new or changed since `earlier`, and the items that are gone. `None` for
     /// kinds that are always sent whole, and for what appears or disappears.
     pub fn changes_since(&self, earlier: &Self) -> Option<(Self, RemovedItems)> {

@@ -252,7 +252,7 @@ impl CallConnection {
         };
         let is_listed = request.datacenter.is_empty() && matches!(request.key, SubscriptionKey::Service(_));
         let subscriber = is_listed.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
-        let SubscribeRequest { datacenter, key, tokens, takes_changes, takes_acl_changes } = request;
+        let SubscribeRequest { datacenter, key, tokens, takes_changes, takes_acl_changes, held_digest } = request;
         let mut publisher = SubscriptionPublisher {
             id,
             takes_changes: if key == SubscriptionKey::Access { takes_acl_changes } else { takes_changes },
@@ -260,6 +260,7 @@ impl CallConnection {
             credit,
             outbox: self.outbox.clone(),
             shared_updates: self.capacity.updates.clone(),
+            held_digest,
             last_sent: None,
             last_changes: None,
             _permit: permit,
@@ -372,6 +373,8 @@ struct SubscriptionPublisher {
     credit: Arc<Semaphore>,
     outbox: FrameOutbox,
     shared_updates: SharedUpdates,
+    /// That of the request, until the first update.
+    held_digest: Option<u64>,
     /// The subscriber's data, if the next update may have only its changes.
     last_sent: Option<SubscriptionSnapshot>,
     /// The last update, if it had only a few changes. It is held so that the other subscribers can share its bytes.
@@ -403,6 +406,9 @@ impl SubscriptionPublisher {
         let Some(update) = update else {
             return self.end(&ClusterError::Refused("the subscription has ended".to_owned())).await;
         };
+        if self.held_digest.take().is_some_and(|held| update.content.instance_digest() == Some(held)) {
+            self.last_sent = Some(update.content.clone());
+        }
         let changes = self.last_sent.as_ref().and_then(|last| update.content.changes_since(last));
         self.last_sent = (self.takes_changes && update.content.is_base_for_changes()).then(|| update.content.clone());
         let (update, removed) = match changes {

@@ -287,6 +287,11 @@ pub(crate) struct UpdateStream {
 }
 
 impl UpdateStream {
+    /// Sets the data whose digest was in the request.
+    pub(crate) fn resuming(self, held: Option<SubscriptionSnapshot>) -> Self {
+        Self { last: held, ..self }
+    }
+
     /// Waits for the next update; an error ends the subscription. Of several updates at hand only the newest is
     /// returned. Not cancel safe: an update that is being decoded would be lost.
     pub(crate) async fn next(&mut self) -> Result<SubscriptionUpdate, ClusterError> {

@@ -81,11 +81,22 @@ pub struct SubscribeRequest {
     /// The same for [`SubscriptionKey::Access`], which 0.3.0 only takes whole.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_acl_changes: bool,
+    /// The [digest](SubscriptionSnapshot::instance_digest) of the subscriber's data. If the server has the same instances,
+    /// the first update has only changes, too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_digest: Option<u64>,
 }
 
 impl From<SubscriptionKey> for SubscribeRequest {
     fn from(key: SubscriptionKey) -> Self {
-        Self { datacenter: String::new(), key, tokens: Vec::new(), takes_changes: false, takes_acl_changes: false }
+        Self {
+            datacenter: String::new(),
+            key,
+            tokens: Vec::new(),
+            takes_changes: false,
+            takes_acl_changes: false,
+            held_digest: None,
+        }
     }
 }
 

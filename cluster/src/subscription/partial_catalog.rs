@@ -214,6 +214,11 @@ impl PartialCatalog {
         }
     }
 
+    /// The data of a subscription to a service, as a server sent it.
+    pub(super) fn held_service(&self, key: &SubscriptionKey) -> Option<SubscriptionSnapshot> {
+        matches!(key, SubscriptionKey::Service(_)).then(|| self.content.lock().state.held_snapshot(key))?
+    }
+
     /// The keys of all subscriptions that have data, in order.
     pub(super) fn filled_keys(&self) -> Vec<SubscriptionKey> {
         let content = self.content.lock();

@@ -121,7 +121,8 @@ impl SubscriptionTask {
         let mut token_change = servers.upstream.next_token_change(&self.key);
         let relay_tokens = servers.upstream.relay_tokens();
         let first = async {
-            let mut updates = servers.upstream.subscribe(server, self.key.clone()).await?;
+            let held = catalog.held_service(&self.key);
+            let mut updates = servers.upstream.subscribe(server, self.key.clone(), held).await?;
             let first = updates.next().await;
             Ok((updates, first))
         };

@@ -14,7 +14,7 @@ use futures_util::{
 };
 use usher_catalog::{acl::Secret, proposal::ClusterError};
 
-use super::{SubscriberTokens, SubscriptionKey, SubscriptionUpdate};
+use super::{SubscriberTokens, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
 use crate::rpc::{
     ServerConnections, UpdateStream,
     message::{ApiRequest, ApiResponse, LeaderPresence, PROGRESS_HOLD, RpcRequest, RpcResponse, SubscribeRequest},
@@ -28,11 +28,12 @@ pub(super) const PROBE_KEY: SubscriptionKey = SubscriptionKey::Address(IpAddr::V
 /// Requests subscription data from servers.
 pub(crate) trait SubscriptionUpstream: Send + Sync + 'static {
     /// Subscribes to `key`: the stream has its current state, and an update for each change. An error is the last
-    /// item.
+    /// item. Instances that are `held` and unchanged are not transferred again.
     fn subscribe(
         &self,
         server: SocketAddr,
         key: SubscriptionKey,
+        held: Option<SubscriptionSnapshot>,
     ) -> BoxFuture<'_, Result<BoxStream<'static, Result<SubscriptionUpdate, ClusterError>>, ClusterError>>;
 
     /// The state of `key` once log entry `at_least` is applied there.
@@ -86,6 +87,7 @@ impl SubscriptionUpstream for RpcUpstream {
         &self,
         server: SocketAddr,
         key: SubscriptionKey,
+        held: Option<SubscriptionSnapshot>,
     ) -> BoxFuture<'_, Result<BoxStream<'static, Result<SubscriptionUpdate, ClusterError>>, ClusterError>> {
         let datacenter = self.relayed.as_deref().unwrap_or_default().to_owned();
         let request = SubscribeRequest {
@@ -93,10 +95,11 @@ impl SubscriptionUpstream for RpcUpstream {
             tokens: self.tokens.for_key(&key),
             takes_changes: true,
             takes_acl_changes: key == SubscriptionKey::Access,
+            held_digest: held.as_ref().and_then(SubscriptionSnapshot::instance_digest),
             key,
         };
         let subscription = self.connections.subscribe(server, &request);
-        std::future::ready(subscription.map(updates)).boxed()
+        std::future::ready(subscription.map(|stream| updates(stream.resuming(held)))).boxed()
     }
 
     fn fetch(

@@ -14,7 +14,7 @@ use crate::rpc::message::LeaderPresence;
 const OUTAGE_PAUSE_EACH: Duration = Duration::from_millis(10);
 const MAX_OUTAGE_PAUSE: Duration = Duration::from_secs(10);
 /// Time over which the agents of a lost server move to the others, for each agent of the datacenter.
-pub const MOVE_TIME_EACH: Duration = Duration::from_millis(1);
+pub const MOVE_TIME_EACH: Duration = Duration::from_micros(750);
 
 /// Time limits for servers.
 #[derive(Clone, Copy, Debug)]

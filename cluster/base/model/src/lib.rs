@@ -59,7 +59,8 @@ pub fn is_maintenance(check_id: &str) -> bool {
 }
 
 /// A host that runs services.
-#[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Eq, Hash, Serialize, Deserialize)]
+#[allow(clippy::derived_hash_with_manual_eq, reason = "equality only adds the case of names")]
 #[serde(default)]
 pub struct Node {
     /// The agent's UUID, or empty for a node that was registered without one.
@@ -94,7 +95,8 @@ impl PartialEq for Node {
 }
 
 /// A health check of a node or of one service instance, with its last result.
-#[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Eq, Hash, Serialize, Deserialize)]
+#[allow(clippy::derived_hash_with_manual_eq, reason = "equality only adds the case of names")]
 #[serde(default)]
 pub struct Check {
     /// The node the check belongs to.

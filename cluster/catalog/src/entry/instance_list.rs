@@ -3,7 +3,15 @@
 //! A change copies one chunk and the list of chunks. Readers cache their work in the chunks, and two versions are compared
 //! only where their chunks differ. So the cost of a change hardly depends on the size of the service.
 
-use std::{any::Any, cmp::Ordering, fmt, iter::FlatMap, slice, sync::Arc};
+use std::{
+    any::Any,
+    cmp::Ordering,
+    fmt,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    iter::FlatMap,
+    slice,
+    sync::{Arc, OnceLock},
+};
 
 use imbl::OrdMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -34,6 +42,7 @@ pub struct InstanceChunk {
     pub reader_cache: ReaderCache,
     /// The last such value of the chunks that this one was made from.
     pub former_cache: Option<Arc<dyn Any + Send + Sync>>,
+    digest: OnceLock<u64>,
 }
 
 impl InstanceChunk {
@@ -43,7 +52,16 @@ impl InstanceChunk {
     fn make_mut(this: &mut Arc<Self>) -> &mut Self {
         let chunk = Arc::make_mut(this);
         chunk.former_cache = chunk.reader_cache.take().or(chunk.former_cache.take());
+        chunk.digest.take();
         chunk
+    }
+
+    fn digest(&self) -> u64 {
+        *self.digest.get_or_init(|| {
+            let hasher = BuildHasherDefault::<DefaultHasher>::new();
+            let hashes = self.instances.iter().map(|it| hasher.hash_one((&it.node, &it.service, &it.checks)));
+            hashes.fold(0, u64::wrapping_add)
+        })
     }
 }
 
@@ -89,6 +107,11 @@ impl InstanceList {
 
     pub fn chunks(&self) -> &[Arc<InstanceChunk>] {
         &self.chunks
+    }
+
+    /// A hash of all fields of all instances, whatever the chunks are. Another build may compute another one.
+    pub(crate) fn digest(&self) -> u64 {
+        self.chunks.iter().map(|chunk| chunk.digest()).fold(0, u64::wrapping_add)
     }
 
     /// The changes from an earlier version, in order.
@@ -165,7 +188,7 @@ impl InstanceList {
             let instances = chunk.instances.split_off(InstanceChunk::CAPACITY / 2);
             chunk.instances.shrink_to_fit();
             let half =
-                InstanceChunk { instances, reader_cache: ReaderCache::new(), former_cache: chunk.former_cache.clone() };
+                InstanceChunk { instances, former_cache: chunk.former_cache.clone(), ..InstanceChunk::default() };
             self.chunks.insert(number + 1, Arc::new(half));
         }
         let tags_changed = self.count(old.as_deref(), Some(&instance));
@@ -316,6 +339,22 @@ mod tests {
         fn a_list_that_grows_and_shrinks_is_a_sorted_map(steps in vec((0..300_u32, 0..100_u32), 2_000)) {
             compare_with_map(steps);
         }
+    }
+
+    #[test]
+    fn the_digest_follows_the_instances_and_not_the_chunks() {
+        let healthy = |number| instance(number, 0, HealthStatus::Passing);
+        let mut list: InstanceList = (0..200).map(healthy).collect();
+        let digest = list.digest();
+        assert_eq!((0..200).rev().map(healthy).collect::<InstanceList>().digest(), digest);
+        for changed in [instance(7, 1, HealthStatus::Passing), instance(7, 0, HealthStatus::Critical)] {
+            list.put(changed);
+            assert_ne!(list.digest(), digest);
+        }
+        list.put(healthy(7));
+        assert_eq!(list.digest(), digest);
+        list.remove("", "i0007");
+        assert_ne!(list.digest(), digest);
     }
 
     fn compare_with_map(steps: Vec<(u32, u32)>) {

@@ -1,6 +1,7 @@
 //! Calls over real sockets: responses, cancellation, refusals, and misbehaving peers.
 
 mod released_messages;
+mod resumption;
 mod trust;
 
 use std::{
@@ -19,7 +20,13 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{Catalog, acl::Secret, proposal::ClusterError};
+use usher_catalog::{
+    Catalog, CatalogState, ChangeSet,
+    acl::Secret,
+    command::{Command, Registration},
+    proposal::ClusterError,
+};
+use usher_model::{Check, Service};
 use usher_net::transport::{
     AgentStream, AgentTransport,
     frame::{self, RpcFrame, write_frame},
@@ -144,7 +151,7 @@ impl RpcHandler for Echo {
                 states.changed().await.ok()?;
                 produced.fetch_add(1, Ordering::SeqCst);
                 let applied_index = *states.borrow_and_update();
-                let content = SubscriptionSnapshot::Address { nodes: Vec::new(), services: Vec::new() };
+                let content = service_on_port(applied_index);
                 Some((
                     SubscriptionUpdate {
                         key: subscription_key,
@@ -163,6 +170,17 @@ impl RpcHandler for Echo {
     fn subscribe_remote(&self, _: &str, _: SubscriptionKey, _: Vec<Secret>) -> BoxStream<'static, SubscriptionUpdate> {
         futures_util::stream::empty().boxed()
     }
+}
+
+/// A service with one instance.
+fn service_on_port(port: u64) -> SubscriptionSnapshot {
+    let service = Some(Service { id: "web".into(), name: "web".into(), port: port as i64, ..Service::default() });
+    let checks = vec![Check { id: "alive".into(), service_id: "web".into(), ..Check::default() }];
+    let registration =
+        Registration { node: "n".into(), address: "192.0.2.1".into(), service, checks, ..Registration::default() };
+    let mut state = CatalogState::default();
+    state.apply(1, Command::Register(registration), &mut ChangeSet::default()).unwrap();
+    state.subscription_snapshot(&SubscriptionKey::service("web"))
 }
 
 async fn dial(address: SocketAddr, handshake: Handshake, deadline: Duration) -> std::io::Result<AgentStream> {

@@ -181,6 +181,7 @@ impl SubscriptionUpstream for Cluster {
         &self,
         address: SocketAddr,
         key: SubscriptionKey,
+        _held: Option<super::SubscriptionSnapshot>,
     ) -> BoxFuture<'_, Result<BoxStream<'static, Result<SubscriptionUpdate, ClusterError>>, ClusterError>> {
         async move {
             let server = self.reach(address)?;

@@ -1,11 +1,12 @@
 //! A client agent as its server sees it: one TLS connection with its subscriptions, registrations, check results, requests
-//! for the applied index, coordinates and pings. It does not decode the data that it receives.
+//! for the applied index, coordinates and pings. It decodes only its first service, and shares the digest with that service's
+//! other users, which need it when they move to another server.
 
 use std::{
-    collections::HashSet,
+    collections::{HashMap, HashSet},
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU32, AtomicU64, Ordering},
     },
     time::Duration,
@@ -18,13 +19,13 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 use usher_catalog::{
-    SubscriptionKey,
+    RemovedItems, SubscriptionKey, SubscriptionSnapshot,
     command::{Command, Registration},
     transaction::TxnOp,
 };
 use usher_cluster::{
     rpc::{
-        message::{RpcRequest, RpcResponse},
+        message::{RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
         wire::{self, ANSWER, CHANGES, CREDIT, FAILURE, UPDATE},
     },
     subscription::{MOVE_TIME_EACH, registered_texts},
@@ -38,11 +39,15 @@ use super::{
 };
 use crate::layout::{self, APPLICATIONS, FleetLayout, INSTANCES_PER_HOST, NAMES_PER_HOST};
 
+/// The id of the subscription that is decoded.
+const FIRST_SERVICE: u64 = 1;
 /// The id of the first write. Those below `PROGRESS` are subscriptions.
 const FIRST_WRITE: u64 = COORDINATE + 1;
 
 /// The timing of a real agent.
 const MIN_MOVE_TIME: Duration = Duration::from_millis(100);
+
+type ServiceDigests = HashMap<SubscriptionKey, Option<u64>>;
 
 /// Shared state of all emulated agents.
 pub(super) struct FleetContext {
@@ -51,6 +56,7 @@ pub(super) struct FleetContext {
     pub(super) name_lists: u32,
     pub(super) servers: Vec<SocketAddr>,
     pub(super) tls: TlsConnector,
+    pub(super) digests: Mutex<ServiceDigests>,
     /// Agents whose subscriptions all have data from a server that they are connected to.
     pub(super) current_agents: AtomicU32,
     /// Connections that were lost, or given up after a subscription had ended.
@@ -75,11 +81,22 @@ pub(super) struct EmulatedAgent {
     next_write: u64,
     /// Subscriptions without data from the current server; `None` between servers.
     unfilled: Option<HashSet<u64>>,
+    first_service: Option<SubscriptionSnapshot>,
+    /// Those of its services when it lost its server.
+    held_digests: ServiceDigests,
 }
 
 impl EmulatedAgent {
     pub(super) fn new(context: Arc<FleetContext>, host: u32) -> Self {
-        Self { context, host, failing: HashSet::new(), next_write: FIRST_WRITE, unfilled: None }
+        Self {
+            context,
+            host,
+            failing: HashSet::new(),
+            next_write: FIRST_WRITE,
+            unfilled: None,
+            first_service: None,
+            held_digests: HashMap::new(),
+        }
     }
 
     /// Registers the node and its instances. Returns the connection.
@@ -111,6 +128,7 @@ impl EmulatedAgent {
                 // Whatever the reason, the agent moves on.
                 let _lost = self.follow(&mut connection, &mut changes).await;
                 drop(connection);
+                self.held_digests = self.current_digests();
                 if self.unfilled.take().is_some_and(|unfilled| unfilled.is_empty()) {
                     self.context.current_agents.fetch_sub(1, Ordering::Relaxed);
                 }
@@ -165,13 +183,37 @@ impl EmulatedAgent {
             SubscriptionKey::query(&layout::application_name(application)),
         ];
         let names = (self.host < self.context.name_lists).then_some(SubscriptionKey::Services);
-        let used = (0..NAMES_PER_HOST)
-            .map(|name| SubscriptionKey::service(&self.context.layout.service_used_by(self.host, name)));
+        let keys = Vec::from_iter(self.used_services().chain(always).chain(names));
         let unfilled = self.unfilled.insert(HashSet::new());
-        for (id, key) in (1..).zip(always.into_iter().chain(names).chain(used)) {
-            connection.queue_subscription(id, key, vec![token.as_str().into()])?;
+        for (id, key) in (FIRST_SERVICE..).zip(keys) {
+            let held_digest = self.held_digests.remove(&key).flatten();
+            let tokens = vec![token.as_str().into()];
+            connection.queue_subscription(id, SubscribeRequest { tokens, held_digest, ..key.into() })?;
             unfilled.insert(id);
         }
+        Ok(())
+    }
+
+    fn used_services(&self) -> impl Iterator<Item = SubscriptionKey> {
+        (0..NAMES_PER_HOST).map(|name| SubscriptionKey::service(&self.context.layout.service_used_by(self.host, name)))
+    }
+
+    fn current_digests(&self) -> ServiceDigests {
+        let digests = self.context.digests.lock().expect("no agent panics");
+        self.used_services().filter_map(|key| Some((key.clone(), *digests.get(&key)?))).collect()
+    }
+
+    fn update_first_service(&mut self, frame: &RpcFrame) -> Result<()> {
+        let (key, content) = if frame.kind == UPDATE {
+            let update: SubscriptionUpdate = wire::decode(&frame.body)?;
+            (update.key, Some(update.content))
+        } else {
+            let (update, removed): (SubscriptionUpdate, RemovedItems) = wire::decode(&frame.body)?;
+            (update.key, self.first_service.take().and_then(|last| update.content.completed_by(last, &removed)))
+        };
+        let digest = content.as_ref().and_then(SubscriptionSnapshot::instance_digest);
+        self.context.digests.lock().expect("no agent panics").insert(key, digest);
+        self.first_service = content;
         Ok(())
     }
 
@@ -180,6 +222,9 @@ impl EmulatedAgent {
         match frame.kind {
             UPDATE | CHANGES => {
                 self.context.updates.fetch_add(1, Ordering::Relaxed);
+                if frame.id == FIRST_SERVICE {
+                    self.update_first_service(&frame)?;
+                }
                 if self.unfilled.as_mut().is_some_and(|unfilled| unfilled.remove(&frame.id) && unfilled.is_empty()) {
                     self.context.current_agents.fetch_add(1, Ordering::Relaxed);
                 }

@@ -20,7 +20,7 @@ const OWN_NODE: u64 = 1;
 pub async fn run(host: u32, hosts: u32, server: SocketAddr) -> Result<()> {
     let mut connection = RpcConnection::open(None, host, server).await?;
     let key = SubscriptionKey::node(&node_name(host));
-    let subscribe = |connection: &mut RpcConnection| connection.queue_subscription(OWN_NODE, key.clone(), Vec::new());
+    let subscribe = |connection: &mut RpcConnection| connection.queue_subscription(OWN_NODE, key.clone().into());
     subscribe(&mut connection)?;
     let mut periodic = PeriodicRequests::new(node_name(host), String::new(), hosts);
     loop {

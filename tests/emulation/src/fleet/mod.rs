@@ -95,6 +95,7 @@ pub fn run(cluster: TestCluster, size: FleetSize) -> Result<FleetReport> {
         name_lists: size.name_lists,
         servers: datacenter.server_addresses(8300),
         tls: certificates.connector.clone(),
+        digests: Default::default(),
         current_agents: Default::default(),
         moves: Default::default(),
         updates: Default::default(),

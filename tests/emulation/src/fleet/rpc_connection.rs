@@ -13,7 +13,6 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::either::Either;
-use usher_catalog::{SubscriptionKey, acl::Secret};
 use usher_cluster::rpc::{
     message::{RpcRequest, SubscribeRequest},
     wire::{self, ANSWER_LIMIT, CALL, REQUEST_LIMIT, SUBSCRIBE},
@@ -67,8 +66,8 @@ impl RpcConnection {
         Ok(())
     }
 
-    pub(super) fn queue_subscription(&mut self, id: u64, key: SubscriptionKey, tokens: Vec<Secret>) -> Result<()> {
-        let request = SubscribeRequest { tokens, takes_changes: true, ..SubscribeRequest::from(key) };
+    pub(super) fn queue_subscription(&mut self, id: u64, request: SubscribeRequest) -> Result<()> {
+        let request = SubscribeRequest { takes_changes: true, ..request };
         self.queue(RpcFrame::new(SUBSCRIBE, id, wire::encode_subscription(WINDOW, &request)?));
         Ok(())
     }

@@ -49,7 +49,7 @@ fn find_setting(name: &str) -> Option<&'static CheckSetting> {
 }
 
 /// The part of a check's definition that the catalog stores and returns.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct CheckDefinition {
     /// Nanoseconds between runs, 0 when not given.
     pub interval_ns: i64,

@@ -221,7 +221,8 @@ macro_rules! check_settings {
         }
 
         /// A check as declared.
-        #[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
+        #[derive(Clone, Debug, Default, Eq, Hash, Serialize, Deserialize)]
+        #[allow(clippy::derived_hash_with_manual_eq, reason = "equality only adds the case of names")]
         #[serde(default)]
         pub struct CheckSpec { $($(#[doc = $help])+ $(#[serde($serde)])? pub $name: $type,)+ }
 

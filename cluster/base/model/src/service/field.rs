@@ -248,7 +248,8 @@ macro_rules! service_fields {
         $name:ident: $type:ty = $api_name:literal, $presence:ident $(, $attribute:ident: $given:expr)*;
     )+) => {
         /// One instance of a service on a node. Consul accepts any integer as a port, and DNS answers its low 16 bits.
-        #[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
+        #[derive(Clone, Debug, Default, Eq, Hash, Serialize, Deserialize)]
+        #[allow(clippy::derived_hash_with_manual_eq, reason = "equality only adds the case of names")]
         #[serde(default)]
         pub struct Service {
             $($(#[doc = $help])+ $(#[serde($($serde)+)])? pub $name: $type,)+

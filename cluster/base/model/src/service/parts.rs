@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 /// Location of an instance besides its address. DNS may prefer the instances of a zone.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Locality {
     pub socket_path: String,
@@ -21,7 +21,7 @@ impl Locality {
 }
 
 /// One of several ports of an instance.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NamedPort {
     /// The name clients ask for.
@@ -63,7 +63,7 @@ impl NamedPort {
 }
 
 /// An address with a port, for one purpose (`lan`, `wan`, …).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceAddress {
     /// An IP address or host name.
@@ -73,7 +73,7 @@ pub struct ServiceAddress {
 }
 
 /// SRV weights by aggregated health.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Weights {
     /// Weight while every check passes.
