@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Every member keeps the newest [`MAX_BUFFERED_EVENTS`] by Lamport time, whoever sent them. So all members converge on
-//! the same events, no event is delivered twice, and push/pull has to compare only a digest. Events fired before a
+//! the same events, no event is delivered twice, and a pull at rest transfers none of them. Events fired before a
 //! process started are buffered there and not delivered. Datagrams are relayed unchanged, with the age that the event
 //! had when the datagram was made: a process that may be younger than the event waits for the push/pull of its join,
 //! which has the exact age.

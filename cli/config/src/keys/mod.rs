@@ -332,12 +332,12 @@ settings! {
     probe_timeout: DurationNs { default_text: "`200ms`, WAN: `1.25s`",
         help: "Timeout of a direct probe, after which other agents are asked to probe indirectly." }
     suspicion_mult: u32 { default_text: "`4`, WAN: `6`", max: Some(255),
-        help: "Number of probe intervals without a response after which an agent has failed. It is higher in pools of more than ten." }
+        help: "Number of probe intervals without a response after which an agent has failed. In pools of more than ten it is higher for servers, and when many agents fail together." }
     gossip_interval: DurationNs { default_text: "`200ms`, WAN: `500ms`", help: "Interval between gossip rounds." }
     gossip_nodes: u32 { default_text: "`3`, WAN: `4`", max: Some(255),
         help: "Number of agents that get the latest changes in each round of gossip." }
     retransmit_mult: u32 { default_text: "`4`", max: Some(255),
-        help: "Multiplier for the number of retransmissions of a change, which grows with the pool size." }
+        help: "Multiplier for the number of retransmissions of a change, which grows with the pool size. Frequent changes in a large pool get three." }
 }
 
 settings! {
