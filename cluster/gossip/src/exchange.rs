@@ -2,15 +2,16 @@
 //! checks of identity, and key operations. A connection has one request and one reply; `stream` does the framing and
 //! encryption.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
 use bytes::{Buf, BufMut};
-use foca::Member;
+use foca::{Member, State};
+use sha2::{Digest as _, Sha256};
 
 use super::{
     admission::JoinReason,
-    codec::{WireError, get_bytes, get_member, get_text, put_member, put_text},
-    event_buffer::{MAX_BUFFERED_EVENTS, WireEvent},
+    codec::{WireError, get_bytes, get_member, get_text, put_address, put_identity, put_member, put_text},
+    event_buffer::{EVENT_TYPE_BYTE, MAX_BUFFERED_EVENTS, WireEvent},
     fingerprint::Fingerprint,
     identity::MemberIdentity,
     keyring::{KeyringOperation, KeyringReply},
@@ -364,6 +365,42 @@ impl PushPullState {
         Ok(Self { members, records, events, known })
     }
 
+    /// Digest of the state as members up to 0.3.0 compute it, without order, suspicions and ages.
+    pub(super) fn digest(&self) -> StateDigest {
+        let mut lines: Vec<Vec<u8>> = Vec::with_capacity(self.members.len() + self.records.len());
+        let known: BTreeSet<_> = self.records.iter().map(|record| record.address).collect();
+        for (member, _) in &self.members {
+            let is_down = member.state() == State::Down;
+            // Members that are down and have no record were never met. Each member forgets them at its own time.
+            if is_down && !known.contains(&member.id().address()) {
+                continue;
+            }
+            let mut line = vec![u8::from(is_down)];
+            put_identity(&mut line, member.id());
+            line.put_u16(if is_down { 0 } else { member.incarnation() });
+            lines.push(line);
+        }
+        for record in &self.records {
+            let (started, version, leave_intent) = record.precedence();
+            let mut line = vec![2 + leave_intent as u8];
+            put_address(&mut line, record.address);
+            line.put_u64(started);
+            line.put_u32(version);
+            lines.push(line);
+        }
+        for wire_event in &self.events {
+            let mut line = vec![EVENT_TYPE_BYTE];
+            line.put_u64(wire_event.event.time);
+            line.put_slice(wire_event.event.id.as_bytes());
+            lines.push(line);
+        }
+        lines.sort_unstable();
+        let digest: [u8; 32] = Sha256::digest(lines.concat()).into();
+        let mut short = StateDigest::default();
+        short.iter_mut().zip(digest).for_each(|(to, from)| *to = from);
+        short
+    }
+
     /// Identity and record of the sender: the first record, if there is a liveness of the same process.
     pub(super) fn sender(&self) -> Option<(MemberIdentity, &Arc<MemberRecord>)> {
         let record = self.records.first()?;
@@ -419,7 +456,6 @@ fn get_packet(buf: &mut &[u8]) -> Result<Vec<u8>, WireError> {
 mod tests {
     use std::net::SocketAddr;
 
-    use foca::State;
     use proptest::prelude::*;
 
     use super::*;

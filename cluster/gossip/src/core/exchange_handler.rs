@@ -76,7 +76,9 @@ impl GossipCore {
             ExchangeRequest::TcpPing { asker, suspicion, ping } => {
                 RequestOutcome::Reply(self.handle_tcp_ping(now, asker, suspicion, &ping))
             }
-            ExchangeRequest::CompareDigest(_) => RequestOutcome::Reply(ExchangeReply::DigestMatches(false)),
+            ExchangeRequest::CompareDigest(digest) => {
+                RequestOutcome::Reply(ExchangeReply::DigestMatches(self.push_pull_state(now).digest() == digest))
+            }
             // Its former cluster would keep it in the catalog.
             ExchangeRequest::Identify if self.awaits_first_join() => {
                 RequestOutcome::Reply(ExchangeReply::Refused("it waits for the agents of its retry_join".to_owned()))

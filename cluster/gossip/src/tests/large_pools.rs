@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
-    core::CoreOutput,
+    JoinReason,
+    core::{CoreOutput, RequestOutcome},
     exchange::{ExchangeReply, ExchangeRequest},
     membership::MemberStatus,
     simulation::{
@@ -169,4 +170,15 @@ fn frequent_changes_are_repeated_less_often_but_not_those_of_a_server() {
     bytes_for_changes(0..1);
     pool.run_for(Duration::from_secs(2));
     assert!((0..MEMBERS).all(|at| pool.with_core(at, |core, _| core.backlog()) > 0), "all still repeat it");
+}
+
+#[test]
+fn a_member_of_the_release_before_learns_that_it_has_the_same_state() {
+    let mut pool = pool_at_rest(5);
+    let request = pool.with_core(3, |core, now| core.join_request(now, JoinReason::Operator, address(4)));
+    let ExchangeRequest::PushPull { state, .. } = request else { panic!("{request:?}") };
+    for (digest, is_same) in [(state.digest(), true), ([1; 16], false)] {
+        let outcome = pool.with_core(4, |core, now| core.handle_request(now, ExchangeRequest::CompareDigest(digest)));
+        assert_eq!(outcome, RequestOutcome::Reply(ExchangeReply::DigestMatches(is_same)));
+    }
 }

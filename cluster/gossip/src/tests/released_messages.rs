@@ -95,7 +95,7 @@ fn written(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 fn check_exchanges(recorded: &mut RecordedMessages) {
     let ([asker, suspicion, member], text) = (members(), str::to_owned);
     let requests = [
-        ExchangeRequest::CompareDigest(0xd9c4_ccae_72b2_34ff_2059_b3ee_01e6_7cb9_u128.to_be_bytes()),
+        ExchangeRequest::CompareDigest(states()[2].digest()),
         ExchangeRequest::TcpPing { asker, suspicion, ping: vec![1, 2, 3] },
         ExchangeRequest::Identify,
         ExchangeRequest::Keyring { operation: KeyringOperation::List, signature: None },
