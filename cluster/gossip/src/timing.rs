@@ -63,6 +63,12 @@ pub(super) fn refresh_pause(members: usize, is_server: bool) -> Duration {
     REFRESH_PAUSE_EACH.mul_f64(members as f64).min(if is_server { MAX_SERVER_REFRESH_PAUSE } else { MAX_REFRESH_PAUSE })
 }
 
+/// Whether a pool of `members` has more suspects at a time than hosts that fail independently explain.
+pub(super) fn is_common_fault(suspects: usize, members: usize) -> bool {
+    const MEMBERS_PER_SUSPECT: usize = 500;
+    suspects > 2 + members / MEMBERS_PER_SUSPECT
+}
+
 /// Gossip settings that an operator may change; `None` keeps the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GossipTuning {

@@ -161,7 +161,7 @@ impl Autoscaler {
         for host in terminated.clone() {
             let hosts = self.datacenter.hosts.clone();
             let address = hosts.member(host, MemberStatus::Alive).gossip_address();
-            self.datacenter.runtime.spawn(async move { hosts.pool.terminate(address, count == 1).await });
+            self.datacenter.runtime.spawn(async move { hosts.pool.terminate(address).await });
         }
         Ok(terminated)
     }

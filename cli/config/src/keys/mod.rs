@@ -337,7 +337,7 @@ settings! {
     gossip_nodes: u32 { default_text: "`3`, WAN: `4`", max: Some(255),
         help: "Number of agents that get the latest changes in each round of gossip." }
     retransmit_mult: u32 { default_text: "`4`", max: Some(255),
-        help: "Multiplier for the number of retransmissions of a change, which grows with the pool size. Frequent changes in a large pool get three." }
+        help: "Multiplier for the number of retransmissions of a change, which grows with the pool size. It does not apply while many members change." }
 }
 
 settings! {

@@ -14,7 +14,12 @@ use foca::{Member, Message, State, Timer};
 use tokio::time::Instant;
 
 use super::GossipCore;
-use crate::{codec, identity::MemberIdentity, timers::TimerTask, timing::foca_config};
+use crate::{
+    codec,
+    identity::MemberIdentity,
+    timers::TimerTask,
+    timing::{foca_config, is_common_fault},
+};
 
 /// Limit of `suspects`, where a further entry replaces the oldest, and of `suspicion_timers`.
 const MAX_SUSPECTS: usize = 16;
@@ -92,10 +97,14 @@ impl GossipCore {
         (self.foca_member(member_id.address()) == Some(&suspect) && !self.has_left()).then_some(suspect)
     }
 
-    /// Whether the suspect is a client agent, this member's other probes succeed, and few members change.
+    /// Whether the suspect is a client agent, this member's other probes succeed, and few members are suspected or change.
     fn is_lone_client(&self, now: Instant, suspect: MemberIdentity) -> bool {
         let is_client = self.table.lock().entry(suspect.address()).is_some_and(|it| !it.record.alive.is_server());
-        is_client && self.suspects.iter().all(|(other, _)| *other == suspect) && !self.is_burst(now)
+        let suspects = self.foca.iter_membership_state().filter(|it| it.state() == State::Suspect).count();
+        is_client
+            && !is_common_fault(suspects, self.foca.num_members())
+            && self.suspects.iter().all(|(other, _)| *other == suspect)
+            && !self.is_burst(now)
     }
 
     /// Handles a refused connection: the host is up and the process is not. That confirms an accusation. A suspect at

@@ -127,16 +127,20 @@ impl EmulatedPool {
         self.judge(member.gossip_address(), State::Down);
     }
 
-    /// Ends a host without any notice, alone or with many. Returns when the first emulated member has declared it failed.
-    pub async fn terminate(&self, address: SocketAddr, is_alone: bool) {
-        let members = if is_alone { 1 } else { self.0.table.lock().running.len() };
+    /// Ends a host without any notice. Returns when the first emulated member has declared it failed.
+    pub async fn terminate(&self, address: SocketAddr) {
+        let members = self.0.table.lock().running.len();
         self.0.table.lock().running.remove(&address);
-        let config = foca_config(GossipPool::Lan, GossipTuning::default(), members, OVERHEAD);
+        let [small_pool, config] =
+            [1, members].map(|size| foca_config(GossipPool::Lan, GossipTuning::default(), size, OVERHEAD));
         // Probes of a member arrive at random, one in each period on average.
         let first_probe = config.probe_period.mul_f64(-(1.0 - rand::random::<f64>()).ln());
         sleep(first_probe + config.probe_period).await;
         self.judge(address, State::Suspect);
-        sleep(config.suspect_to_down_after).await;
+        sleep(small_pool.suspect_to_down_after).await;
+        if self.0.table.lock().has_common_fault() {
+            sleep(config.suspect_to_down_after - small_pool.suspect_to_down_after).await;
+        }
         self.judge(address, State::Down);
     }
 

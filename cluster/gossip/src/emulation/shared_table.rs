@@ -18,6 +18,7 @@ use crate::{
     fingerprint::{self, Fingerprint},
     identity::MemberIdentity,
     record::MemberRecord,
+    timing::is_common_fault,
 };
 
 /// The gossip port of all emulated members.
@@ -104,6 +105,11 @@ impl SharedTable {
     pub(super) fn merge_state(&mut self, state: &PushPullState) {
         state.members.iter().for_each(|(member, _)| self.merge_update(member.clone()));
         state.records.iter().for_each(|record| self.merge_record(record.clone()));
+    }
+
+    pub(super) fn has_common_fault(&self) -> bool {
+        let suspects = self.liveness.values().filter(|(member, _)| member.state() == State::Suspect);
+        (1..).zip(suspects).any(|(count, _)| is_common_fault(count, self.running.len()))
     }
 
     /// Whether any news are on their way.

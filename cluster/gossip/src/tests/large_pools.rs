@@ -182,3 +182,12 @@ fn a_member_of_the_release_before_learns_that_it_has_the_same_state() {
         assert_eq!(outcome, RequestOutcome::Reply(ExchangeReply::DigestMatches(is_same)));
     }
 }
+
+#[test]
+fn a_rack_that_is_silent_gets_the_time_of_a_large_pool() {
+    let mut pool = pool_at_rest(60);
+    pool.records_statuses = true;
+    (54..60).for_each(|number| pool.stall(number, Duration::from_millis(3500), true));
+    pool.run_for(Duration::from_secs(10));
+    assert_eq!(pool.false_alarms(Duration::ZERO), 0);
+}
