@@ -28,6 +28,8 @@ const MAX_ATTEMPTS: u32 = 10;
 const TCP_ATTEMPT: u32 = 2;
 /// Accused members contacted in one round.
 const MAX_REQUESTS: usize = 32;
+/// Rounds in which a server can contact all members, if that is more in each. The catalog waits for its verdicts.
+const SERVER_ROUNDS: usize = 32;
 
 /// Verdicts that are being checked, and the members whose verdicts have to be.
 #[derive(Debug, Default)]
@@ -113,7 +115,8 @@ impl GossipCore {
         }
         let mut due: Vec<_> = self.accusations.accused.values().copied().collect();
         due.sort_by_key(|(_, attempts)| *attempts);
-        for (identity, attempts) in due.into_iter().take(MAX_REQUESTS) {
+        let share = if self.is_server() { self.foca.num_members() / SERVER_ROUNDS } else { 0 };
+        for (identity, attempts) in due.into_iter().take(MAX_REQUESTS.max(share)) {
             let address = identity.address();
             if !self.is_alive_as(identity) {
                 self.accusations.accused.remove(&address);

@@ -162,8 +162,8 @@ impl GossipCore {
     }
 
     fn pull_soon(&mut self, now: Instant) {
-        if self.pulls.due.is_none_or(|due| due > now + self.pull_interval()) {
-            self.schedule_pull(now + self.pull_interval() / 4);
+        if self.pulls.due.is_none_or(|due| due > now + self.pull_pause()) {
+            self.schedule_pull(now + self.pull_pause() / 4);
         }
     }
 
@@ -184,13 +184,12 @@ impl GossipCore {
         }
         let doublings = if unknown.is_some() { 0 } else { CALM_PULLS - self.pulls.remaining };
         self.pulls.remaining = self.pulls.remaining.saturating_sub(1);
-        self.schedule_pull(now + self.pull_interval() * (1 << doublings));
+        self.schedule_pull(now + self.pull_pause() * (1 << doublings));
     }
 
     /// A live server, for a member's share of [`SERVER_PULLS`] in a large pool.
     fn server_to_pull(&mut self) -> Option<SocketAddr> {
-        let is_server = self.table.lock().own().alive.is_server();
-        let share = if is_server { 1.0 } else { SERVER_PULLS / self.foca.num_members() as f64 };
+        let share = if self.is_server() { 1.0 } else { SERVER_PULLS / self.foca.num_members() as f64 };
         if !self.is_large() || !self.rng.random_bool(share.min(0.5)) {
             return None;
         }
@@ -203,6 +202,11 @@ impl GossipCore {
     pub(super) fn pull_interval(&self) -> Duration {
         let factor = self.foca.num_members() as f64 / MEMBERS_PER_PULL_INTERVAL;
         self.timing.pull.mul_f64(factor.clamp(1.0, MAX_PULL_INTERVALS))
+    }
+
+    /// Servers are few, and keep the pace of a small pool: a verdict that reaches them late has to be checked first.
+    fn pull_pause(&self) -> Duration {
+        if self.is_server() { self.timing.pull } else { self.pull_interval() }
     }
 
     /// The periodic pull from any member, which repairs whatever was missed without notice.

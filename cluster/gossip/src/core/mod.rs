@@ -519,10 +519,13 @@ impl GossipCore {
             self.members = Arc::new(members.with_duplicates(duplicates));
             self.outputs.push(CoreOutput::Members(self.members.clone()));
         }
-        let is_server = self.table.lock().own().alive.is_server();
-        self.next_refresh = now + timing::refresh_pause(self.foca.num_members() + 1, is_server);
+        self.next_refresh = now + timing::refresh_pause(self.foca.num_members() + 1, self.is_server());
         let result = self.foca.set_config(self.foca_config());
         self.log_foca_error(result);
+    }
+
+    fn is_server(&self) -> bool {
+        self.table.lock().own().alive.is_server()
     }
 
     /// Whether the pool is so large that updates may exceed what datagrams carry.

@@ -5,8 +5,10 @@ use std::{collections::BTreeMap, time::Duration};
 use crate::{
     JoinReason,
     core::{CoreOutput, RequestOutcome},
-    exchange::{ExchangeReply, ExchangeRequest},
-    membership::MemberStatus,
+    exchange::{ExchangeReply, ExchangeRequest, PushPullState},
+    identity::MemberIdentity,
+    membership::{MemberStatus, MemberTags},
+    record::MemberRecord,
     simulation::{
         pool::{SimulatedPool, address, name},
         scenarios::{SCENARIOS, SERVERS, start_all, until_all_count},
@@ -190,4 +192,28 @@ fn a_rack_that_is_silent_gets_the_time_of_a_large_pool() {
     (54..60).for_each(|number| pool.stall(number, Duration::from_millis(3500), true));
     pool.run_for(Duration::from_secs(10));
     assert_eq!(pool.false_alarms(Duration::ZERO), 0);
+}
+
+#[test]
+fn a_server_checks_late_verdicts_on_a_third_of_a_large_pool_in_half_a_minute() {
+    let mut pool = pool_at_rest(4);
+    let identity = |number| MemberIdentity::new(address(number), 1);
+    let record = |number| MemberRecord::new(address(number), 1, name(number), name(number), MemberTags::default());
+    let alive = PushPullState {
+        members: (10..2110).map(|number| (foca::Member::alive(identity(number)), 0)).collect(),
+        records: (10..2110).map(|number| record(number).into()).collect(),
+        ..PushPullState::default()
+    };
+    let members = (10..710).map(|number| (foca::Member::down(identity(number)), 60)).collect();
+    (1..4).for_each(|number| pool.unplug(number));
+    for state in [alive, PushPullState { members, ..PushPullState::default() }] {
+        pool.with_core(0, |core, now| core.on_reply(now, address(1), ExchangeReply::PushPull(state)));
+    }
+    for _ in 0..60 {
+        // A member that hears from nobody slows down.
+        pool.with_core(0, |core, now| core.handle_request(now, ExchangeRequest::Identify));
+        pool.run_for(Duration::from_millis(500));
+    }
+    let failed = pool.members(0).iter().filter(|member| member.status == MemberStatus::Failed).count();
+    assert!(failed >= 700, "{failed}");
 }
