@@ -149,6 +149,11 @@ pub trait SubscriptionSource: Send + Sync + 'static {
     /// this returns, and stays while the pin lives. Waits a few seconds at most.
     fn subscribe(&self, key: SubscriptionKey) -> BoxFuture<'_, Result<SubscriptionPin, NoServers>>;
 
+    /// The same for a reader that only repeats a [`Lookup`], which the list of all names may answer instead.
+    fn load(&self, key: SubscriptionKey) -> BoxFuture<'_, Result<SubscriptionPin, NoServers>> {
+        self.subscribe(key)
+    }
+
     /// Time since the data was last known to equal the servers'; zero while it is followed, `None` if it is not held.
     fn age(&self, key: &SubscriptionKey) -> Option<Duration>;
 }

@@ -151,7 +151,7 @@ impl ChangeSet {
     }
 
     /// Adds a topic.
-    pub(super) fn add(&mut self, topic: Topic) {
+    pub fn add(&mut self, topic: Topic) {
         self.topics.insert(topic);
     }
 

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
-    Catalog, CatalogState, ChangeSet, SubscriptionUsage, authz::AclResolver, virtual_node::VirtualNode,
+    Catalog, CatalogState, ChangeSet, SubscriptionUsage, Topic, authz::AclResolver, virtual_node::VirtualNode,
 };
 
 use super::{SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
@@ -228,15 +228,11 @@ impl PartialCatalog {
         keys
     }
 
-    /// Whether this agent lacks the list of all names, and is asked for many services that do not exist.
-    pub(super) fn needs_service_names(&self) -> bool {
+    /// Whether `wanted` would be one more of many subscriptions to services that do not exist or have not arrived.
+    pub(super) fn needs_service_names(&self, wanted: &SubscriptionKey) -> bool {
         let subscriptions = &self.content.lock().subscriptions;
-        let absent = subscriptions.iter().filter(|(key, subscription)| {
-            matches!(key, SubscriptionKey::Service(_)) && subscription.absent && subscription.progress.borrow().filled
-        });
-        !self.is_relayed
-            && !subscriptions.contains_key(&SubscriptionKey::Services)
-            && absent.count() >= MAX_ABSENT_SERVICES
+        let absent = subscriptions.iter().filter(|(key, it)| matches!(key, SubscriptionKey::Service(_)) && it.absent);
+        !self.is_relayed && !subscriptions.contains_key(wanted) && absent.count() >= MAX_ABSENT_SERVICES
     }
 
     /// Number of updates from servers so far.
@@ -337,7 +333,12 @@ impl PartialCatalog {
             }
             content.state.remove_subscription(key);
         }
-        self.catalog.publish(content.state.clone(), ChangeSet::default());
+        let mut changes = ChangeSet::default();
+        // Readers that wait for a service which the list has denied need a subscription of their own.
+        if ended.contains(&SubscriptionKey::Services) {
+            changes.add(Topic::Knowledge);
+        }
+        self.catalog.publish(content.state.clone(), changes);
     }
 
     /// Whether a subscription stays without reads.

@@ -9,7 +9,7 @@
 //! stale answers are better than none, and [`SubscriptionSource::age`] has their age.
 //!
 //! A service that does not exist is a subscription like any other, so its creation reaches only the agents that asked for it.
-//! An agent that is asked for many of them subscribes to the list of all names, which denies the rest until it is unused.
+//! An agent that is asked for many of them subscribes to the list of all names, which denies the rest for ten minutes.
 //! In a small datacenter every agent has that list, so that it can deny names during an outage, too.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -279,9 +279,6 @@ impl SubscriptionSource for SubscriptionCache {
             if is_cut_off || !servers.timeouts.waits_for_server && !servers.selector.has_alive() {
                 return self.pin_saved_rights(&key);
             }
-            if catalog.needs_service_names() {
-                self.start_subscription(&SubscriptionKey::Services);
-            }
             let mut progress = self.start_subscription(&key);
             tokio::select! {
                 _ended = progress.wait_for(|progress| progress.filled) => {}
@@ -289,6 +286,22 @@ impl SubscriptionSource for SubscriptionCache {
                 () = tokio::time::sleep(SUBSCRIBE_DEADLINE) => {}
             }
             catalog.published().load().pin_subscription(&key).map_or_else(|| self.pin_saved_rights(&key), Ok)
+        }
+        .boxed()
+    }
+
+    fn load(&self, key: SubscriptionKey) -> BoxFuture<'_, Result<SubscriptionPin, NoServers>> {
+        async move {
+            let catalog = &self.context.catalog;
+            if let SubscriptionKey::Service(name) = &key
+                && catalog.needs_service_names(&key)
+            {
+                let names = self.subscribe(SubscriptionKey::Services).await?;
+                if catalog.published().load().service_entry(name).is_loaded() {
+                    return Ok(names);
+                }
+            }
+            self.subscribe(key).await
         }
         .boxed()
     }

@@ -247,7 +247,7 @@ impl<'q> LookupRounds<'q> {
         let subscriptions = missing.into_iter().take(MAX_NAMES).map(|MissingData { datacenter, key, is_optional }| {
             let source = self.source_of(datacenter.as_deref());
             async move {
-                let pin = async { source.ok_or(NoServers)?.subscribe(key).await };
+                let pin = async { source.ok_or(NoServers)?.load(key).await };
                 let limit = if is_optional { MAX_OPTIONAL_WAIT } else { MAX_TIME };
                 (timeout(limit, pin).await.unwrap_or(Err(NoServers)), datacenter)
             }

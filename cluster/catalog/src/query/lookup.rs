@@ -9,7 +9,7 @@ use crate::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
     prepared_query::PreparedQuery,
     state::CatalogState,
-    subscription::{AddressNames, SubscribedTables, SubscriptionKey, SubscriptionMeta},
+    subscription::{AddressNames, SubscriptionKey, SubscriptionMeta},
 };
 
 /// The result of a lookup.
@@ -63,7 +63,8 @@ impl CatalogState {
     pub fn service_entry(&self, name: &str) -> Lookup<&Arc<ServiceEntry>> {
         if let Some(subscribed) = &self.subscribed
             && !touch(subscribed.services.get(&AnyCase(name)))
-            && !subscribed.denies_service(name)
+            // The list of all names denies a service without a subscription of its own.
+            && subscribed.service_names.as_ref().is_none_or(|(_, names)| names.mentions(name))
         {
             return Lookup::NotLoaded(SubscriptionKey::service(name));
         }
@@ -112,13 +113,6 @@ impl CatalogState {
         let (meta, names) = subscribed.addresses.get(&address).ok_or(SubscriptionKey::Address(address))?;
         meta.usage.touch();
         Ok(Some(names))
-    }
-}
-
-impl SubscribedTables {
-    /// Whether the list of all names is held and lacks this one. Only a denial counts as a use of the list.
-    fn denies_service(&self, name: &str) -> bool {
-        touch(self.service_names.as_ref().filter(|(_, names)| !names.mentions(name)).map(|(meta, _)| meta))
     }
 }
 

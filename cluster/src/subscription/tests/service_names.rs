@@ -5,7 +5,9 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::try_join_all;
 use tokio::time::sleep;
+use usher_catalog::{SubscriptionKey, SubscriptionSource as _};
 
 use super::{Client, Cluster, Server, address};
 use crate::subscription::{partial_catalog::MAX_ABSENT_SERVICES, subscription_cache::SMALL_DATACENTER};
@@ -43,16 +45,16 @@ async fn in_a_large_datacenter_a_new_name_reaches_only_those_that_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_names_takes_the_list_for_as_long_as_it_lasts() {
+async fn a_flood_of_names_takes_the_list_and_a_single_name_does_not_keep_it() {
     let (client, server) = client_among(SMALL_DATACENTER + 1).await;
-    for name in (0..IDLE.as_secs()).map(|number| format!("random-{number}")) {
-        if client.instances(&name).is_none() {
-            client.subscribe_to(&name).await.unwrap();
-        }
+    let names = (0..1000).map(|number| format!("random-{number}")).chain(["web".to_owned()]);
+    try_join_all(names.map(|name| client.cache.load(SubscriptionKey::service(&name)))).await.unwrap();
+    assert_eq!((client.instances("typo"), client.instances("web")), (Some(0), Some(1)));
+    assert_eq!(server.subscriptions.load(Ordering::SeqCst), MAX_ABSENT_SERVICES + 2);
+    for _ in 0..IDLE.as_secs() {
+        client.instances("typo");
         sleep(Duration::from_secs(1)).await;
     }
-    assert_eq!(server.subscriptions.load(Ordering::SeqCst), MAX_ABSENT_SERVICES + 2);
-    sleep(IDLE).await;
     assert_eq!(client.cache.subscription_count(), 0);
     client.end().await;
 }
