@@ -55,6 +55,7 @@ fn in_a_large_datacenter_only_an_agent_that_is_flooded_has_the_list_of_names() {
 
     cluster.running_servers().iter().for_each(|server| cluster[server].kill());
     wait_for_code(cluster, "c1", "typo", "NXDOMAIN");
+    wait_for_code(cluster, "c1", "no-such-tag.awaited", "NXDOMAIN");
     wait_for_code(cluster, "c1", "never-asked", "SERVFAIL");
     wait_for_code(cluster, "c2", "never-asked", "NXDOMAIN");
 }

@@ -27,11 +27,19 @@ pub(super) fn keep_ancestor_name(
     // `api._tcp` is above `_pay.api._tcp`.
     let end = labels.map(|labels| if service.starts_with('_') && labels > 0 { labels } else { labels + 1 });
     let Some(name) = end.and_then(|end| str::from_utf8(qname.span(0, end)).ok()) else { return };
+    if !service.starts_with('_') && has_none_below(service, context) {
+        return;
+    }
     if let Lookup::NotLoaded(key) = context.catalog.service_entry(name) {
         out.need_subscription(context, key);
     } else if context.catalog.has_services_below(name) {
         out.rcode = rcode::NOERROR;
     }
+}
+
+/// Whether it is known that no service's name ends in a dot and this one. Such names then need no subscriptions.
+fn has_none_below(service: &str, context: &AnswerContext<'_>) -> bool {
+    !context.catalog.has_services_below(service) && context.catalog.service_entry(service).is_loaded()
 }
 
 /// A target as [`find`] reads it, for explanations.
@@ -62,7 +70,7 @@ pub(super) fn find<'q>(
         return (None, missing);
     };
     // Without the plain service nothing can be decided. Its subscription is requested when it is answered.
-    if has_service(service, filter.tags, context) != Ok(false) {
+    if has_service(service, filter.tags, context) != Ok(false) || has_none_below(service, context) {
         return (None, missing);
     }
     for first in (0..labels).rev().take(MAX_SERVICE_DOTS) {
