@@ -155,23 +155,24 @@ fn a_member_whose_probes_all_fail_and_a_silent_server_get_the_time_of_a_large_po
 #[test]
 fn frequent_changes_are_repeated_less_often_but_not_those_of_a_server() {
     const MEMBERS: usize = 60;
-    let mut pool = pool_at_rest(MEMBERS);
-    let mut bytes_for_changes = |numbers: std::ops::Range<usize>| {
-        let before = pool.sent.0;
-        for number in numbers.clone() {
-            let role = if number < SERVERS { "consul" } else { "node" };
-            let tags = BTreeMap::from([("role".to_owned(), role.to_owned()), ("new".to_owned(), "x".repeat(200))]);
-            pool.with_core(number, |core, now| core.set_tags(now, tags));
-            pool.run_for(Duration::from_millis(250));
-        }
-        (pool.sent.0 - before) as usize / MEMBERS / numbers.len()
+    const TAG_BYTES: usize = 600;
+    // Copies that each member sends of one change among many, by the bytes that a long tag adds.
+    let copies = |changed: usize, role: &str| {
+        let [short, long] = [0, TAG_BYTES].map(|length| {
+            let mut pool = pool_at_rest(MEMBERS);
+            for number in (10..40).chain([changed]) {
+                let (role, length) = if number == changed { (role, length) } else { ("node", 0) };
+                let tags = [("role".to_owned(), role.to_owned()), ("new".to_owned(), "x".repeat(length))];
+                pool.with_core(number, |core, now| core.set_tags(now, tags.into()));
+                pool.run_for(Duration::from_millis(200));
+            }
+            pool.run_for(Duration::from_secs(10));
+            pool.sent.0 as usize
+        });
+        (long - short) / MEMBERS / TAG_BYTES
     };
-    bytes_for_changes(10..45);
-    let sustained = bytes_for_changes(45..60);
-    assert!(sustained < 1600, "each member sends {sustained} bytes for a change");
-    bytes_for_changes(0..1);
-    pool.run_for(Duration::from_secs(2));
-    assert!((0..MEMBERS).all(|at| pool.with_core(at, |core, _| core.backlog()) > 0), "all still repeat it");
+    let (of_client, of_server) = (copies(50, "node"), copies(0, "consul"));
+    assert!(2 * of_client < of_server, "{of_client} and {of_server} copies");
 }
 
 #[test]
@@ -216,4 +217,16 @@ fn a_server_checks_late_verdicts_on_a_third_of_a_large_pool_in_half_a_minute() {
     }
     let failed = pool.members(0).iter().filter(|member| member.status == MemberStatus::Failed).count();
     assert!(failed >= 700, "{failed}");
+}
+
+#[test]
+fn a_member_tells_the_servers_of_its_own_news_directly() {
+    let mut pool = pool_at_rest(60);
+    let receivers = pool.with_core(50, |core, now| {
+        core.set_tags(now, [("new".to_owned(), String::new())].into());
+        core.take_outputs()
+    });
+    for server in (0..SERVERS).map(address) {
+        assert!(receivers.iter().any(|it| matches!(it, CoreOutput::Datagram { to, .. } if *to == server)), "{server}");
+    }
 }

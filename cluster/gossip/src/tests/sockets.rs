@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use futures_util::FutureExt as _;
+use futures_util::{
+    FutureExt as _,
+    future::{join_all, try_join_all},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,
@@ -437,4 +440,12 @@ async fn ten_agents_notice_that_one_is_killed() {
     for host in &hosts {
         assert_eq!(host.gossip.members().iter().filter(|it| it.status == MemberStatus::Alive).count(), 9);
     }
+}
+
+#[tokio::test]
+async fn more_members_join_at_once_than_are_served_at_a_time() {
+    let first = TestMember::start("first").await;
+    let others = join_all((0..20).map(async |number| TestMember::start(&format!("n{number}")).await)).await;
+    try_join_all(others.iter().map(|member| member.gossip.join(first.address))).await.unwrap();
+    first.until("all have joined", |members| members.len() == 21).await;
 }
