@@ -8,9 +8,10 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use tokio::{
     io::AsyncReadExt as _,
-    sync::{Semaphore, SemaphorePermit, broadcast, mpsc, oneshot, watch},
+    sync::{Semaphore, broadcast, mpsc, oneshot, watch},
     time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -21,9 +22,10 @@ use usher_platform::{
 
 use super::{
     GossipPool, JoinReason, consul_detection,
-    core::{CoreOutput, GossipCore, PoolCoordinates, RequestOutcome},
+    core::{CoreOutput, GossipCore, PoolCoordinates, ReplyContent, RequestOutcome},
     envelope::{HEAD_BYTES, RejectReason, RejectionLog},
     exchange::{ExchangeReply, ExchangeRequest},
+    join_queue::{JoinQueue, JoinTurn},
     keyring::Keyring,
     security_reporter::SecurityReporter,
     server_signature::{KeyringGuard, ServerSigner},
@@ -44,8 +46,6 @@ const MAX_OUTGOING_REQUESTS: usize = 32;
 const MAX_CONNECTIONS: usize = 128;
 /// Incoming connections per address, so that one peer cannot lock out others.
 const MAX_CONNECTIONS_PER_PEER: usize = 32;
-/// Joins that are served at a time. Each reply has the whole state: hundreds at once would all miss their deadline.
-const MAX_JOINS: usize = 8;
 /// Timeout of an incoming exchange, from the first byte to the last.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the holder of a name to confirm its identity.
@@ -63,7 +63,7 @@ pub(super) enum DriverCommand {
         done: Option<oneshot::Sender<()>>,
     },
     HandleConnectionRefused(SocketAddr),
-    HandleRequest(Box<ExchangeRequest>, oneshot::Sender<RequestOutcome>),
+    HandleRequest(Box<ExchangeRequest>, ReplyContent, oneshot::Sender<RequestOutcome>),
     /// Mark a member as down that did not confirm its identity.
     DeclareDown(SocketAddr, oneshot::Sender<()>),
     GetCoordinates(oneshot::Sender<PoolCoordinates>),
@@ -185,8 +185,8 @@ impl GossipDriver {
                 }
             }
             DriverCommand::HandleConnectionRefused(address) => self.core.on_connection_refused(now, address),
-            DriverCommand::HandleRequest(request, reply_sender) => {
-                let _ = reply_sender.send(self.core.handle_request(now, *request));
+            DriverCommand::HandleRequest(request, content, reply_sender) => {
+                let _ = reply_sender.send(self.core.handle_request(now, *request, content));
             }
             DriverCommand::DeclareDown(address, done) => {
                 self.core.declare_down(now, address);
@@ -275,7 +275,7 @@ impl GossipDriver {
 pub(super) async fn accept(listener: TcpListener, shared: GossipShared) {
     let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let peers = Arc::new(PeerConnections::default());
-    let joins = Arc::new(Semaphore::new(MAX_JOINS));
+    let joins = Arc::new(JoinQueue::default());
     loop {
         let Some(Ok(permit)) = shared.stop.run_until_cancelled(connections.clone().acquire_owned()).await else {
             return;
@@ -310,7 +310,7 @@ async fn serve(
     mut stream: TcpStream,
     peer: SocketAddr,
     shared: &GossipShared,
-    joins: &Semaphore,
+    joins: &JoinQueue,
 ) -> Result<(), FrameError> {
     let opened = match shared.transport.read(&mut stream).await {
         Ok(opened) if opened.refusal => return Ok(()),
@@ -331,14 +331,15 @@ async fn serve(
         Err(error) => return Err(error),
     };
     let request = ExchangeRequest::decode(&opened.payload)?;
-    let mut turn = match request {
-        ExchangeRequest::PushPull { join: Some(_), .. } => tokio::select! {
+    let is_sealed_as_usual = !opened.encrypted || shared.transport.envelope.seals_encrypted();
+    let mut turn = match &request {
+        ExchangeRequest::PushPull { join: Some(_), state } => tokio::select! {
             biased;
             // A member sends nothing further, so this is the end of the stream: it has given up.
             ended = stream.read_u8() => return Ok(ended.map(drop)?),
-            turn = joins.acquire() => turn.ok(),
+            turn = joins.enter(state.known.is_empty() && is_sealed_as_usual) => turn,
         },
-        _ => None,
+        _ => JoinTurn::default(),
     };
     let reply = match request {
         ExchangeRequest::Keyring { .. } if !opened.encrypted => {
@@ -370,11 +371,10 @@ async fn serve(
         },
     };
     // The reply to an encrypted request may contain keys.
-    let sealed = if opened.encrypted {
-        shared.transport.envelope.encrypt(reply.encode())
-    } else {
-        shared.transport.envelope.seal(reply.encode())
-    };
+    let envelope = &shared.transport.envelope;
+    let seal =
+        || Bytes::from(if opened.encrypted { envelope.encrypt(reply.encode()) } else { envelope.seal(reply.encode()) });
+    let sealed = if matches!(reply, ExchangeReply::PushPull(_)) { turn.reply(seal) } else { seal() };
     debug_assert!(sealed.len() > HEAD_BYTES);
     shared.transport.write(&mut stream, sealed).await?;
     Ok(())
@@ -392,20 +392,17 @@ impl GossipShared {
 
     /// Has the core handle a request, and checks the holder of a name or id if the core wants that. `None` after
     /// shutdown. Such a check takes seconds, so a join gives up its `turn` for it.
-    async fn handle_request(
-        &self,
-        request: ExchangeRequest,
-        turn: &mut Option<SemaphorePermit<'_>>,
-    ) -> Option<ExchangeReply> {
+    async fn handle_request(&self, request: ExchangeRequest, turn: &mut JoinTurn<'_>) -> Option<ExchangeReply> {
         let mut request = Box::new(request);
         // A joining member can conflict with two others at most, by name and by id. Each is checked once.
         for _ in 0..3 {
             let (sender, outcome) = oneshot::channel();
-            self.commands.send(DriverCommand::HandleRequest(request, sender)).await.ok()?;
+            let content = if turn.has_reply() { ReplyContent::Nothing } else { ReplyContent::MissingItems };
+            self.commands.send(DriverCommand::HandleRequest(request, content, sender)).await.ok()?;
             match outcome.await.ok()? {
                 RequestOutcome::Reply(reply) => return Some(reply),
                 RequestOutcome::VerifyHolder { holder, expected, refusal, request: retry } => {
-                    *turn = None;
+                    *turn = JoinTurn::default();
                     match self.transport.exchange(holder, &ExchangeRequest::Identify, IDENTIFY_TIMEOUT).await {
                         Ok(reply) if reply == expected => return Some(ExchangeReply::Refused(refusal)),
                         other => pool_log!(

@@ -97,6 +97,11 @@ impl Envelope {
         if self.policy.verify_outgoing { self.encrypt(payload) } else { self.wrap_plaintext(&payload) }
     }
 
+    /// Whether [`Self::seal`] does the same as [`Self::encrypt`].
+    pub(super) fn seals_encrypted(&self) -> bool {
+        self.policy.verify_outgoing
+    }
+
     /// Encrypts the payload if there are keys, whatever the policy says.
     pub(super) fn encrypt(&self, payload: Vec<u8>) -> Vec<u8> {
         if !self.keyring.is_encrypting() {

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::{
     EncryptionPolicy, GossipPool, Keyring, LeaveGuard, NameRegistry, codec,
-    core::{CoreOutput, CoreSettings, GossipCore, RequestOutcome},
+    core::{CoreOutput, CoreSettings, GossipCore, ReplyContent::MissingItems, RequestOutcome},
     departed::DepartedLimits,
     envelope::{Envelope, OVERHEAD},
     exchange::{ExchangeReply, ExchangeRequest},
@@ -40,7 +40,8 @@ pub fn member<'a>(steps: impl Iterator<Item = &'a [u8]>) {
         match step {
             [b'd', datagram @ ..] => core.on_datagram(now, datagram),
             [b'q', request @ ..] => {
-                let outcome = ExchangeRequest::decode(request).map(|request| core.handle_request(now, request));
+                let outcome =
+                    ExchangeRequest::decode(request).map(|request| core.handle_request(now, request, MissingItems));
                 if let Ok(RequestOutcome::Reply(reply)) = outcome {
                     let read = ExchangeReply::decode(&reply.encode());
                     // The asker refuses a tag that is too long to copy.

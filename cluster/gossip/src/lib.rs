@@ -43,6 +43,7 @@ mod fingerprint;
 pub mod fuzzing;
 mod identity;
 mod join;
+mod join_queue;
 mod keyring;
 mod known_peers;
 mod leave_guard;

@@ -180,15 +180,17 @@ impl StreamTransport {
     }
 
     /// Writes one frame that is sealed already. The caller sets the deadline.
-    pub(super) async fn write(&self, stream: &mut (impl AsyncWrite + Unpin), mut sealed: Vec<u8>) -> io::Result<()> {
+    pub(super) async fn write(
+        &self,
+        stream: &mut (impl AsyncWrite + Unpin),
+        sealed: impl AsRef<[u8]>,
+    ) -> io::Result<()> {
+        let sealed = sealed.as_ref();
         let length = u32::try_from(sealed.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?;
-        // A small frame is one packet, and a large one is not moved in memory.
-        if sealed.len() <= CHUNK_BYTES {
-            sealed.splice(..0, length.to_be_bytes());
-        } else {
-            stream.write_u32(length).await?;
-        }
-        stream.write_all(&sealed).await?;
+        // A small frame is one packet, and a large one is not copied.
+        let (first, rest) = sealed.split_at(sealed.len().min(CHUNK_BYTES));
+        stream.write_all(&[&length.to_be_bytes(), first].concat()).await?;
+        stream.write_all(rest).await?;
         stream.flush().await
     }
 }

@@ -42,6 +42,14 @@ pub(crate) enum RequestOutcome {
     },
 }
 
+/// The items in the reply to a push/pull that is accepted.
+#[derive(Clone, Copy)]
+pub(crate) enum ReplyContent {
+    MissingItems,
+    /// The caller has a reply already.
+    Nothing,
+}
+
 enum JoinRejection {
     Refused(String),
     VerifyHolder { holder: SocketAddr, expected: ExchangeReply, refusal: String },
@@ -64,15 +72,20 @@ impl GossipCore {
     }
 
     /// Handles a request of another member.
-    pub(crate) fn handle_request(&mut self, now: Instant, request: ExchangeRequest) -> RequestOutcome {
+    pub(crate) fn handle_request(
+        &mut self,
+        now: Instant,
+        request: ExchangeRequest,
+        content: ReplyContent,
+    ) -> RequestOutcome {
         self.table.lock().set_now(now);
         self.observe_inbound(now);
         if self.is_leaving() && !matches!(request, ExchangeRequest::Identify) {
             return RequestOutcome::Reply(ExchangeReply::Refused(format!("{} is leaving", self.settings.name)));
         }
         match request {
-            ExchangeRequest::PushPull { join, state } => self.handle_push_pull(now, join, state, None),
-            ExchangeRequest::Pull { state, sketch } => self.handle_push_pull(now, None, state, Some(sketch)),
+            ExchangeRequest::PushPull { join, state } => self.handle_push_pull(now, join, state, None, content),
+            ExchangeRequest::Pull { state, sketch } => self.handle_push_pull(now, None, state, Some(sketch), content),
             ExchangeRequest::TcpPing { asker, suspicion, ping } => {
                 RequestOutcome::Reply(self.handle_tcp_ping(now, asker, suspicion, &ping))
             }
@@ -155,6 +168,7 @@ impl GossipCore {
         join: Option<JoinReason>,
         state: PushPullState,
         sketch: Option<StateSketch>,
+        content: ReplyContent,
     ) -> RequestOutcome {
         let Some((sender, record)) = state.sender() else {
             return RequestOutcome::Reply(ExchangeReply::Refused("it does not report its identity".to_owned()));
@@ -181,7 +195,10 @@ impl GossipCore {
                 }
             };
         }
-        let reply = self.reply_to_pull(now, &state.known, sketch);
+        let reply = match content {
+            ReplyContent::MissingItems => self.reply_to_pull(now, &state.known, sketch),
+            ReplyContent::Nothing => ExchangeReply::PushPull(PushPullState::default()),
+        };
         self.merge_state(now, sender.address(), state, true);
         RequestOutcome::Reply(reply)
     }

@@ -37,7 +37,7 @@ use usher_model::coordinate::CoordinateEstimator;
 #[cfg(feature = "emulation")]
 pub(super) use self::catch_up::SERVER_PULLS;
 pub use self::coordinates::PoolCoordinates;
-pub(super) use self::exchange_handler::RequestOutcome;
+pub(super) use self::exchange_handler::{ReplyContent, RequestOutcome};
 use self::{
     accusations::PendingAccusations, catch_up::PullSchedule, effects::FocaEffects, leave::LeaveProgress,
     pace::GossipPace, reachability::ReachabilityState,

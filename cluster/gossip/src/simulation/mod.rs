@@ -17,7 +17,7 @@ use self::{
     scenarios::SCENARIOS,
 };
 use crate::{
-    core::RequestOutcome,
+    core::{ReplyContent::MissingItems, RequestOutcome},
     exchange::{ExchangeReply, PushPullState},
     identity::MemberIdentity,
     membership::MemberTags,
@@ -63,7 +63,8 @@ pub fn print_cost_of_member() {
     receive("all restart", state_of(2..MEMBERS, 2, foca::State::Alive));
     let request = pool.with_core(1, |core, now| core.join_request(now, crate::JoinReason::Operator, address(0)));
     let began = Instant::now();
-    let RequestOutcome::Reply(reply) = pool.with_core(0, |core, now| core.handle_request(now, request)) else {
+    let RequestOutcome::Reply(reply) = pool.with_core(0, |core, now| core.handle_request(now, request, MissingItems))
+    else {
         panic!()
     };
     let kib = reply.encode().len() / 1024;

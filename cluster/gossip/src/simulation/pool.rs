@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::{
     GossipPool, GossipTuning, LeaveGuard,
     admission::{JoinReason, PoolAdmission},
-    core::{CoreOutput, CoreSettings, GossipCore, RequestOutcome},
+    core::{CoreOutput, CoreSettings, GossipCore, ReplyContent::MissingItems, RequestOutcome},
     departed::DepartedLimits,
     envelope::OVERHEAD,
     event::NewEvent,
@@ -223,13 +223,15 @@ impl SimulatedPool {
         let now = self.now;
         let mut request = self.hosts[&address(number)].core.join_request(now, JoinReason::Operator, address(to));
         let reply = loop {
-            let outcome = self.host(to).core.handle_request(now, request);
+            let outcome = self.host(to).core.handle_request(now, request, MissingItems);
             self.process_outputs(address(to));
             match outcome {
                 RequestOutcome::Reply(reply) => break reply,
                 RequestOutcome::VerifyHolder { holder, expected, refusal, request: retry } => {
-                    let is_there =
-                        self.hosts.get_mut(&holder).map(|it| it.core.handle_request(now, ExchangeRequest::Identify));
+                    let is_there = self
+                        .hosts
+                        .get_mut(&holder)
+                        .map(|it| it.core.handle_request(now, ExchangeRequest::Identify, MissingItems));
                     if is_there == Some(RequestOutcome::Reply(expected)) {
                         break ExchangeReply::Refused(refusal);
                     }
@@ -380,7 +382,7 @@ impl SimulatedPool {
             NetworkEvent::ConnectionRefused { to, .. } => host.core.on_connection_refused(now, to),
             NetworkEvent::Request { from, request, until, .. } => {
                 self.asked += u64::try_from(request.encode().len() + OVERHEAD).unwrap();
-                if let RequestOutcome::Reply(reply) = host.core.handle_request(now, *request) {
+                if let RequestOutcome::Reply(reply) = host.core.handle_request(now, *request, MissingItems) {
                     self.asked += u64::try_from(reply.encode().len() + OVERHEAD).unwrap();
                     self.process_outputs(to);
                     let at = now + self.tcp_delay(1);

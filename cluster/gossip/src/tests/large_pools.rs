@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
     JoinReason,
-    core::{CoreOutput, RequestOutcome},
+    core::{CoreOutput, ReplyContent::MissingItems, RequestOutcome},
     exchange::{ExchangeReply, ExchangeRequest, PushPullState},
     identity::MemberIdentity,
     membership::{MemberStatus, MemberTags},
@@ -181,7 +181,8 @@ fn a_member_of_the_release_before_learns_that_it_has_the_same_state() {
     let request = pool.with_core(3, |core, now| core.join_request(now, JoinReason::Operator, address(4)));
     let ExchangeRequest::PushPull { state, .. } = request else { panic!("{request:?}") };
     for (digest, is_same) in [(state.digest(), true), ([1; 16], false)] {
-        let outcome = pool.with_core(4, |core, now| core.handle_request(now, ExchangeRequest::CompareDigest(digest)));
+        let outcome = pool
+            .with_core(4, |core, now| core.handle_request(now, ExchangeRequest::CompareDigest(digest), MissingItems));
         assert_eq!(outcome, RequestOutcome::Reply(ExchangeReply::DigestMatches(is_same)));
     }
 }
@@ -212,7 +213,7 @@ fn a_server_checks_late_verdicts_on_a_third_of_a_large_pool_in_half_a_minute() {
     }
     for _ in 0..60 {
         // A member that hears from nobody slows down.
-        pool.with_core(0, |core, now| core.handle_request(now, ExchangeRequest::Identify));
+        pool.with_core(0, |core, now| core.handle_request(now, ExchangeRequest::Identify, MissingItems));
         pool.run_for(Duration::from_millis(500));
     }
     let failed = pool.members(0).iter().filter(|member| member.status == MemberStatus::Failed).count();
