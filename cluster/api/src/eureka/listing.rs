@@ -1,6 +1,6 @@
 //! Lists of applications with their instances, and deltas between two versions of the catalog.
 
-use std::{collections::HashSet, ptr, sync::Arc};
+use std::{cell::LazyCell, collections::HashSet, ptr, sync::Arc};
 
 use serde_json::{Value, json};
 use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance};
@@ -53,8 +53,8 @@ pub(super) fn app_instances<'a>(
     entry: &'a ServiceEntry,
     is_readable: InstanceFilter<'_>,
 ) -> impl Iterator<Item = AppInstance<'a>> {
-    let best = best_readiness(entry, is_readable);
-    entry.instances.iter().filter(move |it| is_readable(it)).map(move |instance| AppInstance::new(instance, best))
+    let best = LazyCell::new(move || best_readiness(entry, is_readable));
+    entry.instances.iter().filter(move |it| is_readable(it)).map(move |instance| AppInstance::new(instance, *best))
 }
 
 /// The readable instances of all applications.
