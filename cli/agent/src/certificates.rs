@@ -14,8 +14,8 @@ use std::{
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
-use usher_cluster::agent::CertificateLister;
-use usher_config::Config;
+use usher_cluster::agent::{ApiNameLister, CertificateLister};
+use usher_config::{Config, HttpListenAddr};
 use usher_dns::serve::TlsIdentity;
 use usher_model::api::format_time;
 use usher_net::tls::{
@@ -42,6 +42,8 @@ pub(crate) struct AgentCertificates {
     pub(crate) https: TlsConfigurator,
     pub(crate) internal_rpc: TlsConfigurator,
     uses: Arc<Mutex<Vec<Arc<CertificateUse>>>>,
+    /// The names that the certificate of a secured server needs.
+    api_names: Arc<Mutex<Vec<String>>>,
 }
 
 /// One use of certificate files, with the state of their reloads.
@@ -84,7 +86,10 @@ impl LoadedCertificate {
 }
 
 /// Certificates that are loaded for a configuration that is not in force yet.
-pub(crate) struct PendingCertificates(Vec<(Arc<CertificateUse>, LoadedCertificate)>);
+pub(crate) struct PendingCertificates {
+    loaded: Vec<(Arc<CertificateUse>, LoadedCertificate)>,
+    api_names: Vec<String>,
+}
 
 impl AgentCertificates {
     /// Loads the certificates of a starting agent. Blocks on the disk.
@@ -95,10 +100,16 @@ impl AgentCertificates {
         };
         let https = TlsConfigurator::default();
         let between_agents = TlsConfigurator::default();
-        let certificates =
-            Self { dns, dns_clients: Arc::default(), https, internal_rpc: between_agents, uses: Arc::default() };
+        let certificates = Self {
+            dns,
+            dns_clients: Arc::default(),
+            https,
+            internal_rpc: between_agents,
+            uses: Arc::default(),
+            api_names: Arc::default(),
+        };
         let uses = certificates.uses_of(config);
-        let prepared = prepare(&uses)?;
+        let prepared = prepare(&uses, api_names(config))?;
         certificates.activate(prepared);
         Ok(certificates)
     }
@@ -124,15 +135,17 @@ impl AgentCertificates {
     /// Loads the certificates of a configuration that will replace the current one.
     pub(crate) async fn prepare(&self, config: &Config) -> Result<PendingCertificates, ReloadError> {
         let uses = self.uses_of(config);
-        let prepared = tokio::task::spawn_blocking(move || prepare(&uses)).await;
+        let api_names = api_names(config);
+        let prepared = tokio::task::spawn_blocking(move || prepare(&uses, api_names)).await;
         Ok(prepared??)
     }
 
     /// Uses the certificates for new connections.
     pub(crate) fn activate(&self, prepared: PendingCertificates) {
+        *self.api_names.lock() = prepared.api_names;
         let mut uses = self.uses.lock();
         uses.clear();
-        for (entry, fresh) in prepared.0 {
+        for (entry, fresh) in prepared.loaded {
             entry.activate(fresh);
             uses.push(entry);
         }
@@ -151,6 +164,11 @@ impl AgentCertificates {
             );
             uses.iter().flat_map(|entry| entry.dates()).collect()
         })
+    }
+
+    pub(crate) fn api_name_lister(&self) -> ApiNameLister {
+        let names = Arc::clone(&self.api_names);
+        Arc::new(move || names.lock().clone())
     }
 
     /// Reloads changed files until `stop`.
@@ -187,9 +205,26 @@ pub(crate) fn list(config: &Config) -> Result<Vec<(PathBuf, String)>, AgentError
     Ok(all)
 }
 
-fn prepare(uses: &[Arc<CertificateUse>]) -> Result<PendingCertificates, AgentError> {
+fn prepare(uses: &[Arc<CertificateUse>], api_names: Vec<String>) -> Result<PendingCertificates, AgentError> {
     let load = |entry: &Arc<CertificateUse>| Ok((Arc::clone(entry), entry.load()?));
-    uses.iter().map(load).collect::<Result<Vec<_>, AgentError>>().map(PendingCertificates)
+    Ok(PendingCertificates { loaded: uses.iter().map(load).collect::<Result<_, AgentError>>()?, api_names })
+}
+
+/// The names and addresses by which clients reach a server's HTTPS API.
+fn api_names(config: &Config) -> Vec<String> {
+    let (agent, dns) = (&config.agent, &config.dns.policy);
+    let mut names = vec![agent.node_name.clone(), agent.advertise.to_string(), agent.advertise_wan.to_string()];
+    for domain in [&dns.domain, &dns.alt_domain].into_iter().filter(|domain| !domain.is_empty()) {
+        for name in ["consul.service".to_owned(), format!("{}.node", agent.node_name)] {
+            names.extend([format!("{name}.{domain}"), format!("{name}.{}.{domain}", agent.datacenter)]);
+        }
+    }
+    names.extend(config.http.encrypted.addrs.iter().filter_map(|listen| match listen {
+        HttpListenAddr::Tcp(address) if !address.ip().is_unspecified() => Some(address.ip().to_string()),
+        _ => None,
+    }));
+    names.extend_from_slice(&config.http.options.host_names);
+    names
 }
 
 impl CertificateUse {

@@ -129,7 +129,7 @@ impl RunningAgent {
         let (agent, server_port) = Agent::start(options).await?;
         let conditions = agent.conditions();
         let secrets_changed = agent.watch_secrets();
-        agent.start_expiry_task(certificates.lister());
+        agent.start_expiry_task(certificates.lister(), certificates.api_name_lister());
         keep_audit_gaps(&log, &agent);
         // Written after the start, because if another agent holds the data directory, the file belongs to that one.
         let pid_file = match &config.process.pid_file {

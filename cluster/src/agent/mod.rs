@@ -76,7 +76,7 @@ use self::{
 };
 pub use self::{
     datacenter::{CommandObserver, Datacenter, PeerChangeError},
-    expiry::{CertificateLister, EXPIRY_NOTICE},
+    expiry::{ApiNameLister, CertificateLister, EXPIRY_NOTICE},
     join::{JoinFailure, TargetError},
     rpc_handler::ServerPort,
     secrets::{FirstStart, RotationError, TicketsUnavailable},

@@ -266,9 +266,14 @@ impl SecureDirectory {
             .try_for_each(|(name, text)| self.write(name, text))
     }
 
+    /// A certificate with a new key, and with the names of the current one.
     fn issue_certificate(&self, ca: &str, ca_key: &str) -> Result<IssuedCertificate, SecureError> {
         let (datacenter, domain) = &self.place;
-        Ok(issuing::create_server_certificate(ca, ca_key, datacenter, domain)?)
+        let IssuedCertificate { certificate, key } =
+            issuing::create_server_certificate(ca, ca_key, datacenter, domain)?;
+        let names = renewal::names_in(&self.read_optional(CERTIFICATE)?.unwrap_or_default());
+        let named = renewal::renew_certificate((&certificate, &key), (ca, ca_key), &names, SystemTime::now())?;
+        Ok(IssuedCertificate { certificate: named.unwrap_or(certificate), key })
     }
 
     fn read_journal(&self) -> Result<Option<ClusterSecrets>, SecureError> {
@@ -279,8 +284,8 @@ impl SecureDirectory {
 
 /// The renewal of certificates. Keys stay, so each step replaces a single file.
 impl SecureDirectory {
-    /// Renews a server's certificates if they are due. Returns whether a file has changed.
-    pub(crate) fn renew_certificates(&self, now: SystemTime) -> Result<bool, SecureError> {
+    /// Renews a server's certificates if they are due, or lack one of its `names`. Returns whether a file has changed.
+    pub(crate) fn renew_certificates(&self, names: &[String], now: SystemTime) -> Result<bool, SecureError> {
         let (ca, ca_key, chain) = (self.read(CA)?, self.read(CA_KEY)?, self.read(CERTIFICATE)?);
         // A rotation recognises its authority by the certificate.
         let is_rotating = self.trusts_former_authorities()?;
@@ -288,7 +293,7 @@ impl SecureDirectory {
         if let Some(next) = &next_ca {
             self.write(CA, &to_file(certificates(next).chain(certificates(&ca).skip(1))))?;
         }
-        let next_own = renewal::renew_certificate((&chain, &self.read(KEY)?), (&ca, &ca_key), now)?;
+        let next_own = renewal::renew_certificate((&chain, &self.read(KEY)?), (&ca, &ca_key), names, now)?;
         if let Some(next) = &next_own {
             // Cross certificates stay, since nobody can make them again if this clock is wrong.
             self.write(CERTIFICATE, &to_file(certificates(next).chain(certificates(&chain).skip(1))))?;
@@ -448,6 +453,16 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_rotation_keeps_the_names() {
+        let data = tempfile::tempdir().unwrap();
+        let directory = of_server(&data);
+        let names = ["usher.example", "10.0.0.1"].map(String::from);
+        assert!(directory.renew_certificates(&names, SystemTime::now()).unwrap());
+        directory.use_secrets(&directory.make_secrets().unwrap()).unwrap();
+        assert!(!directory.renew_certificates(&names, SystemTime::now()).unwrap());
+    }
+
     fn in_years(years: u64) -> SystemTime {
         SystemTime::now() + std::time::Duration::from_secs(years * 365 * 86_400)
     }
@@ -459,7 +474,7 @@ mod tests {
         let secrets = directory.make_secrets().unwrap();
         directory.use_secrets(&secrets).unwrap();
         let renew = |years| {
-            let has_changed = directory.renew_certificates(in_years(years)).unwrap();
+            let has_changed = directory.renew_certificates(&[], in_years(years)).unwrap();
             (has_changed, certificates(&directory.read(CERTIFICATE).unwrap()).count())
         };
         assert_eq!(renew(6), (true, 2));
@@ -473,7 +488,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let directory = of_server(&data);
         let secrets = directory.make_secrets().unwrap();
-        assert!(directory.renew_certificates(in_years(3)).unwrap());
+        assert!(directory.renew_certificates(&[], in_years(3)).unwrap());
         directory.use_secrets(&secrets).unwrap();
         // A server that joins during the rotation gets all files but this one.
         directory.remove(FORMER_CA).unwrap();

@@ -5,9 +5,11 @@ use std::{fs, path::Path};
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
+    binary::usher,
     code_blocks,
     http::Request,
     poll::eventually,
+    ports::free_port,
     process::Signal,
 };
 
@@ -129,6 +131,33 @@ fn a_cluster_under_systemd_has_the_documented_files() {
         members if members.out().matches("alive").count() == 4 => Ok(()),
         other => Err(other),
     });
+}
+
+#[test]
+fn the_certificate_of_a_server_has_the_names_by_which_it_is_reached() {
+    let port = free_port();
+    let settings = json!({"ports": {"https": port}, "advertise_addr_wan": "127.0.0.9", "alt_domain": "corp"});
+    let mut cluster = ClosedCluster::start_with(usher().to_owned(), settings);
+    let file = cluster.directory.path().join("names.hcl");
+    fs::write(&file, "").unwrap();
+    cluster.server.kill();
+    cluster.server = cluster.builder.clone().flag(&format!("-config-file={}", file.display())).spawn();
+    cluster.wait_for_leader();
+    let connect = |name: &str| {
+        let address = format!("-http-addr=https://127.0.0.1:{port}");
+        let ca = format!("-ca-file={}", cluster.directory.path().join("s1/secure/ca.pem").display());
+        let name = format!("-tls-server-name={name}");
+        let ended = cluster.run_at(&cluster.server, &["catalog", "nodes", &address, &ca, &name]);
+        if ended.code == 0 { Ok(()) } else { Err(ended.err()) }
+    };
+    for name in ["s1", "s1.node.consul", "s1.node.dc1.corp", "consul.service.consul", "127.0.0.9", "server.dc1.consul"]
+    {
+        eventually(name, || connect(name));
+    }
+    assert!(connect("usher.example").unwrap_err().contains("certificate"));
+    fs::write(&file, r#"http_config { host_names = ["usher.example"] }"#).unwrap();
+    assert_eq!(cluster.server.cli(&["reload", &format!("-token={}", cluster.token())]).code, 0);
+    eventually("the name of the reload", || connect("usher.example"));
 }
 
 #[test]

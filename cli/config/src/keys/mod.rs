@@ -464,7 +464,7 @@ settings! {
     block_endpoints: Vec<String> => ApiOptions.block_endpoints { reload: Now, debug: "HTTPBlockEndpoints",
         help: "Prefixes of paths that are refused." }
     host_names: Vec<String> => ApiOptions.host_names { reload: Now, debug: "HTTPHostNames",
-        help: "Public names under which [browsers](web-page.md#security-and-reverse-proxies) may reach the agent." }
+        help: "Further names of the agent, for [browsers](web-page.md#security-and-reverse-proxies) and for the [certificate of a secured server](security.md#connect-from-another-host)." }
     idle_timeout: DurationNs => ApiOptions.idle_timeout { reload: Now, debug: "HTTPIdleTimeout",
         help: "Timeout for idle connections and for reading request headers. 0 for no limit." }
     max_header_bytes: usize => ApiOptions.max_header_bytes { reload: Now,

@@ -1,7 +1,7 @@
 //! The task for everything that expires. It renews the certificates that a secured server has issued, and announces the rest.
 //!
 //! ```text
-//!   secure/ca.pem, secure/server.pem ─► renewed at half time, by each server alone
+//!   secure/ca.pem, secure/server.pem ─► renewed at half time or for a new name, by each server alone
 //!   certificates, the agent's tokens, reusable tickets, former KSKs ─► notices ─► conditions, the log, two metrics
 //! ```
 //!
@@ -44,22 +44,26 @@ const LOG_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// Returns the certificates that the agent's ports and connections use.
 pub type CertificateLister = Arc<dyn Fn() -> Vec<DatedCertificate> + Send + Sync>;
 
+/// Returns the names and addresses by which clients reach the HTTPS API.
+pub type ApiNameLister = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
+
 impl Agent {
     /// Starts the task that renews and announces what expires.
-    pub fn start_expiry_task(&self, certificates: CertificateLister) {
-        let state = (self.inner.node.clone(), certificates);
-        self.inner.node.spawn(supervisor::restarting("expiry", state, |(node, certificates)| run(node, certificates)));
+    pub fn start_expiry_task(&self, certificates: CertificateLister, names: ApiNameLister) {
+        let state = (self.inner.node.clone(), certificates, names);
+        let run = |(node, certificates, names)| run(node, certificates, names);
+        self.inner.node.spawn(supervisor::restarting("expiry", state, run));
     }
 }
 
-async fn run(node: Arc<NodeContext>, list_certificates: CertificateLister) {
+async fn run(node: Arc<NodeContext>, list_certificates: CertificateLister, list_names: ApiNameLister) {
     let own = if node.options.server { OwnSecrets::of(&node) } else { None };
     let mut raised = RaisedNotices { conditions: node.conditions.clone(), logged_at: BTreeMap::new() };
     let mut of_certificates = ExpiryGauge::new("agent.tls.cert.expiry");
     let mut of_all = ExpiryGauge::new("usher.expiry");
     loop {
         let now = clock::now();
-        let renewal = renew(own.as_ref(), now).await;
+        let renewal = renew(own.as_ref(), &list_names, now).await;
         // After a renewal the API's port has yet to load the files.
         if !matches!(renewal, Ok(true)) {
             let mut items: Vec<_> = list_certificates().iter().map(ExpiringItem::of_certificate).collect();
@@ -80,12 +84,13 @@ async fn run(node: Arc<NodeContext>, list_certificates: CertificateLister) {
 }
 
 /// Returns whether a certificate was renewed.
-async fn renew(own: Option<&OwnSecrets>, now: SystemTime) -> Result<bool, SecureError> {
+async fn renew(own: Option<&OwnSecrets>, list_names: &ApiNameLister, now: SystemTime) -> Result<bool, SecureError> {
     let Some(own) = own else { return Ok(false) };
-    let has_changed = own.with_directory(move |directory| directory.renew_certificates(now)).await?;
+    let names = list_names();
+    let has_changed = own.with_directory(move |directory| directory.renew_certificates(&names, now)).await?;
     if has_changed {
         own.reload().await?;
-        tracing::info!(target: "agent.server", "Renewed the certificates in secure/");
+        tracing::info!(target: "agent.server", "Updated the certificates in secure/");
     }
     Ok(has_changed)
 }
