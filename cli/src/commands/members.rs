@@ -9,12 +9,14 @@ use std::{
 use regex::Regex;
 use serde_json::Value;
 use usher_client::{ApiClient, flags::HttpFlags};
+use usher_gossip::membership::usher_version;
 use usher_model::api::AgentMember;
 
 use super::{
     CommandError, access_hint,
     error::ErrorContext,
     format::{FormatFlags, TableColumns},
+    version::VERSION,
 };
 use crate::output::{
     Output,
@@ -31,9 +33,10 @@ const NO_MATCH: u8 = 2;
 
 /// List the agents of the cluster
 ///
-/// Shows every agent that this agent knows, with its address and whether it is
-/// alive. The exit code is 2 if there is none to show. If the servers belong to
-/// several clusters, a last column has the cluster of each agent.
+/// Build is the version of Consul's API. If an agent has another version of Usher
+/// than this command, the column Usher has that of each agent. If the servers
+/// belong to several clusters, the column Cluster has that of each agent. The exit
+/// code is 2 if there is no agent to show.
 ///
 /// Examples:
 ///     usher members
@@ -145,12 +148,21 @@ fn standard(rows: &[MemberRow], table_columns: TableColumns) -> StyledText {
     table.extend(rows.iter().map(|row| standard_row(row).to_vec()));
     if table_columns == TableColumns::Consul18 {
         table.iter_mut().for_each(|row| _ = row.remove(PARTITION));
+    } else if rows.iter().filter(|row| row.status != "left").filter_map(version_of).any(|version| version != VERSION) {
+        add_column(&mut table, "Usher", rows.iter().map(|row| version_of(row).unwrap_or_default()));
     }
     if clusters(rows).len() > 1 {
-        let cells = std::iter::once("Cluster").chain(rows.iter().map(cluster_of));
-        table.iter_mut().zip(cells).for_each(|(row, cell)| row.push(cell.to_owned()));
+        add_column(&mut table, "Cluster", rows.iter().map(cluster_of));
     }
     painted(table)
+}
+
+fn add_column<'a>(table: &mut [Vec<String>], header: &'a str, cells: impl Iterator<Item = &'a str>) {
+    table.iter_mut().zip(std::iter::once(header).chain(cells)).for_each(|(row, cell)| row.push(cell.to_owned()));
+}
+
+fn version_of(row: &MemberRow) -> Option<&str> {
+    usher_version(row.member.tags.get("build")?)
 }
 
 /// A table with its header in bold, and the statuses in their colours.
@@ -224,12 +236,12 @@ mod tests {
 
     fn pool() -> Vec<AgentMember> {
         vec![
-            member("zeta", "10.0.0.1", 1, &[("role", "node"), ("build", "0.1.0:"), ("vsn", "2"), ("dc", "dc1")]),
+            member("zeta", "10.0.0.1", 1, &[("role", "node"), ("build", "1.8.7:"), ("vsn", "2"), ("dc", "dc1")]),
             member(
                 "alpha",
                 "2001:db8::1",
                 4,
-                &[("role", "consul"), ("build", "0.1.0:ab"), ("vsn", "2"), ("segment", "")],
+                &[("role", "consul"), ("build", "1.8.7:ab"), ("vsn", "2"), ("segment", "")],
             ),
             member("beta", "10.0.0.3", 3, &[]),
             member("delta", "10.0.0.4", 2, &[("role", "node"), ("segment", "s1")]),
@@ -247,18 +259,34 @@ mod tests {
         let rows = rows(pool(), &Regex::new(".*").unwrap());
         let expected = [
             "Node   Address             Status   Type     Build  Protocol  DC   Segment",
-            "alpha  [2001:db8::1]:8301  failed   server   0.1.0  2              <all>",
+            "alpha  [2001:db8::1]:8301  failed   server   1.8.7  2              <all>",
             "beta   10.0.0.3:8301       left     unknown                        ",
             "gamma  10.0.0.5:8301       none     unknown                        ",
-            "zeta   10.0.0.1:8301       alive    client   0.1.0  2         dc1  <default>",
+            "zeta   10.0.0.1:8301       alive    client   1.8.7  2         dc1  <default>",
             "delta  10.0.0.4:8301       leaving  client   < 0.3                 s1",
         ];
         assert_eq!(lines(&standard(&rows, TableColumns::Consul18)), expected);
         let expected = [
             "Node   Address             Status   Type     Build  Protocol  DC   Partition  Segment",
-            "alpha  [2001:db8::1]:8301  failed   server   0.1.0  2              default    <all>",
+            "alpha  [2001:db8::1]:8301  failed   server   1.8.7  2              default    <all>",
         ];
         assert_eq!(lines(&standard(&rows, TableColumns::Current))[..2], expected);
+    }
+
+    #[test]
+    fn versions_are_shown_until_all_agents_have_that_of_the_command() {
+        let last_column = |status_of_old, table_columns| -> Vec<String> {
+            let members = [("new", 1, VERSION), ("old", status_of_old, "0.3.0")].map(|(name, status, version)| {
+                member(name, "10.0.0.1", status, &[("role", "node"), ("build", &format!("1.22.0:usher-{version}"))])
+            });
+            let table = standard(&rows(members.to_vec(), &Regex::new(".*").unwrap()), table_columns);
+            lines(&table).iter().map(|line| line.split(' ').next_back().unwrap().to_owned()).collect()
+        };
+        let [alive, left, failed] = [1, 3, 4];
+        assert_eq!(last_column(alive, TableColumns::Current), ["Usher", VERSION, "0.3.0"]);
+        assert_eq!(last_column(failed, TableColumns::Current)[0], "Usher");
+        assert_eq!(last_column(left, TableColumns::Current)[0], "Segment");
+        assert_eq!(last_column(alive, TableColumns::Consul18)[0], "Segment");
     }
 
     #[test]
@@ -285,7 +313,7 @@ mod tests {
         let rows = rows(pool(), &Regex::new("fail|leaving").unwrap());
         let expected = [
             "Node   Address             Status   Tags",
-            "alpha  [2001:db8::1]:8301  failed   build=0.1.0:ab,role=consul,segment=<all>,vsn=2",
+            "alpha  [2001:db8::1]:8301  failed   build=1.8.7:ab,role=consul,segment=<all>,vsn=2",
             "delta  10.0.0.4:8301       leaving  role=node,segment=s1",
         ];
         assert_eq!(lines(&detailed(&rows)), expected);

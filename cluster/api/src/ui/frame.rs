@@ -268,11 +268,9 @@ fn encoded(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
-/// An agent's version of Usher. Its `build` tag is `API_VERSION:usher-VERSION`, or `VERSION:` in the first release.
+/// An agent's version of Usher.
 pub(super) fn version(member: &Member) -> &str {
-    let build = member.tags.get("build").unwrap_or_default();
-    let (first, rest) = build.split_once(':').unwrap_or((build, ""));
-    rest.strip_prefix("usher-").unwrap_or(first)
+    member.tags.get("build").and_then(usher_gossip::membership::usher_version).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -28,6 +28,12 @@ pub fn api_version(build: &str) -> &str {
     }
 }
 
+/// A member's version of Usher, from its `build` tag: `API_VERSION:usher-VERSION`, or `VERSION:` in the first release.
+pub fn usher_version(build: &str) -> Option<&str> {
+    let (first, rest) = build.split_once(':').unwrap_or((build, ""));
+    rest.strip_prefix("usher-").or((first == USHER_BUILD_VERSION).then_some(first))
+}
+
 /// Versions of Consul's protocols, as reported for members. Clients choose their requests by them.
 pub mod protocol {
     /// Consul's protocol, in the tag `vsn`.
