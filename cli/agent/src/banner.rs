@@ -63,7 +63,7 @@ pub(crate) fn next_steps(config: &Config) -> Vec<String> {
     let Some(address) = local_http_address(config).filter(|_| config.dev) else { return Vec::new() };
     let flag = if address == DEFAULT_HTTP_ADDRESS { String::new() } else { format!(" -http-addr={address}") };
     let mut lines = vec![String::new()];
-    lines.extend(config.http.options.ui.path.iter().map(|path| format!("    Web page: http://{address}{path}")));
+    lines.extend(config.http.options.ui.path.iter().map(|path| format!("    UI: http://{address}{path}")));
     lines.push("    Next, in another terminal:".to_owned());
     lines.push(format!("        usher services register{flag} -name=web -port=8080"));
     lines.extend(config.dns.port.map(|_| format!("        usher dns check{flag} web")));

@@ -14,8 +14,8 @@ pub struct HttpFlags {
     /// with USHER_HTTP_ADDR or CONSUL_HTTP_ADDR. The default is http://127.0.0.1:8500.
     #[arg(long, value_name = "address")]
     pub http_addr: Option<String>,
-    /// ACL token to send. It can also be set with USHER_HTTP_TOKEN or CONSUL_HTTP_TOKEN. The default is the agent's own
-    /// token.
+    /// ACL token to send. It can also be set with USHER_HTTP_TOKEN or CONSUL_HTTP_TOKEN. Without one, the agent uses
+    /// acl.tokens.default, or else the anonymous token.
     #[arg(long, value_name = "value")]
     pub token: Option<String>,
     /// File with the ACL token, which overrides any other token. It can also be set with USHER_HTTP_TOKEN_FILE or

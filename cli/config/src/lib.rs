@@ -126,7 +126,7 @@ pub enum ConfigError {
     Refused(Vec<String>),
     /// Settings ask for protection that is not built. Each entry has the setting and what stays open without it.
     #[error(
-        "this configuration enables protection that is not built yet: {}. Without it the agent would accept more than \
+        "this configuration has unsupported security settings: {}. Without them the agent would accept more than \
          intended, so it does not start. Remove these settings, or accept the risk with run_unprotected = true",
         .0.join(", ")
     )]

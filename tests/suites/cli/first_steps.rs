@@ -10,7 +10,7 @@ fn an_agent_for_development_says_what_comes_next() {
     let agent = AgentBuilder::dev().config(json!({"log_level": null})).start();
     agent.wait_for_output("Ctrl-C stops the agent");
     let output = agent.output();
-    assert!(output.contains(&format!("Web page: http://127.0.0.1:{}/ui/", agent.ports.http)), "{output}");
+    assert!(output.contains(&format!("UI: http://127.0.0.1:{}/ui/", agent.ports.http)), "{output}");
     let next = output.lines().find_map(|line| line.trim().strip_prefix("usher ")).unwrap();
     assert_eq!(agent.cli(&next.split(' ').collect::<Vec<_>>()).out(), "Registered service: web\n");
     assert!(!agent.output().contains("[DEBUG]"), "{}", agent.output());

@@ -45,7 +45,7 @@ fn a_new_cluster_says_what_it_takes() {
 
     let clone = ClosedCluster::start();
     let said = clone.run(&["snapshot", "restore", &file]);
-    assert!(said.contains("tokens of users: 1") && said.contains("need tickets"), "{said}");
+    assert!(said.contains("Restored user tokens (1)") && said.contains("need tickets"), "{said}");
     assert_eq!(
         [&clone.token(), &of_user, &first.token(), &of_host].map(|it| clone.is_valid(it)),
         [true, true, false, false]
@@ -60,6 +60,6 @@ fn a_new_cluster_says_what_it_takes() {
     }
     let successor = ClosedCluster::start_in(directory, usher().to_owned(), json!({}));
     let said = successor.run(&["snapshot", "restore", &file]);
-    assert!(said.contains("takes the tokens of hosts, tickets and revocations, too: 1"), "{said}");
+    assert!(said.contains("Restored host tokens, tickets and revocations (1)"), "{said}");
     assert_eq!([&first.token(), &of_user, &of_host].map(|it| successor.is_valid(it)), [true; 3]);
 }

@@ -16,7 +16,7 @@ settings! {
     udp_idle_timeout: DurationNs => ForwardOptions.udp_idle_timeout { reload: Now,
         help: "Idle timeout of a UDP session." }
     close_failed: bool => ForwardOptions.close_failed { reload: Now,
-        help: "Close connections to an instance that is unhealthy or deregistered." }
+        help: "Close connections to an instance that is unhealthy, or that the name does not select any more." }
     close_failed_after: DurationNs => ForwardOptions.close_failed_after { reload: Now,
         help: "How long an unhealthy instance keeps its connections if another one is available." }
     max_connections: usize => ForwardOptions.max_connections { reload: Now, min: Some(1),

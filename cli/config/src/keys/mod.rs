@@ -68,7 +68,7 @@ settings! {
     skip_leave_on_interrupt: Option<bool> { default_text: "`false` on clients, `true` on servers",
         help: "Do not leave the cluster on SIGINT." }
     run_unprotected: bool {
-        help: "Start even if the configuration asks for protection that is [not built](#protection-that-is-not-built)." }
+        help: "Start even if the configuration has an [unsupported security setting](#unsupported-security-settings)." }
     bind_addr: String { default: "0.0.0.0", dev: "127.0.0.1", flags: &["bind"],
         help: "Listen address for gossip and RPC between agents." }
     serf_lan: Option<String> { default_text: "`bind_addr`", flags: &["serf-lan-bind"],

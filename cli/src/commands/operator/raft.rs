@@ -35,7 +35,7 @@ pub enum Command {
 /// If they still run, the cluster has two leaders, and loses writes.
 ///
 /// Examples:
-///     usher operator raft accept-renamed
+///     usher operator raft accept-renamed    # only if the former servers are permanently gone
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct AcceptRenamed {

@@ -35,7 +35,7 @@ pub struct Args {
     /// Time after which the ticket expires: 1m to 8760h, by default 1h.
     #[arg(long, value_name = "duration", value_parser = go_duration)]
     ttl: Option<Duration>,
-    /// Allow the host to register this service. May be given several times.
+    /// Allow the host's configuration files to register this service. May be given several times.
     #[arg(long = "service", value_name = "name")]
     services: Vec<String>,
     /// List the valid tickets instead of creating one.

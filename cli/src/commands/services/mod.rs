@@ -22,7 +22,7 @@ use std::process::ExitCode;
 use super::{CommandError, block_on, cluster_client};
 use crate::output::Output;
 
-/// Register or deregister services
+/// List, register and deregister services
 ///
 /// A service is registered with the agent on its host, and stays registered until
 /// it is removed from the same agent.

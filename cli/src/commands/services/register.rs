@@ -22,7 +22,8 @@ use crate::{
 ///
 /// Registers one service described by flags, or any number from files in JSON or
 /// HCL, in the format of the agent's configuration. They stay registered until
-/// 'usher services deregister'.
+/// 'usher services deregister'. Registering an ID again replaces all its fields,
+/// but keeps the checks that you omit.
 ///
 /// With -exec the service is registered while the command runs. The command gets its port in the environment variable
 /// PORT (a free port, unless -port or PORT is set) and its ID in USHER_SERVICE_ID. If another instance has the name as

@@ -10,10 +10,10 @@ use crate::{commands::CommandError, output::Output};
 /// Print the records of a snapshot, one JSON object per line
 ///
 /// Sends no request to an agent. Snapshots of Consul are supported as well. The output contains token secrets and all
-/// KV values.
+/// KV values. 'usher snapshot inspect -format=json' lists the types of a file.
 ///
 /// Examples:
-///     usher snapshot decode backup.snap | jq 'select(.Type == "KVS") | .Data.Key'
+///     usher snapshot decode backup.snap | jq 'select(.Type == "Key") | .Data.key'
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, override_usage = "usher snapshot decode [OPTIONS] FILE")]
 pub struct Args {

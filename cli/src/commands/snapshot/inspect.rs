@@ -60,9 +60,9 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandErro
     });
     if !args.format.print_if_json(out, &json)? {
         out.line(render_info(&info))?;
-        out.line(format!("\n{}", kinds.table("Type")))?;
+        out.line(format!("\n{}", kinds.table("Type", type_label)))?;
         if args.key_details {
-            out.line(format!("\n{}", keys.table("Key Name")))?;
+            out.line(format!("\n{}", keys.table("Key Name", |key| key)))?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -81,6 +81,20 @@ fn render_info(info: &ArchiveInfo) -> String {
         .map(|line| line.map(str::to_owned)),
         6,
     )
+}
+
+/// The name of a record type in the table. JSON has the stored names, on which scripts depend.
+fn type_label(stored: &str) -> &str {
+    match stored {
+        "Located" => "Coordinate",
+        "Standing" => "ACLSettings",
+        "Clock" => "IndexOffset",
+        "Query" => "PreparedQuery",
+        "GoneNode" => "NodeTombstone",
+        "GoneService" => "ServiceTombstone",
+        "GoneKey" => "KeyTombstone",
+        other => other,
+    }
 }
 
 /// The first segments of a key, which slashes separate.
@@ -116,9 +130,10 @@ impl RecordSizes {
         self.sorted().into_iter().map(line).collect()
     }
 
-    fn table(&self, name: &str) -> String {
+    fn table(&self, name: &str, label: fn(&str) -> &str) -> String {
         let rule = || ["----"; 3].map(str::to_owned);
-        let lines = self.sorted().into_iter().map(|(name, count, sum)| [name.clone(), count.to_string(), size(sum)]);
+        let lines =
+            self.sorted().into_iter().map(|(name, count, sum)| [label(name).to_owned(), count.to_string(), size(sum)]);
         let head = [name, "Count", "Size"].map(str::to_owned);
         let last = ["Total".to_owned(), String::new(), size(self.total())];
         let rows = [head, rule()].into_iter().chain(lines).chain([rule(), last]);
@@ -149,7 +164,7 @@ mod tests {
             " ID           2-15-1797522506217\n Size         5170\n Index        15\n Term         2\n Version      1";
         assert_eq!(render_info(&info), expected);
         let mut kinds = RecordSizes::default();
-        for (name, sum) in [("KVS", 12_595), ("CoordinateBatchUpdate", 166), ("KVS", 0)] {
+        for (name, sum) in [("KVS", 12_595), ("CoordinateBatchUpdate", 166), ("KVS", 0), ("Located", 1)] {
             kinds.add(name.into(), sum);
         }
         let expected = [
@@ -157,10 +172,11 @@ mod tests {
             " ----                       ----       ----",
             " KVS                        2          12.3KB",
             " CoordinateBatchUpdate      1          166B",
+            " Coordinate                 1          1B",
             " ----                       ----       ----",
             " Total                                 12.5KB",
         ];
-        assert_eq!(kinds.table("Type").lines().collect::<Vec<_>>(), expected);
+        assert_eq!(kinds.table("Type", type_label).lines().collect::<Vec<_>>(), expected);
     }
 
     #[test]

@@ -108,7 +108,7 @@ const DEFINITION_KEYS: [SettingKey; 5] = [
     used(
         "checks",
         ValueType::ObjectList(RawCheck::TABLE),
-        "[Checks](#checks) of the service. `service.check` is a single one.",
+        "[Checks](health-checks.md#options) of the service. `service.check` is a single one.",
     ),
     used("lease", ValueType::Duration, "DNS returns the instance only while it is renewed within this time."),
     SettingKey {

@@ -90,15 +90,14 @@ fn describe_other_cluster(snapshot: &AclTables, taken: Option<usize>) -> String 
     let users = tokens(snapshot).filter(is_users).count();
     let set = &snapshot.policy_set;
     let hosts = match taken {
-        Some(count) => format!(
-            "It has the secrets of that cluster, so it takes the tokens of hosts, tickets and revocations, too: {count}. \
-             Revoke again the hosts that were revoked since"
-        ),
+        Some(count) => {
+            format!("Restored host tokens, tickets and revocations ({count}). Repeat any later revocations")
+        }
         None => "Hosts of the other cluster need tickets to join this one".to_owned(),
     };
     format!(
-        "The snapshot is from another cluster. Restored from it: tokens of users: {users}, policies: {}, roles: {}, \
-         auth methods: {}. This cluster keeps its CA, its own tokens (secure/token) and its hosts. {hosts}",
+        "The snapshot is from another cluster. Restored user tokens ({users}), policies ({}), roles ({}) and auth \
+         methods ({}). This cluster keeps its CA, its own tokens (secure/token) and its hosts. {hosts}",
         set.policies.len(),
         set.roles.len(),
         snapshot.auth_methods.len(),

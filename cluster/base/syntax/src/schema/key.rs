@@ -160,7 +160,7 @@ impl KeyEffect {
             Self::Enterprise => "belongs to Consul Enterprise or HCP",
             Self::Outdated => "is obsolete and can be removed",
             Self::Used | Self::Ignored => "is not needed here",
-            Self::NotBuilt => "is not built yet",
+            Self::NotBuilt => "is not supported",
         }
     }
 }
