@@ -5,6 +5,7 @@ mod deploys;
 mod eureka;
 mod guides;
 mod migration;
+mod nomad;
 mod podman;
 mod prometheus;
 pub(crate) mod resolvers;
