@@ -6,6 +6,8 @@ pub(crate) mod closed_cluster;
 mod expiry;
 #[cfg(target_os = "linux")]
 mod lost_servers;
+#[cfg(target_os = "linux")]
+mod remote_access;
 mod restore;
 mod rotation;
 #[cfg(target_os = "linux")]
