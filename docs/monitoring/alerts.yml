@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. They expect a job "usher" that reads /v1/agent/metrics?format=prometheus of every agent: see
+# Alert rules for Prometheus. They expect a job "usher" that reads /v1/agent/metrics?format=prometheus of every server: see
 # docs/production.md.
 groups:
   - name: usher
@@ -9,7 +9,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The agent at {{ $labels.instance }} does not answer"
-          action: "Look at its log. On a server: do the others still have a majority (usher operator autopilot state)?"
+          action: "Read its log. For a server, check the quorum with usher operator autopilot state"
       # Discovery by DNS drops dead servers, so that no target is left to be down.
       - alert: UsherServersAreGone
         expr: absent(consul_server_isLeader{job="usher"})
@@ -31,40 +31,40 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "No server leads: names are answered as they were last known, nothing can be changed"
+          summary: "The cluster has no leader: writes fail, and DNS answers may be stale"
           action: "Start servers until there is a quorum. If they are lost for good, see docs/recovery.md#recover-from-quorum-loss-with-peersjson"
       - alert: UsherNoServerMayFail
         expr: max(consul_autopilot_failure_tolerance) < 1 and max(consul_members_servers) > 1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "If one more server fails nothing can be changed any more"
+          summary: "The next server failure loses the quorum"
           action: "usher operator autopilot state names the server that is not healthy"
       - alert: UsherLeaderChangesOften
         expr: sum(increase(consul_raft_state_leader[15m])) > 3
         labels: { severity: warning }
         annotations:
-          summary: "Servers take the lead from each other"
-          action: "Look for a slow disk or a busy processor on servers, and for a link between them that loses packets"
+          summary: "The leader changes frequently"
+          action: "Look for a slow disk or CPU saturation on the servers, and for packet loss between them"
       - alert: UsherWritesAreSlow
         expr: consul_raft_commitTime{quantile="0.99"} > 500
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Changes take {{ $value }} ms on the leader, {{ $labels.instance }}"
-          action: "Mostly the disk of a server is slow or shared"
+          summary: "Writes take {{ $value }} ms on the leader, {{ $labels.instance }}"
+          action: "Check the disk latency of the servers"
       - alert: UsherDiskIsFillingUp
         expr: consul_data_dir_free_bytes < 5e8
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $value | humanize1024 }}B are left for the data directory of {{ $labels.instance }}"
-          action: "Make room. With none left, registrations at this agent are refused"
+          action: "Free some space. With a full disk, registrations at this agent fail"
       - alert: UsherCertificateEnds
         expr: consul_agent_tls_cert_expiry < 14 * 86400
         labels: { severity: warning }
         annotations:
-          summary: "A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           action: "Replace its file, and the agent reloads it. See docs/tls.md#renew-a-certificate"
       - alert: UsherNamesFail
         expr: >-
@@ -74,14 +74,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} answers more than one query in a hundred with SERVFAIL"
-          action: "usher dns explain NAME tells why. Mostly recursors do not answer"
+          action: "usher dns explain NAME gives the reason. Check the recursors"
       - alert: UsherNamesAreDropped
         expr: rate(consul_dns_overloaded[5m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} gets more queries than it can answer"
-          action: "Have clients keep answers (dns_config.service_ttl), or ask the agents of their own hosts"
+          action: "Let clients cache answers (dns_config.service_ttl), or ask the agents of their own hosts"
       - alert: UsherLeaderHoldsBack
         expr: consul_usher_members_held_back > 0
         labels: { severity: critical }
@@ -94,14 +94,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} client agents gossip, but reach no server"
-          action: "usher status names them, and their logs the reason. Mostly a firewall or TLS at the server port"
+          action: "usher status names them, and their logs the reason. Check the firewall and TLS of port 8300"
       - alert: UsherAgentHasNoServer
         expr: consul_usher_agent_without_server > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "The agent at {{ $labels.instance }} reaches no server: it answers from its cache"
-          action: "usher status on that host gives the reason. Mostly retry_join, or a firewall or TLS at the server port"
+          action: "usher status on that host gives the reason. Check retry_join, and the firewall and TLS of port 8300"
       - alert: UsherAgentHasCondition
         expr: consul_usher_condition > 0
         for: 1m

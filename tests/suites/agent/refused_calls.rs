@@ -1,6 +1,6 @@
 //! The agent on a host that refuses one optional system call, by seccomp: it takes the fallback, and logs that once.
 //!
-//! `docs/systems.md` lists the calls.
+//! `docs/contributing/systems.md` lists the calls.
 
 use std::{
     fs,
@@ -139,9 +139,9 @@ fn every_optional_call_is_refused_here_and_documented() {
     let (table, _) = source.split_once("\noptional_calls! {\n").unwrap().1.split_once("\n}").unwrap();
     let names: Vec<&str> = table.lines().filter_map(|line| line.split('"').nth(1)).collect();
     assert!(names.len() > 20, "{names:?}");
-    let manual = read("docs/systems.md");
+    let manual = read("docs/contributing/systems.md");
     for name in names {
-        assert!(manual.contains(&format!("`{name}`")), "docs/systems.md lacks {name}");
+        assert!(manual.contains(&format!("`{name}`")), "docs/contributing/systems.md lacks {name}");
         // Linux's default buffer is large enough, so the agent does not set it.
         assert!(name == "SO_SNDBUF" || all_cases().iter().any(|case| case.name == name), "no test refuses {name}");
     }

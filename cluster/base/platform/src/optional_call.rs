@@ -1,7 +1,7 @@
 //! System calls and socket options that an agent works without.
 //!
 //! Sandboxes and seccomp profiles refuse calls that they do not know, each with an error of its own choice. The caller then
-//! takes the fallback, and the log says so once for each call. `docs/systems.md` has this table for operators.
+//! takes the fallback, and the log says so once for each call. `docs/contributing/systems.md` has this table, too.
 
 use std::{
     io,
