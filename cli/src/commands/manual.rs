@@ -1,6 +1,6 @@
 //! `usher manual`: writes the manual pages of all commands. Sends no request.
 //!
-//! A test makes the tables of `docs/commands.md` from the same help. With `USHER_WRITE_DOCS=1` it writes them.
+//! A test makes the sections of `docs/commands.md` from the same help. With `USHER_WRITE_DOCS=1` it writes them.
 
 use std::{fs, io, path::PathBuf, process::ExitCode};
 
@@ -51,15 +51,13 @@ fn pages(command: &Command, name: &str) -> Vec<(String, String)> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Arg;
-
     use super::*;
     use crate::commands::{clap_command, usage::single_dash_flags};
 
     /// Heading of the flags that all clients of the API share, in the help.
     const SHARED_FLAGS: &str = "HTTP API options";
     /// The page is generated from this heading on.
-    const FIRST_HEADING: &str = "## Commands\n";
+    const FIRST_HEADING: &str = "## Flags for the HTTP API\n";
 
     #[test]
     fn every_command_has_its_page() {
@@ -74,8 +72,9 @@ mod tests {
     fn every_command_is_documented_as_it_describes_itself() {
         let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/commands.md");
         let page = fs::read_to_string(&path).unwrap();
-        let (introduction, _) = page.split_once(FIRST_HEADING).expect("the tables follow an introduction");
-        let expected = format!("{introduction}{FIRST_HEADING}{}", tables(&clap_command()));
+        let (introduction, _) = page.split_once(FIRST_HEADING).expect("the sections follow an introduction");
+        let root = clap_command();
+        let expected = format!("{introduction}{FIRST_HEADING}{}{}", shared_flags(&root), sections(&root, ""));
         if std::env::var_os("USHER_WRITE_DOCS").is_some() {
             fs::write(path, expected).unwrap();
         } else {
@@ -86,74 +85,34 @@ mod tests {
         }
     }
 
-    /// A table of the single commands, one for each group of commands, and one of the shared flags.
-    fn tables(root: &Command) -> String {
-        let (groups, singles): (Vec<_>, Vec<_>) = subcommands(root).into_iter().partition(|it| it.has_subcommands());
-        let mut text = table(&singles, "");
-        for group in groups {
-            let name = group.get_name();
-            text += &format!("\n## {name}\n\n{}.\n{}", summary(group), table(&subcommands(group), &format!("{name} ")));
-        }
-        text += "\n## Flags for the HTTP API\n\n| flag | meaning |\n|---|---|\n";
+    fn shared_flags(root: &Command) -> String {
+        let mut text = "\n| Flag | Meaning |\n|---|---|\n".to_owned();
         let nodes = root.find_subcommand("catalog").and_then(|catalog| catalog.find_subcommand("nodes")).unwrap();
-        for flag in flags(nodes).filter(|flag| is_shared(flag)) {
-            text += &format!("| {} | {} |\n", flag_name(flag), cell(&flag.get_help().unwrap().to_string()));
+        for flag in nodes.get_arguments().filter(|it| !it.is_hide_set() && it.get_help_heading() == Some(SHARED_FLAGS))
+        {
+            let help = single_dash_flags(&flag.get_help().unwrap().to_string()).replace('\n', " ");
+            text += &format!("| `-{}` | {help} |\n", flag.get_long().unwrap());
         }
         text
     }
 
-    fn table(commands: &[&Command], path: &str) -> String {
-        format!("\n| command | purpose | flags |\n|---|---|---|\n{}", rows(commands, path))
-    }
-
-    /// A row for each command that has no subcommands, at any depth. `path` precedes the names.
-    fn rows(commands: &[&Command], path: &str) -> String {
-        let mut text = String::new();
-        for command in commands {
+    /// A section for each command below `parent`, at any depth. `path` precedes the names.
+    fn sections(parent: &Command, path: &str) -> String {
+        let mut commands: Vec<&Command> = parent.get_subcommands().filter(|it| !it.is_hide_set()).collect();
+        commands.sort_by_key(|it| it.get_name());
+        let section = |command: &Command| {
             let name = format!("{path}{}", command.get_name());
             if command.has_subcommands() {
-                text += &rows(&subcommands(command), &format!("{name} "));
-                continue;
+                return sections(command, &format!("{name} "));
             }
-            let flags = flags(command).filter(|flag| !is_shared(flag));
-            let flags: String = flags.map(|flag| format!("{} ", flag_name(flag))).collect();
-            text += &format!("| `{name}{}` | {} | {flags}|\n", arguments(command), summary(command));
-        }
-        text
+            format!("\n## {name}\n\n{}.\n\n```sh\n{}\n```\n", command.get_about().unwrap(), examples(command))
+        };
+        commands.into_iter().map(section).collect()
     }
 
-    fn subcommands(command: &Command) -> Vec<&Command> {
-        let mut shown: Vec<&Command> = command.get_subcommands().filter(|it| !it.is_hide_set()).collect();
-        shown.sort_by_key(|it| it.get_name());
-        shown
-    }
-
-    fn flags(command: &Command) -> impl Iterator<Item = &Arg> {
-        command.get_arguments().filter(|it| !it.is_positional() && !it.is_hide_set())
-    }
-
-    fn is_shared(flag: &Arg) -> bool {
-        flag.get_help_heading() == Some(SHARED_FLAGS)
-    }
-
-    fn flag_name(flag: &Arg) -> String {
-        let name = flag.get_long().map(str::to_owned).or(flag.get_short().map(String::from));
-        format!("`-{}`", name.unwrap())
-    }
-
-    /// The words after the name of a command in the first line of its usage, without the optional flags.
-    fn arguments(command: &Command) -> String {
-        let usage = command.clone().render_usage().to_string();
-        let (_, rest) = usage.lines().next().unwrap().split_once(&format!(" {}", command.get_name())).unwrap();
-        single_dash_flags(rest).replace(" [OPTIONS]", "").replace('|', "\\|")
-    }
-
-    fn summary(command: &Command) -> String {
-        cell(&command.get_about().expect("a command has a help").to_string())
-    }
-
-    /// Help as the text of a table cell.
-    fn cell(help: &str) -> String {
-        single_dash_flags(help).replace('\n', " ").replace('|', "\\|").replace('<', "\\<")
+    fn examples(command: &Command) -> String {
+        let help = command.get_long_about().unwrap().to_string();
+        let (_, rest) = help.split_once("\nExamples:\n").unwrap_or_else(|| panic!("no example:\n{help}"));
+        rest.lines().map_while(|line| line.strip_prefix("    ")).collect::<Vec<_>>().join("\n")
     }
 }
