@@ -2530,7 +2530,7 @@ components:
   schemas:
     ServiceDefinition:
       type: object
-      description: An instance to register. configuration.md describes the fields.
+      description: An instance to register. registration.md describes the fields.
       required: [Name]
       properties:
         Name: {type: string}
@@ -2555,7 +2555,7 @@ components:
 
     CheckDefinition:
       type: object
-      description: A check to register. Times are texts such as `10s`. configuration.md describes the fields.
+      description: A check to register. Times are texts such as `10s`. health-checks.md describes the fields.
       properties:
         CheckID: {type: string, description: Also accepted as `ID`.}
         Name: {type: string}

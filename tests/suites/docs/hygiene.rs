@@ -321,6 +321,13 @@ fn the_readme_lists_every_page_of_the_manual() {
     }
 }
 
+#[test]
+fn the_manual_sends_no_user_to_the_pages_of_contributors() {
+    for (page, text) in documents().iter().filter(|(page, _)| page.parent().unwrap().ends_with("docs")) {
+        assert!(!text.to_lowercase().contains("contributing"), "{}", page.display());
+    }
+}
+
 /// Messages, comments and alerts send their readers to pages.
 #[test]
 fn pages_that_sources_name_exist() {

@@ -1,6 +1,6 @@
 //! All settings of the agent. Times are in nanoseconds.
 //!
-//! Their order is that of `docs/configuration.md`, whose tables a test compares with them.
+//! A test compares them with the tables of the manual.
 
 mod acl;
 mod audit;

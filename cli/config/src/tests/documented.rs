@@ -1,6 +1,7 @@
-//! Compares `docs/configuration.md` with the settings: each setting has a row with its description, and no key is unknown.
+//! Compares the manual with the settings: each setting has one row with its description, and no key is unknown. A row is on
+//! the page of its feature, or in `configuration.md`, which also has an index of the others.
 //!
-//! With `USHER_WRITE_DOCS=1` the test writes the rows of the page instead. A new row needs only its keys (``| `key` ``).
+//! With `USHER_WRITE_DOCS=1` the test writes the rows and the index instead. A new row needs only its keys (``| `key` |``).
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
@@ -9,10 +10,13 @@ use crate::{
     keys::AGENT_TABLE,
 };
 
+const MAIN_PAGE: &str = "configuration.md";
+/// The head of the index, which the list follows.
+const INDEX: &str = "| Settings | Page |\n|---|---|\n";
 const LIST: &str = "\n## Accepted without effect\n";
 
-fn path_of_page() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md")
+fn manual() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs")
 }
 
 /// The parts of a text that are in backticks.
@@ -93,42 +97,74 @@ fn find(path: &str) -> Option<&'static SettingKey> {
     found
 }
 
+/// The text with current rows in its tables of settings, and the keys of these rows.
+fn with_current_rows(text: &str) -> (String, Vec<String>) {
+    let (mut current, mut documented, mut head) = (String::new(), Vec::new(), None);
+    for line in text.lines() {
+        if line.starts_with("| Setting | Type |") {
+            head = Some(line);
+        } else if line.is_empty() {
+            head = None;
+        }
+        let Some(head) = head.filter(|_| line.starts_with("| `")) else {
+            current += &format!("{line}\n");
+            continue;
+        };
+        let cell = line.trim_matches(['|', ' ']).split(" | ").next().unwrap();
+        let keys = quoted(cell).into_iter().map(|path| find(path).unwrap_or_else(|| panic!("{path} is no key")));
+        let rows: BTreeSet<String> = keys.map(|key| row(cell, key, head.contains("| Reload |"))).collect();
+        assert_eq!(rows.len(), 1, "settings that share a row say the same: {rows:?}");
+        current += &format!("{}\n", rows.first().unwrap());
+        documented.extend(quoted(cell).into_iter().map(str::to_owned));
+    }
+    (current, documented)
+}
+
+fn compare_or_write(name: &str, page: &str, expected: &str) {
+    if page != expected && std::env::var_os("USHER_WRITE_DOCS").is_some() {
+        fs::write(manual().join(name), expected).unwrap();
+        return;
+    }
+    for (line, expected) in page.lines().zip(expected.lines()) {
+        assert_eq!(line, expected, "USHER_WRITE_DOCS=1 mends {name}");
+    }
+}
+
+/// Checks the pages of features. Returns the rows of the index, and their keys.
+fn check_feature_pages() -> (String, Vec<String>) {
+    let paths: BTreeSet<PathBuf> = fs::read_dir(manual()).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let (mut index, mut documented) = (String::new(), Vec::new());
+    for path in paths.iter().filter(|path| path.extension() == Some("md".as_ref()) && !path.ends_with(MAIN_PAGE)) {
+        let (name, page) = (path.file_name().unwrap().to_str().unwrap(), fs::read_to_string(path).unwrap());
+        let (expected, keys) = with_current_rows(&page);
+        if !keys.is_empty() {
+            compare_or_write(name, &page, &expected);
+            let title = page.lines().next().unwrap().trim_start_matches("# ");
+            index += &format!("| `{}` | [{title}]({name}#options) |\n", keys.join("`, `"));
+            documented.extend(keys);
+        }
+    }
+    (index, documented)
+}
+
 #[test]
 fn every_setting_is_documented_as_it_describes_itself() {
-    let page = fs::read_to_string(path_of_page()).unwrap();
-    let (rows, list) = page.split_once(LIST).expect("the page ends in a list of keys without effect");
-    let (mut documented, mut expected, mut with_reload) = (BTreeSet::new(), Vec::new(), false);
-    for line in rows.lines() {
-        if line.starts_with("| key |") {
-            with_reload = line.contains("| reload |");
-        }
-        if !line.starts_with("| `") {
-            expected.push(line.to_owned());
-            continue;
-        }
-        let cell = line.trim_matches(['|', ' ']).split(" | ").next().unwrap();
-        let keys = quoted(cell);
-        let mut same =
-            keys.iter().map(|path| row(cell, find(path).unwrap_or_else(|| panic!("{path} is no key")), with_reload));
-        let first = same.next().unwrap();
-        same.for_each(|other| assert_eq!(first, other, "settings that share a row say the same"));
-        expected.push(first);
-        documented.extend(keys.into_iter().map(str::to_owned));
-    }
-    if std::env::var_os("USHER_WRITE_DOCS").is_some() {
-        fs::write(path_of_page(), format!("{}\n{LIST}{list}", expected.join("\n"))).unwrap();
-    } else {
-        for (line, expected) in rows.lines().zip(&expected) {
-            assert_eq!(line, expected, "USHER_WRITE_DOCS=1 mends the page");
-        }
-    }
+    let (index, mut documented) = check_feature_pages();
+    let page = fs::read_to_string(manual().join(MAIN_PAGE)).unwrap();
+    let (tables, rest) = page.split_once(INDEX).expect("an index follows the tables");
+    let (_, list) = rest.split_once(LIST).expect("the page ends in a list of keys without effect");
+    let (tables, keys) = with_current_rows(tables);
+    compare_or_write(MAIN_PAGE, &page, &format!("{tables}{INDEX}{index}{LIST}{list}"));
+    documented.extend(keys);
+
     let without_effect = quoted(list);
     let mut keys = Vec::new();
     all(AGENT_TABLE, "", &mut BTreeSet::new(), &mut keys);
     assert!(keys.len() > 200, "the keys are found");
     for (path, key) in keys {
         let listed = without_effect.contains(&path.as_str());
-        assert_eq!(documented.contains(&path), !listed, "{path} stands in one place of docs/configuration.md");
+        let rows = documented.iter().filter(|it| **it == path).count();
+        assert_eq!(rows + usize::from(listed), 1, "{path} stands in one place of the manual");
         assert!(takes_effect(key) || listed, "{path} takes no effect");
         assert_eq!(key.help.is_empty(), listed, "{path} says what it is for if it has an effect");
     }

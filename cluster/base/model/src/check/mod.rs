@@ -8,7 +8,7 @@
 //!                                                                    └─► usher_probe runs it
 //! ```
 //!
-//! The documentation of a setting is also its help text in `docs/configuration.md` and `-help`.
+//! The documentation of a setting is also its help text in the manual and `-help`.
 
 mod definition;
 mod setting;

@@ -5,7 +5,7 @@
 //!                                   request, reply, hash, mirror ◄─ field: JSON value ◄─────────┘
 //! ```
 //!
-//! The documentation of a field is also its help text in `docs/configuration.md` and `-help`.
+//! The documentation of a field is also its help text in the manual and `-help`.
 
 mod field;
 pub mod meta;

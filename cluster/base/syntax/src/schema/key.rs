@@ -4,7 +4,7 @@
 //! ```text
 //!   settings! ─┬─► the field of a part's options that its value is parsed into, or else a field of the table's type
 //!              └─► a KeyTable ─► parsing, ranges (schema) · defaults (sources) · flags, help · reload · DebugConfig
-//!                             docs/configuration.md (a test compares them)
+//!                             the manual (a test compares them)
 //! ```
 
 use std::{any::Any, collections::BTreeMap, time::Duration};
