@@ -7,7 +7,6 @@ use tokio::time::timeout;
 use usher_catalog::{
     acl::Secret,
     command::{Command, Registration, StopNotice},
-    proposal::AppliedCommand,
 };
 use usher_local::Proposer as _;
 use usher_platform::backoff::{Backoff, Retries};
@@ -56,12 +55,21 @@ async fn record_stop(inner: &Inner, grace: Duration) -> bool {
         stop: Some(StopNotice::Announced(grace)),
         ..Registration::default()
     };
-    let written = timeout(LEADER_TIME, inner.role.forwarder().propose(Command::Register(notice))).await;
-    if !matches!(written, Ok(Ok(AppliedCommand { outcome: Ok(_), .. }))) {
-        tracing::warn!(target: "agent", "The servers have not confirmed the stop: locks on this host may be lost");
-        return false;
-    }
-    true
+    // Only servers have the secret with which they write in their own right.
+    let forwarder = match node.options.server {
+        true => inner.role.forwarder(),
+        false => inner.role.forwarder().on_behalf(node.acl_resolver.agent_tokens().agent_token().reveal()),
+    };
+    let error = match timeout(LEADER_TIME, forwarder.propose(Command::Register(notice))).await {
+        Ok(Ok(applied)) => match applied.outcome {
+            Ok(_) => return true,
+            Err(refusal) => refusal.to_string(),
+        },
+        Ok(Err(error)) => error.to_string(),
+        Err(elapsed) => elapsed.to_string(),
+    };
+    tracing::warn!(target: "agent", error, "The servers have not confirmed the stop: locks on this host may be lost");
+    false
 }
 
 /// Leaves the Raft configuration and both gossip pools.

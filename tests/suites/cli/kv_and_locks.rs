@@ -332,13 +332,28 @@ fn a_standby_replaces_its_lost_session() {
     assert_eq!((standby.wait(MAX_WAIT).map(exit_code), standby.output().as_str()), (Some(0), "ran\n"));
 }
 
-/// The agent is away for longer than the lock delay and the TTL of the sessions.
 #[test]
 #[ignore = "needs time"]
 #[cfg(unix)]
 fn a_holder_and_a_standby_last_through_a_restart_of_their_agent() {
+    let data = tempfile::tempdir().unwrap();
+    assert_locks_last_through_a_restart(AgentBuilder::server(data.path()));
+}
+
+#[test]
+#[ignore = "needs time"]
+#[cfg(unix)]
+fn they_last_through_a_restart_of_a_client_agent_with_acls() {
+    let cluster = crate::security::closed_cluster::ClosedCluster::start();
+    let host = cluster.host("c1", &cluster.ticket(&[]));
+    assert_locks_last_through_a_restart(host.config(json!({"acl": {"tokens": {"default": cluster.token()}}})));
+}
+
+/// The agent is away for longer than the lock delay and the TTL of the sessions.
+#[cfg(unix)]
+fn assert_locks_last_through_a_restart(builder: AgentBuilder) {
     let (directory, file) = directory();
-    let builder = AgentBuilder::server(&directory.path().join("data"))
+    let builder = builder
         .config(json!({"restart_grace": "5m", "leave_on_terminate": false, "log_level": "debug"}))
         .ports(Ports::free());
     let mut agent = builder.start();
