@@ -111,6 +111,8 @@ pub async fn dial(
     handshake: Handshake,
     deadline: Duration,
 ) -> io::Result<AgentStream> {
+    // Raft logs unreachable servers itself. A certificate that arrives from here on is too late for this connection.
+    let is_news = handshake.rpc_type == RpcType::Calls && !transport.awaits_certificate();
     let dialled = timeout(deadline, async {
         let mut stream = transport.connect(address).await?;
         stream.write_all(&handshake.to_bytes()).await?;
@@ -118,8 +120,6 @@ pub async fn dial(
         if let Err(error) = read_answer(&mut stream).await {
             // With TLS 1.3 a server refuses a certificate only after the connection is there.
             let refused_certificate = connection::refused_certificate(&error);
-            // Raft logs unreachable servers itself.
-            let is_news = handshake.rpc_type == RpcType::Calls && !transport.awaits_certificate();
             if (error.kind() == io::ErrorKind::PermissionDenied || refused_certificate.is_some()) && is_news {
                 transport.report_refusal();
                 transport.warn_unreachable(address, &refused_certificate.unwrap_or_else(|| error.to_string()));
