@@ -132,9 +132,14 @@ async fn apply_step(context: &LeaderContext, step: AutopilotStep, attempts: &mut
     match result {
         Ok(()) => true,
         Err(error) => {
+            let change = match step {
+                AutopilotStep::Identify(server) => format!("add or update {}", server.name),
+                AutopilotStep::Promote(raft_id) => format!("promote {raft_id}"),
+                AutopilotStep::Remove { raft_id, .. } => format!("remove {raft_id}"),
+            };
             tracing::warn!(
                 target: "agent.server.autopilot", %error,
-                "cannot change the Raft configuration yet, retrying: {step:?}"
+                "cannot change the Raft configuration yet, retrying: {change}"
             );
             false
         }
