@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use usher_api::{Options, RateLimits, UiOptions, is_ui_path};
+use usher_net::tls::renewal::is_usable_name;
 
 use super::{
     ConfigError, Warning,
@@ -20,6 +21,12 @@ pub(crate) fn http_options(
     dev: bool,
     warnings: &mut Vec<Warning>,
 ) -> Result<Options, ConfigError> {
+    warnings.extend(parsed.host_names.iter().filter(|name| !is_usable_name(name)).map(|name| {
+        Warning(format!(
+            "http_config.host_names: {name:?} has no effect: use a host name in ASCII or an IP address, without a \
+             wildcard, brackets or a port"
+        ))
+    }));
     Ok(Options {
         allow_write_http_from: networks("allow_write_http_from", &settings.http_config.allow_write_http_from)?,
         metrics_sinks: metrics_sinks(settings),

@@ -667,3 +667,11 @@ proptest! {
         let _ = load_with_interfaces(&hcl(&["data_dir = \"/x\"", &text]), &host());
     }
 }
+
+#[test]
+fn an_unusable_host_name_causes_a_warning() {
+    for (name, warns) in [("*.example.com", true), ("lb:8501", true), ("Lb.Example.", false), ("fd00::1", false)] {
+        let config = load_valid(&format!("http_config {{ host_names = [{name:?}] }}"));
+        assert_eq!(config.warnings.iter().any(|warning| warning.0.contains("host_names")), warns, "{name}");
+    }
+}

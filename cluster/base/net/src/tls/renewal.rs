@@ -69,13 +69,18 @@ pub fn names_in(chain: &str) -> Vec<String> {
     subject.names.into_iter().chain(subject.addresses.iter().map(IpAddr::to_string)).collect()
 }
 
+/// Whether a text is a single host name or IP address, as a certificate can have it.
+pub fn is_usable_name(name: &str) -> bool {
+    ServerName::try_from(name).is_ok()
+}
+
 /// Returns whether the subject lacked one of them.
 fn add_names(subject: &mut CertificateSubject, names: &[String]) -> bool {
     let (mut dns_names, mut addresses) = (Vec::new(), Vec::new());
     for name in names.iter().map(|name| name.trim_end_matches('.').to_ascii_lowercase()) {
         match name.parse::<IpAddr>() {
             Ok(address) => addresses.push(address),
-            Err(_) if ServerName::try_from(name.as_str()).is_ok() => dns_names.push(name),
+            Err(_) if is_usable_name(&name) => dns_names.push(name),
             Err(_) => {}
         }
     }
