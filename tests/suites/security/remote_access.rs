@@ -36,7 +36,7 @@ fn operators_applications_and_prometheus_get_access_as_the_manual_says() {
 
     let [token, settings] = of_section("production.md", "Scrape a secured cluster").try_into().unwrap();
     sandbox.run(&as_admin(&token));
-    write("prometheus.yml", settings + "global: {scrape_interval: 1s}");
+    write("prometheus.yml", settings.replace("15s", "1s"));
     fs::copy(workspace().join("docs/monitoring/alerts.yml"), sandbox.path().join("alerts.yml")).unwrap();
     sandbox.run("cd $WORK; prometheus --config.file=prometheus.yml --storage.tsdb.path=series &>prometheus.log &");
     sandbox.wait_for(SCRAPED, "10.0.0.1:8501");
