@@ -233,7 +233,7 @@ impl Terminal {
             match promised.iter().find(|line| !printed.contains(line)) {
                 Some(line) => Err(format!("not {line:?} in {printed:?}")),
                 None if !agent || printed.iter().any(|line| line.contains("agent running!")) => Ok(()),
-                None => Err("it does not run yet".to_owned()),
+                None => Err(format!("it does not run yet: {printed:?}")),
             }
         });
         process
