@@ -4,6 +4,7 @@ use std::{cell::LazyCell, collections::HashSet, ptr, sync::Arc};
 
 use serde_json::{Value, json};
 use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance};
+use usher_model::permission::{Permission, Resource};
 
 use super::{
     instance::{self, AppInstance, best_readiness},
@@ -45,25 +46,35 @@ impl EurekaFormat {
 /// An instance with its Eureka action type: `ADDED`, `MODIFIED` or `DELETED`.
 pub(super) type InstanceChange<'a> = (AppInstance<'a>, &'static str);
 
-/// Tells whether the caller may read an instance.
-pub(super) type InstanceFilter<'f> = &'f dyn Fn(&ServiceInstance) -> bool;
+/// Tells whether the caller has a permission.
+pub(super) type PermissionCheck<'f> = &'f dyn Fn(&Permission<'_>) -> bool;
+
+fn may_read(may: PermissionCheck<'_>, instance: &ServiceInstance) -> bool {
+    may(&Permission::read(Resource::Node, &instance.node.name))
+        && may(&Permission::read(Resource::Service, &instance.service.name))
+}
+
+/// Whether the caller's lists have an application. The instances of the others, which may be most, are not read.
+fn is_listed_app(may: PermissionCheck<'_>, name: &str) -> bool {
+    name != SERVER_SERVICE && may(&Permission::read(Resource::Service, name))
+}
 
 /// The readable instances of one application.
 pub(super) fn app_instances<'a>(
     entry: &'a ServiceEntry,
-    is_readable: InstanceFilter<'_>,
+    may: PermissionCheck<'_>,
 ) -> impl Iterator<Item = AppInstance<'a>> {
-    let best = LazyCell::new(move || best_readiness(entry, is_readable));
-    entry.instances.iter().filter(move |it| is_readable(it)).map(move |instance| AppInstance::new(instance, *best))
+    let best = LazyCell::new(move || best_readiness(entry, |it| may_read(may, it)));
+    entry.instances.iter().filter(move |it| may_read(may, it)).map(move |instance| AppInstance::new(instance, *best))
 }
 
 /// The readable instances of all applications.
 pub(super) fn all_instances<'a>(
     state: &'a CatalogState,
-    is_readable: InstanceFilter<'_>,
+    may: PermissionCheck<'_>,
 ) -> impl Iterator<Item = InstanceChange<'a>> {
-    let entries = state.service_entries().filter(|entry| entry.name() != SERVER_SERVICE);
-    entries.flat_map(move |entry| app_instances(entry, is_readable)).map(|instance| (instance, "ADDED"))
+    let entries = state.service_entries().filter(move |entry| is_listed_app(may, entry.name()));
+    entries.flat_map(move |entry| app_instances(entry, may)).map(|instance| (instance, "ADDED"))
 }
 
 /// Whether an instance is found without the name of its application.
@@ -75,13 +86,13 @@ pub(super) fn is_listed(instance: &ServiceInstance) -> bool {
 pub(super) fn selected_instances<'a>(
     state: &CatalogState,
     selected: &'a [Arc<ServiceInstance>],
-    is_readable: InstanceFilter<'_>,
+    may: PermissionCheck<'_>,
 ) -> Vec<InstanceChange<'a>> {
     let mut listed = Vec::new();
     for app in selected.chunk_by(|one, other| one.service.name == other.service.name) {
         if let Some(entry) = app.first().and_then(|first| state.service_entry(&first.service.name).found()) {
-            let best = best_readiness(entry, is_readable);
-            listed.extend(app.iter().filter(|it| is_readable(it)).map(|it| (AppInstance::new(it, best), "ADDED")));
+            let best = best_readiness(entry, |it| may_read(may, it));
+            listed.extend(app.iter().filter(|it| may_read(may, it)).map(|it| (AppInstance::new(it, best), "ADDED")));
         }
     }
     listed
@@ -95,13 +106,13 @@ type InstanceVersions<'a> = (Option<AppInstance<'a>>, Option<AppInstance<'a>>);
 fn item_changes<'a>(
     before: &'a CatalogState,
     after: &'a CatalogState,
-    is_readable: InstanceFilter<'_>,
+    may: PermissionCheck<'_>,
 ) -> Vec<InstanceVersions<'a>> {
-    let all = |entry: Option<&'a Arc<ServiceEntry>>| entry.into_iter().flat_map(|it| app_instances(it, is_readable));
+    let all = |entry: Option<&'a Arc<ServiceEntry>>| entry.into_iter().flat_map(|it| app_instances(it, may));
     let mut changes = Vec::new();
-    for name in after.diff_since(before).services.iter().filter(|name| ***name != *SERVER_SERVICE) {
+    for name in after.diff_since(before).services.iter().filter(|name| is_listed_app(may, name)) {
         match (before.service_entry(name).found(), after.service_entry(name).found()) {
-            (Some(old), Some(new)) => changes.extend(app_changes(old, new, is_readable)),
+            (Some(old), Some(new)) => changes.extend(app_changes(old, new, may)),
             (old, None) => changes.extend(all(old).map(|removed| (Some(removed), None))),
             (None, new) => changes.extend(all(new).map(|added| (None, Some(added)))),
         }
@@ -114,14 +125,14 @@ fn item_changes<'a>(
 fn app_changes<'a>(
     old: &'a ServiceEntry,
     new: &'a ServiceEntry,
-    is_readable: InstanceFilter<'_>,
+    may: PermissionCheck<'_>,
 ) -> Vec<InstanceVersions<'a>> {
-    let [old_best, new_best] = [old, new].map(|entry| best_readiness(entry, is_readable));
+    let [old_best, new_best] = [old, new].map(|entry| best_readiness(entry, |it| may_read(may, it)));
     let mut changes: Vec<_> = new.instances.changes_since(&old.instances).map(|it| (it.before(), it.after())).collect();
     let changed: HashSet<_> = changes.iter().filter_map(|(_, after)| after.map(Arc::as_ptr)).collect();
     let draining = new.instances.iter().filter(|it| it.service.draining && !changed.contains(&Arc::as_ptr(it)));
     changes.extend(draining.map(|instance| (Some(instance), Some(instance))));
-    changes.retain(|(before, after)| after.or(*before).is_some_and(|instance| is_readable(instance)));
+    changes.retain(|(before, after)| after.or(*before).is_some_and(|instance| may_read(may, instance)));
     let listed = |instance: Option<&'a Arc<ServiceInstance>>, best| instance.map(|it| AppInstance::new(it, best));
     changes.into_iter().map(|(before, after)| (listed(before, old_best), listed(after, new_best))).collect()
 }
@@ -130,14 +141,14 @@ fn app_changes<'a>(
 pub(super) fn changes_between<'a>(
     before: &'a CatalogState,
     after: &'a CatalogState,
-    is_readable: InstanceFilter<'_>,
+    may: PermissionCheck<'_>,
 ) -> Vec<InstanceChange<'a>> {
     let with_action = |versions| match versions {
         (None, Some(new)) => Some((new, "ADDED")),
         (Some(_), Some(new)) => Some((new, "MODIFIED")),
         (old, None) => Some((old?, "DELETED")),
     };
-    item_changes(before, after, is_readable).into_iter().filter_map(with_action).collect()
+    item_changes(before, after, may).into_iter().filter_map(with_action).collect()
 }
 
 /// The delta for a client whose list may be older than `before`: every instance counts as changed. The client then lacks
@@ -145,11 +156,11 @@ pub(super) fn changes_between<'a>(
 pub(super) fn changes_and_all_others<'a>(
     before: &'a CatalogState,
     after: &'a CatalogState,
-    is_readable: InstanceFilter<'_>,
+    may: PermissionCheck<'_>,
 ) -> Vec<InstanceChange<'a>> {
-    let mut changes = changes_between(before, after, is_readable);
+    let mut changes = changes_between(before, after, may);
     let changed: HashSet<_> = changes.iter().map(|(it, _)| ptr::from_ref(it.instance)).collect();
-    changes.extend(all_instances(after, is_readable).filter(|(it, _)| !changed.contains(&ptr::from_ref(it.instance))));
+    changes.extend(all_instances(after, may).filter(|(it, _)| !changed.contains(&ptr::from_ref(it.instance))));
     changes.sort_by_key(|(it, _)| &it.instance.service.name);
     changes
 }
@@ -158,10 +169,10 @@ pub(super) fn changes_and_all_others<'a>(
 pub(super) fn count_statuses(
     earlier: StatusCounts,
     state: &Arc<CatalogState>,
-    is_readable: InstanceFilter<'_>,
+    may: PermissionCheck<'_>,
 ) -> StatusCounts {
     let mut by_status = earlier.by_status;
-    for (before, after) in item_changes(&earlier.state, state, is_readable) {
+    for (before, after) in item_changes(&earlier.state, state, may) {
         if let Some(count) = before.and_then(|old| by_status.get_mut(&instance::shown_status(old))) {
             *count = count.saturating_sub(1);
         }
@@ -249,7 +260,8 @@ mod tests {
         let mut next = state.clone();
         let service =
             Service { id: id.into(), name: "Web".into(), port, draining: id == "draining", ..Service::default() };
-        let (node, address) = ("n".to_owned(), "10.0.0.1".to_owned());
+        let node = if id == "c" { "other" } else { "n" };
+        let address = "10.0.0.1".to_owned();
         let registration =
             Registration { node: node.into(), address, service: Some(service), ..Registration::default() };
         next.apply(index, Command::Register(registration), &mut ChangeSet::default()).unwrap();
@@ -266,10 +278,10 @@ mod tests {
         let found: Vec<_> = changes.iter().map(|(it, action)| (it.instance.service.id.as_str(), *action)).collect();
         assert_eq!(found, [("a", "DELETED"), ("b", "MODIFIED"), ("c", "ADDED")]);
         assert_eq!(changes_between(&after, &after, &|_| true), []);
-        let is_readable = |instance: &ServiceInstance| instance.service.id != "c";
-        let counts = count_statuses(StatusCounts::default(), &Arc::new(before.clone()), &is_readable);
+        let may = |permission: &Permission<'_>| permission.name != "other";
+        let counts = count_statuses(StatusCounts::default(), &Arc::new(before.clone()), &may);
         assert_eq!(apps_hashcode(&counts), "UP_2_");
-        assert_eq!(apps_hashcode(&count_statuses(counts, &Arc::new(after.clone()), &is_readable)), "UP_1_");
+        assert_eq!(apps_hashcode(&count_statuses(counts, &Arc::new(after.clone()), &may)), "UP_1_");
     }
 
     #[test]
@@ -292,9 +304,20 @@ mod tests {
     }
 
     #[test]
+    fn the_instances_of_a_hidden_application_are_not_read() {
+        let before = with(&CatalogState::default(), 1, "a", 1);
+        let after = with(&before, 2, "b", 2);
+        let may = |permission: &Permission<'_>| {
+            assert_eq!(permission.resource, Resource::Service);
+            false
+        };
+        assert_eq!(changes_and_all_others(&before, &after, &may), []);
+    }
+
+    #[test]
     fn both_forms_hold_the_same() {
         let state = with(&with(&CatalogState::default(), 1, "a", 1), 2, "b", 2);
-        let written = |format, filter: fn(&ServiceInstance) -> bool| {
+        let written = |format, filter: fn(&Permission<'_>) -> bool| {
             String::from_utf8(write_applications(format, all_instances(&state, &filter), "UP_2_")).unwrap()
         };
         let json: Value = serde_json::from_str(&written(EurekaFormat::Json, |_| true)).unwrap();

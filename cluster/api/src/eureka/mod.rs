@@ -43,7 +43,7 @@ use self::{
 };
 use crate::handler::{
     body,
-    context::{AgentContext, ItemPermission, RequestContext},
+    context::{AgentContext, RequestContext},
     eureka_deltas::DeltaBase,
     eureka_index::LookupKey,
     list_read, query,
@@ -121,9 +121,9 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
             read_list(cx, format, ListKind::Delta(base)).await
         }
         EurekaPath::App(app) => {
-            let is_readable = |instance: &ServiceInstance| may_read(&cx, instance);
+            let may = |permission: &Permission<'_>| cx.may_see(permission);
             let entry = state.service_entry(app).found().ok_or_else(ApiError::not_found)?;
-            let instances: Vec<Value> = listing::app_instances(entry, &is_readable).map(instance_json).collect();
+            let instances: Vec<Value> = listing::app_instances(entry, &may).map(instance_json).collect();
             if instances.is_empty() {
                 return missing();
             }
@@ -146,7 +146,7 @@ async fn read_instance(cx: &AgentContext, app: Option<&str>, id: &str) -> Result
         Some(app) => instance.service.name == app,
         None => listing::is_listed(instance),
     });
-    let listed = listing::selected_instances(&state, &found, &|instance| may_read(cx, instance));
+    let listed = listing::selected_instances(&state, &found, &|permission| cx.may_see(permission));
     listed.first().map(|(instance, _)| instance_json(*instance)).ok_or_else(ApiError::not_found)
 }
 
@@ -182,16 +182,16 @@ async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Re
             ListKind::All | ListKind::Delta(_) => (cx.datacenter()?.catalog().state(), Vec::new()),
         };
         selected.retain(|instance| listing::is_listed(instance));
-        let is_readable = |instance: &ServiceInstance| may_read(cx, instance);
+        let may = |permission: &Permission<'_>| cx.may_see(permission);
         let class = cx.authorizer.read_class();
-        let counts = listing::count_statuses(api.eureka_deltas.last_counts(class), &state, &is_readable);
+        let counts = listing::count_statuses(api.eureka_deltas.last_counts(class), &state, &may);
         let hash = listing::apps_hashcode(&counts);
         api.eureka_deltas.keep_counts(class, counts);
         let instances = match &kind {
-            ListKind::Delta(base) if base.covers_window => listing::changes_between(&base.state, &state, &is_readable),
-            ListKind::Delta(base) => listing::changes_and_all_others(&base.state, &state, &is_readable),
-            ListKind::Vip(_) => listing::selected_instances(&state, &selected, &is_readable),
-            ListKind::All => listing::all_instances(&state, &is_readable).collect(),
+            ListKind::Delta(base) if base.covers_window => listing::changes_between(&base.state, &state, &may),
+            ListKind::Delta(base) => listing::changes_and_all_others(&base.state, &state, &may),
+            ListKind::Vip(_) => listing::selected_instances(&state, &selected, &may),
+            ListKind::All => listing::all_instances(&state, &may).collect(),
         };
         let may_age = instances.len().max(state.service_count()) > MAX_ALWAYS_CURRENT;
         let text = listing::write_applications(format, instances.into_iter(), &hash);
@@ -201,10 +201,6 @@ async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Re
     };
     let (reply, _) = list_read::share(cx, &Topic::Catalog, request, &seen, Arc::new(render)).await?;
     Ok(reply)
-}
-
-fn may_read(cx: &RequestContext, instance: &ServiceInstance) -> bool {
-    cx.may_read_item(&ItemPermission::instance(&instance.node.name, &instance.service.name))
 }
 
 fn instance_json(instance: AppInstance<'_>) -> Value {
