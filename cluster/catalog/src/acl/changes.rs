@@ -80,9 +80,7 @@ impl AclWriter {
         let has_changed_policy = |links: &[Uuid]| links.iter().any(|id| policies.contains(id));
         let holders = self.policy_set.roles.values().filter(|role| has_changed_policy(&role.policies));
         roles.extend(holders.map(|role| role.id));
-        let is_affected =
-            |token: &AclToken| has_changed_policy(&token.policies) || token.roles.iter().any(|id| roles.contains(id));
-        update_tokens(self, is_affected, |_| {});
+        update_tokens(self, policies.into_iter().chain(roles), |_| {});
     }
 }
 
@@ -137,14 +135,14 @@ fn apply_change(acl: &mut AclWriter, index: u64, change: AclChange) -> Result<()
                     role.policies.retain(|policy| *policy != id);
                     policy_set.roles.insert(role.id, Arc::new(role));
                 }
-                update_tokens(acl, |token| token.policies.contains(&id), |token| token.policies.retain(|it| *it != id));
+                update_tokens(acl, [id], |token| token.policies.retain(|it| *it != id));
             }
         }
         AclChange::PutRole(role) => return put_role(acl, index, *role),
         AclChange::DeleteRole(id) => {
             if acl.policy_set.roles.contains_key(&id) {
                 Arc::make_mut(&mut acl.policy_set).roles.remove(&id);
-                update_tokens(acl, |token| token.roles.contains(&id), |token| token.roles.retain(|it| *it != id));
+                update_tokens(acl, [id], |token| token.roles.retain(|it| *it != id));
             }
         }
         AclChange::PutMethod(mut method) => {
@@ -185,10 +183,9 @@ fn invalid(text: &str) -> CommandRefusal {
     CommandRefusal::Invalid(text.to_owned())
 }
 
-/// Applies `change` to every token that `matches` accepts.
-fn update_tokens(acl: &mut AclWriter, matches: impl Fn(&AclToken) -> bool, change: impl Fn(&mut AclToken)) {
-    let found = Vec::from_iter(acl.tokens.values().map(|entry| &entry.token).filter(|token| matches(token)).cloned());
-    for token in found {
+/// Applies `change` to every token that has any of these policies or roles.
+fn update_tokens(acl: &mut AclWriter, links: impl IntoIterator<Item = Uuid>, change: impl Fn(&mut AclToken)) {
+    for token in acl.linked_to(links) {
         let mut token = AclToken::clone(&token);
         change(&mut token);
         acl.put_token(token);

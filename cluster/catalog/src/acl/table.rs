@@ -1,6 +1,9 @@
 //! The tables of access control, with their lookup keys.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
 use imbl::{OrdMap, OrdSet};
 use usher_model::NodeName;
@@ -21,6 +24,8 @@ pub(crate) struct AclTables {
     pub(crate) by_secret: OrdSet<(SecretDigest, Uuid)>,
     /// Accessor ids of the tokens, tickets and revocations of hosts, by the host's name.
     by_host: OrdSet<(NodeName, Uuid)>,
+    /// Accessor ids by the ids of the token's policies and roles.
+    by_link: OrdSet<(Uuid, Uuid)>,
     /// Accessor ids of the tokens of hosts.
     pub(crate) of_hosts: OrdSet<Uuid>,
     /// Accessor ids of the tickets for any number of hosts.
@@ -105,6 +110,7 @@ impl AclTables {
         self.remove_token(&token.accessor);
         self.by_secret.insert((token.secret.digest(), token.accessor));
         self.by_host.extend(token.named_host().map(|host| (NodeName::from(host), token.accessor)));
+        self.by_link.extend(token.policies.iter().chain(&token.roles).map(|link| (*link, token.accessor)));
         self.of_hosts.extend(token.host().is_some().then_some(token.accessor));
         self.reusable_tickets.extend(token.as_ticket().is_some_and(|it| it.is_reusable).then_some(token.accessor));
         self.by_expiry.extend(token.until.map(|until| (until, token.accessor)));
@@ -116,6 +122,9 @@ impl AclTables {
         self.by_secret.remove(&(entry.token.secret.digest(), *accessor));
         if let Some(host) = entry.token.named_host() {
             self.by_host.remove(&(NodeName::from(host), *accessor));
+        }
+        for link in entry.token.policies.iter().chain(&entry.token.roles) {
+            self.by_link.remove(&(*link, *accessor));
         }
         self.of_hosts.remove(accessor);
         self.reusable_tickets.remove(accessor);
@@ -137,6 +146,17 @@ impl AclTables {
             return None;
         }
         self.tokens.get(accessor)
+    }
+
+    /// The tokens that have any of these policies or roles.
+    pub(super) fn linked_to(&self, links: impl IntoIterator<Item = Uuid>) -> Vec<Arc<AclToken>> {
+        let linked = links.into_iter().flat_map(|link| self.by_link.range((link, Uuid::nil())..=(link, Uuid::max())));
+        let accessors: BTreeSet<_> = linked.map(|(_, accessor)| accessor).collect();
+        accessors
+            .into_iter()
+            .filter_map(|accessor| self.tokens.get(accessor))
+            .map(|entry| entry.token.clone())
+            .collect()
     }
 
     /// The tokens of a host, the tickets for its name, and its revocation.
