@@ -186,12 +186,21 @@ impl TopicWatch {
     /// Waits for the next change of the topic. Returns at once if there was one since the watch began or since the last
     /// return. Several changes may be reported as one. Cancel-safe: a dropped call loses no change.
     pub async fn changed(&mut self) {
+        self.until_changed().await;
+        self.seen_generation = self.slot.generation.load(Ordering::Acquire);
+    }
+
+    /// Whether [`Self::changed`] would return at once.
+    pub fn has_changed(&self) -> bool {
+        self.slot.generation.load(Ordering::Acquire) != self.seen_generation
+    }
+
+    /// Waits until [`Self::has_changed`].
+    pub async fn until_changed(&self) {
         loop {
             // Created before the generation is read: from here on it receives notifications, polled or not.
             let notified = self.slot.notify.notified();
-            let generation = self.slot.generation.load(Ordering::Acquire);
-            if generation != self.seen_generation {
-                self.seen_generation = generation;
+            if self.has_changed() {
                 return;
             }
             notified.await;

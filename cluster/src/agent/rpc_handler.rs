@@ -28,7 +28,7 @@ use crate::{
         message::{ApiRequest, Identity, RpcRequest, RpcResponse},
         released,
     },
-    subscription::{self, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
+    subscription::{self, SharedFilters, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
 };
 
 /// Minimum leader silence reported while no leader is known: 0 means that there is one.
@@ -60,7 +60,7 @@ impl ServerPort {
         let keyring = agent.lan.keyring().clone();
         let admitting = tokio::sync::Mutex::default();
         let admission = ServerAdmission { server: server.clone(), keyring, api: api.clone(), admitting };
-        let handler = Arc::new(ServerRpcHandler { agent, server, feed, api, admission });
+        let handler = Arc::new(ServerRpcHandler { agent, server, feed, filters: Arc::default(), api, admission });
         rpc::serve(listener, node.transport.clone(), handler, consensus, subscribers, &node.tasks, node.stop.clone());
     }
 }
@@ -70,6 +70,7 @@ struct ServerRpcHandler {
     agent: Arc<Inner>,
     server: Arc<ServerRole>,
     feed: UpdateFeed,
+    filters: Arc<SharedFilters>,
     api: Arc<dyn ApiHandler>,
     admission: ServerAdmission,
 }
@@ -175,7 +176,8 @@ impl RpcHandler for ServerRpcHandler {
     }
 
     fn subscribe(&self, key: SubscriptionKey, tokens: Vec<Secret>) -> BoxStream<'static, SubscriptionUpdate> {
-        self.feed.subscribe(key, self.subscriber_acl(&tokens))
+        let node = &self.server.node;
+        self.feed.subscribe(key, SubscriberAcl::sharing(&self.filters, &node.acl_resolver, &node.catalog, &tokens))
     }
 
     fn subscribe_remote(

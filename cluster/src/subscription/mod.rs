@@ -8,7 +8,8 @@
 //! ```
 //!
 //! - `update_feed`: the server's side. `subscriber_acl`: filters updates by the subscriber's tokens.
-//!   `shared_filters`: shares the results. `datacenter_relay`: relays other datacenters' catalogs.
+//!   `token_permissions`: what these may read. `shared_filters`: shares permissions and results.
+//!   `datacenter_relay`: relays other datacenters' catalogs.
 //! - `subscription_cache`: the client's side. `partial_catalog`: its subscriptions and their data. `subscription_task`:
 //!   runs one of them. `write_history`: what this agent wrote. `saved_copy`: the data on disk.
 //!   `subscriber_tokens`: the tokens that it subscribes with.
@@ -29,6 +30,7 @@ mod subscription_cache;
 mod subscription_task;
 #[cfg(test)]
 mod tests;
+mod token_permissions;
 mod update_feed;
 mod upstream;
 mod upstream_servers;
@@ -39,6 +41,7 @@ pub use usher_catalog::{SubscriptionKey, SubscriptionSnapshot};
 pub(crate) use self::{
     datacenter_relay::{relay_once, relay_updates},
     saved_copy::CopyFile,
+    shared_filters::SharedFilters,
     subscriber_acl::{ReadRules, SubscriberAcl},
     subscriber_tokens::SubscriberTokens,
     subscription_cache::RemoteCacheOptions,

@@ -1,44 +1,71 @@
-//! Results of ACL filters, shared by the subscribers that have the same key and the same permissions.
+//! The parts of ACL filters that the subscribers to a server's own datacenter share: the permissions of the same tokens, and
+//! the results for the same key and the same permissions.
 
 use std::{
     collections::{BTreeSet, HashMap},
+    hash::Hash,
     sync::{Arc, Weak},
 };
 
 use parking_lot::Mutex;
-use usher_catalog::{FilteredItems, authz::ReadClass};
+use usher_catalog::{Catalog, FilteredItems, acl::Secret, authz::ReadClass};
 
-use super::SubscriptionKey;
+use super::{
+    SubscriptionKey,
+    token_permissions::{TokenPermissions, TokenScope},
+};
 
-/// Entries that the table may have before its first sweep.
+/// Entries that a table may have before its first sweep.
 const MIN_SWEPT: usize = 1024;
 
 /// The classes of a subscriber's tokens. Subscribers with equal ones may read the same nodes and services.
 pub(super) type ReadClasses = BTreeSet<ReadClass>;
 
-/// The last result of each filter that a subscriber holds. Clones share them.
-#[derive(Clone, Default)]
-pub(super) struct SharedFilters(Arc<Mutex<FilterTable>>);
-
+/// Each part is kept while any subscriber holds it.
 #[derive(Default)]
-struct FilterTable {
-    results: HashMap<(SubscriptionKey, ReadClasses), Weak<Mutex<FilteredItems>>>,
+pub(crate) struct SharedFilters {
+    permissions: Mutex<WeakTable<Vec<Secret>, TokenPermissions>>,
+    results: Mutex<WeakTable<(SubscriptionKey, ReadClasses), Mutex<FilteredItems>>>,
+}
+
+impl SharedFilters {
+    /// The present permissions of these tokens.
+    pub(super) fn permissions_of(&self, scope: TokenScope, catalog: &Catalog) -> Arc<TokenPermissions> {
+        self.permissions.lock().update(scope.secrets.clone(), |held| {
+            held.filter(|held| held.is_current()).unwrap_or_else(|| Arc::new(TokenPermissions::resolve(scope, catalog)))
+        })
+    }
+
+    /// The last result for this key and these classes.
+    pub(super) fn result_of(&self, key: &SubscriptionKey, classes: ReadClasses) -> Arc<Mutex<FilteredItems>> {
+        self.results.lock().update((key.clone(), classes), Option::unwrap_or_default)
+    }
+}
+
+/// Finds values that others hold.
+struct WeakTable<K, V> {
+    entries: HashMap<K, Weak<V>>,
     /// Number of entries after the last sweep.
     swept: usize,
 }
 
-impl SharedFilters {
-    /// The last result for this key and these classes. It is kept while any subscriber holds it.
-    pub(super) fn result_of(&self, key: &SubscriptionKey, classes: ReadClasses) -> Arc<Mutex<FilteredItems>> {
-        let mut table = self.0.lock();
-        if table.results.len() >= (2 * table.swept).max(MIN_SWEPT) {
-            table.results.retain(|_, result| result.strong_count() > 0);
-            table.swept = table.results.len();
+impl<K, V> Default for WeakTable<K, V> {
+    fn default() -> Self {
+        Self { entries: HashMap::new(), swept: 0 }
+    }
+}
+
+impl<K: Eq + Hash, V> WeakTable<K, V> {
+    /// Stores and returns the value that `choose` gives for the one that is held.
+    fn update(&mut self, key: K, choose: impl FnOnce(Option<Arc<V>>) -> Arc<V>) -> Arc<V> {
+        if self.entries.len() >= (2 * self.swept).max(MIN_SWEPT) {
+            self.entries.retain(|_, value| value.strong_count() > 0);
+            self.swept = self.entries.len();
         }
-        let entry = table.results.entry((key.clone(), classes)).or_default();
-        let result = entry.upgrade().unwrap_or_default();
-        *entry = Arc::downgrade(&result);
-        result
+        let entry = self.entries.entry(key).or_default();
+        let value = choose(entry.upgrade());
+        *entry = Arc::downgrade(&value);
+        value
     }
 }
 
@@ -56,7 +83,7 @@ mod tests {
         for number in 0..10 * MIN_SWEPT {
             result(&number.to_string(), ReadClass::UnknownToken);
         }
-        assert!(filters.0.lock().results.len() <= MIN_SWEPT);
+        assert!(filters.results.lock().entries.len() <= MIN_SWEPT);
         assert!(Arc::ptr_eq(&first, &result("web", ReadClass::Rules([1; 32]))));
     }
 }

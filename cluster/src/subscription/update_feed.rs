@@ -19,7 +19,7 @@ use usher_catalog::{Catalog, CatalogState, TopicWatch};
 use usher_platform::{supervisor, tasks::TaskSet};
 use usher_raft::Leadership;
 
-use super::{SubscriberAcl, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate, shared_filters::SharedFilters};
+use super::{SubscriberAcl, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
 use crate::rpc::message::PROGRESS_HOLD;
 
 /// Pause after a list was made, for each item in it: a long one that changes constantly is made less often.
@@ -82,7 +82,6 @@ pub(crate) struct UpdateFeed {
     has_leader: watch::Receiver<bool>,
     /// Counts the requests that wait for progress.
     progress_waiters: TaskTracker,
-    filters: SharedFilters,
     started: Instant,
 }
 
@@ -113,14 +112,7 @@ impl UpdateFeed {
                 }
             }),
         );
-        Self {
-            catalog,
-            cut_off,
-            has_leader,
-            progress_waiters: TaskTracker::new(),
-            filters: SharedFilters::default(),
-            started: Instant::now(),
-        }
+        Self { catalog, cut_off, has_leader, progress_waiters: TaskTracker::new(), started: Instant::now() }
     }
 
     /// Waits until an entry after `index` is applied or there is no leader, for [`PROGRESS_HOLD`] at most.
@@ -167,7 +159,7 @@ impl UpdateFeed {
                 true => tokio::time::timeout(MAX_CUT_OFF, changed).await.is_ok(),
             };
         };
-        follow(self.catalog.clone(), key, acl.sharing(&self.filters)).take_until(end).boxed()
+        follow(self.catalog.clone(), key, acl).take_until(end).boxed()
     }
 }
 

@@ -278,7 +278,7 @@ impl AclResolver {
             return Ok(TokenStatus::Known(self.recovery_rules.clone()));
         }
         match state.lookup_token(&secret, |token_rules| self.compile_rules(token_rules)) {
-            TokenLookup::Rules(rules) if rules.token_rules().until.is_some_and(|until| until <= unix_millis()) => {
+            TokenLookup::Rules(rules) if has_expired(&rules) => {
                 Ok(TokenStatus::Unknown(PermissionDenied::token_not_found()))
             }
             TokenLookup::Rules(rules) => Ok(TokenStatus::Known(rules)),
@@ -333,6 +333,10 @@ impl AclResolver {
         let secret = self.effective_secret(secret, entry_point);
         Authorizer::new(self, &self.settings.datacenter, secret, entry_point, status)
     }
+}
+
+fn has_expired(rules: &CompiledRules) -> bool {
+    rules.token_rules().until.is_some_and(|until| until <= unix_millis())
 }
 
 fn unix_millis() -> u64 {
@@ -437,6 +441,11 @@ impl Authorizer {
         if let Ok(current) = resolver.token_status_in(datacenter, state, secret, *entry_point) {
             status.store(Arc::new(current));
         }
+    }
+
+    /// Whether the token has expired since it was resolved.
+    pub fn has_expired(&self) -> bool {
+        self.compiled_rules().is_some_and(|rules| has_expired(&rules))
     }
 
     /// Passes if the token exists, or if `enforce` is off.

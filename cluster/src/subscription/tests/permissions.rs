@@ -7,7 +7,7 @@ use usher_catalog::{
 use uuid::Uuid;
 
 use super::*;
-use crate::subscription::shared_filters::SharedFilters;
+use crate::subscription::{shared_filters::SharedFilters, token_permissions::TokenScope};
 
 const POLICY: Uuid = Uuid::from_u128(100);
 
@@ -33,10 +33,49 @@ fn server_and_subscriber() -> (Server, SubscriberAcl) {
     for node in ["n1", "n2", "other"] {
         server.register(node, "web");
     }
-    let settings = AclSettings { enabled: true, allow_by_default: false, ..AclSettings::default() };
-    let resolver = Arc::new(AclResolver::new(settings, AgentTokens::default()));
-    let acl = SubscriberAcl::for_tokens(&resolver, &server.catalog, &["secret".into()]);
+    let acl = SubscriberAcl::sharing(&Arc::default(), &resolver(), &server.catalog, &["secret".into()]);
     (server, acl)
+}
+
+fn resolver() -> Arc<AclResolver> {
+    let settings = AclSettings { enabled: true, allow_by_default: false, ..AclSettings::default() };
+    Arc::new(AclResolver::new(settings, AgentTokens::default()))
+}
+
+#[test]
+fn permissions_are_shared_for_the_same_tokens_until_they_change() {
+    let (server, _) = server_and_subscriber();
+    let filters = SharedFilters::default();
+    let permissions_of = |secret: &str| {
+        let scope = TokenScope { acl_resolver: resolver(), secrets: vec![secret.into()], datacenter: None };
+        filters.permissions_of(scope, &server.catalog)
+    };
+    let first = permissions_of("secret");
+    assert!(Arc::ptr_eq(&first, &permissions_of("secret")));
+    assert!(first.rules().ne(permissions_of("other").rules()));
+    set_rules(&server, &[r#"service "web" read"#]);
+    assert!(first.rules().ne(permissions_of("secret").rules()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_token_ends_the_access_of_all_its_subscriptions() {
+    let (server, _) = server_and_subscriber();
+    set_rules(&server, &[r#"service "web" read"#, r#"node_prefix "" read"#]);
+    let filters = Arc::default();
+    let mut waiting = Vec::new();
+    for _ in 0..3 {
+        let acl = SubscriberAcl::sharing(&filters, &resolver(), &server.catalog, &["secret".into()]);
+        let mut updates = follow(server.catalog.clone(), SubscriptionKey::service("web"), acl);
+        assert_eq!(updates.next().await.unwrap().content.item_count(), 3);
+        waiting.push(tokio::spawn(async move { updates.next().await.unwrap().content.item_count() }));
+    }
+    tokio::task::yield_now().await;
+    // The others must not depend on the one that began to wait last.
+    waiting.pop().unwrap().abort();
+    server.apply(Command::Access(AclChange::DeleteTokens(vec![POLICY])));
+    for count in waiting {
+        assert_eq!(tokio::time::timeout(Duration::from_secs(60), count).await.unwrap().unwrap(), 0);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -79,10 +118,10 @@ async fn the_filter_is_skipped_only_for_data_that_the_subscriber_may_read_entire
 
 #[test]
 fn a_subscriber_holds_its_result_where_others_find_it() {
-    let (server, acl) = server_and_subscriber();
-    let filters = SharedFilters::default();
+    let (server, _) = server_and_subscriber();
+    let filters = Arc::default();
     let key = SubscriptionKey::service("web");
-    let mut acl = acl.sharing(&filters);
+    let mut acl = SubscriberAcl::sharing(&filters, &resolver(), &server.catalog, &["secret".into()]);
     let shared = filters.result_of(&key, acl.read_classes());
     acl.filter(current_update(&server.catalog, key));
     assert_eq!(Arc::strong_count(&shared), 2);
