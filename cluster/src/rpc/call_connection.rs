@@ -14,14 +14,13 @@
 
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, StreamExt, stream::BoxStream};
+use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, BufReader},
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
-    task::JoinSet,
+    task::{AbortHandle, JoinSet},
 };
-use tokio_util::sync::CancellationToken;
 use usher_catalog::{SubscriptionKey, SubscriptionSnapshot, proposal::ClusterError};
 use usher_net::transport::{
     CallerPrivilege,
@@ -145,9 +144,9 @@ struct CallConnection {
 
 /// An open call or subscription.
 struct OpenExchange {
-    cancel: CancellationToken,
+    task: AbortHandle,
     /// Number of updates or chunks that may still be sent.
-    credit: Option<Arc<Semaphore>>,
+    credit: Arc<Semaphore>,
 }
 
 impl CallConnection {
@@ -168,11 +167,15 @@ impl CallConnection {
             PING => self.send(RpcFrame::empty(PONG, 0)).await,
             CANCEL => {
                 if let Some(exchange) = self.exchanges.lock().remove(&id) {
-                    exchange.cancel.cancel();
+                    exchange.task.abort();
                 }
                 Ok(())
             }
             CREDIT => self.add_credit(&incoming.frame),
+            CALL | SUBSCRIBE if self.exchanges.lock().contains_key(&id) => Err(invalid("an id is repeated")),
+            CALL | SUBSCRIBE if self.exchanges.lock().len() >= MAX_EXCHANGES => {
+                self.fail(id, &ClusterError::Busy).await
+            }
             CALL => self.call(incoming).await,
             SUBSCRIBE => self.subscribe(&incoming.frame).await,
             kind => Err(invalid(format!("a message of kind {kind} is not known"))),
@@ -207,28 +210,20 @@ impl CallConnection {
             _ => return self.fail(id, &ClusterError::Busy).await,
         };
         let credit = Arc::new(Semaphore::new(chunked_response::CHUNK_WINDOW));
-        let Some(cancel) = self.register_exchange(id, Some(credit.clone()))? else {
-            return self.fail(id, &ClusterError::Busy).await;
-        };
         let handler = self.handler.clone();
         let outbox = self.outbox.clone();
         let open = self.exchanges.clone();
-        self.tasks.spawn(
-            async move {
-                let _held = (permit, shared_permit, incoming._taken);
-                let answer = async { outbox.send_response(id, handler.call(request).await, &credit).await };
-                let last = tokio::select! {
-                    () = cancel.cancelled() => return,
-                    last = answer => last,
-                };
-                // Removed before the caller can read the last frame, so that it may reuse the id.
-                open.lock().remove(&id);
-                if let Some(last) = last {
-                    let _ = outbox.send(last).await;
-                }
+        let window = credit.clone();
+        let call = async move {
+            let _held = (permit, shared_permit, incoming._taken);
+            let last = outbox.send_response(id, handler.call(request).await, &window).await;
+            // Removed before the caller can read the last frame, so that it may reuse the id.
+            open.lock().remove(&id);
+            if let Some(last) = last {
+                let _ = outbox.send(last).await;
             }
-            .boxed(),
-        );
+        };
+        self.spawn_exchange(id, credit, call.boxed());
         Ok(())
     }
 
@@ -247,9 +242,6 @@ impl CallConnection {
         let Ok(permit) = self.capacity.subscriptions.clone().try_acquire_owned() else {
             return self.fail(id, &ClusterError::Busy).await;
         };
-        let Some(cancel) = self.register_exchange(id, Some(credit.clone()))? else {
-            return self.fail(id, &ClusterError::Busy).await;
-        };
         let is_listed = request.datacenter.is_empty() && matches!(request.key, SubscriptionKey::Service(_));
         let subscriber = is_listed.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
         let SubscribeRequest { datacenter, key, tokens, takes_changes, takes_acl_changes, held_digest } = request;
@@ -257,7 +249,7 @@ impl CallConnection {
             id,
             takes_changes: if key == SubscriptionKey::Access { takes_acl_changes } else { takes_changes },
             subscriber,
-            credit,
+            credit: credit.clone(),
             outbox: self.outbox.clone(),
             shared_updates: self.capacity.updates.clone(),
             held_digest,
@@ -270,33 +262,25 @@ impl CallConnection {
             false => self.handler.subscribe_remote(&datacenter, key, tokens),
         };
         let open = self.exchanges.clone();
-        self.tasks.spawn(
-            async move {
-                cancel.run_until_cancelled(publisher.run(updates)).await;
-                open.lock().remove(&id);
-            }
-            .boxed(),
-        );
+        let subscription = Box::pin(async move {
+            publisher.run(updates).await;
+            open.lock().remove(&id);
+        });
+        self.spawn_exchange(id, credit, subscription);
         Ok(())
     }
 
-    /// Registers a call or subscription; `None` if there are too many.
-    fn register_exchange(&self, id: u64, credit: Option<Arc<Semaphore>>) -> io::Result<Option<CancellationToken>> {
+    /// Runs a call or subscription, which removes itself from the open ones at its end.
+    fn spawn_exchange(&mut self, id: u64, credit: Arc<Semaphore>, exchange: BoxFuture<'static, ()>) {
+        // Locked first, since the task may end at once.
         let mut open = self.exchanges.lock();
-        if open.len() >= MAX_EXCHANGES {
-            return Ok(None);
-        }
-        let cancel = CancellationToken::new();
-        match open.insert(id, OpenExchange { cancel: cancel.clone(), credit }) {
-            None => Ok(Some(cancel)),
-            Some(_) => Err(invalid("an id is repeated")),
-        }
+        open.insert(id, OpenExchange { task: self.tasks.spawn(exchange), credit });
     }
 
     fn add_credit(&self, frame: &RpcFrame) -> io::Result<()> {
         let more = frame.body.first_chunk::<4>().ok_or_else(|| invalid("a credit is too short"))?;
         let more = u32::from_be_bytes(*more).min(MAX_WINDOW) as usize;
-        if let Some(OpenExchange { credit: Some(credit), .. }) = self.exchanges.lock().get(&frame.id) {
+        if let Some(OpenExchange { credit, .. }) = self.exchanges.lock().get(&frame.id) {
             // The credit never exceeds the largest window, whatever the caller grants.
             let room = (MAX_WINDOW as usize).saturating_sub(credit.available_permits());
             credit.add_permits(more.min(room));
@@ -386,14 +370,11 @@ impl SubscriptionPublisher {
     async fn run(&mut self, mut updates: BoxStream<'static, SubscriptionUpdate>) {
         loop {
             let Ok(credit) = self.credit.acquire().await else { return };
+            credit.forget();
             if let Some(subscriber) = &self.subscriber {
                 subscriber.mark_idle();
             }
             let update = updates.next().await;
-            if let Some((subscriber, update)) = self.subscriber.as_ref().zip(update.as_ref()) {
-                subscriber.mark_sending(update.applied_index);
-            }
-            credit.forget();
             // Boxed: a server has the future of a waiting subscription hundreds of thousands of times.
             if Box::pin(self.send(update)).await.is_none() {
                 return;
@@ -406,6 +387,9 @@ impl SubscriptionPublisher {
         let Some(update) = update else {
             return self.end(&ClusterError::Refused("the subscription has ended".to_owned())).await;
         };
+        if let Some(subscriber) = &self.subscriber {
+            subscriber.mark_sending(update.applied_index);
+        }
         if self.held_digest.take().is_some_and(|held| update.content.instance_digest() == Some(held)) {
             self.last_sent = Some(update.content.clone());
         }

@@ -117,9 +117,9 @@ impl From<io::Error> for HandshakeError {
 impl PortListener {
     async fn handle_connection(self, stream: TcpStream, address: SocketAddr) {
         let counted = CountedConnection::new(&self.counts, address.ip());
-        let (connection, handshake) = match timeout(HANDSHAKE_DEADLINE, self.shake_hands(stream, address, &counted))
-            .await
-        {
+        // Boxed, so that an open connection does not keep the memory of its handshake.
+        let accepted = Box::pin(self.shake_hands(stream, address, &counted));
+        let (connection, handshake) = match timeout(HANDSHAKE_DEADLINE, accepted).await {
             Ok(Ok(accepted)) => accepted,
             Ok(Err(HandshakeError::Refused)) | Err(_) => return,
             Ok(Err(HandshakeError::Io(error))) => {

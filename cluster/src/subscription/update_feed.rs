@@ -151,15 +151,13 @@ impl UpdateFeed {
         }
         let mut cut_off = self.cut_off.clone();
         let is_cut_off = *cut_off.borrow_and_update();
-        let end = async move {
-            let changed = cut_off.wait_for(|now| *now != is_cut_off);
-            // An error means that the sender is gone: the server is stopping, and closes every connection.
-            let _changed = match is_cut_off {
-                false => changed.await.is_ok(),
-                true => tokio::time::timeout(MAX_CUT_OFF, changed).await.is_ok(),
-            };
-        };
-        follow(self.catalog.clone(), key, acl).take_until(end).boxed()
+        // An error means that the sender is gone: the server is stopping, and closes every connection.
+        let changed = async move { cut_off.wait_for(|now| *now != is_cut_off).await.is_ok() };
+        let updates = follow(self.catalog.clone(), key, acl).take_until(changed);
+        match is_cut_off {
+            false => updates.boxed(),
+            true => updates.take_until(tokio::time::sleep(MAX_CUT_OFF)).boxed(),
+        }
     }
 }
 
