@@ -230,8 +230,8 @@ impl CallConnection {
     async fn subscribe(&mut self, frame: &RpcFrame) -> io::Result<()> {
         let id = frame.id;
         let (window, body) = wire::split_window(&frame.body).ok_or_else(|| invalid("a subscription is too short"))?;
-        let plain = wire::decode::<SubscriptionKey>(body).map(SubscribeRequest::from);
-        let request = match plain.or_else(|_| wire::decode(body)) {
+        let bare_key = || wire::decode::<SubscriptionKey>(body).map(SubscribeRequest::from);
+        let request = match wire::decode(body).or_else(|reason| bare_key().or(Err(reason))) {
             Ok(request) => request,
             Err(reason) => {
                 tracing::debug!(target: "agent.rpc", "a subscription cannot be parsed: {reason}");
@@ -262,11 +262,15 @@ impl CallConnection {
             false => self.handler.subscribe_remote(&datacenter, key, tokens),
         };
         let open = self.exchanges.clone();
-        let subscription = Box::pin(async move {
+        let mut subscription = Box::pin(async move {
             publisher.run(updates).await;
             open.lock().remove(&id);
         });
-        self.spawn_exchange(id, credit, subscription);
+        // The first update is made here, so that those of all subscriptions of an arriving agent are written together. A
+        // task would wake the writer for each one.
+        if subscription.as_mut().now_or_never().is_none() {
+            self.spawn_exchange(id, credit, subscription);
+        }
         Ok(())
     }
 
