@@ -10,6 +10,7 @@ use usher_platform::backoff::Backoff;
 use super::{
     SubscriptionContext, SubscriptionKey,
     partial_catalog::{ApplyResult, NewSubscription, SubscriptionProgress},
+    subscription_opener::{OpenSubscription, SubscriptionOpener},
 };
 use crate::rpc::message::LeaderPresence;
 
@@ -67,9 +68,14 @@ impl SubscriptionTask {
     async fn run(&mut self) {
         let mut pauses = RetryPauses::new(self.context.servers.timeouts.retry_pause_max);
         let mut failing_since = None;
+        let mut opener = SubscriptionOpener::new(Arc::clone(&self.context), self.key.clone());
+        let mut late = None;
         loop {
             let began = Instant::now();
-            let end = self.subscribe().await;
+            let end = match late.take() {
+                Some(open) => self.follow(open).await,
+                None => self.subscribe(&mut opener).await,
+            };
             let has_failed = matches!(end, SubscriptionEnd::Lost { had_update: false });
             failing_since = has_failed.then(|| failing_since.unwrap_or(began));
             match end {
@@ -94,52 +100,36 @@ impl SubscriptionTask {
                 }
             }
             self.mark_stale(Duration::ZERO);
-            let mut pause = pauses.next(rand::random()).max(self.context.servers.outage_pause(failing_since));
+            // Waiting for a response has spared the servers as much as a pause does.
+            let outage_pause = self.context.servers.outage_pause(failing_since).saturating_sub(began.elapsed());
+            let mut pause = pauses.next(rand::random()).max(outage_pause);
             if matches!(end, SubscriptionEnd::Lost { had_update: true }) {
                 pause = pause.max(self.context.servers.move_delay());
             }
-            tokio::time::sleep(pause).await;
+            late = tokio::time::timeout(pause, opener.late_response()).await.ok();
         }
     }
 
     /// Subscribes at one server, until that ends.
-    async fn subscribe(&mut self) -> SubscriptionEnd {
+    async fn subscribe(&mut self, opener: &mut SubscriptionOpener) -> SubscriptionEnd {
         let Some(server) = self.context.servers.selector.pick() else { return SubscriptionEnd::NoServer };
-        let end = self.updates(server).await;
-        if matches!(end, SubscriptionEnd::Lost { .. }) {
-            self.context.servers.selector.notify_failed(server);
+        match opener.open(server).await {
+            Ok(open) => self.follow(open).await,
+            Err(ClusterError::Busy) => self.read_once(server).await,
+            Err(error) => self.end_lost(server, false, Some(error)),
         }
-        end
     }
 
-    async fn updates(&mut self, server: SocketAddr) -> SubscriptionEnd {
+    /// Applies the updates of a server, until they end.
+    async fn follow(&mut self, open: OpenSubscription) -> SubscriptionEnd {
+        let OpenSubscription { server, first: mut update, mut updates, begun, mut token_change, relay_tokens } = open;
         let context = Arc::clone(&self.context);
         let SubscriptionContext { catalog, servers, writes } = &*context;
         let mut until = next_renewal();
-        let mut other_history = pin!(writes.wait_for_next(writes.current()));
-        // Before the tokens are read for the request, so that no change is missed.
-        let mut token_change = servers.upstream.next_token_change(&self.key);
-        let relay_tokens = servers.upstream.relay_tokens();
-        let first = async {
-            let held = catalog.held_service(&self.key);
-            let mut updates = servers.upstream.subscribe(server, self.key.clone(), held).await?;
-            let first = updates.next().await;
-            Ok((updates, first))
-        };
-        let (mut updates, mut next) = match tokio::time::timeout(servers.timeouts.first_update, first).await {
-            Ok(Ok(first)) => first,
-            Ok(Err(error)) => return self.end_lost(server, false, Some(error)),
-            Err(_) => return self.end_lost(server, false, None),
-        };
+        let mut other_history = pin!(writes.wait_for_next(begun));
         let mut had_update = false;
         let mut server_gone = pin!(servers.wait_until_gone(server));
         loop {
-            let update = match next {
-                Some(Ok(update)) => update,
-                Some(Err(ClusterError::Busy)) => return self.read_once(server).await,
-                Some(Err(error)) => return self.end_lost(server, had_update, Some(error)),
-                None => return self.end_lost(server, had_update, None),
-            };
             if update.key != self.key {
                 return self.end_lost(server, had_update, None);
             }
@@ -173,8 +163,11 @@ impl SubscriptionTask {
                     }
                 }
             };
-            next = tokio::select! {
-                next = updates.next() => next,
+            update = tokio::select! {
+                next = updates.next() => match next {
+                    Some(Ok(update)) => update,
+                    end => return self.end_lost(server, had_update, end.and_then(Result::err)),
+                },
                 () = &mut server_gone => return self.end_lost(server, had_update, None),
                 () = &mut token_change => return SubscriptionEnd::Due,
                 () = &mut other_history => return SubscriptionEnd::Due,
@@ -216,6 +209,7 @@ impl SubscriptionTask {
     fn end_lost(&self, server: SocketAddr, had_update: bool, error: Option<ClusterError>) -> SubscriptionEnd {
         let error = error.map_or_else(|| "no response".to_owned(), |error| error.to_string());
         tracing::debug!(target: "agent.client", %server, error, interest = ?self.key, "subscription ended");
+        self.context.servers.selector.notify_failed(server);
         SubscriptionEnd::Lost { had_update }
     }
 

@@ -3,6 +3,7 @@
 mod leader_loss;
 mod permissions;
 mod service_names;
+mod slow_servers;
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -54,6 +55,8 @@ struct Server {
     subscriptions: AtomicUsize,
     /// Whether it refuses subscriptions for lack of room.
     is_full: AtomicBool,
+    /// Time until it sends the first update of a subscription.
+    delay: Mutex<Duration>,
     /// Fetches, except the monitor's.
     fetches: AtomicUsize,
     /// Time since it lost its leader; `None` while it has one.
@@ -192,6 +195,8 @@ impl SubscriptionUpstream for Cluster {
             if self.mute.lock().contains(&address) {
                 return Ok(stream::pending().boxed());
             }
+            let delay = *server.delay.lock();
+            tokio::time::sleep(delay).await;
             let updates = follow(server.catalog.clone(), key, SubscriberAcl::default()).map(Ok);
             let cut = stream::once(async move {
                 server.cut.notified().await;
