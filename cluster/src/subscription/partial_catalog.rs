@@ -37,6 +37,8 @@ pub(super) struct SubscriptionProgress {
     pub(super) filled: bool,
     /// Since when the data may be stale; `None` while a server sends changes.
     pub(super) stale_since: Option<Instant>,
+    /// Whether it has lost its server, and no other one has responded or failed since.
+    pub(super) is_moving: bool,
 }
 
 /// Result of an update.
@@ -209,8 +211,8 @@ impl PartialCatalog {
         self.catalog.publish(state.clone(), changes);
         let now = Instant::now();
         for (progress, age) in filled {
-            progress
-                .send_replace(SubscriptionProgress { filled: true, stale_since: now.checked_sub(age).or(Some(now)) });
+            let stale_since = now.checked_sub(age).or(Some(now));
+            progress.send_replace(SubscriptionProgress { filled: true, stale_since, is_moving: false });
         }
     }
 

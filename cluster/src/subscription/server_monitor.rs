@@ -34,15 +34,22 @@ struct ServerMonitor {
 pub(super) async fn run(context: Arc<SubscriptionContext>) {
     let mut monitor = ServerMonitor { context, server: None, applied_index: 0, is_leaderless: false };
     let mut failing_since = None;
+    let mut move_delay = Duration::ZERO;
     loop {
         let usual = if monitor.is_leaderless { LEADERLESS_PROBE_INTERVAL } else { PROBE_INTERVAL };
         let usual = usual.mul_f64(0.75 + rand::random::<f64>() / 2.0);
-        sleep_to_tick(usual.max(monitor.context.servers.outage_pause(failing_since))).await;
+        let pause = usual.max(monitor.context.servers.outage_pause(failing_since));
+        sleep_to_tick(pause.max(std::mem::take(&mut move_delay))).await;
         let Some(server) = monitor.context.servers.selector.pick() else {
             failing_since = None;
             continue;
         };
+        let had_server = monitor.server.is_some();
         let result = monitor.probe(server).await;
+        // The connection to the next server waits for this agent's turn, as its subscriptions do.
+        if had_server && monitor.server.is_none() && !monitor.context.servers.timeouts.abandons_silent {
+            move_delay = monitor.context.servers.move_delay();
+        }
         let has_failed = matches!(result, Err(_) | Ok(Some(LeaderPresence::AbsentFor(_))));
         failing_since = has_failed.then(|| failing_since.unwrap_or_else(Instant::now));
         match result {

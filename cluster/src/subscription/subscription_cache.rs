@@ -169,6 +169,15 @@ impl SubscriptionCache {
         self.age(self.context.catalog.own_node()).max(self.age(&registered_texts()))
     }
 
+    /// Whether one of these parts has lost its server, and has yet to try another. Until then their age proves no outage.
+    pub(crate) fn is_moving(&self) -> bool {
+        let catalog = &self.context.catalog;
+        [catalog.own_node(), &registered_texts()]
+            .into_iter()
+            .filter_map(|key| catalog.progress(key))
+            .any(|it| it.is_moving)
+    }
+
     /// The writes so far. A write that begins now belongs to their history.
     pub(crate) fn writes(&self) -> HistoryWrites {
         self.context.writes.current()

@@ -76,6 +76,8 @@ impl SubscriptionTask {
                 Some(open) => self.follow(open).await,
                 None => self.subscribe(&mut opener).await,
             };
+            let is_moving = matches!(end, SubscriptionEnd::Lost { had_update: true });
+            self.set_moving(is_moving);
             let has_failed = matches!(end, SubscriptionEnd::Lost { had_update: false });
             failing_since = has_failed.then(|| failing_since.unwrap_or(began));
             match end {
@@ -103,7 +105,7 @@ impl SubscriptionTask {
             // Waiting for a response has spared the servers as much as a pause does.
             let outage_pause = self.context.servers.outage_pause(failing_since).saturating_sub(began.elapsed());
             let mut pause = pauses.next(rand::random()).max(outage_pause);
-            if matches!(end, SubscriptionEnd::Lost { had_update: true }) {
+            if is_moving {
                 pause = pause.max(self.context.servers.move_delay());
             }
             late = tokio::time::timeout(pause, opener.late_response()).await.ok();
@@ -152,6 +154,7 @@ impl SubscriptionTask {
                     self.older_since.get_or_insert_with(Instant::now);
                 }
             }
+            self.set_moving(false);
             let deadline = self.older_since.map(|_| Instant::now() + MAX_LAG);
             let due = async {
                 loop {
@@ -211,6 +214,10 @@ impl SubscriptionTask {
         tracing::debug!(target: "agent.client", %server, error, interest = ?self.key, "subscription ended");
         self.context.servers.selector.notify_failed(server);
         SubscriptionEnd::Lost { had_update }
+    }
+
+    fn set_moving(&self, is_moving: bool) {
+        self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.is_moving, is_moving) != is_moving);
     }
 
     fn mark_current(&self) {

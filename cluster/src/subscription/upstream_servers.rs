@@ -58,7 +58,7 @@ pub(super) struct UpstreamServers {
     /// Since when the current server has had no leader.
     leaderless_since: Mutex<Option<Instant>>,
     /// This agent's place among those that move to another server, in 0..1.
-    move_position: f64,
+    pub(super) move_position: f64,
 }
 
 impl UpstreamServers {

@@ -90,8 +90,10 @@ impl ClientContact {
         }
         let has_server = self.client.node.servers.has_alive();
         let is_failing = agent.node.connections.outage().is_some_and(|outage| outage.since.elapsed() >= ELECTION_TIME);
+        let is_moving = self.client.cache.is_moving();
         let copy_age = self.client.cache.copy_age();
-        let is_cut_off = has_started && (!has_server || is_failing && copy_age.is_none_or(|age| !age.is_zero()));
+        let lacks_updates = copy_age.is_none_or(|age| !age.is_zero()) && !is_moving;
+        let is_cut_off = has_started && (!has_server || is_failing && lacks_updates);
         let age =
             copy_age.or(is_cut_off.then(|| self.started.elapsed())).filter(|age| is_cut_off || *age >= RECONNECT_TIME);
         if let Some(file) = self.file.as_mut().filter(|_| copy_age == Some(Duration::ZERO)) {

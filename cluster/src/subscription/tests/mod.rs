@@ -251,7 +251,8 @@ impl Client {
         let (tasks, stop, catalog) = (TaskSet::default(), CancellationToken::new(), Arc::new(Catalog::partial()));
         let cluster = Arc::new(cluster);
         let partial = PartialCatalog::new(catalog.clone(), "Own", Arc::default(), false);
-        let servers = UpstreamServers::new(cluster.clone(), cluster.clone(), ServerTimeouts::LOCAL);
+        let mut servers = UpstreamServers::new(cluster.clone(), cluster.clone(), ServerTimeouts::LOCAL);
+        servers.move_position = 1.0;
         let cache = SubscriptionCache::start(partial, servers, &tasks, &stop);
         Self { cluster, catalog, cache, tasks, stop }
     }

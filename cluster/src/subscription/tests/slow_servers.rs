@@ -38,3 +38,43 @@ async fn the_server_after_a_silent_one_has_the_rest_of_the_time() {
     assert_eq!(client.subscribe_to("web").await, Ok(()));
     client.end().await;
 }
+
+/// A client with its own node, whose first server has just died.
+async fn client_that_lost_its_server() -> Client {
+    let client = client_of_servers(&[0, 1500]);
+    client.cache.subscribe(SubscriptionKey::node("own")).await.unwrap();
+    assert!(!client.cache.is_moving());
+    client.cluster.kill(1);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    client
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_is_moving_until_the_next_server_responds_and_queries_do_not_wait_for_that() {
+    let client = client_that_lost_its_server().await;
+    assert_eq!(client.subscribe_to("web").await, Ok(()));
+    assert!(client.cache.is_moving() && client.cache.copy_age() > Some(Duration::ZERO));
+    tokio::time::sleep(Duration::from_secs(7)).await;
+    assert!(!client.cache.is_moving() && client.cache.copy_age() == Some(Duration::ZERO));
+    client.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_is_moving_until_the_next_server_fails() {
+    let client = client_that_lost_its_server().await;
+    client.cluster.kill(2);
+    tokio::time::sleep(Duration::from_secs(7)).await;
+    assert!(!client.cache.is_moving() && client.cache.copy_age() > Some(Duration::ZERO));
+    client.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_monitor_of_a_lost_server_waits_for_its_turn() {
+    let client = client_of_servers(&[0, 0]);
+    client.catalog.wait_for_index(1).await;
+    client.cluster.kill(1);
+    let before = client.cluster.requests.load(Ordering::SeqCst);
+    tokio::time::sleep(Duration::from_secs(7)).await;
+    assert_eq!(client.cluster.requests.load(Ordering::SeqCst), before + 1, "only the one that fails");
+    client.end().await;
+}
