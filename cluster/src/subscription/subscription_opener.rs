@@ -24,6 +24,8 @@ pub(super) struct OpenSubscription {
     pub(super) token_change: BoxFuture<'static, ()>,
     /// The tokens for which a relay sends the data.
     pub(super) relay_tokens: Vec<Secret>,
+    /// Whether the request was overdue.
+    pub(super) is_late: bool,
 }
 
 /// The requests for one subscription.
@@ -67,7 +69,7 @@ impl SubscriptionOpener {
         while let Some(response) = self.overdue.next().await {
             if let Some(open) = response {
                 self.overdue.clear();
-                return open;
+                return OpenSubscription { is_late: true, ..open };
             }
         }
         std::future::pending().await
@@ -87,5 +89,5 @@ async fn subscribe(
     let held = context.catalog.held_service(&key);
     let mut updates = upstream.subscribe(server, key, held).await?;
     let first = updates.next().await.ok_or_else(|| ClusterError::lost(server, "no update"))??;
-    Ok(OpenSubscription { server, first, updates, begun, token_change, relay_tokens })
+    Ok(OpenSubscription { server, first, updates, begun, token_change, relay_tokens, is_late: false })
 }

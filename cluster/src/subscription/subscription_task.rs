@@ -124,10 +124,15 @@ impl SubscriptionTask {
 
     /// Applies the updates of a server, until they end.
     async fn follow(&mut self, open: OpenSubscription) -> SubscriptionEnd {
-        let OpenSubscription { server, first: mut update, mut updates, begun, mut token_change, relay_tokens } = open;
+        let OpenSubscription { server, first: mut update, mut updates, begun, mut token_change, relay_tokens, .. } =
+            open;
         let context = Arc::clone(&self.context);
         let SubscriptionContext { catalog, servers, writes } = &*context;
-        let mut until = next_renewal();
+        let mut until = match open.is_late {
+            // The agent has turned to another server meanwhile, which may be quicker.
+            true => Instant::now() + servers.timeouts.first_update + servers.move_delay(),
+            false => next_renewal(),
+        };
         let mut other_history = pin!(writes.wait_for_next(begun));
         let mut had_update = false;
         let mut server_gone = pin!(servers.wait_until_gone(server));

@@ -39,6 +39,15 @@ async fn the_server_after_a_silent_one_has_the_rest_of_the_time() {
     client.end().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_subscription_does_not_stay_at_a_server_that_was_late() {
+    let client = client_of_servers(&[2300, 700]);
+    client.subscribe_to("web").await.unwrap();
+    client.cluster.reach(address(2)).unwrap().register("n2", "web");
+    client.wait_for_instances("web", Some(2)).await;
+    client.end().await;
+}
+
 /// A client with its own node, whose first server has just died.
 async fn client_that_lost_its_server() -> Client {
     let client = client_of_servers(&[0, 1500]);
