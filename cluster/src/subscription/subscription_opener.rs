@@ -8,7 +8,7 @@ use futures_util::{
     future::BoxFuture,
     stream::{BoxStream, FuturesUnordered},
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use usher_catalog::{acl::Secret, proposal::ClusterError};
 
 use super::{SubscriptionContext, SubscriptionKey, SubscriptionUpdate, write_history::HistoryWrites};
@@ -62,6 +62,11 @@ impl SubscriptionOpener {
             }
         }));
         Err(ClusterError::deadline(server))
+    }
+
+    /// Whether a request that was made `at` that time may still get a response.
+    pub(super) fn awaits_response(&self, at: Instant) -> bool {
+        !self.overdue.is_empty() && at.elapsed() < 2 * self.context.servers.timeouts.first_update
     }
 
     /// Waits for a response to an overdue request, and cancels the others. Cancel safe.

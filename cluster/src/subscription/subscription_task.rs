@@ -76,10 +76,12 @@ impl SubscriptionTask {
                 Some(open) => self.follow(open).await,
                 None => self.subscribe(&mut opener).await,
             };
-            let is_moving = matches!(end, SubscriptionEnd::Lost { had_update: true });
-            self.set_moving(is_moving);
             let has_failed = matches!(end, SubscriptionEnd::Lost { had_update: false });
             failing_since = has_failed.then(|| failing_since.unwrap_or(began));
+            let has_lost_server = matches!(end, SubscriptionEnd::Lost { had_update: true });
+            if !failing_since.is_some_and(|since| opener.awaits_response(since)) {
+                self.set_moving(has_lost_server);
+            }
             match end {
                 SubscriptionEnd::Unsubscribed => return,
                 SubscriptionEnd::Due => {
@@ -105,7 +107,7 @@ impl SubscriptionTask {
             // Waiting for a response has spared the servers as much as a pause does.
             let outage_pause = self.context.servers.outage_pause(failing_since).saturating_sub(began.elapsed());
             let mut pause = pauses.next(rand::random()).max(outage_pause);
-            if is_moving {
+            if has_lost_server {
                 pause = pause.max(self.context.servers.move_delay());
             }
             late = tokio::time::timeout(pause, opener.late_response()).await.ok();

@@ -78,6 +78,17 @@ async fn an_agent_is_moving_until_the_next_server_fails() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_agent_is_moving_while_a_late_response_may_come() {
+    let client = client_that_lost_its_server().await;
+    client.cluster.mute.lock().insert(address(2));
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert!(client.cache.is_moving(), "3.5 s after its turn");
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    assert!(!client.cache.is_moving());
+    client.end().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_monitor_of_a_lost_server_waits_for_its_turn() {
     let client = client_of_servers(&[0, 0]);
     client.catalog.wait_for_index(1).await;
