@@ -1,5 +1,7 @@
 //! A subscriber sees what its token may read at present.
 
+use std::time::UNIX_EPOCH;
+
 use usher_catalog::{
     acl::{AclChange, AclDefaults, AclPolicy, AclToken},
     authz::{AclResolver, AclSettings, AgentTokens},
@@ -55,6 +57,23 @@ fn permissions_are_shared_for_the_same_tokens_until_they_change() {
     assert!(first.rules().ne(permissions_of("other").rules()));
     set_rules(&server, &[r#"service "web" read"#]);
     assert!(first.rules().ne(permissions_of("secret").rules()));
+}
+
+#[tokio::test]
+async fn the_permissions_of_an_expired_token_are_not_shared() {
+    let (server, _) = server_and_subscriber();
+    let until = Some(u64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap() + 200);
+    let token = AclToken { accessor: Uuid::from_u128(101), secret: "brief".into(), until, ..AclToken::default() };
+    server.apply(Command::Access(AclChange::CreateToken(Box::new(token))));
+    let filters = SharedFilters::default();
+    let scope = TokenScope { acl_resolver: resolver(), secrets: vec!["brief".into()], datacenter: None };
+    let _held = filters.permissions_of(scope.clone(), &server.catalog);
+    let expiry = async {
+        while filters.permissions_of(scope.clone(), &server.catalog).rules().all(|rules| rules.is_some()) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), expiry).await.expect("the token is unknown after its end");
 }
 
 #[tokio::test(start_paused = true)]
