@@ -44,7 +44,9 @@ fn a_wrong_key_or_none_is_refused() {
 
         cluster["wrong"].conditions().wait_until_raised("join-refused");
         cluster["s1"].cli_ok(&["keyring", "-install", &other]);
-        cluster["s1"].cli_ok(&["keyring", "-use", &other]);
+        // From here on the server may list the agent, which cannot read a request under the former key.
+        let used = cluster["s1"].cli(&["keyring", "-use", &other]);
+        assert!(used.code == 0 || used.err().contains("'wrong' does not have the key"), "{}", used.err());
         cluster["wrong"].conditions().wait_until_cleared("join-refused");
     }
 }
