@@ -161,6 +161,15 @@ fn the_hash_and_the_catalog_follow_each_optional_field() {
 }
 
 #[test]
+fn an_optional_field_is_returned_without_the_others() {
+    let (service, agent) = (SampleService::new(&mut seeded()), AgentBuilder::dev().start());
+    for (field, value) in service.0.iter().filter(|(field, _)| field.presence == FieldPresence::IfSet) {
+        agent.put_ok("/v1/agent/service/register", &json!({"name": "web", field.key.name: value}));
+        assert_eq!(&agent.get("/v1/agent/service/web").json()[field.api_name], value, "{}", field.key.name);
+    }
+}
+
+#[test]
 fn draining_changes_no_other_field() {
     let mut service = SampleService::new(&mut seeded());
     let agent = AgentBuilder::dev().start();

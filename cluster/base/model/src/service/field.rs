@@ -289,6 +289,12 @@ macro_rules! service_fields {
             pub fn has_fields_of(&self, other: &Self) -> bool {
                 self.id.is_spelled(&other.id) && self.name.is_spelled(&other.name) $(&& self.$name == other.$name)+
             }
+
+            /// Whether any field is set that replies have only then.
+            #[inline]
+            fn has_optional_fields(&self) -> bool {
+                $(FieldPresence::$presence == FieldPresence::IfSet && !is_unset(&self.$name))||+
+            }
         }
 
         /// Compares names with their case.

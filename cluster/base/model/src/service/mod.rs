@@ -90,7 +90,12 @@ impl ServiceDefinition {
     /// counts as not set. The fields are asked for in the order of [`SERVICE_FIELDS`].
     pub fn from_fields(mut value: impl FnMut(&'static ServiceField) -> Value) -> Self {
         let mut definition = Self::default();
-        SERVICE_FIELDS.iter().for_each(|field| (field.set)(&mut definition, &value(field)));
+        for field in SERVICE_FIELDS {
+            let value = value(field);
+            if !value.is_null() {
+                (field.set)(&mut definition, &value);
+            }
+        }
         (definition.port, definition.ports) =
             NamedPort::normalise(definition.port, std::mem::take(&mut definition.ports));
         definition
@@ -116,8 +121,11 @@ impl Service {
     }
 
     /// The fields that replies have only if they are set, with their values. Allocates only for those.
+    #[inline]
     pub fn optional_fields(&self) -> impl Iterator<Item = (&'static ServiceField, Value)> {
-        let optional = SERVICE_FIELDS.iter().filter(|field| field.presence == FieldPresence::IfSet);
+        // Most instances have none, and every reply asks for each instance.
+        let fields = if self.has_optional_fields() { SERVICE_FIELDS } else { &[] };
+        let optional = fields.iter().filter(|field| field.presence == FieldPresence::IfSet);
         optional.filter_map(|field| Some((field, (field.registered)(self)?)))
     }
 
