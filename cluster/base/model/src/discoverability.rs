@@ -63,30 +63,31 @@ pub fn service_warnings(service: &Service, dotted_names: DottedNames) -> Vec<Str
     });
 
     let tagged = service.tagged_addresses.values();
-    let addresses = distinct(tagged.clone().map(|tagged| tagged.address.as_str()).chain([service.address.as_str()]));
-    let addresses = addresses.filter_map(|address| address_warning("Service", name, address));
+    let addresses = tagged.clone().map(|tagged| tagged.address.as_str()).chain([service.address.as_str()]);
+    let addresses = unusable(addresses).map(|address| address_warning("Service", name, address));
 
     let named_ports = service.ports.iter().map(|named| named.port);
-    let ports = distinct(named_ports.chain(tagged.map(|tagged| tagged.port)).chain([service.port]));
-    let ports = ports
-        .filter(|port| u16::try_from(*port).is_err())
+    let ports = named_ports.chain(tagged.map(|tagged| tagged.port)).chain([service.port]);
+    let ports = distinct(ports.filter(|port| u16::try_from(*port).is_err()))
         .map(|port| format!("Service port is not 0 to 65535, so DNS returns a wrong one: service={name} port={port}"));
     labels.chain(addresses).chain(ports).take(MAX_WARNINGS).collect()
 }
 
 /// Warnings of a node's addresses.
 pub fn node_warnings<'a>(node: &str, addresses: impl Iterator<Item = &'a str>) -> Vec<String> {
-    distinct(addresses).filter_map(|address| address_warning("Node", node, address)).take(MAX_WARNINGS).collect()
+    unusable(addresses).map(|address| address_warning("Node", node, address)).take(MAX_WARNINGS).collect()
 }
 
 fn distinct<T: Ord>(items: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
     items.collect::<std::collections::BTreeSet<T>>().into_iter()
 }
 
-fn address_warning(kind: &str, name: &str, address: &str) -> Option<String> {
-    if address.is_empty() || is_usable_address(address) {
-        return None;
-    }
+/// The addresses that are set, but to which no client can connect.
+fn unusable<'a>(addresses: impl Iterator<Item = &'a str>) -> impl Iterator<Item = &'a str> {
+    distinct(addresses.filter(|address| !address.is_empty() && !is_usable_address(address)))
+}
+
+fn address_warning(kind: &str, name: &str, address: &str) -> String {
     let mistake = if address.contains(['{', '$', '<']) {
         "looks like a template that was not filled in"
     } else if address.contains("://") {
@@ -95,7 +96,7 @@ fn address_warning(kind: &str, name: &str, address: &str) -> Option<String> {
         "is neither an IP address nor a host name"
     };
     let key = kind.to_ascii_lowercase();
-    Some(format!("{kind} address {mistake}, so DNS returns no usable one: {key}={name} address={address:?}"))
+    format!("{kind} address {mistake}, so DNS returns no usable one: {key}={name} address={address:?}")
 }
 
 /// Underscores count as letters, since containers have such names. The last label is no number (RFC 1123 section 2.1).
