@@ -256,7 +256,7 @@ impl Consensus {
         let id = metrics.current_leader.filter(|id| membership.get_node(id).is_some())?;
         let is_fresh = match id == self.raft_id {
             true => {
-                let is_alone = membership.voter_ids().all(|voter| voter == id);
+                let is_alone = membership.get_joint_config().iter().flatten().all(|voter| *voter == id);
                 is_alone || metrics.last_quorum_acked.is_none_or(|moment| moment.elapsed() < self.lease)
             }
             false => self.leader_contact.elapsed().is_some_and(|age| age < self.lease),
