@@ -122,7 +122,8 @@ impl Reply {
 
     /// Status 200 with JSON.
     pub(crate) fn json(value: &impl Serialize) -> Result<Self, ApiError> {
-        let json = serde_json::to_vec(value).map_err(json_write_error)?;
+        let mut json = Vec::with_capacity(1024);
+        serde_json::to_writer(&mut json, value).map_err(json_write_error)?;
         Ok(Self { body: ReplyBody::Json(json), ..Self::empty() })
     }
 

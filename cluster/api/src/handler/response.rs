@@ -70,7 +70,8 @@ pub(crate) async fn build(
     shutdown: CancellationToken,
 ) -> Response<ResponseBody> {
     let mut reply = outcome.unwrap_or_else(error_reply);
-    let mut headers = HeaderMap::new();
+    // Enough for those of a read.
+    let mut headers = HeaderMap::with_capacity(12);
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
     if let Some(meta) = reply.meta {
         insert_query_meta(&mut headers, &meta);

@@ -18,7 +18,7 @@ use crate::handler::{options::Options, reply::ApiError};
 
 /// Header set by Usher's web page. Other sites cannot set it without permission (CORS).
 const UI_HEADER: HeaderName = HeaderName::from_static("x-usher");
-const FETCH_SITE: &str = "sec-fetch-site";
+const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// Domain suffixes that nobody can register publicly.
 const PRIVATE_SUFFIXES: [&str; 12] = [
@@ -86,11 +86,13 @@ fn is_browser(headers: &HeaderMap) -> bool {
         |name: &HeaderName, test: fn(&[u8]) -> bool| headers.get(name).is_some_and(|value| test(value.as_bytes()));
     // The `fetch` of Node and of Deno accepts any language, as a page may say, too. But Node sends `Sec-Fetch-Mode` without
     // HTTPS and Deno neither `Connection` nor `Priority`, and a page can imitate neither.
-    let is_runtime = headers.contains_key("sec-fetch-mode") && !headers.contains_key(FETCH_SITE)
-        || !headers.contains_key(CONNECTION) && !headers.contains_key("priority");
+    let is_runtime = || {
+        headers.contains_key("sec-fetch-mode") && !headers.contains_key(FETCH_SITE)
+            || !headers.contains_key(CONNECTION) && !headers.contains_key("priority")
+    };
     has(&USER_AGENT, |agent| agent.starts_with(b"Mozilla/"))
         || has(&ACCEPT_LANGUAGE, |languages| languages != b"*")
-        || headers.contains_key(ACCEPT_LANGUAGE) && !is_runtime
+        || headers.contains_key(ACCEPT_LANGUAGE) && !is_runtime()
         || headers.contains_key(ORIGIN)
         || headers.contains_key(REFERER)
 }
@@ -172,15 +174,15 @@ mod tests {
         let host = ("host", "localhost:8500");
         assert!(
             same_origin(&[host])
-                && same_origin(&[host, (FETCH_SITE, "none")])
-                && same_origin(&[host, (FETCH_SITE, "same-origin")])
+                && same_origin(&[host, ("sec-fetch-site", "none")])
+                && same_origin(&[host, ("sec-fetch-site", "same-origin")])
         );
         assert!(same_origin(&[host, ("origin", "http://localhost:8500")]));
         assert!(same_origin(&[host, ("origin", "http://proxy.example"), ("x-usher", "page")]));
-        assert!(!same_origin(&[host, (FETCH_SITE, "cross-site"), ("x-usher", "page")]));
+        assert!(!same_origin(&[host, ("sec-fetch-site", "cross-site"), ("x-usher", "page")]));
         assert!(
             !same_origin(&[host, ("origin", "http://localhost:3000")])
-                && !same_origin(&[host, (FETCH_SITE, "same-site")])
+                && !same_origin(&[host, ("sec-fetch-site", "same-site")])
         );
     }
 

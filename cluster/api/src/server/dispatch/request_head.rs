@@ -3,11 +3,13 @@
 use std::net::IpAddr;
 
 use http::{
-    HeaderMap,
+    HeaderMap, HeaderName,
     header::{AUTHORIZATION, AsHeaderName},
 };
 
 use crate::handler::{forward, params::QueryParams, reply::RequestSource};
+
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
 /// Whether a query that is not parsed yet, and may be malformed, has `?pretty`.
 pub(super) fn wants_pretty(query: &str) -> bool {
@@ -16,11 +18,11 @@ pub(super) fn wants_pretty(query: &str) -> bool {
 
 /// The client's address: as reported by a proxy or the forwarding agent, else the peer of the connection.
 pub(super) fn client_ip(peer: RequestSource, headers: &HeaderMap) -> Option<IpAddr> {
-    let first = |name: &str| header(headers, name).split(',').next().unwrap_or_default().trim().parse().ok();
+    let first = |name: HeaderName| header(headers, name).split(',').next().unwrap_or_default().trim().parse().ok();
     match peer {
-        RequestSource::Agent => first(forward::CLIENT_IP_HEADER.as_str()),
-        RequestSource::Tcp(address) => Some(first("x-forwarded-for").unwrap_or_else(|| address.ip().to_canonical())),
-        RequestSource::Unix => first("x-forwarded-for"),
+        RequestSource::Agent => first(forward::CLIENT_IP_HEADER),
+        RequestSource::Tcp(address) => Some(first(FORWARDED_FOR).unwrap_or_else(|| address.ip().to_canonical())),
+        RequestSource::Unix => first(FORWARDED_FOR),
     }
 }
 

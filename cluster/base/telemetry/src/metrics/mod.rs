@@ -51,7 +51,7 @@ pub struct AgentMetrics {
 struct Inner {
     recorder: Arc<MetricsRecorder>,
     /// Durations of requests by method and path.
-    requests: Mutex<HashMap<(String, &'static str), [Histogram; 2]>>,
+    requests: Mutex<HashMap<(&'static str, &'static str), [Histogram; 2]>>,
 }
 
 /// The process has a metrics recorder already.
@@ -84,11 +84,11 @@ impl AgentMetrics {
     }
 
     /// Records the duration of a request. `pattern` is its route, which keeps the number of series small.
-    pub fn record_request(&self, method: &str, pattern: &'static str, duration: Duration) {
+    pub fn record_request(&self, method: &'static str, pattern: &'static str, duration: Duration) {
         let mut requests = self.inner.requests.lock();
-        let histograms = requests.entry((method.to_owned(), pattern)).or_insert_with(|| {
+        let histograms = requests.entry((method, pattern)).or_insert_with(|| {
             let name = format!("http.{method}{}", dotted(pattern));
-            let labels = vec![Label::new("method", method.to_owned()), Label::new("path", labelled(pattern))];
+            let labels = vec![Label::new("method", method), Label::new("path", labelled(pattern))];
             // The first name is that of Consul up to 1.12, the second that of Consul since 1.9.
             [Key::from_name(name), Key::from_parts("api.http", labels)]
                 .map(|key| self.inner.recorder.register_histogram(&key, &METADATA))
