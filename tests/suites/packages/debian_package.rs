@@ -243,6 +243,16 @@ fn the_package_respects_what_an_administrator_has_changed() {
     assert_eq!(out, "with a group: usher\nwith a user: nogroup usher; the directory is of adm\n");
 }
 
+#[test]
+#[ignore = "needs Debian 12 on x86-64, dpkg-deb and strip"]
+#[cfg(target_arch = "x86_64")]
+fn the_package_requires_the_glibc_of_packed_relocations() {
+    let package = NamedTempFile::new().unwrap();
+    fs::write(&package, &*PACKAGE).unwrap();
+    let depends = output_of(clean_command(find_program("dpkg-deb")).arg("--field").arg(package.path()).arg("Depends"));
+    assert!(depends.starts_with("libc6 (>= 2.36)"), "{depends}");
+}
+
 /// Boots a copy of this host that has the package as `/usher.deb`.
 fn boot_host(podman: &Podman<'_>, directory: &Path) {
     assert!(Path::new(SYSTEMD).exists(), "this test needs {SYSTEMD}");
