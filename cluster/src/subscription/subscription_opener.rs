@@ -53,12 +53,15 @@ impl SubscriptionOpener {
             open = self.late_response() => return Ok(open),
             () = sleep(limit) => {}
         }
+        let log_failure = move |error: &ClusterError| {
+            tracing::debug!(target: "agent.client", %server, %error, "an overdue subscription failed");
+        };
         self.overdue.push(Box::pin(async move {
             tokio::select! {
                 biased;
                 () = context.writes.wait_for_next(begun) => None,
                 () = context.servers.wait_until_gone(server) => None,
-                result = timeout(limit, request) => result.ok()?.ok(),
+                result = timeout(limit, request) => result.ok()?.inspect_err(log_failure).ok(),
             }
         }));
         Err(ClusterError::deadline(server))
