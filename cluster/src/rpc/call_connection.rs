@@ -37,7 +37,7 @@ use super::{
 };
 
 /// Open calls and subscriptions on one connection.
-const MAX_EXCHANGES: usize = 16 * 1024;
+pub(super) const MAX_EXCHANGES: usize = 16 * 1024;
 /// Open calls on one connection. Blocking queries have as much room of their own, here and in all.
 const CALLS: usize = 4096;
 /// Open calls on all connections. Every client agent always has one, which waits for the applied index.

@@ -31,6 +31,7 @@ use usher_net::transport::{
     AgentStream, AgentTransport,
     frame::{self, RpcFrame, write_frame},
     handshake::{self, Handshake, RpcType},
+    link::CANCEL,
 };
 use usher_platform::{
     net::{TcpListener, TcpStream},
@@ -473,6 +474,29 @@ async fn unknown_requests_fail_and_the_connection_stays_open() {
         assert_eq!(wire::decode_error(&frame.body).unwrap(), ClusterError::UnknownRequest);
     }
     assert_eq!(frames.next().await.unwrap().unwrap().frame.kind, wire::ANSWER);
+    served.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn too_many_subscriptions_on_a_connection_are_refused_until_one_ends() {
+    let served = Served::start().await;
+    let mut stream = served.connect().await;
+    let subscribe = |id, window| {
+        let body = wire::encode_subscription(window, &SubscriptionKey::service("web")).unwrap();
+        RpcFrame::new(wire::SUBSCRIBE, id, body)
+    };
+    let limit = call_connection::MAX_EXCHANGES as u64;
+    // Without a window they get no update.
+    let silent = (1..=limit).map(|id| subscribe(id, 0));
+    for frame in silent.chain([subscribe(limit + 1, 1), RpcFrame::empty(CANCEL, 1), subscribe(limit + 2, 1)]) {
+        write_frame(&mut stream, &frame).await.unwrap();
+    }
+    let mut frames = frame::FrameReader::new(&mut stream, 10_000, frame::MemoryBudget::of_kib(10), DEADLINE);
+    let refusal = frames.next().await.unwrap().unwrap().frame;
+    assert_eq!((refusal.kind, refusal.id), (wire::FAILURE, limit + 1));
+    assert_eq!(wire::decode_error(&refusal.body).unwrap(), ClusterError::Busy);
+    let update = frames.next().await.unwrap().unwrap().frame;
+    assert_eq!((update.kind, update.id), (wire::UPDATE, limit + 2));
     served.stop().await;
 }
 
