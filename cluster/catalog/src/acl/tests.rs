@@ -86,6 +86,19 @@ fn a_policy_is_compiled_once_and_its_change_concerns_only_its_tokens() {
 }
 
 #[test]
+fn a_policy_does_not_concern_a_token_that_gave_it_up() {
+    let mut state = state_with_defaults();
+    let policy = Uuid::from_u128(20);
+    let put = AclPolicy { id: policy, name: "p".into(), ..AclPolicy::default() };
+    apply(&mut state, 2, AclChange::PutPolicy(Box::new(put))).0.unwrap();
+    let holder = AclToken { policies: vec![policy], ..token(30) };
+    apply(&mut state, 3, AclChange::CreateToken(Box::new(holder))).0.unwrap();
+    assert_eq!(state.acl.linked_to([policy]).len(), 1);
+    apply(&mut state, 4, AclChange::UpdateToken(Box::new(token(30)))).0.unwrap();
+    assert!(state.acl.linked_to([policy]).is_empty());
+}
+
+#[test]
 fn deleted_policies_and_roles_leave_their_tokens() {
     let mut state = state_with_defaults();
     let (policy, role) = (Uuid::from_u128(20), Uuid::from_u128(21));
