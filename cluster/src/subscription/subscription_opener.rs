@@ -46,7 +46,7 @@ impl SubscriptionOpener {
         let context = Arc::clone(&self.context);
         let limit = context.servers.timeouts.first_update;
         let begun = context.writes.current();
-        let mut request = subscribe(Arc::clone(&context), server, self.key.clone(), begun).boxed();
+        let mut request = subscribe_until_gone(Arc::clone(&context), server, self.key.clone(), begun).boxed();
         tokio::select! {
             biased;
             result = &mut request => return result.inspect(|_| self.overdue.clear()),
@@ -60,7 +60,6 @@ impl SubscriptionOpener {
             tokio::select! {
                 biased;
                 () = context.writes.wait_for_next(begun) => None,
-                () = context.servers.wait_until_gone(server) => None,
                 result = timeout(limit, request) => result.ok()?.inspect_err(log_failure).ok(),
             }
         }));
@@ -84,8 +83,22 @@ impl SubscriptionOpener {
     }
 }
 
-async fn subscribe(
+/// Fails as soon as the server is gone, which leaves a waiting query time for the next one.
+async fn subscribe_until_gone(
     context: Arc<SubscriptionContext>,
+    server: SocketAddr,
+    key: SubscriptionKey,
+    begun: HistoryWrites,
+) -> Result<OpenSubscription, ClusterError> {
+    tokio::select! {
+        biased;
+        () = context.servers.wait_until_gone(server) => Err(ClusterError::lost(server, "the server is gone")),
+        result = subscribe(&context, server, key, begun) => result,
+    }
+}
+
+async fn subscribe(
+    context: &SubscriptionContext,
     server: SocketAddr,
     key: SubscriptionKey,
     begun: HistoryWrites,

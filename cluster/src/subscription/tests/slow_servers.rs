@@ -40,6 +40,18 @@ async fn the_server_after_a_silent_one_has_the_rest_of_the_time() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_query_does_not_wait_for_a_server_that_has_failed_in_gossip() {
+    let client = client_of_servers(&[60_000, 2500]);
+    client.cluster.alive.send_replace(vec![address(1), address(2)]);
+    let failure = async {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        client.cluster.alive.send_replace(vec![address(2)]);
+    };
+    assert_eq!(tokio::join!(client.subscribe_to("web"), failure).0, Ok(()));
+    client.end().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_subscription_does_not_stay_at_a_server_that_was_late() {
     let client = client_of_servers(&[2300, 700]);
     client.subscribe_to("web").await.unwrap();
