@@ -1,10 +1,15 @@
-# Runs .ci/run for each change, as root on Debian 12: it installs the programs that tests need, and runs all tests.
+# Runs the gate, .ci/run, for each change, as root on Debian 12. The nightly and release workflows call this for the full tier.
 # The tests that need only Rust also run on the other systems.
 name: checks
 on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
+    inputs:
+      tier:
+        type: string
+        required: true
 permissions:
   contents: read
 jobs:
@@ -17,7 +22,7 @@ jobs:
       volumes:
         - /dev:/dev # with loop devices that appear after the start
         - /tmp # the upper directory of an overlay cannot be on an overlay, which the container's own root is
-    timeout-minutes: 90
+    timeout-minutes: ${{ inputs.tier && 150 || 60 }}
     steps:
       - uses: actions/checkout@v6
         with:
@@ -34,16 +39,19 @@ jobs:
           sed 's/[^ ]\+/+&/g' cgroup.controllers >cgroup.subtree_control
       - run: rustup component add clippy rustfmt
       - run: rustup target add aarch64-apple-darwin x86_64-pc-windows-gnu aarch64-unknown-linux-gnu
+        if: inputs.tier
       - uses: actions/cache@v4
         with:
           path: ~/.cache/usher
-          key: usher-${{ hashFiles('testdata/released/before', '.ci/install-programs', 'tests/engines/systemd') }}
+          key: usher-${{ inputs.tier || 'gate' }}-${{ hashFiles('Cargo.*', '.ci/*', 'testdata/released/before', 'tests/engines/systemd') }}
       - uses: mamba-org/setup-micromamba@v2 # for the programs of tests that Debian lacks
+        if: inputs.tier
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/run
+      - run: .ci/run ${{ inputs.tier }}
   systems:
+    if: ${{ !inputs.tier }}
     strategy:
       fail-fast: false
       matrix:

@@ -1,5 +1,5 @@
-# Creates a release with all its files for each tag such as v0.1.0. It is published once the program of each archive has
-# passed the tests on its own system.
+# Creates a release with all its files for each tag such as v0.1.0. It is published once the full tier has passed, and
+# the program of each archive has passed the tests on its own system.
 name: release
 on:
   push:
@@ -13,6 +13,10 @@ env:
   AWS_LC_SYS_PREBUILT_NASM: "1" # for Windows
   RUSTUP_TOOLCHAIN: "1.95"
 jobs:
+  full:
+    uses: ./.github/workflows/checks.yml
+    with:
+      tier: full
   linux:
     runs-on: ubuntu-24.04
     container:
@@ -82,7 +86,7 @@ jobs:
           ${{ matrix.unpack }} "release/$name".*
           USHER_BIN=$name/${{ matrix.program }} cargo test --locked --test binary systems::
   publish:
-    needs: test
+    needs: [full, test]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

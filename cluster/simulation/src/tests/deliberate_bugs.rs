@@ -1,78 +1,31 @@
-//! Seeds that must pass, and bugs that some seed must find.
-//!
-//! Each simulation runs in a process of its own: this test program, with its arguments in [`CHILD_ARGUMENTS`].
-//! The tests need Linux, because elsewhere a seed does not determine the run.
+//! Bugs that some seed must find.
 
-use std::{
-    env, fs,
-    ops::Range,
-    process::{Command, Output},
-};
+use std::ops::Range;
 
-use clap::Parser as _;
 use parking_lot::Mutex;
-use usher_tests::environment::clean_command;
 
-use super::{Bug, Scenario, SimulationRun, for_each_seed};
+use super::{child, text};
+use crate::{Bug, Scenario, SimulationRun, for_each_seed};
 
-/// The seeds of each scenario that must pass. `cargo test` runs the first one, `.ci/run` all.
-const CLUSTER_SEEDS: Range<u64> = 0..8;
-/// With one server and with three, with access control and without. With seed 4 tokens become known only after the first
-/// subscriptions.
-const DATACENTER_SEEDS: Range<u64> = 3..6;
-const SECRETS_SEEDS: Range<u64> = 0..4;
-const OUTAGE_SEEDS: Range<u64> = 0..4;
-/// One for each operation.
-const ROUTINE_SEEDS: Range<u64> = 0..12;
-/// Each episode comes first in one of them.
-const SPLIT_SEEDS: Range<u64> = 0..8;
 /// Seeds of which one must find a reintroduced bug. Few bugs need more than three.
 const FINDERS: Range<u64> = 0..40;
-/// Variable with the arguments of the simulation that a child process runs, one on each line.
-const CHILD_ARGUMENTS: &str = "USHER_TEST_SIMULATION";
 
-fn child(run: &SimulationRun) -> Command {
-    let mut command = clean_command(env::current_exe().unwrap());
-    command.args([
-        "tests::clusters_keep_their_promises_whatever_happens",
-        "--exact",
-        "--nocapture",
-        "--test-threads=1",
-    ]);
-    command.env(CHILD_ARGUMENTS, run.arguments().join("\n"));
-    command
+/// Checks that some seed of a cluster finds a reintroduced bug.
+fn finds(bug: Bug, violation: &str) {
+    finds_by(Scenario::Cluster, bug, &[violation]);
 }
 
-fn text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
-}
-
-/// Also the entry of all child processes.
-#[test]
-fn clusters_keep_their_promises_whatever_happens() {
-    match env::var(CHILD_ARGUMENTS) {
-        Ok(arguments) => {
-            let run = SimulationRun::parse_from(["child"].into_iter().chain(arguments.lines()));
-            println!("{}", run.run().unwrap_or_else(|report| panic!("{report}")));
-        }
-        Err(_) => first_seed_passes(Scenario::Cluster, CLUSTER_SEEDS),
-    }
-}
-
-/// Data of one datacenter never appears as another's, and cut links heal.
-#[test]
-fn datacenters_stay_apart_and_come_together_again() {
-    first_seed_passes(Scenario::Datacenters, DATACENTER_SEEDS);
-}
-
-#[test]
-fn no_outage_takes_a_working_service_away() {
-    first_seed_passes(Scenario::Outages, OUTAGE_SEEDS);
-}
-
-#[test]
-fn routine_operations_never_make_dns_wrong_for_long() {
-    first_seed_passes(Scenario::Routine, ROUTINE_SEEDS);
+/// Checks that some seed finds a reintroduced bug by all of these violations.
+fn finds_by(scenario: Scenario, bug: Bug, violations: &[&str]) {
+    let is_found = |text: &str| violations.iter().all(|violation| text.contains(violation));
+    let outputs = Mutex::new(Vec::new());
+    let command = |seed| child(&SimulationRun { bug: Some(bug), ..SimulationRun::new(scenario, seed) });
+    for_each_seed(FINDERS, 1, command, |_, output| {
+        outputs.lock().push(text(&output));
+        !is_found(&text(&output))
+    });
+    let outputs = outputs.into_inner();
+    assert!(outputs.iter().any(|text| is_found(text)), "no seed finds {bug:?}; the first says\n{}", outputs[0]);
 }
 
 #[test]
@@ -112,11 +65,6 @@ fn a_restart_that_revives_a_former_tag_is_found() {
 }
 
 #[test]
-fn a_cluster_stays_one_and_heals_without_an_operator() {
-    first_seed_passes(Scenario::Splits, SPLIT_SEEDS);
-}
-
-#[test]
 #[ignore = "needs time"]
 fn a_server_that_is_stranded_in_another_network_is_found() {
     finds_by(Scenario::Splits, Bug::AnyAddressIsTaken, &["healing: "]);
@@ -141,11 +89,6 @@ fn an_election_that_slow_disks_prevent_is_found() {
 }
 
 #[test]
-fn no_secret_comes_back_and_no_host_is_locked_out() {
-    first_seed_passes(Scenario::Secrets, SECRETS_SEEDS);
-}
-
-#[test]
 #[ignore = "needs time"]
 fn a_restore_that_brings_back_secrets_is_found() {
     finds_by(Scenario::Secrets, Bug::RestoreReplacesMembers, &["dead secrets: "]);
@@ -155,77 +98,6 @@ fn a_restore_that_brings_back_secrets_is_found() {
 #[ignore = "needs time"]
 fn a_write_that_no_audit_log_has_is_found() {
     finds_by(Scenario::Secrets, Bug::ChangesEndWithClients, &["audit: the write "]);
-}
-
-#[test]
-#[ignore = "needs time"]
-fn further_seeds_pass() {
-    for (scenario, seeds) in [
-        (Scenario::Cluster, CLUSTER_SEEDS),
-        (Scenario::Datacenters, DATACENTER_SEEDS),
-        (Scenario::Outages, OUTAGE_SEEDS),
-        (Scenario::Routine, ROUTINE_SEEDS),
-        (Scenario::Secrets, SECRETS_SEEDS),
-        (Scenario::Splits, SPLIT_SEEDS),
-    ] {
-        all_pass(seeds.start + 1..seeds.end, |seed| SimulationRun::new(scenario, seed));
-    }
-}
-
-fn first_seed_passes(scenario: Scenario, seeds: Range<u64>) {
-    all_pass(seeds.start..seeds.start + 1, |seed| SimulationRun::new(scenario, seed));
-}
-
-fn all_pass(seeds: Range<u64>, run: impl Fn(u64) -> SimulationRun + Sync) {
-    let failed = Mutex::new(Vec::new());
-    let judge = |seed, output: Output| {
-        let text = text(&output);
-        // A child that has run no test succeeds, too.
-        if !output.status.success() || !text.contains(&format!("seed {seed}: ")) {
-            failed.lock().push(text);
-        }
-        true
-    };
-    for_each_seed(seeds.clone(), seeds.count(), |seed| child(&run(seed)), judge);
-    assert!(failed.lock().is_empty(), "{}", failed.lock().join("\n"));
-}
-
-#[test]
-#[ignore = "needs time"]
-fn equal_seeds_make_equal_runs() {
-    let directory = tempfile::tempdir().unwrap();
-    let traces = ["one", "other"].map(|name| {
-        let trace = directory.path().join(name);
-        all_pass(1..2, |seed| SimulationRun {
-            trace: Some(trace.clone()),
-            ..SimulationRun::new(Scenario::Cluster, seed)
-        });
-        fs::read_to_string(trace).unwrap()
-    });
-    assert!(traces[0].len() > 10_000, "a trace of {} bytes", traces[0].len());
-    let pairs = traces[0].lines().zip(traces[1].lines());
-    if let Some((line_number, (one, other))) = pairs.enumerate().find(|(_, (one, other))| one != other) {
-        panic!("line {line_number} differs:\n{one}\n{other}");
-    }
-    assert_eq!(traces[0], traces[1]);
-}
-
-/// Checks that some seed of a cluster finds a reintroduced bug.
-fn finds(bug: Bug, violation: &str) {
-    finds_by(Scenario::Cluster, bug, &[violation]);
-}
-
-/// Checks that some seed finds a reintroduced bug by all of these violations.
-fn finds_by(scenario: Scenario, bug: Bug, violations: &[&str]) {
-    let is_found = |text: &str| violations.iter().all(|violation| text.contains(violation));
-    let outputs = Mutex::new(Vec::new());
-    let command = |seed| child(&SimulationRun { bug: Some(bug), ..SimulationRun::new(scenario, seed) });
-    for_each_seed(FINDERS, 1, command, |_, output| {
-        outputs.lock().push(text(&output));
-        !is_found(&text(&output))
-    });
-    let outputs = outputs.into_inner();
-    assert!(outputs.iter().any(|text| is_found(text)), "no seed finds {bug:?}; the first says\n{}", outputs[0]);
 }
 
 #[test]

@@ -1,0 +1,141 @@
+//! Seeds that must pass.
+//!
+//! Each simulation runs in a process of its own: this test program, with its arguments in [`CHILD_ARGUMENTS`].
+//! The tests need Linux, because elsewhere a seed does not determine the run.
+
+mod deliberate_bugs;
+
+use std::{
+    env, fs,
+    ops::Range,
+    process::{Command, Output},
+    thread,
+};
+
+use clap::Parser as _;
+use parking_lot::Mutex;
+use usher_tests::environment::clean_command;
+
+use super::{Scenario, SimulationRun, for_each_seed};
+
+/// The seeds of each scenario that must pass. `cargo test` runs the first one, `.ci/run full` all.
+const CLUSTER_SEEDS: Range<u64> = 0..8;
+/// With one server and with three, with access control and without. With seed 4 tokens become known only after the first
+/// subscriptions.
+const DATACENTER_SEEDS: Range<u64> = 3..6;
+const SECRETS_SEEDS: Range<u64> = 0..4;
+const OUTAGE_SEEDS: Range<u64> = 0..4;
+/// One for each operation.
+const ROUTINE_SEEDS: Range<u64> = 0..12;
+/// Each episode comes first in one of them.
+const SPLIT_SEEDS: Range<u64> = 0..8;
+/// Variable with the arguments of the simulation that a child process runs, one on each line.
+const CHILD_ARGUMENTS: &str = "USHER_TEST_SIMULATION";
+
+fn child(run: &SimulationRun) -> Command {
+    let mut command = clean_command(env::current_exe().unwrap());
+    command.args([
+        "tests::clusters_keep_their_promises_whatever_happens",
+        "--exact",
+        "--nocapture",
+        "--test-threads=1",
+    ]);
+    command.env(CHILD_ARGUMENTS, run.arguments().join("\n"));
+    command
+}
+
+fn text(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
+}
+
+/// Also the entry of all child processes.
+#[test]
+fn clusters_keep_their_promises_whatever_happens() {
+    match env::var(CHILD_ARGUMENTS) {
+        Ok(arguments) => {
+            let run = SimulationRun::parse_from(["child"].into_iter().chain(arguments.lines()));
+            println!("{}", run.run().unwrap_or_else(|report| panic!("{report}")));
+        }
+        Err(_) => first_seed_passes(Scenario::Cluster, CLUSTER_SEEDS),
+    }
+}
+
+/// Data of one datacenter never appears as another's, and cut links heal.
+#[test]
+fn datacenters_stay_apart_and_come_together_again() {
+    first_seed_passes(Scenario::Datacenters, DATACENTER_SEEDS);
+}
+
+#[test]
+fn no_outage_takes_a_working_service_away() {
+    first_seed_passes(Scenario::Outages, OUTAGE_SEEDS);
+}
+
+#[test]
+fn routine_operations_never_make_dns_wrong_for_long() {
+    first_seed_passes(Scenario::Routine, ROUTINE_SEEDS);
+}
+
+#[test]
+fn a_cluster_stays_one_and_heals_without_an_operator() {
+    first_seed_passes(Scenario::Splits, SPLIT_SEEDS);
+}
+
+#[test]
+fn no_secret_comes_back_and_no_host_is_locked_out() {
+    first_seed_passes(Scenario::Secrets, SECRETS_SEEDS);
+}
+
+#[test]
+#[ignore = "needs time"]
+fn further_seeds_pass() {
+    for (scenario, seeds) in [
+        (Scenario::Cluster, CLUSTER_SEEDS),
+        (Scenario::Datacenters, DATACENTER_SEEDS),
+        (Scenario::Outages, OUTAGE_SEEDS),
+        (Scenario::Routine, ROUTINE_SEEDS),
+        (Scenario::Secrets, SECRETS_SEEDS),
+        (Scenario::Splits, SPLIT_SEEDS),
+    ] {
+        all_pass(seeds.start + 1..seeds.end, |seed| SimulationRun::new(scenario, seed));
+    }
+}
+
+fn first_seed_passes(scenario: Scenario, seeds: Range<u64>) {
+    all_pass(seeds.start..seeds.start + 1, |seed| SimulationRun::new(scenario, seed));
+}
+
+fn all_pass(seeds: Range<u64>, run: impl Fn(u64) -> SimulationRun + Sync) {
+    let failed = Mutex::new(Vec::new());
+    let judge = |seed, output: Output| {
+        let text = text(&output);
+        // A child that has run no test succeeds, too.
+        if !output.status.success() || !text.contains(&format!("seed {seed}: ")) {
+            failed.lock().push(text);
+        }
+        true
+    };
+    let workers = thread::available_parallelism().map_or(1, usize::from);
+    for_each_seed(seeds, workers, |seed| child(&run(seed)), judge);
+    assert!(failed.lock().is_empty(), "{}", failed.lock().join("\n"));
+}
+
+#[test]
+#[ignore = "needs time"]
+fn equal_seeds_make_equal_runs() {
+    let directory = tempfile::tempdir().unwrap();
+    let traces = ["one", "other"].map(|name| {
+        let trace = directory.path().join(name);
+        all_pass(1..2, |seed| SimulationRun {
+            trace: Some(trace.clone()),
+            ..SimulationRun::new(Scenario::Cluster, seed)
+        });
+        fs::read_to_string(trace).unwrap()
+    });
+    assert!(traces[0].len() > 10_000, "a trace of {} bytes", traces[0].len());
+    let pairs = traces[0].lines().zip(traces[1].lines());
+    if let Some((line_number, (one, other))) = pairs.enumerate().find(|(_, (one, other))| one != other) {
+        panic!("line {line_number} differs:\n{one}\n{other}");
+    }
+    assert_eq!(traces[0], traces[1]);
+}
