@@ -1,6 +1,6 @@
 //! The examples of `docs/applications.md`, run with their own programs. Only the ports differ.
 
-use std::{fs, net::TcpStream, path::Path, process::Command};
+use std::{env, fs, net::TcpStream, path::Path, process::Command};
 
 use serde_json::json;
 use usher_tests::{
@@ -67,10 +67,13 @@ fn stays_registered_until_it_stops(heading: &str, file: &str, prepare: impl FnOn
 }
 
 #[test]
-#[ignore = "needs go"]
+#[ignore = "needs go, and its compiled standard library in USHER_GO_CACHE"]
 fn go() {
+    let cache =
+        env::var("USHER_GO_CACHE").expect("this test needs the cache of .ci/install-programs in USHER_GO_CACHE");
+    let settings = [("GOCACHE", cache.as_str()), ("CGO_ENABLED", "0"), ("GOPROXY", "off")];
     stays_registered_until_it_stops("Go", "main.go", |directory| {
-        run_ok(command_in(directory, "go", &["build", "main.go"]).env("GOPROXY", "off"));
+        run_ok(command_in(directory, "go", &["build", "main.go"]).envs(settings));
         clean_command(directory.join("main"))
     });
 }
