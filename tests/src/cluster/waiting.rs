@@ -19,10 +19,12 @@ impl TestCluster {
         eventually("a leader", || self.try_leader())
     }
 
-    /// Waits for a leader and returns the name of a follower.
-    pub fn wait_for_follower(&self) -> String {
+    /// Waits for a leader and returns its name and that of a follower. Both are from one observation: with an election
+    /// between two, they could be the same server.
+    pub fn wait_for_roles(&self) -> (String, String) {
         let leader = self.wait_for_leader();
-        self.running_servers().into_iter().find(|name| *name != leader).expect("there are several servers")
+        let follower = self.running_servers().into_iter().find(|name| *name != leader);
+        (leader, follower.expect("there are several servers"))
     }
 
     /// The name of the leader, if it runs and all running servers agree on it.

@@ -49,7 +49,8 @@ fn a_token_works_at_once_at_a_follower_and_at_a_client_agent() {
     cluster["s1"].put("/v1/acl/auth-method", &json!({"Name": "ci", "Type": "jwt", "Config": config}));
     cluster["s1"].put("/v1/acl/binding-rule", &json!({"AuthMethod": "ci", "BindType": "service", "BindName": "web"}));
     let login = json!({"AuthMethod": "ci", "BearerToken": key.sign("issuer")});
-    for host in [&cluster[cluster.wait_for_follower().as_str()], &cluster["c1"]] {
+    let (_, follower) = cluster.wait_for_roles();
+    for host in [&cluster[follower.as_str()], &cluster["c1"]] {
         assert_created_tokens_work(host);
         for _ in 0..ROUNDS {
             assert_works(host, &host.send("POST", "/v1/acl/login", &login), "a login");

@@ -123,7 +123,7 @@ fn a_leader_with_a_full_disk_has_another_one_lead() {
         host.start();
     }
     cluster.wait_until_formed();
-    let (first, through) = (cluster.wait_for_leader(), cluster.wait_for_follower());
+    let (first, through) = cluster.wait_for_roles();
     let disk = |name: &str| &disks.iter().find(|(of, _)| *of == name).expect("each has one").1;
     disk(&first).fill();
     assert_eq!(write_until_refused(&cluster, &through, "a"), None, "the others have room");
@@ -160,7 +160,7 @@ fn a_server_whose_disk_hangs_leaves_answering_to_the_others() {
     let clients = ["c1", "c2", "c3"];
     clients.iter().for_each(|name| _ = cluster.add(name, HostRole::Client, json!({})));
     cluster.wait_until_formed();
-    let (leader, follower) = (cluster.wait_for_leader(), cluster.wait_for_follower());
+    let (leader, follower) = cluster.wait_for_roles();
     eventually("a registration", || cluster[&leader].try_register_external("web"));
     cluster.wait_for_answer_everywhere("web.service.consul A", &["10.9.9.9"]);
 

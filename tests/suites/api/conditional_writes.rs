@@ -136,7 +136,7 @@ fn an_instance_that_registers_again_as_its_lease_ends_stays() {
     const LEASE: Duration = Duration::from_secs(2);
     let mut cluster = TestCluster::loopback().servers(2);
     cluster.wait_until_formed();
-    let (leader, follower) = (cluster.wait_for_leader(), cluster.wait_for_follower());
+    let (leader, follower) = cluster.wait_for_roles();
     let http = cluster[&leader].http();
     let register = |lease: Duration| {
         let lease = json!({"durationInSecs": lease.as_secs()});

@@ -110,7 +110,7 @@ fn a_server_that_went_is_a_problem() {
     let settings = json!({"ui": true, "autopilot": {"cleanup_dead_servers": false}});
     let mut cluster = TestCluster::loopback().with(settings).servers(3);
     cluster.wait_until_formed();
-    let (leader, follower) = (cluster.wait_for_leader(), cluster.wait_for_follower());
+    let (leader, follower) = cluster.wait_for_roles();
     wait_for_problems(&cluster[&leader], &[NO_PROBLEMS]);
     cluster[&follower].kill();
     let parts = [format!("Host {follower} does not respond"), ">1 failed<".to_owned()];

@@ -13,7 +13,7 @@ fn three_servers_found_one_cluster() {
     let cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
     let leader = cluster.wait_for_leader();
-    cluster[&leader].try_register_external("web").unwrap();
+    cluster[&leader].register_external("web");
     cluster.wait_for_answer_everywhere("web.service.consul A", &["10.9.9.9"]);
     cluster.wait_for_answer_everywhere(
         "consul.service.consul A",
@@ -34,7 +34,7 @@ fn a_cluster_is_founded_once() {
     cluster.add("s3", HostRole::Server { bootstrap_expect: 3 }, json!({}));
     cluster.wait_until_formed();
     let leader = cluster.wait_for_leader();
-    cluster[&leader].try_register_external("web").unwrap();
+    cluster[&leader].register_external("web");
 
     // A new server with the same `bootstrap_expect` joins the existing cluster and does not bootstrap another.
     cluster.add("s4", HostRole::Server { bootstrap_expect: 3 }, json!({}));
@@ -65,7 +65,7 @@ fn more_servers_join_and_vote() {
     cluster.wait_until_formed();
     let leader = cluster.wait_for_leader();
     for number in 0..50 {
-        cluster[&leader].try_register_external(&format!("before{number}")).unwrap();
+        cluster[&leader].register_external(&format!("before{number}"));
     }
     for name in ["s4", "s5"] {
         cluster.add(name, HostRole::Server { bootstrap_expect: 0 }, json!({}));
@@ -88,7 +88,7 @@ fn one_server_grows_to_three() {
     let mut cluster = TestCluster::loopback();
     cluster.add("s1", HostRole::Server { bootstrap_expect: 1 }, json!({}));
     cluster.wait_until_formed();
-    cluster["s1"].try_register_external("web").unwrap();
+    cluster["s1"].register_external("web");
     for name in ["s2", "s3"] {
         cluster.add(name, HostRole::Server { bootstrap_expect: 0 }, json!({}));
     }

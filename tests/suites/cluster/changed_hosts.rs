@@ -82,7 +82,7 @@ fn a_server_that_became_a_client_agent_has_no_vote() {
     let settings = json!({"autopilot": {"cleanup_dead_servers": false}});
     let mut cluster = TestCluster::loopback().with(settings).servers(3);
     cluster.wait_until_formed();
-    let follower = cluster.wait_for_follower();
+    let (_, follower) = cluster.wait_for_roles();
     cluster[&follower].kill();
     cluster[&follower].change_settings(json!({"server": false, "bootstrap_expect": 0}));
     cluster[&follower].start();

@@ -18,7 +18,7 @@ fn a_client_registers_and_everybody_finds_it() {
         cluster[name].wait_for_service("web", &["c1"]);
     }
     // A write through one client agent is visible at another at once, since both requests go through the leader.
-    cluster["c1"].try_register_external("db").unwrap();
+    cluster["c1"].register_external("db");
     let found = cluster["c2"].json("/v1/catalog/service/db?consistent");
     assert_eq!(found[0]["ServiceName"], "db", "{found}");
 }
@@ -174,7 +174,7 @@ fn what_differs_in_the_catalog_is_put_right() {
     let mut cluster = TestCluster::loopback().servers(1).clients(1);
     cluster.wait_until_formed();
     cluster["c1"].register("web", 80);
-    cluster["s1"].try_register_external("agentless").unwrap();
+    cluster["s1"].register_external("agentless");
     cluster["s1"].wait_for_service("web", &["c1"]);
     cluster["s1"].put("/v1/catalog/deregister", &json!({"Node": "c1", "ServiceID": "web"}));
     cluster["s1"].put("/v1/catalog/register", &json!({"Node": "c1", "Address": cluster.address("c1").to_string(), "SkipNodeUpdate": true, "Service": {"Service": "stranger"}}));

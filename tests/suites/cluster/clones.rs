@@ -61,7 +61,7 @@ fn ended(cluster: &mut TestCluster, name: &str) -> String {
 #[test]
 fn a_copy_beside_its_original_is_refused() {
     let mut cluster = cluster();
-    let original = cluster.wait_for_follower();
+    let (_, original) = cluster.wait_for_roles();
     cluster[&original].kill();
     clone_of(&mut cluster, &original, "copy");
     cluster[&original].start();
@@ -101,7 +101,7 @@ fn recreate(host: &mut ClusterHost) {
 #[test]
 fn a_refused_copy_stays_refused_and_is_reported() {
     let mut cluster = cluster();
-    let original = cluster.wait_for_follower();
+    let (_, original) = cluster.wait_for_roles();
     cluster[&original].kill();
     let from = cluster[&original].data_dir();
     let copy = cluster.prepare("copy", HostRole::Server { bootstrap_expect: 0 }, json!({ "node_name": original }));
@@ -441,7 +441,7 @@ fn all_servers_may_move_at_once() {
 #[ignore = "needs time"]
 fn a_server_may_be_set_back() {
     let mut cluster = cluster();
-    let (leader, server) = (cluster.wait_for_leader(), cluster.wait_for_follower());
+    let (leader, server) = cluster.wait_for_roles();
     let mut acknowledged = write(&cluster[&leader], "before");
     cluster[&server].kill();
     let (data, older) = (cluster[&server].data_dir(), cluster[&server].directory().join("older"));

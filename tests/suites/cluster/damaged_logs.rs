@@ -31,10 +31,9 @@ fn kept(host: &ClusterHost) -> FileTree {
 fn a_torn_log_is_refused_and_the_others_go_on() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
-    let torn = cluster.wait_for_follower();
-    let leader = cluster.wait_for_leader();
+    let (leader, torn) = cluster.wait_for_roles();
     for number in 0..100 {
-        cluster[&leader].try_register_external(&format!("web{number}")).unwrap();
+        cluster[&leader].register_external(&format!("web{number}"));
     }
     cluster[&torn].wait_for_answer("web99.service.consul A", &["10.9.9.9"]);
     cluster[&torn].kill();

@@ -75,7 +75,7 @@ fn a_host_made_anew_elsewhere_is_who_it_was() {
 fn a_wiped_server_is_who_it_was() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
-    let (leader, wiped) = (cluster.wait_for_leader(), cluster.wait_for_follower());
+    let (leader, wiped) = cluster.wait_for_roles();
     cluster[&wiped].register("old", 70);
     cluster[&wiped].kill();
     cluster[&wiped].wipe();

@@ -124,7 +124,7 @@ fn a_server_that_leaves_is_no_voter() {
 fn a_client_leaves_on_sigterm_and_a_server_does_not() {
     let mut cluster = TestCluster::loopback().servers(3).clients(1);
     cluster.wait_until_formed();
-    let server = cluster.wait_for_follower();
+    let (_, server) = cluster.wait_for_roles();
     assert!(cluster["c1"].stop(Signal::TERM).success());
     cluster[&server].stop(Signal::TERM);
     let leader = cluster.wait_for_leader();
@@ -184,7 +184,7 @@ fn a_dead_server_is_removed_by_an_operator() {
     let settings = json!({"autopilot": {"cleanup_dead_servers": false}});
     let mut cluster = TestCluster::loopback().with(settings).servers(3);
     cluster.wait_until_formed();
-    let dead = cluster.wait_for_follower();
+    let (_, dead) = cluster.wait_for_roles();
     cluster[&dead].kill();
     let leader = cluster.wait_for_leader();
     let address = format!("-address={}:8300", cluster.address(&dead));

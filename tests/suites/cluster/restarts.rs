@@ -112,7 +112,7 @@ fn reloading_rereads_what_can_be_reread() {
 fn leadership_is_handed_on() {
     let cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
-    let (leader, heir) = (cluster.wait_for_leader(), cluster.wait_for_follower());
+    let (leader, heir) = cluster.wait_for_roles();
     let id = cluster[&heir].json("/v1/agent/self")["Config"]["NodeID"].as_str().unwrap().to_owned();
     let transfer =
         |host: &str, to: &str| cluster[host].cli(&["operator", "raft", "transfer-leader", &format!("-id={to}")]);
@@ -135,7 +135,7 @@ fn a_lost_quorum_is_recovered_by_a_file() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
     let last = cluster.wait_for_leader();
-    cluster[&last].try_register_external("web").unwrap();
+    cluster[&last].register_external("web");
     let id = cluster[&last].json("/v1/agent/self")["Config"]["NodeID"].as_str().unwrap().to_owned();
     cluster.hosts_mut().iter_mut().for_each(ClusterHost::kill);
     let peers = json!([{"id": id, "address": format!("{}:8300", cluster.address(&last)), "non_voter": false}]);

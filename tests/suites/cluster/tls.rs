@@ -139,7 +139,7 @@ fn a_cluster_is_switched_to_tls_and_to_another_authority_while_it_works() {
     users.end(&cluster);
 
     // All traffic between servers uses new connections from here on, including a snapshot of the catalog.
-    let follower = cluster.wait_for_follower();
+    let (_, follower) = cluster.wait_for_roles();
     cluster[&follower].kill();
     cluster[&follower].wipe();
     cluster[&follower].start();

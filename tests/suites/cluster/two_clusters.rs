@@ -34,7 +34,7 @@ fn a_wiped_first_server_does_not_found_another_cluster() {
     cluster.add("s2", HostRole::Server { bootstrap_expect: 0 }, json!({}));
     cluster.add("s3", HostRole::Server { bootstrap_expect: 0 }, json!({}));
     cluster.wait_until_formed();
-    cluster["s2"].try_register_external("web").unwrap();
+    cluster["s2"].register_external("web");
     cluster["s1"].kill();
     eventually("another leader", || cluster.try_leader());
     cluster["s1"].wipe();

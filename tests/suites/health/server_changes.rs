@@ -23,7 +23,7 @@ fn a_change_of_the_leader_makes_nobody_ill() {
     let mut cluster = TestCluster::loopback().servers(3).clients(1);
     cluster.wait_until_formed();
     let backend = HttpBackend::start();
-    let staying = cluster.wait_for_follower();
+    let (_, staying) = cluster.wait_for_roles();
     let at = ["c1", &staying].map(str::to_owned);
     for host in &at {
         let http = json!({"HTTP": backend.url("/"), "Interval": "1s"});

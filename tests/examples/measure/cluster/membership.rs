@@ -114,7 +114,8 @@ pub(super) fn idle(binary: &Path) -> Result<Vec<Figure>> {
     std::thread::sleep(SETTLING);
     let address = cluster.address("c1");
     let bytes = || if counted { cluster.network().traffic(address) } else { 0 };
-    let follower = &cluster[&cluster.wait_for_follower()];
+    let (_, follower) = cluster.wait_for_roles();
+    let follower = &cluster[&follower];
     let follower_time = follower.processor_time();
     let (time, received, began) = (cluster["c1"].processor_time(), bytes(), Instant::now());
     std::thread::sleep(RESTING);

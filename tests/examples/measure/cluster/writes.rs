@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use serde_json::json;
 use usher_tests::{
     cluster::{ClusterHost, TestCluster},
@@ -35,9 +35,7 @@ pub(super) fn leader_killed(binary: &Path) -> Result<Vec<Figure>> {
     cluster.wait_until_formed();
     let mut seconds = Vec::new();
     for round in 0..ROUNDS {
-        let leader = cluster.wait_for_leader();
-        cluster.wait_for_follower();
-        let other = cluster.running_servers().into_iter().find(|name| *name != leader).context("another server")?;
+        let (leader, other) = cluster.wait_for_roles();
         cluster[&leader].kill();
         let killed = Instant::now();
         within(LIMIT, || cluster[&other].try_register_external(&format!("round{round}")))
@@ -95,7 +93,7 @@ pub(super) fn catch_up(binary: &Path) -> Result<Vec<Figure>> {
     let mut cluster =
         plain(TestCluster::loopback(), binary).with(json!({"autopilot": {"cleanup_dead_servers": false}})).servers(3);
     cluster.wait_until_formed();
-    let missing = cluster.wait_for_follower();
+    let (_, missing) = cluster.wait_for_roles();
     cluster[&missing].kill();
     let leader = cluster.wait_for_leader();
     eventually("a write without it", || cluster[&leader].try_register_external("first"));

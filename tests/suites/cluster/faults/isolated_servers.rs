@@ -57,7 +57,7 @@ fn says_how_old(host: &ClusterHost) {
 #[ignore = "needs root, ip and nft"]
 fn a_client_leaves_a_server_that_is_cut_off_from_the_others() {
     let mut cluster = three_servers();
-    let cut = cluster.wait_for_follower();
+    let (_, cut) = cluster.wait_for_roles();
     cluster["s1"].register_external("web");
     client_of(&mut cluster, &cut);
     let rest = others(&cluster, &cut);
@@ -79,7 +79,7 @@ fn a_client_leaves_a_server_that_is_cut_off_from_the_others() {
 #[ignore = "needs root, ip and nft"]
 fn who_reaches_only_a_server_that_is_cut_off_is_told_so() {
     let mut cluster = three_servers();
-    let cut = cluster.wait_for_follower();
+    let (_, cut) = cluster.wait_for_roles();
     cluster["s1"].register_external("web");
     client_of(&mut cluster, &cut);
     let rest = others(&cluster, &cut);

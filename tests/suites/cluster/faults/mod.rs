@@ -92,8 +92,7 @@ fn half_a_cut_between_servers_leaves_a_leader() {
     let cluster = TestCluster::namespaces();
     let cluster = cluster.servers(3);
     cluster.wait_until_formed();
-    let leader = cluster.wait_for_leader();
-    let other = cluster.wait_for_follower();
+    let (leader, other) = cluster.wait_for_roles();
     let third = cluster.running_servers().into_iter().find(|name| *name != leader && *name != other).unwrap();
     let term = |name: &str| -> u64 {
         let told =

@@ -39,8 +39,8 @@ fn wait_for_age(host: &ClusterHost, min_seconds: u32) -> u32 {
 #[test]
 fn the_copy_outlives_a_crash_and_max_stale_bounds_it() {
     let mut cluster = with_web(TestCluster::loopback().servers(1).clients(1));
-    cluster["s1"].try_register_external("database").unwrap();
-    cluster["s1"].try_register_external("unasked").unwrap();
+    cluster["s1"].register_external("database");
+    cluster["s1"].register_external("unasked");
     let database = "database.service.consul A";
     cluster["c1"].wait_for_answer(database, &["10.9.9.9"]);
     // The instances, the list of all services and the TXT records are separate subscriptions, which arrive in any order.
@@ -160,7 +160,7 @@ fn a_result_from_before_a_long_downtime_counts_for_nothing() {
 fn a_server_that_returns_alone_answers_its_last_write_and_tells_its_age() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
-    cluster["s1"].try_register_external("web").unwrap();
+    cluster["s1"].register_external("web");
     cluster.wait_for_answer_everywhere(WEB, &["10.9.9.9"]);
     ["s2", "s3"].iter().for_each(|name| cluster[*name].kill());
     let server = &mut cluster["s1"];

@@ -100,8 +100,7 @@ fn a_new_server_denies_nothing_nor_does_its_client() {
 fn a_server_that_lost_its_disk_denies_nothing() {
     let mut cluster = TestCluster::loopback().with(settings()).servers(3).clients(1);
     cluster.wait_until_formed();
-    let wiped = cluster.wait_for_follower();
-    let leader = cluster.wait_for_leader();
+    let (leader, wiped) = cluster.wait_for_roles();
     for number in 0..200 {
         cluster[&leader].register_external(&format!("web{number}"));
     }

@@ -46,7 +46,8 @@ fn a_server_that_leaves_is_out_at_once_and_stays_out() {
     // After some time without contact a leader asks a server for its identity. It must not add a leaving server again.
     let known = Instant::now() + Duration::from_secs(11);
     eventually("some time has passed", || if Instant::now() >= known { Ok(()) } else { Err("not yet") });
-    for name in [cluster.wait_for_follower(), cluster.wait_for_leader()] {
+    let (leader, follower) = cluster.wait_for_roles();
+    for name in [follower, leader] {
         assert_eq!(leave(&cluster, &name), 0, "{name} is taken back");
         cluster[&name].wait();
     }

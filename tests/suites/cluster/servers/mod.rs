@@ -132,7 +132,7 @@ fn without_a_quorum_reads_that_allow_it_are_answered() {
     let settings = json!({"performance": {"rpc_hold_timeout": "1s"}});
     let mut cluster = TestCluster::loopback().with(settings).servers(3);
     cluster.wait_until_formed();
-    let last = cluster.wait_for_follower();
+    let (_, last) = cluster.wait_for_roles();
     cluster[&last].register_external("web");
     cluster[&last].wait_for_answer("web.service.consul A", &["10.9.9.9"]);
     for name in cluster.running_servers().into_iter().filter(|name| *name != last) {
@@ -173,9 +173,8 @@ fn without_a_quorum_reads_that_allow_it_are_answered() {
 fn a_wiped_server_rejoins() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
-    let leader = cluster.wait_for_leader();
-    cluster[&leader].try_register_external("web").unwrap();
-    let wiped = cluster.wait_for_follower();
+    let (leader, wiped) = cluster.wait_for_roles();
+    cluster[&leader].register_external("web");
     cluster[&wiped].kill();
     cluster.wait_for_members(&[&leader], &states(&cluster, &wiped, "failed"));
     cluster[&wiped].wipe();
@@ -197,7 +196,7 @@ fn a_dead_server_is_replaced() {
     let settings = json!({"autopilot": {"cleanup_dead_servers": true}});
     let mut cluster = TestCluster::loopback().with(settings).servers(3);
     cluster.wait_until_formed();
-    let dead = cluster.wait_for_follower();
+    let (_, dead) = cluster.wait_for_roles();
     cluster[&dead].kill();
     cluster.add("s4", HostRole::Server { bootstrap_expect: 0 }, json!({}));
     eventually("the dead one is out, the new one votes", || {
@@ -219,7 +218,8 @@ fn a_dead_server_is_replaced() {
             (_, peers) => Err(peers),
         });
     }
-    assert_eq!(told(&cluster.wait_for_follower(), &["-stale"]).0, 0);
+    let (_, follower) = cluster.wait_for_roles();
+    assert_eq!(told(&follower, &["-stale"]).0, 0);
 }
 
 /// The expected states of all members if `other` has this state and the rest are alive.
