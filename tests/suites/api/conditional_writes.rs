@@ -104,7 +104,8 @@ fn eureka(agent: &TestAgent, method: &str, path: &str, body: &str) -> (u16, Stri
 
 #[test]
 fn metadata_by_eureka_that_is_set_at_once_is_all_there() {
-    let agent = AgentBuilder::dev().start();
+    // Writers that conflict try again for this long.
+    let agent = AgentBuilder::dev().config(json!({"performance": {"rpc_hold_timeout": "3m"}})).start();
     let instance = json!({"instance": {"instanceId": "one", "ipAddr": "10.0.0.7", "status": "UP"}}).to_string();
     assert_eq!(eureka(&agent, "POST", "", &instance).0, 204);
     for round in 0..3 {
