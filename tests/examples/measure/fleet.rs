@@ -44,6 +44,7 @@ fn phase_figures(phase: &str, report: &PhaseReport) -> Vec<Figure> {
     let rows = [
         ("timed changes", "", delays.len() as f64),
         ("healthy services denied", "", report.probes.denials as f64),
+        ("failed queries", "", report.probes.failures as f64),
         ("change until in DNS, p50", "ms", quantile(&delays, 0.5)),
         ("change until in DNS, p99", "ms", quantile(&delays, 0.99)),
         ("writes of agents", "/s", per_second(report.writes)),

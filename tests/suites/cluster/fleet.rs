@@ -19,7 +19,8 @@ fn a_busy_fleet_loses_its_leader_and_no_healthy_service_is_denied() {
     let phases = [&report.steady, &report.after_kill];
     assert!(phases.iter().all(|phase| phase.probes.denials == 0), "{report:?}");
     let total = |count: fn(&fleet::PhaseReport) -> u64| phases.into_iter().map(count).sum::<u64>();
-    let work = [total(|it| it.probes.queries), total(|it| it.writes), total(|it| it.updates), total(|it| it.responses)];
+    let answers = total(|it| it.probes.queries - it.probes.failures);
+    let work = [answers, total(|it| it.writes), total(|it| it.updates), total(|it| it.responses)];
     assert!(!work.contains(&0), "{report:?}");
 }
 

@@ -33,8 +33,10 @@ pub struct ProbeResults {
     pub delays: Vec<Duration>,
     /// Queries for healthy services.
     pub queries: u64,
-    /// Those without an address in the response, or without a response.
+    /// Those that got NXDOMAIN or an empty answer, which resolvers cache.
     pub denials: u64,
+    /// Those that got another error or no response, after which resolvers try again.
+    pub failures: u64,
 }
 
 pub(super) struct DnsProbe {
@@ -59,12 +61,13 @@ impl DnsProbe {
             // One name is in use, and the other is most likely new to the agent.
             let used = self.layout.service_used_by(self.number, round % NAMES_PER_HOST);
             let other = layout::service_name(rand::random_range(0..self.layout.hosts));
-            let denials = [used, other].iter().filter(|name| self.addresses(name).is_empty()).count();
+            let answers = [used, other].map(|name| self.addresses(&name));
 
             let mut results = self.results.lock().expect("no probe panics");
             results.delays.extend(delay);
             results.queries += 2;
-            results.denials += denials as u64;
+            results.denials += answers.iter().flatten().filter(|addresses| addresses.is_empty()).count() as u64;
+            results.failures += answers.iter().filter(|answer| answer.is_none()).count() as u64;
             drop(results);
             thread::sleep(INTERVAL.saturating_sub(began.elapsed()));
         }
@@ -77,15 +80,17 @@ impl DnsProbe {
             json!({"Node": "probes", "Address": "10.0.0.1", "Service": {"Service": name, "Address": address}});
         let began = Instant::now();
         self.runtime.block_on(self.api.write("PUT", "/v1/catalog/register", &registration)).ok()?;
-        while began.elapsed() < MAX_DELAY && !self.addresses(name).contains(&address) {
+        while began.elapsed() < MAX_DELAY && !self.addresses(name).is_some_and(|found| found.contains(&address)) {
             thread::sleep(POLL_PAUSE);
         }
         Some(began.elapsed())
     }
 
-    fn addresses(&self, service: &str) -> Vec<String> {
+    /// `None` if the query fails.
+    fn addresses(&self, service: &str) -> Option<Vec<String>> {
         let question = format!("{service}.service.consul A");
-        let response = dns::ask_at(self.dns, &question, &dns::QuestionOptions::default(), QUERY_TIMEOUT);
-        response.iter().flat_map(|response| &response.answers).map(|record| record.data.to_string()).collect()
+        let response = dns::ask_at(self.dns, &question, &dns::QuestionOptions::default(), QUERY_TIMEOUT).ok()?;
+        let is_answer = matches!(dns::code_text(response.response_code).as_str(), "NOERROR" | "NXDOMAIN");
+        is_answer.then(|| response.answers.iter().map(|record| record.data.to_string()).collect())
     }
 }
