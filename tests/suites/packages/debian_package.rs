@@ -246,11 +246,11 @@ fn the_package_respects_what_an_administrator_has_changed() {
 #[test]
 #[ignore = "needs Debian 12 on x86-64, dpkg-deb and strip"]
 #[cfg(target_arch = "x86_64")]
-fn the_package_requires_the_glibc_of_packed_relocations() {
+fn the_package_installs_with_the_glibc_of_rhel_9_and_ubuntu_22() {
     let package = NamedTempFile::new().unwrap();
     fs::write(&package, &*PACKAGE).unwrap();
     let depends = output_of(clean_command(find_program("dpkg-deb")).arg("--field").arg(package.path()).arg("Depends"));
-    assert!(depends.starts_with("libc6 (>= 2.36)"), "{depends}");
+    assert!(depends.starts_with("libc6 (>= 2.34)"), "{depends}");
 }
 
 /// Boots a copy of this host that has the package as `/usher.deb`.
