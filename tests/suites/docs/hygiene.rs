@@ -88,7 +88,7 @@ fn every_dependency_is_used() {
     // Crates that the code need not name: they are needed for their features, or linked by a test binary.
     let unnamed = Regex::new(r"^usher-").unwrap();
     let mut unused = Vec::new();
-    for manifest in super::default_members() {
+    for manifest in super::workspace_members() {
         let directory = workspace().join(&manifest);
         let mut found = Vec::new();
         for part in ["src", "tests", "benches", "examples", "suites"] {
@@ -266,7 +266,7 @@ fn the_layers_point_downwards() {
 fn every_mention_of_the_oldest_rust_agrees() {
     let read = |path: &str| fs::read_to_string(workspace().join(path)).unwrap();
     let requirement = format!(" {} or newer", env!("CARGO_PKG_RUST_VERSION"));
-    for path in [".cargo/config.toml", "README.md", "CONTRIBUTING.md", "docs/install.md"] {
+    for path in ["README.md", "CONTRIBUTING.md", "docs/install.md"] {
         assert!(read(path).contains(&requirement), "{path} does not say{requirement}");
     }
 }

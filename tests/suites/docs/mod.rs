@@ -9,9 +9,9 @@ use std::{fs, path::PathBuf};
 use usher_tests::workspace;
 
 /// The directories of the workspace's crates.
-fn default_members() -> Vec<String> {
+fn workspace_members() -> Vec<String> {
     let manifest = fs::read_to_string(workspace().join("Cargo.toml")).unwrap();
-    let (list, _) = manifest.split_once("default-members = [").unwrap().1.split_once(']').unwrap();
+    let (list, _) = manifest.split_once("members = [").unwrap().1.split_once(']').unwrap();
     let members: Vec<String> = list.split('"').skip(1).step_by(2).map(str::to_owned).collect();
     assert!(members.len() > 10, "{members:?}");
     members
