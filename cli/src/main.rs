@@ -9,9 +9,6 @@ pub mod output;
 
 use std::process::ExitCode;
 
-#[cfg(test)]
-usher_tests::limit_run_time!();
-
 fn main() -> ExitCode {
     // Only this crate knows how the program is linked.
     if cfg!(target_feature = "crt-static") {

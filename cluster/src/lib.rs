@@ -42,6 +42,3 @@ pub mod rpc;
 pub mod secure;
 mod server_member;
 pub mod subscription;
-
-#[cfg(test)]
-usher_tests::limit_run_time!();

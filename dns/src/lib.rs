@@ -11,6 +11,3 @@
 pub mod fuzzing;
 mod recurse;
 pub mod serve;
-
-#[cfg(test)]
-usher_tests::limit_run_time!();

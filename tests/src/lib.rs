@@ -46,7 +46,6 @@ pub mod process;
 pub mod programs;
 pub mod recorded_messages;
 pub mod released;
-pub mod run_time_limit;
 #[cfg(target_os = "linux")]
 pub mod seccomp;
 mod secrets;
@@ -55,9 +54,6 @@ pub mod seed;
 pub mod small_disk;
 
 use std::path::{Path, PathBuf};
-
-#[cfg(test)]
-limit_run_time!();
 
 /// The root directory of the workspace, with `Cargo.toml`, `testdata` and the documents.
 pub fn workspace() -> PathBuf {

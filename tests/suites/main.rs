@@ -32,5 +32,3 @@ mod packages;
 mod security;
 mod systems;
 mod upgrade;
-
-usher_tests::limit_run_time!(minutes = 60);

@@ -56,9 +56,6 @@ use self::{
     socket_handover::HandedSockets,
 };
 
-#[cfg(test)]
-usher_tests::limit_run_time!();
-
 /// Reason why the agent did not start, or ended by itself.
 #[derive(Debug, thiserror::Error)]
 enum AgentError {

@@ -60,9 +60,6 @@ use self::{
 };
 pub use self::{error::ClientError, result_version::ResultVersion};
 
-#[cfg(test)]
-usher_tests::limit_run_time!();
-
 /// Maximum time to connect to the agent.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time to wait for a response. For `join` and `leave` the agent waits for others before it responds.

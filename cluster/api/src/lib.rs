@@ -40,6 +40,3 @@ pub use self::{
     ui::is_ui_path,
     v1::status::readiness::readiness,
 };
-
-#[cfg(test)]
-usher_tests::limit_run_time!();

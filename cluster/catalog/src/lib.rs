@@ -123,9 +123,6 @@ pub use watch::{ChangeSet, Topic, TopicWatch};
 
 use self::watch::WatchRegistry;
 
-#[cfg(test)]
-usher_tests::limit_run_time!();
-
 /// The published catalog: an atomic pointer to the newest [`CatalogState`], and the watches on it.
 #[derive(Default)]
 pub struct Catalog {

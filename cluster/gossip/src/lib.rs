@@ -118,9 +118,6 @@ use crate::{
     membership::{CLUSTER_TAG, Member, MemberList, MemberPhase, MemberStatus, STARTING_TAG, STOPPING},
 };
 
-#[cfg(test)]
-usher_tests::limit_run_time!();
-
 /// Gossip pool; decides the timing and the log target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GossipPool {

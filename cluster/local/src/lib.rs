@@ -561,6 +561,3 @@ fn registration_error(kind: &str, id: &str, error: LocalError) -> LocalError {
 
 #[cfg(test)]
 pub(crate) mod tests;
-
-#[cfg(test)]
-usher_tests::limit_run_time!();

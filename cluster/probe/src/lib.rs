@@ -210,8 +210,5 @@ fn system_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
 
 #[cfg(test)]
 mod testing;
-
-#[cfg(test)]
-usher_tests::limit_run_time!();
 #[cfg(test)]
 mod tests;

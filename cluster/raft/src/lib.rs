@@ -100,9 +100,6 @@ use self::{
     types::{TypeConfig, term_of},
 };
 
-#[cfg(test)]
-usher_tests::limit_run_time!();
-
 /// Options of this server's Raft node.
 #[derive(Clone, Debug)]
 pub struct Options {

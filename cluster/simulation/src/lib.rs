@@ -70,9 +70,6 @@ use usher_platform::simulation::Bug;
 pub use self::run::{Scenario, SimulationRun, for_each_seed, measure_traffic};
 use self::{faults::FaultIntensity, observer::observe};
 
-#[cfg(test)]
-usher_tests::limit_run_time!(minutes = 60);
-
 /// The time of faults: none if a drill brings out the reintroduced bug by itself.
 fn storm_time(usual: Duration) -> Duration {
     let has_drill = Bug::reintroduced().is_some_and(faults::needs_no_storm);

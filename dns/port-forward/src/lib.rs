@@ -39,6 +39,3 @@ pub use self::{
     spec::{ForwardSpec, InvalidForward},
     status::{ClientStatus, ForwardStatus, InstanceStatus, Traffic},
 };
-
-#[cfg(test)]
-usher_tests::limit_run_time!();

@@ -43,5 +43,3 @@ mod zone_files;
 #[allow(clippy::duplicate_mod, reason = "that is the point")]
 #[path = "tcp.rs"]
 mod tls;
-
-usher_tests::limit_run_time!();

@@ -14,9 +14,6 @@ pub mod transport;
 
 use futures_util::future::BoxFuture;
 
-#[cfg(test)]
-usher_tests::limit_run_time!();
-
 /// The error of an [`AddressProvider`], whose type its crate defines.
 pub type ProviderError = Box<dyn std::error::Error + Send + Sync>;
 

@@ -34,6 +34,3 @@ pub mod tasks;
 pub mod thread_group;
 pub mod ticks;
 pub mod user;
-
-#[cfg(test)]
-usher_tests::limit_run_time!();

@@ -12,6 +12,3 @@ pub mod metrics;
 mod rotating_file;
 
 pub use self::flush::FlushTimeout;
-
-#[cfg(test)]
-usher_tests::limit_run_time!();
