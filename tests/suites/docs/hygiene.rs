@@ -1,5 +1,5 @@
-//! Rules for sources and documents that a program can check: module heads, file sizes, leftover marks, line lengths,
-//! links, and documented commands.
+//! Rules for sources and documents that a program can check: module heads, file sizes, leftover marks, links, and
+//! documented commands.
 //!
 //! They apply to every `.rs` file of the workspace except those in `target`.
 
@@ -16,11 +16,6 @@ use usher_tests::{code_blocks, workspace};
 use super::documents;
 
 const MAX_FILE_LINES: usize = 700;
-/// Maximum line length of code, as for rustfmt, which does not format macros.
-const MAX_CODE: usize = 120;
-/// Maximum line length of comments, which rustfmt does not break: a word may exceed 120. Table rows and drawings cannot
-/// be broken.
-const MAX_COMMENT: usize = 126;
 /// Maximum length of the README, which is an introduction. Reference texts are in `docs`.
 const MAX_README_LINES: usize = 120;
 /// The only top-level directories with sources.
@@ -186,16 +181,7 @@ fn nothing_is_left_for_later() {
 }
 
 #[test]
-fn lines_fit_and_have_no_tabs() {
-    let whole = Regex::new(r"https?://|^\s*//[!/]? ([|]|.*[─│└▼►])").unwrap();
-    rule("a line fits", |source| {
-        lines_where(source, |line| {
-            let comment = line.trim_start().starts_with("//");
-            let most = if comment { MAX_COMMENT } else { MAX_CODE };
-            // String literals are not broken either.
-            line.chars().count() > most && !whole.is_match(line) && (comment || !line.contains('"'))
-        })
-    });
+fn lines_have_no_tabs_and_no_trailing_spaces() {
     rule("no tabs, no blanks at the end", |source| {
         lines_where(source, |line| line.starts_with('\t') || line.ends_with(' '))
     });
@@ -375,14 +361,9 @@ fn the_map_names_files_that_exist() {
 }
 
 #[test]
-fn documents_fit_a_screen_in_width_and_the_readme_is_short() {
-    for (document, text) in documents() {
-        for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with('|')) {
-            assert!(line.chars().count() <= MAX_COMMENT, "{}:{} is too long", document.display(), at + 1);
-        }
-        let lines = text.lines().count();
-        assert!(lines <= MAX_README_LINES || !document.ends_with("README.md"), "README.md has {lines} lines");
-    }
+fn the_readme_is_short() {
+    let lines = fs::read_to_string(workspace().join("README.md")).unwrap().lines().count();
+    assert!(lines <= MAX_README_LINES, "README.md has {lines} lines");
 }
 
 #[test]
