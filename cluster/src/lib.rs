@@ -16,7 +16,6 @@
 //! - [`liveness`]: whether a host counts as alive. `deposed_leader`: tells client agents of an election.
 //! - [`archive`]: snapshots as files. [`datacenter`]: routes to datacenters. [`acl_rules`]: parser for ACL policies.
 //! - [`secure`]: the secrets of an agent that was started with `-secure`.
-//! - `reintroduced_bugs`: for simulations.
 //!
 //! This crate serves neither DNS nor HTTP and has no command line.
 
@@ -35,8 +34,6 @@ mod leader;
 pub mod liveness;
 mod options;
 pub mod query_reports;
-#[cfg(feature = "simulation")]
-mod reintroduced_bugs;
 mod role;
 pub mod rpc;
 pub mod secure;

@@ -32,10 +32,6 @@ impl VirtualNode {
 
     /// Name of the node that an instance is on, or is to be registered on.
     pub fn node_of(self, service_id: &str, state: &CatalogState) -> &'static str {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::VirtualNodesAreHosts.is_reintroduced() {
-            return self.former_name.unwrap_or(self.name);
-        }
         let is_on =
             |name: &str| state.node_entry(name).found().is_some_and(|entry| entry.service(service_id).is_some());
         self.former_name.filter(|former_name| is_on(former_name) && !is_on(self.name)).unwrap_or(self.name)

@@ -76,10 +76,6 @@ pub(super) struct AdmittingMember<'a> {
 
 impl AdmittingMember<'_> {
     pub(super) fn admits(&self, reason: JoinReason, stranger: &Affiliation<'_>) -> bool {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::FormerPeersAreJoined.is_reintroduced() {
-            return true;
-        }
         let own = &self.affiliation;
         let is_shared = !own.clusters.is_disjoint(&stranger.clusters);
         match reason {

@@ -98,10 +98,6 @@ impl Keyring {
 
     /// A keyring with the configured key alone, if this one lacks it.
     pub(super) fn configured_key(&self) -> Option<Self> {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::ConfiguredKeyIsIgnored.is_reintroduced() {
-            return None;
-        }
         let key = self.configured.lock().clone()?;
         Some(Self { keys: RwLock::new(vec![key]), ..Self::default() })
     }

@@ -39,10 +39,6 @@ impl Gossip {
     /// Announces that this member stops without leaving. It counts as restarting for `grace` after it has failed.
     pub fn announce_stop(&self, grace: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            #[cfg(feature = "simulation")]
-            if usher_platform::simulation::Bug::UnannouncedStops.is_reintroduced() {
-                return;
-            }
             self.set_tag(STOPPING, Some(duration::format(grace)));
             let (sender, request) = oneshot::channel();
             self.command(DriverCommand::SpreadOwnRecord(sender)).await;

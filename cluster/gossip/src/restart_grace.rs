@@ -40,10 +40,6 @@ impl RestartGrace {
             *self = Self { announced: stop, began, process: record.started, ..Self::default() };
             return;
         };
-        #[cfg(feature = "simulation")]
-        if is_new_process && usher_platform::simulation::Bug::StartsRenewTheGrace.is_reintroduced() {
-            *self = Self { process: record.started, ..Self::default() };
-        }
         self.announced = self.announced.into_iter().chain(stop).min();
         let began = *self.began.get_or_insert(now);
         if is_new_process {

@@ -50,8 +50,6 @@ impl Recollection {
             Some(former) => !former.iter().any(|entry| join_entries.contains(entry)),
             None => stored.members.is_empty(),
         };
-        #[cfg(feature = "simulation")]
-        let is_new = is_new && !usher_platform::simulation::Bug::FormerPeersAreJoined.is_reintroduced();
         if stored.left && !stored.returns && !options.settings.rejoin_after_leave {
             stored.members.clear();
             stored.named_servers.clear();

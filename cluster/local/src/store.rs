@@ -132,10 +132,6 @@ impl RegistrationStore {
     /// Whether a crash between the changes of an operation could leave something that was never registered. It cannot if
     /// the operation adds a new service, whose checks count only with it, or only removes one.
     fn needs_journal(&self, changes: &[FileChange]) -> bool {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::TornReplacement.is_reintroduced() {
-            return false;
-        }
         let is_new = |change: &FileChange| match change {
             FileChange::WriteService(key, _) => !self.services.join(name_of(key)).exists(),
             FileChange::WriteCheck(key, _) => !self.checks.join(name_of(key)).exists(),

@@ -45,10 +45,6 @@ impl ElectionPace {
 
     /// Whether the latest election may still be in progress.
     pub(super) fn is_pausing(&self) -> bool {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::SlowVotesAreLost.is_reintroduced() {
-            return false;
-        }
         self.0.lock().is_some_and(|open| Instant::now() < open.pause_until)
     }
 }

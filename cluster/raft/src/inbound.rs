@@ -136,10 +136,6 @@ impl Consensus {
         let contact = self.leader_contact.clone();
         let log = self.log.clone();
         let failure = self.failure.clone();
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::HiddenLag.is_reintroduced() {
-            contact.renew();
-        }
         contact.note_commit_index(request.leader_commit.map_or(0, |committed| committed.index));
         let answer = async move {
             if let Some(reason) = committed_conflict(log, &request).await {

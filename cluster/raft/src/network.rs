@@ -175,11 +175,6 @@ impl PeerClient {
     async fn call(&self, kind: u8, body: Result<Bytes, CodecError>) -> RpcResult<Bytes> {
         let body = body.map_err(|error| NetworkError::new(&error))?;
         let mut pending = self.link(&self.urgent)?.request(kind, body);
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::SlowVotesAreLost.is_reintroduced() {
-            let answer = tokio::time::timeout(Duration::from_millis(150), pending.answer()).await;
-            return self.read(answer.map_err(|error| NetworkError::new(&error))?).map(|frame| frame.body);
-        }
         self.read(pending.answer().await).map(|frame| frame.body)
     }
 

@@ -254,10 +254,6 @@ impl LookupState {
 /// Resolves a server's address. Gossip's address counts if exactly one live server is that holder: servers may have
 /// exchanged their addresses.
 fn resolve_address(server: &RaftNode, live: &[RaftNode]) -> String {
-    #[cfg(feature = "simulation")]
-    if usher_platform::simulation::Bug::ConfiguredAddresses.is_reintroduced() {
-        return server.address.clone();
-    }
     let mut same = live.iter().filter(|it| Holder::of(it) == Holder::of(server));
     match (same.next(), same.next()) {
         (Some(only), None) => only.address.clone(),

@@ -104,10 +104,6 @@ impl LogDisk {
 
     /// How long the disk has not returned from a write; zero if it is merely slow.
     pub(super) fn stalled_for(&self) -> Duration {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::HiddenLag.is_reintroduced() {
-            return Duration::ZERO;
-        }
         let stalled = self.writing_since.lock().map_or(Duration::ZERO, |since| since.elapsed());
         if stalled < DISK_STALL { Duration::ZERO } else { stalled }
     }

@@ -204,11 +204,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.state = state.await?;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::SilentSnapshot.is_reintroduced() {
-            self.publish(ChangeSet::default());
-            return Ok(());
-        }
         // This frees the previous state, which may be large.
         beside_the_runtime(|| self.publish(ChangeSet::everything()));
         Ok(())

@@ -17,14 +17,11 @@ use std::{
 };
 
 use rand::{SeedableRng, rngs::StdRng};
-use usher_platform::simulation::{
-    Bug,
-    packet_loss::{self, DropRule},
-};
+use usher_platform::simulation::packet_loss::{self, DropRule};
 use usher_raft::simulated::{DiskHealth, SimulatedDisk};
 
 use super::{
-    ClusterSetup, Software,
+    Bug, ClusterSetup, Software,
     application::Application,
     board::{HostCommand, SimulationBoard},
     closed_cluster::AgentCertificates,
@@ -168,7 +165,7 @@ impl ClusterSimulation {
         let mut random = StdRng::seed_from_u64(self.setup.seed);
         let span = (from + Duration::from_secs(1), from + STORM);
         let hosts = (self.setup.servers, self.setup.clients);
-        self.plan = faults::plan(&mut random, self.setup.intensity, hosts, span, Bug::reintroduced());
+        self.plan = faults::plan(&mut random, self.setup.intensity, hosts, span, Bug::sought());
         if self.setup.is_closed {
             self.plan.extend(faults::forgotten_guards(&mut random, hosts, span));
             self.plan.sort_by_key(|planned| planned.from);

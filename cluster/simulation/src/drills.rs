@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use usher_platform::simulation::Bug;
 use usher_raft::simulated::DiskHealth;
 
 use super::{
-    Software,
+    Bug, Software,
     board::HostCommand,
     closed_cluster::NEXT_GOSSIP_KEY,
     cluster::{ClusterSimulation, RECOVERY, Violated},
@@ -43,10 +42,10 @@ const DRILLS: [Drill; 6] = [
 ];
 
 impl ClusterSimulation {
-    /// Runs all drills, or those that bring out the reintroduced bug.
+    /// Runs all drills, or those that bring out the sought bug.
     pub(super) fn run_drills(&mut self) -> Result<(), Violated> {
         let possible = if self.setup.software == Software::Gossip { &DRILLS[..1] } else { &DRILLS[..] };
-        let mut wanted = possible.iter().filter(|(_, bugs)| Bug::reintroduced().is_none_or(|bug| bugs.contains(&bug)));
+        let mut wanted = possible.iter().filter(|(_, bugs)| Bug::sought().is_none_or(|bug| bugs.contains(&bug)));
         wanted.try_for_each(|(drill, _)| drill(self))
     }
 
@@ -182,7 +181,7 @@ impl ClusterSimulation {
     /// Erases the disks of all servers. Client agents have to register at the new cluster, whose log is shorter. This ends
     /// the history that the other invariants speak of.
     pub(super) fn check_new_cluster_is_followed(&mut self) -> Result<(), Violated> {
-        let is_wanted = Bug::reintroduced().is_none_or(|bug| bug == Bug::FormerIndexes);
+        let is_wanted = Bug::sought().is_none_or(|bug| bug == Bug::FormerIndexes);
         // New servers join the cluster of a stranger, and a closed cluster would have other keys.
         if self.setup.software == Software::Gossip || self.setup.stranger || self.setup.is_closed || !is_wanted {
             return Ok(());

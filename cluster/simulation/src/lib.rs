@@ -24,7 +24,7 @@
 //! - `closed_cluster`: access control, TLS and gossip keys of some clusters. `anonymous`: requests without a token.
 //!   `key_holder`: a stranger who knows the gossip key alone.
 //! - `datacenters`: simulation of several datacenters. `credentials`: tokens and policies of their primary one. `run`: one
-//!   simulation with its options, for the tests and the example `simulate`.
+//!   simulation with its options, for the tests and the example `simulate`. `bug`: deliberate bugs that it must find.
 //!
 //! A simulation needs a thread and a process of its own: global state of libraries (such as a counter that seeds a
 //! runtime) would change a second run in the same process. [`for_each_seed`] starts the processes.
@@ -34,6 +34,7 @@
 mod anonymous;
 mod application;
 mod board;
+mod bug;
 mod closed_cluster;
 mod cluster;
 mod credentials;
@@ -65,14 +66,15 @@ mod workload;
 
 use std::time::Duration;
 
-use usher_platform::simulation::Bug;
-
-pub use self::run::{Scenario, SimulationRun, for_each_seed, measure_traffic};
+pub use self::{
+    bug::Bug,
+    run::{Scenario, SimulationRun, for_each_seed, measure_traffic},
+};
 use self::{faults::FaultIntensity, observer::observe};
 
-/// The time of faults: none if a drill brings out the reintroduced bug by itself.
+/// The time of faults: none if a drill brings out the sought bug by itself.
 fn storm_time(usual: Duration) -> Duration {
-    let has_drill = Bug::reintroduced().is_some_and(faults::needs_no_storm);
+    let has_drill = Bug::sought().is_some_and(faults::needs_no_storm);
     if has_drill { Duration::ZERO } else { usual }
 }
 

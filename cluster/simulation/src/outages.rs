@@ -8,10 +8,9 @@
 use std::time::Duration;
 
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
-use usher_platform::simulation::Bug;
 
 use super::{
-    ClusterSetup,
+    Bug, ClusterSetup,
     cluster::{ClusterSimulation, RECOVERY, SimulationReport, Violated},
     faults::{Fault, Host, PlannedFault},
     invariants::availability::{AvailabilityCheck, OutageVictims},
@@ -69,7 +68,7 @@ impl ClusterSimulation {
         let mut availability = AvailabilityCheck::new(self.setup.servers, everybody);
         for _ in 0..OUTAGES {
             self.until_all_answer(&mut availability)?;
-            let kind = OutageKind::draw(&mut random, Bug::reintroduced());
+            let kind = OutageKind::draw(&mut random, Bug::sought());
             let plan = OutagePlan::draw(&mut random, kind, &self.setup, self.sim.elapsed());
             self.shared.note(format_args!("outage: {kind:?} with {:?}", plan.victims));
             (self.plan, availability) = (plan.faults, AvailabilityCheck::new(self.setup.servers, plan.victims));

@@ -3,10 +3,9 @@
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use rand::{Rng, RngExt, seq::SliceRandom};
-use usher_platform::simulation::Bug;
 
 use super::{
-    ClusterSetup,
+    Bug, ClusterSetup,
     application::TTL,
     faults::{Fault, Host, PlannedFault, RestartFlags},
     invariants::{availability::OutageVictims, truth::MistakeBounds},
@@ -101,7 +100,7 @@ fn draw_kinds(seed: u64, random: &mut impl Rng) -> (RoutineOperation, RoutineOut
     ];
     // Each round begins with another one, so that all meet every setup.
     let turn = seed as usize + seed as usize / operations.len();
-    match Bug::reintroduced() {
+    match Bug::sought() {
         Some(Bug::RefusalsAreBelieved) => (RejectingFirewall, RoutineOutage::None),
         Some(Bug::StartsRenewTheGrace) => (FailedStarts, RoutineOutage::None),
         Some(Bug::StartsRenewResults) => (CrashLoop, RoutineOutage::None),

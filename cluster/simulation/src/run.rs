@@ -10,10 +10,9 @@ use std::{
 };
 
 use clap::{Parser, ValueEnum};
-use usher_platform::simulation::Bug;
 
 use crate::{
-    ClusterSetup,
+    Bug, ClusterSetup,
     cluster::{self, SimulationReport},
     datacenters, entropy, log, outages, routine, secrets, splits, time,
 };
@@ -51,7 +50,7 @@ pub struct SimulationRun {
     /// Decides the setup, the faults and all randomness.
     #[arg(long, default_value_t = 0)]
     pub seed: u64,
-    /// A bug to put back, by its name in cluster/base/platform/src/simulation/bug.rs.
+    /// Uses only the faults that bring out this bug of cluster/simulation/bugs.
     #[arg(long, value_parser = |name: &str| Bug::named(name).ok_or("no bug has this name"))]
     pub bug: Option<Bug>,
     /// Prints the log with this filter, such as agent=info or simulation=debug,info.
@@ -88,7 +87,7 @@ impl SimulationRun {
         }
         let seed = self.seed;
         let ended = on_seeded_thread(seed, || {
-            self.bug.into_iter().for_each(Bug::reintroduce);
+            self.bug.into_iter().for_each(Bug::seek);
             match self.scenario {
                 Scenario::Cluster => self.judge(cluster::run(&self.cluster_setup())),
                 Scenario::Outages => self.judge(outages::run(&ClusterSetup::for_outages(seed))),

@@ -118,8 +118,6 @@ impl ClusterIdTracker {
                 self.grace_until = Some(Instant::now());
             }
             let other = self.id.clone().filter(|id| stored_id.as_ref().is_some_and(|stored| stored != id));
-            #[cfg(feature = "simulation")]
-            let other = other.filter(|_| !usher_platform::simulation::Bug::FormerIndexes.is_reintroduced());
             // Before the members are published, so that no data of the other cluster arrives earlier.
             let must_store = match (&acceptance, &status, &other) {
                 (Some(acceptance), _, Some(other)) if has_changed && !is_moving => {
@@ -341,10 +339,6 @@ fn others<'a>(own: Option<&str>, members: &'a [Member]) -> BTreeMap<&'a str, Vec
 /// uses no server without a tag: its catalog may be that of a new cluster.
 fn own_members(own: Option<&str>, status: Option<&RaftStatus>, members: Arc<MemberList>) -> Arc<MemberList> {
     let Some(own) = own else { return members };
-    #[cfg(feature = "simulation")]
-    if usher_platform::simulation::Bug::AnyCluster.is_reintroduced() {
-        return members;
-    }
     let servers = members.servers();
     let is_oldest = servers.iter().filter(|it| !has_left(it)).filter_map(cluster_of).all(|id| id >= own);
     let belongs = |member: &Member| match (cluster_of(member), status) {

@@ -414,8 +414,6 @@ impl Datacenter {
                         continue;
                     }
                 };
-                #[cfg(feature = "simulation")]
-                let command = crate::reintroduced_bugs::without_conditions(command);
                 let applied = self.write(command).await?;
                 match applied.outcome {
                     Err(refusal) if refusal.is_stale() => {}

@@ -186,10 +186,6 @@ impl RpcHandler for ServerRpcHandler {
         key: SubscriptionKey,
         tokens: Vec<Secret>,
     ) -> BoxStream<'static, SubscriptionUpdate> {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::OwnForOthers.is_reintroduced() {
-            return self.feed.subscribe(key, self.subscriber_acl(&tokens));
-        }
         let node = self.server.node.clone();
         let name = datacenter.to_owned();
         let find_copy = move |acl: &SubscriberAcl| node.router.catalog_for(&name, acl, &node.catalog);

@@ -147,10 +147,6 @@ impl ServerApproval {
         if self.servers.is_some() {
             return LeaveGuard::default();
         }
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::UnsignedLeaves.is_reintroduced() {
-            return LeaveGuard::default();
-        }
         let approval = Arc::downgrade(self);
         LeaveGuard::new(move || approval.upgrade()?.key())
     }

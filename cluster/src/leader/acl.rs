@@ -131,8 +131,6 @@ fn initial_tokens(options: &AclOptions) -> impl Iterator<Item = &Secret> {
 /// deleted, and stays so, unless it is `lost`: it was there until a snapshot without it was restored.
 fn missing_tokens(options: &AclOptions, state: &CatalogState, lost: &[Secret]) -> Vec<Secret> {
     let is_first = state.acl_bootstrap_index() == 0;
-    #[cfg(feature = "simulation")]
-    let is_first = is_first || usher_platform::simulation::Bug::DeletedTokensReturn.is_reintroduced();
     let is_missing = |it: &&Secret| state.token_by_secret(it).is_none() && (is_first || lost.contains(it));
     initial_tokens(options).filter(is_missing).cloned().collect()
 }
@@ -198,7 +196,7 @@ async fn replicate_acl(context: &LeaderContext) {
                 pauses.reset();
                 tokio::select! {
                     () = changed.changed() => {}
-                    () = restored.changed(), if follows_restores() => {}
+                    () = restored.changed() => {}
                     () = sleep(CHECK_INTERVAL) => {}
                 }
             }
@@ -208,15 +206,6 @@ async fn replicate_acl(context: &LeaderContext) {
             }
         }
     }
-}
-
-/// Always true, unless a simulation has reintroduced the bug.
-fn follows_restores() -> bool {
-    #[cfg(feature = "simulation")]
-    if usher_platform::simulation::Bug::RestoredTokensStay.is_reintroduced() {
-        return false;
-    }
-    true
 }
 
 /// Takes over the current records of the primary datacenter. Returns their index, and a watch for later ones.

@@ -132,10 +132,6 @@ impl ExpirationTimers {
 
     /// Postpones every timer, after a time in which this process stood still and nobody could renew.
     pub(super) fn postpone(&mut self, time: Duration) {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::SuspendedTimers.is_reintroduced() {
-            return;
-        }
         self.session_ends.postpone(time);
         self.delay_ends.postpone(time);
         self.leases.postpone(time);

@@ -134,10 +134,6 @@ impl<'c> HostCensus<'c> {
 
     /// Whether gossip's word is not enough to mark a host. A failure that gossip has just found counts as a probe.
     fn needs_probe(&self, host: &SurveyedHost) -> bool {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::ReturningHostsAreBelieved.is_reintroduced() {
-            return false;
-        }
         match (host.evidence.sighting, self.phase) {
             _ if !host.is_in() => false,
             (Sighting::Absent, _) | (Sighting::Failed, HoldPhase::Expired) => false,
@@ -157,12 +153,6 @@ impl<'c> HostCensus<'c> {
                 Sighting::CutOff => are_all_cut_off,
                 _ => self.is_holding() && host.is_in(),
             };
-            #[cfg(feature = "simulation")]
-            if usher_platform::simulation::Bug::ReturningHostsAreBelieved.is_reintroduced()
-                && host.evidence.sighting == Sighting::Failed
-            {
-                (host.evidence.probe, host.evidence.is_doubted) = (None, false);
-            }
             if !self.needs_probe(host) {
                 host.evidence = host.evidence.trusting_gossip();
             }

@@ -47,10 +47,6 @@ fn has_session(host: &SurveyedHost, state: &CatalogState, matches: impl Fn(&Sess
 }
 
 fn is_of_other_boot(session: &Session, boot: &str) -> bool {
-    #[cfg(feature = "simulation")]
-    if usher_platform::simulation::Bug::SessionsOutlastBoots.is_reintroduced() {
-        return false;
-    }
     !session.boot.is_empty() && session.boot != boot
 }
 

@@ -29,10 +29,6 @@ const TAKEOVER_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Whether the node belongs to an agent, and to another one than that with node id `id`.
 pub(super) fn is_other_agents_node(entry: &NodeEntry, id: &str) -> bool {
-    #[cfg(feature = "simulation")]
-    if usher_platform::simulation::Bug::NamesAreKept.is_reintroduced() {
-        return false;
-    }
     let known = &entry.node.id;
     !id.is_empty() && !known.is_empty() && known != id && entry.check(SERF_HEALTH).is_some()
 }

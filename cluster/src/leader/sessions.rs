@@ -134,8 +134,6 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
             kept.iter().for_each(|command| timers.retry_at(command, now + FAIL_OPEN_RETRY));
             ended
         };
-        #[cfg(feature = "simulation")]
-        let ended = ended.into_iter().map(crate::reintroduced_bugs::without_expiry_conditions).collect::<Vec<_>>();
         let mut writes = stream::iter(ended)
             .map(|command| async move { (context.proposer.propose(command.clone()).await, command) })
             .buffer_unordered(MAX_WRITES);

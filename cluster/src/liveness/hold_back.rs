@@ -55,10 +55,6 @@ impl HostCount {
     }
 
     pub(crate) fn is_mass_silence(self, roll_call: &RollCall, options: &HoldBackOptions) -> bool {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::SilentHostsAreMarked.is_reintroduced() {
-            return false;
-        }
         options.is_nearly_all(self.silent(roll_call), self.total())
     }
 }

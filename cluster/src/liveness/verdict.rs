@@ -124,12 +124,6 @@ impl HostEvidence {
 
     /// Silence and refusal weigh the same, since a firewall causes either. A stop explains both.
     fn weigh_probe(&self, reason: OutReason) -> Verdict {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::RefusalsAreBelieved.is_reintroduced()
-            && self.probe == Some(ProbeResult::Refused)
-        {
-            return Verdict::Out(reason);
-        }
         match self.probe {
             None => Verdict::Unknown(UnknownReason::Unprobed),
             Some(ProbeResult::Answered) => Verdict::Unknown(UnknownReason::Unconfirmed),

@@ -189,10 +189,6 @@ impl ServerRole {
         match command {
             Command::Restore(RestoreStep::Finish { keeps_members, .. }) => {
                 *keeps_members = all_know(RestoreStep::KEEPS_MEMBERS_SINCE, &servers);
-                #[cfg(feature = "simulation")]
-                if usher_platform::simulation::Bug::RestoreReplacesMembers.is_reintroduced() {
-                    *keeps_members = false;
-                }
             }
             Command::Query(QueryChange::Create(query) | QueryChange::Update(query)) => {
                 query.template.has_go_rules =

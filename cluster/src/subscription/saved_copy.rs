@@ -122,8 +122,6 @@ impl CopyFile {
                 Vec::new()
             }
         };
-        #[cfg(feature = "simulation")]
-        let parts = if usher_platform::simulation::Bug::CopyIsForgotten.is_reintroduced() { Vec::new() } else { parts };
         let parts: Vec<SavedPart> = parts.into_iter().filter_map(|part| file.with_secret(part)).collect();
         parts.iter().for_each(|part| drop(file.cache.start_subscription(&part.key)));
         file.reserve = Some(parts);

@@ -57,10 +57,6 @@ pub(super) async fn run(context: Arc<SubscriptionContext>) {
             Ok(None) => {}
             Err(error) => {
                 tracing::debug!(target: "agent.client", %server, %error, "cannot request its applied index");
-                #[cfg(feature = "simulation")]
-                if usher_platform::simulation::Bug::SilentRelays.is_reintroduced() {
-                    continue;
-                }
                 if monitor.context.servers.timeouts.abandons_silent {
                     monitor.review_server(server, None).await;
                 }

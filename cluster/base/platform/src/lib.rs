@@ -8,7 +8,7 @@
 //!   [`backoff`]: pauses between attempts. [`deadline_queue`]: deadlines by key. [`conditions`]: lasting faults.
 //! - [`datadir`]: the data directory, its lock, and files that are replaced atomically.
 //! - [`user`]: the change from root to another user, in a container.
-//! - `simulation`, with the feature of that name: the simulated network, and bugs that tests reintroduce. The crates of
+//! - `simulation`, with the feature of that name: the simulated network, and disks that lose power. The crates of
 //!   the cluster reach sockets, blocking threads and the wall clock only through this one, so that it can replace them.
 
 #![allow(unsafe_code, reason = "calls of the system without a safe binding; each says why it is sound")]

@@ -131,10 +131,6 @@ impl AclTables {
         if let Some(until) = entry.token.until {
             self.by_expiry.remove(&(until, *accessor));
         }
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::SecretOfOneToken.is_reintroduced() {
-            self.by_secret = self.by_secret.iter().filter(|it| it.0 != entry.token.secret.digest()).copied().collect();
-        }
         Some(entry)
     }
 

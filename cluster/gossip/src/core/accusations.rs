@@ -143,10 +143,6 @@ impl GossipCore {
 
     /// Begins the check of a verdict. Returns `false` if it needs none: it changes nothing here, or the member leaves.
     fn accuse(&mut self, now: Instant, identity: MemberIdentity) -> bool {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::ReturningHostsAreBelieved.is_reintroduced() {
-            return false;
-        }
         let address = identity.address();
         let stays = self.table.lock().entry(address).is_some_and(|it| it.record.leave_intent == LeaveIntent::Staying);
         let known = self.foca_member(address).filter(|it| it.state() != State::Down).map(|it| *it.id());

@@ -35,8 +35,6 @@ impl Downtime {
     /// The time that a result has left; `None` for a check that is neither run nor reported. `stored` is the deadline
     /// that an earlier start has given it.
     pub(super) fn time_left(&self, spec: &CheckSpec, stored: Option<SystemTime>) -> Option<Duration> {
-        #[cfg(feature = "simulation")]
-        let stored = stored.filter(|_| !usher_platform::simulation::Bug::StartsRenewResults.is_reintroduced());
         // Zero if the clock was set back.
         let length = self.now.duration_since(self.began).unwrap_or_default();
         let is_restart = length <= self.restart_grace && !self.has_booted;

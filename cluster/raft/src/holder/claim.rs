@@ -51,10 +51,6 @@ impl Consensus {
     /// Reason why this server may not start with its data directory, if that is a copy of another server's. Its port is not
     /// served yet, so whoever responds is another process.
     pub(crate) async fn refusal_at_start(&self) -> Result<Option<String>, RaftStartError> {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::CopiesAreTaken.is_reintroduced() {
-            return Ok(None);
-        }
         if let Some(reason) = self.refusal_file.read()? {
             self.introduce_to_all(true).await;
             return Ok(Some(reason));

@@ -127,10 +127,6 @@ impl Consensus {
 
     /// Whether the holder that is `listed` under a Raft id runs, and is not `claimant` at another of its addresses.
     async fn runs_beside(&self, raft_id: u64, listed: &RaftNode, claimant: &RaftNode) -> bool {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::CopiesAreTaken.is_reintroduced() {
-            return false;
-        }
         if listed.address == claimant.address {
             return false;
         }

@@ -35,10 +35,6 @@ pub(super) struct Holder {
 
 impl Holder {
     pub(super) fn of(server: &RaftNode) -> Self {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::CopiesCount.is_reintroduced() {
-            return Self { name: FoldedName::default(), node_id: server.node_id.folded() };
-        }
         Self { name: FoldedName::new(&server.name), node_id: server.node_id.folded() }
     }
 

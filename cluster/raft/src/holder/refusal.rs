@@ -47,10 +47,6 @@ impl RefusalFile {
 
     /// Reason why this server may not start, if it has been refused.
     pub(crate) fn read(&self) -> Result<Option<String>, RaftStartError> {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::CopiesCount.is_reintroduced() {
-            return Ok(None);
-        }
         let Some(path) = &self.path else { return Ok(None) };
         let bytes = match fs::read(path) {
             Ok(bytes) => bytes,

@@ -26,7 +26,7 @@ use std::{
 use openraft::EntryPayload;
 use parking_lot::Mutex;
 use usher_catalog::CatalogState;
-use usher_platform::simulation::{self, Bug};
+use usher_platform::simulation;
 
 use self::real_log::{LogContent, RealLog};
 use super::{
@@ -146,9 +146,6 @@ impl SimulatedDisk {
         let last = image.entries.iter().next_back();
         recovered.last = last.map(|(index, (record, _))| codec::decode_entry(*index, record.clone()).unwrap().log_id);
         recovered.last = recovered.last.or(image.purged);
-        if Bug::RecoveryCommitsAll.is_reintroduced() {
-            recovered.committed = recovered.last;
-        }
         let restored = image.snapshot.lock().clone();
         let input = RecoveryInput { raft_id: image.raft_id.unwrap(), node_id, recovered, restored };
         let read =
@@ -186,8 +183,7 @@ impl SimulatedDisk {
         let mut completed = DiskImage { is_apart: true, ..image.copy() };
         in_flight.iter().for_each(|batch| completed.apply(batch.clone()));
         let after = completed.content();
-        // Some reintroduced bugs make the simulated disk lose data.
-        if cfg!(target_os = "linux") && Bug::reintroduced().is_none() {
+        if cfg!(target_os = "linux") {
             let (chosen, other) = if in_flight_is_kept { (&after, &before) } else { (&before, &after) };
             image.real_log.lose_power(in_flight.clone(), chosen, other);
         }
@@ -344,15 +340,10 @@ impl DiskImage {
             if decoded.committed && !self.is_apart {
                 OBSERVER.get()(RaftEvent::Leader { term: decoded.leader_id.term, id: decoded.leader_id.voted_for });
             }
-            if !Bug::ForgetVote.is_reintroduced() {
-                self.vote = Some(vote);
-            }
+            self.vote = Some(vote);
         }
     }
 }
-
-/// Time that acknowledged data stays in the cache of a disk that acknowledges too early.
-const CACHED: Duration = Duration::from_millis(400);
 
 /// Interval at which a writer checks whether a disk that is full or hangs accepts data again.
 const RETRY: Duration = Duration::from_millis(100);
@@ -372,12 +363,7 @@ async fn write(disk: SimulatedDisk, mut queue: WalJobQueue) {
         }
         queue.log.disk.mark_writing(false);
         disk.0.lock().in_flight = Some(batch);
-        if Bug::AcknowledgeBeforeSync.is_reintroduced() {
-            // Acts as a disk that acknowledges data in its volatile cache.
-            queue.finish(waiting, &Ok(()));
-            tokio::time::sleep(time + CACHED).await;
-            disk.end_write(true);
-        } else if disk.health() == DiskHealth::Failing {
+        if disk.health() == DiskHealth::Failing {
             tokio::time::sleep(time).await;
             disk.end_write(rand::random());
             queue.finish(waiting, &Err(io::Error::other("the sync failed")));

@@ -17,7 +17,6 @@ mod troubles;
 use std::{cell::RefCell, collections::BTreeMap, net::IpAddr, rc::Rc, time::Duration};
 
 use usher_cluster::agent::Options;
-use usher_platform::simulation::Bug;
 
 use self::{
     machine::{Home, Machine, Process},
@@ -26,6 +25,7 @@ use self::{
     troubles::ActiveTroubles,
 };
 use super::{
+    Bug,
     board::SimulationBoard,
     cluster::{SimulationReport, Violated},
     driver::SimulationDriver,
@@ -61,7 +61,7 @@ struct SplitSimulation {
 /// Runs one simulation on this thread, whose randomness must be seeded.
 pub(super) fn run(seed: u64) -> SimulationReport {
     observer::begin();
-    let mut simulation = SplitSimulation::new(seed, SplitPlan::draw(seed, Bug::reintroduced()));
+    let mut simulation = SplitSimulation::new(seed, SplitPlan::draw(seed, Bug::sought()));
     simulation.shared.note(format_args!("{:?}", simulation.plan));
     let _in_report = simulation.run_phases();
     let (terms, entries) = observe(|it| it.progress());

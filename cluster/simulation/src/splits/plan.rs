@@ -7,8 +7,8 @@ use rand::{
     rngs::StdRng,
     seq::{IndexedRandom, IteratorRandom, SliceRandom},
 };
-use usher_platform::simulation::Bug;
 
+use crate::Bug;
 use crate::faults::Host;
 
 /// Client agents of the first cluster.

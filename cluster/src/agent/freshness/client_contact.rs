@@ -154,10 +154,6 @@ impl ClientContact {
 
     /// This agent's services as the catalog had them when the file was written.
     pub(super) fn reported_before_start(&self) -> &[Arc<Service>] {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::RestartsForgetChanges.is_reintroduced() {
-            return &[];
-        }
         self.file.as_ref().map_or(&[], CopyFile::own_services)
     }
 

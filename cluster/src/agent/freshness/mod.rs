@@ -208,12 +208,6 @@ impl FreshnessTracker<'_> {
             }
             knowledge.own_node = Some(self.own_node(local));
         }
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::OldCopyIsTrusted.is_reintroduced() {
-            knowledge.own_node = None;
-            knowledge.dead_nodes.clear();
-            knowledge.unreported.clear();
-        }
         Some(CatalogStaleness { age: contact.age, is_outdated: contact.is_outdated, knowledge: Arc::new(knowledge) })
     }
 

@@ -36,10 +36,6 @@ impl AclAgreement {
 
     /// Whether the cluster has access control and this server has not.
     pub(super) fn is_in_question(&self) -> bool {
-        #[cfg(feature = "simulation")]
-        if usher_platform::simulation::Bug::OpenServers.is_reintroduced() {
-            return false;
-        }
         !self.is_enabled() && *self.0.consensus.watch_access_control().borrow()
     }
 

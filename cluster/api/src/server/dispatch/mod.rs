@@ -91,8 +91,6 @@ pub(crate) async fn answer_client(
     let body = IncomingBody::new(body, &head.headers);
     let request = Request::from_parts(head, body);
     let outlasts_client = audited.as_ref().is_some_and(AuditedRequest::is_change);
-    #[cfg(feature = "simulation")]
-    let outlasts_client = outlasts_client && !usher_platform::simulation::Bug::ChangesEndWithClients.is_reintroduced();
     let outcome = if outlasts_client {
         // A change may take effect although its client is gone, so it runs to its end and is recorded then.
         let api = api.clone();

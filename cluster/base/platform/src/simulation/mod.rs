@@ -1,7 +1,6 @@
 //! Support for tests: simulations of whole clusters, which `usher_simulation` runs, and disks that lose power. Nothing here
 //! has an effect outside the thread of a simulation and the directory of such a disk.
 
-mod bug;
 pub mod packet_loss;
 pub(crate) mod sockets;
 pub mod sync_observer;
@@ -13,10 +12,7 @@ use std::{
 };
 
 pub(crate) use self::volatile_disk::mark_crash_point;
-pub use self::{
-    bug::Bug,
-    volatile_disk::{PowerLoss, VolatileDisk},
-};
+pub use self::volatile_disk::{PowerLoss, VolatileDisk};
 
 /// Wall clock at the start of every simulation, in 2027.
 pub const EPOCH: Duration = Duration::from_secs(1_800_000_000);

@@ -104,11 +104,6 @@ impl AddressTracker {
         let Some((candidate, _)) = candidate.filter(|(_, other)| *other == rank) else {
             return AddressDecision::Wait(WaitReason::NoCandidate);
         };
-        #[cfg(feature = "simulation")]
-        if crate::simulation::Bug::AnyAddressIsTaken.is_reintroduced() {
-            self.remembered.forget_all_but(candidate);
-            return AddressDecision::Move(self.address());
-        }
         let address = candidate.address.addr();
         match self.remembered.judge(candidate) {
             Succession::OtherNetwork => AddressDecision::Wait(WaitReason::OtherNetwork(address)),

@@ -155,12 +155,6 @@ impl RememberedAddress {
         self.add_others(host, |_, _| true);
     }
 
-    /// Makes `new` the agent's address, as if it never had another.
-    #[cfg(feature = "simulation")]
-    pub(super) fn forget_all_but(&mut self, new: &HostInterface) {
-        (self.own, self.former, self.others) = (InterfaceAddress::of(new), Vec::new(), Vec::new());
-    }
-
     /// Adds the host's addresses for which `is_other(own, address)` holds. They replace earlier ones of their network.
     fn add_others(&mut self, host: &[HostInterface], is_other: fn(&InterfaceAddress, &InterfaceAddress) -> bool) {
         let own = self.address();

@@ -1,10 +1,12 @@
-//! Bugs that a simulation reintroduces on purpose, to test that it finds them. The code that mends a bug asks
-//! [`Bug::is_reintroduced`], in builds for tests only.
+//! Deliberate bugs, which test the simulation itself: it must find each.
+//!
+//! The code of a bug is the patch `bugs/NAME.patch`. `.ci/build-bugs` applies all patches to one copy of the source, in which
+//! the variable `BUG_NAME` turns a bug on. A [`Bug`] only selects the setup and the faults that bring it out.
 
 use std::cell::Cell;
 
 thread_local! {
-    static REINTRODUCED: Cell<Option<Bug>> = const { Cell::new(None) };
+    static SOUGHT: Cell<Option<Bug>> = const { Cell::new(None) };
 }
 
 /// Declares the bugs, and their list.
@@ -107,18 +109,13 @@ impl Bug {
         ALL.iter().copied().find(|bug| format!("{bug:?}") == name)
     }
 
-    /// Gives the simulation on this thread this bug.
-    pub fn reintroduce(self) {
-        REINTRODUCED.set(Some(self));
+    /// Makes the simulation on this thread look for this bug.
+    pub(crate) fn seek(self) {
+        SOUGHT.set(Some(self));
     }
 
-    /// The bug of the simulation on this thread, if it has one.
-    pub fn reintroduced() -> Option<Self> {
-        REINTRODUCED.get()
-    }
-
-    /// Whether the simulation on this thread has this bug.
-    pub fn is_reintroduced(self) -> bool {
-        REINTRODUCED.get() == Some(self)
+    /// The bug that the simulation on this thread looks for.
+    pub(crate) fn sought() -> Option<Self> {
+        SOUGHT.get()
     }
 }
