@@ -26,6 +26,8 @@ pub(crate) struct NodeContext {
     pub(crate) acl_resolver: Arc<AclResolver>,
     pub(crate) transport: AgentTransport,
     pub(crate) connections: ServerConnections,
+    /// ID of the node's cluster, once it is known.
+    pub(crate) cluster_id: watch::Sender<Option<String>>,
     /// Members of the node's cluster; empty until gossip has started.
     pub(crate) members: watch::Receiver<Arc<MemberList>>,
     pub(crate) servers: KnownServers,
@@ -68,6 +70,7 @@ impl NodeContext {
             acl_resolver,
             transport,
             connections,
+            cluster_id: watch::Sender::default(),
             members,
             servers,
             router,

@@ -6,6 +6,9 @@
 //!                                   └─► client agents use only servers of the cluster they know
 //! ```
 //!
+//! Gossip reports a rebuilt server later than it responds at its former address. So a client agent also names its cluster in
+//! each request for data, which a server of another cluster refuses.
+//!
 //! Raft does not depend on the id. It is neither in the log nor in snapshots, so it cannot travel from one cluster into
 //! another. A cluster that waits for a restore has no id yet, which keeps the client agents of the former one away from it.
 //! `acceptance` takes a client agent to another cluster.
@@ -70,6 +73,10 @@ impl ClusterIdTracker {
         let stored = path.as_ref().filter(|_| !is_new).and_then(|path| read_optional::<Uuid>(path));
         let id = stored.map(|id| id.to_string());
         Self { path, id, tags, last_report: None, grace_until: None, is_awaiting_restore: false }
+    }
+
+    pub(super) fn id(&self) -> Option<String> {
+        self.id.clone()
     }
 
     /// All gossip tags of this agent, with the cluster id.
@@ -140,6 +147,7 @@ impl ClusterIdTracker {
                 self.persist_id(other.is_some()).await;
             }
             if has_changed {
+                node.cluster_id.send_replace(self.id());
                 gossip.set_tag(CLUSTER_TAG, self.id.clone());
             }
             is_moving &= !current.servers().iter().any(is_alive);

@@ -100,9 +100,11 @@ impl RpcHandler for ServerRpcHandler {
                 Ok(RpcResponse::Index(index))
             }
             .boxed(),
-            RpcRequest::Fetch { key, at_least, consistent, tokens, newer_than } => {
-                self.fetch(key, at_least, newer_than, consistent, tokens).boxed()
+            RpcRequest::Fetch { key, at_least, consistent, tokens, newer_than, cluster_id } => async move {
+                self.check_cluster(cluster_id.as_deref())?;
+                self.fetch(key, at_least, newer_than, consistent, tokens).await
             }
+            .boxed(),
             RpcRequest::FetchRemote { datacenter, key, tokens } => async move {
                 let catalog = self.server.node.router.catalog(&datacenter).ok_or(ClusterError::UnknownDatacenter)?;
                 let found = subscription::relay_once(&catalog, key, self.relay_acl(&tokens, &datacenter)).await;
@@ -169,6 +171,13 @@ impl RpcHandler for ServerRpcHandler {
             })
         }
         .boxed()
+    }
+
+    fn check_cluster(&self, cluster_id: Option<&str>) -> Result<(), ClusterError> {
+        if cluster_id.is_some() && cluster_id != self.server.node.cluster_id.borrow().as_deref() {
+            return Err(ClusterError::refused("the server does not belong to this agent's cluster"));
+        }
+        Ok(())
     }
 
     fn admission(&self) -> Option<&dyn HostAdmission> {

@@ -238,13 +238,16 @@ impl CallConnection {
                 return self.fail(id, &ClusterError::UnknownRequest).await;
             }
         };
+        if let Err(error) = self.handler.check_cluster(request.cluster_id.as_deref()) {
+            return self.fail(id, &error).await;
+        }
         let credit = Arc::new(Semaphore::new(window.min(MAX_WINDOW) as usize));
         let Ok(permit) = self.capacity.subscriptions.clone().try_acquire_owned() else {
             return self.fail(id, &ClusterError::Busy).await;
         };
         let is_listed = request.datacenter.is_empty() && matches!(request.key, SubscriptionKey::Service(_));
         let subscriber = is_listed.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
-        let SubscribeRequest { datacenter, key, tokens, takes_changes, takes_acl_changes, held_digest } = request;
+        let SubscribeRequest { datacenter, key, tokens, takes_changes, takes_acl_changes, held_digest, .. } = request;
         let mut publisher = SubscriptionPublisher {
             id,
             takes_changes: if key == SubscriptionKey::Access { takes_acl_changes } else { takes_changes },

@@ -85,6 +85,9 @@ pub struct SubscribeRequest {
     /// the first update has only changes, too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_digest: Option<u64>,
+    /// ID of the caller's cluster. A server of another one refuses the request; those up to 0.4.0 ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
 }
 
 impl From<SubscriptionKey> for SubscribeRequest {
@@ -96,6 +99,7 @@ impl From<SubscriptionKey> for SubscribeRequest {
             takes_changes: false,
             takes_acl_changes: false,
             held_digest: None,
+            cluster_id: None,
         }
     }
 }
@@ -158,6 +162,9 @@ pub enum RpcRequest {
         /// after [`PROGRESS_HOLD`]. Servers of early 0.1.0 builds respond at once.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         newer_than: Option<u64>,
+        /// See [`SubscribeRequest::cluster_id`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cluster_id: Option<String>,
     },
     /// Handles an HTTP API request as if the receiver had got it from the client.
     Api {

@@ -69,6 +69,9 @@ pub(crate) trait RpcHandler: Send + Sync + 'static {
         tokens: Vec<Secret>,
     ) -> BoxStream<'static, SubscriptionUpdate>;
 
+    /// Fails if the caller names a cluster, and this server does not belong to it.
+    fn check_cluster(&self, cluster_id: Option<&str>) -> Result<(), ClusterError>;
+
     /// Admits client agents; `None` if this server admits none.
     fn admission(&self) -> Option<&dyn HostAdmission> {
         None

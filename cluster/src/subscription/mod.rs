@@ -45,7 +45,7 @@ pub(crate) use self::{
     shared_filters::SharedFilters,
     subscriber_acl::{ReadRules, SubscriberAcl},
     subscriber_tokens::SubscriberTokens,
-    subscription_cache::RemoteCacheOptions,
+    subscription_cache::{LocalCacheOptions, RemoteCacheOptions},
     update_feed::{UpdateFeed, readable_update},
 };
 pub use self::{

@@ -49,6 +49,18 @@ const FETCH_PAUSE: Duration = Duration::from_millis(50);
 /// Longest time that a sync of the local registrations waits for a server.
 const REFRESH_DEADLINE: Duration = Duration::from_secs(7);
 
+/// Dependencies of the cache for the agent's own datacenter.
+pub(crate) struct LocalCacheOptions<'a> {
+    /// Name of the agent's node.
+    pub(crate) own_node: &'a str,
+    pub(crate) cluster_id: watch::Receiver<Option<String>>,
+    /// The partial catalog to fill and publish.
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) connections: ServerConnections,
+    pub(crate) servers: Arc<dyn ServerSelector>,
+    pub(crate) acl_resolver: Arc<AclResolver>,
+}
+
 /// Dependencies of the cache for another datacenter.
 pub(crate) struct RemoteCacheOptions {
     /// The partial catalog to fill and publish.
@@ -72,30 +84,22 @@ pub struct SubscriptionCache {
 }
 
 impl SubscriptionCache {
-    /// Fills the partial `catalog` by subscriptions, and maintains them until `stop`. `own_node` is
-    /// the name of the agent's own node.
-    pub(crate) fn new(
-        own_node: &str,
-        catalog: Arc<Catalog>,
-        connections: ServerConnections,
-        servers: Arc<dyn ServerSelector>,
-        acl_resolver: Arc<AclResolver>,
-        tasks: &TaskSet,
-        stop: CancellationToken,
-    ) -> Arc<Self> {
+    /// Fills the partial catalog by subscriptions, and maintains them until `stop`.
+    pub(crate) fn new(options: LocalCacheOptions<'_>, tasks: &TaskSet, stop: &CancellationToken) -> Arc<Self> {
+        let LocalCacheOptions { own_node, cluster_id, catalog, connections, servers, acl_resolver } = options;
         let tokens = SubscriberTokens::Own(acl_resolver.clone());
-        let upstream = Arc::new(RpcUpstream { connections, relayed: None, tokens });
+        let upstream = Arc::new(RpcUpstream { connections, relayed: None, tokens, cluster_id: Some(cluster_id) });
         let catalog = PartialCatalog::new(catalog, own_node, acl_resolver, false);
-        let cache = Self::start(catalog, UpstreamServers::new(servers, upstream, ServerTimeouts::LOCAL), tasks, &stop);
+        let cache = Self::start(catalog, UpstreamServers::new(servers, upstream, ServerTimeouts::LOCAL), tasks, stop);
         cache.start_subscription(&registered_texts());
-        tasks.spawn_until(&stop, restarting("service-names", Arc::clone(&cache), Self::keep_names_while_small));
+        tasks.spawn_until(stop, restarting("service-names", Arc::clone(&cache), Self::keep_names_while_small));
         cache
     }
 
     /// [`SubscriptionCache::new`] for another datacenter, where this agent has no node.
     pub(crate) fn for_remote(options: RemoteCacheOptions, tasks: &TaskSet, stop: &CancellationToken) -> Arc<Self> {
         let RemoteCacheOptions { catalog, connections, servers, through, tokens, acl_resolver } = options;
-        let upstream = Arc::new(RpcUpstream { connections, relayed: through, tokens });
+        let upstream = Arc::new(RpcUpstream { connections, relayed: through, tokens, cluster_id: None });
         let catalog = PartialCatalog::new(catalog, "", acl_resolver, true);
         Self::start(catalog, UpstreamServers::new(servers, upstream, ServerTimeouts::REMOTE), tasks, stop)
     }

@@ -12,6 +12,7 @@ use futures_util::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
+use tokio::sync::watch;
 use usher_catalog::{acl::Secret, proposal::ClusterError};
 
 use super::{SubscriberTokens, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
@@ -80,6 +81,8 @@ pub(super) struct RpcUpstream {
     /// The datacenter whose data the servers relay; `None` for their own.
     pub(super) relayed: Option<Arc<str>>,
     pub(super) tokens: SubscriberTokens,
+    /// The cluster whose data is wanted; `None` for the catalog of another datacenter.
+    pub(super) cluster_id: Option<watch::Receiver<Option<String>>>,
 }
 
 impl SubscriptionUpstream for RpcUpstream {
@@ -96,6 +99,7 @@ impl SubscriptionUpstream for RpcUpstream {
             takes_changes: true,
             takes_acl_changes: key == SubscriptionKey::Access,
             held_digest: held.as_ref().and_then(SubscriptionSnapshot::instance_digest),
+            cluster_id: self.cluster_id(),
             key,
         };
         let subscription = self.connections.subscribe(server, &request);
@@ -110,8 +114,9 @@ impl SubscriptionUpstream for RpcUpstream {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>> {
         let tokens = self.tokens.for_key(&key);
+        let cluster_id = self.cluster_id();
         let request = match &self.relayed {
-            None => RpcRequest::Fetch { key, at_least, consistent: false, tokens, newer_than: None },
+            None => RpcRequest::Fetch { key, at_least, consistent: false, tokens, newer_than: None, cluster_id },
             Some(datacenter) => RpcRequest::FetchRemote { datacenter: datacenter.to_string(), key, tokens },
         };
         self.request_update(server, request, deadline).boxed()
@@ -126,7 +131,9 @@ impl SubscriptionUpstream for RpcUpstream {
             return self.fetch(server, PROBE_KEY, 0, PROGRESS_DEADLINE);
         }
         let tokens = Vec::new();
-        let request = RpcRequest::Fetch { key: PROBE_KEY, at_least: 0, consistent: false, tokens, newer_than };
+        let cluster_id = self.cluster_id();
+        let request =
+            RpcRequest::Fetch { key: PROBE_KEY, at_least: 0, consistent: false, tokens, newer_than, cluster_id };
         let hold = newer_than.map_or(Duration::ZERO, |_| PROGRESS_HOLD);
         self.request_update(server, request, hold + PROGRESS_DEADLINE).boxed()
     }
@@ -162,6 +169,10 @@ impl SubscriptionUpstream for RpcUpstream {
 }
 
 impl RpcUpstream {
+    fn cluster_id(&self) -> Option<String> {
+        self.cluster_id.as_ref()?.borrow().clone()
+    }
+
     async fn request_update(
         &self,
         server: SocketAddr,

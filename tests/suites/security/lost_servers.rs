@@ -83,6 +83,9 @@ impl Recovery {
         this.save_backup();
         this.put("c2", "/v1/agent/service/register", &json!({"Name": "late", "Port": 80}));
         eventually("c1 serves its clients", || this.probe().round());
+        for name in ["c1", "c2"] {
+            eventually("it knows its cluster", || fs::metadata(this.cluster[name].data_dir().join("cluster-id")));
+        }
         this
     }
 
@@ -292,6 +295,23 @@ fn a_cluster_with_access_control_recovers_by_the_manual() {
 #[ignore = "needs time"]
 fn a_secured_cluster_recovers_by_the_manual() {
     recover_by_the_manual(Security::Secured, &["s1", "s2", "s3"]);
+}
+
+/// The new server has the address of the lost one, and a longer log. On another gossip port it stays unknown to c1.
+#[test]
+fn a_rebuilt_server_that_gossip_has_not_reported_replaces_no_cache() {
+    let mut recovery = Recovery::start(Security::Plain, 1);
+    recovery.cluster["c1"].freeze();
+    recovery.cluster["c2"].freeze();
+    recovery.lose_servers();
+    recovery.start_servers(&["s1"], &json!({"await_restore": true, "retry_join": [], "ports": {"serf_lan": 8311}}));
+    for number in 0..50 {
+        recovery.put("s1", "/v1/kv/key", &json!(number));
+    }
+    recovery.cluster["c1"].thaw();
+    recovery.cluster["c2"].thaw();
+    recovery.cluster.wait_for_members(&["c1"], &[("s1", "failed"), ("c1", "alive"), ("c2", "alive")]);
+    eventually("c1 serves its clients", || recovery.probe().round());
 }
 
 fn recover_under_another_name(security: Security) {

@@ -63,6 +63,7 @@ pub(super) fn start(
     let is_new = consensus.as_ref().is_some_and(Consensus::is_pristine);
     let tags = identity::lan_tags(options, node_id);
     let cluster_id = ClusterIdTracker::new(options.data_dir.as_deref(), tags, is_new);
+    node.cluster_id.send_replace(cluster_id.id());
     let lan = start_lan(node, keyrings, cluster_id.tags(), consensus.clone(), approval, lan);
     let events = EventService::start(role.node().clone(), approval.clone(), lan.clone());
     let wan = wan.map(|sockets| start_wan(node, keyrings, approval, sockets));

@@ -9,21 +9,21 @@ use crate::{
     agent::AgentStartError,
     context::NodeContext,
     role::{AgentRole, ClientRole, PendingWrites, ServerRole},
-    subscription::SubscriptionCache,
+    subscription::{LocalCacheOptions, SubscriptionCache},
 };
 
 /// Starts Raft on a server, and the subscriptions of a client agent.
 pub(super) async fn start(node: Arc<NodeContext>) -> Result<AgentRole, AgentStartError> {
     if !node.options.server {
-        let cache = SubscriptionCache::new(
-            &node.options.node_name,
-            node.catalog.clone(),
-            node.connections.clone(),
-            Arc::new(node.servers.clone()),
-            node.acl_resolver.clone(),
-            &node.tasks,
-            node.stop.clone(),
-        );
+        let options = LocalCacheOptions {
+            own_node: &node.options.node_name,
+            cluster_id: node.cluster_id.subscribe(),
+            catalog: node.catalog.clone(),
+            connections: node.connections.clone(),
+            servers: Arc::new(node.servers.clone()),
+            acl_resolver: node.acl_resolver.clone(),
+        };
+        let cache = SubscriptionCache::new(options, &node.tasks, &node.stop);
         return Ok(AgentRole::Client(Arc::new(ClientRole { node, cache, pending_writes: PendingWrites::default() })));
     }
     node.catalog.withhold();

@@ -86,6 +86,10 @@ impl Drop for UnderWay {
 }
 
 impl RpcHandler for Echo {
+    fn check_cluster(&self, _: Option<&str>) -> Result<(), ClusterError> {
+        Ok(())
+    }
+
     fn save_snapshot(&self, token: String, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, ClusterError>> {
         async move {
             if token == "nobody" {

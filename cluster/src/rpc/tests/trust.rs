@@ -75,7 +75,7 @@ async fn try_call(served: &Served, caller: &AgentTransport, request: &RpcRequest
 
 fn client_request() -> RpcRequest {
     let key = SubscriptionKey::Node("n".into());
-    RpcRequest::Fetch { key, at_least: 0, consistent: false, tokens: Vec::new(), newer_than: None }
+    RpcRequest::Fetch { key, at_least: 0, consistent: false, tokens: Vec::new(), newer_than: None, cluster_id: None }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -76,6 +76,7 @@ impl PeriodicRequests {
                 consistent: false,
                 tokens: Vec::new(),
                 newer_than: Some(self.applied_index),
+                cluster_id: None,
             };
             connection.queue_call(PROGRESS, &request)
         } else if self.coordinate_at <= now {
