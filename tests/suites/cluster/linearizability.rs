@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use rand::{RngExt as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::{Value as Json, json};
 use usher_tests::{
     cluster::TestCluster,
@@ -140,8 +140,10 @@ fn judge(cluster: &mut TestCluster, mut trouble: impl FnMut(&mut TestCluster)) {
     let servers: Vec<HttpClient> = cluster.hosts().iter().map(|host| host.http()).collect();
     thread::scope(|scope| {
         let _over = SetOnDrop(&is_over);
+        let mut seeds = seed::seeded_rng();
         for _ in 0..CLIENTS {
-            let mut client = Client { history: &history, servers: servers.clone(), random: seed::seeded_rng() };
+            let mut client =
+                Client { history: &history, servers: servers.clone(), random: StdRng::from_rng(&mut seeds) };
             let is_over = &is_over;
             scope.spawn(move || client.run(is_over));
         }

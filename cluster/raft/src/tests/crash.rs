@@ -9,6 +9,9 @@ use std::{
     process::{Child, Command as Process, Stdio},
 };
 
+use rand::RngExt as _;
+use usher_tests::seed::seeded_rng;
+
 use super::*;
 
 const CHILD_DIRECTORY: &str = "USHER_TEST_CRASH_DIRECTORY";
@@ -69,8 +72,9 @@ async fn acknowledged_writes_survive_a_killed_process() {
 async fn kill_writers() {
     let directory = tempfile::tempdir().unwrap();
     let mut acknowledged = Vec::new();
+    let mut random = seeded_rng();
     for round in 0..10 {
-        let wanted = 1 + rand::random::<u64>() % 60;
+        let wanted = random.random_range(1..=60);
         let aborts = round % 2 == 0;
         let mut child = spawn_child(directory.path(), if aborts { wanted } else { u64::MAX });
         let mut printed = 0;
