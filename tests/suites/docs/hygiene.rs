@@ -217,6 +217,18 @@ fn no_test_returns_early() {
     });
 }
 
+/// cargo-mutants ignores a pattern without a match, so code that moves would lose its mutants unnoticed.
+#[test]
+fn every_pattern_for_mutants_matches_a_file() {
+    let config = fs::read_to_string(workspace().join(".cargo/mutants.toml")).unwrap();
+    let (list, _) = config.split_once("examine_globs = [").unwrap().1.split_once(']').unwrap();
+    let sources = sources();
+    for pattern in list.split('"').skip(1).step_by(2).map(Path::new) {
+        let is_match = |source: &Source| source.path == pattern || source.path.with_file_name("*.rs") == pattern;
+        assert!(sources.iter().any(is_match), ".cargo/mutants.toml: no file matches {}", pattern.display());
+    }
+}
+
 #[test]
 fn the_layers_point_downwards() {
     let layers: [(&str, &[&str]); 3] = [
