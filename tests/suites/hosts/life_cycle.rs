@@ -34,14 +34,21 @@ wait
 sort --unique /tmp/answers
 "#;
 
-/// The package of the release before, made by the scripts of that release.
-fn package_before() -> Vec<u8> {
+/// The package of a release, made by the scripts of its commit from the binary that `variable` names.
+fn released_package(commit: &str, variable: &str) -> Vec<u8> {
     let directory = TempDir::new().unwrap();
-    let script = r#"git -C "$1" archive "$(cat "$1/testdata/released/before")" packages LICENSE-MIT | tar --extract
+    let script = r#"git -C "$1" archive "$3" packages LICENSE-MIT | tar --extract
         packages/deb "$2" >/dev/null
         mv usher_*.deb before.deb"#;
-    let program = stripped(&other_build("USHER_BEFORE"), directory.path());
-    output_of(clean_command("sh").current_dir(&directory).args(["-euc", script, "sh"]).arg(workspace()).arg(program));
+    let program = stripped(&other_build(variable), directory.path());
+    output_of(
+        clean_command("sh")
+            .current_dir(&directory)
+            .args(["-euc", script, "sh"])
+            .arg(workspace())
+            .arg(program)
+            .arg(commit),
+    );
     fs::read(directory.path().join("before.deb")).unwrap()
 }
 
@@ -99,12 +106,30 @@ fn applications_resolve_services_from_the_boot_to_the_shutdown() {
 
 #[test]
 #[ignore = "needs root, git, the machines of .ci/install-programs, and the release before in USHER_BEFORE"]
-fn the_package_of_the_release_before_is_upgraded_and_purged() {
+fn the_package_of_the_release_before_is_upgraded_with_its_sandbox_and_its_resolver() {
+    let network = MachineNetwork::start();
+    let host = network.boot("one", "resolved");
+    let commit = fs::read_to_string(workspace().join("testdata/released/before")).unwrap();
+    host.copy("/srv/before.deb", &released_package(commit.trim(), "USHER_BEFORE"));
+    host.run("dpkg --install /srv/before.deb");
+    host.write("/etc/usher.d/site.hcl", &format!("{SERVER}{WEB}"));
+    host.run("systemctl enable --now usher");
+    host.wait_for_service("web", &host.address);
+    host.run("usher dns install");
+
+    assert_eq!(host.run(UPGRADE), format!("20 {}", host.address));
+    assert_eq!(host.run("systemctl show --property=NoNewPrivileges --value usher"), "yes");
+    wait_for_lookup(&host, "web", &host.address);
+}
+
+#[test]
+#[ignore = "needs root, git, the machines of .ci/install-programs, and release 0.3.0 in USHER_0_3_0"]
+fn the_package_of_0_3_0_is_upgraded_and_purged() {
     let network = MachineNetwork::start();
     let host = network.boot("one", "resolved");
     let own_files = "find /etc/systemd /usr/lib/systemd -name '*usher*'; ip -brief link | cut -d' ' -f1 | grep -v eth0";
     let before = host.run(own_files);
-    host.copy("/srv/before.deb", &package_before());
+    host.copy("/srv/before.deb", &released_package("9f62152", "USHER_0_3_0"));
     host.run("dpkg --install /srv/before.deb");
     host.write("/etc/sudoers.d/usher", "usher ALL = NOPASSWD: /bin/true\n");
     let checked = r#"service { name = "web" check { args = ["sudo", "/bin/true"] interval = "1s" } }"#;

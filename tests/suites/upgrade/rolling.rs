@@ -1,6 +1,6 @@
 //! Rolling upgrades: agents of the release before are replaced one by one while the cluster works.
 //!
-//! `USHER_BEFORE` names its binary, which `.ci/build-release-before` builds.
+//! `USHER_BEFORE` names its binary, which `.ci/build-release` builds.
 
 use std::path::PathBuf;
 
@@ -143,9 +143,9 @@ fn restarts_keep_locks_and_deaths_end_them_under_a_leader_of_either_release() {
 }
 
 #[test]
-#[ignore = "needs the release before in USHER_BEFORE"]
-fn a_traffic_rule_waits_for_the_servers_and_names_agents_that_ignore_it() {
-    let mut cluster = TestCluster::loopback().servers(1).with_binary(&release_before()).clients(1);
+#[ignore = "needs release 0.3.0 in USHER_0_3_0"]
+fn a_traffic_rule_waits_for_servers_of_0_3_0_and_names_agents_that_ignore_it() {
+    let mut cluster = TestCluster::loopback().servers(1).with_binary(&other_build("USHER_0_3_0")).clients(1);
     cluster.add("s2", HostRole::Server { bootstrap_expect: 0 }, json!({}));
     cluster.wait_until_formed();
     cluster["c1"].register("web", 80);

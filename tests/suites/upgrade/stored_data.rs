@@ -23,7 +23,9 @@ use usher_tests::{
 };
 
 /// Requests with responses that depend only on the snapshot. Others depend on the server that wrote it.
-const IN_SNAPSHOTS: [&str; 7] = [
+const IN_SNAPSHOTS: [&str; 9] = [
+    "/v1/catalog/fail-open",
+    "/v1/catalog/traffic",
     "/v1/catalog/service/db",
     "/v1/catalog/service/shop",
     "/v1/kv/?recurse",
@@ -46,8 +48,8 @@ fn unpack(archive: &Path, directory: &Path) {
     tar::Archive::new(GzDecoder::new(File::open(archive).unwrap())).unpack(directory).unwrap();
 }
 
-/// Changes the times in the results of checks as if the server had ended a moment ago. The TTLs of the recorded checks
-/// are ten days, and rightly end while no agent runs.
+/// Changes the results of checks as if the server had ended a moment ago, on this host. The TTLs of the recorded checks are
+/// ten days, and rightly end while no agent runs, or with a reboot.
 fn end_just_now(data: &Path) {
     let path = data.join("check-results");
     let heard = json!({"heard": UNIX_EPOCH.elapsed().unwrap().as_millis()}).to_string();
@@ -55,7 +57,8 @@ fn end_just_now(data: &Path) {
     checksum.update(heard.as_bytes());
     let renewed = format!("{:08x} {heard}", checksum.sum());
     let recorded = read(&path);
-    let lines = recorded.lines().map(|line| if line.contains(r#" {"heard":"#) { &renewed } else { line });
+    let lines = recorded.lines().filter(|line| !line.contains(r#" {"boot":"#));
+    let lines = lines.map(|line| if line.contains(r#" {"heard":"#) { &renewed } else { line });
     fs::write(path, lines.map(|line| format!("{line}\n")).collect::<String>()).unwrap();
 }
 
