@@ -19,7 +19,7 @@ use crate::health::checks::{answered, is_gone, not_answered};
 /// A shell script that prints the signals it receives and continues until it is told to end.
 const TELLING: &str = r#"for s in HUP INT TERM USR1 USR2; do trap "echo got $s" $s; done
 echo $$ > "$1/pid"
-while [ ! -e "$1/end" ]; do sleep 0.05; done
+while [ -d "$1" ] && [ ! -e "$1/end" ]; do sleep 0.05; done
 exit 7"#;
 
 /// A running `usher services register … -exec …`.
@@ -136,7 +136,8 @@ fn a_lease_that_others_removed_is_registered_again() {
 
 #[test]
 fn copies_of_a_program_get_their_own_ports_and_ids() {
-    const SCRIPT: &str = r#"echo "got $USHER_SERVICE_ID $PORT"; while [ ! -e "$1/end" ]; do sleep 0.05; done"#;
+    const SCRIPT: &str =
+        r#"echo "got $USHER_SERVICE_ID $PORT"; while [ -d "$1" ] && [ ! -e "$1/end" ]; do sleep 0.05; done"#;
     let agent = AgentBuilder::dev().start();
     let start = |()| {
         let directory = tempfile::tempdir().unwrap();
