@@ -50,6 +50,7 @@ pub mod released;
 pub mod seccomp;
 mod secrets;
 pub mod seed;
+pub mod size;
 #[cfg(target_os = "linux")]
 pub mod small_disk;
 

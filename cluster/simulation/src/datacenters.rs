@@ -361,12 +361,12 @@ struct DatacenterSimulation {
 }
 
 /// Runs one simulation on this thread, whose randomness must be seeded. Returns a summary, or the violation.
-pub(super) fn run(seed: u64) -> Result<String, String> {
+pub(super) fn run(seed: u64, is_short: bool) -> Result<String, String> {
     let setup = DatacenterSetup::of(seed);
     let mut simulation = DatacenterSimulation::new(seed, setup);
     simulation.until("everybody knows everybody", MEETING, |simulation| simulation.lags().is_none())?;
     let former = board(|board| board.agents[&(1, 0)].catalog().state());
-    let until = simulation.sim.elapsed() + super::storm_time(STORM);
+    let until = simulation.sim.elapsed() + super::storm_time(if is_short { STORM / 4 } else { STORM });
     while simulation.sim.elapsed() < until {
         simulation.change_weather(until);
         simulation.step()?;

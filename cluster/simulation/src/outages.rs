@@ -52,21 +52,21 @@ struct OutagePlan {
 }
 
 /// Runs one simulation on this thread, whose randomness must be seeded.
-pub(super) fn run(setup: &ClusterSetup) -> SimulationReport {
+pub(super) fn run(setup: &ClusterSetup, is_short: bool) -> SimulationReport {
     observer::begin();
     let mut simulation = ClusterSimulation::new(setup);
     simulation.shared.note(format_args!("{setup:?}"));
-    let _in_report = simulation.form().and_then(|()| simulation.run_outages());
+    let _in_report = simulation.form().and_then(|()| simulation.run_outages(if is_short { 1 } else { OUTAGES }));
     simulation.report()
 }
 
 impl ClusterSimulation {
-    fn run_outages(&mut self) -> Result<(), Violated> {
+    fn run_outages(&mut self, count: usize) -> Result<(), Violated> {
         self.shared.set_quiet(true);
         let mut random = StdRng::seed_from_u64(self.setup.seed);
         let everybody = OutageVictims { troubled: (0..self.hosts()).collect(), ..OutageVictims::default() };
         let mut availability = AvailabilityCheck::new(self.setup.servers, everybody);
-        for _ in 0..OUTAGES {
+        for _ in 0..count {
             self.until_all_answer(&mut availability)?;
             let kind = OutageKind::draw(&mut random, Bug::sought());
             let plan = OutagePlan::draw(&mut random, kind, &self.setup, self.sim.elapsed());

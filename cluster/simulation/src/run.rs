@@ -53,6 +53,9 @@ pub struct SimulationRun {
     /// Uses only the faults that bring out this bug of cluster/simulation/bugs.
     #[arg(long, value_parser = |name: &str| Bug::named(name).ok_or("no bug has this name"))]
     pub bug: Option<Bug>,
+    /// Has fewer faults, in the scenarios outages, datacenters and secrets.
+    #[arg(long)]
+    pub short: bool,
     /// Prints the log with this filter, such as agent=info or simulation=debug,info.
     #[arg(long)]
     pub log: Option<String>,
@@ -64,14 +67,15 @@ pub struct SimulationRun {
 impl SimulationRun {
     /// A simulation without bug, log and trace.
     pub fn new(scenario: Scenario, seed: u64) -> Self {
-        Self { scenario, seed, bug: None, log: None, trace: None }
+        Self { scenario, seed, bug: None, short: false, log: None, trace: None }
     }
 
     /// The arguments from which it is parsed.
     pub fn arguments(&self) -> Vec<String> {
-        let Self { scenario, seed, bug, log, trace } = self;
+        let Self { scenario, seed, bug, short, log, trace } = self;
         let mut arguments = vec![format!("{scenario:?}").to_lowercase(), format!("--seed={seed}")];
         arguments.extend(bug.map(|bug| format!("--bug={bug:?}")));
+        arguments.extend(short.then(|| "--short".to_owned()));
         arguments.extend(log.as_ref().map(|log| format!("--log={log}")));
         arguments.extend(trace.as_ref().map(|trace| format!("--trace={}", trace.display())));
         arguments
@@ -90,11 +94,11 @@ impl SimulationRun {
             self.bug.into_iter().for_each(Bug::seek);
             match self.scenario {
                 Scenario::Cluster => self.judge(cluster::run(&self.cluster_setup())),
-                Scenario::Outages => self.judge(outages::run(&ClusterSetup::for_outages(seed))),
+                Scenario::Outages => self.judge(outages::run(&ClusterSetup::for_outages(seed), self.short)),
                 Scenario::Routine => self.judge(routine::run(&ClusterSetup::for_outages(seed))),
                 Scenario::Splits => self.judge(splits::run(seed)),
-                Scenario::Datacenters => datacenters::run(seed),
-                Scenario::Secrets => secrets::run(seed),
+                Scenario::Datacenters => datacenters::run(seed, self.short),
+                Scenario::Secrets => secrets::run(seed, self.short),
             }
         });
         ended.map(|summary| format!("seed {seed}: {summary}")).map_err(|violations| {

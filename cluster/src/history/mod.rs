@@ -258,17 +258,18 @@ mod tests {
     fn there_are_so_many_changes_at_most() {
         let mut log = ChangeLog::default();
         let now = SystemTime::now();
-        for _ in 0..30_000 {
+        for _ in 0..2 * MAX_SERVICE_CHANGES {
             log.add(&FoldedName::from("flaps"), vec![change(now, "")], now);
         }
         assert_eq!((log.count, log.of("flaps", now).len()), (MAX_SERVICE_CHANGES, MAX_SERVICE_CHANGES));
-        for number in 0..30_000_u32 {
+        let last = usher_tests::size::small_or_full(11_000_u32, 30_000);
+        for number in 0..=last {
             let at = now + Duration::from_millis(number.into());
             log.add(&FoldedName::from(format!("s{number}")), vec![change(at, "")], at);
         }
         assert!(log.count <= MAX_CHANGES, "{}", log.count);
         assert_eq!(log.count, log.by_service.values().map(VecDeque::len).sum::<usize>());
-        assert_eq!(log.of("s29999", now + Duration::from_secs(30)).len(), 1);
+        assert_eq!(log.of(&format!("s{last}"), now + Duration::from_secs(30)).len(), 1);
         assert_eq!(log.of("s0", now + Duration::from_secs(30)).len(), 0);
     }
 }

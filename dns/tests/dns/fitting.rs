@@ -14,6 +14,7 @@ use usher_dns_core::{
     policy::{DnsPolicy, TcPolicy},
 };
 use usher_model::Service;
+use usher_tests::size::small_or_full;
 
 use crate::common::{DnsFixture, instance, query, service, tagged, with_meta};
 
@@ -253,7 +254,7 @@ fn fixture_with(instances: &[RandomInstance], policy: DnsPolicy) -> DnsFixture {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(small_or_full(60, 300)))]
 
     #[test]
     fn every_response_is_valid_and_within_its_size(

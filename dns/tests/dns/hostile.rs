@@ -10,6 +10,7 @@ use usher_dns_core::{
     policy::DnsPolicy,
     responder::{Responder, ResponderOutcome},
 };
+use usher_tests::size::small_or_full;
 
 use crate::common::{DnsFixture, query, service, tagged, with_meta};
 
@@ -144,7 +145,7 @@ fn damage_packet(mut packet: Vec<u8>, damages: &[PacketDamage]) -> Vec<u8> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(small_or_full(80, 400)))]
 
     #[test]
     fn any_bytes(packet in vec(any::<u8>(), 0..300), transport in transports()) {

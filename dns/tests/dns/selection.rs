@@ -21,6 +21,7 @@ use usher_model::{
     Locality, Service,
     permission::{AccessLevel, AclRule, Resource},
 };
+use usher_tests::size::small_or_full;
 
 use crate::common::{DnsFixture, query, render, service, tagged, weighted};
 
@@ -42,17 +43,18 @@ fn values(fixture: &DnsFixture, query_text: &str) -> Vec<String> {
 fn percent_by_network(fixture: &DnsFixture, query_text: &str, position: usize) -> BTreeMap<u8, usize> {
     let mut responder = Responder::new(1);
     let mut counts = BTreeMap::<u8, usize>::new();
-    for _ in 0..4000 {
+    let draws = small_or_full(800, 4000);
+    for _ in 0..draws {
         let RData::A(address) = ask(&mut responder, fixture, query_text).answers[position].data else { panic!() };
         *counts.entry(address.octets()[1]).or_default() += 1;
     }
-    counts.into_iter().map(|(network, count)| (network, (count + 20) / 40)).collect()
+    counts.into_iter().map(|(network, count)| (network, (100 * count + draws / 2) / draws)).collect()
 }
 
 #[track_caller]
 fn assert_about(found: &BTreeMap<u8, usize>, expected: &[(u8, usize)]) {
     let is_near = |((network, found), expected): ((&u8, &usize), &(u8, usize))| {
-        *network == expected.0 && found.abs_diff(expected.1) <= 2
+        *network == expected.0 && found.abs_diff(expected.1) <= small_or_full(4, 2)
     };
     assert!(found.len() == expected.len() && found.iter().zip(expected).all(is_near), "{found:?}, not {expected:?}");
 }
@@ -253,7 +255,7 @@ fn cached_selections_follow_every_change() {
     fixture.add("close", "10.9.0.1", service("web", "", 80));
     fixture.add("distant", "10.9.0.2", service("web", "", 80));
     fixture.set_distances(&[("n1", 0.0), ("close", 1.0), ("distant", 2.0)]);
-    for step in 0..400 {
+    for step in 0..small_or_full(290, 400) {
         let number = if step < 250 { step } else { random.random_range(0..250) };
         let node = format!("host{number}");
         let address = format!("10.0.0.{number}");

@@ -15,6 +15,7 @@ use usher_dns_core::{
         writer::{CompressionState, MessageSection, MessageWriter, NameStyle},
     },
 };
+use usher_tests::size::small_or_full;
 
 use crate::common::query;
 
@@ -88,7 +89,7 @@ fn render_rdata(record: &AnyRecord, names: &[String]) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(500))]
+    #![proptest_config(ProptestConfig::with_cases(small_or_full(100, 500)))]
 
     #[test]
     fn written_messages_can_be_parsed(

@@ -4,13 +4,12 @@ use serde_json::{Value, json};
 use usher_tests::{
     cluster::{ClusterHost, HostRole, TestCluster},
     poll::eventually,
+    size::small_or_full,
 };
 
 use super::jwt_issuers::IssuerKey;
 
 const ROOT: &str = "11111111-1111-1111-1111-111111111111";
-/// Tokens of each kind. The first use races with the token on its way from the leader.
-const ROUNDS: usize = 25;
 
 fn cluster() -> TestCluster {
     let tokens = json!({"initial_management": ROOT, "default": ROOT, "agent": ROOT, "replication": ROOT});
@@ -28,7 +27,7 @@ fn assert_works(host: &ClusterHost, token: &Value, origin: &str) {
 }
 
 fn assert_created_tokens_work(host: &ClusterHost) {
-    for round in 0..ROUNDS {
+    for round in 0..small_or_full(5, 25) {
         let token = host.send("PUT", "/v1/acl/token", &json!({}));
         assert_works(host, &token, "a created token");
         let clone = format!("/v1/acl/token/{}/clone", token["AccessorID"].as_str().unwrap());
@@ -52,7 +51,7 @@ fn a_token_works_at_once_at_a_follower_and_at_a_client_agent() {
     let (_, follower) = cluster.wait_for_roles();
     for host in [&cluster[follower.as_str()], &cluster["c1"]] {
         assert_created_tokens_work(host);
-        for _ in 0..ROUNDS {
+        for _ in 0..small_or_full(5, 25) {
             assert_works(host, &host.send("POST", "/v1/acl/login", &login), "a login");
         }
     }

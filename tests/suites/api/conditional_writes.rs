@@ -19,6 +19,7 @@ use usher_tests::{
     dns,
     http::Request,
     poll::eventually,
+    size::small_or_full,
 };
 
 /// Settings that allow updates over TCP from this host.
@@ -68,7 +69,7 @@ fn updates_by_dns_lose_nothing_of_each_other() {
             }
         });
     }
-    for number in 1..=20 {
+    for number in 1..=small_or_full(5, 20) {
         let name = format!("host{number}.node.consul.");
         let records =
             [(one.dns_address(), format!("10.1.0.{number}")), (other.dns_address(), format!("fd00::{number}"))];

@@ -9,9 +9,9 @@ use usher_tests::{
     cluster::{ClusterHost, HostRole, TestCluster},
     poll::eventually,
     seed::seeded_rng,
+    size::small_or_full,
 };
 
-const CHANGES: usize = 120;
 const MANAGEMENT: &str = "11111111-2222-4333-8444-555555555555";
 const DNS_TOKENS: [&str; 2] = ["11111111-2222-4333-8444-00000000000a", "11111111-2222-4333-8444-00000000000b"];
 const DATACENTERS: [&str; 2] = ["dc1", "dc2"];
@@ -346,7 +346,7 @@ impl DifferentialRun {
     }
 
     fn run(mut self) {
-        for step in 0..CHANGES {
+        for step in 0..small_or_full(20, 120) {
             let change = self.change();
             eventually(&format!("step {step}, {change}"), || self.check());
         }

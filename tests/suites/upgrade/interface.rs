@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs};
 
 use regex::Regex;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use usher_tests::{
     agent::AgentBuilder,
     binary::usher,
@@ -58,16 +58,19 @@ fn commands_and_their_flags_stay() {
 fn settings_stay() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("agent.json");
-    let is_unknown = |key: &str| {
-        let mut config = key.rsplit('.').fold(Value::Null, |value, part| json!({ part: value }));
-        config.as_object_mut().unwrap().entry("data_dir").or_insert(json!("data"));
-        fs::write(&path, config.to_string()).unwrap();
-        let ended = run_usher(["validate", path.to_str().unwrap()]);
-        (ended.out() + &ended.err()).contains("invalid config key")
-    };
-    assert!(is_unknown("dns_config.no_such_key"));
-    let missing: Vec<String> = interface().settings.into_iter().filter(|key| is_unknown(key)).collect();
-    assert!(missing.is_empty(), "{missing:?}");
+    let mut config = json!({});
+    // The list also has the name of a file.
+    let settings: Vec<String> = interface().settings.into_iter().filter(|key| key != "server.pem").collect();
+    for key in settings.iter().map(String::as_str).chain(["dns_config.no_such_key"]) {
+        // Indexing adds the key, with the value null.
+        key.split('.').fold(&mut config, |table, name| &mut table[name]);
+    }
+    fs::write(&path, config.to_string()).unwrap();
+    // The error lists all unknown keys of a file.
+    let ended = run_usher(["validate", path.to_str().unwrap()]);
+    let error = ended.out() + &ended.err();
+    assert!(error.contains("invalid config key dns_config.no_such_key"), "{error}");
+    assert_eq!(error.matches("invalid config key").count(), 1, "{error}");
 }
 
 #[test]

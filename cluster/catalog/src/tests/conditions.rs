@@ -1,6 +1,7 @@
 //! Tests of commands that rest on data that was read.
 
 use proptest::{collection::vec, prelude::*};
+use usher_tests::size::small_or_full;
 
 use super::{random_commands::command, *};
 use crate::{condition::Condition, lease, transaction::TxnOp};
@@ -109,7 +110,9 @@ fn other_refusals_are_not_stale() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: small_or_full(40, 150), failure_persistence: None, ..ProptestConfig::default()
+    })]
 
     /// On the state that was read, conditions change nothing about the result.
     #[test]

@@ -7,6 +7,7 @@ use std::{
 };
 
 use proptest::{collection::vec, prelude::*, sample::select};
+use usher_tests::size::small_or_full;
 use uuid::Uuid;
 
 use super::*;
@@ -258,7 +259,9 @@ fn run(commands: Vec<Command>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: small_or_full(100, 300), failure_persistence: None, ..ProptestConfig::default()
+    })]
 
     #[test]
     fn keys_and_sessions_match_the_model(commands in vec(command(), 1..50)) {

@@ -2,6 +2,7 @@
 
 use proptest::{collection::vec, prelude::*};
 use usher_model::msgpack;
+use usher_tests::size::small_or_full;
 
 use super::*;
 use crate::{
@@ -99,7 +100,7 @@ fn key_of(number: u16) -> String {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 2, max_shrink_iters: 0, failure_persistence: None, ..ProptestConfig::default()
+        cases: small_or_full(1, 2), max_shrink_iters: 0, failure_persistence: None, ..ProptestConfig::default()
     })]
 
     #[test]

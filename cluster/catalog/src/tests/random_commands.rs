@@ -6,6 +6,7 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 use proptest::{collection::vec, prelude::*, sample::select};
 use usher_model::coordinate::Coordinate;
+use usher_tests::size::small_or_full;
 
 use super::{
     reference_catalog::{ReferenceCatalog, debug_text},
@@ -261,7 +262,9 @@ fn run(commands: Vec<Command>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: small_or_full(30, 150), failure_persistence: None, ..ProptestConfig::default()
+    })]
 
     #[test]
     fn results_and_wakes_match_the_reference_catalog(commands in vec(command(), 1..40)) {

@@ -9,6 +9,7 @@ use std::{
 
 use proptest::{collection::vec, prelude::*};
 use usher_model::permission::{Permission, Resource};
+use usher_tests::size::small_or_full;
 
 use super::{
     random_commands::{ADDRESSES, NODES, SERVICES, command},
@@ -171,7 +172,9 @@ fn filter_in_turn(commands: Vec<Command>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: small_or_full(25, 100), failure_persistence: None, ..ProptestConfig::default()
+    })]
 
     #[test]
     fn changes_are_filtered_as_the_whole_is(commands in vec(command(), 1..30)) {

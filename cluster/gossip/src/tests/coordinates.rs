@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use usher_model::coordinate::Coordinate;
+use usher_tests::size::small_or_full;
 
 use crate::{
     membership::MemberStatus,
@@ -29,7 +30,7 @@ fn coordinates(pool: &mut SimulatedPool) -> Vec<Coordinate> {
 
 #[test]
 fn estimates_converge_on_the_round_trip_times() {
-    for seed in 0..3 {
+    for seed in 0..small_or_full(1, 3) {
         let mut pool = SimulatedPool::new(seed);
         pool.latency = Some(one_way_delay);
         for number in 0..HOSTS {

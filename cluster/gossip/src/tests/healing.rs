@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use usher_tests::size::small_or_full;
+
 use crate::{
     membership::MemberStatus,
     simulation::pool::{SimulatedPool, name},
@@ -37,7 +39,7 @@ fn returning_hosts_make_nobody_fail_however_long_they_were_away() {
 
 #[test]
 fn a_death_that_only_a_returning_host_has_seen_is_believed_after_a_check() {
-    for seed in 0..10 {
+    for seed in 0..small_or_full(2, 10) {
         let mut pool = SimulatedPool::with_members(seed, 6);
         pool.partition(&[&[0, 1, 2, 3, 4], &[5]]);
         pool.run_for(12 * SECOND);

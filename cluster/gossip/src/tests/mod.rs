@@ -10,9 +10,11 @@ mod large_pools;
 mod released_messages;
 mod sockets;
 
-/// Runs a scenario with several seeds, and prints the seed that failed.
+use usher_tests::size::small_or_full;
+
+/// Runs a scenario with that many seeds in the full tier, and otherwise with a fifth. Prints the seed that failed.
 fn for_each_seed(seeds: u64, scenario: impl Fn(u64) + std::panic::RefUnwindSafe) {
-    for seed in 0..seeds {
+    for seed in 0..small_or_full(seeds.div_ceil(5), seeds) {
         if let Err(panic) = std::panic::catch_unwind(|| scenario(seed)) {
             eprintln!("seed {seed}");
             std::panic::resume_unwind(panic);

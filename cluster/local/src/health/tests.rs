@@ -6,6 +6,7 @@ use std::path::Path;
 use usher_model::ServiceDefinition;
 use usher_platform::tasks::TaskSet;
 use usher_probe::ProbeOptions;
+use usher_tests::size::small_or_full;
 
 use super::*;
 use crate::{self as local, RegistrationSource, node::OwnNode, tests::FakeConsensus, validate::ScriptPolicy};
@@ -143,9 +144,8 @@ async fn only_checks_with_a_ttl_take_reports() {
 
 #[tokio::test(start_paused = true)]
 async fn renewals_that_say_nothing_new_cost_no_write_and_no_command() {
-    const CHECKS: usize = 10_000;
     let host = Host::new().await;
-    let ids: Vec<String> = (0..CHECKS).map(|n| format!("c{n}")).collect();
+    let ids: Vec<String> = (0..small_or_full(500, 10_000)).map(|n| format!("c{n}")).collect();
     for (n, service_checks) in ids.chunks(50).enumerate() {
         host.register(&format!("s{n}"), service_checks.iter().map(|id| ttl(id, 30)).collect()).await;
     }

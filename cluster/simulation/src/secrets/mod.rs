@@ -56,10 +56,11 @@ struct SecretsSimulation {
 }
 
 /// Runs one simulation on this thread, whose randomness must be seeded. Returns its summary, or its violations.
-pub(super) fn run(seed: u64) -> Result<String, String> {
+pub(super) fn run(seed: u64, is_short: bool) -> Result<String, String> {
     observer::begin();
     let mut simulation = SecretsSimulation::new(seed);
-    let passed = simulation.until_all_work(FORMING).and_then(|()| simulation.storm());
+    let storm = if is_short { STORM / 4 } else { STORM };
+    let passed = simulation.until_all_work(FORMING).and_then(|()| simulation.storm(storm));
     let passed = passed.and_then(|()| simulation.until_all_work(RECOVERY));
     let passed = passed.and_then(|()| simulation.check_audit_logs());
     let (trace, done) = board(|board| (board.trace.join("\n"), format!("{:?}", board.done)));
@@ -101,8 +102,8 @@ impl SecretsSimulation {
         board(|board| self.history.look(board))
     }
 
-    fn storm(&mut self) -> Result<(), String> {
-        let until = self.sim.elapsed() + STORM;
+    fn storm(&mut self, length: Duration) -> Result<(), String> {
+        let until = self.sim.elapsed() + length;
         board(|board| board.is_storm = true);
         while self.sim.elapsed() < until {
             if rand::random_ratio(1, 25) {

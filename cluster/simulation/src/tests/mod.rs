@@ -14,7 +14,7 @@ use std::{
 
 use clap::Parser as _;
 use parking_lot::Mutex;
-use usher_tests::environment::clean_command;
+use usher_tests::{environment::clean_command, size::small_or_full};
 
 use super::{Scenario, SimulationRun, for_each_seed};
 
@@ -102,7 +102,8 @@ fn further_seeds_pass() {
 }
 
 fn first_seed_passes(scenario: Scenario, seeds: Range<u64>) {
-    all_pass(seeds.start..seeds.start + 1, |seed| SimulationRun::new(scenario, seed));
+    let short = small_or_full(true, false);
+    all_pass(seeds.start..seeds.start + 1, |seed| SimulationRun { short, ..SimulationRun::new(scenario, seed) });
 }
 
 fn all_pass(seeds: Range<u64>, run: impl Fn(u64) -> SimulationRun + Sync) {

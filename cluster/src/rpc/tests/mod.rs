@@ -38,6 +38,7 @@ use usher_platform::{
     tasks::TaskSet,
 };
 use usher_raft::Consensus;
+use usher_tests::size::small_or_full;
 
 use super::{
     client::UpdateStream,
@@ -274,6 +275,7 @@ async fn calls_are_answered_whatever_their_size_and_order() {
     // Connects first: on one core, the calls below would keep the runtime busy beyond the connect timeout.
     connections.call(served.address, &RpcRequest::Identify, DEADLINE).await.unwrap();
     let calls: Vec<_> = (0..200usize)
+        .step_by(small_or_full(9, 1))
         .map(|number| {
             let (connections, address) = (connections.clone(), served.address);
             tokio::spawn(async move {
