@@ -7,6 +7,7 @@ use tokio::{sync::watch, time::Instant};
 use usher_catalog::CatalogState;
 use usher_gossip::membership::{Member, MemberList};
 use usher_model::NodeName;
+use usher_raft::RaftPeer;
 use usher_syntax::duration;
 
 use super::{
@@ -19,7 +20,7 @@ use super::{
 use crate::{
     liveness::{
         Sighting, UnknownReason, Verdict,
-        hold_back::{HoldChange, HoldPhase, HostCount},
+        hold_back::{HoldBackOptions, HoldChange, HoldPhase, HostCount},
         record::HOLDS_BACK,
         roll_call::RollCall,
     },
@@ -39,8 +40,14 @@ pub(super) struct HostCensus<'c> {
     survey: HostSurvey,
     /// The client agents that are members, and are expected to respond.
     witnesses: BTreeMap<NodeName, Member>,
-    phase: HoldPhase,
+    trust: GossipTrust,
     holds_back: watch::Sender<bool>,
+}
+
+/// Decides how far the leader believes what gossip says about a host. Pure.
+#[derive(Default)]
+struct GossipTrust {
+    phase: HoldPhase,
     /// Whether there was a review. Members that failed before it may have done so only in this server's eyes.
     has_reviewed: bool,
 }
@@ -48,18 +55,11 @@ pub(super) struct HostCensus<'c> {
 impl<'c> HostCensus<'c> {
     pub(super) fn new(context: &'c LeaderContext, holds_back: watch::Sender<bool>) -> Self {
         let survey = HostSurvey::new(context.node.options.restart_grace);
-        Self {
-            context,
-            survey,
-            witnesses: BTreeMap::new(),
-            phase: HoldPhase::Watching,
-            holds_back,
-            has_reviewed: false,
-        }
+        Self { context, survey, witnesses: BTreeMap::new(), trust: GossipTrust::default(), holds_back }
     }
 
     pub(super) fn is_holding(&self) -> bool {
-        self.phase.is_holding()
+        self.trust.phase.is_holding()
     }
 
     /// The hosts in `scope`, with the complete evidence about them, and the state of the catalog that they were read from.
@@ -79,7 +79,7 @@ impl<'c> HostCensus<'c> {
             let witnesses: Vec<Member> = self.witnesses.values().cloned().collect();
             let doubted: Vec<Member> = suspects.iter().filter_map(|host| host.member.clone()).collect();
             let is_settled = |host: &&SurveyedHost, roll_call: &RollCall| {
-                !self.needs_probe(host)
+                !self.trust.needs_probe(host)
                     || host.member.as_ref().is_some_and(|it| roll_call.doubted.contains_key(&it.name))
             };
             let is_enough = |roll_call: &RollCall| {
@@ -92,10 +92,12 @@ impl<'c> HostCensus<'c> {
             state = self.context.node.catalog.state();
             hosts = self.survey(scope, members, &state, began);
         }
-        let change = self.phase.advance(count.is_mass_silence(&roll_call, &options), options.max_time, Instant::now());
+        let change =
+            self.trust.phase.advance(count.is_mass_silence(&roll_call, &options), options.max_time, Instant::now());
         self.report(change, count.silent(&roll_call), count.total());
-        self.add_results(&mut hosts, &roll_call, count);
-        self.has_reviewed = true;
+        let cut_off = self.trust.add_results(&mut hosts, &roll_call, count, &options);
+        metrics::gauge!(CUT_OFF_GAUGE).set(cut_off as f64);
+        self.trust.has_reviewed = true;
         Ok((hosts, state))
     }
 
@@ -109,16 +111,8 @@ impl<'c> HostCensus<'c> {
         let context = self.context;
         let is_closed = context.node.has_closed_catalog();
         let peers = context.consensus.status().peers;
-        let is_peer = |server: ServerMember| {
-            let address = server.address.to_string();
-            peers.iter().any(|peer| peer.node_id == server.node_id && peer.address == address)
-        };
         // With access control gossip's word is enough only for servers, which have proved that they are of this cluster.
-        let may_take_over = |member: &Member| {
-            !is_closed
-                || member.node_name() == context.local_server.name
-                || ServerMember::of(member).is_some_and(is_peer)
-        };
+        let may_take_over = |member: &Member| !is_closed || is_own_server(member, &context.local_server.name, &peers);
         self.survey.survey(scope, members, state, may_take_over, now)
     }
 
@@ -130,33 +124,6 @@ impl<'c> HostCensus<'c> {
         let absent =
             clients.filter(|host| host.member.is_none() && !host.entry.as_deref().is_some_and(is_only_restored));
         HostCount { members: self.witnesses.len(), absent: absent.count() }
-    }
-
-    /// Whether gossip's word is not enough to mark a host. A failure that gossip has just found counts as a probe.
-    fn needs_probe(&self, host: &SurveyedHost) -> bool {
-        match (host.evidence.sighting, self.phase) {
-            _ if !host.is_in() => false,
-            (Sighting::Absent, _) | (Sighting::Failed, HoldPhase::Expired) => false,
-            (Sighting::Failed, HoldPhase::Watching) => !self.has_reviewed || !host.evidence.lasted.is_zero(),
-            _ => true,
-        }
-    }
-
-    /// Completes the evidence with the results of the roll call, and with the doubts that follow from it.
-    fn add_results(&self, hosts: &mut [SurveyedHost], roll_call: &RollCall, count: HostCount) {
-        let cut_off = hosts.iter().filter(|host| host.evidence.sighting == Sighting::CutOff).count();
-        metrics::gauge!(CUT_OFF_GAUGE).set(cut_off as f64);
-        let are_all_cut_off = self.context.node.options.hold_back.is_nearly_all(cut_off, count.total());
-        for host in hosts {
-            host.evidence.probe = host.member.as_ref().and_then(|it| roll_call.doubted.get(&it.name)).copied();
-            host.evidence.is_doubted = match host.evidence.sighting {
-                Sighting::CutOff => are_all_cut_off,
-                _ => self.is_holding() && host.is_in(),
-            };
-            if !self.needs_probe(host) {
-                host.evidence = host.evidence.trusting_gossip();
-            }
-        }
     }
 
     /// Tells the log, the metrics and all agents whether this leader holds back.
@@ -193,6 +160,51 @@ impl Drop for HostCensus<'_> {
         self.publish(None);
         metrics::gauge!(CUT_OFF_GAUGE).set(0.0);
     }
+}
+
+impl GossipTrust {
+    /// Whether gossip's word is not enough to mark a host. A failure that gossip has just found counts as a probe.
+    fn needs_probe(&self, host: &SurveyedHost) -> bool {
+        match (host.evidence.sighting, self.phase) {
+            _ if !host.is_in() => false,
+            (Sighting::Absent, _) | (Sighting::Failed, HoldPhase::Expired) => false,
+            (Sighting::Failed, HoldPhase::Watching) => !self.has_reviewed || !host.evidence.lasted.is_zero(),
+            _ => true,
+        }
+    }
+
+    /// Completes the evidence with the results of the roll call, and with the doubts that follow from it. Returns the number
+    /// of hosts that reach no server.
+    fn add_results(
+        &self,
+        hosts: &mut [SurveyedHost],
+        roll_call: &RollCall,
+        count: HostCount,
+        options: &HoldBackOptions,
+    ) -> usize {
+        let cut_off = hosts.iter().filter(|host| host.evidence.sighting == Sighting::CutOff).count();
+        let are_all_cut_off = options.is_nearly_all(cut_off, count.total());
+        for host in hosts {
+            host.evidence.probe = host.member.as_ref().and_then(|it| roll_call.doubted.get(&it.name)).copied();
+            host.evidence.is_doubted = match host.evidence.sighting {
+                Sighting::CutOff => are_all_cut_off,
+                _ => self.phase.is_holding() && host.is_in(),
+            };
+            if !self.needs_probe(host) {
+                host.evidence = host.evidence.trusting_gossip();
+            }
+        }
+        cut_off
+    }
+}
+
+/// Whether the member is this server, or another one of its Raft configuration.
+fn is_own_server(member: &Member, own_name: &str, peers: &[RaftPeer]) -> bool {
+    let is_peer = |server: ServerMember| {
+        let address = server.address.to_string();
+        peers.iter().any(|peer| peer.node_id == server.node_id && peer.address == address)
+    };
+    member.node_name() == own_name || ServerMember::of(member).is_some_and(is_peer)
 }
 
 /// Whether the catalog has the host as healthy, while it seems to be out.
