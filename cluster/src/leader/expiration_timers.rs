@@ -349,4 +349,22 @@ mod tests {
         let ended = timers.expire(now + Duration::from_secs(10));
         assert_eq!(ended, [Command::Session(SessionChange::EndDelays(vec![("k".into(), 6)]))]);
     }
+
+    #[test]
+    fn leases_that_all_run_out_at_once_are_reported() {
+        let mut state = with_sessions();
+        for (index, id) in (5..).zip(["a", "b", "c"]) {
+            let service = Service { id: id.into(), name: "web".into(), ..Service::default() };
+            let checks = vec![lease::new_check(id, Duration::from_secs(90))];
+            let node = Registration { node: "n".into(), skip_node_update: true, ..Registration::default() };
+            applied(&mut state, index, Command::Register(Registration { service: Some(service), checks, ..node }));
+        }
+        let now = Instant::now();
+        let mut timers = ExpirationTimers::default();
+        timers.observe(&state, now);
+        for (seconds, expected) in [(89, None), (90, Some("3 of 3 leases are not renewed"))] {
+            timers.review_leases(false, now + Duration::from_secs(seconds));
+            assert_eq!(timers.describe_held_leases().as_deref(), expected);
+        }
+    }
 }

@@ -211,3 +211,111 @@ fn is_own_server(member: &Member, own_name: &str, peers: &[RaftPeer]) -> bool {
 fn is_suspect(host: &SurveyedHost) -> bool {
     host.is_in() && host.evidence.judge() == Verdict::Unknown(UnknownReason::Unprobed)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use usher_catalog::{
+        ChangeSet,
+        command::{Command, Registration},
+    };
+    use usher_gossip::membership::{MemberInfo, MemberPhase, MemberStatus};
+    use usher_model::{
+        Check,
+        HealthStatus::{self, Critical, Passing},
+        SERF_HEALTH,
+    };
+
+    use super::*;
+    use crate::liveness::{
+        HostEvidence,
+        Sighting::{Absent, Alive, CutOff, Failed, Left},
+    };
+
+    /// A host with this status in the catalog, whose sighting has lasted for a minute.
+    fn host(status: HealthStatus, sighting: Sighting) -> SurveyedHost {
+        let check = Check { node: "n".into(), id: SERF_HEALTH.into(), status, ..Check::default() };
+        let node = Registration {
+            node: "n".into(),
+            address: "10.0.0.1".into(),
+            checks: vec![check],
+            ..Registration::default()
+        };
+        let mut state = CatalogState::default();
+        state.apply(1, Command::Register(node), &mut ChangeSet::default()).unwrap();
+        let evidence = HostEvidence { lasted: Duration::from_secs(60), ..HostEvidence::new(sighting, MemberPhase::Up) };
+        SurveyedHost { name: "n".into(), member: None, entry: state.node_entry("n").found().cloned(), evidence }
+    }
+
+    /// Completes the evidence after a roll call without results, among four hosts.
+    fn review(phase: HoldPhase, hosts: &mut [SurveyedHost]) {
+        let trust = GossipTrust { phase, has_reviewed: true };
+        trust.add_results(
+            hosts,
+            &RollCall::default(),
+            HostCount { members: 4, absent: 0 },
+            &HoldBackOptions::default(),
+        );
+    }
+
+    #[test]
+    fn only_a_healthy_member_needs_a_probe_to_be_out() {
+        for (phase, status, sighting, is_out) in [
+            (HoldPhase::Watching, Passing, Failed, false),
+            (HoldPhase::Watching, Critical, Failed, true),
+            (HoldPhase::Watching, Passing, Absent, true),
+            (HoldPhase::Expired, Passing, Failed, true),
+        ] {
+            let mut hosts = [host(status, sighting)];
+            review(phase, &mut hosts);
+            assert_eq!(matches!(hosts[0].evidence.judge(), Verdict::Out(_)), is_out, "{phase:?} {hosts:?}");
+        }
+    }
+
+    #[test]
+    fn a_host_is_settled_once_the_catalog_has_its_verdict() {
+        for (sighting, settled, unsettled) in
+            [(Alive, Passing, Critical), (Failed, Critical, Passing), (Left, Critical, Passing)]
+        {
+            let mut hosts = [host(settled, sighting), host(unsettled, sighting)];
+            review(HoldPhase::Expired, &mut hosts);
+            assert_eq!(hosts.map(|host| host.is_settled()), [true, false], "{sighting:?}");
+        }
+    }
+
+    #[test]
+    fn hosts_stay_in_if_nearly_all_reach_no_server() {
+        for (sightings, expected) in
+            [([CutOff, Alive, Alive, Alive], Verdict::CutOff), ([CutOff, CutOff, CutOff, Alive], Verdict::In)]
+        {
+            let mut hosts = sightings.map(|sighting| host(Passing, sighting));
+            review(HoldPhase::Watching, &mut hosts);
+            assert_eq!(hosts[0].evidence.judge(), expected, "{sightings:?}");
+        }
+    }
+
+    #[test]
+    fn another_server_is_known_by_its_id_and_its_address() {
+        let peers = [RaftPeer {
+            raft_id: 2,
+            node_id: "id-2".into(),
+            node_name: "s2".to_owned(),
+            address: "10.0.0.2:8300".to_owned(),
+            leader: false,
+            voter: true,
+        }];
+        for (name, id, host, expected) in
+            [("s1", "id-1", 1, true), ("s2", "id-2", 2, true), ("s2", "id-2", 9, false), ("s2", "id-9", 2, false)]
+        {
+            let member = MemberInfo {
+                name: name.to_owned(),
+                address: [10, 0, 0, host].into(),
+                port: 8301,
+                tags: [("role", "consul"), ("port", "8300"), ("id", id)].into_iter().collect(),
+                status: MemberStatus::Alive,
+            };
+            assert_eq!(is_own_server(&member.into(), "s1", &peers), expected, "{name} {id} {host}");
+        }
+    }
+}

@@ -29,3 +29,28 @@ pub(crate) fn unreported_changes(member: &Member) -> UnreportedChanges {
     let listed = |tag| InstanceSet::from_tag(member.tags.get(tag));
     UnreportedChanges { unusable: listed(UNREPORTED), retagged: listed(RETAGGED) }
 }
+
+#[cfg(test)]
+mod tests {
+    use usher_gossip::membership::MemberInfo;
+
+    use super::*;
+
+    #[test]
+    fn only_a_live_server_holds_back() {
+        for (role, value, status, expected) in [
+            ("consul", "1", MemberStatus::Alive, true),
+            ("consul", "", MemberStatus::Alive, false),
+            ("consul", "1", MemberStatus::Failed, false),
+            ("node", "1", MemberStatus::Alive, false),
+        ] {
+            let tags = [("role", role), (HOLDS_BACK, value)].into_iter().collect();
+            let member = MemberInfo { name: "n".to_owned(), address: [10, 0, 0, 1].into(), port: 8301, tags, status };
+            assert_eq!(
+                is_held_back(&MemberList::from_iter([Member::from(member)])),
+                expected,
+                "{role} {value} {status:?}"
+            );
+        }
+    }
+}

@@ -233,4 +233,17 @@ mod tests {
             assert_eq!((evidence.judge(), evidence.ends_sessions()), expected, "{evidence:?}");
         }
     }
+
+    #[test]
+    fn a_host_is_a_witness_unless_it_has_announced_its_absence() {
+        for (sighting, phase, expected) in [
+            (Sighting::Alive, MemberPhase::Up, true),
+            (Sighting::Failed, MemberPhase::Up, true),
+            (Sighting::Failed, MemberPhase::Restarting(Duration::from_secs(20)), false),
+            (Sighting::Failed, MemberPhase::Stopped, false),
+            (Sighting::Left, MemberPhase::Up, false),
+        ] {
+            assert_eq!(HostEvidence::new(sighting, phase).is_witness(), expected, "{sighting:?} {phase:?}");
+        }
+    }
 }

@@ -267,7 +267,7 @@ mod tests {
         let start = Instant::now();
         let wait = async |_| {
             feed.wait_for_progress(0).await;
-            start.elapsed().as_secs()
+            start.elapsed().as_millis()
         };
         let progress = async {
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -275,7 +275,7 @@ mod tests {
             state.set_applied_index(1);
             catalog.publish(state, ChangeSet::default());
         };
-        let (seconds, ()) = tokio::join!(join_all((0..1000).map(wait)), progress);
-        assert_eq!((seconds.first(), seconds.last()), (Some(&0), Some(&15)));
+        let (millis, ()) = tokio::join!(join_all((0..1000).map(wait)), progress);
+        assert_eq!([millis[0], millis[32], millis[999]], [100, 500, 15_000]);
     }
 }

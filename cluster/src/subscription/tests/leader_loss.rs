@@ -156,3 +156,18 @@ async fn in_a_large_datacenter_agents_call_less_often_the_longer_an_outage_lasts
     assert!(since.elapsed() <= Duration::from_secs(10));
     client.end().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_grows_proves_a_leader() {
+    let cluster = Cluster::default();
+    let server = cluster.add(1);
+    *server.silence.lock() = Some(Duration::from_secs(30));
+    let client = Client::of(cluster);
+    client.subscribe_to("web").await.unwrap();
+    for index in 1..100 {
+        server.advance_to(index);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!(client.cache.age(&SubscriptionKey::service("web")), Some(Duration::ZERO));
+    client.end().await;
+}

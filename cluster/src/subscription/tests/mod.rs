@@ -2,6 +2,7 @@
 
 mod leader_loss;
 mod permissions;
+mod saved_copy;
 mod service_names;
 mod slow_servers;
 

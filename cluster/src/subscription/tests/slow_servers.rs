@@ -56,6 +56,8 @@ async fn a_subscription_does_not_stay_at_a_server_that_was_late() {
     let client = client_of_servers(&[2300, 700]);
     client.subscribe_to("web").await.unwrap();
     client.cluster.reach(address(2)).unwrap().register("n2", "web");
+    tokio::time::sleep(Duration::from_secs(9)).await;
+    assert_eq!(client.instances("web"), Some(1), "it stays for 2 s, and for the 7.5 s until its turn");
     client.wait_for_instances("web", Some(2)).await;
     client.end().await;
 }
