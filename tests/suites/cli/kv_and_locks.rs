@@ -142,6 +142,21 @@ fn what_is_not_whole_changes_nothing() {
 
 #[test]
 #[cfg(unix)]
+fn a_lock_reports_the_outcome_of_its_program_on_request() {
+    let agent = AgentBuilder::dev().start();
+    for (line, expected) in [
+        ("lock job false", 0),
+        ("lock -child-exit-code job false", 2),
+        ("lock -child-exit-code job true", 0),
+        ("lock -child-exit-code job -- true", 0),
+    ] {
+        let ended = agent.cli(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(ended.code, expected, "{line}: {}", ended.err());
+    }
+}
+
+#[test]
+#[cfg(unix)]
 fn a_lock_lets_one_run_at_a_time_and_a_semaphore_a_few() {
     let (directory, file) = directory();
     let agent = AgentBuilder::dev().start();

@@ -174,4 +174,17 @@ mod tests {
         respond(200, "");
         assert_eq!((session.renew().await, session.stop_notice()), (Ok(true), None));
     }
+
+    #[test]
+    fn an_agent_is_away_only_if_nothing_listens_at_its_address() {
+        for (cause, expected) in [
+            (ErrorKind::ConnectionRefused, FailureKind::AgentAway),
+            (ErrorKind::NotFound, FailureKind::AgentAway),
+            (ErrorKind::TimedOut, FailureKind::Temporary),
+            (ErrorKind::HostUnreachable, FailureKind::Temporary),
+        ] {
+            let error = ClientError::Unreachable { address: "agent".to_owned(), source: cause.into() };
+            assert_eq!(StoreFailure::from(error).kind, expected, "{cause}");
+        }
+    }
 }

@@ -156,3 +156,9 @@ fn effects_on_other_names_get_warnings() {
     let expected = [ResolverWarning::Nscd, ResolverWarning::ReverseZone(domains[1].clone())];
     assert_eq!(of(&host(UPSTREAM).running("nscd"), &domains), expected);
 }
+
+#[test]
+fn only_a_refusal_that_names_a_step_has_a_remedy() {
+    assert!(RotatingServers.has_remedy() && AgentHasPort.has_remedy());
+    assert!(!UnknownSystem("plan9").has_remedy() && !NoResolvConf.has_remedy());
+}

@@ -116,7 +116,12 @@ impl<'l> RecordStore<'l> {
             io::ErrorKind::PermissionDenied => ExecutorError::NotPrivileged(location.directory.clone()),
             _ => ExecutorError::at(&path)(source),
         })?;
-        match FileLock::try_acquire(&file) {
+        Self::lock_opened(location, &file)
+    }
+
+    fn lock_opened(location: &'l StateLocation, file: &File) -> Result<Self, ExecutorError> {
+        let path = location.lock_path();
+        match FileLock::try_acquire(file) {
             // The former holder may have removed the file since it was opened.
             Ok(lock) if path.exists() => Ok(Self { location, _lock: lock }),
             Ok(_) | Err(TryLockError::WouldBlock) => Err(ExecutorError::Locked),
@@ -142,5 +147,20 @@ impl<'l> RecordStore<'l> {
             return Ok(());
         }
         platform_fs::remove_directory(directory).map_err(ExecutorError::at(directory))
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_file_that_its_holder_has_removed_gives_no_access() {
+        let root = tempfile::tempdir().unwrap();
+        let location = StateLocation { root: root.path().into(), directory: root.path().join("state") };
+        let holder = RecordStore::lock(&location).unwrap();
+        let opened = File::open(location.lock_path()).unwrap();
+        holder.close().unwrap();
+        assert!(matches!(RecordStore::lock_opened(&location, &opened), Err(ExecutorError::Locked)));
     }
 }

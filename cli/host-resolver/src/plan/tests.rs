@@ -82,3 +82,12 @@ fn windows_gets_one_rule_that_is_found_by_its_mark() {
     let rule = format!("Add-DnsClientNrptRule -Namespace '.consul','.corp' -NameServers '127.0.0.1' -Comment '{MARK}'");
     assert!(add.starts_with("run powershell") && add.contains(&rule) && !MARK.contains(['\'', '"']), "{add}");
 }
+
+#[test]
+fn network_manager_gets_its_forwarder_after_each_of_its_starts() {
+    let text = text(NetworkManager { is_queried: false });
+    for line in ["After=NetworkManager.service", "PartOf=NetworkManager.service", "until nmcli general reload dns-full"]
+    {
+        assert!(text.contains(line), "{line}\n{text}");
+    }
+}
