@@ -49,6 +49,9 @@ pub enum ClusterError {
     /// Raft has stopped on this server; the process must end.
     #[error("Raft has stopped: {0}")]
     Stopped(String),
+    /// The server that was meant is gone, and one of another cluster has its address.
+    #[error("rpc error: the server does not belong to this agent's cluster")]
+    OtherCluster,
 }
 
 impl ClusterError {
@@ -77,7 +80,7 @@ impl ClusterError {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::NoLeader | Self::NotLeader(_) | Self::OutcomeUnknown => true,
-            Self::Unreachable(_) | Self::Lost(_) | Self::Busy => true,
+            Self::Unreachable(_) | Self::Lost(_) | Self::Busy | Self::OtherCluster => true,
             Self::RateLimited | Self::UnknownRequest | Self::UnknownDatacenter => false,
             Self::Denied(_) | Self::Refused(_) | Self::Stopped(_) => false,
         }
@@ -85,6 +88,6 @@ impl ClusterError {
 
     /// Whether the server has failed to respond, so that another one should be asked.
     pub fn is_unanswered(&self) -> bool {
-        matches!(self, Self::Unreachable(_) | Self::Lost(_))
+        matches!(self, Self::Unreachable(_) | Self::Lost(_) | Self::OtherCluster)
     }
 }

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Gossip reports a rebuilt server later than it responds at its former address. So a client agent also names its cluster in
-//! each request for data, which a server of another cluster refuses.
+//! its subscriptions, reads and writes, which a server of another cluster refuses.
 //!
 //! Raft does not depend on the id. It is neither in the log nor in snapshots, so it cannot travel from one cluster into
 //! another. A cluster that waits for a restore has no id yet, which keeps the client agents of the former one away from it.

@@ -344,7 +344,7 @@ impl Agent {
             let members = self.members_lan();
             let servers = members.iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);
             let datacenter = &self.inner.node.options.datacenter;
-            let call = RpcRequest::Api { request, leader_only: false };
+            let call = RpcRequest::api(request);
             let responses = servers.filter(|server| server.datacenter == *datacenter).map(async |server| {
                 let result = self.inner.node.connections.call(server.address, &call, deadline).await;
                 let response = match result {

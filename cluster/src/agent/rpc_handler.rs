@@ -88,7 +88,7 @@ impl RpcHandler for ServerRpcHandler {
                 Ok(RpcResponse::Done)
             }
             .boxed(),
-            RpcRequest::Propose { command, hold_ms, forwarded, token, client } => async move {
+            RpcRequest::Propose { command, hold_ms, forwarded, token, client, .. } => async move {
                 if !forwarded {
                     self.admit(&command, client.as_deref())?;
                 }
@@ -100,18 +100,16 @@ impl RpcHandler for ServerRpcHandler {
                 Ok(RpcResponse::Index(index))
             }
             .boxed(),
-            RpcRequest::Fetch { key, at_least, consistent, tokens, newer_than, cluster_id } => async move {
-                self.check_cluster(cluster_id.as_deref())?;
-                self.fetch(key, at_least, newer_than, consistent, tokens).await
+            RpcRequest::Fetch { key, at_least, consistent, tokens, newer_than, .. } => {
+                self.fetch(key, at_least, newer_than, consistent, tokens).boxed()
             }
-            .boxed(),
             RpcRequest::FetchRemote { datacenter, key, tokens } => async move {
                 let catalog = self.server.node.router.catalog(&datacenter).ok_or(ClusterError::UnknownDatacenter)?;
                 let found = subscription::relay_once(&catalog, key, self.relay_acl(&tokens, &datacenter)).await;
                 found.map(RpcResponse::View).map_err(ClusterError::refused)
             }
             .boxed(),
-            RpcRequest::Api { request, leader_only: leader } => self.api(request, leader).boxed(),
+            RpcRequest::Api { request, leader_only: leader, .. } => self.api(request, leader).boxed(),
             RpcRequest::UpdateCoordinate { entry, min_change, token } => async move {
                 self.require(&token, &Permission::write(Resource::Node, &entry.node))?;
                 if self.agent.coordinates.add(entry, min_change) {
@@ -175,7 +173,7 @@ impl RpcHandler for ServerRpcHandler {
 
     fn check_cluster(&self, cluster_id: Option<&str>) -> Result<(), ClusterError> {
         if cluster_id.is_some() && cluster_id != self.server.node.cluster_id.borrow().as_deref() {
-            return Err(ClusterError::refused("the server does not belong to this agent's cluster"));
+            return Err(ClusterError::OtherCluster);
         }
         Ok(())
     }

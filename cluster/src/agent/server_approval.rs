@@ -164,7 +164,7 @@ impl ServerApproval {
         let node = self.node.options.node_name.clone();
         let node_id = node_id.to_owned();
         let request = RpcRequest::ConfirmLeave { node, node_id, started, token };
-        match timeout(KEY_DEADLINE, servers.forwarder.confirm_leave(&request)).await {
+        match timeout(KEY_DEADLINE, servers.forwarder.confirm_leave(request)).await {
             Ok(Ok(signature)) => signature,
             Ok(Err(error)) => {
                 tracing::warn!(

@@ -275,8 +275,7 @@ impl Inner {
         let Some(server) = servers.pick() else { return };
         let uri = "/v1/catalog/datacenters".to_owned();
         let request = ApiRequest { method: "GET".to_owned(), uri, ..ApiRequest::default() };
-        let result =
-            self.connections.call(server, &RpcRequest::Api { request, leader_only: false }, LIST_DEADLINE).await;
+        let result = self.connections.call(server, &RpcRequest::api(request), LIST_DEADLINE).await;
         let names = match result {
             // Servers of the first version refuse the request, and have no other datacenters.
             Ok(RpcResponse::Api(response)) if response.status == 403 => Some(Vec::new()),

@@ -127,7 +127,7 @@ impl RemoteDatacenter {
         request: ApiRequest,
     ) -> Result<ApiResponse, ClusterError> {
         let only_reads = request.method == "GET";
-        let request = RpcRequest::Api { request, leader_only: false };
+        let request = RpcRequest::api(request);
         // If gossip has all of them as failed, one attempt shows whether they are back.
         let time_limit = if self.servers.has_alive() { RETRY_TIMEOUT } else { Duration::ZERO };
         let mut retries = Retries::within(time_limit, PAUSES);

@@ -38,6 +38,11 @@ pub(super) trait RequestRoute: Sync {
     /// Waits until another server has taken the place of this one.
     fn wait_until_replaced(&self, server: SocketAddr) -> BoxFuture<'_, ()>;
 
+    /// The cluster to which the server must belong; `None` if Raft vouches for it.
+    fn cluster_id(&self) -> Option<String> {
+        None
+    }
+
     /// Deprioritises a server that has not responded.
     fn avoid(&self, _server: SocketAddr) {}
 
@@ -106,7 +111,7 @@ pub(super) async fn call(
 /// Calls servers until one responds.
 pub(super) async fn call_until_answered(
     route: &impl RequestRoute,
-    request: &RpcRequest,
+    mut request: RpcRequest,
     repetition: RepetitionSafety,
 ) -> Result<(SocketAddr, RpcResponse), ClusterError> {
     let hold = route.node().options.rpc_hold;
@@ -116,8 +121,12 @@ pub(super) async fn call_until_answered(
             attempts.after(NO_SERVER, route).await?;
             continue;
         };
+        // For each attempt, since the agent may change to another cluster while the request waits.
+        if let RpcRequest::Api { cluster_id, .. } = &mut request {
+            *cluster_id = route.cluster_id();
+        }
         let sent_at = Instant::now();
-        let error = match call(route, server, request, API_TIME).await {
+        let error = match call(route, server, &request, API_TIME).await {
             Ok(response) => return Ok((server, response)),
             Err(error) => error,
         };
@@ -136,7 +145,8 @@ pub(super) async fn forward_api(
     leader_only: bool,
 ) -> Result<ApiResponse, ClusterError> {
     let repetition = if request.method == "GET" { RepetitionSafety::Harmless } else { RepetitionSafety::Unsafe };
-    match call_until_answered(route, &RpcRequest::Api { request, leader_only }, repetition).await? {
+    let request = RpcRequest::Api { request, leader_only, cluster_id: None };
+    match call_until_answered(route, request, repetition).await? {
         (_, RpcResponse::Api(response)) => Ok(response),
         (server, _) => Err(unexpected(server)),
     }

@@ -56,6 +56,10 @@ impl RequestRoute for ClientRole {
         })
     }
 
+    fn cluster_id(&self) -> Option<String> {
+        self.node.cluster_id.borrow().clone()
+    }
+
     fn avoid(&self, server: SocketAddr) {
         self.node.servers.notify_failed(server);
     }
@@ -101,6 +105,7 @@ impl ClientRole {
                 forwarded: false,
                 token: caller.secret(&self.node.catalog),
                 client: client.map(str::to_owned),
+                cluster_id: self.cluster_id(),
             };
             match propose_at(self, server, &request, left).await {
                 Ok(applied) => {
@@ -130,7 +135,7 @@ impl ClientRole {
     /// Asks a server to authorize and fire a user event. `None` if the servers' version does not do that.
     pub(crate) async fn fire_event(&self, event: NewEvent, token: Secret) -> Result<Option<UserEvent>, ClusterError> {
         let request = RpcRequest::FireEvent { event: event.clone(), token };
-        match call_until_answered(self, &request, RepetitionSafety::Unsafe).await {
+        match call_until_answered(self, request, RepetitionSafety::Unsafe).await {
             Ok((_, RpcResponse::Event { id, time })) => Ok(Some(UserEvent { id, time, event })),
             Ok((server, _)) => Err(unexpected(server)),
             Err(ClusterError::UnknownRequest) => Ok(None),
@@ -140,7 +145,7 @@ impl ClientRole {
 
     /// The key that verifies the servers' signatures; `None` if they sign nothing.
     pub(crate) async fn server_key(&self) -> Result<Option<ServerKey>, ClusterError> {
-        match call_until_answered(self, &RpcRequest::ServerKey, RepetitionSafety::Harmless).await {
+        match call_until_answered(self, RpcRequest::ServerKey, RepetitionSafety::Harmless).await {
             Ok((_, RpcResponse::ServerKey(key))) => {
                 Ok(Some(key).filter(|key| !key.is_empty()).map(ServerKey::from_bytes))
             }
@@ -151,7 +156,7 @@ impl ClientRole {
     }
 
     /// Has a server confirm that this agent leaves; `None` if it confirms nothing.
-    pub(crate) async fn confirm_leave(&self, request: &RpcRequest) -> Result<Option<ServerSignature>, ClusterError> {
+    pub(crate) async fn confirm_leave(&self, request: RpcRequest) -> Result<Option<ServerSignature>, ClusterError> {
         match call_until_answered(self, request, RepetitionSafety::Harmless).await {
             Ok((_, RpcResponse::Signature(signature))) => Ok(signature.try_into().ok()),
             Ok((server, _)) => Err(unexpected(server)),
@@ -162,7 +167,7 @@ impl ClientRole {
 
     /// Has a server respond to a signed DNS update. `None` if the servers' version does not do that.
     pub(crate) async fn forward_dns_update(&self, message: Vec<u8>) -> Result<Option<Vec<u8>>, ClusterError> {
-        self.request_dns_response(&RpcRequest::DnsUpdate(message), RepetitionSafety::Unsafe).await
+        self.request_dns_response(RpcRequest::DnsUpdate(message), RepetitionSafety::Unsafe).await
     }
 
     /// The same for a signed query. Servers of 0.2.0 answer those for SOA records, as updates.
@@ -172,7 +177,7 @@ impl ClientRole {
         is_stream: bool,
     ) -> Result<Option<Vec<u8>>, ClusterError> {
         let request = RpcRequest::DnsQuery { message: message.clone(), is_stream };
-        match self.request_dns_response(&request, RepetitionSafety::Harmless).await? {
+        match self.request_dns_response(request, RepetitionSafety::Harmless).await? {
             Some(response) => Ok(Some(response)),
             None => self.forward_dns_update(message).await,
         }
@@ -180,7 +185,7 @@ impl ClientRole {
 
     async fn request_dns_response(
         &self,
-        request: &RpcRequest,
+        request: RpcRequest,
         safety: RepetitionSafety,
     ) -> Result<Option<Vec<u8>>, ClusterError> {
         match call_until_answered(self, request, safety).await {
@@ -198,13 +203,9 @@ impl ClientRole {
         min_change: f64,
         token: String,
     ) -> Result<(), ClusterError> {
-        call_until_answered(
-            self,
-            &RpcRequest::UpdateCoordinate { entry, min_change, token },
-            RepetitionSafety::Harmless,
-        )
-        .await
-        .map(drop)
+        call_until_answered(self, RpcRequest::UpdateCoordinate { entry, min_change, token }, RepetitionSafety::Harmless)
+            .await
+            .map(drop)
     }
 
     /// Has a server take a snapshot.

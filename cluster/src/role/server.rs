@@ -145,6 +145,7 @@ impl ServerRole {
             forwarded: true,
             token,
             client: None,
+            cluster_id: None,
         };
         Box::pin(propose_at(self, leader, &request, time_left)).await
     }

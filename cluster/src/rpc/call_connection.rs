@@ -195,6 +195,9 @@ impl CallConnection {
             let reason = "only a server may ask this, and the certificate is not that of one (verify_server_hostname)";
             return self.fail(id, &ClusterError::Refused(reason.to_owned())).await;
         }
+        if let Err(error) = self.handler.check_cluster(request.cluster_id()) {
+            return self.fail(id, &error).await;
+        }
         let (own, shared) = if request.is_watch() {
             (&self.watches, &self.capacity.watches)
         } else {

@@ -144,6 +144,9 @@ pub enum RpcRequest {
         /// agent's own registrations and check results, and from agents of 0.1.0.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         client: Option<String>,
+        /// See [`SubscribeRequest::cluster_id`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cluster_id: Option<String>,
     },
     /// Asks for the read index of a linearizable read. Only the leader may respond.
     ReadIndex,
@@ -172,6 +175,9 @@ pub enum RpcRequest {
         /// Whether only the leader may respond.
         #[serde(rename = "leader")]
         leader_only: bool,
+        /// See [`SubscribeRequest::cluster_id`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cluster_id: Option<String>,
     },
     /// Updates a node's network coordinate in the catalog within seconds.
     #[serde(rename = "Locate")]
@@ -235,6 +241,21 @@ pub enum RpcRequest {
 }
 
 impl RpcRequest {
+    /// A request of the HTTP API to which any server may respond.
+    pub(crate) fn api(request: ApiRequest) -> Self {
+        Self::Api { request, leader_only: false, cluster_id: None }
+    }
+
+    /// The cluster that the caller names.
+    pub(crate) fn cluster_id(&self) -> Option<&str> {
+        match self {
+            Self::Propose { cluster_id, .. } | Self::Fetch { cluster_id, .. } | Self::Api { cluster_id, .. } => {
+                cluster_id.as_deref()
+            }
+            _ => None,
+        }
+    }
+
     /// Whether this is a blocking query, which may stay open for minutes.
     pub(crate) fn is_watch(&self) -> bool {
         matches!(self, Self::Api { request, .. } if is_blocking_query(&request.method, &request.uri))

@@ -151,7 +151,7 @@ impl SubscriptionUpstream for RpcUpstream {
             }
             let request =
                 ApiRequest { method: "GET".to_owned(), uri: LEADER_CONTACT_URI.to_owned(), ..ApiRequest::default() };
-            match self.connections.call(server, &RpcRequest::Api { request, leader_only: false }, deadline).await? {
+            match self.connections.call(server, &RpcRequest::api(request), deadline).await? {
                 RpcResponse::Api(response) => Ok(leader_of(&response)),
                 _ => Err(ClusterError::UnknownRequest),
             }

@@ -310,6 +310,15 @@ fn a_rebuilt_server_that_gossip_has_not_reported_replaces_no_cache() {
     }
     recovery.cluster["c1"].thaw();
     recovery.cluster["c2"].thaw();
+    let http = recovery.cluster["c1"].http();
+    thread::scope(|scope| {
+        for method in ["GET", "PUT"] {
+            let http = &http;
+            scope.spawn(move || {
+                assert_eq!(http.send(&Request::new(method, "/v1/kv/key")).unwrap().status, 500, "{method}")
+            });
+        }
+    });
     recovery.cluster.wait_for_members(&["c1"], &[("s1", "failed"), ("c1", "alive"), ("c2", "alive")]);
     eventually("c1 serves its clients", || recovery.probe().round());
 }

@@ -1,5 +1,6 @@
 //! Calls over real sockets: responses, cancellation, refusals, and misbehaving peers.
 
+mod other_cluster;
 mod released_messages;
 mod resumption;
 mod trust;
@@ -87,8 +88,8 @@ impl Drop for UnderWay {
 }
 
 impl RpcHandler for Echo {
-    fn check_cluster(&self, _: Option<&str>) -> Result<(), ClusterError> {
-        Ok(())
+    fn check_cluster(&self, cluster_id: Option<&str>) -> Result<(), ClusterError> {
+        cluster_id.map_or(Ok(()), |_| Err(ClusterError::OtherCluster))
     }
 
     fn save_snapshot(&self, token: String, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, ClusterError>> {
@@ -250,7 +251,7 @@ impl Served {
 }
 
 fn api(uri: &str, body: Vec<u8>) -> RpcRequest {
-    RpcRequest::Api { request: ApiRequest { uri: uri.to_owned(), body, ..ApiRequest::default() }, leader_only: false }
+    RpcRequest::api(ApiRequest { uri: uri.to_owned(), body, ..ApiRequest::default() })
 }
 
 async fn until(description: &str, mut condition: impl FnMut() -> bool) {

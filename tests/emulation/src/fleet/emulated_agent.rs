@@ -285,8 +285,14 @@ impl EmulatedAgent {
 
     fn propose(&mut self, connection: &mut RpcConnection, command: Command) -> Result<()> {
         let token = layout::agent_token(self.host);
-        let request =
-            RpcRequest::Propose { command: command.into(), hold_ms: 7000, forwarded: false, token, client: None };
+        let request = RpcRequest::Propose {
+            command: command.into(),
+            hold_ms: 7000,
+            forwarded: false,
+            token,
+            client: None,
+            cluster_id: None,
+        };
         self.next_write += 1;
         connection.queue_call(self.next_write, &request)
     }
