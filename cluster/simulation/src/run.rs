@@ -102,7 +102,11 @@ impl SimulationRun {
             }
         });
         ended.map(|summary| format!("seed {seed}: {summary}")).map_err(|violations| {
-            let replay = format!("cargo run --example simulate -- run {}", self.arguments().join(" "));
+            let program = match self.bug {
+                Some(bug) => format!("BUG_{bug:?}=1 $USHER_BUGS"),
+                None => "cargo run --example simulate --".to_owned(),
+            };
+            let replay = format!("{program} run {}", self.arguments().join(" "));
             format!("VIOLATED with seed {seed}: {violations}\nreplay it with\n  {replay}")
         })
     }
