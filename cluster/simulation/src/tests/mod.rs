@@ -12,9 +12,10 @@ use std::{
     thread,
 };
 
-use clap::Parser as _;
+use clap::{Parser as _, ValueEnum as _};
 use parking_lot::Mutex;
-use usher_tests::{environment::clean_command, size::small_or_full};
+use rand::RngExt as _;
+use usher_tests::{environment::clean_command, seed::seeded_rng, size::small_or_full};
 
 use super::{Scenario, SimulationRun, for_each_seed};
 
@@ -98,6 +99,15 @@ fn further_seeds_pass() {
         (Scenario::Splits, SPLIT_SEEDS),
     ] {
         all_pass(seeds.start + 1..seeds.end, |seed| SimulationRun::new(scenario, seed));
+    }
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_drawn_seed_passes() {
+    let seed = seeded_rng().random_range(100..1_000_000);
+    for scenario in Scenario::value_variants() {
+        all_pass(seed..seed + 1, |seed| SimulationRun::new(*scenario, seed));
     }
 }
 
