@@ -18,9 +18,9 @@ fn a_busy_fleet_loses_its_leader_and_no_healthy_service_is_denied() {
     assert!(report.recovery.is_some() && report.after_kill.moves > 0, "{report:?}");
     let phases = [&report.steady, &report.after_kill];
     assert!(phases.iter().all(|phase| phase.probes.denials == 0), "{report:?}");
+    assert!(report.after_kill.probes.failures < report.after_kill.probes.queries, "{report:?}");
     let total = |count: fn(&fleet::PhaseReport) -> u64| phases.into_iter().map(count).sum::<u64>();
-    let answers = total(|it| it.probes.queries - it.probes.failures);
-    let work = [answers, total(|it| it.writes), total(|it| it.updates), total(|it| it.responses)];
+    let work = [total(|it| it.writes), total(|it| it.updates), total(|it| it.responses)];
     assert!(!work.contains(&0), "{report:?}");
 }
 
