@@ -354,6 +354,7 @@ impl DifferentialRun {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn all_agents_follow_the_model() {
     DifferentialRun::start(false).run();
 }

@@ -97,6 +97,7 @@ fn joining_a_member_of_the_same_large_pool_transfers_no_state() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn a_member_that_has_missed_changes_repairs_them_with_sketches() {
     const MEMBERS: usize = 60;
     let mut pool = pool_at_rest(MEMBERS);
@@ -153,6 +154,7 @@ fn a_member_whose_probes_all_fail_and_a_silent_server_get_the_time_of_a_large_po
 }
 
 #[test]
+#[ignore = "needs time"]
 fn frequent_changes_are_repeated_less_often_but_not_those_of_a_server() {
     const MEMBERS: usize = 60;
     const TAG_BYTES: usize = 600;

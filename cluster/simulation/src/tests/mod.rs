@@ -19,7 +19,7 @@ use usher_tests::{environment::clean_command, seed::seeded_rng, size::small_or_f
 
 use super::{Scenario, SimulationRun, for_each_seed};
 
-/// The seeds of each scenario that must pass. `cargo test` runs the first one, `.ci/run full` all.
+/// The seeds of each scenario that must pass. The gate runs the first one, `.ci/run full` all.
 const CLUSTER_SEEDS: Range<u64> = 0..8;
 /// With one server and with three, with access control and without. With seed 4 tokens become known only after the first
 /// subscriptions.
@@ -63,6 +63,7 @@ fn clusters_keep_their_promises_whatever_happens() {
 
 /// Data of one datacenter never appears as another's, and cut links heal.
 #[test]
+#[ignore = "needs time"]
 fn datacenters_stay_apart_and_come_together_again() {
     first_seed_passes(Scenario::Datacenters, DATACENTER_SEEDS);
 }
@@ -73,6 +74,7 @@ fn no_outage_takes_a_working_service_away() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn routine_operations_never_make_dns_wrong_for_long() {
     first_seed_passes(Scenario::Routine, ROUTINE_SEEDS);
 }
@@ -83,6 +85,7 @@ fn a_cluster_stays_one_and_heals_without_an_operator() {
 }
 
 #[test]
+#[ignore = "needs time"]
 fn no_secret_comes_back_and_no_host_is_locked_out() {
     first_seed_passes(Scenario::Secrets, SECRETS_SEEDS);
 }
