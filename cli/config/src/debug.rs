@@ -170,6 +170,7 @@ impl Config {
                 "Refresh": policy.soa.refresh,
                 "Retry": policy.soa.retry,
             },
+            "DNSServiceMetaTXT": policy.service_meta_txt != Some(false),
             "DNSUDPPayloadSize": policy.udp_payload_size,
         })
     }

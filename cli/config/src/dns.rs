@@ -81,6 +81,7 @@ pub(crate) fn policy(settings: &Settings, values: &Map<String, Value>) -> Result
         zones: settings.zones.iter().map(|(name, path)| zone_file(name, path)).collect::<Result<_, _>>()?,
         cookie_secret: cookie_secret(&dns.cookie_secret)?,
         history: dns.history,
+        service_meta_txt: dns.enable_service_meta_txt,
         zone_cuts: dns.zone_cuts.iter().map(|name| zone(name)).collect(),
         name_servers: dns.name_servers.iter().map(|name| zone(name)).collect(),
         translate_wan_addrs: settings.translate_wan_addrs,

@@ -77,8 +77,8 @@ pub struct DockerArgs {
     /// Tag for every service. May be given several times.
     #[arg(long, value_name = "tag", action = clap::ArgAction::Append)]
     tag: Vec<String>,
-    /// Let DNS return this key of the metadata from a container's environment, such as region for SERVICE_REGION. May be
-    /// given several times.
+    /// Let DNS return this key of a container's metadata to every client, such as region for SERVICE_REGION. May be given
+    /// several times.
     #[arg(long, value_name = "key", action = clap::ArgAction::Append)]
     publish_meta: Vec<String>,
     /// Replace the services of the engine with this ID, for example after it was reinstalled. May be given several times.

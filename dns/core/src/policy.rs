@@ -100,8 +100,8 @@ pub struct DnsPolicy {
     pub disable_compression: bool,
     /// Add the node's metadata as TXT records.
     pub node_meta_txt: bool,
-    /// Return the metadata of instances as TXT records.
-    pub service_meta_txt: bool,
+    /// Return the metadata of instances as TXT records. `None`: to the clients that the HTTP API would return it to.
+    pub service_meta_txt: Option<bool>,
     /// Return the WAN addresses of instances in other datacenters.
     pub translate_wan_addrs: bool,
     pub soa: SoaTimers,
@@ -211,7 +211,7 @@ impl Default for DnsPolicy {
             a_record_limit: 0,
             disable_compression: false,
             node_meta_txt: true,
-            service_meta_txt: true,
+            service_meta_txt: None,
             translate_wan_addrs: false,
             soa: SoaTimers::default(),
             recursors: Vec::new(),

@@ -162,7 +162,8 @@ fn lists_are_complete_or_truncated() {
 #[test]
 fn private_metadata_is_in_no_answer_and_a_setting_omits_all_metadata() {
     for service_meta_txt in [true, false] {
-        let mut fixture = DnsFixture::new(DnsPolicy { service_meta_txt, ..DnsPolicy::default() });
+        let mut fixture =
+            DnsFixture::new(DnsPolicy { service_meta_txt: Some(service_meta_txt), ..DnsPolicy::default() });
         let (meta, private_meta) = (pairs(&[("rack", "a1"), ("password", "x")]), vec!["password".to_owned()]);
         fixture.add("n1", "127.0.0.1", Service { meta, private_meta, ..instance("web1", "web", 80) });
         for query in ["web.service.consul TXT", "web1._web._tcp.service.consul TXT", "_web._tcp.service.consul PTR"] {

@@ -13,6 +13,8 @@ mod explain;
 #[cfg(target_os = "linux")]
 mod failover;
 mod kdig;
+#[cfg(target_os = "linux")]
+mod metadata_permissions;
 mod payload_size;
 mod ports;
 mod query_metrics;

@@ -383,8 +383,8 @@ settings! {
     enable_additional_node_meta_txt: bool => DnsPolicy.node_meta_txt { reload: Now,
         debug: "DNSNodeMetaTXT",
         help: "Add a node's metadata to its answers." }
-    enable_service_meta_txt: bool => DnsPolicy.service_meta_txt { reload: Now, debug: "DNSServiceMetaTXT",
-        help: "Return the metadata of instances in TXT records and zone transfers." }
+    enable_service_meta_txt: Option<bool> { default_text: "unset", reload: Now,
+        help: "Return the metadata of instances in TXT records and zone transfers. Unset: [as far as ACLs allow](dns.md#metadata)." }
     minimal_any: bool => DnsPolicy.minimal_any { reload: Now, debug: "DNSMinimalANY",
         help: "Answer ANY queries with a single HINFO record (RFC 8482)." }
     responses_per_second: u32 => DnsPolicy.responses_per_second { reload: Now, debug: "DNSResponsesPerSecond",

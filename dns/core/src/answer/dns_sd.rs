@@ -142,7 +142,8 @@ impl<'a> ServiceLookup<'a, '_> {
             out.answers.truncate(answers);
             out.additional.insert(additional, srv_record);
         }
-        out.additional.push(instance_lookup.description(rendered));
+        let text = self.text_of(rendered, out);
+        out.additional.push(instance_lookup.description(text));
     }
 
     /// Answers a query for one instance's name with its SRV and TXT records.
@@ -156,20 +157,20 @@ impl<'a> ServiceLookup<'a, '_> {
         let mut seen = HashSet::new();
         for at in 0.. {
             let Some(rendered) = self.pick(at, picker) else { break };
-            if seen.insert(self.text_of(rendered)) {
-                out.answers.push(self.description(rendered));
+            let text = self.text_of(rendered, out);
+            if seen.insert(text) {
+                out.answers.push(self.description(text));
             }
         }
     }
 
-    fn text_of(&self, rendered: DrawnInstance<'a>) -> &'a [u8] {
-        let text = rendered.rendering.txt();
-        if text.is_empty() || !self.context.config.policy.service_meta_txt { NO_TEXT } else { text }
+    fn text_of(&self, rendered: DrawnInstance<'a>, out: &mut Answer<'a>) -> &'a [u8] {
+        let text = self.context.visible_txt(rendered.rendering, false, out);
+        if text.is_empty() { NO_TEXT } else { text }
     }
 
     /// The instance's metadata as the TXT record of the query's name.
-    fn description(&self, rendered: DrawnInstance<'a>) -> ResourceRecord<'a> {
-        let text = self.text_of(rendered);
+    fn description(&self, text: &'a [u8]) -> ResourceRecord<'a> {
         ResourceRecord { owner: self.query.owner, ttl: self.ttl, data: RecordData::Txt(RecordBytes::Borrowed(text)) }
     }
 }

@@ -249,13 +249,10 @@ impl<'a> ServiceLookup<'a, '_> {
 
     /// Adds one TXT record for each instance, with its metadata (RFC 6763 section 6).
     pub(super) fn add_txt(&self, picker: &mut InstancePicker, out: &mut Answer<'a>) {
-        if !self.context.config.policy.service_meta_txt {
-            return;
-        }
         picker.seen.clear();
         for at in 0.. {
             let Some(rendered) = self.pick(at, picker).filter(|_| !self.has_enough(out)) else { break };
-            let text = self.rendered_service.service_txt(*rendered);
+            let text = self.context.visible_txt(rendered.rendering, self.rendered_service.is_mongodb, out);
             if text.is_empty() || !picker.seen.insert(record_key(text)) {
                 continue;
             }

@@ -69,6 +69,7 @@ mod service_type;
 mod spelled_address;
 mod tag_index;
 pub mod txt;
+mod visible_metadata;
 mod wan_addresses;
 pub(crate) mod without_edns;
 mod zone_files;

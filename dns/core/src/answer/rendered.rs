@@ -164,6 +164,8 @@ pub(crate) struct InstanceRendering {
     node_txt: Option<Arc<[u8]>>,
     /// Its own metadata as the strings of one TXT record.
     txt: ByteRange,
+    /// The part of it that is meant for every client.
+    published_txt: ByteRange,
     /// The part of it that is meant for MongoDB's drivers.
     mongodb_txt: ByteRange,
     /// Whether a client can connect to its address.
@@ -248,11 +250,12 @@ impl InstanceRendering {
             (_, RenderedAddress::Node(address)) if !has_host_name => render_name_head(bytes, &hex(address), "addr"),
             _ => None,
         };
-        let [txt, mongodb_txt] = match service.meta.is_empty() {
+        let [txt, published_txt, mongodb_txt] = match service.meta.is_empty() {
             true => Default::default(),
             false => {
                 let meta = instance.service.public_meta();
-                [&*meta, &txt::mongodb_options(&meta)].map(|pairs| render_txt_strings(pairs, bytes))
+                [&*meta, &txt::published_pairs(service, &meta), &txt::mongodb_options(&meta)]
+                    .map(|pairs| render_txt_strings(pairs, bytes))
             }
         };
         let key_of = |address| match address {
@@ -284,6 +287,7 @@ impl InstanceRendering {
             node_name,
             node_txt,
             txt,
+            published_txt,
             mongodb_txt,
             has_usable_address: matches!(any, RenderedAddress::Node(_) | RenderedAddress::Other(_))
                 || is_usable_address(instance_address(&instance.node, service)),
@@ -318,6 +322,11 @@ impl InstanceRendering {
     /// The strings of its own metadata.
     pub(super) fn txt(&self) -> &[u8] {
         self.bytes(self.txt)
+    }
+
+    /// Those of them that are meant for every client.
+    pub(super) fn published_txt(&self) -> &[u8] {
+        self.bytes(self.published_txt)
     }
 
     /// Those of them that are meant for MongoDB's drivers.

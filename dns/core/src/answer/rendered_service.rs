@@ -222,7 +222,7 @@ pub(crate) struct RenderedService {
     has_duplicates: [OnceLock<bool>; 4],
     pub(super) draining: bool,
     pub(super) has_only_ips: bool,
-    is_mongodb: bool,
+    pub(super) is_mongodb: bool,
     /// DNS-SD labels of the instances, built on first use.
     labels: OnceLock<InstanceLabels>,
     /// Records from the instances' metadata, parsed on first use.
@@ -305,11 +305,6 @@ impl RenderedService {
     /// Whether an instance has a tag that ends in a dot and `name`.
     pub(super) fn has_tag_below(&self, name: &str) -> bool {
         self.chunks.iter().filter_map(|(_, chunk)| chunk.tags()).any(|tags| tags.has_tag_below(name))
-    }
-
-    /// The strings of an instance's metadata that are returned at the name of the service.
-    pub(super) fn service_txt<'a>(&self, rendered: RenderedInstance<'a>) -> &'a [u8] {
-        if self.is_mongodb { rendered.rendering.mongodb_txt() } else { rendered.rendering.txt() }
     }
 
     /// The DNS-SD labels of the instances, by index.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use usher_model::Service;
+
 /// Maximum length of a character string in bytes (RFC 1035 3.3.14). Longer texts are split.
 const MAX_STRING: usize = 255;
 /// Maximum length of RDATA in bytes.
@@ -27,6 +29,12 @@ pub(super) fn mongodb_options(meta: &BTreeMap<String, String>) -> BTreeMap<Strin
     };
     let options = meta.iter().filter_map(option).collect::<Vec<_>>().join("&");
     (!options.is_empty()).then(|| (BARE.to_owned(), options)).into_iter().collect()
+}
+
+/// The pairs of `meta` that the service has for the purpose of a TXT record.
+pub(super) fn published_pairs(service: &Service, meta: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let published = meta.iter().filter(|(key, _)| is_bare(key) || service.publishes_meta(key));
+    published.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 fn is_bare(key: &str) -> bool {

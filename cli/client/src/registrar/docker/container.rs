@@ -9,7 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 use usher_model::{
     check::{CHECK_SETTINGS, CheckSetting, SettingType},
-    service::{SERVICE_FIELDS, ServiceField},
+    service::{
+        SERVICE_FIELDS, ServiceField,
+        meta::{MAX_META_PAIRS, PUBLISH_META_KEY},
+    },
 };
 
 use super::networks::addresses_in;
@@ -44,7 +47,7 @@ pub struct ContainerOptions {
     /// Whether only containers that name their service are registered.
     pub explicit: bool,
     pub tags: Vec<String>,
-    /// Keys of metadata that DNS may return although they come from variables.
+    /// Keys of metadata that DNS returns to every client.
     pub published_keys: Vec<String>,
 }
 
@@ -238,6 +241,13 @@ fn service_for_port(
         SERVICE_FIELDS.iter().filter(|field| field.is_simple_option()).filter_map(option).collect();
     let is_published = |key: &str| options.published_keys.iter().any(|it| it.eq_ignore_ascii_case(key));
     of_variables.retain(|key| settings.contains_key(key) && !is_published(key) && key != OWNER_META_KEY);
+    let published: Vec<&str> = settings.keys().map(String::as_str).filter(|key| is_published(key)).collect();
+    // The owner takes a pair, too.
+    if !published.is_empty() && settings.len() + 2 <= MAX_META_PAIRS {
+        let listed = settings.get(PUBLISH_META_KEY).map(String::as_str);
+        let keys = listed.into_iter().chain(published).collect::<Vec<_>>().join(",");
+        settings.insert(PUBLISH_META_KEY.to_owned(), keys);
+    }
     let meta: Map<String, Value> = settings.into_iter().map(|(key, value)| (key, value.into())).collect();
     let mut body = json!({
         "ID": id, "Name": name, "Address": port.address, "Port": port.port, "Tags": tags, "Meta": meta, "Checks": checks,

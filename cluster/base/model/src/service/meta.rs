@@ -9,6 +9,8 @@ const MAX_META_KEY_BYTES: usize = 128;
 const MAX_META_VALUE_BYTES: usize = 512;
 /// Prefix of metadata keys that are reserved for the system.
 const RESERVED_META_PREFIX: &str = "consul-";
+/// Metadata key that lists, with commas, the keys that TXT records have for every client.
+pub const PUBLISH_META_KEY: &str = "dns-publish";
 
 /// The kind of entry that has the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,10 +29,17 @@ impl Service {
     /// The metadata that DNS may return.
     pub fn public_meta(&self) -> Cow<'_, BTreeMap<String, String>> {
         let mut meta = Cow::Borrowed(&self.meta);
-        for key in &self.private_meta {
-            meta.to_mut().remove(key);
+        for key in self.private_meta.iter().map(String::as_str).chain([PUBLISH_META_KEY]) {
+            if meta.contains_key(key) {
+                meta.to_mut().remove(key);
+            }
         }
         meta
+    }
+
+    /// Whether [`PUBLISH_META_KEY`] lists this key.
+    pub fn publishes_meta(&self, key: &str) -> bool {
+        self.meta.get(PUBLISH_META_KEY).is_some_and(|keys| keys.split(',').any(|it| it.trim() == key))
     }
 
     /// Whether a key of its metadata has a dot, which servers of earlier versions refuse.
