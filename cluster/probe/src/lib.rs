@@ -1,9 +1,9 @@
 //! Runs of active health checks, with their sockets, processes and protocols: a module for each kind.
 //!
 //! A probe is parsed once from a check's definition and run any number of times, never twice at once. A run ends within
-//! the check's timeout (a killed script may take [`script::REAPED_WITHIN`] more), whatever the other side does, and
-//! leaves no connection, process or task behind. Dropping a run ends it. Between runs a probe holds only its parsed
-//! definition, so that thousands cost little.
+//! the check's timeout (a killed script and a [second address](node_address) may take a little more), whatever the other
+//! side does, and leaves no connection, process or task behind. Dropping a run ends it. Between runs a probe holds only its
+//! parsed definition, so that thousands cost little.
 //!
 //! ```text
 //!   CheckSpec ─► Probe::new: parsed ─► Probe::run ─► usher_net::{dial, http} ─► CheckOutcome
@@ -18,6 +18,7 @@ mod docker;
 mod grpc;
 mod h2ping;
 mod http;
+mod node_address;
 mod os_service;
 pub mod output_tail;
 mod script;
@@ -38,7 +39,7 @@ use usher_platform::{error_codes::is_exhausted, net::is_out_of_ports};
 
 pub use self::service_target::CompletedCheck;
 use self::{
-    dns::DnsProbe, docker::DockerProbe, grpc::GrpcProbe, h2ping::H2PingProbe, http::HttpProbe,
+    dns::DnsProbe, docker::DockerProbe, grpc::GrpcProbe, h2ping::H2PingProbe, http::HttpProbe, node_address::NodeProbe,
     os_service::OsServiceProbe, script::ScriptProbe, service_target::complete_target, tcp::TcpProbe, udp::UdpProbe,
 };
 
@@ -46,8 +47,6 @@ use self::{
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for checks that run a program.
 const DEFAULT_SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
-/// First line of the output if only localhost accepts connections.
-const LOCALHOST_ONLY: &str = "The service answers on localhost, but not on the address that clients get. Make it listen on that address or on 0.0.0.0.";
 
 /// Settings for all probes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,8 +107,6 @@ impl ProbeError {
 /// An active check, ready to run.
 pub struct Probe {
     runner: Box<dyn ProbeRunner>,
-    /// Runs after a refusal, to explain it.
-    of_localhost: Option<Box<dyn ProbeRunner>>,
     timeout: Duration,
 }
 
@@ -140,33 +137,26 @@ impl Probe {
         };
         let default_timeout = if kind.runs_program() { DEFAULT_SCRIPT_TIMEOUT } else { DEFAULT_TIMEOUT };
         let timeout = spec.timeout.filter(|timeout| !timeout.is_zero()).unwrap_or(default_timeout);
-        Ok(Some(Self { runner, of_localhost: None, timeout }))
+        Ok(Some(Self { runner, timeout }))
     }
 
     /// The same for a check of its service's address.
     pub fn for_service(check: &CompletedCheck, options: &ProbeOptions) -> Result<Option<Self>, ProbeError> {
-        let of_localhost = check.of_localhost.as_ref().map(|spec| Self::new(spec, options)).transpose()?.flatten();
-        Ok(Self::new(&check.spec, options)?
-            .map(|probe| Self { of_localhost: of_localhost.map(|it| it.runner), ..probe }))
+        let parse = |spec: &Option<CheckSpec>| spec.as_ref().map_or(Ok(None), |spec| Self::new(spec, options));
+        Ok(match (Self::new(&check.spec, options)?, parse(&check.of_localhost)?) {
+            (Some(of_node), Some(of_localhost)) => Some(Self {
+                timeout: of_node.timeout,
+                runner: Box::new(NodeProbe { of_node, of_localhost, of_loopback: parse(&check.of_loopback)? }),
+            }),
+            (probe, _) => probe,
+        })
     }
 
     /// Runs once. Failures are outcomes, too.
     ///
     /// The future is boxed, so that a check that waits for its next run does not hold the memory of one.
     pub fn run(&self) -> BoxFuture<'_, CheckOutcome> {
-        let limit = TimeLimit::after(self.timeout);
-        let Some(of_localhost) = &self.of_localhost else { return self.runner.run(limit) };
-        Box::pin(async move {
-            let outcome = self.runner.run(limit).await;
-            if !outcome.was_refused || of_localhost.run(limit).await.status == HealthStatus::Critical {
-                return outcome;
-            }
-            // The service may have started between the two runs.
-            match self.runner.run(limit).await {
-                again if again.was_refused => critical(format!("{LOCALHOST_ONLY}\n{}", again.output)),
-                again => again,
-            }
-        })
+        self.runner.run(TimeLimit::after(self.timeout))
     }
 }
 

@@ -8,6 +8,8 @@ pub struct CompletedCheck {
     pub(crate) spec: CheckSpec,
     /// The same check of localhost, if this one is of the node's address.
     pub(crate) of_localhost: Option<CheckSpec>,
+    /// The same check of 127.0.0.1, if neither it nor its service names an address. The results of this host count then.
+    pub(crate) of_loopback: Option<CheckSpec>,
 }
 
 impl CompletedCheck {
@@ -16,7 +18,11 @@ impl CompletedCheck {
     pub fn new(spec: &CheckSpec, service: &Service, node_address: &str) -> Option<Self> {
         if hostless_target(spec).is_none() {
             let hostless = (service.address == node_address).then(|| without_host(spec, node_address))??;
-            return Some(Self { spec: spec.clone(), of_localhost: Some(complete_target(&hostless, "", 0)) });
+            return Some(Self {
+                spec: spec.clone(),
+                of_localhost: Some(complete_target(&hostless, "", 0)),
+                of_loopback: None,
+            });
         }
         let is_of_service =
             |port| port != 0 && (port == service.port || service.ports.iter().any(|it| it.port == port));
@@ -25,6 +31,7 @@ impl CompletedCheck {
         Some(Self {
             spec: complete_target(spec, address, service.port),
             of_localhost: (address == node_address).then(|| complete_target(spec, "", service.port)),
+            of_loopback: has_node_address.then(|| complete_target(spec, "127.0.0.1", service.port)),
         })
     }
 }
