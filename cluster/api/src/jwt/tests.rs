@@ -187,6 +187,12 @@ fn audiences_are_expected_or_there_are_none() {
 }
 
 #[test]
+fn a_subject_may_be_a_number() {
+    let token = sign(&json!({"exp": 2000, "sub": 7}));
+    assert_eq!(verify(&own(json!({})), &token, at(1990)).unwrap().subject, "7");
+}
+
+#[test]
 fn claims_are_mapped() {
     let mappings = json!({
         "ClaimMappings": {"/org/team": "team", "n": "n", "yes": "yes", "https://x/y": "url", "gone": "gone"},

@@ -124,9 +124,14 @@ fn seconds(duration: Duration) -> i64 {
     i64::try_from(duration.as_secs()).unwrap_or(i64::MAX)
 }
 
-/// Checks the types of the registered claims that are strings (RFC 7519, section 4.1).
+/// Checks the types of the registered claims that are strings (RFC 7519, section 4.1). Some issuers use a numeric user ID
+/// as the subject.
 fn check_strings(claims: &Value) -> Result<(), String> {
-    let is_mistyped = |name: &&str| !matches!(claims.get(name), None | Some(Value::Null | Value::String(_)));
+    let is_mistyped = |name: &&str| match claims.get(name) {
+        None | Some(Value::Null | Value::String(_)) => false,
+        Some(Value::Number(_)) => *name != "sub",
+        Some(_) => true,
+    };
     match ["iss", "sub", "jti"].into_iter().find(is_mistyped) {
         Some(name) => Err(format!("error validating claims: {name} is not a string")),
         None => Ok(()),
