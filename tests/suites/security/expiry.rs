@@ -187,9 +187,11 @@ fn the_end_of_an_operators_ca_is_announced() {
     date.set_days(5 * YEAR - 29);
     agent.conditions().wait_until_raised("certificate-expiring");
     agent.wait_for_output("consul-agent-ca.pem expires on");
+    agent.wait_for_output("A certificate expires soon: replace its file");
     wait_for_days_left(&agent, "", 29.0);
     date.set_days(5 * YEAR + 1);
     agent.conditions().wait_until_raised("certificate-invalid");
+    agent.wait_for_output("A certificate has expired, so clients reject it");
     agent.conditions().wait_until_cleared("certificate-expiring");
 
     authority.usher(&["tls", "cert", "create", "-server"]);

@@ -18,6 +18,7 @@ use std::{
 
 use tokio::time::Instant;
 use usher_catalog::authz::EntryPoint;
+use usher_model::api::format_time;
 use usher_net::tls::DatedCertificate;
 use usher_platform::{
     clock,
@@ -38,8 +39,9 @@ use crate::{
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Pause after a failed renewal.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
+const SECONDS_PER_DAY: u64 = 24 * 3600;
 /// Interval at which the log repeats a notice.
-const LOG_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const LOG_INTERVAL: Duration = Duration::from_secs(SECONDS_PER_DAY);
 
 /// Returns the certificates that the agent's ports and connections use.
 pub type CertificateLister = Arc<dyn Fn() -> Vec<DatedCertificate> + Send + Sync>;
@@ -76,6 +78,7 @@ async fn run(node: Arc<NodeContext>, list_certificates: CertificateLister, list_
             let failure = renewal.as_ref().err().map(|error| ExpiryNotice {
                 kind: ConditionKind::DiskError,
                 detail: format!("the certificates cannot be renewed: {error}"),
+                certificate: None,
             });
             raised.replace(items.iter().filter_map(|item| item.notice(now)).chain(failure).collect());
         }
@@ -108,6 +111,26 @@ fn expiring_tokens(node: &NodeContext) -> Vec<ExpiringItem> {
     items.collect()
 }
 
+/// Alerts match the messages about certificates, with their levels and fields.
+fn log(ExpiryNotice { kind, detail, certificate }: &ExpiryNotice) {
+    let condition = kind.name();
+    let is_early = |end: &SystemTime| *kind == ConditionKind::CertificateInvalid && clock::now() < *end;
+    let Some((path, end)) = certificate.as_ref().filter(|(_, end)| !is_early(end)) else {
+        return tracing::warn!(target: "agent", condition, "{detail}. See usher status");
+    };
+    let (certificate, ends) = (path.display(), format_time(*end));
+    match end.duration_since(clock::now()) {
+        Ok(left) => tracing::warn!(
+            target: "agent", condition, %certificate, ends, days = left.as_secs() / SECONDS_PER_DAY,
+            "A certificate expires soon: replace its file, and the agent reloads it; {detail}. See usher status"
+        ),
+        Err(_) => tracing::error!(
+            target: "agent", condition, %certificate, ends,
+            "A certificate has expired, so clients reject it; {detail}. See usher status"
+        ),
+    }
+}
+
 /// The conditions that the task has raised. They end with it.
 struct RaisedNotices {
     conditions: ConditionRegistry,
@@ -121,9 +144,9 @@ impl RaisedNotices {
         }
         self.logged_at.retain(|notice, time| notices.contains(notice) && time.elapsed() < LOG_INTERVAL);
         for notice in notices {
-            self.logged_at.entry(notice).or_insert_with_key(|ExpiryNotice { kind, detail }| {
-                self.conditions.raise(*kind, detail, detail);
-                tracing::warn!(target: "agent", condition = kind.name(), "{detail}. See usher status");
+            self.logged_at.entry(notice).or_insert_with_key(|notice| {
+                self.conditions.raise(notice.kind, &notice.detail, &notice.detail);
+                log(notice);
                 Instant::now()
             });
         }

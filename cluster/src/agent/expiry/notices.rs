@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    path::PathBuf,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -19,6 +20,8 @@ pub(super) struct ExpiringItem {
     /// The condition that announces the date.
     kind: ConditionKind,
     name: String,
+    /// The file of a certificate.
+    path: Option<PathBuf>,
     pub(super) validity: ValidityPeriod,
 }
 
@@ -27,13 +30,20 @@ pub(super) struct ExpiringItem {
 pub(super) struct ExpiryNotice {
     pub(super) kind: ConditionKind,
     pub(super) detail: String,
+    /// The file and the end of a certificate.
+    pub(super) certificate: Option<(PathBuf, SystemTime)>,
 }
 
 impl ExpiringItem {
     pub(super) fn of_certificate(certificate: &DatedCertificate) -> Self {
         let noun = if certificate.is_authority { "CA certificate" } else { "certificate" };
         let name = format!("the {noun} in {}", certificate.path.display());
-        Self { kind: ConditionKind::CertificateExpiring, name, validity: certificate.validity }
+        Self {
+            kind: ConditionKind::CertificateExpiring,
+            name,
+            path: Some(certificate.path.clone()),
+            validity: certificate.validity,
+        }
     }
 
     /// The token `acl.tokens.SETTING`. Times are in milliseconds since 1970.
@@ -46,7 +56,7 @@ impl ExpiringItem {
     }
 
     fn new(kind: ConditionKind, name: String, [start, end]: [Duration; 2]) -> Self {
-        Self { kind, name, validity: ValidityPeriod { start: UNIX_EPOCH + start, end: UNIX_EPOCH + end } }
+        Self { kind, name, path: None, validity: ValidityPeriod { start: UNIX_EPOCH + start, end: UNIX_EPOCH + end } }
     }
 
     /// `None` while there is nothing to announce.
@@ -63,7 +73,11 @@ impl ExpiringItem {
         } else {
             return None;
         };
-        Some(ExpiryNotice { kind, detail: format!("{} {verb} {}", self.name, format_time(date)) })
+        Some(ExpiryNotice {
+            kind,
+            detail: format!("{} {verb} {}", self.name, format_time(date)),
+            certificate: self.path.clone().map(|path| (path, end)),
+        })
     }
 }
 
