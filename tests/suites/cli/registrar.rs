@@ -137,6 +137,32 @@ fn a_container_replaces_its_registration_by_the_release_before_and_keeps_its_sec
 }
 
 #[test]
+fn a_registration_replaces_only_the_checks_of_the_registrar() {
+    let agent = AgentBuilder::dev().start();
+    let with_labels = |labels: Value| {
+        let mut web = container("bridge", "172.17.0.2", false);
+        web["Config"]["Env"] = json!(["SERVICE_ID=web"]);
+        web["Config"]["Labels"] = labels;
+        web
+    };
+    let (engine, address) = FakeEngine::start(with_labels(json!({})));
+    let _registrar = registrar(&agent, &address, &["-internal"]);
+    wait_for_addresses(&agent, &["172.17.0.2"]);
+    agent.put_ok("/v1/agent/check/register", &json!({"Name": "added", "ServiceID": "web", "TTL": "1h"}));
+    for (labels, own) in [
+        (json!({"SERVICE_CHECK_TTL": "1h"}), "service:web"),
+        (json!({"SERVICE_CHECK_TTL": "1h", "SERVICE_CHECK_ID": "named"}), "named"),
+        (json!({}), "health:web"),
+    ] {
+        engine.change(with_labels(labels), json!({"Type": "container", "Action": "start", "Actor": {"ID": "c1"}}));
+        eventually(own, || {
+            let checks = agent.get("/v1/agent/checks").json();
+            if checks.as_object().unwrap().keys().eq(["added", own]) { Ok(()) } else { Err(checks) }
+        });
+    }
+}
+
+#[test]
 fn an_id_of_another_engine_is_reported_and_replaced_only_on_request() {
     let agent = AgentBuilder::dev().start();
     let [(_one, first), (_other, second)] =

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;
 use usher_model::{api::or_empty, registrar::RegistrarState};
 
@@ -66,6 +66,7 @@ impl<'a> AgentStore<'a> {
         match change {
             InstanceChange::Register(service) => {
                 self.register(service).await?;
+                self.remove_obsolete_checks(service).await?;
                 self.sent.borrow_mut().insert(service.id.clone(), service.clone());
                 // A check that existed before keeps its status when the service is registered again.
                 self.report_health(service).await
@@ -81,7 +82,7 @@ impl<'a> AgentStore<'a> {
     }
 
     async fn register(&self, service: &ContainerService) -> Result<(), ClientError> {
-        let request = self.agent.agent_request("/v1/agent/service/register").with("replace-existing-checks", "true");
+        let request = self.agent.agent_request("/v1/agent/service/register");
         match (self.agent.put(request.clone(), Some(&service.body)).await, service.without_private_meta()) {
             // The refusal is not shown, since it may quote a secret.
             (Err(ClientError::Status { code: 400 | 500, .. }), Some(public)) => {
@@ -95,6 +96,18 @@ impl<'a> AgentStore<'a> {
             }
             (result, _) => result,
         }
+    }
+
+    /// Checks that others have added to the service stay.
+    async fn remove_obsolete_checks(&self, service: &ContainerService) -> Result<(), ClientError> {
+        let obsolete = service.obsolete_check_ids(self.sent.borrow().get(&service.id).map(Rc::as_ref));
+        let request =
+            self.agent.agent_request("/v1/agent/checks").with("filter", &format!("ServiceID == {}", json!(service.id)));
+        let present: HashMap<String, IgnoredAny> = self.agent.get(request).await?;
+        for id in obsolete.iter().filter(|id| present.contains_key(*id)) {
+            self.agent.put(self.agent.agent_request("/v1/agent/check/deregister").segment(id), None).await?;
+        }
+        Ok(())
     }
 
     async fn report_health(&self, service: &ContainerService) -> Result<(), ClientError> {
@@ -164,7 +177,7 @@ impl InstanceStore for AgentStore<'_> {
 
 #[cfg(test)]
 mod tests {
-    use usher_tests::backends::http::HttpBackend;
+    use usher_tests::backends::http::{HttpBackend, HttpBehavior};
 
     use super::*;
     use crate::{ApiAddress, ClientSettings};
@@ -173,6 +186,7 @@ mod tests {
     #[test]
     fn checks_are_renewed_unless_the_engine_is_unreachable() {
         let agent = HttpBackend::start();
+        agent.set(HttpBehavior::Status(200, "{}".to_owned()));
         let settings = ClientSettings {
             address: ApiAddress::parse(&agent.url(""), false).unwrap(),
             token: String::new(),

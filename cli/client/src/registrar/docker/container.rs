@@ -78,6 +78,21 @@ impl ContainerService {
         Some(body)
     }
 
+    /// The IDs that the agent gives to its checks.
+    fn check_ids(&self) -> Vec<String> {
+        let checks = self.body.get("Checks").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+        // Only the first one can lack an ID.
+        let default = format!("service:{}{}", self.id, if checks.len() > 1 { ":1" } else { "" });
+        checks.iter().map(|check| check.get("CheckID").and_then(Value::as_str).unwrap_or(&default).to_owned()).collect()
+    }
+
+    /// The IDs of checks that it does not have, but that an earlier registration may have left.
+    pub(super) fn obsolete_check_ids(&self, earlier: Option<&Self>) -> BTreeSet<String> {
+        let (id, current) = (&self.id, self.check_ids());
+        let defaults = [format!("health:{id}"), format!("service:{id}"), format!("service:{id}:1")];
+        earlier.into_iter().flat_map(Self::check_ids).chain(defaults).filter(|it| !current.contains(it)).collect()
+    }
+
     pub(super) fn set_draining(&mut self) {
         if let Value::Object(body) = &mut self.body {
             body.insert("Draining".to_owned(), true.into());
