@@ -81,6 +81,7 @@ paths:
       x-permission: service:write
       parameters:
         - {name: enable, in: query, required: true, schema: {type: boolean}}
+        - {name: ttl, in: query, schema: {type: string}, description: 'Time after which the draining ends, such as `30s`.'}
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}

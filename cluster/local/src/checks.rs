@@ -1,4 +1,4 @@
-//! Functions of the registry for health checks, maintenance mode and draining.
+//! Functions of the registry for health checks and maintenance mode.
 
 use std::sync::Arc;
 
@@ -37,19 +37,6 @@ impl LocalRegistry {
             Ok(())
         }
         .boxed()
-    }
-
-    /// Sets or removes the mark that lets a service of this agent drain. It is saved, also for a service from a file.
-    pub async fn set_draining(&self, id: &ServiceId, enable: bool) -> Result<(), LocalError> {
-        let _lock = self.sync.lock(&SyncTarget::Service(id.clone())).await;
-        let effect = self.sync.change(RegistrationOperation::SetDraining { id: id.clone(), enable }).await?;
-        self.sync.push_or_log(&effect).await;
-        Ok(())
-    }
-
-    /// Whether the service with this id was drained and then removed, since the start of this process.
-    pub fn is_drained(&self, id: &str) -> bool {
-        self.registrations.load().is_drained(&id.into())
     }
 
     /// Whether fail-open returns the instance with this id, or no server can tell.

@@ -21,6 +21,7 @@ mod check_results;
 mod check_takeover;
 mod checks;
 mod declared_tags;
+mod draining;
 mod from_definition;
 mod growth;
 pub mod health;
@@ -59,6 +60,7 @@ use usher_platform::{
 pub use self::{
     anti_entropy::run as run_anti_entropy,
     check_results::{push_task::run as run_check_sync, queue::ResultTicket},
+    draining::run as run_draining_timer,
     from_definition::lease_check_id,
     registrations::{CheckSpecs, RegistrationTable},
     repair::run as run_repair,

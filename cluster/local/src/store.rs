@@ -174,8 +174,8 @@ fn batch_of(operations: Vec<Vec<FileChange>>) -> io::Result<FileBatch> {
             FileChange::RemoveService(key) => (&mut batch.services, name_of(&key), None),
             FileChange::WriteCheck(key, stored) => (&mut batch.checks, name_of(&key), Some(encode("check", &*stored)?)),
             FileChange::RemoveCheck(key) => (&mut batch.checks, name_of(&key), None),
-            FileChange::WriteDraining(id) => {
-                (&mut batch.draining, name_of(&id), Some(encode("draining", &StoredDraining { id })?))
+            FileChange::WriteDraining(id, until) => {
+                (&mut batch.draining, name_of(&id), Some(encode("draining", &StoredDraining { id, until })?))
             }
             FileChange::RemoveDraining(id) => (&mut batch.draining, name_of(&id), None),
         };
@@ -366,7 +366,7 @@ mod tests {
             (vec![service("a")], "a a2"),
             (vec![check("a4"), check("a5")], "a a2 a4 a5"),
             (vec![remove_check("a4"), remove_check("a5")], "a a2"),
-            (vec![FileChange::WriteDraining("a".into())], "a a2 a-draining"),
+            (vec![FileChange::WriteDraining("a".into(), None)], "a a2 a-draining"),
             (
                 vec![FileChange::RemoveService("a".into()), remove_check("a2"), FileChange::RemoveDraining("a".into())],
                 "",

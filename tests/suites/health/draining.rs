@@ -3,8 +3,11 @@
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
+    binary::usher,
+    environment::clean_command,
     http::Request,
     poll::eventually,
+    process::ChildProcess,
 };
 
 fn drain(agent: &TestAgent, flags: &[&str]) {
@@ -95,4 +98,31 @@ fn a_lease_ends_for_good_only_if_its_own_registration_was_drained() {
         agent.put_ok("/v1/agent/service/deregister/web", &Value::Null);
         assert_eq!(agent.put("/v1/agent/service/renew/web", &Value::Null).status, status);
     }
+}
+
+#[test]
+fn an_interrupted_deregistration_drains_only_for_its_time() {
+    let data = tempfile::tempdir().unwrap();
+    let builder = AgentBuilder::server(data.path());
+    let mut agent = builder.start();
+    let is_draining = |agent: &TestAgent, id: &str| agent.get("/v1/agent/services").json()[id]["Draining"] == true;
+    for id in ["web", "kept", "brief"] {
+        agent.put_ok("/v1/agent/service/register", &json!({"Name": id}));
+    }
+    drain(&agent, &["-id=kept"]);
+    for id in ["kept", "brief"] {
+        agent.put_ok(&format!("/v1/agent/service/drain/{id}?enable=true&ttl=1ms"), &Value::Null);
+    }
+    eventually("the time is over", || (!is_draining(&agent, "brief")).then_some(()).ok_or(()));
+
+    let mut command = clean_command(usher());
+    command.args(["services", "deregister", "-id=web", "-drain=5s", &format!("-http-addr={}", agent.http())]);
+    let command = ChildProcess::spawn(&mut command, &agent.directory().join("deregister")).unwrap();
+    eventually("it drains", || is_draining(&agent, "web").then_some(()).ok_or(()));
+    drop(command);
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web"}));
+    agent.kill();
+    let agent = builder.start();
+    eventually("it returns", || (!is_draining(&agent, "web")).then_some(()).ok_or(()));
+    assert!(is_draining(&agent, "kept"));
 }

@@ -16,13 +16,16 @@ use crate::{
     output::{Output, progress::waiting_for},
 };
 
+/// Time for which services drain beyond `-drain`, so that they do not return before their removal.
+const REMOVAL_TIME: Duration = Duration::from_secs(5);
+
 /// Deregister services from the agent
 ///
 /// Removes a service by its ID, or all services in files that 'services register' accepts. Use the agent with which the
 /// service was registered. Removing a service that does not exist is not an error.
 ///
 /// With -drain the services first drain for that time, so that clients and load balancers move to other instances. If
-/// interrupted, they keep draining until 'usher services drain -off'.
+/// the command is interrupted, they stay registered, and return to service 5s after that time.
 ///
 /// Examples:
 ///     usher services deregister -id=web
@@ -52,7 +55,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let ids = ids(args, out)?;
     if let Some(time) = args.drain {
         for id in &ids {
-            let warnings = match set_draining(id, true, client).await {
+            let warnings = match set_draining(id, true, Some(time + REMOVAL_TIME), client).await {
                 Err(ClientError::Status { code: 404, .. }) => Vec::new(),
                 result => result.context(format!("Error draining service \"{id}\""))?,
             };

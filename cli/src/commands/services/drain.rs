@@ -1,10 +1,11 @@
 //! `usher services drain`.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
 
 use serde_json::{Map, Value};
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
 use usher_model::service::SERVICE_FIELDS;
+use usher_syntax::duration;
 
 use crate::{
     commands::error::{CommandError, ErrorContext},
@@ -36,15 +37,21 @@ pub struct Args {
 /// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let Args { id, off, .. } = args;
-    let warnings = set_draining(id, !off, client).await.context(format!("Error changing service \"{id}\""))?;
+    let warnings = set_draining(id, !off, None, client).await.context(format!("Error changing service \"{id}\""))?;
     out.step(if *off { format!("Stopped draining service: {id}") } else { format!("Draining service: {id}") })?;
     warnings.into_iter().for_each(|warning| out.problem(warning));
     Ok(ExitCode::SUCCESS)
 }
 
 /// Returns the agent's warnings. The status for a service that does not exist is 404.
-pub(super) async fn set_draining(id: &str, enable: bool, client: &ApiClient) -> Result<Vec<String>, ClientError> {
+pub(super) async fn set_draining(
+    id: &str,
+    enable: bool,
+    ttl: Option<Duration>,
+    client: &ApiClient,
+) -> Result<Vec<String>, ClientError> {
     let request = client.agent_request("/v1/agent/service/drain").segment(id).with("enable", &enable.to_string());
+    let request = request.with_nonempty("ttl", &ttl.map(duration::format).unwrap_or_default());
     match client.put_for_warnings(request, None).await {
         // Agents up to 0.3.0 take the path for that of a service.
         Err(ClientError::Status { code: 405, .. }) => register_again(id, enable, client).await,

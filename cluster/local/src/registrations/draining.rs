@@ -1,9 +1,9 @@
 //! Draining as a mark that an operator sets on a service. The mark has a file of its own, and outlasts reloads, registrations
-//! and restarts until it is removed, or the service is. Pure.
+//! and restarts until it is removed, or the service is. It may have an end. Pure.
 
 use std::sync::Arc;
 
-use imbl::{OrdSet, Vector};
+use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 use usher_model::{Service, ServiceId};
 
@@ -16,24 +16,32 @@ const MAX_RETIRED: usize = 1024;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct StoredDraining {
     pub(crate) id: ServiceId,
+    /// Its end, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) until: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct DrainingMarks {
-    pub(super) marked: OrdSet<ServiceId>,
+    /// Each with its end.
+    pub(super) marked: OrdMap<ServiceId, Option<u64>>,
     /// The services that nobody has registered since they got their mark. A later registration may be that of a successor.
     retired: Vector<ServiceId>,
 }
 
 impl DrainingMarks {
-    /// Returns whether the mark is new.
-    fn set(&mut self, id: &ServiceId) -> bool {
+    /// Returns whether the mark is new, or lasts longer. None is shortened.
+    fn set(&mut self, id: &ServiceId, until: Option<u64>) -> bool {
         self.allow_return(id);
         self.retired.push_back(id.clone());
         if self.retired.len() > MAX_RETIRED {
             self.retired.pop_front();
         }
-        self.marked.insert(id.clone()).is_none()
+        let is_longer = self.marked.get(id).is_none_or(|end| end.unwrap_or(u64::MAX) < until.unwrap_or(u64::MAX));
+        if is_longer {
+            self.marked.insert(id.clone(), until);
+        }
+        is_longer
     }
 
     pub(super) fn remove(&mut self, id: &ServiceId, effect: &mut OperationEffect) {
@@ -56,10 +64,15 @@ impl RegistrationTable {
         !self.services.contains_key(id) && self.draining.retired.contains(id)
     }
 
+    /// The mark that ends first, with its end.
+    pub(crate) fn next_draining_end(&self) -> Option<(u64, ServiceId)> {
+        self.draining.marked.iter().filter_map(|(id, until)| Some(((*until)?, id.clone()))).min()
+    }
+
     /// Restores saved marks. Those of unknown services wait for configuration files to declare these.
     pub(crate) fn restore_draining(&mut self, marks: Vec<StoredDraining>) {
-        for StoredDraining { id } in marks {
-            self.draining.set(&id);
+        for StoredDraining { id, until } in marks {
+            self.draining.set(&id, until);
             self.refresh_draining(&id);
         }
     }
@@ -69,6 +82,7 @@ impl RegistrationTable {
         &mut self,
         id: &ServiceId,
         enable: bool,
+        until: Option<u64>,
         effect: &mut OperationEffect,
     ) -> Result<(), LocalError> {
         if !self.services.contains_key(id) {
@@ -77,8 +91,8 @@ impl RegistrationTable {
         if !enable {
             self.draining.remove(id, effect);
             self.draining.allow_return(id);
-        } else if self.draining.set(id) {
-            effect.files.push(FileChange::WriteDraining(id.clone()));
+        } else if self.draining.set(id, until) {
+            effect.files.push(FileChange::WriteDraining(id.clone(), until));
         }
         self.refresh_draining(id);
         effect.targets.push(SyncTarget::Service(id.clone()));
@@ -87,14 +101,14 @@ impl RegistrationTable {
 
     /// Removes the saved marks of services that are gone. Call it when all services are known.
     pub(super) fn remove_orphaned_marks(&mut self, effect: &mut OperationEffect) {
-        for id in self.draining.marked.clone().iter().filter(|id| !self.services.contains_key(*id)) {
+        for id in self.draining.marked.clone().keys().filter(|id| !self.services.contains_key(*id)) {
             self.draining.remove(id, effect);
         }
     }
 
     fn refresh_draining(&mut self, id: &ServiceId) {
         let Some(entry) = self.services.get_mut(id) else { return };
-        let draining = entry.declares_draining || self.draining.marked.contains(id);
+        let draining = entry.declares_draining || self.draining.marked.contains_key(id);
         if entry.service.draining != draining {
             entry.service = Arc::new(Service { draining, ..Service::clone(&entry.service) });
             Arc::make_mut(&mut self.state).services.insert(entry.service.id.to_string(), entry.service.clone());

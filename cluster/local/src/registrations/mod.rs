@@ -68,7 +68,7 @@ pub(crate) enum FileChange {
     WriteCheck(CheckId, Box<StoredCheck>),
     RemoveService(ServiceId),
     RemoveCheck(CheckId),
-    WriteDraining(ServiceId),
+    WriteDraining(ServiceId, Option<u64>),
     RemoveDraining(ServiceId),
 }
 
@@ -106,6 +106,7 @@ pub(crate) enum RegistrationOperation {
     SetDraining {
         id: ServiceId,
         enable: bool,
+        until: Option<u64>,
     },
     /// Deregisters a service whose check has been critical for too long, if that is still so.
     Reap {
@@ -259,7 +260,9 @@ impl RegistrationTable {
             RegistrationOperation::SetMaintenance { service_id, enable, reason, token } => {
                 self.set_maintenance(service_id.as_ref(), enable, &reason, &token, &mut effect)?;
             }
-            RegistrationOperation::SetDraining { id, enable } => self.set_draining(&id, enable, &mut effect)?,
+            RegistrationOperation::SetDraining { id, enable, until } => {
+                self.set_draining(&id, enable, until, &mut effect)?
+            }
             RegistrationOperation::Reap { check, spec } => effect.existed = self.reap(&check, &spec, &mut effect),
             RegistrationOperation::Undo(before) => self.undo(*before, &mut effect),
             RegistrationOperation::Reload { services, checks, keep_api } => {
@@ -400,7 +403,7 @@ impl RegistrationTable {
         self.node.locate(&mut service);
         let key = service.id.clone();
         let declares_draining = service.draining;
-        service.draining |= self.draining.marked.contains(&key);
+        service.draining |= self.draining.marked.contains_key(&key);
         self.draining.allow_return(&key);
         let old = self.services.get(&key).cloned();
         let declared_tags = service.enable_tag_override.then(|| service.tags.clone());

@@ -82,7 +82,7 @@ fn files(effect: &OperationEffect) -> Vec<String> {
         FileChange::WriteCheck(key, _) => format!("+check {key}"),
         FileChange::RemoveService(key) => format!("-service {key}"),
         FileChange::RemoveCheck(key) => format!("-check {key}"),
-        FileChange::WriteDraining(key) => format!("+draining {key}"),
+        FileChange::WriteDraining(key, _) => format!("+draining {key}"),
         FileChange::RemoveDraining(key) => format!("-draining {key}"),
     };
     effect.files.iter().map(name).collect()

@@ -53,6 +53,7 @@ impl Inner {
         let state = (self.node.members.clone(), self.local.clone());
         self.node.spawn(restarting("new-servers", state, |(lan, local)| compare_on_new_servers(lan, local)));
         self.keep_running("repair", |agent| local::run_repair(agent.local.clone(), agent.leaving.clone()));
+        self.keep_running("draining", |agent| local::run_draining_timer(agent.local.clone(), agent.leaving.clone()));
         self.keep_running("freshness", |agent| freshness::run(agent.clone(), agent.node.members.clone()));
         self.node.spawn(restarting("self-check", self.clone(), self_check::run));
         self.start_secrets_tasks();

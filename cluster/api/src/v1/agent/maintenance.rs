@@ -2,7 +2,7 @@
 
 use usher_local::LocalError;
 use usher_model::permission::{Permission, Resource};
-use usher_syntax::values::go_bool;
+use usher_syntax::values::{go_bool, go_duration};
 
 use super::{require_service, unknown_service};
 use crate::handler::{
@@ -20,13 +20,15 @@ pub(crate) async fn service(cx: AgentContext) -> Result<Reply, ApiError> {
     set(&cx, Some(&service.id), enable).await
 }
 
-/// `PUT /v1/agent/service/drain/:id?enable=`. Consul has no such endpoint.
+/// `PUT /v1/agent/service/drain/:id?enable=&ttl=`. Consul has no such endpoint.
 pub(crate) async fn drain(cx: AgentContext) -> Result<Reply, ApiError> {
     let id = cx.require_path_param("Missing service ID")?;
     let enable = enable(&cx)?;
     let service = require_service(&cx, id)?;
     cx.authorize(&Permission::write(Resource::Service, &service.name))?;
-    cx.api.agent.local().set_draining(&service.id, enable).await?;
+    let time = cx.params.has("ttl").then(|| go_duration(cx.params.value("ttl"))).transpose();
+    let time = time.map_err(|error| ApiError::plain_bad_request(format!("Invalid value for ttl: {error}")))?;
+    cx.api.agent.local().set_draining(&service.id, enable, time).await?;
     if !enable && require_service(&cx, id)?.draining {
         let text = format!("The definition of service {id:?} sets Draining. Register it again without that.");
         return Err(ApiError::plain_bad_request(text));
