@@ -68,7 +68,7 @@ pub use self::{
     files::{ConfigFiles, config_files},
     flags::AgentFlags,
     forward::ForwardSettings,
-    own_addresses::{AddressRole, AddressSettings},
+    own_addresses::{AddressRole, AddressSettings, AddressTemplate, TemplateMatch},
     secure::{SecureSettings, secure_settings},
     sources::{MergedConfig, ServiceFiles, SourceContent, load_services, merge},
     variables::AgentVariables,

@@ -1,13 +1,14 @@
 //! The settings that select the agent's own addresses. The agent evaluates them whenever its host's interfaces change,
 //! and builds its configuration with the addresses on which it has decided. Pure.
 
-use std::path::PathBuf;
+use std::{net::IpAddr, path::PathBuf};
 
 use usher_platform::net::{HostInterface, own_address::AddressChoice};
 
 use super::{
     ConfigError, MergedConfig, address,
-    listen::{AddressSelection, is_selected},
+    keys::Settings,
+    listen::{AddressSelection, enabled_port, is_selected},
     sources,
 };
 
@@ -27,6 +28,53 @@ pub struct AddressSettings {
     advertise_addr: Option<String>,
     /// With their templates.
     join_targets: Vec<String>,
+    /// The other settings with templates.
+    pub templates: Vec<AddressTemplate>,
+}
+
+/// A setting whose addresses are selected at the start.
+#[derive(Clone, Debug)]
+pub struct AddressTemplate {
+    pub key: &'static str,
+    /// Whether the agent listens for clients there.
+    pub is_listener: bool,
+    text: String,
+}
+
+/// The result of an [`AddressTemplate`] on a host.
+#[derive(Clone, Debug)]
+pub struct TemplateMatch {
+    pub addresses: Vec<IpAddr>,
+    /// Whether each part of the template has matched.
+    pub is_complete: bool,
+}
+
+impl AddressTemplate {
+    fn all_in(settings: &Settings) -> Vec<Self> {
+        let Settings { addresses, ports, .. } = settings;
+        let all = [
+            ("client_addr", true, Some(&settings.client_addr)),
+            ("addresses.dns", true, enabled_port(ports.dns).and(addresses.dns.as_ref())),
+            ("addresses.http", true, enabled_port(ports.http).and(addresses.http.as_ref())),
+            ("addresses.https", true, enabled_port(ports.https).and(addresses.https.as_ref())),
+            ("serf_lan", false, settings.serf_lan.as_ref()),
+            ("serf_wan", false, settings.serf_wan.as_ref()),
+            ("advertise_addr_wan", false, settings.advertise_addr_wan.as_ref()),
+            ("advertise_addr_ipv4", false, settings.advertise_addr_ipv4.as_ref()),
+            ("advertise_addr_ipv6", false, settings.advertise_addr_ipv6.as_ref()),
+            ("advertise_addr_wan_ipv4", false, settings.advertise_addr_wan_ipv4.as_ref()),
+            ("advertise_addr_wan_ipv6", false, settings.advertise_addr_wan_ipv6.as_ref()),
+        ];
+        let set =
+            all.into_iter().filter_map(|(key, is_listener, text)| Some(Self { key, is_listener, text: text?.clone() }));
+        set.filter(|setting| address::is_template(&setting.text)).collect()
+    }
+
+    /// An invalid template matches nothing. The configuration reports its error when it is built.
+    pub fn evaluate(&self, host: &[HostInterface]) -> TemplateMatch {
+        let (text, is_complete) = address::expand_and_check(&self.text, host).unwrap_or_default();
+        TemplateMatch { addresses: text.split_whitespace().flat_map(address::ip).collect(), is_complete }
+    }
 }
 
 impl AddressSettings {
@@ -34,6 +82,7 @@ impl AddressSettings {
     pub fn of(merged: &MergedConfig, dev: bool) -> Result<Self, ConfigError> {
         let settings = sources::parse_settings(&merged.value)?;
         Ok(Self {
+            templates: AddressTemplate::all_in(&settings),
             data_dir: (!dev && !settings.data_dir.is_empty()).then(|| PathBuf::from(&settings.data_dir)),
             bind_addr: settings.bind_addr,
             advertise_addr: settings.advertise_addr.filter(|text| !text.is_empty()),
@@ -79,8 +128,6 @@ impl AddressSettings {
 
 #[cfg(test)]
 mod tests {
-    use std::net::IpAddr;
-
     use super::{AddressRole::*, *};
     use crate::{AgentFlags, ConfigFiles, OwnAddresses, address::test_interfaces, load_with_interfaces, merge};
 

@@ -163,3 +163,25 @@ fn an_agent_waits_until_its_ipv6_address_can_be_bound() {
     ip(&cluster, "s1", &["link set far up"]);
     wait_for_advertised(&cluster["s1"], "[fd00::7]");
 }
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn a_late_address_gets_its_listeners_and_a_further_one_is_reported() {
+    let mut cluster = servers(1, "0.0.0.0");
+    let own = cluster.address("s1");
+    cluster["s1"]
+        .change_settings(json!({"client_addr": format!("127.0.0.1 {own} {}", "{{ GetInterfaceIPs `wan0` }}")}));
+    cluster["s1"].start();
+    let wait_for_status = |address: &str, expected: &str| {
+        eventually(expected, || {
+            let status = cluster["s1"].cli(&["status", &format!("-http-addr={address}:8500")]).out();
+            if status.contains(expected) { Ok(()) } else { Err(status) }
+        });
+    };
+    wait_for_status("127.0.0.1", "fewer listeners");
+    add_public_interface(&cluster, "s1");
+    wait_for_status(PUBLIC, "all is well");
+    ip(&cluster, "s1", &["address add 198.51.100.7/24 dev wan0"]);
+    wait_for_status(PUBLIC, "fewer listeners");
+    assert_eq!(starts(&cluster["s1"]), 2);
+}

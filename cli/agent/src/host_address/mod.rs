@@ -1,9 +1,11 @@
-//! Follows the addresses of this host: the agent waits for one before it starts, and restarts when it has to move.
+//! Follows the addresses of this host: the agent waits for one before it starts, and restarts when it has to move, or
+//! when one that its settings select has come late.
 //!
 //! `usher_platform::net::own_address` decides. This module gives it the interfaces, the time and the stored address.
 
 mod address_files;
 mod followed_address;
+mod followed_template;
 
 use std::{net::IpAddr, time::Duration};
 
@@ -17,7 +19,7 @@ use usher_platform::{
     tasks,
 };
 
-use self::{address_files::AddressFiles, followed_address::FollowedAddress};
+use self::{address_files::AddressFiles, followed_address::FollowedAddress, followed_template::FollowedTemplate};
 use super::{
     AgentError, ReloadError, print_error,
     service_manager::{ServiceManager, report_ready},
@@ -34,6 +36,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct HostAddresses {
     settings: AddressSettings,
     followed: Vec<FollowedAddress>,
+    templates: Vec<FollowedTemplate>,
     started: Instant,
 }
 
@@ -42,7 +45,7 @@ impl HostAddresses {
     pub(crate) fn recall(settings: AddressSettings) -> Self {
         let host = interfaces();
         let followed = settings.roles(&host).into_iter().map(|role| FollowedAddress::recall(role, &settings)).collect();
-        let mut addresses = Self { settings, followed, started: Instant::now() };
+        let mut addresses = Self { settings, followed, templates: Vec::new(), started: Instant::now() };
         addresses.observe_before_start(&host);
         addresses
     }
@@ -85,7 +88,7 @@ impl HostAddresses {
         let mut files = AddressFiles::new(agent.options().data_dir.clone());
         files.store(|role| self.of(role)?.remembered()).await;
         self.followed.retain(FollowedAddress::may_change);
-        if self.followed.is_empty() {
+        if self.followed.is_empty() && self.templates.is_empty() {
             return std::future::pending().await;
         }
         let mut changes = InterfaceChanges::subscribe();
@@ -115,6 +118,7 @@ impl HostAddresses {
     }
 
     fn observe_before_start(&mut self, host: &[HostInterface]) {
+        self.templates = self.settings.templates.iter().map(|it| FollowedTemplate::begin(it, host)).collect();
         for followed in &mut self.followed {
             followed.begin(&self.settings, host);
             followed.observe(&self.settings, host, self.started.elapsed());
@@ -134,6 +138,11 @@ impl HostAddresses {
                 new_address = Some(address);
             }
         }
+        // Without a data directory a restart would lose all state.
+        if self.settings.data_dir.is_some() {
+            new_address =
+                new_address.or_else(|| self.templates.iter().find_map(|it| it.late_address(host, next.own())));
+        }
         if let Some(address) = new_address
             && let Err(error) = validate(AgentFlags { addresses: next.own(), ..flags.clone() }).await
         {
@@ -141,7 +150,8 @@ impl HostAddresses {
             return (None, vec![AddressProblem::Lost(detail)]);
         }
         *self = next;
-        (new_address, self.followed.iter().filter_map(FollowedAddress::problem).collect())
+        let missing = self.templates.iter().filter_map(|it| it.missing_listener(host)).map(AddressProblem::NoListener);
+        (new_address, self.followed.iter().filter_map(FollowedAddress::problem).chain(missing).collect())
     }
 }
 
@@ -151,6 +161,7 @@ enum AddressProblem {
     Lost(String),
     /// The agent works, at another address than a first start would select.
     NotSelected(String),
+    NoListener(String),
 }
 
 /// Checks that a restart would succeed: the files may have changed since the start.
@@ -159,22 +170,29 @@ async fn validate(flags: AgentFlags) -> Result<(), ReloadError> {
     Ok(())
 }
 
-/// Logs the new problems, and sets the condition.
+/// Logs the new problems, and sets the conditions.
 fn report(agent: &Agent, before: &[AddressProblem], problems: &[AddressProblem]) {
     for problem in problems.iter().filter(|problem| !before.contains(problem)) {
         match problem {
             AddressProblem::Lost(detail) => error!(target: "agent", "{detail}"),
-            AddressProblem::NotSelected(detail) => warn!(target: "agent", "{detail}"),
+            AddressProblem::NotSelected(detail) | AddressProblem::NoListener(detail) => {
+                warn!(target: "agent", "{detail}")
+            }
         }
     }
     let [was_lost, lost] = [before, problems].map(|problems| {
         problems.iter().find_map(|problem| match problem {
             AddressProblem::Lost(detail) => Some(detail.clone()),
-            AddressProblem::NotSelected(_) => None,
+            _ => None,
         })
     });
     if was_lost.is_some() && lost.is_none() {
         info!(target: "agent", "The agent's address is assigned to this host again");
     }
     agent.conditions().set(ConditionKind::AddressLost, "", lost);
+    let missing = problems.iter().find_map(|problem| match problem {
+        AddressProblem::NoListener(detail) => Some(detail.clone()),
+        _ => None,
+    });
+    agent.conditions().set(ConditionKind::ListenerMissing, "", missing);
 }

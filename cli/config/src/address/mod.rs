@@ -16,7 +16,7 @@ use ipnet::IpNet;
 pub(crate) use usher_platform::net::HostInterface;
 use usher_platform::net::{DUMMY_ADDRESS, InterfaceFlags, is_private};
 
-pub(crate) use self::reachable::address_for_joining;
+pub(crate) use self::{reachable::address_for_joining, template::expand_and_check};
 use super::{ConfigError, invalid};
 
 /// Address of a client listener.

@@ -63,6 +63,12 @@ enum TemplateToken {
 
 /// Expands every template in a text. A template that matches nothing leaves nothing.
 pub(super) fn expand(text: &str, host: &[HostInterface]) -> Result<String, AddressError> {
+    Ok(expand_and_check(text, host)?.0)
+}
+
+/// Also returns whether each action has a result.
+pub(crate) fn expand_and_check(text: &str, host: &[HostInterface]) -> Result<(String, bool), AddressError> {
+    let mut is_complete = true;
     let mut result = String::new();
     let mut rest = text;
     while let Some((before, action)) = rest.split_once("{{") {
@@ -77,6 +83,7 @@ pub(super) fn expand(text: &str, host: &[HostInterface]) -> Result<String, Addre
         }
         let mut evaluation = Evaluation { words: words.into_iter(), host };
         match evaluation.pipeline(&TemplateToken::End, 0).map_err(failed)? {
+            TemplateValue::Text(text) if text.is_empty() => is_complete = false,
             TemplateValue::Text(text) => result.push_str(&text),
             TemplateValue::Number(number) => result.push_str(&number.to_string()),
             TemplateValue::Interfaces(_) => {
@@ -87,7 +94,7 @@ pub(super) fn expand(text: &str, host: &[HostInterface]) -> Result<String, Addre
         }
     }
     result.push_str(rest);
-    Ok(result.trim().to_owned())
+    Ok((result.trim().to_owned(), is_complete))
 }
 
 /// Tokens up to the closing braces, and the text after them.

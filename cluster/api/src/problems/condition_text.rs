@@ -52,6 +52,11 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
             "A DNS listener has stopped serving",
             "For TCP, raise the limit on open files. Otherwise restart the agent.",
         ),
+        ListenerMissing => (
+            Warning,
+            "The agent has fewer listeners than configured",
+            "Check the templates in client_addr and addresses, and restart the agent.",
+        ),
         NotifyFailing => (Warning, "A secondary name server does not accept NOTIFY", "Check that server."),
         RecursorsUnreachable => (Critical, "No recursor responds", "Check the recursors and the network path to them."),
         ReloadFailed => (Warning, "The last reload has failed", "Correct the files, and run usher reload."),

@@ -60,6 +60,7 @@ condition_kinds! {
     LeaderUnreachable = "leader-unreachable", LASTING;
     LeasesHeld = "leases-held", AT_ONCE;
     ListenerDown = "listener-down", AT_ONCE;
+    ListenerMissing = "listener-missing", AT_ONCE;
     NotifyFailing = "notify-failing", LASTING;
     RecursorsUnreachable = "recursors-unreachable", AT_ONCE;
     ReloadFailed = "reload-failed", AT_ONCE;
