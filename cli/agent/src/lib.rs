@@ -56,6 +56,10 @@ use self::{
     socket_handover::HandedSockets,
 };
 
+/// Exit code if the sockets were passed to another process, such as a wrapper. The unit takes 1 for a stop; after this code it
+/// closes them, so that the next start succeeds.
+const UNUSABLE_SOCKETS: u8 = 2;
+
 /// Reason why the agent did not start, or ended by itself.
 #[derive(Debug, thiserror::Error)]
 enum AgentError {
@@ -146,9 +150,16 @@ pub fn run(flags: AgentFlags) -> ExitCode {
 /// Returns the exit code.
 fn run_to_end(mut flags: AgentFlags) -> Result<u8, AgentError> {
     supervisor::install();
-    let handover = service::take_handover()?;
+    let handover = match service::take_handover() {
+        Ok(handover) => handover,
+        Err(error) => {
+            print_error(&format!("cannot take the sockets that the service manager has kept: {error}"));
+            return Ok(UNUSABLE_SOCKETS);
+        }
+    };
     let mut sockets = HandedSockets::take(handover.sockets)?;
     let manager = ServiceManager::take_from_environment(handover.watchdog_timeout);
+    let _pid_file = manager.write_pid_file();
     flags.variables = AgentVariables::read(process_environment);
     let (mut config, secured, mut addresses) = load_config(&mut flags)?;
     if addresses.obstacle().is_some() {

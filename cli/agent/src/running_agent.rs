@@ -251,7 +251,7 @@ impl RunningAgent {
         }
         self.log.print("==> Usher agent running!");
         banner::next_steps(&self.config).into_iter().for_each(|line| self.log.print(line));
-        let ready = service_manager::report_ready(service_manager::wait_until_registered(self.agent.clone()));
+        let ready = self.manager.clone().report_ready(service_manager::wait_until_registered(self.agent.clone()));
         tasks::spawn(self.stop_http.clone().run_until_cancelled_owned(ready));
     }
 

@@ -14,38 +14,68 @@ use usher_platform::{
     thread_group::ThreadGroup,
 };
 
-use super::reload_socket;
+use super::{AgentError, pid_file::PidFile, print_error, reload_socket};
 
 /// Variable for [`ServiceManager::restarts_on_terminate`].
 const RESTART_VARIABLE: &str = "USHER_RESTART_ON_TERMINATE";
+/// Variable for [`ServiceManager::pid_file`].
+const PID_FILE_VARIABLE: &str = "USHER_UNIT_PID_FILE";
 /// Longest time for which other units wait for a network or for the servers.
 const MAX_READY_WAIT: Duration = Duration::from_secs(5);
+/// The `WatchdogSec=100y` by which a unit leaves it to the agent to arm the watchdog. An agent that systemd does not hear,
+/// such as the child of a wrapper, is then never killed.
+const UNARMED_TIMEOUT: Duration = Duration::from_secs(36_525 * 24 * 3600);
+const ARMED_TIMEOUT: Duration = Duration::from_secs(30);
 /// Signs of life within the watchdog's timeout.
 const SIGNS_PER_TIMEOUT: u32 = 3;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceManager {
     watchdog_timeout: Option<Duration>,
+    arms_watchdog: bool,
     /// Whether SIGTERM is part of a restart, and SIGQUIT stops the agent in its place. No signal causes the exit code 0
     /// then, which keeps the agent down.
     pub(crate) restarts_on_terminate: bool,
     pub(crate) reload_socket: Option<PathBuf>,
+    /// Where the unit finds an agent that is not its main process.
+    pid_file: Option<PathBuf>,
 }
 
 impl ServiceManager {
     /// Takes the unit's variables out of the environment. Must be called before a second thread starts.
     pub(crate) fn take_from_environment(watchdog_timeout: Option<Duration>) -> Self {
         let take = |name| process_environment(name).inspect(|_| forget_variable(name));
+        let arms_watchdog = watchdog_timeout == Some(UNARMED_TIMEOUT);
         Self {
-            watchdog_timeout,
+            watchdog_timeout: if arms_watchdog { Some(ARMED_TIMEOUT) } else { watchdog_timeout },
+            arms_watchdog,
             restarts_on_terminate: take(RESTART_VARIABLE).is_some_and(|value| value == "1"),
             reload_socket: take(reload_socket::VARIABLE).map(PathBuf::from),
+            pid_file: take(PID_FILE_VARIABLE).map(PathBuf::from),
         }
+    }
+
+    /// A failure is only printed: a wrapper may run the agent as another user than the unit's.
+    pub(crate) fn write_pid_file(&self) -> Option<PidFile> {
+        let path = self.pid_file.as_ref()?;
+        let failed = |source| AgentError::PidFile { path: path.display().to_string(), source };
+        PidFile::write(path).map_err(|source| print_error(&failed(source).to_string())).ok()
     }
 
     /// The exit code after a signal, where Consul's agent has `usual`.
     pub(crate) fn exit_code_after_signal(&self, usual: u8) -> u8 {
         if self.restarts_on_terminate { 1 } else { usual }
+    }
+
+    /// Reports the start as complete when `condition` holds, or has taken too long.
+    pub(crate) async fn report_ready(self, condition: impl Future<Output = ()>) {
+        if service::is_run_by_systemd() {
+            let _is_late = timeout(MAX_READY_WAIT, condition).await;
+        }
+        if self.arms_watchdog {
+            notify(OwnState::Watched(ARMED_TIMEOUT));
+        }
+        notify(OwnState::Ready);
     }
 
     /// Gives the watchdog signs of life for as long as the caller's runtime and these `groups` run their tasks.
@@ -66,14 +96,6 @@ pub(crate) fn notify(state: OwnState) {
     if let Err(error) = service::notify(state) {
         warn!(target: "agent", %error, "cannot notify the service manager");
     }
-}
-
-/// Reports the start as complete when `condition` holds, or has taken too long.
-pub(crate) async fn report_ready(condition: impl Future<Output = ()>) {
-    if service::is_run_by_systemd() {
-        let _is_late = timeout(MAX_READY_WAIT, condition).await;
-    }
-    notify(OwnState::Ready);
 }
 
 /// Waits until the agent has reached the leader, and that has its host as alive.

@@ -101,7 +101,6 @@ fn only_a_leave_keeps_the_agent_down() {
     let server = network.boot("server", "resolved");
     server.start_agent(SERVER);
     let client = network.boot("client", "resolved");
-    client.write("/etc/systemd/system/usher.service.d/watchdog.conf", "[Service]\nWatchdogSec=20s");
     client.write(
         "/etc/usher.d/z.hcl",
         "leave_on_terminate = true\nrestart_grace = \"30m\"\nperformance { leave_drain_time = \"1ms\" }",
@@ -165,4 +164,25 @@ fn the_unit_reloads_logs_and_confines_the_agent() {
 
     host.run("rm /etc/usher.d/web.hcl && systemctl restart usher");
     assert_eq!(host.run(DOCKER_SOCKET), "GET");
+}
+
+#[test]
+#[ignore = "needs root, and the machines of .ci/install-programs"]
+fn the_child_of_a_wrapper_gets_its_signals_and_no_watchdog() {
+    let network = MachineNetwork::start();
+    let host = network.boot("one", "resolved");
+    host.start_agent(&format!("{SERVER}{WEB}"));
+    let wrapper = "Type=simple\nExecStart=\nExecStart=sh -c 'usher agent -config-dir=/etc/usher.d; exit'";
+    for (settings, timeout) in [("", "30s"), ("WatchdogSec=0", "0"), ("WatchdogSec=5min", "5min"), (wrapper, "100y")] {
+        host.write("/etc/systemd/system/usher.service.d/override.conf", &format!("[Service]\n{settings}"));
+        host.run("systemctl daemon-reload && systemctl restart usher");
+        host.wait_for_service("web", &host.address);
+        assert_eq!(property(&host, "WatchdogUSec"), timeout);
+    }
+    for (verb, signal) in [("restart", "terminated"), ("stop", "quit")] {
+        host.wait_for_service("web", &host.address);
+        let journal = format!("journalctl _SYSTEMD_INVOCATION_ID={}", property(&host, "InvocationID"));
+        host.run(&format!("systemctl {verb} usher"));
+        host.wait_for(&format!("{journal} | grep -cE 'signal={signal}|shutdown complete'"), "2");
+    }
 }

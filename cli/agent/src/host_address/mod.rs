@@ -20,11 +20,7 @@ use usher_platform::{
 };
 
 use self::{address_files::AddressFiles, followed_address::FollowedAddress, followed_template::FollowedTemplate};
-use super::{
-    AgentError, ReloadError, print_error,
-    service_manager::{ServiceManager, report_ready},
-    signals,
-};
+use super::{AgentError, ReloadError, print_error, service_manager::ServiceManager, signals};
 
 /// Interval at which an agent without its address looks for one.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -66,7 +62,7 @@ impl HostAddresses {
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
             let mut signals = signals::listen(manager)?;
             // The boot goes on without the network.
-            tasks::spawn(report_ready(std::future::pending()));
+            tasks::spawn(manager.clone().report_ready(std::future::pending()));
             tasks::spawn(manager.clone().feed_watchdog(Vec::new()));
             let mut printed: Option<(String, Instant)> = None;
             while let Some(obstacle) = self.obstacle() {

@@ -18,6 +18,8 @@ pub struct ManagerHandover {
 pub enum OwnState {
     Ready,
     Responsive,
+    /// The process will be [`Self::Responsive`] within each such time.
+    Watched(Duration),
     Reloading,
     Stopping,
 }

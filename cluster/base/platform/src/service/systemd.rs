@@ -58,6 +58,7 @@ pub fn notify(state: OwnState) -> io::Result<()> {
     match state {
         OwnState::Ready => send("READY=1\n", &[]),
         OwnState::Responsive => send("WATCHDOG=1\n", &[]),
+        OwnState::Watched(timeout) => send(&format!("WATCHDOG_USEC={}\n", timeout.as_micros()), &[]),
         OwnState::Reloading => send(&format!("RELOADING=1\n{}\n", NotifyState::monotonic_usec_now()?), &[]),
         OwnState::Stopping => send("STOPPING=1\n", &[]),
     }

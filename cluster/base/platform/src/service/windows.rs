@@ -102,7 +102,7 @@ fn report(state: ServiceState, code: u8) -> io::Result<()> {
 pub fn notify(state: OwnState) -> io::Result<()> {
     match state {
         OwnState::Ready if !IS_ASKED_TO_STOP.load(Ordering::Relaxed) => report(ServiceState::Running, 0),
-        OwnState::Ready | OwnState::Responsive | OwnState::Reloading => Ok(()),
+        OwnState::Ready | OwnState::Responsive | OwnState::Watched(_) | OwnState::Reloading => Ok(()),
         OwnState::Stopping => report(ServiceState::StopPending, 0),
     }
 }
