@@ -119,7 +119,15 @@ fn the_package_of_the_release_before_is_upgraded_with_its_sandbox_and_its_resolv
 
     assert_eq!(host.run(UPGRADE), format!("20 {}", host.address));
     assert_eq!(host.run("systemctl show --property=NoNewPrivileges --value usher"), "yes");
+    host.run("systemctl show --property=Before usher | grep nss-lookup.target");
     wait_for_lookup(&host, "web", &host.address);
+
+    host.run("rm /etc/systemd/system/usher.service.d/10-sandbox.conf");
+    for package in ["usher", "before", "usher"] {
+        host.run(&format!("dpkg --install /srv/{package}.deb"));
+        assert_eq!(host.run("systemctl show --property=NoNewPrivileges --value usher"), "no");
+        wait_for_lookup(&host, "web", &host.address);
+    }
 }
 
 #[test]
@@ -142,9 +150,10 @@ fn the_package_of_0_3_0_is_upgraded_and_purged() {
     assert_eq!(host.run(UPGRADE), format!("20 {}", host.address));
     assert_eq!(host.run("systemctl is-active usher-shutdown && systemctl reload usher"), "active");
     // The sandbox would break its check, and the package's order would form a cycle with its own.
-    host.run("systemd-analyze verify --man=no usher.service");
-    assert_eq!(host.run("systemctl show --property=NoNewPrivileges --value usher"), "no");
     host.run("usher dns install");
+    host.run("systemd-analyze verify --man=no usher.service");
+    host.run("systemctl show --property=Wants usher | grep network-online.target");
+    assert_eq!(host.run("systemctl show --property=NoNewPrivileges --value usher"), "no");
     wait_for_lookup(&host, "web", &host.address);
 
     host.run(&format!("rm {order} && dpkg --purge usher"));

@@ -1,5 +1,7 @@
 //! The units of the package on a running host: restarts, reloads, failures and the sandbox.
 
+use usher_tests::code_blocks;
+
 use super::machines::{MachineNetwork, SERVER, TestMachine, WEB};
 
 /// Prints the addresses of the sockets of DNS and of forwards, each once.
@@ -133,7 +135,9 @@ fn the_unit_reloads_logs_and_confines_the_agent() {
     let host = network.boot("one", "resolved");
     // A reload does not go through the API.
     host.start_agent(&format!("{SERVER}{CHECKS}http_config {{ block_endpoints = [\"/v1/agent/reload\"] }}"));
-    host.run("systemctl restart usher && rm -f /tmp/inherited");
+    assert_eq!(property(&host, "NoNewPrivileges"), "no");
+    host.run(&code_blocks::of_section("production.md", "systemd service")[0]);
+    host.run("rm -f /tmp/inherited");
     host.wait_for_service("checked", &host.address);
     host.wait_for("grep --count -E 'NOTIFY_|LISTEN_|WATCHDOG_|USHER_|socket:' /tmp/inherited || [ $? = 1 ]", "0");
     host.run("systemd-analyze verify --man=no /lib/systemd/system/usher*.service");
