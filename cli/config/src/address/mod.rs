@@ -14,7 +14,7 @@ use std::{
 
 use ipnet::IpNet;
 pub(crate) use usher_platform::net::HostInterface;
-use usher_platform::net::{DUMMY_ADDRESS, InterfaceFlags, is_private};
+use usher_platform::net::{InterfaceFlags, RESOLVER_LINK, is_private};
 
 pub(crate) use self::{reachable::address_for_joining, template::expand_and_check};
 use super::{ConfigError, invalid};
@@ -116,8 +116,8 @@ pub(crate) fn networks(setting: &str, texts: &[String]) -> Result<Vec<IpNet>, Co
 /// The address to advertise when bound to all addresses: the only private IPv4 address, or the only public, or else
 /// unique local, IPv6 address. A host without other addresses advertises its loopback address.
 pub(crate) fn default_advertise_address(bind: IpAddr, host: &[HostInterface]) -> Result<IpAddr, AddressError> {
-    let up = host.iter().filter(|each| each.flags.contains(InterfaceFlags::UP)).map(|each| each.address.addr());
-    let up = up.filter(|address| *address != DUMMY_ADDRESS);
+    let up = host.iter().filter(|each| each.flags.contains(InterfaceFlags::UP));
+    let up = up.filter(|each| each.name != RESOLVER_LINK).map(|each| each.address.addr());
     let is_reachable =
         |address: &IpAddr| !(address.is_loopback() || address.is_ipv6() && select::is_link_local(address));
     let loopback_only = !up.clone().any(|address| is_reachable(&address));
@@ -216,7 +216,7 @@ mod tests {
             (any, host(&[lo, ("eth0", "169.254.1.1")]), Ok("169.254.1.1")),
             (any, host(&[lo, ("lo", "::1")]), Ok("127.0.0.1")),
             (any, host(&[lo, ("usher0", "192.0.0.8")]), Ok("127.0.0.1")),
-            (any, host(&[lo, ("eth0", "8.8.4.4"), ("usher0", "192.0.0.8")]), Ok("8.8.4.4")),
+            (any, host(&[lo, ("eth0", "8.8.4.4"), ("usher0", "203.0.113.1")]), Ok("8.8.4.4")),
             (any, host(&[lo, ("eth0", "fe80::1")]), Ok("127.0.0.1")),
             (any, host(&[lo, ("eth0", "2001:db8::1")]), Err(AddressError::NoPrivate)),
             (any, host(&[lo, ("eth0", "8.8.4.4"), ("eth1", "8.8.8.8")]), Err(AddressError::NoPrivate)),

@@ -2,12 +2,14 @@
 //!
 //! No unit refers to the agent or to this program: the route exists whether or not the agent runs.
 
-use usher_platform::net::DUMMY_ADDRESS;
+use usher_platform::net::RESOLVER_LINK;
 
 use crate::route::DnsRoute;
 
 /// The network link that carries the route for systemd-resolved.
-pub(super) const LINK: &str = "usher0";
+pub(super) const LINK: &str = RESOLVER_LINK;
+/// From a range for documentation (RFC 5737). Consul would take most other reserved ones for a private address of the host.
+const LINK_ADDRESS: &str = "203.0.113.1";
 
 /// Units that resolve names start after this one, and wait for it no longer than its timeout.
 fn unit(dependencies: &str, service: &str) -> String {
@@ -39,7 +41,7 @@ ExecStart=sh -c '(ip link show {LINK} || ip link add {LINK} type dummy) >/dev/nu
     ip link add {LINK} type bridge'
 ExecStart=ip link set {LINK} up
 # systemd-resolved ignores a link without an address. With this scope it is the last address of the host's own name.
-ExecStart=ip address replace {DUMMY_ADDRESS}/32 scope site dev {LINK}
+ExecStart=ip address replace {LINK_ADDRESS}/32 scope site dev {LINK}
 ExecStart=resolvectl domain {LINK}{domains}
 ExecStart=resolvectl default-route {LINK} no
 ExecStart=resolvectl llmnr {LINK} no

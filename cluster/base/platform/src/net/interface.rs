@@ -1,6 +1,6 @@
 //! An address of this host.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use ipnet::IpNet;
 
@@ -48,15 +48,18 @@ impl HostInterface {
     /// Whether the address has a meaning only on this host or its link.
     pub fn is_host_local(&self) -> bool {
         let is_link_local = match self.address.addr() {
-            IpAddr::V4(v4) => v4.is_link_local() || v4 == DUMMY_ADDRESS,
+            IpAddr::V4(v4) => v4.is_link_local(),
             IpAddr::V6(v6) => v6.is_unicast_link_local(),
         };
-        self.address.addr().is_loopback() || is_link_local || is_bridge(&self.name) && !self.default
+        self.address.addr().is_loopback()
+            || is_link_local
+            || self.name == RESOLVER_LINK
+            || is_bridge(&self.name) && !self.default
     }
 }
 
-/// An address for a link that needs one, at which no host is reached (RFC 7600).
-pub const DUMMY_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
+/// The link that `usher dns install` creates. No host is reached at its address.
+pub const RESOLVER_LINK: &str = "usher0";
 
 /// Whether an address is private: RFC 1918, RFC 6598, or unique local for IPv6.
 pub fn is_private(address: &IpAddr) -> bool {

@@ -50,7 +50,7 @@ pub use self::{
     client_stream::{ClientStream, ClientTcpStream},
     connect::{ConnectFailure, connect_first, connect_host, connect_tcp},
     datagrams::{allow_large_datagrams, receive_datagram},
-    interface::{DUMMY_ADDRESS, HostInterface, InterfaceFlags, is_private},
+    interface::{HostInterface, InterfaceFlags, RESOLVER_LINK, is_private},
     interface_changes::InterfaceChanges,
     linger::reset_on_close,
     shared_ports::{check_tcp_port, check_udp_port},
