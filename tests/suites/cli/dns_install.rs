@@ -43,3 +43,13 @@ fn bad_input_is_refused_before_any_plan() {
         assert!(ended.code == 1 && ended.out().is_empty() && ended.err().contains(expected), "{flag}: {}", ended.err());
     }
 }
+
+#[test]
+fn of_a_delegated_domain_only_the_cuts_are_routed() {
+    let cuts = json!({"zone_cuts": ["Service.corp.example.", "dc1.corp.example", "10.in-addr.arpa"]});
+    let agent = AgentBuilder::dev()
+        .config(json!({"domain": "corp.example", "alt_domain": "consul", "dns_config": cuts}))
+        .start();
+    let output = agent.cli(&["dns", "install", "-dry-run"]).out();
+    assert!(output.starts_with("Route: service.corp.example, dc1.corp.example, consul to "), "{output}");
+}

@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use serde_json::Value;
 use tokio::time::timeout;
 use usher_client::{ApiClient, ClientError, flags::HttpFlags};
 use usher_host_resolver::{
@@ -43,7 +42,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
-    /// Domain to send to the agent. Can be repeated. The default is the agent's domain and alt_domain.
+    /// Domain to send to the agent. Can be repeated. The default is the agent's domain and alt_domain, or their
+    /// zone_cuts.
     #[arg(long, value_name = "name")]
     domain: Vec<DomainName>,
     /// Reverse zone to send to the agent as well, such as 10.in-addr.arpa. Can be repeated.
@@ -152,18 +152,20 @@ async fn agent_route(client: &ApiClient, out: &mut Output) -> Result<(Vec<Domain
     };
     let server = dns_address(&agent.debug_config, agent_host(client).await)
         .ok_or_else(|| CommandError::Other("DNS is disabled on the agent. Start it with -dns-port=8600.".to_owned()))?;
-    let alternative = agent.debug_config.get("DNSAltDomain").and_then(Value::as_str).filter(|it| !it.is_empty());
-    let domains: Result<_, InvalidDomain> =
-        [names::domain_of(&agent)].into_iter().chain(alternative).map(str::parse).collect();
+    let domains: Result<_, InvalidDomain> = names::zones_of(&agent).iter().map(|zone| zone.parse()).collect();
     Ok((domains.map_err(|error| CommandError::Other(format!("Error in the agent's settings: {error}")))?, server))
+}
+
+/// Names of which an agent has at least one, in a domain or in its cut `service`. That of an address needs neither servers nor
+/// a token.
+fn known_names(zone: &DomainName) -> [String; 3] {
+    ["consul.service", "7f000001.addr", "consul"].map(|labels| format!("{labels}.{zone}"))
 }
 
 /// The names that can show whether the route works.
 async fn expected_names(route: &DnsRoute) -> ExpectedNames {
     let service = async {
-        let domain = route.domains.first()?;
-        // The name of an address needs neither servers nor a token.
-        for name in [format!("consul.service.{domain}"), format!("7f000001.addr.{domain}")] {
+        for name in route.domains.iter().flat_map(known_names) {
             if records_at(route.server, &name).await.is_ok_and(|records| !records.addresses.is_empty()) {
                 return Some(name);
             }

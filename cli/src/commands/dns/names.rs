@@ -21,6 +21,20 @@ pub(super) fn domain_of(agent: &AgentSelf) -> &str {
     agent.debug_config.get("DNSDomain").and_then(Value::as_str).unwrap_or(DEFAULT_DOMAIN).trim_end_matches('.')
 }
 
+/// The zones that the agent serves: of each of its domains the zone cuts, or else all of it.
+pub(super) fn zones_of(agent: &AgentSelf) -> Vec<String> {
+    let normalized = |name: &str| name.trim_end_matches('.').to_ascii_lowercase();
+    let cuts = agent.debug_config.get("DNSZoneCuts").and_then(Value::as_array).into_iter().flatten();
+    let cuts: Vec<String> = cuts.filter_map(Value::as_str).map(normalized).collect();
+    let alternative = agent.debug_config.get("DNSAltDomain").and_then(Value::as_str).filter(|it| !it.is_empty());
+    let zones = |domain: String| {
+        let within: Vec<String> =
+            cuts.iter().filter(|cut| format!(".{cut}").ends_with(&format!(".{domain}"))).cloned().collect();
+        if within.is_empty() { vec![domain] } else { within }
+    };
+    [domain_of(agent)].into_iter().chain(alternative).map(normalized).flat_map(zones).collect()
+}
+
 /// The name to query. For a service's name it is the one that applications use.
 pub(super) fn complete(name: &str, domain: &str) -> String {
     if name.contains('.') { name.to_owned() } else { format!("{name}.service.{domain}") }

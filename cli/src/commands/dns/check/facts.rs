@@ -12,6 +12,8 @@ pub(super) struct HostFacts {
     /// The name that is looked up, and the agent's domain, both without the last dot.
     pub(super) name: String,
     pub(super) domain: String,
+    /// The zones that the agent serves.
+    pub(super) zones: Vec<String>,
     /// `None` if the agent's DNS is off.
     pub(super) agent: Option<AgentDns>,
     /// A name that may be meant, if the agent has no records for this one.

@@ -113,7 +113,7 @@ fn judge_system(facts: &HostFacts, agent: &AgentDns, records: &NameRecords) -> R
     }
     let is_agents =
         |addresses: &[IpAddr]| records.alias.is_some() || addresses.iter().any(|it| records.addresses.contains(it));
-    let remedy = remedy::step(&facts.resolver, agent.address, &facts.domain);
+    let remedy = remedy::step(&facts.resolver, agent.address, &facts.zones);
     let text = match &facts.system_answer {
         Ok(addresses) if is_agents(addresses) => {
             return FindingStatus::Ok.finding("The system's resolver finds it, so curl and other applications do.", []);
@@ -190,6 +190,7 @@ mod tests {
         HostFacts {
             name: "web.service.corp".into(),
             domain: "corp".into(),
+            zones: vec!["corp".into()],
             agent: Some(AgentDns { address, has_recursors: Some(false), answer: Ok(records) }),
             similar_name: None,
             system_answer: Err("unknown".into()),

@@ -63,6 +63,7 @@ pub(super) async fn gather(name: &str, settings: &AgentSelf, client: &ApiClient)
     Ok(HostFacts {
         name: name.to_owned(),
         domain: domain.to_owned(),
+        zones: names::zones_of(settings),
         agent,
         similar_name,
         resolver: system_resolver(server, system_answer.is_err().then_some(name)).await?,

@@ -23,8 +23,8 @@ impl RemedyStep {
 }
 
 /// The step for a resolver that does not return the answer of the agent at `server`.
-pub(super) fn step(resolver: &SystemResolver, server: SocketAddr, domain: &str) -> RemedyStep {
-    let install = [install_command(&resolver.privileged_usher, server, domain)];
+pub(super) fn step(resolver: &SystemResolver, server: SocketAddr, zones: &[String]) -> RemedyStep {
+    let install = [install_command(&resolver.privileged_usher, server, zones)];
     let is_agent = resolver.detected.as_ref().is_ok_and(|detected| detected.is_agent());
     if let Some(first) = resolver.servers.first().filter(|_| resolver.first_has_name || is_agent) {
         let text = format!(
@@ -39,7 +39,7 @@ pub(super) fn step(resolver: &SystemResolver, server: SocketAddr, domain: &str) 
             install,
         ),
         (None, Ok(_) | Err(ResolverRefusal::HiddenListener(_))) => RemedyStep::new(
-            format!("This host does not send the domain {domain} to the agent. Configure it once:"),
+            format!("This host does not send the domain {} to the agent. Configure it once:", zones.join(", ")),
             install,
         ),
         (None, Err(refusal)) if refusal.has_remedy() => {
@@ -50,11 +50,11 @@ pub(super) fn step(resolver: &SystemResolver, server: SocketAddr, domain: &str) 
 }
 
 /// It has flags for all but the default route, because sudo drops the variables that lead to the agent.
-fn install_command(usher: &str, server: SocketAddr, domain: &str) -> String {
-    if server == (Ipv4Addr::LOCALHOST, DEFAULT_PORT).into() && domain == DEFAULT_DOMAIN {
+fn install_command(usher: &str, server: SocketAddr, zones: &[String]) -> String {
+    if server == (Ipv4Addr::LOCALHOST, DEFAULT_PORT).into() && zones == [DEFAULT_DOMAIN] {
         return format!("{usher} dns install");
     }
     let address =
         if server.ip() == Ipv4Addr::LOCALHOST { String::new() } else { format!(" -dns-address={}", server.ip()) };
-    format!("{usher} dns install -domain={domain}{address} -dns-port={}", server.port())
+    format!("{usher} dns install -domain={}{address} -dns-port={}", zones.join(" -domain="), server.port())
 }
