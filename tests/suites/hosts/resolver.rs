@@ -86,7 +86,7 @@ fn assert_life_cycle(host: &TestMachine<'_>, resolver: &str, installed: impl FnO
 
     // The first command that a plan runs kills the installation, and the shell that would go on to reload a resolver.
     host.write("/srv/kill", "#!/bin/bash\nrm /usr/local/sbin/*; pkill -KILL -f '^(usher dns|(.*/)?sh -c )'\n");
-    host.run("for name in systemctl nmcli unbound-checkconf; do install /srv/kill /usr/local/sbin/$name; done");
+    host.run("for name in systemctl nmcli; do install /srv/kill /usr/local/sbin/$name; done");
     host.try_run("usher dns install").unwrap_err();
     assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
 
@@ -109,6 +109,19 @@ fn assert_life_cycle(host: &TestMachine<'_>, resolver: &str, installed: impl FnO
     assert_state(host, &before);
     assert_eq!(host.run(&lookup(&format!("web.service.consul {OTHER_NAMES}"))), OTHER_ADDRESSES);
     assert_eq!(host.run("usher dns uninstall"), "");
+}
+
+/// Neither command restarts a resolver that has a mistake in this file.
+fn assert_invalid_file_is_reported(host: &TestMachine<'_>, path: &str) {
+    for (before, command) in
+        [("uninstall", "install"), ("install", "install -domain=a -dns-port=1"), ("install", "uninstall")]
+    {
+        host.run(&format!("usher dns {before}; echo mistake >{path}"));
+        let processes = host.run("pgrep -x 'dnsmasq|unbound'");
+        let failure = host.try_run(&format!("usher dns {command}")).unwrap_err();
+        assert!(failure.contains(path) && !failure.contains("undone"), "{failure}");
+        assert_eq!(host.run(&format!("rm {path}; pgrep -x 'dnsmasq|unbound'")), processes);
+    }
 }
 
 /// Boots without a network, in which state services resolve and the route can be installed.
@@ -273,6 +286,7 @@ fn a_resolver_of_the_host_gets_the_route() {
     let host = host_with_agent(&network, "ifupdown");
     host.run("apt-get -qy install dnsmasq");
     assert_life_cycle(&host, "the host's dnsmasq", || {});
+    assert_invalid_file_is_reported(&host, "/etc/dnsmasq.d/wrong.conf");
 
     // If it denies other names, it must not become the host's name server.
     host.write("/etc/dnsmasq.d/site.conf", "local=/example.com/\n");
@@ -292,6 +306,7 @@ fn a_resolver_of_the_host_gets_the_route() {
     host.write("/etc/dhcp/dhclient.conf", "supersede domain-name-servers 127.0.0.1;\n");
     host.control("reboot");
     assert_life_cycle(&host, "Unbound", || {});
+    assert_invalid_file_is_reported(&host, "/etc/unbound/unbound.conf.d/wrong.conf");
 }
 
 #[test]

@@ -20,13 +20,19 @@ use self::{
     record::{RecordStore, RecordedStep},
 };
 use crate::{
-    plan::ResolverPlan,
+    plan::{ResolverPlan, validation_before},
     step::{HostCommand, PlanStep},
 };
 
 /// Runs the commands of a plan.
 pub trait CommandRunner {
     fn run(&mut self, command: &HostCommand) -> Result<(), CommandFailure>;
+
+    /// Fails if the command would restart a resolver whose files are invalid.
+    fn validate(&mut self, command: &HostCommand) -> Result<(), CommandFailure> {
+        let checked = validation_before(command).map_or(Ok(()), |check| self.run(&check));
+        checked.map_err(|failure| CommandFailure::InvalidSettings(failure.into()))
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +41,8 @@ pub enum CommandFailure {
     NotStarted { program: String, source: io::Error },
     #[error("{command} has failed: {output}")]
     Failed { command: String, output: String },
+    #[error("the resolver is not restarted until you correct its files: {0}")]
+    InvalidSettings(Box<Self>),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -108,7 +116,7 @@ impl<'l> PlanExecutor<'l> {
 
     fn perform(&self, step: &PlanStep, runner: &mut impl CommandRunner) -> Result<(), ExecutorError> {
         match step {
-            PlanStep::Run(command) => Ok(runner.run(command)?),
+            PlanStep::Run(command) => Ok(runner.validate(command).and_then(|()| runner.run(command))?),
             _ => self.at_path(step, |path| files::apply(path, step)).map(drop),
         }
     }
@@ -134,7 +142,7 @@ impl<'l> PlanExecutor<'l> {
         let Some(mut record) = self.record.clone() else { return Ok(false) };
         let Some(RecordedStep { step, former }) = record.steps.pop() else { return Ok(false) };
         match &step {
-            PlanStep::RunAtUndo(command) => match runner.run(command) {
+            PlanStep::RunAtUndo(command) => match runner.validate(command).and_then(|()| runner.run(command)) {
                 // The program has been removed, and with it the state that it kept.
                 Err(CommandFailure::NotStarted { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
                 result => report.failures.extend(result.err()),

@@ -12,6 +12,7 @@ use crate::{
     facts::ResolverFacts,
     plan::ResolverPlan,
     route::DnsRoute,
+    step::PlanStep,
 };
 
 /// Time for a resolver to take up its new settings.
@@ -96,6 +97,7 @@ fn install_with(
     {
         return Ok(InstallOutcome { plan, is_changed: false });
     }
+    former.iter().try_for_each(|plan| validate(plan, host))?;
     let had_record = executor.record().is_some();
     match replace(executor, host, route, expected) {
         Ok(plan) => Ok(InstallOutcome { is_changed: had_record || !plan.steps.is_empty(), plan }),
@@ -115,12 +117,22 @@ fn replace(
 ) -> Result<ResolverPlan, InstallError> {
     first_failure(executor.undo(host)?)?;
     let plan = ResolverPlan::new(detect(&host.facts()?, route.server)?, route);
+    validate(&plan, host)?;
     executor.apply(&plan, host)?;
     if let Some(name) = expected.service.iter().chain(&expected.other).find(|it| !host.resolves(it, SETTLE_TIMEOUT)) {
         return Err(InstallError::Unresolved(name.clone()));
     }
     executor.complete()?;
     Ok(plan)
+}
+
+fn validate(plan: &ResolverPlan, runner: &mut impl CommandRunner) -> Result<(), ExecutorError> {
+    for step in &plan.steps {
+        if let PlanStep::Run(command) = step {
+            runner.validate(command)?;
+        }
+    }
+    Ok(())
 }
 
 fn roll_back(

@@ -27,11 +27,15 @@ const NO_SUCH_UNIT: i32 = 5;
 const NOT_LOADED: i32 = 1;
 /// Exit code of `ip` for a link that does not exist.
 const NO_SUCH_LINK: i32 = 1;
+/// Exit code of a shell for a program that is not installed.
+const NO_SUCH_PROGRAM: i32 = 127;
 /// Of several files with a setting the last one counts.
 const NETWORK_MANAGER_FILE: &str = "/etc/NetworkManager/conf.d/zz-usher-dns.conf";
 const RESOLVED_FILE: &str = "/etc/systemd/resolved.conf.d/zz-usher-dns.conf";
 /// Of several files that match a link the first one counts.
 const NETWORKD_FILE: &str = "/etc/systemd/network/00-usher-dns.network";
+/// The settings of NetworkManager's dnsmasq.
+const PLUGIN_DIRECTORY: &str = "/etc/NetworkManager/dnsmasq.d";
 const PID_FILE: &str = "/run/usher-dns.pid";
 
 /// The changes that give a resolver a route.
@@ -86,6 +90,25 @@ fn restart(unit: &str) -> HostCommand {
     HostCommand::new("sh", &["-c", &script]).with_absent_code(NO_SUCH_UNIT)
 }
 
+fn reload_network_manager() -> HostCommand {
+    if_active("NetworkManager", "nmcli general reload")
+}
+
+/// The check of the files that a resolver reads if this command restarts it. One with invalid files would stay down. It is no
+/// step of its own, so that it also protects the undo of any record.
+pub(crate) fn validation_before(command: &HostCommand) -> Option<HostCommand> {
+    let backups = ".dpkg-dist,.dpkg-old,.dpkg-new,.rpmnew,.rpmsave,.rpmorig";
+    let dnsmasq =
+        |directory, more: &str| format!("test ! -d {directory} || dnsmasq --test --conf-dir={directory}{more}");
+    let checks = [
+        (restart("unbound"), "unbound-checkconf".to_owned()),
+        (restart("dnsmasq"), dnsmasq(DNSMASQ_DIRECTORY, &format!(",{backups}"))),
+        (reload_network_manager(), dnsmasq(PLUGIN_DIRECTORY, " --conf-file=/dev/null")),
+    ];
+    let (_, script) = checks.into_iter().find(|(restart, _)| restart == command)?;
+    Some(HostCommand::new("sh", &["-c", &script]).with_absent_code(NO_SUCH_PROGRAM))
+}
+
 /// Installs and starts [`UNIT`], which then starts whenever `wanted_by` does.
 fn service(content: &str, wanted_by: &str) -> Vec<PlanStep> {
     let path = format!("/etc/systemd/system/{UNIT}");
@@ -130,11 +153,11 @@ fn if_active(unit: &str, command: &str) -> HostCommand {
 
 fn network_manager(route: &DnsRoute, is_queried: bool) -> Vec<PlanStep> {
     let files = [
-        file("/etc/NetworkManager/dnsmasq.d/usher-dns.conf", &dnsmasq_file(route, is_queried)),
+        file(format!("{PLUGIN_DIRECTORY}/usher-dns.conf"), &dnsmasq_file(route, is_queried)),
         file(NETWORK_MANAGER_FILE, "[main]\ndns=dnsmasq\n"),
     ];
     let service = service(&units::network_manager_forwarder(), "NetworkManager.service");
-    [followed_by(if_active("NetworkManager", "nmcli general reload"), files), service].concat()
+    [followed_by(reload_network_manager(), files), service].concat()
 }
 
 /// dnsmasq's options for a route, without their dashes.
@@ -204,8 +227,7 @@ fn unbound(route: &DnsRoute) -> Vec<PlanStep> {
     };
     let general = if ip.is_loopback() { "server:\n    do-not-query-localhost: no\n" } else { "" };
     let content: String = [general.to_owned()].into_iter().chain(route.domains.iter().map(zone)).collect();
-    let check = Run(HostCommand::new("unbound-checkconf", &[]));
-    followed_by(restart("unbound"), [file(format!("{UNBOUND_DIRECTORY}/usher-dns.conf"), &content), check])
+    followed_by(restart("unbound"), [file(format!("{UNBOUND_DIRECTORY}/usher-dns.conf"), &content)])
 }
 
 /// A file for each domain (resolver(5)).

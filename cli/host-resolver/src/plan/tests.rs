@@ -47,7 +47,7 @@ fn on_linux_the_forwarder_works_before_applications_use_it() {
             Dnsmasq { owner: Some(Nobody) },
             &["server=/consul/127.0.0.1#8600", "restart dnsmasq", "to /etc/resolv.conf\n"],
         ),
-        (Unbound, &["name: \"corp\"\n    stub-addr: 127.0.0.1@8600", "run unbound-checkconf", "restart unbound"]),
+        (Unbound, &["name: \"corp\"\n    stub-addr: 127.0.0.1@8600", "restart unbound"]),
         (new(Dhclient), &["--server=/corp/127.0.0.1#8600", start, "=\"127.0.0.1 $new_domain_name_servers\""]),
         (new(Resolvconf), &[start, "to /etc/resolvconf/resolv.conf.d/head", "run resolvconf -u"]),
         (new(Openresolv), &[start, "to /etc/resolv.conf.head", "run resolvconf -u"]),
