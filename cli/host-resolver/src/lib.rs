@@ -6,6 +6,7 @@
 //!
 //! Detection and plan are pure. `executor` changes files and keeps the record from which they are restored. `installation`
 //! puts these in order, verifies the result, and rolls back. Only `local_host` runs programs and looks up names.
+//! `relay` has the processes that a plan starts on a host without a resolver.
 
 mod detection;
 mod executor;
@@ -14,6 +15,7 @@ mod installation;
 mod local_host;
 mod name_server_line;
 mod plan;
+mod relay;
 mod route;
 mod step;
 
@@ -24,6 +26,7 @@ pub use self::{
     installation::{ExpectedNames, InstallError, InstallOutcome, install, preview, uninstall},
     local_host::LocalHost,
     plan::ResolverPlan,
+    relay::{DnsRelay, keep_relay_first},
     route::{DNS_PORT, DnsRoute, DomainName, InvalidDomain},
     step::PlanStep,
 };

@@ -33,7 +33,7 @@ const RESOLVED_PROXY: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 54));
 /// The file in which systemd-resolved lists its upstream servers.
 const RESOLVED_UPLINK: &str = "/run/systemd/resolve/resolv.conf";
 /// The C library uses no more name servers than this (resolv.conf(5)).
-const MAX_SERVERS: usize = 3;
+pub(crate) const MAX_SERVERS: usize = 3;
 /// Words in the comments of a `resolv.conf` that a program writes.
 const GENERATOR_WORDS: [&str; 5] = ["generated", "created by", "managed by", "do not edit", "overwritten"];
 /// DHCP clients that may write `resolv.conf` without a comment.

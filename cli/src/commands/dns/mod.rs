@@ -6,6 +6,7 @@ mod history;
 mod install;
 mod lookups;
 mod names;
+mod relay;
 mod secondaries;
 mod tail;
 mod top;
@@ -32,6 +33,7 @@ pub enum Command {
     Explain(explain::Args),
     History(history::Args),
     Install(install::Args),
+    Relay(relay::Args),
     Secondaries(secondaries::Args),
     Tail(tail::Args),
     Top(top::Args),
@@ -46,6 +48,7 @@ impl Command {
             Self::Explain(args) => block_on(explain::run(&args, &agent_client(&args.http)?, out)),
             Self::History(args) => block_on(history::run(&args, &agent_client(&args.http)?, out)),
             Self::Install(args) => block_on(install::run(&args, &agent_client(&args.http)?, out)),
+            Self::Relay(args) => relay::run(args, out),
             Self::Secondaries(args) => block_on(secondaries::run(&args, &agent_client(&args.http)?, out)),
             Self::Tail(args) => block_on(tail::run(&args, &agent_client(&args.http)?, out)),
             Self::Top(args) => block_on(top::run(&args, &agent_client(&args.http)?, out)),

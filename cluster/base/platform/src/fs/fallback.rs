@@ -4,6 +4,14 @@ use std::{fs, io, path::Path};
 
 use super::names::{mark_crash_point, remove_file, rename};
 
+#[cfg(not(linux))]
+pub fn watch_directory(
+    _directory: &Path,
+    _on_change: impl FnMut() -> io::Result<()>,
+) -> io::Result<std::convert::Infallible> {
+    Err(crate::system::unavailable("watching a directory"))
+}
+
 /// Swaps two files; `path` is never missing meanwhile. `Unsupported` if the file system has no hard links. A crash may
 /// leave a third file, whose name ends as that of `temporary` does.
 pub(crate) fn exchange(temporary: &Path, path: &Path) -> io::Result<()> {

@@ -21,7 +21,11 @@ mod windows;
 use std::{fs::File, io, path::Path};
 
 #[cfg(not(linux))]
+pub use self::fallback::watch_directory;
+#[cfg(not(linux))]
 pub(crate) use self::fallback::{exchange, start_write_back};
+#[cfg(linux)]
+pub use self::linux::watch_directory;
 #[cfg(linux)]
 pub(crate) use self::linux::{exchange, start_write_back};
 pub(crate) use self::system::{open_directory, restrict_to_owner};

@@ -48,6 +48,9 @@ pub struct UserChangeError {
 }
 
 impl ProcessUser {
+    /// The user that owns nothing.
+    pub const NOBODY: Self = Self { uid: 65_534, gid: 65_534 };
+
     /// The user to change to. `None` if the variable is not set or names root, or if this process is not root.
     pub fn requested() -> Result<Option<Self>, UnknownUser> {
         let text = env::var(USER_VARIABLE).unwrap_or_default();
