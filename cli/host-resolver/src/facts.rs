@@ -11,12 +11,26 @@ pub(crate) const RESOLVCONF_DIRECTORY: &str = "/etc/resolvconf/resolv.conf.d";
 pub(crate) const DNSMASQ_FILE: &str = "/etc/dnsmasq.conf";
 pub(crate) const DNSMASQ_DIRECTORY: &str = "/etc/dnsmasq.d";
 pub(crate) const UNBOUND_DIRECTORY: &str = "/etc/unbound/unbound.conf.d";
+/// The file that a plan adds to the directory of a resolver.
+pub(crate) const ROUTE_FILE: &str = "usher-dns.conf";
 /// Where a hand-made set-up has the agent as a global server of systemd-resolved.
 pub(crate) const GLOBAL_DROP_IN: &str = "/etc/systemd/resolved.conf.d/usher.conf";
+/// The package's drop-in that lets units which resolve names start after the agent.
+pub(crate) const BOOT_ORDER: &str = "/usr/share/usher/10-boot-order.conf";
+/// Exists on a node of Kubernetes, also while that is stopped.
+pub(crate) const KUBELET_DIRECTORY: &str = "/var/lib/kubelet";
 
 /// The paths and programs whose existence matters.
-pub(crate) const KNOWN_PATHS: [&str; 6] =
-    [SYSTEMD_RUNTIME, DHCLIENT_HOOKS, RESOLVCONF_DIRECTORY, DNSMASQ_DIRECTORY, UNBOUND_DIRECTORY, GLOBAL_DROP_IN];
+pub(crate) const KNOWN_PATHS: [&str; 8] = [
+    SYSTEMD_RUNTIME,
+    DHCLIENT_HOOKS,
+    RESOLVCONF_DIRECTORY,
+    DNSMASQ_DIRECTORY,
+    UNBOUND_DIRECTORY,
+    GLOBAL_DROP_IN,
+    BOOT_ORDER,
+    KUBELET_DIRECTORY,
+];
 pub(crate) const KNOWN_PROGRAMS: [&str; 5] = ["dnsmasq", "ip", "nmcli", "resolvconf", "sudo"];
 
 /// A host's name resolution at one moment. On macOS and Windows only `system` is set.
@@ -28,8 +42,10 @@ pub struct ResolverFacts {
     pub(crate) resolv_conf: Option<String>,
     /// The file that it leads to, if it is a symbolic link.
     pub(crate) resolv_conf_target: Option<PathBuf>,
-    /// The contents of [`DNSMASQ_FILE`] and of the files in [`DNSMASQ_DIRECTORY`], as far as they can be read.
+    /// The contents of [`DNSMASQ_FILE`] and of the other files in [`DNSMASQ_DIRECTORY`], as far as they can be read.
     pub(crate) dnsmasq_settings: String,
+    /// Whether musl is the host's C library.
+    pub(crate) has_musl: bool,
     pub(crate) listeners: Vec<DnsListener>,
     /// Names of the running processes outside of containers. Linux cuts them to 15 bytes.
     pub(crate) processes: BTreeSet<String>,

@@ -20,7 +20,7 @@ mod route;
 mod step;
 
 pub use self::{
-    detection::{HostResolver, ResolverRefusal, ResolverWarning, detect, warnings},
+    detection::{HostResolver, InstallMode, ResolverHarm, ResolverRefusal, ResolverWarning, detect, warnings},
     executor::{CommandFailure, ExecutorError, InstallRecord, StateLocation, UndoReport},
     facts::ResolverFacts,
     installation::{ExpectedNames, InstallError, InstallOutcome, install, preview, uninstall},

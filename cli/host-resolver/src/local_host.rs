@@ -14,7 +14,7 @@ use crate::{
     executor::{CommandFailure, CommandRunner, ExecutorError},
     facts::{
         DNSMASQ_DIRECTORY, DNSMASQ_FILE, DnsListener, KNOWN_PATHS, KNOWN_PROGRAMS, ListeningProcess, RESOLV_CONF,
-        ResolverFacts,
+        ROUTE_FILE, ResolverFacts,
     },
     installation::HostAccess,
     route::DNS_PORT,
@@ -23,6 +23,7 @@ use crate::{
 
 /// Where systemd looks for the programs of a unit. The caller's `PATH` may lack `sbin`.
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const GLIBC_SETTINGS: &str = "/etc/ld.so.conf";
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The host on which this process runs.
@@ -54,6 +55,8 @@ impl LocalHost {
             resolv_conf,
             resolv_conf_target: target.transpose().map_err(ExecutorError::at(path))?,
             dnsmasq_settings: dnsmasq_settings(),
+            has_musl: Path::new(&format!("/lib/ld-musl-{}.so.1", env::consts::ARCH)).exists()
+                && !Path::new(GLIBC_SETTINGS).exists(),
             listeners,
             processes: processes.into_values().collect(),
             paths: KNOWN_PATHS.into_iter().filter(|path| Path::new(path).exists()).collect(),
@@ -108,6 +111,7 @@ fn read_if_exists(path: &Path) -> Result<Option<String>, ExecutorError> {
 /// Root reads all of them. Another user only gets advice.
 fn dnsmasq_settings() -> String {
     let further = fs::read_dir(DNSMASQ_DIRECTORY).into_iter().flatten().flatten().map(|entry| entry.path());
+    let further = further.filter(|path| !path.ends_with(ROUTE_FILE));
     let contents = further.chain([DNSMASQ_FILE.into()]).filter_map(|path| fs::read(path).ok());
     contents.map(|bytes| String::from_utf8_lossy(&bytes).into_owned() + "\n").collect()
 }

@@ -41,6 +41,10 @@ impl HostCommand {
         Self { program: program.to_owned(), arguments, absent_code: None }
     }
 
+    pub(crate) fn shell(script: &str) -> Self {
+        Self::new("sh", &["-c", script])
+    }
+
     pub(crate) fn with_absent_code(self, code: i32) -> Self {
         Self { absent_code: Some(code), ..self }
     }

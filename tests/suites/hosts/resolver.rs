@@ -1,10 +1,12 @@
 //! `usher dns install` and `uninstall` on each kind of Linux host.
 
+use usher_tests::binary::other_build;
+
 use super::machines::{MachineNetwork, SERVER, TestMachine, WEB};
 
 /// Prints all that an installation may change.
 const HOST_STATE: &str = r"
-    find /etc /var/lib/usher-dns* -printf '%p %y %m %l\n' 2>/dev/null | sort || true
+    find /etc /usr/local /var/lib/usher-dns* -printf '%p %y %m %l\n' 2>/dev/null | sort || true
     find /etc -type f -exec cksum {} + | sort
     cat /etc/resolv.conf
     ip -brief link | cut -d' ' -f1 | cut -d@ -f1
@@ -30,6 +32,7 @@ while True:
     listener.sendto(response, client)' $number &>/dev/null &
 done
 "#;
+const NAME_SERVERS: &str = "sed -n 's/^nameserver//p' /etc/resolv.conf | xargs";
 const OTHER_NAMES: &str = "wiki.corp.example www.example.com nosuch.example";
 const OTHER_ADDRESSES: &str = "10.251.0.80\n192.0.2.80";
 
@@ -111,12 +114,27 @@ fn assert_life_cycle(host: &TestMachine<'_>, resolver: &str, installed: impl FnO
     assert_eq!(host.run("usher dns uninstall"), "");
 }
 
+/// The host is refused unchanged, and gets the route with `-force`.
+fn assert_needs_force(host: &TestMachine<'_>, harm: &str) {
+    host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
+    let before = host.run(HOST_STATE);
+    let refusal = host.try_run("usher dns install").unwrap_err();
+    assert!(refusal.contains(harm) && refusal.contains("-force"), "{refusal}");
+    assert_state(host, &before);
+    host.run("usher dns install -force");
+    host.control("reboot");
+    assert_resolves(host);
+    host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
+    host.run("usher dns uninstall");
+    assert_state(host, &before);
+}
+
 /// Neither command restarts a resolver that has a mistake in this file.
 fn assert_invalid_file_is_reported(host: &TestMachine<'_>, path: &str) {
     for (before, command) in
         [("uninstall", "install"), ("install", "install -domain=a -dns-port=1"), ("install", "uninstall")]
     {
-        host.run(&format!("usher dns {before}; echo mistake >{path}"));
+        host.run(&format!("usher dns {before}; echo bind-interfaces=wrong >{path}"));
         let processes = host.run("pgrep -x 'dnsmasq|unbound'");
         let failure = host.try_run(&format!("usher dns {command}")).unwrap_err();
         assert!(failure.contains(path) && !failure.contains("undone"), "{failure}");
@@ -178,10 +196,11 @@ fn systemd_resolved_gets_a_link() {
     });
 
     host.run("ln -sf /run/systemd/resolve/resolv.conf /etc/resolv.conf");
-    assert_life_cycle(&host, "systemd-resolved", || {});
+    assert_needs_force(&host, "names without a dot");
     configure("DNSStubListener=no");
-    assert_life_cycle(&host, "systemd-resolved", || {});
-    host.run("usher dns install");
+    assert_needs_force(&host, "names without a dot");
+    configure("");
+    host.run("ln -sf /run/systemd/resolve/stub-resolv.conf /etc/resolv.conf; usher dns install");
     assert_works_offline(&host);
 }
 
@@ -238,13 +257,17 @@ fn network_manager_leaves_the_link_alone() {
 
 #[test]
 #[ignore = "needs root, and the machines of .ci/install-programs"]
-fn network_manager_runs_the_forwarder() {
+fn network_manager_keeps_its_name_servers_behind_the_relay() {
     let network = MachineNetwork::start();
     let host = host_with_agent(&network, "NetworkManager");
-    assert_life_cycle(&host, "NetworkManager's dnsmasq", || {
+    assert_life_cycle(&host, "Usher's relay", || {
         host.run("systemctl restart NetworkManager");
         assert_resolves(&host);
     });
+
+    host.run("mkdir /var/lib/kubelet");
+    assert_needs_force(&host, "CoreDNS");
+    host.run("rmdir /var/lib/kubelet");
 
     network.run(TWO_SERVERS);
     host.run("nmcli connection modify eth0 ipv4.ignore-auto-dns yes ipv4.dns '10.251.0.2 10.251.0.3'");
@@ -252,6 +275,12 @@ fn network_manager_runs_the_forwarder() {
     host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
     host.run("usher dns install");
     assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
+    // Containers get the others. The port of 10.251.0.4 is closed, and only the relay is asked.
+    network.run("ip address add 10.251.0.4/24 dev lan");
+    host.run("nmcli connection modify eth0 ipv4.dns '10.251.0.4 10.251.0.2' ipv4.dns-options timeout:30");
+    host.run("nmcli device reapply eth0");
+    host.wait_for(NAME_SERVERS, "127.0.0.1 10.251.0.4 10.251.0.2");
+    assert_eq!(host.run("dig @127.0.0.1 +short +tries=1 +time=20 wiki.corp.example"), "10.251.0.80");
     host.run("systemctl stop NetworkManager; usher dns uninstall; systemctl start NetworkManager");
     host.run("nmcli connection modify eth0 ipv4.ignore-auto-dns no ipv4.dns ''; nmcli connection up eth0");
 
@@ -264,7 +293,7 @@ fn network_manager_runs_the_forwarder() {
 fn dhclient_and_resolvconf_keep_the_forwarder_first() {
     let network = MachineNetwork::start();
     let host = host_with_agent(&network, "ifupdown");
-    assert_life_cycle(&host, "a dedicated dnsmasq", || {
+    assert_life_cycle(&host, "Usher's relay", || {
         host.run("systemctl stop usher-dns");
         assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
     });
@@ -275,7 +304,7 @@ fn dhclient_and_resolvconf_keep_the_forwarder_first() {
         host.control("reboot");
         host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
         host.run("usher dns uninstall");
-        assert_life_cycle(&host, "a dedicated dnsmasq", || {});
+        assert_life_cycle(&host, "Usher's relay", || {});
     }
 }
 
@@ -293,7 +322,8 @@ fn a_resolver_of_the_host_gets_the_route() {
     host.run("systemctl restart dnsmasq");
     host.write("/etc/resolv.conf", "nameserver 10.251.0.1\n");
     let before = host.run(HOST_STATE);
-    let failure = host.try_run("usher dns install").unwrap_err();
+    assert!(host.try_run("usher dns install").unwrap_err().contains("local=/example.com/"));
+    let failure = host.try_run("usher dns install -force").unwrap_err();
     assert!(failure.contains("www.example.com does not resolve") && failure.contains("undone"), "{failure}");
     assert_state(&host, &before);
 
@@ -317,7 +347,11 @@ fn a_plain_resolv_conf_gets_a_line() {
     host.write("/etc/network/interfaces", &format!("auto eth0\niface eth0 inet static\naddress {}/24\n", host.address));
     host.control("reboot");
     host.run("dpkg --purge isc-dhcp-client; rm -rf /etc/dhcp");
-    assert_life_cycle(&host, "a dedicated dnsmasq", || {});
+    assert_life_cycle(&host, "Usher's relay", || {});
+
+    host.run("touch /lib/ld-musl-$(uname -m).so.1; mv /etc/ld.so.conf /srv");
+    assert_needs_force(&host, "musl");
+    host.run("rm /lib/ld-musl-*; mv /srv/ld.so.conf /etc");
 
     // As in a container: without systemd, and with a mount point as resolv.conf.
     let before = host.run(HOST_STATE);
@@ -327,19 +361,56 @@ fn a_plain_resolv_conf_gets_a_line() {
         let mounts = "mount -t tmpfs none /run/systemd; mount --bind /srv/resolv.conf /etc/resolv.conf";
         host.try_run(&format!("unshare --mount bash -euc '{mounts}; . /srv/script'"))
     };
-    let refusal = in_container("mount -t tmpfs none /usr/sbin; usher dns install").unwrap_err();
+    let refusal = in_container("mount -t tmpfs none /usr/sbin; usher dns install -force").unwrap_err();
     assert!(refusal.contains("install dnsmasq-base"), "{refusal}");
     for _start in 0..2 {
         assert!(in_container("usher dns install").unwrap().contains("at each start"));
         let addresses = in_container(&lookup(&format!("web.service.consul {OTHER_NAMES}")));
         assert_eq!(addresses, Ok(format!("{}\n{OTHER_ADDRESSES}", host.address)));
-        host.run("pkill -KILL -x dnsmasq");
+        host.run("pkill -KILL -x usher-dns");
     }
-    in_container("usher dns install; usher dns uninstall").unwrap();
+    in_container("usher dns install -force; usher dns install; usher dns uninstall").unwrap();
     assert_eq!(host.run("cat /srv/resolv.conf"), "nameserver 10.251.0.1");
     assert_state(&host, &before);
 
     // nscd remembers the failed lookup.
     host.run("apt-get -qy install nscd; systemctl start nscd; ! getent ahostsv4 consul.service.consul");
     assert!(host.run("usher dns install").contains("Warning: nscd"));
+}
+
+#[test]
+#[ignore = "needs root, the machines of .ci/install-programs, and the release before in USHER_BEFORE"]
+fn an_installation_of_the_release_before_is_repaired_and_either_release_removes_it() {
+    let released = std::fs::read(other_build("USHER_BEFORE")).unwrap();
+    for kind in ["NetworkManager", "resolved", "ifupdown"] {
+        let network = MachineNetwork::start();
+        let host = host_with_agent(&network, kind);
+        host.copy("/srv/before", &released);
+        host.run("chmod +x /srv/before");
+        host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
+        let without = host.run(HOST_STATE);
+        host.run("usher dns install");
+        let installed = host.run(HOST_STATE);
+        host.run("/srv/before dns uninstall");
+        assert_state(&host, &without);
+        host.run("/srv/before dns install; usher dns install");
+        assert_state(&host, &installed);
+        assert_resolves(&host);
+    }
+}
+
+#[test]
+#[ignore = "needs root, and the machines of .ci/install-programs"]
+fn a_zone_of_the_hosts_name_server_is_not_hidden() {
+    let network = MachineNetwork::start();
+    let company = network.boot("company", "ifupdown");
+    company.run("systemd-run dnsmasq -k --no-resolv --auth-server=ns.corp.example,eth0 --auth-zone=corp.example");
+    let host = network.boot("one", "ifupdown");
+    host.start_agent(&format!("{SERVER}{WEB}domain = \"corp.example\""));
+    host.write("/etc/resolv.conf", &format!("nameserver {}\n", company.address));
+    host.wait_for("dig +short corp.example SOA | cut -d' ' -f1", "ns.corp.example.");
+    let refusal = host.try_run("usher dns install").unwrap_err();
+    assert!(refusal.contains("-domain=service.corp.example"), "{refusal}");
+    host.run("usher dns install -domain=service.corp.example");
+    host.wait_for(&lookup("web.service.corp.example"), &host.address);
 }

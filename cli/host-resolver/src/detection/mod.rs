@@ -1,9 +1,9 @@
 //! Finds the resolver that can route a domain on a host, or the reason why there is none. Pure.
 //!
 //! On Linux, `resolv.conf` can name neither a domain nor a port, so a resolver on the host has to forward. If applications
-//! already query one, it gets the route. Otherwise dnsmasq is put before the present name servers, in the settings of the
-//! program that writes `resolv.conf`.
+//! already query one, it gets the route. Otherwise the relay is put before the present name servers.
 
+mod harm;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -16,15 +16,17 @@ use std::{
 use serde::{Deserialize, Serialize};
 use usher_platform::host::ResolverSettings;
 
+pub use self::harm::ResolverHarm;
+use self::harm::harm_of;
 use crate::{
     facts::{
-        DHCLIENT_HOOKS, DNSMASQ_DIRECTORY, DnsListener, GLOBAL_DROP_IN, RESOLVCONF_DIRECTORY, ResolverFacts,
-        SYSTEMD_RUNTIME, UNBOUND_DIRECTORY,
+        BOOT_ORDER, DHCLIENT_HOOKS, DNSMASQ_DIRECTORY, DnsListener, GLOBAL_DROP_IN, RESOLVCONF_DIRECTORY,
+        ResolverFacts, SYSTEMD_RUNTIME, UNBOUND_DIRECTORY,
     },
-    route::{DNS_PORT, DomainName},
+    route::{DNS_PORT, DnsRoute, DomainName},
 };
 
-/// Address of a dnsmasq that is put before the host's name servers. It is that of an interface, because dnsmasq ignores
+/// Address of a forwarder that is put before the host's name servers. It is that of an interface, because dnsmasq ignores
 /// only those in `resolv.conf`, and would otherwise forward to itself.
 pub(crate) const FORWARDER: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// Addresses at which systemd-resolved listens.
@@ -44,6 +46,19 @@ const OTHER_DHCP_CLIENTS: [&str; 3] = ["udhcpc", "dhcpcd", "connmand"];
 pub struct HostResolver {
     pub(crate) kind: ResolverKind,
     pub(crate) has_nscd: bool,
+    /// Whether the forwarder that the plan starts is the relay, and not dnsmasq.
+    #[serde(default)]
+    pub uses_relay: bool,
+    /// Whether the package's boot order can be turned on.
+    #[serde(default)]
+    pub(crate) has_boot_order: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InstallMode {
+    Harmless,
+    /// Accepts any [`ResolverHarm`], and forwards by dnsmasq.
+    Forced,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +67,7 @@ pub(crate) enum ResolverKind {
         stub: StubListener,
         has_network_manager: bool,
     },
-    /// NetworkManager's own dnsmasq, and whether applications query it already.
+    /// NetworkManager writes `resolv.conf`. `is_queried` if that leads to its own dnsmasq.
     NetworkManager {
         is_queried: bool,
     },
@@ -61,8 +76,9 @@ pub(crate) enum ResolverKind {
         owner: Option<ResolvConfOwner>,
     },
     Unbound,
-    /// A dnsmasq that the plan starts.
-    NewDnsmasq {
+    /// A forwarder that the plan starts.
+    #[serde(rename = "NewDnsmasq")]
+    NewForwarder {
         owner: ResolvConfOwner,
         has_systemd: bool,
     },
@@ -103,8 +119,6 @@ pub enum ResolverRefusal {
     UnknownOwner(String),
     #[error("/etc/resolv.conf is a link to {}, whose owner is not known", .0.display())]
     UnknownLink(PathBuf),
-    #[error("/etc/resolv.conf has \"options rotate\", so some queries would miss the agent: remove that option")]
-    RotatingServers,
     #[error("/etc/resolv.conf leads to systemd-resolved, which does not run as a service of systemd")]
     ResolvedNotRunning,
     #[error("the host's name server is {0}, which this command cannot configure: see docs/resolvers.md")]
@@ -120,6 +134,8 @@ pub enum ResolverRefusal {
     HiddenListener(IpAddr),
     #[error("this host needs the program {program}: install {package}")]
     MissingProgram { program: &'static str, package: &'static str },
+    #[error("{0}. To install the route all the same, add -force")]
+    Harmful(ResolverHarm),
 }
 
 impl ResolverRefusal {
@@ -128,9 +144,9 @@ impl ResolverRefusal {
         matches!(
             self,
             Self::WindowsPort(_)
-                | Self::RotatingServers
                 | Self::PortTaken { .. }
                 | Self::AgentHasPort
+                | Self::Harmful(_)
                 | Self::MissingProgram { .. }
         )
     }
@@ -143,13 +159,12 @@ pub enum ResolverWarning {
     GlobalDropIn,
     NoServiceManager,
     AgentGetsAllQueries,
-    StubTakesOver,
-    LastServerIgnored,
+    Harmful(ResolverHarm),
     ReverseZone(DomainName),
 }
 
 /// The resolver that can send queries to `server`.
-pub fn detect(facts: &ResolverFacts, server: SocketAddr) -> Result<HostResolver, ResolverRefusal> {
+pub fn detect(facts: &ResolverFacts, server: SocketAddr, mode: InstallMode) -> Result<HostResolver, ResolverRefusal> {
     let kind = match facts.system {
         "linux" => detect_on_linux(facts, server)?,
         "macos" => ResolverKind::MacOs,
@@ -157,7 +172,31 @@ pub fn detect(facts: &ResolverFacts, server: SocketAddr) -> Result<HostResolver,
         "windows" => return Err(ResolverRefusal::WindowsPort(server.port())),
         other => return Err(ResolverRefusal::UnknownSystem(other)),
     };
-    Ok(HostResolver { kind, has_nscd: facts.processes.contains("nscd") })
+    choose(kind, facts, server, mode)
+}
+
+/// Decides how a kind of resolver gets the route.
+pub(crate) fn choose(
+    kind: ResolverKind,
+    facts: &ResolverFacts,
+    server: SocketAddr,
+    mode: InstallMode,
+) -> Result<HostResolver, ResolverRefusal> {
+    let needs_forwarder =
+        matches!(kind, ResolverKind::NetworkManager { is_queried: false } | ResolverKind::NewForwarder { .. });
+    let resolver = HostResolver {
+        kind,
+        has_nscd: facts.processes.contains("nscd"),
+        uses_relay: needs_forwarder && mode == InstallMode::Harmless,
+        has_boot_order: facts.paths.contains(BOOT_ORDER) && facts.paths.contains(SYSTEMD_RUNTIME),
+    };
+    if needs_forwarder && !resolver.uses_relay {
+        require(facts, "dnsmasq", "dnsmasq-base on Debian and Ubuntu, or dnsmasq elsewhere")?;
+    }
+    match harm_of(resolver, facts, server) {
+        Some(harm) if mode == InstallMode::Harmless => Err(ResolverRefusal::Harmful(harm)),
+        _ => Ok(resolver),
+    }
 }
 
 fn detect_on_linux(facts: &ResolverFacts, server: SocketAddr) -> Result<ResolverKind, ResolverRefusal> {
@@ -191,12 +230,8 @@ fn detect_on_linux(facts: &ResolverFacts, server: SocketAddr) -> Result<Resolver
         return other.map_or_else(|| network_manager(facts, false), |listener| Err(port_taken(listener)));
     }
     let owner = resolv_conf_owner(facts, &comments)?;
-    if settings.rotates {
-        return Err(ResolverRefusal::RotatingServers);
-    }
     let Some(listener) = listener else {
-        require_dnsmasq(facts)?;
-        return Ok(ResolverKind::NewDnsmasq { owner, has_systemd: facts.paths.contains(SYSTEMD_RUNTIME) });
+        return Ok(ResolverKind::NewForwarder { owner, has_systemd: facts.paths.contains(SYSTEMD_RUNTIME) });
     };
     // Only a resolver that forwards to the servers of `resolv.conf` gives the same answers as these.
     match local_resolver(facts, listener) {
@@ -241,7 +276,6 @@ fn network_manager(facts: &ResolverFacts, is_queried: bool) -> Result<ResolverKi
         return Err(ResolverRefusal::UnknownOwner("NetworkManager without systemd".to_owned()));
     }
     require(facts, "nmcli", "NetworkManager's command line")?;
-    require_dnsmasq(facts)?;
     Ok(ResolverKind::NetworkManager { is_queried })
 }
 
@@ -286,38 +320,24 @@ fn mentions(comments: &[&str], words: &str) -> bool {
     comments.iter().any(|comment| comment.to_ascii_lowercase().contains(&words.to_ascii_lowercase()))
 }
 
-fn require_dnsmasq(facts: &ResolverFacts) -> Result<(), ResolverRefusal> {
-    require(facts, "dnsmasq", "dnsmasq-base on Debian and Ubuntu, or dnsmasq elsewhere")
-}
-
 fn require(facts: &ResolverFacts, program: &'static str, package: &'static str) -> Result<(), ResolverRefusal> {
     if facts.programs.contains(program) { Ok(()) } else { Err(ResolverRefusal::MissingProgram { program, package }) }
 }
 
-/// The warnings for routing these domains on a host.
-pub fn warnings(facts: &ResolverFacts, resolver: HostResolver, domains: &[DomainName]) -> Vec<ResolverWarning> {
-    let adds_server =
-        matches!(resolver.kind, ResolverKind::NewDnsmasq { .. } | ResolverKind::Dnsmasq { owner: Some(_) });
-    let servers = facts.resolv_conf.iter().flat_map(|text| text.lines()).filter(|line| line.starts_with("nameserver"));
+/// The warnings for a route on a host.
+pub fn warnings(facts: &ResolverFacts, resolver: HostResolver, route: &DnsRoute) -> Vec<ResolverWarning> {
     let conditions = [
         (resolver.is_agent(), ResolverWarning::AgentGetsAllQueries),
-        (
-            matches!(resolver.kind, ResolverKind::SystemdResolved { stub, .. } if stub != StubListener::InUse),
-            ResolverWarning::StubTakesOver,
-        ),
-        (
-            adds_server && servers.filter(|it| !it.contains("127.0.0.1")).count() >= MAX_SERVERS,
-            ResolverWarning::LastServerIgnored,
-        ),
         (resolver.has_nscd, ResolverWarning::Nscd),
         (facts.paths.contains(GLOBAL_DROP_IN), ResolverWarning::GlobalDropIn),
         (
-            matches!(resolver.kind, ResolverKind::NewDnsmasq { has_systemd: false, .. }),
+            matches!(resolver.kind, ResolverKind::NewForwarder { has_systemd: false, .. }),
             ResolverWarning::NoServiceManager,
         ),
     ];
-    let zones = domains.iter().filter(|it| it.is_reverse_zone()).cloned().map(ResolverWarning::ReverseZone);
-    conditions.into_iter().filter_map(|(holds, warning)| holds.then_some(warning)).chain(zones).collect()
+    let harm = harm_of(resolver, facts, route.server).map(ResolverWarning::Harmful);
+    let zones = route.domains.iter().filter(|it| it.is_reverse_zone()).cloned().map(ResolverWarning::ReverseZone);
+    conditions.into_iter().filter_map(|(holds, warning)| holds.then_some(warning)).chain(harm).chain(zones).collect()
 }
 
 impl HostResolver {
@@ -330,11 +350,12 @@ impl HostResolver {
 impl fmt::Display for HostResolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.kind {
+            _ if self.uses_relay => "Usher's relay",
             ResolverKind::SystemdResolved { .. } => "systemd-resolved",
             ResolverKind::NetworkManager { .. } => "NetworkManager's dnsmasq",
             ResolverKind::Dnsmasq { .. } => "the host's dnsmasq",
             ResolverKind::Unbound => "Unbound",
-            ResolverKind::NewDnsmasq { .. } => "a dedicated dnsmasq",
+            ResolverKind::NewForwarder { .. } => "a dedicated dnsmasq",
             ResolverKind::AgentItself => "the agent itself",
             ResolverKind::MacOs => "the resolver of macOS",
             ResolverKind::Windows => "the DNS client of Windows",
@@ -354,18 +375,12 @@ impl fmt::Display for ResolverWarning {
                 "{GLOBAL_DROP_IN} may send all of the host's queries to the agent. Remove it, and restart systemd-resolved."
             ),
             Self::NoServiceManager => f.write_str(
-                "Without systemd nothing restarts dnsmasq. Run 'usher dns install' at each start of this host.",
+                "Without systemd nothing restarts the forwarder. Run 'usher dns install' at each start of this host.",
             ),
             Self::AgentGetsAllQueries => f.write_str(
                 "All of the host's queries go to the agent, and nothing has been set up to keep it in /etc/resolv.conf.",
             ),
-            Self::StubTakesOver => f.write_str(
-                "Applications query systemd-resolved in place of its name servers. It does not pass on names without a \
-                 dot, or names in .local outside of the search domains.",
-            ),
-            Self::LastServerIgnored => f.write_str(
-                "The C library uses three name servers, so it does not fall back on the last one in /etc/resolv.conf.",
-            ),
+Self::Harmful(harm) => write!(f, "The route has a side effect: {harm}."),
             Self::ReverseZone(zone) => {
                 write!(f, "Addresses in {zone} that are not in the catalog have no reverse name on this host.")
             }

@@ -83,14 +83,14 @@ pub(crate) fn route(port: u16) -> DnsRoute {
 }
 
 fn plan(kind: ResolverKind) -> ResolverPlan {
-    ResolverPlan::new(HostResolver { kind, has_nscd: false }, &route(8600))
+    ResolverPlan::new(HostResolver::of_kind(kind), &route(8600))
 }
 
 /// Together they have every kind of step, for a path that exists and for one that does not.
 const RESOLVED: ResolverKind =
     ResolverKind::SystemdResolved { stub: StubListener::Bypassed, has_network_manager: false };
 const DHCLIENT: ResolverKind = ResolverKind::Dnsmasq { owner: Some(ResolvConfOwner::Dhclient) };
-const OPENRESOLV: ResolverKind = ResolverKind::NewDnsmasq { owner: ResolvConfOwner::Openresolv, has_systemd: false };
+const OPENRESOLV: ResolverKind = ResolverKind::NewForwarder { owner: ResolvConfOwner::Openresolv, has_systemd: false };
 
 #[test]
 fn a_kill_at_any_point_of_a_plan_is_undone() {

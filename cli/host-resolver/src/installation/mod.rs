@@ -7,7 +7,7 @@ mod tests;
 use std::time::Duration;
 
 use crate::{
-    detection::{ResolverRefusal, detect},
+    detection::{HostResolver, InstallMode, ResolverRefusal, choose, detect},
     executor::{CommandRunner, ExecutorError, PlanExecutor, StateLocation, UndoReport},
     facts::ResolverFacts,
     plan::ResolverPlan,
@@ -17,6 +17,9 @@ use crate::{
 
 /// Time for a resolver to take up its new settings.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+const UNRESOLVED_HINT: &str =
+    if cfg!(target_os = "macos") { " (macOS may need the agent on port 53: see docs/resolvers.md)" } else { "" };
 
 /// A host, apart from the files that a plan changes.
 pub trait HostAccess: CommandRunner {
@@ -45,9 +48,11 @@ pub struct InstallOutcome {
 pub enum InstallError {
     #[error(transparent)]
     Refused(#[from] ResolverRefusal),
+    #[error("{0}. The former installation stays until 'usher dns uninstall'")]
+    NotReplaced(ResolverRefusal),
     #[error(transparent)]
     Executor(#[from] ExecutorError),
-    #[error("{0} does not resolve with the new settings")]
+    #[error("{0} does not resolve with the new settings{UNRESOLVED_HINT}")]
     Unresolved(String),
     #[error("{0}. The changes have been undone")]
     RolledBack(Box<Self>),
@@ -60,12 +65,23 @@ pub fn preview(
     location: &StateLocation,
     facts: &ResolverFacts,
     route: &DnsRoute,
+    mode: InstallMode,
 ) -> Result<ResolverPlan, InstallError> {
     let resolver = match location.read_record()? {
-        Some(record) => record.resolver,
-        None => detect(facts, route.server)?,
+        Some(record) => reconsider(record.resolver, facts, route, mode)?,
+        None => detect(facts, route.server, mode)?,
     };
     Ok(ResolverPlan::new(resolver, route))
+}
+
+/// Decides again for the resolver of a former installation.
+fn reconsider(
+    former: HostResolver,
+    facts: &ResolverFacts,
+    route: &DnsRoute,
+    mode: InstallMode,
+) -> Result<HostResolver, InstallError> {
+    choose(former.kind, facts, route.server, mode).map_err(InstallError::NotReplaced)
 }
 
 /// Gives the host's resolver the route. After an error the host has its former one, if any.
@@ -73,10 +89,11 @@ pub fn install(
     location: &StateLocation,
     host: &mut impl HostAccess,
     route: &DnsRoute,
+    mode: InstallMode,
     expected: &ExpectedNames,
 ) -> Result<InstallOutcome, InstallError> {
     let mut executor = PlanExecutor::open(location)?;
-    let result = install_with(&mut executor, host, route, expected);
+    let result = install_with(&mut executor, host, route, mode, expected);
     let closed = executor.close();
     let outcome = result?;
     closed?;
@@ -87,19 +104,22 @@ fn install_with(
     executor: &mut PlanExecutor<'_>,
     host: &mut impl HostAccess,
     route: &DnsRoute,
+    mode: InstallMode,
     expected: &ExpectedNames,
 ) -> Result<InstallOutcome, InstallError> {
     // An edited file would outlast the undo, and then be in the way of both the new plan and the former one.
     let is_intact = executor.is_intact()?;
     let former = executor.record().filter(|record| record.is_complete).map(|record| record.plan());
-    if let Some(plan) = former.clone().filter(|plan| is_intact && *plan == ResolverPlan::new(plan.resolver, route))
+    if let Some(plan) = former.clone()
+        && plan == ResolverPlan::new(reconsider(plan.resolver, &host.facts()?, route, mode)?, route)
+        && is_intact
         && expected.service.as_ref().is_some_and(|name| host.resolves(name, Duration::ZERO))
     {
         return Ok(InstallOutcome { plan, is_changed: false });
     }
     former.iter().try_for_each(|plan| validate(plan, host))?;
     let had_record = executor.record().is_some();
-    match replace(executor, host, route, expected) {
+    match replace(executor, host, route, mode, expected) {
         Ok(plan) => Ok(InstallOutcome { is_changed: had_record || !plan.steps.is_empty(), plan }),
         Err(cause) if former.is_none() && executor.record().is_none() => Err(cause),
         Err(cause) => Err(match roll_back(executor, host, former.as_ref()) {
@@ -113,10 +133,11 @@ fn replace(
     executor: &mut PlanExecutor<'_>,
     host: &mut impl HostAccess,
     route: &DnsRoute,
+    mode: InstallMode,
     expected: &ExpectedNames,
 ) -> Result<ResolverPlan, InstallError> {
     first_failure(executor.undo(host)?)?;
-    let plan = ResolverPlan::new(detect(&host.facts()?, route.server)?, route);
+    let plan = ResolverPlan::new(detect(&host.facts()?, route.server, mode)?, route);
     validate(&plan, host)?;
     executor.apply(&plan, host)?;
     if let Some(name) = expected.service.iter().chain(&expected.other).find(|it| !host.resolves(it, SETTLE_TIMEOUT)) {

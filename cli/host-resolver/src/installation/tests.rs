@@ -16,16 +16,22 @@ struct FakeHost {
     facts: ResolverFacts,
     runner: FakeRunner,
     unresolved: &'static str,
+    mode: InstallMode,
 }
 
 impl FakeHost {
     fn new() -> Self {
-        Self { facts: host(RESOLV_CONF).running("dhclient"), runner: FakeRunner::default(), unresolved: "" }
+        Self {
+            facts: host(RESOLV_CONF).running("dhclient"),
+            runner: FakeRunner::default(),
+            unresolved: "",
+            mode: InstallMode::Harmless,
+        }
     }
 
     fn install(&mut self, root: &TestRoot, port: u16) -> Result<InstallOutcome, InstallError> {
         let expected = ExpectedNames { service: Some("service".into()), other: Some("other".into()) };
-        install(&root.location, self, &route(port), &expected)
+        install(&root.location, self, &route(port), self.mode, &expected)
     }
 }
 
@@ -60,19 +66,19 @@ fn the_same_route_changes_nothing_and_another_replaces_it() {
     assert_eq!(root.snapshot(), installed);
 
     assert!(host.install(&root, 8653).unwrap().is_changed);
-    assert!(root.snapshot().values().all(|content| !content.contains("#8600")));
+    assert!(root.snapshot().values().all(|content| !content.contains(":8600")));
     assert!(uninstall(&root.location, &mut host).unwrap().is_some());
     assert_eq!(root.snapshot(), before);
 }
 
 #[test]
 fn every_failure_leaves_the_former_state() {
-    // A replacement first runs the three commands of the undo.
-    for (has_former, command_count) in [(false, 2), (true, 5)] {
+    // A replacement first runs the four commands of the undo.
+    for (has_former, command_count) in [(false, 3), (true, 7)] {
         let failing =
             |index| FakeHost { runner: FakeRunner { failing: Some(index), commands: Vec::new() }, ..FakeHost::new() };
         let unresolved = |unresolved| FakeHost { unresolved, ..FakeHost::new() };
-        let refused = FakeHost { facts: host(RESOLV_CONF).without("dnsmasq"), ..FakeHost::new() };
+        let refused = FakeHost { facts: host(RESOLV_CONF).running("udhcpc"), ..FakeHost::new() };
         for mut host in (0..command_count).map(failing).chain(["service", "other"].map(unresolved)).chain([refused]) {
             let root = TestRoot::new();
             if has_former {
@@ -94,4 +100,16 @@ fn an_edited_installation_is_not_replaced() {
     let before = root.snapshot();
     assert!(matches!(host.install(&root, 8653), Err(InstallError::Executor(ExecutorError::ForeignFile(_)))));
     assert_eq!(root.snapshot(), before);
+}
+
+#[test]
+fn a_forced_installation_is_repaired_or_else_left_untouched() {
+    let root = TestRoot::new();
+    FakeHost { mode: InstallMode::Forced, ..FakeHost::new() }.install(&root, 8600).unwrap();
+    let forced = root.snapshot();
+    let mut node = FakeHost { facts: host(RESOLV_CONF).running("kubelet"), ..FakeHost::new() };
+    assert!(matches!(node.install(&root, 8600), Err(InstallError::NotReplaced(_))));
+    assert_eq!((root.snapshot(), node.runner.commands.len()), (forced, 0));
+    let repaired = FakeHost::new().install(&root, 8600).unwrap();
+    assert!(repaired.is_changed && repaired.plan.resolver.uses_relay);
 }

@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     detection::{FORWARDER, HostResolver, ResolvConfOwner, ResolverKind, StubListener},
-    facts::{DHCLIENT_HOOKS, DNSMASQ_DIRECTORY, RESOLV_CONF, RESOLVCONF_DIRECTORY, UNBOUND_DIRECTORY},
+    facts::{
+        BOOT_ORDER, DHCLIENT_HOOKS, DNSMASQ_DIRECTORY, RESOLV_CONF, RESOLVCONF_DIRECTORY, ROUTE_FILE, UNBOUND_DIRECTORY,
+    },
     route::{DnsRoute, DomainName},
     step::{
         HostCommand, MARK,
@@ -22,6 +24,9 @@ use crate::{
 };
 
 const UNIT: &str = "usher-dns.service";
+const KEEPER_UNIT: &str = "usher-dns-keeper.service";
+/// A copy of this program for the relay. The original may be deleted, downgraded, or writable by others than root.
+const RELAY_PROGRAM: &str = "/usr/local/sbin/usher-dns";
 /// Exit codes of `systemctl` for a unit that is not installed, and for one whose state it has forgotten.
 const NO_SUCH_UNIT: i32 = 5;
 const NOT_LOADED: i32 = 1;
@@ -52,19 +57,27 @@ impl ResolverPlan {
             ResolverKind::SystemdResolved { stub, has_network_manager } => {
                 systemd_resolved(route, stub, has_network_manager)
             }
+            ResolverKind::NetworkManager { .. } if resolver.uses_relay => {
+                let keeper = service(KEEPER_UNIT, &units::line_keeper(RELAY_PROGRAM), "multi-user.target");
+                [relay(route, true), first_name_server(ResolvConfOwner::Nobody), keeper].concat()
+            }
             ResolverKind::NetworkManager { is_queried } => network_manager(route, is_queried),
             ResolverKind::Dnsmasq { owner } => {
-                let file = file(format!("{DNSMASQ_DIRECTORY}/usher-dns.conf"), &dnsmasq_file(route, owner.is_none()));
+                let file = file(format!("{DNSMASQ_DIRECTORY}/{ROUTE_FILE}"), &dnsmasq_file(route, owner.is_none()));
                 [followed_by(restart("dnsmasq"), [file]), owner.map(first_name_server).unwrap_or_default()].concat()
             }
             ResolverKind::Unbound => unbound(route),
-            ResolverKind::NewDnsmasq { owner, has_systemd } => {
-                [new_dnsmasq(route, has_systemd), first_name_server(owner)].concat()
+            ResolverKind::NewForwarder { owner, has_systemd } => {
+                let forwarder = if resolver.uses_relay { relay } else { new_dnsmasq };
+                [forwarder(route, has_systemd), first_name_server(owner)].concat()
             }
             ResolverKind::AgentItself => Vec::new(),
             ResolverKind::MacOs => macos(route),
             ResolverKind::Windows => windows(route),
         };
+        if resolver.has_boot_order {
+            steps.extend(boot_order());
+        }
         if resolver.has_nscd && !steps.is_empty() {
             // It remembers that a name did not exist.
             steps = followed_by(HostCommand::new("nscd", &["-i", "hosts"]).with_absent_code(1), steps);
@@ -87,7 +100,7 @@ fn restart(unit: &str) -> HostCommand {
     let script = format!(
         "systemctl is-active {unit} | grep -qx inactive || {{ systemctl reset-failed {unit}; systemctl restart {unit}; }}"
     );
-    HostCommand::new("sh", &["-c", &script]).with_absent_code(NO_SUCH_UNIT)
+    HostCommand::shell(&script).with_absent_code(NO_SUCH_UNIT)
 }
 
 fn reload_network_manager() -> HostCommand {
@@ -106,17 +119,17 @@ pub(crate) fn validation_before(command: &HostCommand) -> Option<HostCommand> {
         (reload_network_manager(), dnsmasq(PLUGIN_DIRECTORY, " --conf-file=/dev/null")),
     ];
     let (_, script) = checks.into_iter().find(|(restart, _)| restart == command)?;
-    Some(HostCommand::new("sh", &["-c", &script]).with_absent_code(NO_SUCH_PROGRAM))
+    Some(HostCommand::shell(&script).with_absent_code(NO_SUCH_PROGRAM))
 }
 
-/// Installs and starts [`UNIT`], which then starts whenever `wanted_by` does.
-fn service(content: &str, wanted_by: &str) -> Vec<PlanStep> {
-    let path = format!("/etc/systemd/system/{UNIT}");
-    let link = SetLink { path: format!("/etc/systemd/system/{wanted_by}.wants/{UNIT}").into(), target: (&path).into() };
+/// Installs and starts a unit, which then starts whenever `wanted_by` does.
+fn service(unit: &str, content: &str, wanted_by: &str) -> Vec<PlanStep> {
+    let path = format!("/etc/systemd/system/{unit}");
+    let link = SetLink { path: format!("/etc/systemd/system/{wanted_by}.wants/{unit}").into(), target: (&path).into() };
     let mut steps = followed_by(HostCommand::new("systemctl", &["daemon-reload"]), [file(path, content), link]);
-    steps.push(RunAtUndo(HostCommand::new("systemctl", &["reset-failed", UNIT]).with_absent_code(NOT_LOADED)));
-    steps.push(RunAtUndo(HostCommand::new("systemctl", &["stop", UNIT]).with_absent_code(NO_SUCH_UNIT)));
-    steps.push(Run(HostCommand::new("systemctl", &["start", UNIT])));
+    steps.push(RunAtUndo(HostCommand::new("systemctl", &["reset-failed", unit]).with_absent_code(NOT_LOADED)));
+    steps.push(RunAtUndo(HostCommand::new("systemctl", &["stop", unit]).with_absent_code(NO_SUCH_UNIT)));
+    steps.push(Run(HostCommand::new("systemctl", &["start", unit])));
     steps
 }
 
@@ -139,7 +152,7 @@ fn systemd_resolved(route: &DnsRoute, stub: StubListener, has_network_manager: b
         ));
     }
     steps.push(RunAtUndo(HostCommand::new("ip", &["link", "delete", units::LINK]).with_absent_code(NO_SUCH_LINK)));
-    steps.extend(service(&units::resolved_link(route), "systemd-resolved.service"));
+    steps.extend(service(UNIT, &units::resolved_link(route), "systemd-resolved.service"));
     if stub != StubListener::InUse {
         steps.push(SetLink { path: RESOLV_CONF.into(), target: "/run/systemd/resolve/stub-resolv.conf".into() });
     }
@@ -148,15 +161,15 @@ fn systemd_resolved(route: &DnsRoute, stub: StubListener, has_network_manager: b
 
 /// Runs a command for a service of the host, unless that is stopped.
 fn if_active(unit: &str, command: &str) -> HostCommand {
-    HostCommand::new("sh", &["-c", &format!("! systemctl --quiet is-active {unit} || {command}")])
+    HostCommand::shell(&format!("! systemctl --quiet is-active {unit} || {command}"))
 }
 
 fn network_manager(route: &DnsRoute, is_queried: bool) -> Vec<PlanStep> {
     let files = [
-        file(format!("{PLUGIN_DIRECTORY}/usher-dns.conf"), &dnsmasq_file(route, is_queried)),
+        file(format!("{PLUGIN_DIRECTORY}/{ROUTE_FILE}"), &dnsmasq_file(route, is_queried)),
         file(NETWORK_MANAGER_FILE, "[main]\ndns=dnsmasq\n"),
     ];
-    let service = service(&units::network_manager_forwarder(), "NetworkManager.service");
+    let service = service(UNIT, &units::network_manager_forwarder(), "NetworkManager.service");
     [followed_by(reload_network_manager(), files), service].concat()
 }
 
@@ -182,16 +195,52 @@ fn new_dnsmasq(route: &DnsRoute, has_systemd: bool) -> Vec<PlanStep> {
     let options = general.map(str::to_owned).into_iter().chain(own).chain(dnsmasq_options(route));
     let arguments: Vec<String> = options.map(|option| format!("--{option}")).collect();
     if has_systemd {
-        return service(&units::dnsmasq(&arguments, PID_FILE), "multi-user.target");
+        return service(UNIT, &units::dnsmasq(&arguments, PID_FILE), "multi-user.target");
     }
-    // After a restart of a container, another process may have the ID.
+    background_process(HostCommand { arguments, ..HostCommand::new("dnsmasq", &[]) }, &format!("--pid-file={PID_FILE}"))
+}
+
+fn relay(route: &DnsRoute, has_systemd: bool) -> Vec<PlanStep> {
+    let copy = vec![
+        RunAtUndo(HostCommand::new("rm", &["-f", RELAY_PROGRAM])),
+        Run(HostCommand::shell(&format!("install -D -m 755 /proc/$PPID/exe {RELAY_PROGRAM}"))),
+    ];
+    let domains: String = route.domains.iter().map(|domain| format!(" -domain={domain}")).collect();
+    let command = format!("{RELAY_PROGRAM} dns relay -agent={}{domains}", route.server);
+    let start = if has_systemd {
+        service(UNIT, &units::relay(&command), "multi-user.target")
+    } else {
+        let script = format!("cd /; setsid {command} >/dev/null 2>&1 & echo $! >{PID_FILE}");
+        background_process(HostCommand::shell(&script), RELAY_PROGRAM)
+    };
+    [copy, start].concat()
+}
+
+/// Starts a process that is found by [`PID_FILE`]. After a restart of a container another one may have its ID, so it also has
+/// to have `word` in its command line.
+fn background_process(start: HostCommand, word: &str) -> Vec<PlanStep> {
     let stop = format!(
         "test -e {PID_FILE} || exit 0; pid=$(cat {PID_FILE}); \
-         while grep -qs -e --pid-file={PID_FILE} /proc/$pid/cmdline && test $pid != $$; \
+         while grep -qs -e {word} /proc/$pid/cmdline && test $pid != $$; \
          do kill $pid || break; sleep 0.1; done; rm {PID_FILE}"
     );
-    let start = HostCommand { arguments, ..HostCommand::new("dnsmasq", &[]) };
-    vec![RunAtUndo(HostCommand::new("sh", &["-c", &stop])), Run(start)]
+    vec![RunAtUndo(HostCommand::shell(&stop)), Run(start)]
+}
+
+/// Lets units that resolve names start after the agent, unless that forms a cycle. A file of the same name in `/etc` overrides
+/// this one.
+fn boot_order() -> Vec<PlanStep> {
+    let directory = "/usr/local/lib/systemd/system/usher.service.d";
+    let remove = format!("rm -f {directory}/10-boot-order.conf");
+    let add = format!(
+        "install -D -m 644 -t {directory} {BOOT_ORDER} && \
+         if systemd-analyze verify --man=no default.target usher.service 2>&1 | grep -q cycle; then {remove}; fi"
+    );
+    let undo = format!("{remove}; cd /usr/local/lib && rmdir -p systemd/system/usher.service.d || true");
+    followed_by(
+        HostCommand::new("systemctl", &["daemon-reload"]),
+        [RunAtUndo(HostCommand::shell(&undo)), Run(HostCommand::shell(&add))],
+    )
 }
 
 /// Puts the forwarder before the host's name servers. These stay, and take over if it fails.
@@ -227,7 +276,7 @@ fn unbound(route: &DnsRoute) -> Vec<PlanStep> {
     };
     let general = if ip.is_loopback() { "server:\n    do-not-query-localhost: no\n" } else { "" };
     let content: String = [general.to_owned()].into_iter().chain(route.domains.iter().map(zone)).collect();
-    followed_by(restart("unbound"), [file(format!("{UNBOUND_DIRECTORY}/usher-dns.conf"), &content)])
+    followed_by(restart("unbound"), [file(format!("{UNBOUND_DIRECTORY}/{ROUTE_FILE}"), &content)])
 }
 
 /// A file for each domain (resolver(5)).

@@ -15,13 +15,13 @@ fn text(kind: ResolverKind) -> String {
         RunAtUndo(command) => format!("at undo {command}\n"),
         _ => step.summary().unwrap() + "\n",
     };
-    ResolverPlan::new(HostResolver { kind, has_nscd: false }, &route).steps.iter().map(line).collect()
+    ResolverPlan::new(HostResolver::of_kind(kind), &route).steps.iter().map(line).collect()
 }
 
 #[test]
 fn on_linux_the_forwarder_works_before_applications_use_it() {
     let resolved = |stub, has_network_manager| SystemdResolved { stub, has_network_manager };
-    let new = |owner| NewDnsmasq { owner, has_systemd: true };
+    let new = |owner| NewForwarder { owner, has_systemd: true };
     let start = "run systemctl start usher-dns.service";
     let table: [(ResolverKind, &[&str]); 11] = [
         (
@@ -52,7 +52,7 @@ fn on_linux_the_forwarder_works_before_applications_use_it() {
         (new(Resolvconf), &[start, "to /etc/resolvconf/resolv.conf.d/head", "run resolvconf -u"]),
         (new(Openresolv), &[start, "to /etc/resolv.conf.head", "run resolvconf -u"]),
         (new(Nobody), &["Before=nss-lookup.target", start, "add nameserver 127.0.0.1 to /etc/resolv.conf\n"]),
-        (NewDnsmasq { owner: Nobody, has_systemd: false }, &["kill $pid", "run dnsmasq --", "to /etc/resolv.conf\n"]),
+        (NewForwarder { owner: Nobody, has_systemd: false }, &["kill $pid", "run dnsmasq --", "to /etc/resolv.conf\n"]),
     ];
     for (kind, parts) in table {
         let text = text(kind);

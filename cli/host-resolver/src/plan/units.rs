@@ -1,6 +1,6 @@
-//! The contents of `usher-dns.service` for each kind of resolver. Pure.
+//! The systemd units for each kind of resolver. Pure.
 //!
-//! No unit refers to the agent or to this program: the route exists whether or not the agent runs.
+//! No unit refers to the agent or to its program: the route exists whether or not the agent runs.
 
 use usher_platform::net::RESOLVER_LINK;
 
@@ -72,4 +72,23 @@ pub(super) fn dnsmasq(arguments: &[String], pid_file: &str) -> String {
         "",
         &format!("Type=forking\nPIDFile={pid_file}\nExecStart=dnsmasq {arguments}\nRestart=always\nRestartSec=1\n"),
     )
+}
+
+/// The version makes the plan of a later one differ, so that it replaces the copy of the program.
+pub(super) fn relay(command: &str) -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    let service = format!(
+        "Type=notify
+# A copy of Usher {version}. It changes to the user nobody when it listens.
+ExecStart={command}
+NoNewPrivileges=yes
+Restart=always
+RestartSec=1
+"
+    );
+    unit("", &service)
+}
+
+pub(super) fn line_keeper(program: &str) -> String {
+    unit("", &format!("ExecStart={program} dns relay -keep-first\nNoNewPrivileges=yes\nRestart=always\nRestartSec=1\n"))
 }

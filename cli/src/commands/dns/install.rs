@@ -9,13 +9,14 @@ use std::{
 use tokio::time::timeout;
 use usher_client::{ApiClient, ClientError, flags::HttpFlags};
 use usher_host_resolver::{
-    DnsRoute, DomainName, ExpectedNames, InstallError, InvalidDomain, LocalHost, PlanStep, ResolverPlan, StateLocation,
-    install, preview, warnings,
+    DNS_PORT, DnsRoute, DomainName, ExpectedNames, InstallError, InstallMode, InvalidDomain, LocalHost, PlanStep,
+    ResolverPlan, StateLocation, install, preview, warnings,
 };
 use usher_model::api::AgentSelf;
+use usher_platform::host;
 
 use super::{
-    lookups::{agent_host, dns_address, records_at, system_lookup},
+    lookups::{agent_host, dns_address, has_zone, records_at, system_lookup},
     names,
 };
 use crate::{
@@ -33,7 +34,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// Afterwards every application on this host resolves services, also after a reboot. Other names are resolved as before.
 /// The command detects the resolver, changes its settings, looks up a service and another name, and undoes the changes if
-/// that fails. It replaces an earlier installation, installs no packages, and needs root.
+/// that fails. It refuses a host on which the route would affect other names. It replaces an earlier installation, installs no
+/// packages, and needs root.
 ///
 /// Examples:
 ///     sudo usher dns install
@@ -55,6 +57,9 @@ pub struct Args {
     /// Port of the agent's DNS. The default is the agent's setting. With this flag and -domain the agent need not run.
     #[arg(long, value_name = "port", value_parser = clap::value_parser!(u16).range(1..))]
     dns_port: Option<u16>,
+    /// Install the route even if it affects other names, with dnsmasq as the forwarder of a host that needs one.
+    #[arg(long)]
+    force: bool,
     /// Print the changes without making them.
     #[arg(long)]
     dry_run: bool,
@@ -81,22 +86,33 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     out.step(format!("Route: {route}"))?;
     let location = StateLocation::of_this_host();
     let facts = LocalHost::gather_facts().map_err(|error| failed(error.into()))?;
+    let mode = if args.force { InstallMode::Forced } else { InstallMode::Harmless };
+    let former = location.read_record().map_err(|error| failed(error.into()))?;
     let plan = if args.dry_run {
-        let plan = preview(&location, &facts, &route).map_err(failed)?;
-        if let Some(former) = location.read_record().map_err(|error| failed(error.into()))? {
+        let plan = preview(&location, &facts, &route, mode).map_err(failed)?;
+        if let Some(former) = former {
             out.step(format!("Replaces: {}", former.route))?;
         }
         print_plan(&plan, true, out)?;
         out.step("This was a dry run: nothing has been changed.")?;
         plan
     } else {
-        let expected = expected_names(&route).await;
+        let is_new = |domain: &&DomainName| former.iter().all(|former| !former.route.domains.contains(domain));
+        let unforced = route.domains.iter().filter(|domain| !args.force && !domain.is_reverse_zone());
+        let (expected, foreign) =
+            tokio::join!(expected_names(&route), timeout(PROBE_TIMEOUT, foreign_zone(unforced.filter(is_new))));
+        if let Ok(Some(zone)) = foreign {
+            return Err(CommandError::Other(format!(
+                "This host's name server has a zone {zone}, whose names the route would hide. Route only the agent's part, \
+                 such as -domain=service.{zone}, or add -force"
+            )));
+        }
         if expected.service.is_none() && args.port_without_agent().is_none() {
             return Err(CommandError::Other(format!(
                 "The agent does not answer DNS queries on this route. {BY_FLAGS}"
             )));
         }
-        let outcome = install(&location, &mut LocalHost, &route, &expected).map_err(failed)?;
+        let outcome = install(&location, &mut LocalHost, &route, mode, &expected).map_err(failed)?;
         if outcome.is_changed {
             print_plan(&outcome.plan, false, out)?;
         } else {
@@ -110,7 +126,12 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         }
         outcome.plan
     };
-    for warning in warnings(&facts, plan.resolver, &route.domains) {
+    if plan.resolver.uses_relay {
+        out.problem(
+            "Note: programs that are linked with musl may miss services on this host: see docs/resolvers.md#the-relay",
+        );
+    }
+    for warning in warnings(&facts, plan.resolver, &route) {
         out.problem(format!("Warning: {warning}"));
     }
     Ok(ExitCode::SUCCESS)
@@ -162,16 +183,31 @@ fn known_names(zone: &DomainName) -> [String; 3] {
     ["consul.service", "7f000001.addr", "consul"].map(|labels| format!("{labels}.{zone}"))
 }
 
+/// One of these domains that the host's name server has as a zone without the agent's names.
+async fn foreign_zone<'d>(domains: impl Iterator<Item = &'d DomainName>) -> Option<&'d DomainName> {
+    let server = (*host::resolver_settings().ok()?.servers.first()?, DNS_PORT).into();
+    for domain in domains {
+        if has_zone(server, domain.as_str()).await
+            && known_name_at(server, std::slice::from_ref(domain)).await.is_none()
+        {
+            return Some(domain);
+        }
+    }
+    None
+}
+
+async fn known_name_at(server: SocketAddr, zones: &[DomainName]) -> Option<String> {
+    for name in zones.iter().flat_map(known_names) {
+        if records_at(server, &name).await.is_ok_and(|records| !records.addresses.is_empty()) {
+            return Some(name);
+        }
+    }
+    None
+}
+
 /// The names that can show whether the route works.
 async fn expected_names(route: &DnsRoute) -> ExpectedNames {
-    let service = async {
-        for name in route.domains.iter().flat_map(known_names) {
-            if records_at(route.server, &name).await.is_ok_and(|records| !records.addresses.is_empty()) {
-                return Some(name);
-            }
-        }
-        None
-    };
+    let service = known_name_at(route.server, &route.domains);
     let is_routed = route.domains.iter().any(|domain| format!(".{OTHER_NAME}").ends_with(&format!(".{domain}")));
     let other = async { !is_routed && system_lookup(&format!("{OTHER_NAME}.")).await.is_ok() };
     let both = async { tokio::join!(timeout(PROBE_TIMEOUT, service), timeout(PROBE_TIMEOUT, other)) };

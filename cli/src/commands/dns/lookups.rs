@@ -77,6 +77,12 @@ pub(super) async fn records_at(server: SocketAddr, name: &str) -> io::Result<Nam
     Ok(records)
 }
 
+/// Whether a name server returns a SOA record for the name.
+pub(super) async fn has_zone(server: SocketAddr, name: &str) -> bool {
+    let response = query(server, name, RecordType::SOA).await;
+    response.is_ok_and(|response| response.answers.iter().any(|record| matches!(record.data, RData::SOA(_))))
+}
+
 async fn query(server: SocketAddr, name: &str, qtype: RecordType) -> io::Result<Message> {
     let mut message = Message::query();
     message.metadata.recursion_desired = true;

@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::Value;
 use usher_client::{ApiClient, settings::process_environment};
-use usher_host_resolver::{DNS_PORT, LocalHost, StateLocation, detect, warnings};
+use usher_host_resolver::{DNS_PORT, DnsRoute, InstallMode, LocalHost, StateLocation, detect, warnings};
 use usher_model::api::AgentSelf;
 use usher_net::error_text;
 use usher_platform::host;
@@ -106,7 +106,8 @@ async fn system_resolver(server: SocketAddr, missed: Option<&str>) -> Result<Sys
     let unreadable = |error| CommandError::Other(format!("Error reading the resolver's settings: {error}"));
     let facts = LocalHost::gather_facts().map_err(unreadable)?;
     let record = StateLocation::of_this_host().read_record().map_err(unreadable)?;
-    let detected = record.as_ref().map_or_else(|| detect(&facts, server), |record| Ok(record.resolver));
+    let detected =
+        record.as_ref().map_or_else(|| detect(&facts, server, InstallMode::Harmless), |record| Ok(record.resolver));
     let servers = host::resolver_settings().map(|settings| settings.servers).unwrap_or_default();
     let first_has_name = match (servers.first(), missed) {
         (Some(first), Some(name)) if first.is_loopback() => {
@@ -114,8 +115,9 @@ async fn system_resolver(server: SocketAddr, missed: Option<&str>) -> Result<Sys
         }
         _ => false,
     };
+    let route = DnsRoute { domains: Vec::new(), server };
     Ok(SystemResolver {
-        warnings: detected.as_ref().map(|resolver| warnings(&facts, *resolver, &[])).unwrap_or_default(),
+        warnings: detected.as_ref().map(|resolver| warnings(&facts, *resolver, &route)).unwrap_or_default(),
         detected,
         installed: record.map(|record| record.route),
         servers,
