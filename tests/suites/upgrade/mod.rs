@@ -1,6 +1,8 @@
 //! Released versions: their data opens, their interface stays, and their agents work with ours.
 
 mod above_limits;
+#[cfg(target_os = "linux")]
+mod downgrade;
 mod interface;
 #[cfg(target_os = "linux")]
 mod rolling;

@@ -17,12 +17,12 @@ const TOKEN: &str = "11111111-1111-1111-1111-111111111111";
 /// Client agents of a pool in which gossip has the rules of large pools, which begin above 32 members.
 const MANY_CLIENTS: usize = 33;
 
-fn release_before() -> PathBuf {
+pub(super) fn release_before() -> PathBuf {
     other_build("USHER_BEFORE")
 }
 
 /// Settings with access control and encrypted gossip. Requests without a token have all permissions, as the helpers need.
-fn closed() -> Value {
+pub(super) fn closed() -> Value {
     let tokens = json!({"initial_management": TOKEN, "agent": TOKEN, "default": TOKEN});
     json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}, "encrypt": "AAECAwQFBgcICQoLDA0ODw=="})
 }
@@ -36,13 +36,13 @@ fn replace(cluster: &mut TestCluster, name: &str) {
 }
 
 /// Waits until these hosts see all members alive, but for those in `others`.
-fn wait_for_states(cluster: &TestCluster, seen_by: &[&str], others: &[(&str, &str)]) {
+pub(super) fn wait_for_states(cluster: &TestCluster, seen_by: &[&str], others: &[(&str, &str)]) {
     let all = cluster.hosts().iter().map(|host| (host.name.as_str(), "alive"));
     // Of two states for a name the later one counts.
     cluster.wait_for_members(seen_by, &all.chain(others.iter().copied()).collect::<Vec<_>>());
 }
 
-fn running(cluster: &TestCluster) -> Vec<&str> {
+pub(super) fn running(cluster: &TestCluster) -> Vec<&str> {
     cluster.hosts().iter().filter(|host| host.is_running()).map(|host| host.name.as_str()).collect()
 }
 
@@ -201,7 +201,7 @@ fn agents_of_two_releases_leave_a_cluster_with_access_control() {
 }
 
 /// Checks that data written at one agent reaches all: services by HTTP and DNS, checks, keys and events.
-fn assert_reaches_all(cluster: &TestCluster, host: &str, what: &str) {
+pub(super) fn assert_reaches_all(cluster: &TestCluster, host: &str, what: &str) {
     let check = json!({"TTL": "1h", "Status": "passing"});
     let service = json!({"Name": what, "Port": 80, "Tags": ["a"], "Meta": {"k": "v"}, "Check": check});
     for (path, body) in [("/v1/agent/service/register".to_owned(), service), (format!("/v1/kv/{what}"), json!(what))] {
