@@ -21,6 +21,7 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, ChildStdin, Command, Stdio},
     sync::LazyLock,
+    thread,
 };
 
 use regex::Regex;
@@ -72,6 +73,27 @@ pub fn parse_sections(document: &str) -> Vec<(String, Vec<DocStep>)> {
     }
     sections.retain(|(_, steps)| !steps.is_empty());
     sections
+}
+
+/// The commands of all sections.
+pub fn parse_page(document: &str) -> Vec<DocStep> {
+    parse_sections(document).into_iter().flat_map(|(_, steps)| steps).collect()
+}
+
+/// Runs the steps of a manual's pages, by their names. Each page has one shell, so later sections see the state that earlier
+/// ones leave. If a page does not begin by starting an agent, `usher agent -dev` runs for it.
+pub fn type_pages(mut pages: BTreeMap<String, Vec<DocStep>>) {
+    pages.retain(|_, steps| !steps.is_empty());
+    assert!(pages.len() > 15, "the examples are found");
+    thread::scope(|scope| {
+        for (name, mut steps) in pages {
+            if !steps[0].command.starts_with("usher agent") {
+                steps.insert(0, DocStep { command: "usher agent -dev".to_owned(), promised: Vec::new() });
+            }
+            let typing = move || Terminal::open().type_all(&steps);
+            thread::Builder::new().name(name).spawn_scoped(scope, typing).expect("a thread can be started");
+        }
+    });
 }
 
 /// The commands of a code block, each with the lines that follow it.

@@ -2,14 +2,13 @@
 //!
 //! Only the ports differ from the text, since tests run in parallel: they are set in a configuration file.
 
-use std::{fs, path::Path, thread};
+use std::{fs, path::Path};
 
 use regex::Regex;
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    dns,
-    doc_examples::{self, DocStep, Terminal},
+    dns, doc_examples,
     poll::eventually,
     process::Signal,
 };
@@ -207,24 +206,6 @@ fn the_reader_finds_help_and_the_version() {
 #[ignore = "needs bash, curl, jq, python3, openssl, dig, kdig, delv and nsupdate"]
 fn the_documentation_is_typed_as_it_stands() {
     let pages = super::documents();
-    let sections = pages.iter().map(|(path, text)| (path, doc_examples::parse_sections(text)));
-    let typed: Vec<_> = sections.filter(|(_, sections)| !sections.is_empty()).collect();
-    assert!(typed.len() > 15, "the examples are found");
-    thread::scope(|scope| {
-        for (page, sections) in &typed {
-            let name = page.file_name().unwrap().to_string_lossy().into_owned();
-            thread::Builder::new().name(name).spawn_scoped(scope, move || type_page(sections)).unwrap();
-        }
-    });
-}
-
-/// Runs a page's examples in order in one shell, so later sections see the state that earlier ones leave. If a page
-/// does not begin by starting an agent, `usher agent -dev` runs for it.
-fn type_page(sections: &[(String, Vec<DocStep>)]) {
-    let first = &sections[0].1[0];
-    let mut terminal = Terminal::open();
-    if !first.command.starts_with("usher agent") {
-        terminal.type_in(&DocStep { command: "usher agent -dev".to_owned(), promised: Vec::new() });
-    }
-    sections.iter().for_each(|(_, steps)| terminal.type_all(steps));
+    let steps = pages.iter().map(|(path, text)| (path.display().to_string(), doc_examples::parse_page(text)));
+    doc_examples::type_pages(steps.collect());
 }

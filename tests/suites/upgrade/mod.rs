@@ -4,6 +4,7 @@ mod above_limits;
 #[cfg(target_os = "linux")]
 mod downgrade;
 mod interface;
+mod released_manual;
 #[cfg(target_os = "linux")]
 mod rolling;
 mod secured;

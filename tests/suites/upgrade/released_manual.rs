@@ -1,0 +1,83 @@
+//! The examples in the manual of a released version work with this build.
+
+use std::{collections::BTreeMap, fs, path::Path};
+
+use usher_tests::{
+    binary::{other_build, usher},
+    code_blocks, doc_examples,
+    environment::clean_command,
+    programs::find_program,
+    workspace,
+};
+
+/// An example whose documented output was wrong. No other difference is accepted.
+struct CorrectedResult {
+    release: &'static str,
+    page: &'static str,
+    /// The output in that manual, and that of this build.
+    documented: &'static [&'static str],
+    corrected: &'static [&'static str],
+    reason: &'static str,
+}
+
+const CORRECTED_RESULTS: &[CorrectedResult] = &[];
+
+/// The pages of a commit by their paths.
+fn manual_of(release: &str) -> BTreeMap<String, String> {
+    let git = |arguments: &[&str]| {
+        let output = clean_command(find_program("git")).current_dir(workspace()).args(arguments).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let paths = git(&["ls-tree", "--name-only", release, "README.md", "docs/"]);
+    let pages = paths.lines().filter(|path| path.ends_with(".md"));
+    pages.map(|path| (path.to_owned(), git(&["show", &format!("{release}:{path}")]))).collect()
+}
+
+fn assert_sessions_work(release: &str) {
+    let mut pages: BTreeMap<_, _> =
+        manual_of(release).into_iter().map(|(path, text)| (path, doc_examples::parse_page(&text))).collect();
+    for result in CORRECTED_RESULTS.iter().filter(|result| result.release == release) {
+        let step = pages.get_mut(result.page).unwrap().iter_mut().find(|step| step.promised == result.documented);
+        let step = step.unwrap_or_else(|| panic!("{} has no example for: {}", result.page, result.reason));
+        step.promised = result.corrected.iter().map(|line| (*line).to_owned()).collect();
+    }
+    doc_examples::type_pages(pages);
+}
+
+/// Each block that the release's binary takes for a configuration is one for this build, with no new warning.
+fn assert_configurations_are_valid(release: &str, binary: &Path) {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("base.hcl"), "data_dir = \"data\"\nbind_addr = \"127.0.0.1\"").unwrap();
+    let mut valid = 0;
+    for (page, text) in manual_of(release) {
+        for block in code_blocks::parse(&text) {
+            let Some(format @ ("hcl" | "json")) = block.language.as_deref() else { continue };
+            let file = format!("example.{format}");
+            fs::write(directory.path().join(&file), &block.text).unwrap();
+            let [before, after] = [binary, usher()].map(|binary| {
+                clean_command(binary).current_dir(&directory).args(["validate", "base.hcl", &file]).output().unwrap()
+            });
+            if before.status.success() {
+                assert_eq!(before, after, "{page}, {}", block.heading);
+                valid += 1;
+            }
+        }
+    }
+    assert!(valid > 10, "{valid} configurations");
+}
+
+#[test]
+#[ignore = "needs git, the programs of the examples, and the release before in USHER_BEFORE"]
+fn the_examples_of_the_release_before_work() {
+    let release = fs::read_to_string(workspace().join("testdata/released/before")).unwrap();
+    assert_configurations_are_valid(release.trim(), &other_build("USHER_BEFORE"));
+    assert_sessions_work(release.trim());
+}
+
+#[test]
+#[ignore = "needs git, the programs of the examples, and release 0.3.0 in USHER_0_3_0"]
+fn the_examples_of_0_3_0_work() {
+    assert_configurations_are_valid("9f62152", &other_build("USHER_0_3_0"));
+    assert_sessions_work("9f62152");
+}
