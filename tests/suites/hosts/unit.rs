@@ -189,4 +189,9 @@ fn the_child_of_a_wrapper_gets_its_signals_and_no_watchdog() {
         host.run(&format!("systemctl {verb} usher"));
         host.wait_for(&format!("{journal} | grep -cE 'signal={signal}|shutdown complete'"), "2");
     }
+    host.write(
+        "/etc/systemd/system/usher.service.d/ready.conf",
+        "[Service]\nType=notify\nNotifyAccess=all\nWatchdogSec=0",
+    );
+    host.run("systemctl daemon-reload && systemctl start usher && systemctl restart usher");
 }

@@ -10,7 +10,10 @@ use std::{
         unix::{ffi::OsStrExt as _, net::UnixDatagram},
     },
     process::Stdio,
-    sync::OnceLock,
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketAddrUnix};
@@ -27,6 +30,8 @@ const OWN_VARIABLES: [&str; 7] =
 
 /// The address of the manager's socket: a path, or `@` and a name in the abstract namespace.
 static MANAGER: OnceLock<OsString> = OnceLock::new();
+/// Whether the unit's main process is another one, such as a wrapper.
+static IS_WRAPPED: AtomicBool = AtomicBool::new(false);
 
 /// Takes all that the manager has passed, so that no child inherits it. Must be called before a second thread starts, and
 /// before the other functions.
@@ -34,6 +39,8 @@ pub fn take_handover() -> io::Result<ManagerHandover> {
     if let Some(address) = env::var_os("NOTIFY_SOCKET") {
         MANAGER.get_or_init(|| address);
     }
+    let main = env::var("SYSTEMD_EXEC_PID").or_else(|_| env::var("WATCHDOG_PID"));
+    IS_WRAPPED.store(main.is_ok_and(|main| main.parse() != Ok(std::process::id())), Ordering::Relaxed);
     let watchdog_timeout = sd_notify::watchdog_enabled();
     let descriptors = sd_notify::listen_fds_with_names();
     OWN_VARIABLES.into_iter().for_each(forget_variable);
@@ -97,7 +104,7 @@ pub mod socket_store {
 
     use socket2::Socket;
 
-    use super::send;
+    use super::{IS_WRAPPED, Ordering, send};
 
     /// Whether this process's user has opened the socket. Only then can further sockets share its port.
     pub fn is_of_this_user(socket: &Socket) -> bool {
@@ -109,7 +116,11 @@ pub mod socket_store {
         send(&format!("FDSTOREREMOVE=1\nFDNAME={name}\n"), &[])
     }
 
+    /// Does nothing under a wrapper, which would get the sockets in place of the next process.
     pub fn leave(name: &str, sockets: &[Socket]) -> io::Result<()> {
+        if IS_WRAPPED.load(Ordering::Relaxed) {
+            return Ok(());
+        }
         let sockets: Vec<_> = sockets.iter().map(Socket::as_fd).collect();
         send(&format!("FDSTORE=1\nFDNAME={name}\n"), &sockets)
     }
