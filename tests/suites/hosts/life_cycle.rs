@@ -128,6 +128,7 @@ fn the_package_of_the_release_before_is_upgraded_with_its_sandbox_and_its_resolv
         assert_eq!(host.run("systemctl show --property=NoNewPrivileges --value usher"), "no");
         wait_for_lookup(&host, "web", &host.address);
     }
+    assert_eq!(host.run("ls /etc/systemd/system/usher.service.d"), "10-boot-order.conf");
 }
 
 #[test]
