@@ -144,7 +144,8 @@ fn the_package_of_0_3_0_is_upgraded_and_purged() {
     let checked = r#"service { name = "web" check { args = ["sudo", "/bin/true"] interval = "1s" } }"#;
     host.write("/etc/usher.d/site.hcl", &format!("{SERVER}enable_local_script_checks = true\n{checked}"));
     let order = "/etc/systemd/system/usher.service.d/order.conf";
-    host.write(order, "[Unit]\nAfter=nss-lookup.target");
+    host.write(order, "[Unit]\nAfter=vpn.service");
+    host.write("/etc/systemd/system/vpn.service", "[Unit]\nAfter=nss-lookup.target\n[Service]\nExecStart=true");
     host.run("systemctl daemon-reload && systemctl enable --now usher");
     host.wait_for_service("web", &host.address);
 
@@ -152,7 +153,7 @@ fn the_package_of_0_3_0_is_upgraded_and_purged() {
     assert_eq!(host.run("systemctl is-active usher-shutdown && systemctl reload usher"), "active");
     // The sandbox would break its check, and the package's order would form a cycle with its own.
     host.run("usher dns install");
-    host.run("systemd-analyze verify --man=no usher.service");
+    assert!(!host.run("systemctl show --property=Before usher").contains("nss-lookup"));
     host.run("systemctl show --property=Wants usher | grep network-online.target");
     assert_eq!(host.run("systemctl show --property=NoNewPrivileges --value usher"), "no");
     wait_for_lookup(&host, "web", &host.address);

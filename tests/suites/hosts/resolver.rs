@@ -232,7 +232,8 @@ fn an_agent_that_was_down_returns_all_addresses() {
 
     host.write("/etc/usher.d/moved.hcl", "ports { dns = 8653 }\nalt_domain = \"other\"\n");
     host.run("systemctl restart usher");
-    let output = host.run("usher dns install -reverse-zone=0.0.10.in-addr.arpa");
+    let output =
+        host.run("mount --bind -o ro /usr/local /usr/local; usher dns install -reverse-zone=0.0.10.in-addr.arpa");
     assert!(output.contains("Warning: Addresses in 0.0.10.in-addr.arpa"), "{output}");
     host.wait_for(&format!("{} | wc -l", lookup("many.service.consul many.service.other")), "24");
     assert!(host.run("getent hosts 10.0.0.1").contains("many.service"));

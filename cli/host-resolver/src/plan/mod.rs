@@ -203,7 +203,9 @@ fn new_dnsmasq(route: &DnsRoute, has_systemd: bool) -> Vec<PlanStep> {
 fn relay(route: &DnsRoute, has_systemd: bool) -> Vec<PlanStep> {
     let copy = vec![
         RunAtUndo(HostCommand::new("rm", &["-f", RELAY_PROGRAM])),
-        Run(HostCommand::shell(&format!("install -D -m 755 /proc/$PPID/exe {RELAY_PROGRAM}"))),
+        Run(HostCommand::shell(&format!(
+            "install -D -m 755 /proc/$PPID/exe {RELAY_PROGRAM} || ! echo With -force, dnsmasq replaces the relay"
+        ))),
     ];
     let domains: String = route.domains.iter().map(|domain| format!(" -domain={domain}")).collect();
     let command = format!("{RELAY_PROGRAM} dns relay -agent={}{domains}", route.server);
@@ -227,14 +229,16 @@ fn background_process(start: HostCommand, word: &str) -> Vec<PlanStep> {
     vec![RunAtUndo(HostCommand::shell(&stop)), Run(start)]
 }
 
-/// Lets units that resolve names start after the agent, unless that forms a cycle. A file of the same name in `/etc` overrides
-/// this one.
+/// Lets units that resolve names start after the agent, unless that forms a cycle, also with a unit that is not enabled. A file
+/// in `/etc` is the administrator's decision. The route works without this step, so it may fail.
 fn boot_order() -> Vec<PlanStep> {
     let directory = "/usr/local/lib/systemd/system/usher.service.d";
     let remove = format!("rm -f {directory}/10-boot-order.conf");
     let add = format!(
-        "install -D -m 644 -t {directory} {BOOT_ORDER} && \
-         if systemd-analyze verify --man=no default.target usher.service 2>&1 | grep -q cycle; then {remove}; fi"
+        "test ! -e /etc/systemd/system/usher.service.d/10-boot-order.conf && \
+         install -D -m 644 -t {directory} {BOOT_ORDER} && \
+         systemd-analyze verify --man=no -- default.target $(systemctl show --value -p After usher) usher.service 2>&1 | \
+         grep -q cycle && {remove} || true"
     );
     let undo = format!("{remove}; cd /usr/local/lib && rmdir -p systemd/system/usher.service.d || true");
     followed_by(
