@@ -18,7 +18,8 @@ pub(crate) const GLOBAL_DROP_IN: &str = "/etc/systemd/resolved.conf.d/usher.conf
 /// The package's drop-in that lets units which resolve names start after the agent.
 pub(crate) const BOOT_ORDER: &str = "/usr/share/usher/10-boot-order.conf";
 /// Exists on a node of Kubernetes, also while that is stopped.
-pub(crate) const KUBELET_DIRECTORY: &str = "/var/lib/kubelet";
+pub(crate) const KUBELET_DIRECTORY: &str = "/var/lib/kubelet/pods";
+pub(crate) const KUBELET_FILE: &str = "/var/lib/kubelet/config.yaml";
 
 /// The paths and programs whose existence matters.
 pub(crate) const KNOWN_PATHS: [&str; 8] = [
@@ -44,6 +45,8 @@ pub struct ResolverFacts {
     pub(crate) resolv_conf_target: Option<PathBuf>,
     /// The contents of [`DNSMASQ_FILE`] and of the other files in [`DNSMASQ_DIRECTORY`], as far as they can be read.
     pub(crate) dnsmasq_settings: String,
+    /// The content of [`KUBELET_FILE`], as far as it can be read.
+    pub(crate) kubelet_settings: String,
     /// Whether musl is the host's C library.
     pub(crate) has_musl: bool,
     pub(crate) listeners: Vec<DnsListener>,

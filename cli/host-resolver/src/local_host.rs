@@ -13,8 +13,8 @@ use std::{
 use crate::{
     executor::{CommandFailure, CommandRunner, ExecutorError},
     facts::{
-        DNSMASQ_DIRECTORY, DNSMASQ_FILE, DnsListener, KNOWN_PATHS, KNOWN_PROGRAMS, ListeningProcess, RESOLV_CONF,
-        ROUTE_FILE, ResolverFacts,
+        DNSMASQ_DIRECTORY, DNSMASQ_FILE, DnsListener, KNOWN_PATHS, KNOWN_PROGRAMS, KUBELET_FILE, ListeningProcess,
+        RESOLV_CONF, ROUTE_FILE, ResolverFacts,
     },
     installation::HostAccess,
     route::DNS_PORT,
@@ -57,6 +57,7 @@ impl LocalHost {
             dnsmasq_settings: dnsmasq_settings(),
             has_musl: Path::new(&format!("/lib/ld-musl-{}.so.1", env::consts::ARCH)).exists()
                 && !Path::new(GLIBC_SETTINGS).exists(),
+            kubelet_settings: fs::read_to_string(KUBELET_FILE).unwrap_or_default(),
             listeners,
             processes: processes.into_values().collect(),
             paths: KNOWN_PATHS.into_iter().filter(|path| Path::new(path).exists()).collect(),

@@ -266,9 +266,9 @@ fn network_manager_keeps_its_name_servers_behind_the_relay() {
         assert_resolves(&host);
     });
 
-    host.run("mkdir /var/lib/kubelet");
+    host.run("mkdir -p /var/lib/kubelet/pods; echo resolvConf: /etc/resolv.conf >/var/lib/kubelet/config.yaml");
     assert_needs_force(&host, "CoreDNS");
-    host.run("rmdir /var/lib/kubelet");
+    host.run("echo resolvConf: /run/NetworkManager/no-stub-resolv.conf >/var/lib/kubelet/config.yaml");
 
     network.run(TWO_SERVERS);
     host.run("nmcli connection modify eth0 ipv4.ignore-auto-dns yes ipv4.dns '10.251.0.2 10.251.0.3'");

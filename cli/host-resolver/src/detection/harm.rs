@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use usher_platform::host::ResolverSettings;
 
 use super::{FORWARDER, HostResolver, ResolverKind, StubListener};
-use crate::facts::{KUBELET_DIRECTORY, ResolverFacts};
+use crate::facts::{KUBELET_DIRECTORY, KUBELET_FILE, RESOLV_CONF, ResolverFacts};
 
 /// Programs that are or contain a kubelet.
 const KUBELETS: [&str; 4] = ["kubelet", "kubelite", "k3s-server", "k3s-agent"];
@@ -29,7 +29,7 @@ const NEUTRAL_OPTIONS: [&str; 11] = [
 pub enum ResolverHarm {
     #[error(
         "this is a node of Kubernetes, whose CoreDNS exits with a loop if it gets a loopback address from /etc/resolv.conf. \
-         Set the kubelet's resolvConf to a file with the upstream name servers first"
+         Set resolvConf in {KUBELET_FILE} to a file with the upstream name servers"
     )]
     KubernetesNode,
     #[error(
@@ -73,9 +73,14 @@ pub(super) fn harm_of(resolver: HostResolver, facts: &ResolverFacts, agent: Sock
         // Applications keep their name servers.
         _ => return None,
     };
+    do_pods_inherit_servers(facts).then_some(ResolverHarm::KubernetesNode).or(harm)
+}
+
+fn do_pods_inherit_servers(facts: &ResolverFacts) -> bool {
     let has_kubelet =
         facts.paths.contains(KUBELET_DIRECTORY) || KUBELETS.iter().any(|it| facts.processes.contains(*it));
-    has_kubelet.then_some(ResolverHarm::KubernetesNode).or(harm)
+    let setting = facts.kubelet_settings.lines().find_map(|line| line.strip_prefix("resolvConf:"));
+    has_kubelet && setting.is_none_or(|path| path.split([' ', '"', '\'']).any(|word| word == RESOLV_CONF))
 }
 
 fn harm_of_first_server(resolver: HostResolver, facts: &ResolverFacts, agent: SocketAddr) -> Option<ResolverHarm> {
