@@ -3,6 +3,9 @@
 use std::{collections::BTreeSet, net::IpAddr, path::PathBuf};
 
 pub(crate) const RESOLV_CONF: &str = "/etc/resolv.conf";
+/// The files in which systemd-resolved and NetworkManager list their upstream servers.
+pub(crate) const RESOLVED_UPLINK: &str = "/run/systemd/resolve/resolv.conf";
+pub(crate) const NETWORK_MANAGER_UPLINK: &str = "/run/NetworkManager/no-stub-resolv.conf";
 /// Exists if systemd is the service manager (sd_booted(3)).
 pub(crate) const SYSTEMD_RUNTIME: &str = "/run/systemd/system";
 pub(crate) const DHCLIENT_HOOKS: &str = "/etc/dhcp/dhclient-enter-hooks.d";
@@ -43,6 +46,8 @@ pub struct ResolverFacts {
     pub(crate) resolv_conf: Option<String>,
     /// The file that it leads to, if it is a symbolic link.
     pub(crate) resolv_conf_target: Option<PathBuf>,
+    /// The name servers on other hosts, also those behind systemd-resolved and NetworkManager.
+    pub upstream_servers: Vec<IpAddr>,
     /// The contents of [`DNSMASQ_FILE`] and of the other files in [`DNSMASQ_DIRECTORY`], as far as they can be read.
     pub(crate) dnsmasq_settings: String,
     /// The content of [`KUBELET_FILE`], as far as it can be read.

@@ -10,11 +10,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use usher_platform::host::ResolverSettings;
+
 use crate::{
     executor::{CommandFailure, CommandRunner, ExecutorError},
     facts::{
         DNSMASQ_DIRECTORY, DNSMASQ_FILE, DnsListener, KNOWN_PATHS, KNOWN_PROGRAMS, KUBELET_FILE, ListeningProcess,
-        RESOLV_CONF, ROUTE_FILE, ResolverFacts,
+        NETWORK_MANAGER_UPLINK, RESOLV_CONF, RESOLVED_UPLINK, ROUTE_FILE, ResolverFacts,
     },
     installation::HostAccess,
     route::DNS_PORT,
@@ -54,6 +56,7 @@ impl LocalHost {
             system,
             resolv_conf,
             resolv_conf_target: target.transpose().map_err(ExecutorError::at(path))?,
+            upstream_servers: upstream_servers(),
             dnsmasq_settings: dnsmasq_settings(),
             has_musl: Path::new(&format!("/lib/ld-musl-{}.so.1", env::consts::ARCH)).exists()
                 && !Path::new(GLIBC_SETTINGS).exists(),
@@ -107,6 +110,14 @@ fn read_if_exists(path: &Path) -> Result<Option<String>, ExecutorError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(ExecutorError::at(path)(error)),
     }
+}
+
+fn upstream_servers() -> Vec<IpAddr> {
+    let files = [RESOLV_CONF, RESOLVED_UPLINK, NETWORK_MANAGER_UPLINK].into_iter().flat_map(fs::read);
+    let remote = |content: Vec<u8>| {
+        ResolverSettings::parse(&content).servers.into_iter().filter(|it| !it.is_loopback()).collect()
+    };
+    files.map(remote).find(|servers: &Vec<_>| !servers.is_empty()).unwrap_or_default()
 }
 
 /// Root reads all of them. Another user only gets advice.

@@ -412,6 +412,8 @@ fn a_zone_of_the_hosts_name_server_is_not_hidden() {
     host.wait_for("dig +short corp.example SOA | cut -d' ' -f1", "ns.corp.example.");
     let refusal = host.try_run("usher dns install").unwrap_err();
     assert!(refusal.contains("-domain=service.corp.example"), "{refusal}");
+    host.run("usher dns install -force");
+    assert_eq!(host.try_run("usher dns install"), Err(refusal));
     host.run("usher dns install -domain=service.corp.example");
     host.wait_for(&lookup("web.service.corp.example"), &host.address);
 }

@@ -21,7 +21,7 @@ use self::harm::harm_of;
 use crate::{
     facts::{
         BOOT_ORDER, DHCLIENT_HOOKS, DNSMASQ_DIRECTORY, DnsListener, GLOBAL_DROP_IN, RESOLVCONF_DIRECTORY,
-        ResolverFacts, SYSTEMD_RUNTIME, UNBOUND_DIRECTORY,
+        RESOLVED_UPLINK, ResolverFacts, SYSTEMD_RUNTIME, UNBOUND_DIRECTORY,
     },
     route::{DNS_PORT, DnsRoute, DomainName},
 };
@@ -32,8 +32,6 @@ pub(crate) const FORWARDER: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// Addresses at which systemd-resolved listens.
 const RESOLVED_STUB: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 53));
 const RESOLVED_PROXY: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 54));
-/// The file in which systemd-resolved lists its upstream servers.
-const RESOLVED_UPLINK: &str = "/run/systemd/resolve/resolv.conf";
 /// The C library uses no more name servers than this (resolv.conf(5)).
 pub(crate) const MAX_SERVERS: usize = 3;
 /// Words in the comments of a `resolv.conf` that a program writes.

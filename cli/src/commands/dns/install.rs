@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use usher_client::{ApiClient, ClientError, flags::HttpFlags};
 use usher_host_resolver::{
     DNS_PORT, DnsRoute, DomainName, ExpectedNames, InstallError, InstallMode, InvalidDomain, LocalHost, PlanStep,
-    ResolverPlan, StateLocation, install, preview, warnings,
+    ResolverFacts, ResolverPlan, StateLocation, install, preview, warnings,
 };
 use usher_model::api::AgentSelf;
 use usher_platform::host;
@@ -87,23 +87,20 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     let location = StateLocation::of_this_host();
     let facts = LocalHost::gather_facts().map_err(|error| failed(error.into()))?;
     let mode = if args.force { InstallMode::Forced } else { InstallMode::Harmless };
-    let former = location.read_record().map_err(|error| failed(error.into()))?;
     let plan = if args.dry_run {
         let plan = preview(&location, &facts, &route, mode).map_err(failed)?;
-        if let Some(former) = former {
+        if let Some(former) = location.read_record().map_err(|error| failed(error.into()))? {
             out.step(format!("Replaces: {}", former.route))?;
         }
         print_plan(&plan, true, out)?;
         out.step("This was a dry run: nothing has been changed.")?;
         plan
     } else {
-        let is_new = |domain: &&DomainName| former.iter().all(|former| !former.route.domains.contains(domain));
-        let unforced = route.domains.iter().filter(|domain| !args.force && !domain.is_reverse_zone());
-        let (expected, foreign) =
-            tokio::join!(expected_names(&route), timeout(PROBE_TIMEOUT, foreign_zone(unforced.filter(is_new))));
+        let foreign = async { if args.force { None } else { foreign_zone(&route, &facts).await } };
+        let (expected, foreign) = tokio::join!(expected_names(&route), timeout(PROBE_TIMEOUT, foreign));
         if let Ok(Some(zone)) = foreign {
             return Err(CommandError::Other(format!(
-                "This host's name server has a zone {zone}, whose names the route would hide. Route only the agent's part, \
+                "This host's name server has a zone {zone}, whose names this route hides. Route only the agent's part, \
                  such as -domain=service.{zone}, or add -force"
             )));
         }
@@ -183,14 +180,16 @@ fn known_names(zone: &DomainName) -> [String; 3] {
     ["consul.service", "7f000001.addr", "consul"].map(|labels| format!("{labels}.{zone}"))
 }
 
-/// One of these domains that the host's name server has as a zone without the agent's names.
-async fn foreign_zone<'d>(domains: impl Iterator<Item = &'d DomainName>) -> Option<&'d DomainName> {
-    let server = (*host::resolver_settings().ok()?.servers.first()?, DNS_PORT).into();
-    for domain in domains {
-        if has_zone(server, domain.as_str()).await
-            && known_name_at(server, std::slice::from_ref(domain)).await.is_none()
-        {
-            return Some(domain);
+/// A domain that the host's name server has as a zone without the agent's names. A former route may hide it already, so the
+/// server behind a local resolver is asked, too.
+async fn foreign_zone<'r>(route: &'r DnsRoute, facts: &ResolverFacts) -> Option<&'r DomainName> {
+    let servers = host::resolver_settings().unwrap_or_default().servers;
+    for server in servers.first().into_iter().chain(facts.upstream_servers.first()) {
+        let server = (*server, DNS_PORT).into();
+        for domain in route.domains.iter().filter(|domain| !domain.is_reverse_zone()) {
+            if has_zone(server, domain.as_str()).await && known_name_at(server, &route.domains).await.is_none() {
+                return Some(domain);
+            }
         }
     }
     None
