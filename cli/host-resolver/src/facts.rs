@@ -35,7 +35,8 @@ pub(crate) const KNOWN_PATHS: [&str; 8] = [
     BOOT_ORDER,
     KUBELET_DIRECTORY,
 ];
-pub(crate) const KNOWN_PROGRAMS: [&str; 5] = ["dnsmasq", "ip", "nmcli", "resolvconf", "sudo"];
+pub(crate) const KNOWN_PROGRAMS: [&str; 8] =
+    ["containerd", "dnsmasq", "dockerd", "ip", "nmcli", "podman", "resolvconf", "sudo"];
 
 /// A host's name resolution at one moment. On macOS and Windows only `system` is set.
 #[derive(Clone, Debug, Default)]

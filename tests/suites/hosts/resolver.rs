@@ -395,6 +395,10 @@ fn an_installation_of_the_release_before_is_repaired_and_either_release_removes_
         host.run("/srv/before dns uninstall");
         assert_state(&host, &without);
         host.run("/srv/before dns install; usher dns install");
+        if kind == "NetworkManager" {
+            assert_eq!(host.run(NAME_SERVERS), "127.0.0.1");
+            host.run("touch /usr/bin/dockerd; usher dns install");
+        }
         assert_state(&host, &installed);
         assert_resolves(&host);
     }

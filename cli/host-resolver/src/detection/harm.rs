@@ -9,6 +9,7 @@ use crate::facts::{KUBELET_DIRECTORY, KUBELET_FILE, RESOLV_CONF, ResolverFacts};
 
 /// Programs that are or contain a kubelet.
 const KUBELETS: [&str; 4] = ["kubelet", "kubelite", "k3s-server", "k3s-agent"];
+const CONTAINER_ENGINES: [&str; 3] = ["containerd", "dockerd", "podman"];
 /// Options of dnsmasq that change no answer.
 const NEUTRAL_OPTIONS: [&str; 11] = [
     "bind-dynamic",
@@ -57,7 +58,8 @@ pub enum ResolverHarm {
     SlowFailover,
     #[error(
         "NetworkManager's dnsmasq is the only name server in /etc/resolv.conf, so Docker gives its containers public ones, and \
-         a stopped name server delays every lookup. 'usher dns install' without -force avoids that"
+         a stopped name server delays every lookup. Run 'usher dns install' without -force once the host has containers \
+         or a second name server"
     )]
     ServersHidden,
 }
@@ -74,6 +76,16 @@ pub(super) fn harm_of(resolver: HostResolver, facts: &ResolverFacts, agent: Sock
         _ => return None,
     };
     do_pods_inherit_servers(facts).then_some(ResolverHarm::KubernetesNode).or(harm)
+}
+
+/// Whether an installation has NetworkManager's dnsmasq on a host where that harms nothing. Programs that use musl may rely on
+/// it as the only name server.
+pub(crate) fn is_worth_keeping(former: HostResolver, facts: &ResolverFacts, agent: SocketAddr) -> bool {
+    let has_containers =
+        CONTAINER_ENGINES.iter().any(|it| facts.programs.contains(it) || facts.processes.contains(*it));
+    harm_of(former, facts, agent) == Some(ResolverHarm::ServersHidden)
+        && !has_containers
+        && facts.upstream_servers.len() < 2
 }
 
 fn do_pods_inherit_servers(facts: &ResolverFacts) -> bool {

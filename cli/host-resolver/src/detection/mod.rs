@@ -18,6 +18,7 @@ use usher_platform::host::ResolverSettings;
 
 pub use self::harm::ResolverHarm;
 use self::harm::harm_of;
+pub(crate) use self::harm::is_worth_keeping;
 use crate::{
     facts::{
         BOOT_ORDER, DHCLIENT_HOOKS, DNSMASQ_DIRECTORY, DnsListener, GLOBAL_DROP_IN, RESOLVCONF_DIRECTORY,

@@ -7,7 +7,7 @@ mod tests;
 use std::time::Duration;
 
 use crate::{
-    detection::{HostResolver, InstallMode, ResolverRefusal, choose, detect},
+    detection::{HostResolver, InstallMode, ResolverRefusal, choose, detect, is_worth_keeping},
     executor::{CommandRunner, ExecutorError, PlanExecutor, StateLocation, UndoReport},
     facts::ResolverFacts,
     plan::ResolverPlan,
@@ -68,20 +68,21 @@ pub fn preview(
     mode: InstallMode,
 ) -> Result<ResolverPlan, InstallError> {
     let resolver = match location.read_record()? {
-        Some(record) => reconsider(record.resolver, facts, route, mode)?,
+        Some(record) => reconsider(record.resolver, facts, route, mode)?.0,
         None => detect(facts, route.server, mode)?,
     };
     Ok(ResolverPlan::new(resolver, route))
 }
 
-/// Decides again for the resolver of a former installation.
+/// Decides again for the resolver of a former installation. Also returns the mode for its replacement.
 fn reconsider(
     former: HostResolver,
     facts: &ResolverFacts,
     route: &DnsRoute,
     mode: InstallMode,
-) -> Result<HostResolver, InstallError> {
-    choose(former.kind, facts, route.server, mode).map_err(InstallError::NotReplaced)
+) -> Result<(HostResolver, InstallMode), InstallError> {
+    let mode = if is_worth_keeping(former, facts, route.server) { InstallMode::Forced } else { mode };
+    Ok((choose(former.kind, facts, route.server, mode).map_err(InstallError::NotReplaced)?, mode))
 }
 
 /// Gives the host's resolver the route. After an error the host has its former one, if any.
@@ -104,20 +105,23 @@ fn install_with(
     executor: &mut PlanExecutor<'_>,
     host: &mut impl HostAccess,
     route: &DnsRoute,
-    mode: InstallMode,
+    mut mode: InstallMode,
     expected: &ExpectedNames,
 ) -> Result<InstallOutcome, InstallError> {
     // An edited file would outlast the undo, and then be in the way of both the new plan and the former one.
     let is_intact = executor.is_intact()?;
     let former = executor.record().filter(|record| record.is_complete).map(|record| record.plan());
-    if let Some(plan) = former.clone()
-        && plan == ResolverPlan::new(reconsider(plan.resolver, &host.facts()?, route, mode)?, route)
-        && is_intact
-        && expected.service.as_ref().is_some_and(|name| host.resolves(name, Duration::ZERO))
-    {
-        return Ok(InstallOutcome { plan, is_changed: false });
+    if let Some(plan) = &former {
+        let resolver;
+        (resolver, mode) = reconsider(plan.resolver, &host.facts()?, route, mode)?;
+        if is_intact
+            && *plan == ResolverPlan::new(resolver, route)
+            && expected.service.as_ref().is_some_and(|name| host.resolves(name, Duration::ZERO))
+        {
+            return Ok(InstallOutcome { plan: plan.clone(), is_changed: false });
+        }
+        validate(plan, host)?;
     }
-    former.iter().try_for_each(|plan| validate(plan, host))?;
     let had_record = executor.record().is_some();
     match replace(executor, host, route, mode, expected) {
         Ok(plan) => Ok(InstallOutcome { is_changed: had_record || !plan.steps.is_empty(), plan }),

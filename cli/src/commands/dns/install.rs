@@ -99,9 +99,11 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         let foreign = async { if args.force { None } else { foreign_zone(&route, &facts).await } };
         let (expected, foreign) = tokio::join!(expected_names(&route), timeout(PROBE_TIMEOUT, foreign));
         if let Ok(Some(zone)) = foreign {
+            let flag = |domain| format!(" -domain={}{domain}", if domain == zone { "service." } else { "" });
+            let flags: String = route.domains.iter().map(flag).collect();
             return Err(CommandError::Other(format!(
-                "This host's name server has a zone {zone}, whose names this route hides. Route only the agent's part, \
-                 such as -domain=service.{zone}, or add -force"
+                "This host's name server has a zone {zone}, whose names this route hides. Route only the agent's part \
+                 with{flags}, or add -force"
             )));
         }
         if expected.service.is_none() && args.port_without_agent().is_none() {
@@ -125,7 +127,8 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     };
     if plan.resolver.uses_relay {
         out.problem(
-            "Note: programs that are linked with musl may miss services on this host: see docs/resolvers.md#the-relay",
+            "Warning: Programs that are linked with musl ask all name servers at once, and often miss services on this host. If \
+             you have any, see docs/resolvers.md#the-relay",
         );
     }
     for warning in warnings(&facts, plan.resolver, &route) {
