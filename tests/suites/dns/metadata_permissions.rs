@@ -60,3 +60,20 @@ fn the_dns_token_resolves_a_service_without_publishing_its_metadata() {
         wait_for_password(&cluster[name], true);
     }
 }
+
+#[test]
+fn the_first_query_for_metadata_needs_no_server() {
+    let tokens = json!({"initial_management": MANAGEMENT, "agent": MANAGEMENT, "dns": MANAGEMENT, "config_file_service_registration": "unknown"});
+    let mut cluster =
+        TestCluster::loopback().with(json!({"acl": {"enabled": true, "tokens": tokens}})).servers(1).clients(1);
+    let registration = json!({"Node": "n1", "Address": "10.0.0.1", "Service": {"Service": "web", "Meta": {"a": "b"}}});
+    eventually("a leader", || cluster["s1"].try_put("/v1/catalog/register", &registration));
+    cluster["c1"].wait_for_answer("web.service.consul A", &["10.0.0.1"]);
+    // This shows that the agent has looked up its tokens.
+    cluster["c1"].conditions().with_token(MANAGEMENT).wait_until_raised("token-invalid");
+    cluster["s1"].kill();
+    eventually("the metadata", || {
+        let response = cluster["c1"].try_dns("web.service.consul TXT")?.to_string();
+        if response.contains("a=b") { Ok(()) } else { Err(response) }
+    });
+}
