@@ -53,6 +53,8 @@ pub struct ResolverFacts {
     pub(crate) dnsmasq_settings: String,
     /// The content of [`KUBELET_FILE`], as far as it can be read.
     pub(crate) kubelet_settings: String,
+    /// The output of `resolvectl --version` and `resolvectl status`, if systemd-resolved runs.
+    pub(crate) resolved_status: String,
     /// Whether musl is the host's C library.
     pub(crate) has_musl: bool,
     pub(crate) listeners: Vec<DnsListener>,

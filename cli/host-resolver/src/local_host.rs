@@ -61,6 +61,11 @@ impl LocalHost {
             has_musl: Path::new(&format!("/lib/ld-musl-{}.so.1", env::consts::ARCH)).exists()
                 && !Path::new(GLIBC_SETTINGS).exists(),
             kubelet_settings: fs::read_to_string(KUBELET_FILE).unwrap_or_default(),
+            resolved_status: if processes.values().any(|name| name == "systemd-resolve") {
+                resolved_status()
+            } else {
+                String::new()
+            },
             listeners,
             processes: processes.into_values().collect(),
             paths: KNOWN_PATHS.into_iter().filter(|path| Path::new(path).exists()).collect(),
@@ -110,6 +115,18 @@ fn read_if_exists(path: &Path) -> Result<Option<String>, ExecutorError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(ExecutorError::at(path)(error)),
     }
+}
+
+/// If `resolvectl` fails here, it does so in the plan, too, which reports that.
+fn resolved_status() -> String {
+    let run = |argument| {
+        usher_platform::process::command("resolvectl").into_std().env("PATH", SYSTEM_PATH).arg(argument).output()
+    };
+    ["--version", "status"]
+        .into_iter()
+        .flat_map(run)
+        .map(|ended| String::from_utf8_lossy(&ended.stdout).into_owned())
+        .collect()
 }
 
 fn upstream_servers() -> Vec<IpAddr> {

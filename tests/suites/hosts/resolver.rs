@@ -421,3 +421,22 @@ fn a_zone_of_the_hosts_name_server_is_not_hidden() {
     host.run("usher dns install -domain=service.corp.example");
     host.wait_for(&lookup("web.service.corp.example"), &host.address);
 }
+
+#[test]
+#[ignore = "needs root, and the machines of .ci/install-programs"]
+fn the_fallback_servers_of_systemd_resolved_stay_in_use() {
+    let network = MachineNetwork::start();
+    let host = host_with_agent(&network, "resolved");
+    host.write("/etc/systemd/resolved.conf.d/site.conf", "[Resolve]\nFallbackDNS=10.251.0.1\n");
+    host.run("systemctl restart systemd-resolved");
+    host.wait_for("resolvectl dns eth0 | grep -o 10.251.0.1", "10.251.0.1");
+    host.run("usher dns install; resolvectl dns eth0 ''");
+    for script in ["usher dns install", "usher dns uninstall; resolvectl dns eth0 ''; usher dns install"] {
+        match host.try_run(script) {
+            Ok(_) => {
+                assert_eq!(host.run(&format!("resolvectl flush-caches; {}", lookup(OTHER_NAMES))), OTHER_ADDRESSES)
+            }
+            Err(refusal) => assert!(refusal.contains("only fallback servers"), "{refusal}"),
+        }
+    }
+}

@@ -10,6 +10,8 @@ use crate::facts::{KUBELET_DIRECTORY, KUBELET_FILE, RESOLV_CONF, ResolverFacts};
 /// Programs that are or contain a kubelet.
 const KUBELETS: [&str; 4] = ["kubelet", "kubelite", "k3s-server", "k3s-agent"];
 const CONTAINER_ENGINES: [&str; 3] = ["containerd", "dockerd", "podman"];
+/// A version of systemd that is known to use its fallback servers beside a route.
+const KEEPS_FALLBACK_SINCE: u32 = 257;
 /// Options of dnsmasq that change no answer.
 const NEUTRAL_OPTIONS: [&str; 11] = [
     "bind-dynamic",
@@ -47,6 +49,11 @@ pub enum ResolverHarm {
     )]
     StubTakesOver,
     #[error(
+        "systemd-resolved has only fallback servers, and ignores them beside a route, so other names do not resolve. List \
+         them as DNS= in /etc/systemd/resolved.conf, and restart it"
+    )]
+    FallbackIgnored,
+    #[error(
         "all queries have to go through the host's dnsmasq, whose setting {0:?} may change their answers. Move it off \
          127.0.0.1, or make it the host's name server yourself"
     )]
@@ -67,6 +74,9 @@ pub enum ResolverHarm {
 /// The worst harm of a route to `agent`. The facts may be those from before or after its installation.
 pub(super) fn harm_of(resolver: HostResolver, facts: &ResolverFacts, agent: SocketAddr) -> Option<ResolverHarm> {
     let harm = match resolver.kind {
+        ResolverKind::SystemdResolved { .. } if loses_fallback(&facts.resolved_status, agent) => {
+            return Some(ResolverHarm::FallbackIgnored);
+        }
         ResolverKind::SystemdResolved { stub, .. } if stub != StubListener::InUse => Some(ResolverHarm::StubTakesOver),
         ResolverKind::NetworkManager { is_queried: false } if !resolver.uses_relay => Some(ResolverHarm::ServersHidden),
         ResolverKind::NetworkManager { is_queried: false }
@@ -86,6 +96,14 @@ pub(crate) fn is_worth_keeping(former: HostResolver, facts: &ResolverFacts, agen
     harm_of(former, facts, agent) == Some(ResolverHarm::ServersHidden)
         && !has_containers
         && facts.upstream_servers.len() < 2
+}
+
+fn loses_fallback(status: &str, agent: SocketAddr) -> bool {
+    let version = status.split_whitespace().nth(1).and_then(|word| word.parse().ok());
+    let lines = status.lines().map(str::trim);
+    let mut servers = lines.filter_map(|line| line.strip_prefix("DNS Servers")).flat_map(str::split_whitespace);
+    let has_only_agent = servers.all(|word| word == ":" || word.parse() == Ok(agent));
+    version < Some(KEEPS_FALLBACK_SINCE) && status.contains("Fallback DNS Servers") && has_only_agent
 }
 
 fn do_pods_inherit_servers(facts: &ResolverFacts) -> bool {
