@@ -17,7 +17,7 @@ use tokio::{
 use usher_net::transport::{
     AgentStream,
     frame::{FRAME_DEADLINE, FrameReader, MemoryBudget, RpcFrame, write_frames},
-    link::{CANCEL, PING, PONG},
+    link::{CANCEL, PING, PONG, acknowledge_progress},
 };
 
 use super::{
@@ -80,8 +80,9 @@ impl Consensus {
     async fn serve_requests(&self, stream: AgentStream, sender: u64) -> io::Result<()> {
         let (input, output) = tokio::io::split(stream);
         let input = BufReader::with_capacity(64 * 1024, input);
-        let frames = FrameReader::new(input, wire::MESSAGE_LIMIT, self.inbound.clone(), FRAME_DEADLINE);
         let (outbox, answers) = mpsc::channel(OUTBOX);
+        let frames = FrameReader::new(input, wire::MESSAGE_LIMIT, self.inbound.clone(), FRAME_DEADLINE)
+            .with_progress(acknowledge_progress(outbox.clone()));
         tokio::select! {
             ended = self.read_peer(sender, frames, outbox) => ended,
             ended = write_frames(output, answers) => ended,

@@ -81,7 +81,7 @@ pub(super) async fn send_snapshot(
             break;
         };
         checksum.update(bytes);
-        with_write_deadline(write_frame(&mut output, &RpcFrame::new(SNAPSHOT_CHUNK, 0, bytes.to_vec()))).await?;
+        write_frame(&mut output, &RpcFrame::new(SNAPSHOT_CHUNK, 0, bytes.to_vec())).await?;
     }
     let end = checksum.finalize().to_be_bytes().to_vec();
     send_frame(&mut output, &RpcFrame::new(END, 0, end)).await?;
@@ -142,7 +142,7 @@ impl SnapshotReceiver {
                 RpcFrame::new(FAILED, 0, error.to_string())
             }
         };
-        with_write_deadline(write_frame(&mut output, &answer)).await?;
+        write_frame(&mut output, &answer).await?;
         with_write_deadline(output.shutdown()).await
     }
 

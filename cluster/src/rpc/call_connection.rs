@@ -25,7 +25,7 @@ use usher_catalog::{SubscriptionKey, SubscriptionSnapshot, proposal::ClusterErro
 use usher_net::transport::{
     CallerPrivilege,
     frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frames},
-    link::{CANCEL, PING, PONG, into_fragments},
+    link::{CANCEL, PING, PONG, acknowledge_progress, into_fragments},
 };
 
 use super::{
@@ -109,7 +109,8 @@ where
     let (input, output) = tokio::io::split(stream);
     let (outbox, frames) = mpsc::channel(OUTBOX);
     let input = BufReader::with_capacity(4 * 1024, input);
-    let frames_in = FrameReader::new(input, REQUEST_LIMIT, capacity.requests.clone(), SILENCE);
+    let frames_in = FrameReader::new(input, REQUEST_LIMIT, capacity.requests.clone(), SILENCE)
+        .with_progress(acknowledge_progress(outbox.clone()));
     let mut connection = CallConnection {
         caller: caller.id,
         privilege: caller.privilege,

@@ -134,7 +134,7 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite>(stream: S, handler: &dyn Rp
         Ok(snapshot) => snapshot,
         Err(failure) => {
             let failed = RpcFrame::new(FAILED, 0, wire::encode_error(&failure));
-            with_write_deadline(write_frame(&mut output, &failed)).await?;
+            write_frame(&mut output, &failed).await?;
             return with_write_deadline(output.shutdown()).await;
         }
     };
@@ -150,12 +150,11 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite>(stream: S, handler: &dyn Rp
             }
             Err(error) => RpcFrame::new(FAILED, 0, error.to_string()),
         };
-        with_write_deadline(write_frame(&mut output, &frame)).await?;
+        write_frame(&mut output, &frame).await?;
         if frame.kind == FAILED {
             return with_write_deadline(output.shutdown()).await;
         }
     }
-    with_write_deadline(write_frame(&mut output, &RpcFrame::new(END, 0, checksum.finalize().to_be_bytes().to_vec())))
-        .await?;
+    write_frame(&mut output, &RpcFrame::new(END, 0, checksum.finalize().to_be_bytes().to_vec())).await?;
     with_write_deadline(output.shutdown()).await
 }

@@ -499,10 +499,16 @@ async fn too_many_subscriptions_on_a_connection_are_refused_until_one_ends() {
         write_frame(&mut stream, &frame).await.unwrap();
     }
     let mut frames = frame::FrameReader::new(&mut stream, 10_000, frame::MemoryBudget::of_kib(10), DEADLINE);
-    let refusal = frames.next().await.unwrap().unwrap().frame;
+    let mut next_reply = async || loop {
+        let frame = frames.next().await.unwrap().unwrap().frame;
+        if frame.kind != usher_net::transport::link::PONG {
+            break frame;
+        }
+    };
+    let refusal = next_reply().await;
     assert_eq!((refusal.kind, refusal.id), (wire::FAILURE, limit + 1));
     assert_eq!(wire::decode_error(&refusal.body).unwrap(), ClusterError::Busy);
-    let update = frames.next().await.unwrap().unwrap().frame;
+    let update = next_reply().await;
     assert_eq!((update.kind, update.id), (wire::UPDATE, limit + 2));
     served.stop().await;
 }

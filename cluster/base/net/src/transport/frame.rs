@@ -5,10 +5,10 @@
 //! ```
 //!
 //! The reader trusts no input: a length beyond the limit ends the connection before the body is read, large frames need
-//! a share of a memory budget common to all connections, and a frame must arrive completely within a deadline. Does not
-//! interpret bodies.
+//! a share of a memory budget common to all connections, and a frame must keep arriving. Deadlines apply to each piece of
+//! a frame, so that a narrow link carries frames of any size. Does not interpret bodies.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::{
@@ -21,8 +21,12 @@ use tokio::{
 const HEAD: usize = 9;
 /// Bodies up to this size need no share of the budget.
 const MAX_UNBUDGETED_BYTES: usize = 64 * 1024;
-/// Deadline for a frame to arrive completely, and for a peer to take a written one.
+/// Size of the pieces of a body that have a deadline each.
+const PIECE_BYTES: usize = 64 * 1024;
+/// Deadline for a piece of a frame to arrive, and for a peer to take a written one.
 pub const FRAME_DEADLINE: Duration = Duration::from_secs(30);
+/// Interval at which a peer is told that its frame is being read.
+pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A frame on a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,15 +61,12 @@ impl MemoryBudget {
         Self(Arc::new(Semaphore::new(kib)))
     }
 
-    /// Waits until the budget has `length` bytes left. Small frames need none.
-    async fn reserve(&self, length: usize) -> io::Result<Option<OwnedSemaphorePermit>> {
-        if length <= MAX_UNBUDGETED_BYTES {
-            return Ok(None);
-        }
+    /// Waits until the budget has `length` bytes left.
+    async fn reserve(&self, length: usize) -> io::Result<OwnedSemaphorePermit> {
         let kib = u32::try_from(length.div_ceil(1024)).map_err(io::Error::other)?;
         let permit = timeout(FRAME_DEADLINE, self.0.clone().acquire_many_owned(kib)).await;
         let permit = permit.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "too many large messages at once"))?;
-        permit.map(Some).map_err(io::Error::other)
+        permit.map_err(io::Error::other)
     }
 }
 
@@ -84,12 +85,19 @@ pub struct FrameReader<R> {
     budget: MemoryBudget,
     /// Maximum wait for the start of a frame.
     idle: Duration,
+    on_progress: Box<dyn FnMut() + Send + Sync>,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Reads bodies of up to `limit` bytes, and waits for the start of a frame for `idle` at most.
     pub fn new(input: R, limit: usize, budget: MemoryBudget, idle: Duration) -> Self {
-        Self { input, limit, budget, idle }
+        Self { input, limit, budget, idle, on_progress: Box::new(|| ()) }
+    }
+
+    /// Calls `on_progress` while a frame is incomplete: when bytes of it arrive, and while it waits for the budget.
+    #[must_use]
+    pub fn with_progress(self, on_progress: impl FnMut() + Send + Sync + 'static) -> Self {
+        Self { on_progress: Box::new(on_progress), ..self }
     }
 
     /// Reads the next frame; `None` if the peer closed the connection between two frames.
@@ -101,11 +109,20 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if begun == 0 {
             return Ok(None);
         }
-        let rest = timeout(FRAME_DEADLINE, self.finish(length, begun)).await;
-        rest.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "timeout reading a message"))?.map(Some)
+        let (kind, id, body_length) = with_read_deadline(self.read_head(length, begun)).await?;
+        let taken = self.reserve(body_length).await?;
+        let mut body = vec![0; body_length];
+        for (number, piece) in body.chunks_mut(PIECE_BYTES).enumerate() {
+            if number > 0 {
+                (self.on_progress)();
+            }
+            with_read_deadline(self.read_piece(piece)).await?;
+        }
+        Ok(Some(ReceivedFrame { frame: RpcFrame { kind, id, body: body.into() }, _taken: taken }))
     }
 
-    async fn finish(&mut self, mut length: [u8; 4], begun: usize) -> io::Result<ReceivedFrame> {
+    /// Returns the kind, the id and the length of the body. `begun` bytes of `length` have been read.
+    async fn read_head(&mut self, mut length: [u8; 4], begun: usize) -> io::Result<(u8, u64, usize)> {
         if let Some(rest) = length.get_mut(begun..) {
             self.input.read_exact(rest).await?;
         }
@@ -116,11 +133,36 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
         let kind = self.input.read_u8().await?;
         let id = self.input.read_u64().await?;
-        let taken = self.budget.reserve(body_length).await?;
-        let mut body = vec![0; body_length];
-        self.input.read_exact(&mut body).await?;
-        Ok(ReceivedFrame { frame: RpcFrame { kind, id, body: body.into() }, _taken: taken })
+        Ok((kind, id, body_length))
     }
+
+    async fn reserve(&mut self, length: usize) -> io::Result<Option<OwnedSemaphorePermit>> {
+        if length <= MAX_UNBUDGETED_BYTES {
+            return Ok(None);
+        }
+        let mut reserving = pin!(self.budget.reserve(length));
+        loop {
+            match timeout(PROGRESS_INTERVAL, &mut reserving).await {
+                Ok(share) => return share.map(Some),
+                Err(_) => (self.on_progress)(),
+            }
+        }
+    }
+
+    async fn read_piece(&mut self, mut unfilled: &mut [u8]) -> io::Result<()> {
+        while self.input.read_buf(&mut unfilled).await? > 0 {
+            if unfilled.is_empty() {
+                return Ok(());
+            }
+            (self.on_progress)();
+        }
+        Err(io::ErrorKind::UnexpectedEof.into())
+    }
+}
+
+async fn with_read_deadline<T>(read: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let result = timeout(FRAME_DEADLINE, read).await;
+    result.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "timeout reading a message"))?
 }
 
 fn invalid(length: usize, problem: &str) -> io::Error {
@@ -136,17 +178,16 @@ pub async fn write_frame<W: AsyncWrite + Unpin>(output: &mut W, frame: &RpcFrame
     let (kind, id) = rest.split_at_mut(1);
     kind.copy_from_slice(&[frame.kind]);
     id.copy_from_slice(&frame.id.to_be_bytes());
-    output.write_all(&head).await?;
-    output.write_all(&frame.body).await
+    for piece in std::iter::once(head.as_slice()).chain(frame.body.chunks(PIECE_BYTES)) {
+        with_write_deadline(output.write_all(piece)).await?;
+    }
+    Ok(())
 }
 
-/// Writes and flushes one frame within the write deadline.
+/// Writes and flushes one frame.
 pub async fn send_frame<W: AsyncWrite + Unpin>(output: &mut W, frame: &RpcFrame) -> io::Result<()> {
-    with_write_deadline(async {
-        write_frame(output, frame).await?;
-        output.flush().await
-    })
-    .await
+    write_frame(output, frame).await?;
+    with_write_deadline(output.flush()).await
 }
 
 /// Writes frames in order until the senders are dropped or the peer stops reading. Flushes only when no frame waits, so
@@ -158,9 +199,9 @@ pub async fn write_frames<W: AsyncWrite + Unpin>(
     while let Some(frame) = frames.recv().await {
         // The size of a TLS record. An idle connection holds no buffer, since a server has one for each of its agents.
         let mut output = BufWriter::with_capacity(16 * 1024, &mut output);
-        with_write_deadline(write_frame(&mut output, &frame)).await?;
+        write_frame(&mut output, &frame).await?;
         while let Ok(frame) = frames.try_recv() {
-            with_write_deadline(write_frame(&mut output, &frame)).await?;
+            write_frame(&mut output, &frame).await?;
         }
         with_write_deadline(output.flush()).await?;
     }
@@ -248,5 +289,20 @@ mod tests {
         sender.send(RpcFrame::new(1, 1, vec![0; 100_000])).await.unwrap();
         let error = write_frames(near, receiver).await.unwrap_err();
         assert!(error.to_string().contains("does not read"), "{error}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frame_that_keeps_arriving_has_no_deadline() {
+        let (mut sender, mut inlet) = tokio::io::duplex(4096);
+        let (mut outlet, receiver) = tokio::io::duplex(4096);
+        tokio::spawn(async move {
+            while tokio::io::copy(&mut (&mut inlet).take(4096), &mut outlet).await.unwrap() > 0 {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        });
+        let frame = RpcFrame::new(1, 1, vec![7; 500_000]);
+        let mut reader = FrameReader::new(receiver, 500_000, MemoryBudget::of_kib(1024), FRAME_DEADLINE);
+        let ((), received) = tokio::try_join!(send_frame(&mut sender, &frame), reader.next()).unwrap();
+        assert_eq!(received.unwrap().frame, frame);
     }
 }

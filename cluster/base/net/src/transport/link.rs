@@ -32,7 +32,7 @@ use usher_platform::tasks;
 
 use super::{
     connection::{AgentStream, AgentTransport},
-    frame::{FrameReader, MemoryBudget, RpcFrame, with_write_deadline, write_frame},
+    frame::{FrameReader, MemoryBudget, PROGRESS_INTERVAL, RpcFrame, with_write_deadline, write_frame},
     handshake::{self, Handshake},
 };
 
@@ -49,6 +49,19 @@ pub(crate) const FRAGMENT: u8 = 4;
 const MAX_FRAGMENT_BYTES: usize = 1024 * 1024;
 /// The largest reply assembled from parts, in bytes.
 const MAX_REPLY_BYTES: usize = 1024 * 1024 * 1024;
+
+/// Returns a server's [progress callback](FrameReader::with_progress). A ping waits behind the request that is arriving, so
+/// the server replies without it.
+pub fn acknowledge_progress(outbox: mpsc::Sender<RpcFrame>) -> impl FnMut() + Send + Sync + 'static {
+    let mut last_sent = Instant::now();
+    move || {
+        if last_sent.elapsed() >= PROGRESS_INTERVAL {
+            last_sent = Instant::now();
+            // The frames in a full outbox are signs of life, too.
+            let _ = outbox.try_send(RpcFrame::empty(PONG, 0));
+        }
+    }
+}
 
 /// Splits a large frame into parts, for peers that accept them.
 pub fn into_fragments(mut frame: RpcFrame) -> impl Iterator<Item = RpcFrame> {
@@ -69,9 +82,9 @@ pub fn into_fragments(mut frame: RpcFrame) -> impl Iterator<Item = RpcFrame> {
 pub struct LinkConfig {
     /// Deadline for the connection and its handshake.
     pub dial: Duration,
-    /// Time without a frame from the server after which it is pinged.
+    /// Time without a byte from the server after which it is pinged.
     pub ping_after: Duration,
-    /// Time without a frame from the server after which the link ends.
+    /// Time without a byte from the server after which the link ends.
     pub silence_max: Duration,
     /// Time without a request after which the link ends.
     pub idle: Duration,
@@ -359,7 +372,7 @@ impl LinkInner {
 
 /// Runs reader, writer and liveness checks. Returns the reason the link ended.
 async fn run(
-    shared: &LinkInner,
+    shared: &Arc<LinkInner>,
     outgoing: mpsc::UnboundedReceiver<OutgoingFrame>,
     stream: AgentStream,
     link_config: LinkConfig,
@@ -374,13 +387,19 @@ async fn run(
     }
 }
 
-async fn read<R: AsyncRead + Unpin>(shared: &LinkInner, input: R, link_config: LinkConfig) -> io::Result<&'static str> {
+async fn read<R: AsyncRead + Unpin>(
+    shared: &Arc<LinkInner>,
+    input: R,
+    link_config: LinkConfig,
+) -> io::Result<&'static str> {
     // No budget: replies may take the memory that the requests allow.
     let budget = MemoryBudget::of_kib(usize::MAX >> 4);
     let input = BufReader::with_capacity(32 * 1024, input);
     // `monitor_liveness` limits the silence; this timeout is only longer.
-    let mut frames =
-        FrameReader::new(input, link_config.answer_limit, budget, link_config.idle.max(link_config.silence_max) * 2);
+    let idle = link_config.idle.max(link_config.silence_max) * 2;
+    let link = shared.clone();
+    let mut frames = FrameReader::new(input, link_config.answer_limit, budget, idle)
+        .with_progress(move || link.state.lock().last_heard = Instant::now());
     while let Some(incoming) = frames.next().await? {
         shared.deliver_reply(incoming.frame)?;
     }
@@ -404,7 +423,7 @@ async fn write<W: AsyncWrite + Unpin>(
         };
         while let Some(OutgoingFrame { frame, is_request }) = next {
             if !is_request || shared.mark_sent(frame.id) {
-                with_write_deadline(write_frame(&mut output, &frame)).await?;
+                write_frame(&mut output, &frame).await?;
             }
             next = outgoing.try_recv().ok();
         }
