@@ -54,8 +54,11 @@ impl NodeContext {
         let tasks = TaskSet::default();
         let stop = CancellationToken::new();
         let transport = AgentTransport::new(options.tls.clone(), datacenter);
-        let connections = ServerConnections::for_node(&node_id, transport.clone());
         let servers = KnownServers::new(members.clone(), datacenter);
+        // A server calls particular servers, such as its leader.
+        let alternatives = (!options.server).then(|| servers.clone());
+        let connections = ServerConnections::for_node(&node_id, transport.clone())
+            .with_failover(move |silent| alternatives.as_ref()?.any_other(silent));
         let catalog = Arc::new(if options.server { Catalog::default() } else { Catalog::partial() });
         let router = if options.server {
             Router::of_server(datacenter, catalog.clone(), transport.clone(), &acl_resolver, &tasks, &stop)

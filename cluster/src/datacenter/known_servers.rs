@@ -11,6 +11,7 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use parking_lot::Mutex;
+use rand::seq::IteratorRandom as _;
 use tokio::{sync::watch, time::Instant};
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
 use usher_model::{NodeId, NodeName};
@@ -72,6 +73,11 @@ impl KnownServers {
         let members = self.members.borrow();
         // Only a name in another case takes a search of all members.
         members.named(name).is_some_and(is_it) || members.iter().any(is_it)
+    }
+
+    /// A random live server other than `server`.
+    pub(crate) fn any_other(&self, server: SocketAddr) -> Option<SocketAddr> {
+        self.alive().into_iter().filter(|other| *other != server).choose(&mut rand::rng())
     }
 
     /// A former leader that is silent is left out, even before gossip lists it as failed.

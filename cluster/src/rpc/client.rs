@@ -16,11 +16,12 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 use usher_catalog::{RemovedItems, SubscriptionSnapshot, proposal::ClusterError};
+use usher_model::STALL_TIME;
 use usher_net::transport::{
     AgentTransport,
     frame::RpcFrame,
     handshake::Handshake,
-    link::{LinkConfig, LinkError, PendingReply, ReplyStream, RpcLink},
+    link::{LinkConfig, LinkError, LinkFailover, PendingReply, ReplyStream, RpcLink},
     pool::LinkPool,
 };
 
@@ -105,6 +106,15 @@ impl ServerConnections {
     /// Connections of the agent on that node.
     pub(crate) fn for_node(node_id: &str, transport: AgentTransport) -> Self {
         Self { handshake: Handshake::for_node(node_id), transport, ..Self::default() }
+    }
+
+    /// Ends a silent connection as soon as a new one works, to its server or to the `alternative` for that.
+    pub(crate) fn with_failover(
+        self,
+        alternative: impl Fn(SocketAddr) -> Option<SocketAddr> + Send + Sync + 'static,
+    ) -> Self {
+        let failover = LinkFailover { after: STALL_TIME, alternative: Box::new(alternative) };
+        Self { pool: LinkPool::with_failover(failover), ..self }
     }
 
     /// Connections to servers of other datacenters.

@@ -24,6 +24,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use self::check::CheckDefinition;
+use std::time::Duration;
+
 pub use self::{
     check::HealthStatus,
     name::{AnyCase, CheckId, FoldedName, NodeId, NodeName, PreparedQueryName, ServiceId, ServiceName, fold_case},
@@ -32,7 +34,16 @@ pub use self::{
 
 /// Time for which the sessions of a host outlast an unannounced failure: a crashed agent returns in it, and the holder of a
 /// lock stops.
-pub const SESSION_GRACE: std::time::Duration = std::time::Duration::from_secs(5);
+pub const SESSION_GRACE: Duration = Duration::from_secs(5);
+/// Default time after the end of a session in which nobody can acquire its keys.
+pub const LOCK_DELAY: Duration = Duration::from_secs(15);
+/// Longer lock delays are cut to this one, as in Consul.
+pub const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
+/// Time without progress after which a connection or a server counts as stalled.
+///
+/// It is a fifth of the time for which the holder of a lock goes on without a renewal. One fifth has passed when a renewal
+/// is due, two may pass until the fault is noticed, and two remain for a new leader or connection.
+pub const STALL_TIME: Duration = Duration::from_secs((LOCK_DELAY.as_secs() - SESSION_GRACE.as_secs()) / 5);
 
 /// Id of the check that the leader writes for every agent's node, from gossip membership.
 pub const SERF_HEALTH: &str = "serfHealth";

@@ -25,15 +25,16 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, BufWriter},
-    sync::{mpsc, oneshot},
-    time::Instant,
+    sync::{Notify, mpsc, oneshot},
+    time::{Instant, sleep},
 };
 use usher_platform::tasks;
 
 use super::{
-    connection::{AgentStream, AgentTransport},
+    connection::AgentTransport,
     frame::{FrameReader, MemoryBudget, PROGRESS_INTERVAL, RpcFrame, with_write_deadline, write_frame},
     handshake::{self, Handshake},
+    keepalive::{Keepalive, LinkActivity},
 };
 
 /// Asks the server for a sign of life. Sent by the side that opened the connection.
@@ -82,7 +83,7 @@ pub fn into_fragments(mut frame: RpcFrame) -> impl Iterator<Item = RpcFrame> {
 pub struct LinkConfig {
     /// Deadline for the connection and its handshake.
     pub dial: Duration,
-    /// Time without a byte from the server after which it is pinged.
+    /// Time without a byte from the server after which it is pinged, unless a request causes that earlier.
     pub ping_after: Duration,
     /// Time without a byte from the server after which the link ends.
     pub silence_max: Duration,
@@ -90,6 +91,21 @@ pub struct LinkConfig {
     pub idle: Duration,
     /// The largest reply frame, in bytes.
     pub answer_limit: usize,
+}
+
+/// Ends a silent link early if a new connection works, to its server or to another one.
+pub struct LinkFailover {
+    /// Time after a ping at which new connections are tried.
+    pub after: Duration,
+    /// Returns a server that can take the place of the given one.
+    pub alternative: Box<dyn Fn(SocketAddr) -> Option<SocketAddr> + Send + Sync>,
+}
+
+/// What the links of a pool share.
+#[derive(Default)]
+pub(super) struct LinkGroup {
+    pub(super) failover: Option<LinkFailover>,
+    pub(super) missed_ping: Notify,
 }
 
 /// Reason a request has no reply.
@@ -112,13 +128,13 @@ pub struct RpcLink {
 struct LinkInner {
     next_id: AtomicU64,
     state: Mutex<LinkState>,
+    activity: LinkActivity,
 }
 
 struct LinkState {
     /// Reason the link has ended, if it has.
     ended: Option<String>,
     waiting: HashMap<u64, PendingRequest>,
-    last_heard: Instant,
     last_used: Instant,
 }
 
@@ -151,23 +167,26 @@ impl RpcLink {
         handshake: Handshake,
         link_config: LinkConfig,
     ) -> Self {
-        let now = Instant::now();
-        let state = LinkState { ended: None, waiting: HashMap::new(), last_heard: now, last_used: now };
-        let shared = Arc::new(LinkInner { next_id: AtomicU64::new(1), state: Mutex::new(state) });
+        Self::open_in(Arc::default(), transport, address, handshake, link_config)
+    }
+
+    pub(super) fn open_in(
+        group: Arc<LinkGroup>,
+        transport: &AgentTransport,
+        address: SocketAddr,
+        handshake: Handshake,
+        config: LinkConfig,
+    ) -> Self {
+        let state = Mutex::new(LinkState { ended: None, waiting: HashMap::new(), last_used: Instant::now() });
+        let shared = Arc::new(LinkInner { next_id: AtomicU64::new(1), state, activity: LinkActivity::new() });
         let (frames, outgoing) = mpsc::unbounded_channel();
-        let of_task = shared.clone();
-        let transport = transport.clone();
+        let task = LinkTask { shared: shared.clone(), group, transport: transport.clone(), address, handshake, config };
         tasks::spawn(async move {
-            let dialled = handshake::dial(&transport, address, handshake, link_config.dial).await;
-            let ended = match dialled {
-                Ok(stream) => run(&of_task, outgoing, stream, link_config).await,
-                Err(error) => Err(error),
-            };
-            let reason = match ended {
+            let reason = match task.run(outgoing).await {
                 Ok(reason) => reason.to_owned(),
                 Err(error) => error.to_string(),
             };
-            of_task.end(&reason);
+            task.shared.end(&reason);
         });
         Self { shared, frames }
     }
@@ -311,6 +330,7 @@ impl ReplySink {
 impl LinkInner {
     /// Marks a request as being sent; `false` if the caller has dropped it.
     fn mark_sent(&self, id: u64) -> bool {
+        self.activity.record_request();
         let mut state = self.state.lock();
         state.waiting.get_mut(&id).is_some_and(|waiting| {
             waiting.sent = true;
@@ -320,11 +340,11 @@ impl LinkInner {
 
     /// Passes a reply to the request that waits for it.
     fn deliver_reply(&self, mut frame: RpcFrame) -> io::Result<()> {
-        let mut state = self.state.lock();
-        state.last_heard = Instant::now();
+        self.activity.record_response();
         if frame.kind == PONG {
             return Ok(());
         }
+        let mut state = self.state.lock();
         let id = frame.id;
         if let Some(waiting) = state.waiting.get_mut(&id)
             && (frame.kind == FRAGMENT || !waiting.fragments.is_empty())
@@ -370,20 +390,62 @@ impl LinkInner {
     }
 }
 
-/// Runs reader, writer and liveness checks. Returns the reason the link ended.
-async fn run(
-    shared: &Arc<LinkInner>,
-    outgoing: mpsc::UnboundedReceiver<OutgoingFrame>,
-    stream: AgentStream,
-    link_config: LinkConfig,
-) -> io::Result<&'static str> {
-    let (input, output) = tokio::io::split(stream);
-    let (pings, pinged) = mpsc::channel(1);
-    shared.state.lock().last_heard = Instant::now();
-    tokio::select! {
-        ended = read(shared, input, link_config) => ended,
-        ended = write(shared, output, outgoing, pinged) => ended,
-        reason = monitor_liveness(shared, pings, link_config) => Ok(reason),
+/// The task that owns the connection of a link.
+struct LinkTask {
+    shared: Arc<LinkInner>,
+    group: Arc<LinkGroup>,
+    transport: AgentTransport,
+    address: SocketAddr,
+    handshake: Handshake,
+    config: LinkConfig,
+}
+
+impl LinkTask {
+    /// Dials, and runs reader, writer and liveness checks. Returns the reason the link ended.
+    async fn run(&self, outgoing: mpsc::UnboundedReceiver<OutgoingFrame>) -> io::Result<&'static str> {
+        let Self { shared, config, .. } = self;
+        let stream = handshake::dial(&self.transport, self.address, self.handshake, config.dial).await?;
+        let (input, output) = tokio::io::split(stream);
+        shared.activity.record_response();
+        let keepalive = Keepalive {
+            activity: &shared.activity,
+            missed_ping: &self.group.missed_ping,
+            ping: &Notify::new(),
+            ping_after: config.ping_after,
+            silence_max: config.silence_max,
+        };
+        tokio::select! {
+            ended = read(shared, input, *config) => ended,
+            ended = write(shared, output, outgoing, keepalive.ping) => ended,
+            () = keepalive.wait_until_dead(|| self.try_new_connection()) => Ok("no response"),
+            () = self.wait_until_idle() => Ok("idle"),
+        }
+    }
+
+    /// Waits until a failover is due. Returns the time that a new connection takes; `None` if none works.
+    async fn try_new_connection(&self) -> Option<Duration> {
+        let failover = self.group.failover.as_ref()?;
+        sleep(failover.after).await;
+        let began = Instant::now();
+        let dial = |server: Option<SocketAddr>| {
+            Box::pin(async move {
+                handshake::dial(&self.transport, server?, self.handshake, self.config.silence_max).await.ok()
+            })
+        };
+        tokio::select! {
+            Some(_) = dial(Some(self.address)) => Some(began.elapsed()),
+            Some(_) = dial((failover.alternative)(self.address)) => Some(began.elapsed()),
+            else => None,
+        }
+    }
+
+    async fn wait_until_idle(&self) {
+        let mut unused = Duration::ZERO;
+        while unused < self.config.idle {
+            sleep(self.config.idle - unused).await;
+            let state = self.shared.state.lock();
+            unused = if state.waiting.is_empty() { state.last_used.elapsed() } else { Duration::ZERO };
+        }
     }
 }
 
@@ -395,11 +457,11 @@ async fn read<R: AsyncRead + Unpin>(
     // No budget: replies may take the memory that the requests allow.
     let budget = MemoryBudget::of_kib(usize::MAX >> 4);
     let input = BufReader::with_capacity(32 * 1024, input);
-    // `monitor_liveness` limits the silence; this timeout is only longer.
+    // `Keepalive` limits the silence; this timeout is only longer.
     let idle = link_config.idle.max(link_config.silence_max) * 2;
     let link = shared.clone();
     let mut frames = FrameReader::new(input, link_config.answer_limit, budget, idle)
-        .with_progress(move || link.state.lock().last_heard = Instant::now());
+        .with_progress(move || link.activity.record_response());
     while let Some(incoming) = frames.next().await? {
         shared.deliver_reply(incoming.frame)?;
     }
@@ -410,12 +472,12 @@ async fn write<W: AsyncWrite + Unpin>(
     shared: &LinkInner,
     output: W,
     mut outgoing: mpsc::UnboundedReceiver<OutgoingFrame>,
-    mut pings: mpsc::Receiver<()>,
+    ping: &Notify,
 ) -> io::Result<&'static str> {
     let mut output = BufWriter::with_capacity(32 * 1024, output);
     loop {
         let mut next = tokio::select! {
-            Some(()) = pings.recv() => Some(OutgoingFrame { frame: RpcFrame::empty(PING, 0), is_request: false }),
+            () = ping.notified() => Some(OutgoingFrame { frame: RpcFrame::empty(PING, 0), is_request: false }),
             next = outgoing.recv() => match next {
                 Some(next) => Some(next),
                 None => return with_write_deadline(output.shutdown()).await.map(|()| "not needed any more"),
@@ -428,29 +490,5 @@ async fn write<W: AsyncWrite + Unpin>(
             next = outgoing.try_recv().ok();
         }
         with_write_deadline(output.flush()).await?;
-    }
-}
-
-/// Pings a silent server. Returns when it stays silent or the link is idle.
-async fn monitor_liveness(shared: &LinkInner, pings: mpsc::Sender<()>, link_config: LinkConfig) -> &'static str {
-    let mut tick = tokio::time::interval(link_config.ping_after / 2);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        tick.tick().await;
-        let (silent, unused) = {
-            let state = shared.state.lock();
-            let unused = state.waiting.is_empty().then(|| state.last_used.elapsed());
-            (state.last_heard.elapsed(), unused)
-        };
-        if unused.is_some_and(|unused| unused >= link_config.idle) {
-            return "idle";
-        }
-        if silent >= link_config.silence_max {
-            return "no response";
-        }
-        if silent >= link_config.ping_after {
-            // If a ping is queued already, it is enough.
-            let _ = pings.try_send(());
-        }
     }
 }

@@ -6,11 +6,12 @@
 //!
 //! - [`AgentTransport`] opens and accepts connections, and determines what a caller may do.
 //! - [`handshake`]: the first bytes. [`frame`]: everything after them.
-//! - [`link`]: the client side of one connection. [`pool`]: the links to several servers.
+//! - [`link`]: the client side of one connection. `keepalive`: when that is dead. [`pool`]: the links to several servers.
 
 mod connection;
 pub mod frame;
 pub mod handshake;
+mod keepalive;
 pub mod link;
 pub mod pool;
 

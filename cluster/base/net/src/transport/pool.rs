@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::{
     connection::AgentTransport,
     handshake::Handshake,
-    link::{LinkConfig, RpcLink},
+    link::{LinkConfig, LinkFailover, LinkGroup, RpcLink},
 };
 use crate::tls::TlsConfig;
 
@@ -23,9 +23,16 @@ pub struct LinkPool(Arc<Mutex<PooledLinks>>);
 struct PooledLinks {
     open: HashMap<(SocketAddr, Handshake), RpcLink>,
     tls_config: Arc<TlsConfig>,
+    group: Arc<LinkGroup>,
 }
 
 impl LinkPool {
+    /// Creates a pool whose silent links end early.
+    pub fn with_failover(failover: LinkFailover) -> Self {
+        let group = Arc::new(LinkGroup { failover: Some(failover), ..LinkGroup::default() });
+        Self(Arc::new(Mutex::new(PooledLinks { group, ..PooledLinks::default() })))
+    }
+
     /// Returns the link to a server, and creates it if there is none.
     pub fn link(
         &self,
@@ -46,7 +53,7 @@ impl LinkPool {
             return link.clone();
         }
         links.open.retain(|_, link| !link.is_closed());
-        let link = RpcLink::open(transport, address, handshake, link_config);
+        let link = RpcLink::open_in(links.group.clone(), transport, address, handshake, link_config);
         if links.open.len() < LIMIT {
             links.open.insert((address, handshake), link.clone());
         }
