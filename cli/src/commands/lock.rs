@@ -29,16 +29,15 @@ use usher_client::{
     },
     subprocess::{ChildCommand, ChildProcess, Signal, describe_exit, listen_for_signals},
 };
+use usher_model::{LOCK_DELAY, MAX_LOCK_DELAY};
 use usher_platform::process::SignalListener;
 use usher_syntax::{duration, values::go_int};
 
 use super::error::{CommandError, ErrorContext};
 use crate::output::{Output, progress::waiting_for};
 
-/// TTL of the session.
-const SESSION_TTL: Duration = Duration::from_secs(15);
 /// Maximum time for the release. After that, the lock ends with its session.
-const RELEASE_TIMEOUT: Duration = SESSION_TTL;
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The error after a signal or a timeout, as Consul words it.
 const NOT_ACQUIRED: &str = "Shutdown triggered or timeout during lock acquisition";
 /// Exit code for a failed child process with `-child-exit-code`.
@@ -70,6 +69,10 @@ pub struct Args {
     #[arg(long, alias = "try", value_name = "time", value_parser = nanoseconds, default_value = "0",
           hide_default_value = true)]
     timeout: i64,
+    /// Time for which nobody gets the lock after its holder has failed, from 15s (the default) to 60s. The command keeps
+    /// running without servers until 5s before that.
+    #[arg(long, value_name = "time", value_parser = parse_lock_delay)]
+    lock_delay: Option<Duration>,
     /// Pass standard input to the child process.
     #[arg(long)]
     pass_stdin: bool,
@@ -91,6 +94,15 @@ pub struct Args {
 
 fn nanoseconds(text: &str) -> Result<i64, String> {
     duration::parse(text).map_err(|error| error.to_string())
+}
+
+/// Servers shorten a delay above their limit without an error, which would allow two holders.
+fn parse_lock_delay(text: &str) -> Result<Duration, String> {
+    let delay = duration::from_nanos(nanoseconds(text)?);
+    if (LOCK_DELAY..=MAX_LOCK_DELAY).contains(&delay) {
+        return Ok(delay);
+    }
+    Err(format!("must be between {}s and {}s", LOCK_DELAY.as_secs(), MAX_LOCK_DELAY.as_secs()))
 }
 
 /// The validated arguments.
@@ -138,16 +150,19 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let time_left = || options.timeout.map(|limit| limit.saturating_sub(started.elapsed()));
     let mut is_waiting = false;
     loop {
-        let store = match LockSession::open(client, &options.name, SESSION_TTL, options.holders > 1).await {
-            // A standby outlasts a time without a leader.
-            Err(ClientError::Status { code: 500.., .. }) if is_waiting && time_left() != Some(Duration::ZERO) => {
-                match timeout(RETRY_PAUSE, next_shutdown_signal(&mut signals)).await {
-                    Ok(_) => return Err(CommandError::Other(NOT_ACQUIRED.into())),
-                    Err(_) => continue,
+        let store =
+            match LockSession::open(client, &options.name, args.lock_delay.unwrap_or(LOCK_DELAY), options.holders > 1)
+                .await
+            {
+                // A standby outlasts a time without a leader.
+                Err(ClientError::Status { code: 500.., .. }) if is_waiting && time_left() != Some(Duration::ZERO) => {
+                    match timeout(RETRY_PAUSE, next_shutdown_signal(&mut signals)).await {
+                        Ok(_) => return Err(CommandError::Other(NOT_ACQUIRED.into())),
+                        Err(_) => continue,
+                    }
                 }
-            }
-            opened => opened.context("Lock acquisition failed: failed to create session")?,
-        };
+                opened => opened.context("Lock acquisition failed: failed to create session")?,
+            };
         is_waiting = true;
         let keys = LockKeys::new(&options.prefix, options.holders, store.id());
         let mut lock_run = LockRun { args, plan: &options, keys: &keys, store: &store, signals: &mut signals, out };

@@ -1,7 +1,7 @@
 //! Keeps a lock: renews its session, and detects its loss.
 //!
 //! There is one deadline. A session that is confirmed to exist at some time cannot lose its lock to another until
-//! [`LOCK_DELAY`] later, so the holder has stopped by then. Until then no error matters.
+//! its lock delay later, so the holder has stopped by then. Until then no error matters.
 
 use std::time::Duration;
 
@@ -13,12 +13,10 @@ use super::{
     store::{FailureKind, LockStore, ReadRequest, ReadTarget, StoreFailure},
 };
 
-/// Time after the end of a session in which nobody can acquire its keys.
-pub(super) const LOCK_DELAY: Duration = Duration::from_secs(15);
 /// Time that a holder may take to stop after its deadline.
 pub const STOP_TIME: Duration = usher_model::SESSION_GRACE;
 /// Pause between two renewals. Shorter than [`STOP_TIME`], as [`confirmed_by_absence`] requires.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
+const RENEWAL_INTERVAL: Duration = usher_model::STALL_TIME;
 /// Pause after a renewal has failed. It is short, so that an agent cannot return unnoticed.
 const RENEWAL_RETRY_PAUSE: Duration = Duration::from_millis(250);
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,7 +66,7 @@ pub async fn keep_session(store: &impl LockStore, keys: &LockKeys, opened_at: In
     let mut confirmed_at = opened_at;
     let mut pause = RENEWAL_INTERVAL;
     loop {
-        let deadline = confirmed_at + LOCK_DELAY - STOP_TIME;
+        let deadline = confirmed_at + store.lock_delay() - STOP_TIME;
         sleep_until(deadline.min(Instant::now() + pause)).await;
         let sent_at = Instant::now();
         if sent_at >= deadline {

@@ -8,7 +8,6 @@ use tokio::time::Instant;
 use usher_model::api::CreatedSession;
 
 use super::{
-    hold::LOCK_DELAY,
     stop_notice::StopNotice,
     store::{FailureKind, LockStore, ReadRequest, ReadResponse, ReadTarget, StoreFailure, StoreRequest},
 };
@@ -19,22 +18,24 @@ pub struct LockSession<'a> {
     client: &'a ApiClient,
     id: String,
     opened_at: Instant,
+    lock_delay: Duration,
 }
 
 impl<'a> LockSession<'a> {
-    /// Creates a session with this TTL. At its end its keys are deleted if `delete_keys` is set, else released.
+    /// Creates a session with this lock delay, which is also its TTL. At its end its keys are deleted if `delete_keys` is
+    /// set, else released.
     pub async fn open(
         client: &'a ApiClient,
         name: &str,
-        ttl: Duration,
+        lock_delay: Duration,
         delete_keys: bool,
     ) -> Result<Self, ClientError> {
         let started = Instant::now();
         let behavior = if delete_keys { "delete" } else { "release" };
-        let [ttl, lock_delay] = [ttl, LOCK_DELAY].map(|time| format!("{}s", time.as_secs()));
-        let body = json!({ "Name": name, "TTL": ttl, "LockDelay": lock_delay, "Behavior": behavior });
+        let time = usher_syntax::duration::format(lock_delay);
+        let body = json!({ "Name": name, "TTL": time, "LockDelay": time, "Behavior": behavior });
         let CreatedSession { id } = client.put_and_read(client.leader_request("/v1/session/create"), &body).await?;
-        Ok(Self { client, id, opened_at: started })
+        Ok(Self { client, id, opened_at: started, lock_delay })
     }
 
     /// ID of the session.
@@ -102,6 +103,10 @@ impl LockStore for LockSession<'_> {
             Err(ClientError::Status { code: 404, .. }) => Ok(false),
             Err(error) => Err(error.into()),
         }
+    }
+
+    fn lock_delay(&self) -> Duration {
+        self.lock_delay
     }
 
     fn stop_notice(&self) -> Option<StopNotice> {

@@ -15,6 +15,9 @@ pub trait LockStore {
     /// Renews the session. Returns whether it exists.
     fn renew(&self) -> impl Future<Output = Result<bool, StoreFailure>>;
 
+    /// Time after the end of the session in which nobody can acquire its keys.
+    fn lock_delay(&self) -> Duration;
+
     /// The stop notice in the latest responses.
     fn stop_notice(&self) -> Option<StopNotice>;
 }

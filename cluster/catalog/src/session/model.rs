@@ -37,7 +37,7 @@ pub struct Session {
 
 impl Session {
     /// Maximum lock delay (Consul's); longer ones are shortened to it.
-    pub const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
+    pub const MAX_LOCK_DELAY: Duration = usher_model::MAX_LOCK_DELAY;
     /// The generation of commands that has [`Session::boot`].
     pub const BOOTS_SINCE: u32 = 7;
 

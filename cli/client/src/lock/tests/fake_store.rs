@@ -209,6 +209,10 @@ impl LockStore for FakeSession<'_> {
         Ok(self.is_alive.get())
     }
 
+    fn lock_delay(&self) -> Duration {
+        LOCK_DELAY
+    }
+
     fn stop_notice(&self) -> Option<StopNotice> {
         self.notice.get()
     }
