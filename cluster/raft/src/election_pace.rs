@@ -1,24 +1,76 @@
-//! Adapts elections to the speed of the disks.
+//! Adapts elections to the speed of disks, processes and the network.
 //!
 //! A candidate syncs its vote, then each voter, then the new leader and each follower once more. openraft's election
 //! timeout is fixed, so with slow disks the next campaign would always begin before that is done. Therefore a server that
 //! has stored a vote asks for no pre-votes until that term has committed an entry, or until a pause has passed. The pause
 //! follows the server's own sync, and grows with each term that commits nothing, since the slow disk may be another
 //! server's. With healthy disks it ends before the election timeout does.
+//!
+//! A silence of the leader that has ended by itself, or a stall of this process, makes the next one likely. For a while the
+//! server then tolerates a multiple of that delay, and neither asks for pre-votes nor grants them. On healthy hosts that
+//! time, too, is shorter than the election timeout.
 
 use std::{sync::Arc, time::Duration};
 
+use openraft::{Instant as _, alias::InstantOf};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+
+use super::types::TypeConfig;
+
+type Instant = InstantOf<TypeConfig>;
 
 /// Growth of the pause after the first failed term. It doubles with each further one.
 const STEP: Duration = Duration::from_millis(200);
 /// Limit of the pause, before its random factor of 1 to 2.
 const MAX_PAUSE: Duration = Duration::from_secs(8);
+/// Multiple of a delay that is tolerated. It covers TCP's next retransmission, which doubles the delay.
+const DELAY_FACTOR: u32 = 3;
+/// Limit of the tolerated silence. A longer one is an outage, and says nothing about the next.
+const MAX_PATIENCE: Duration = Duration::from_secs(3);
+/// Time for which a delay counts.
+const DELAY_MEMORY: Duration = Duration::from_secs(30);
 
 /// The pace of one server. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ElectionPace(Arc<Mutex<Option<OpenElection>>>);
+pub(super) struct ElectionPace {
+    open: Arc<Mutex<Option<OpenElection>>>,
+    delays: Arc<Mutex<ObservedDelays>>,
+}
+
+/// The term and time of a follower's last contact with its leader, or of the leader's with a quorum.
+pub(super) type TermContact = (u64, Instant);
+
+#[derive(Debug, Default)]
+struct ObservedDelays {
+    /// Recent delays with their ends, from the oldest and longest to the newest and shortest.
+    recent: Vec<(Duration, Instant)>,
+    /// When the next observation is due, and the interval between them.
+    next_look: Option<(Instant, Duration)>,
+    contact: Option<TermContact>,
+    /// End of the first stall of this process after that contact. Messages of the leader may have been waiting then.
+    resumed: Option<Instant>,
+    /// The latest term whose leader has asked for an election.
+    resigned_term: Option<u64>,
+}
+
+impl ObservedDelays {
+    fn record(&mut self, delay: Duration, now: Instant) {
+        self.recent.retain(|(earlier, ended)| *earlier > delay && now < *ended + DELAY_MEMORY);
+        self.recent.push((delay, now));
+    }
+
+    fn notice_stall(&mut self, now: Instant) {
+        if let Some((due, _)) = self.next_look.take_if(|(due, interval)| now > *due + *interval) {
+            self.record(now - due, now);
+            self.resumed.get_or_insert(now);
+        }
+    }
+
+    fn patience(&self, now: Instant) -> Duration {
+        let longest = self.recent.iter().find(|(_, ended)| now < *ended + DELAY_MEMORY);
+        longest.map_or(Duration::ZERO, |(delay, _)| (*delay * DELAY_FACTOR).min(MAX_PATIENCE))
+    }
+}
 
 /// The latest term, while it has committed nothing.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +84,7 @@ struct OpenElection {
 impl ElectionPace {
     /// Records that storing a vote of `term` has taken `sync_time`.
     pub(super) fn record_vote(&self, term: u64, sync_time: Duration) {
-        let mut open = self.0.lock();
+        let mut open = self.open.lock();
         let failed_terms = open.map_or(0, |open| open.failed_terms.saturating_add(u32::from(open.term != term)));
         let pause = pause(sync_time, failed_terms).mul_f64(rand::random_range(1.0..2.0));
         *open = Some(OpenElection { term, failed_terms, pause_until: Instant::now() + pause });
@@ -40,12 +92,51 @@ impl ElectionPace {
 
     /// Records that an entry of `term` is committed.
     pub(super) fn record_commit(&self, term: u64) {
-        self.0.lock().take_if(|open| open.term <= term);
+        self.open.lock().take_if(|open| open.term <= term);
     }
 
     /// Whether the latest election may still be in progress.
     pub(super) fn is_pausing(&self) -> bool {
-        self.0.lock().is_some_and(|open| Instant::now() < open.pause_until)
+        self.open.lock().is_some_and(|open| Instant::now() < open.pause_until)
+    }
+
+    /// Records the last contact. Called at the `interval` of heartbeats.
+    pub(super) fn observe(&self, contact: Option<TermContact>, interval: Duration) {
+        let now = Instant::now();
+        let mut delays = self.delays.lock();
+        delays.notice_stall(now);
+        delays.next_look = Some((now + interval, interval));
+        if contact == delays.contact {
+            return;
+        }
+        if let Some(((term, before), (new_term, after))) = delays.contact.zip(contact)
+            && term == new_term
+            && after - before <= MAX_PATIENCE
+        {
+            delays.record((after - before).saturating_sub(interval), now);
+        }
+        delays.contact = contact;
+        delays.resumed.take_if(|resumed| contact.is_none_or(|(_, time)| time >= *resumed));
+    }
+
+    /// Forgets all delays, before a time without observations.
+    pub(super) fn stop_observing(&self) {
+        *self.delays.lock() = ObservedDelays::default();
+    }
+
+    /// Records that the leader of `term` has asked for an election.
+    pub(super) fn record_resignation(&self, term: u64) {
+        self.delays.lock().resigned_term = Some(term);
+    }
+
+    /// Whether recent delays can explain the silence between the leader and its followers.
+    pub(super) fn tolerates_silence(&self) -> bool {
+        let now = Instant::now();
+        let mut delays = self.delays.lock();
+        // After a stall the election timer may fire before the next observation.
+        delays.notice_stall(now);
+        let contact = delays.contact.filter(|(term, _)| Some(*term) != delays.resigned_term);
+        contact.is_some_and(|(_, time)| now < delays.resumed.unwrap_or(time) + delays.patience(now))
     }
 }
 
@@ -85,5 +176,61 @@ mod tests {
         assert!(!pace.is_pausing());
         pace.record_vote(8, Duration::ZERO);
         assert!(!pace.is_pausing());
+    }
+
+    const BEAT: Duration = Duration::from_millis(100);
+
+    /// Observes contacts, each with its term and the number of heartbeat intervals before it.
+    async fn after_contacts(contacts: &[(u64, u32)]) -> (ElectionPace, Option<TermContact>) {
+        let (pace, mut contact) = (ElectionPace::default(), None);
+        for (term, beats) in contacts {
+            for _ in 0..*beats {
+                pace.observe(contact, BEAT);
+                tokio::time::advance(BEAT).await;
+            }
+            contact = Some((*term, Instant::now()));
+        }
+        pace.observe(contact, BEAT);
+        (pace, contact)
+    }
+
+    /// Milliseconds for which a silence is tolerated, if the process runs once in each `step`.
+    async fn tolerated_ms(pace: &ElectionPace, contact: Option<TermContact>, step: Duration) -> u128 {
+        let start = Instant::now();
+        while pace.tolerates_silence() && start.elapsed() < DELAY_MEMORY {
+            pace.observe(contact, BEAT);
+            tokio::time::advance(step).await;
+        }
+        start.elapsed().as_millis()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_recent_gaps_of_one_leader_delay_an_election() {
+        let long_ago = [vec![(1, 1), (1, 7)], vec![(1, 1); 300]].concat();
+        for (contacts, expected) in [
+            (&[(1, 1), (1, 1)][..], 0),
+            (&[(1, 1), (1, 7), (1, 3), (1, 1)], 1800),
+            (&[(1, 1), (1, 25)], 3000),
+            (&[(1, 1), (1, 100)], 0),
+            (&[(1, 1), (2, 7)], 0),
+            (&long_ago, 0),
+        ] {
+            let (pace, contact) = after_contacts(contacts).await;
+            assert_eq!(tolerated_ms(&pace, contact, BEAT).await, expected, "{contacts:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalling_server_waits_for_its_leader_but_not_for_ever() {
+        let (pace, contact) = after_contacts(&[(1, 1)]).await;
+        tokio::time::advance(100 * BEAT).await;
+        assert_eq!(tolerated_ms(&pace, contact, 10 * BEAT).await, 3000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_that_resigns_is_not_awaited() {
+        let (pace, _) = after_contacts(&[(1, 1), (1, 7)]).await;
+        pace.record_resignation(1);
+        assert!(!pace.tolerates_silence());
     }
 }

@@ -21,7 +21,7 @@ use usher_net::transport::{
 };
 
 use super::{
-    Consensus, Raft,
+    Consensus,
     codec::CodecError,
     log_store::LogStore,
     server_lookup::NotHolder,
@@ -94,7 +94,7 @@ impl Consensus {
         let begun = match kind {
             wire::APPEND => self.handle_append(&body),
             wire::VOTE | wire::PRE_VOTE => self.handle_vote(kind, &body),
-            wire::TRANSFER => transfer(self.raft.clone(), &body),
+            wire::TRANSFER => self.handle_transfer(&body),
             wire::INTRODUCE => {
                 let consensus = self.clone();
                 Ok(async move { Ok(consensus.answer_introduction(sender, &body).await?) }.boxed())
@@ -123,9 +123,12 @@ impl Consensus {
             None => self.addresses.check_own_holder()?,
         }
         let raft = self.raft.clone();
+        let keeps_leader = is_pre_vote && self.log.shared().election_pace.tolerates_silence();
         let answer = async move {
             let answer = if is_pre_vote { raft.pre_vote(request).await } else { raft.vote(request).await };
-            Ok(wire::encode_vote_answer(&answer.map_err(refusal)?)?)
+            let mut answer = answer.map_err(refusal)?;
+            answer.vote_granted &= !keeps_leader;
+            Ok(wire::encode_vote_answer(&answer)?)
         };
         Ok(answer.boxed())
     }
@@ -150,6 +153,17 @@ impl Consensus {
                 contact.renew();
             }
             Ok(wire::encode_append_answer(&answer)?)
+        };
+        Ok(answer.boxed())
+    }
+
+    fn handle_transfer(&self, body: &[u8]) -> Result<PendingAnswer, RequestError> {
+        let request = wire::decode_transfer(body)?;
+        self.log.shared().election_pace.record_resignation(request.from_leader().leader_id.term);
+        let raft = self.raft.clone();
+        let answer = async move {
+            let answer = raft.handle_transfer_leader(request).await.map_err(refusal)?;
+            Ok(wire::encode_transfer_answer(&answer)?)
         };
         Ok(answer.boxed())
     }
@@ -253,15 +267,6 @@ fn conflicts_with(entry: &LogId, committed: &LogId) -> bool {
         Ordering::Equal => entry.1 != committed.1,
         Ordering::Greater => entry.1 < committed.1,
     }
-}
-
-fn transfer(raft: Raft, body: &[u8]) -> Result<PendingAnswer, RequestError> {
-    let request = wire::decode_transfer(body)?;
-    let answer = async move {
-        let answer = raft.handle_transfer_leader(request).await.map_err(refusal)?;
-        Ok(wire::encode_transfer_answer(&answer)?)
-    };
-    Ok(answer.boxed())
 }
 
 /// Creates the memory budget for large requests.

@@ -259,7 +259,10 @@ impl Consensus {
                 let is_alone = membership.get_joint_config().iter().flatten().all(|voter| *voter == id);
                 is_alone || metrics.last_quorum_acked.is_none_or(|moment| moment.elapsed() < self.lease)
             }
-            false => self.leader_contact.elapsed().is_some_and(|age| age < self.lease),
+            false => {
+                self.leader_contact.elapsed().is_some_and(|age| age < self.lease)
+                    || self.log.shared().election_pace.tolerates_silence()
+            }
         };
         is_fresh.then_some(id)
     }

@@ -254,6 +254,9 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         if self.election_pace.is_pausing() {
             return Err(NetworkError::from_string("the last election may still be in progress").into());
         }
+        if self.election_pace.tolerates_silence() {
+            return Err(NetworkError::from_string("the leader may only be slow").into());
+        }
         self.request_vote(wire::PRE_VOTE, &request).await
     }
 

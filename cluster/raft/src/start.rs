@@ -72,14 +72,15 @@ async fn start_in_group(
     let access_control = watch::Sender::new(false);
     let machine = StateMachine::new(catalog, snapshots.clone(), restored, access_control.clone());
     let transport = options.transport.clone();
-    let network = RaftNetwork::new(raft_id, transport.clone(), addresses.clone(), log.shared().election_pace.clone());
+    let pace = log.shared().election_pace.clone();
+    let network = RaftNetwork::new(raft_id, transport.clone(), addresses.clone(), pace.clone());
     let raft = Raft::new(raft_id, Arc::new(config), network, log.clone(), machine).await;
     let raft = raft.map_err(|error| RaftStartError::Stopped(error.to_string()))?;
     load_configuration(&raft, &addresses).await?;
     tasks::spawn(supervisor::essential("raft-watch", report_stop(raft.clone(), failure.clone())));
     tasks::spawn(supervisor::essential("raft-configuration", track_configuration(raft.clone(), addresses.clone())));
     tasks::spawn(supervisor::essential("raft-compaction", compaction::run(raft.clone(), log.shared().clone())));
-    tasks::spawn(supervisor::essential("raft-heartbeats", heartbeat_gate::run(raft.clone())));
+    tasks::spawn(supervisor::essential("raft-heartbeats", heartbeat_gate::run(raft.clone(), pace)));
     let consensus = Consensus {
         proposals: ProposalQueue::start(raft.clone(), &proposers),
         threads: options.threads,
