@@ -8,7 +8,7 @@
 //! ```
 //!
 //! - [`agent`]: the handle of a running agent. `context` and `options`: what all its parts share.
-//! - `role`: the way of a server and of a client agent to the leader.
+//! - `role`: the way of a server and of a client agent to the leader. `peer_probes`: tests it between servers.
 //! - [`rpc`]: RPCs between agents, on one port.
 //! - [`subscription`]: the parts of the catalog that a client agent keeps.
 //! - [`history`]: changes of service instances in the last hour. [`query_reports`]: the DNS queries of all nodes.
@@ -33,6 +33,7 @@ pub mod history;
 mod leader;
 pub mod liveness;
 mod options;
+mod peer_probes;
 pub mod query_reports;
 mod role;
 pub mod rpc;

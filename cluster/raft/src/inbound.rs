@@ -13,6 +13,7 @@ use tokio::{
     io::{AsyncRead, BufReader},
     sync::mpsc,
     task::JoinSet,
+    time::Instant,
 };
 use usher_net::transport::{
     AgentStream,
@@ -92,7 +93,7 @@ impl Consensus {
     /// Begins to handle a request. Fails for a kind that this version does not know.
     fn handle(&self, sender: u64, kind: u8, body: Bytes) -> io::Result<PendingAnswer> {
         let begun = match kind {
-            wire::APPEND => self.handle_append(&body),
+            wire::APPEND => self.handle_append(sender, &body),
             wire::VOTE | wire::PRE_VOTE => self.handle_vote(kind, &body),
             wire::TRANSFER => self.handle_transfer(&body),
             wire::INTRODUCE => {
@@ -133,14 +134,16 @@ impl Consensus {
         Ok(answer.boxed())
     }
 
-    fn handle_append(&self, body: &[u8]) -> Result<PendingAnswer, RequestError> {
+    fn handle_append(&self, sender: u64, body: &[u8]) -> Result<PendingAnswer, RequestError> {
         let (mut request, to) = wire::decode_append(body)?;
         self.addresses.check_recipient(to)?;
         let raft = self.raft.clone();
         let contact = self.leader_contact.clone();
         let log = self.log.clone();
         let failure = self.failure.clone();
-        contact.note_commit_index(request.leader_commit.map_or(0, |committed| committed.index));
+        if let Some(commit) = request.leader_commit {
+            self.progress.lock().record_commit(sender, commit.index, Instant::now());
+        }
         let answer = async move {
             if let Some(reason) = committed_conflict(log, &request).await {
                 failure.report(&reason);
@@ -183,6 +186,7 @@ impl Consensus {
             let RpcFrame { kind, id, body } = incoming.frame;
             let mut answer = match kind {
                 PING => {
+                    self.progress.lock().record_ping(sender, Instant::now());
                     outbox.send(RpcFrame::empty(PONG, 0)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
                     continue;
                 }

@@ -15,8 +15,6 @@ pub(super) struct LeaderContact(Arc<Mutex<LeaderContactState>>);
 #[derive(Debug, Default)]
 struct LeaderContactState {
     last: Option<Instant>,
-    /// The leader's commit index, as last heard of.
-    commit_index: u64,
     is_leaving: bool,
 }
 
@@ -24,16 +22,6 @@ impl LeaderContact {
     /// Records a contact with the leader.
     pub(super) fn renew(&self) {
         self.0.lock().last = Some(Instant::now());
-    }
-
-    /// Records the leader's commit index.
-    pub(super) fn note_commit_index(&self, index: u64) {
-        self.0.lock().commit_index = index;
-    }
-
-    /// The leader's commit index, as last heard of.
-    pub(super) fn commit_index(&self) -> u64 {
-        self.0.lock().commit_index
     }
 
     /// Time since the last contact; `None` if there was none.

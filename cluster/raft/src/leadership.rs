@@ -8,24 +8,40 @@ use openraft::{
     async_runtime::watch::WatchReceiver as _,
     errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError},
 };
+use parking_lot::MutexGuard;
 use tokio::time::{Instant, timeout_at};
 use usher_catalog::{
     command::{Command, CommandRefusal},
     proposal::{AppliedCommand, ClusterError},
 };
 
-use super::{Consensus, RaftMetrics, ServerState, latest_metrics, telemetry, types::Proposal};
+use super::{
+    Consensus, RaftMetrics, ServerState, latest_metrics,
+    progress::{ProgressReport, ServerProgress, Stall},
+    telemetry,
+    types::Proposal,
+};
 
 /// State of leadership that a read needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// Whether a leader is known and followed: by a recent contact, or, on the leader, by recent responses of a quorum.
+    /// Whether this server works: it has a [leader](Consensus::leader), or is one, and has no stall.
     pub is_known: bool,
     pub is_leader: bool,
-    /// Whether this server's disk hangs and the leader has committed entries that are not applied here.
+    /// Why it does not work although it has a leader.
+    pub stall: Option<Stall>,
+    /// Whether a running leader has committed entries many seconds ago that are not applied here.
     pub misses_entries: bool,
-    /// Time since the last contact with the leader: zero on the leader, `None` if there was none.
+    /// Time since the last contact with the leader, or since a stall began: zero on a leader without a stall, `None` if
+    /// there was no contact.
     pub last_contact: Option<Duration>,
+}
+
+impl Leadership {
+    /// Whether there is a leader, even if this server does not work.
+    pub fn has_leader(&self) -> bool {
+        self.is_known || self.stall.is_some()
+    }
 }
 
 /// Replication progress of another server.
@@ -42,7 +58,7 @@ pub struct PeerProgress {
 
 /// Time that one server has to take over leadership before the next is tried.
 const TRANSFER_ATTEMPT: Duration = Duration::from_secs(2);
-/// Time that a leader with a full disk tries to transfer leadership.
+/// Time that a leader that keeps running tries to transfer leadership.
 const RELIEF_TIME: Duration = Duration::from_secs(10);
 
 impl Consensus {
@@ -115,21 +131,64 @@ impl Consensus {
     pub fn leadership(&self) -> Leadership {
         let mut metrics = self.raft.metrics();
         let metrics = metrics.borrow_and_update();
-        let is_own = metrics.state == ServerState::Leader;
-        let is_current = is_own || self.log.shared().disk.stalled_for().is_zero();
-        let applied = metrics.last_applied.map_or(0, |applied| applied.index);
+        let is_leader = metrics.state == ServerState::Leader;
+        let has_leader = self.followed_leader(&metrics).is_some();
+        let silence = if is_leader { Some(Duration::ZERO) } else { self.leader_contact.elapsed() };
+        let now = Instant::now();
+        let progress = self.update_progress(&metrics, now);
+        let (stall, stalled_for) = progress.stall(metrics.current_leader, now).unzip();
         Leadership {
-            is_known: is_current && self.followed_leader(&metrics).is_some(),
-            is_leader: is_own,
-            misses_entries: !is_current && self.leader_contact.commit_index() > applied,
-            last_contact: if is_own { Some(Duration::ZERO) } else { self.since_leader_contact() },
+            is_known: has_leader && stall.is_none(),
+            is_leader,
+            stall: stall.filter(|_| has_leader),
+            misses_entries: progress.is_outdated(now),
+            last_contact: silence.map(|silence| silence.max(stalled_for.unwrap_or_default())),
         }
     }
 
-    /// Time since this server last followed its leader; `None` if it never did. While its disk hangs it hears of the
-    /// leader, but applies nothing.
-    pub(super) fn since_leader_contact(&self) -> Option<Duration> {
-        self.leader_contact.elapsed().map(|elapsed| elapsed.max(self.log.shared().disk.stalled_for()))
+    /// This server's health, for the other servers.
+    pub fn progress_report(&self) -> ProgressReport {
+        let metrics = latest_metrics(&mut self.raft.metrics());
+        let now = Instant::now();
+        let mut report = self.update_progress(&metrics, now).report(now);
+        if metrics.state != ServerState::Leader {
+            report.is_behind |= !self.has_heartbeats();
+        } else if let (None, Some(acked)) = (self.followed_leader(&metrics), metrics.last_quorum_acked) {
+            // Without a quorum it accepts no entries that could wait.
+            report.commit_wait = report.commit_wait.max(acked.elapsed());
+        }
+        report
+    }
+
+    fn update_progress(&self, metrics: &RaftMetrics, now: Instant) -> MutexGuard<'_, ServerProgress> {
+        let [applied, committed] =
+            [metrics.last_applied, metrics.local_committed].map(|id| id.map_or(0, |id| id.index));
+        let is_committing = metrics.state == ServerState::Leader && metrics.last_log_index > Some(committed);
+        let mut progress = self.progress.lock();
+        progress.record_log(applied, is_committing.then_some(committed), now);
+        progress
+    }
+
+    /// Raft ids and current addresses of the other voters.
+    pub fn other_voters(&self) -> Vec<(u64, SocketAddr)> {
+        let configuration = self.raft.metrics().borrow_and_update().membership_config.clone();
+        let others = configuration.voter_ids().filter(|id| *id != self.raft_id);
+        others.filter_map(|id| Some((id, self.addresses.address_of(id)?.parse().ok()?))).collect()
+    }
+
+    /// Runs and records a probe of the way that forwarded requests take to a voter. Returns whether it had a response.
+    pub async fn record_probe(&self, voter: u64, probe: impl Future<Output = Option<ProgressReport>>) -> bool {
+        self.progress.lock().begin_probe(voter, Instant::now());
+        probe.await.inspect(|report| self.progress.lock().end_probe(voter, report)).is_some()
+    }
+
+    /// Forgets the probes of former voters.
+    pub fn retain_probes(&self, is_voter: impl Fn(u64) -> bool) {
+        self.progress.lock().retain_probes(is_voter);
+    }
+
+    fn has_heartbeats(&self) -> bool {
+        self.leader_contact.elapsed().is_some_and(|age| age < self.lease)
     }
 
     /// Raft id and address of the leader, if this server had contact with it recently, or is the leader and had
@@ -176,7 +235,7 @@ impl Consensus {
 
     /// Whether a write to the log has not returned for seconds.
     pub fn is_disk_stalled(&self) -> bool {
-        !self.log.shared().disk.stalled_for().is_zero()
+        self.log.shared().disk.is_hung()
     }
 
     /// Whether the log's disk is full.
@@ -192,10 +251,11 @@ impl Consensus {
         }
     }
 
-    /// Transfers leadership to one of these voters. Heartbeats stop until one has it, so that the followers elect a
-    /// leader if the transfer fails.
+    /// Transfers leadership to one of these voters. Meanwhile this server neither sends heartbeats nor campaigns, so that
+    /// the followers elect a leader if they cannot get its last entries.
     pub async fn transfer_leadership_to(&self, targets: &[u64]) {
-        let _silence = HeartbeatPause::begin(&self.raft);
+        self.progress.lock().record_handover(Instant::now());
+        let _abstention = Abstention::begin(&self.raft);
         self.transfer_leadership(RELIEF_TIME, |id| targets.contains(&id)).await;
     }
 
@@ -259,10 +319,7 @@ impl Consensus {
                 let is_alone = membership.get_joint_config().iter().flatten().all(|voter| *voter == id);
                 is_alone || metrics.last_quorum_acked.is_none_or(|moment| moment.elapsed() < self.lease)
             }
-            false => {
-                self.leader_contact.elapsed().is_some_and(|age| age < self.lease)
-                    || self.log.shared().election_pace.tolerates_silence()
-            }
+            false => self.has_heartbeats() || self.log.shared().election_pace.tolerates_silence(),
         };
         is_fresh.then_some(id)
     }
@@ -274,18 +331,20 @@ impl Consensus {
     }
 }
 
-/// Stops the leader's heartbeats until it is dropped.
-struct HeartbeatPause<'a>(&'a super::Raft);
+/// Stops the leader's heartbeats and campaigns until it is dropped.
+struct Abstention<'a>(&'a super::Raft);
 
-impl<'a> HeartbeatPause<'a> {
+impl<'a> Abstention<'a> {
     fn begin(raft: &'a super::Raft) -> Self {
         raft.runtime_config().heartbeat(false);
+        raft.runtime_config().elect(false);
         Self(raft)
     }
 }
 
-impl Drop for HeartbeatPause<'_> {
+impl Drop for Abstention<'_> {
     fn drop(&mut self) {
         self.0.runtime_config().heartbeat(true);
+        self.0.runtime_config().elect(true);
     }
 }

@@ -17,6 +17,7 @@
 //! - `network`, `server_lookup`, `snapshot_transfer`, `inbound`, `wire`: requests to and from other servers, and their
 //!   encoding.
 //! - `bootstrap`, `configuration_change`, `leadership`, `leader_contact`: clusters of several servers.
+//!   `progress`: whether this server works.
 //! - `holder`: which server counts under a Raft id, if a data directory was copied or a server renamed.
 //! - `quorum_recovery`: recovery by `peers.json`. `failure`: fatal errors. `telemetry`: metrics. `start`: startup.
 //!
@@ -45,6 +46,7 @@ mod log_cache;
 mod log_store;
 mod network;
 mod openraft_config;
+mod progress;
 mod proposal_queue;
 mod quorum_recovery;
 mod segment;
@@ -83,6 +85,7 @@ pub use self::{
     configuration_change::ConfigurationChangeError,
     holder::{claim::RenamedServer, refusal::RefusedCopy, renaming::RenamingError},
     leadership::{Leadership, PeerProgress},
+    progress::{ProgressReport, Stall},
     snapshot_format::{MAX_SNAPSHOT_RECORD_BYTES, is_portable_state, read_portable_state, write_portable_state},
     types::{RaftNode, ServerIdentity},
 };
@@ -92,6 +95,7 @@ use self::{
     holder::refusal::{RefusalFile, RefusedCopies},
     leader_contact::LeaderContact,
     log_store::LogStore,
+    progress::ServerProgress,
     proposal_queue::ProposalQueue,
     server_lookup::ServerLookup,
     snapshot::SnapshotStore,
@@ -221,6 +225,7 @@ pub struct Consensus {
     /// Serialises configuration changes.
     change_lock: Arc<tokio::sync::Mutex<()>>,
     leader_contact: LeaderContact,
+    progress: Arc<parking_lot::Mutex<ServerProgress>>,
     /// Maximum age of the last contact at which a leader still counts as known.
     lease: Duration,
     /// Whether the applied state has access control.
@@ -271,7 +276,7 @@ impl Consensus {
             role: role(metrics.state),
             last_contact: match metrics.state {
                 ServerState::Leader => Some(Duration::ZERO),
-                _ => self.since_leader_contact(),
+                _ => self.leadership().last_contact,
             },
             term: metrics.current_term,
             last_log_index: metrics.last_log_index.unwrap_or(0),

@@ -24,8 +24,9 @@ pub(super) fn config(options: &Options) -> Config {
         enable_pre_vote: Some(true),
         // A restarted leader needs a new term, as in the paper: a leader leads its term from the beginning.
         enable_leader_restore: Some(false),
-        // A leader without a quorum pauses its heartbeats, so that followers that still receive them elect another.
-        quorum_loss_probe_interval: Some(4 * election),
+        // Its pauses would turn each short gap between heartbeats into an election. A leader that lacks a quorum for
+        // longer hands over.
+        quorum_loss_probe_interval: None,
         // A server whose directory was set back to an older copy is sent the missing entries again.
         allow_log_reversion: Some(true),
         install_snapshot_timeout: 10_000,

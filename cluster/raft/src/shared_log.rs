@@ -3,11 +3,12 @@
 use std::{
     path::PathBuf,
     sync::atomic::{AtomicU64, Ordering},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use usher_model::STALL_TIME;
 
 use super::{
     disk_space::DiskSpace,
@@ -17,9 +18,6 @@ use super::{
     types::{LogEntry, LogId},
     wal::RecoveredLog,
 };
-
-/// A write that takes longer shows that the disk hangs. What the leader commits is not applied here meanwhile.
-const DISK_STALL: Duration = Duration::from_secs(2);
 
 /// The shared parts of a log.
 pub(super) struct SharedLog {
@@ -102,9 +100,8 @@ impl LogDisk {
         *self.writing_since.lock() = begins.then(Instant::now);
     }
 
-    /// How long the disk has not returned from a write; zero if it is merely slow.
-    pub(super) fn stalled_for(&self) -> Duration {
-        let stalled = self.writing_since.lock().map_or(Duration::ZERO, |since| since.elapsed());
-        if stalled < DISK_STALL { Duration::ZERO } else { stalled }
+    /// Whether a write has not returned for seconds. This only names the cause of a stall for operators.
+    pub(super) fn is_hung(&self) -> bool {
+        self.writing_since.lock().is_some_and(|since| since.elapsed() >= STALL_TIME)
     }
 }

@@ -97,6 +97,7 @@ async fn start_in_group(
         refused_copies: RefusedCopies::default(),
         change_lock: Arc::default(),
         leader_contact: LeaderContact::default(),
+        progress: Arc::default(),
         lease,
         access_control: access_control.subscribe(),
         inbound: inbound::budget(),

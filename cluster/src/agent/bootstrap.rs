@@ -211,8 +211,7 @@ impl Bootstrap {
                 server: self.own.clone(),
                 datacenter: self.datacenter.clone(),
                 pristine: self.consensus.is_pristine(),
-                peers: Vec::new(),
-                is_disk_full: false,
+                ..Identity::default()
             });
         }
         match self.connections.call(server.address, &RpcRequest::Identify, ANSWER_TIME).await? {

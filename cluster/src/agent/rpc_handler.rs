@@ -235,6 +235,7 @@ impl ServerRpcHandler {
             pristine: self.server.consensus.is_pristine(),
             peers: self.server.consensus.status().peers.iter().map(|peer| peer.raft_id).collect(),
             is_disk_full: self.server.consensus.is_disk_full(),
+            progress: Some(self.server.consensus.progress_report()),
         }
     }
 

@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use usher_catalog::{
     acl::Secret,
     authz::{AgentTokens, EntryPoint, NeedsSubscription},
@@ -21,10 +21,9 @@ use usher_platform::{
     datadir::DataDir,
     ticks::sleep_to_tick,
 };
-use usher_raft::{Consensus, RefusedCopy};
+use usher_raft::{Consensus, RefusedCopy, Stall};
 
 use super::Inner;
-use crate::rpc::message::RpcRequest;
 
 /// Gossip tag with the names of the active kinds, separated by commas.
 pub const CONDITIONS_TAG: &str = "conditions";
@@ -34,8 +33,6 @@ const GAUGE: &str = "usher.condition";
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Shortest time between two changes of the tag, each of which goes to all members.
 const TAG_INTERVAL: Duration = Duration::from_secs(10);
-/// Interval and timeout of a follower's test of its way to the leader.
-const LEADER_TEST_TIME: Duration = Duration::from_secs(4);
 
 /// The kinds of the conditions that a member has published, without those of later versions.
 pub fn published_conditions(member: &Member) -> impl Iterator<Item = ConditionKind> {
@@ -51,13 +48,7 @@ pub(super) async fn run(agent: Arc<Inner>) {
             unknown = test_tokens(&agent, &unknown).await;
         }
     };
-    let testing_leader = async {
-        while let Some(consensus) = agent.role.consensus() {
-            sleep(LEADER_TEST_TIME).await;
-            test_leader(&agent, consensus).await;
-        }
-    };
-    tokio::join!(observe_and_publish(&agent), testing_tokens, testing_leader);
+    tokio::join!(observe_and_publish(&agent), testing_tokens);
 }
 
 async fn observe_and_publish(agent: &Inner) {
@@ -82,6 +73,7 @@ async fn observe_and_publish(agent: &Inner) {
 fn observe_parts(agent: &Inner, conditions: &ConditionRegistry) {
     let options = &agent.node.options;
     if let Some(consensus) = agent.role.consensus() {
+        observe_stall(consensus, conditions);
         conditions.set(ConditionKind::DiskFull, "raft", consensus.disk_shortage().map(|reason| reason.to_string()));
         let stalled = consensus.is_disk_stalled().then(|| "a write to the Raft log is stalled".to_owned());
         conditions.set(ConditionKind::DiskHung, "raft", stalled);
@@ -156,13 +148,14 @@ async fn is_unknown(agent: &Inner, secret: &Secret) -> bool {
     }
 }
 
-/// A follower may get the log, and yet be unable to forward requests.
-async fn test_leader(agent: &Inner, consensus: &Consensus) {
-    let mut failure = None;
-    if let Some((_, leader)) = consensus.leader().filter(|(id, _)| *id != consensus.raft_id()) {
-        let response = agent.node.connections.call_aside(leader, &RpcRequest::Identify, LEADER_TEST_TIME).await;
-        let is_still_leader = consensus.leader().is_some_and(|(_, address)| address == leader);
-        failure = response.err().filter(|error| error.is_unanswered() && is_still_leader);
+fn observe_stall(consensus: &Consensus, conditions: &ConditionRegistry) {
+    let current = consensus.leadership().stall.zip(consensus.leader());
+    for (stall, kind) in [
+        (Stall::Lagging, ConditionKind::ServerLagging),
+        (Stall::NotForwarding, ConditionKind::LeaderUnreachable),
+        (Stall::NotCommitting, ConditionKind::LeaderStalled),
+    ] {
+        let leader = current.filter(|(found, _)| *found == stall).map(|(_, (_, address))| address);
+        conditions.set(kind, "", leader.map(|address| format!("the leader is {address}")));
     }
-    agent.node.conditions.set(ConditionKind::LeaderUnreachable, "", failure.map(|error| error.to_string()));
 }

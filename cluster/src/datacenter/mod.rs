@@ -111,7 +111,7 @@ impl Router {
         stop: &CancellationToken,
     ) -> Self {
         let mode = RouteMode::Directly { members: watch::Sender::new(Arc::default()), own_catalog };
-        Self::new(local, mode, ServerConnections::between_datacenters(transport), acl_resolver, tasks, stop)
+        Self::new(local, mode, ServerConnections::with_short_timeouts(transport), acl_resolver, tasks, stop)
     }
 
     /// The router of a client agent, among `members` of its own datacenter.

@@ -132,8 +132,13 @@ impl ExpirationTimers {
 
     /// Postpones every timer, after a time in which this process stood still and nobody could renew.
     pub(super) fn postpone(&mut self, time: Duration) {
-        self.session_ends.postpone(time);
+        self.postpone_renewals(time);
         self.delay_ends.postpone(time);
+    }
+
+    /// Postpones the ends of sessions and leases, after a time in which renewals could not arrive.
+    pub(super) fn postpone_renewals(&mut self, time: Duration) {
+        self.session_ends.postpone(time);
         self.leases.postpone(time);
     }
 

@@ -9,13 +9,11 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{CatalogState, Topic, command::Command, restore::RestoreStep, service_rules::RuleChange};
 use usher_platform::clock;
-use usher_raft::RaftPeer;
 
 use super::{
-    LeaderContext, acl, autopilot_loop, catalog_maintenance, departed_hosts, dnssec_keys, host_census::HELD_BACK_GAUGE,
-    lost_sources, rotation, sessions,
+    LeaderContext, acl, autopilot_loop, catalog_maintenance, departed_hosts, dnssec_keys, handover,
+    host_census::HELD_BACK_GAUGE, lost_sources, rotation, sessions,
 };
-use crate::rpc::message::{RpcRequest, RpcResponse};
 
 /// Runs the duties whenever this server is the leader, until `stop`.
 pub(crate) async fn run(context: LeaderContext, stop: CancellationToken) {
@@ -43,54 +41,20 @@ pub(crate) async fn run(context: LeaderContext, stop: CancellationToken) {
 /// Runs all duties until it is dropped.
 async fn lead(context: &LeaderContext) {
     let (holds_back, is_holding) = watch::channel(false);
+    let (reachability, is_reachable) = watch::channel(true);
     tokio::join!(
         catalog_maintenance::maintain_catalog(context, holds_back),
         remove_ended_rules(context),
         autopilot_loop::run_autopilot(context),
-        sessions::expire_sessions(context, is_holding),
+        sessions::expire_sessions(context, is_holding, is_reachable),
         abandon_stale_restores(context),
-        hand_over_when_disk_full(context),
+        handover::hand_over_when_faulty(context, reachability),
         acl::maintain_acl(context),
         departed_hosts::end_their_tokens(context),
         lost_sources::drain_their_instances(context),
         rotation::drive_rotations(context),
         dnssec_keys::roll_over_keys(context)
     );
-}
-
-// A leader with a full disk transfers leadership to a server that has space. If there is none, it stays the leader:
-// check results and removals are still written, and commands that add data are refused with the reason.
-
-/// Deadline for another server to report its disk space.
-const ANSWER_TIME: Duration = Duration::from_secs(2);
-/// Interval at which a server with space is searched for.
-const RETRY_INTERVAL: Duration = Duration::from_secs(15);
-
-/// Transfers leadership whenever the disk is full, until it is dropped.
-async fn hand_over_when_disk_full(context: &LeaderContext) {
-    loop {
-        context.consensus.wait_until_disk_full().await;
-        let mut targets = Vec::new();
-        for peer in context.consensus.status().peers.iter().filter(|peer| peer.voter && !peer.leader) {
-            if has_disk_space(context, peer).await {
-                targets.push(peer.raft_id);
-            }
-        }
-        if !targets.is_empty() {
-            tracing::warn!(
-                target: "agent.server",
-                "this leader's disk is full: transferring leadership to a server with free space"
-            );
-            context.consensus.transfer_leadership_to(&targets).await;
-        }
-        tokio::time::sleep(RETRY_INTERVAL).await;
-    }
-}
-
-async fn has_disk_space(context: &LeaderContext, peer: &RaftPeer) -> bool {
-    let Ok(address) = peer.address.parse() else { return false };
-    let answer = context.node.connections.call(address, &RpcRequest::Identify, ANSWER_TIME).await;
-    matches!(answer, Ok(RpcResponse::Identity(identity)) if !identity.is_disk_full)
 }
 
 // Removes the rules whose time is over. Agents ignore them by their own clocks; the removal changes the zones of

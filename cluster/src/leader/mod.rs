@@ -5,7 +5,7 @@
 //!   members ─► catalog_maintenance: the verdicts on hosts, and their sessions ─► commands ─► catalog
 //!   members, progress ─► autopilot (pure) ─► steps ─► Raft configuration
 //!   sessions, leases, lock delays ─► expiration_timers, lease_timers (pure) ─► commands ─► catalog
-//!   a full disk ─► leader_loop ─► another leader
+//!   the health of all voters ─► succession (pure) ─► handover ─► another leader
 //!   rules for services that have ended ─► leader_loop ─► command ─► catalog
 //!   a restore that stands still ─► leader_loop ─► command ─► catalog
 //!   DNSSEC keys, here and in other datacenters ─► dnssec_rollover (pure) ─► commands ─► catalog
@@ -27,6 +27,7 @@ mod dnssec_keys;
 mod dnssec_rollover;
 mod duty_error;
 mod expiration_timers;
+mod handover;
 mod health_report;
 mod host_census;
 mod host_sessions;
@@ -40,6 +41,7 @@ mod review_scope;
 mod rotation;
 mod serf_health;
 mod sessions;
+mod succession;
 
 use std::{sync::Arc, time::Duration};
 

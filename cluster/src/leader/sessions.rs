@@ -90,8 +90,13 @@ impl Drop for RenewalGuard<'_> {
     }
 }
 
-/// Ends expired records until it is dropped. No lease ends while the leader `holds_back`.
-pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: watch::Receiver<bool>) {
+/// Ends expired records until it is dropped. No lease ends while the leader `holds_back`. Only the time in which it
+/// `is_reachable` counts against renewals.
+pub(super) async fn expire_sessions(
+    context: &LeaderContext,
+    mut holds_back: watch::Receiver<bool>,
+    is_reachable: watch::Receiver<bool>,
+) {
     let mut sessions = context.node.catalog.watch(Topic::Sessions);
     let mut delays = context.node.catalog.watch(Topic::LockDelays);
     let mut leases = context.node.catalog.watch(Topic::Leases);
@@ -124,6 +129,8 @@ pub(super) async fn expire_sessions(context: &LeaderContext, mut holds_back: wat
             let late = wake_up.map_or(Duration::ZERO, |wake_up| now.saturating_duration_since(wake_up));
             if late >= PAUSE_THRESHOLD {
                 timers.postpone(late);
+            } else if wake_up.is_some() && !*is_reachable.borrow() {
+                timers.postpone_renewals(now - planned);
             }
             timers.observe(&context.node.catalog.state(), now);
             log_preservation(timers.review_leases(*holds_back.borrow_and_update(), now));

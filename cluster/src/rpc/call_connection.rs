@@ -25,7 +25,7 @@ use usher_catalog::{SubscriptionKey, SubscriptionSnapshot, proposal::ClusterErro
 use usher_net::transport::{
     CallerPrivilege,
     frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frames},
-    link::{CANCEL, PING, PONG, acknowledge_progress, into_fragments},
+    link::{CANCEL, PING, PING_PADDING, PONG, acknowledge_progress, into_fragments},
 };
 
 use super::{
@@ -165,7 +165,8 @@ impl CallConnection {
     async fn handle_frame(&mut self, incoming: ReceivedFrame) -> io::Result<()> {
         let id = incoming.frame.id;
         match incoming.frame.kind {
-            PING => self.send(RpcFrame::empty(PONG, 0)).await,
+            PING if incoming.frame.body.is_empty() => self.send(RpcFrame::empty(PONG, 0)).await,
+            PING => self.send(RpcFrame::new(PONG, 0, PING_PADDING)).await,
             CANCEL => {
                 if let Some(exchange) = self.exchanges.lock().remove(&id) {
                     exchange.task.abort();

@@ -39,9 +39,9 @@ const LINK_CONFIG: LinkConfig = LinkConfig {
     idle: Duration::from_secs(120),
     answer_limit: ANSWER_LIMIT,
 };
-/// Timeouts of connections between datacenters: a cut link must be noticed before callers give up, while a distant
-/// server needs time to respond.
-const WAN_LINK_CONFIG: LinkConfig = LinkConfig {
+/// Timeouts of connections between datacenters, and for probes: a cut link must be noticed before callers give up,
+/// while a distant server needs time to respond.
+const SHORT_LINK_CONFIG: LinkConfig = LinkConfig {
     dial: Duration::from_secs(2),
     ping_after: Duration::from_secs(1),
     silence_max: Duration::from_secs(3),
@@ -117,9 +117,9 @@ impl ServerConnections {
         Self { pool: LinkPool::with_failover(failover), ..self }
     }
 
-    /// Connections to servers of other datacenters.
-    pub(crate) fn between_datacenters(transport: AgentTransport) -> Self {
-        Self { link_config: WAN_LINK_CONFIG, transport, ..Self::default() }
+    /// Connections that end after a short silence, for other datacenters and for probes.
+    pub(crate) fn with_short_timeouts(transport: AgentTransport) -> Self {
+        Self { link_config: SHORT_LINK_CONFIG, transport, ..Self::default() }
     }
 
     /// The same connections, for calls to servers of that datacenter.
@@ -179,6 +179,11 @@ impl ServerConnections {
         deadline: Duration,
     ) -> Result<RpcResponse, ClusterError> {
         self.call_uncounted(server, request, deadline, None, pin!(std::future::pending())).await
+    }
+
+    /// Makes the next call to `server` fail if the path drops large packets.
+    pub(crate) fn test_path(&self, server: SocketAddr) {
+        self.pool.link(&self.transport, server, self.handshake, self.link_config).send_large_ping();
     }
 
     /// The failures since a server has last responded to a call, if there are any.

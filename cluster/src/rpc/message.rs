@@ -13,7 +13,7 @@ use usher_catalog::{
 };
 use usher_gossip::event::NewEvent;
 use usher_model::{NodeId, NodeName};
-use usher_raft::ServerIdentity;
+use usher_raft::{ProgressReport, ServerIdentity};
 use uuid::Uuid;
 
 use crate::query_reports::QueryReport;
@@ -321,6 +321,9 @@ pub struct Identity {
     pub(crate) peers: Vec<u64>,
     #[serde(rename = "lacks_room")]
     pub(crate) is_disk_full: bool,
+    /// `None` from servers up to 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) progress: Option<ProgressReport>,
 }
 
 /// An HTTP API request forwarded to a server.

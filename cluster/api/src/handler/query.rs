@@ -289,7 +289,7 @@ impl ReadFreshness {
             return Self { known_leader: age.is_zero(), last_contact: Some(age) };
         }
         let leadership = datacenter.leadership();
-        let confirmed = leadership.is_leader || consistency != Consistency::Stale;
+        let confirmed = is_confirmed_leader(leadership) || consistency != Consistency::Stale;
         let last_contact = if confirmed { Some(Duration::ZERO) } else { leadership.last_contact };
         Self { known_leader: leadership.is_known, last_contact }
     }

@@ -45,7 +45,12 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         JoinRefused => {
             (Warning, "Other agents refuse this one", "Check its retry_join, gossip key, node name and node ID.")
         }
-        LeaderUnreachable => (Critical, "Requests do not reach the leader", "Check the firewall of the server port."),
+        LeaderStalled => {
+            (Critical, "The leader commits no writes", "Check the servers' disks, and the network between them.")
+        }
+        LeaderUnreachable => {
+            (Critical, "Requests do not reach the leader", "Check the firewall of the server port, and the MTU.")
+        }
         LeasesHeld => (Critical, "No lease expires, since nearly all renewals have stopped", "Check the network."),
         ListenerDown => (
             Critical,
@@ -63,6 +68,9 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         ReplicationFailing => (Warning, "ACL replication fails", "Check its token and the primary datacenter."),
         SecretsOutdated => (Critical, "The agent cannot renew its secrets", "Run usher secure check."),
         ServerCopied => (Warning, "A copy of a server is refused", "Remove raft/ from the copy's data directory."),
+        ServerLagging => {
+            (Warning, "The server lacks committed writes", "Check its disk, and the bandwidth and MTU of its link.")
+        }
         ServerRenamed => (
             Critical,
             "A server does not vote under its new name",

@@ -138,7 +138,7 @@ impl<'a> ClusterFacts<'a> {
         let known = datacenter.catalog().known(Duration::MAX);
         let raft = datacenter.has_full_catalog().then(|| RaftFacts {
             peers: datacenter.status().peers,
-            has_leader: datacenter.leadership().is_known,
+            has_leader: datacenter.leadership().has_leader(),
             health: datacenter.server_health().map(|health| health.servers).unwrap_or_default(),
         });
         let history = datacenter.history().map(|history| HistoryFacts {

@@ -64,7 +64,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
     let peers = datacenter.status().peers;
     let members = datacenter.members();
     let versions: HashMap<&str, &str> = members.iter().map(|it| (it.name.as_str(), frame::version(it))).collect();
-    let has_leader = datacenter.leadership().is_known;
+    let has_leader = datacenter.leadership().has_leader();
     let head = html! {
         (widgets::columns(&["Host", "Node", "Healthy instances"]))
         @for title in ["Not passing", "Address", "Version"] { th.extra scope="col" { (title) } }

@@ -28,7 +28,7 @@ pub(super) fn view(
     cx.authorize(&Permission::read(Resource::Operator, ""))?;
     let status = datacenter.status();
     // Only the leader knows the health of servers, and one that has lost its majority knows what it was before.
-    let has_leader = datacenter.leadership().is_known;
+    let has_leader = datacenter.leadership().has_leader();
     let health = datacenter.server_health().filter(|_| has_leader);
     let server_health = |id: &str| health.as_ref().and_then(|all| all.servers.iter().find(|it| it.id == id));
     let members = datacenter.members();

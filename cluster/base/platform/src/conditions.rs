@@ -57,7 +57,8 @@ condition_kinds! {
     ForeignCluster = "foreign-cluster", LASTING;
     ForwardDown = "forward-down", AT_ONCE;
     JoinRefused = "join-refused", LASTING;
-    LeaderUnreachable = "leader-unreachable", LASTING;
+    LeaderStalled = "leader-stalled", AT_ONCE;
+    LeaderUnreachable = "leader-unreachable", AT_ONCE;
     LeasesHeld = "leases-held", AT_ONCE;
     ListenerDown = "listener-down", AT_ONCE;
     ListenerMissing = "listener-missing", AT_ONCE;
@@ -67,6 +68,7 @@ condition_kinds! {
     ReplicationFailing = "replication-failing", LASTING;
     SecretsOutdated = "secrets-outdated", LASTING;
     ServerCopied = "server-copied", AT_ONCE;
+    ServerLagging = "server-lagging", AT_ONCE;
     ServerRenamed = "server-renamed", LASTING;
     SyncRefused = "sync-refused", LASTING;
     TaskEnded = "task-ended", AT_ONCE;

@@ -89,11 +89,11 @@ impl Consensus {
 
     /// Whether this server has a leader, and the configuration lists it as it runs.
     pub(super) fn is_established(&self) -> bool {
-        self.leadership().is_known && self.addresses.lists(self.addresses.own())
+        self.leader().is_some() && self.addresses.lists(self.addresses.own())
     }
 
     async fn review_claim(&self) {
-        let has_leader = self.leadership().is_known;
+        let has_leader = self.leader().is_some();
         if has_leader {
             self.addresses.update_renaming(|accepted| accepted.filter(|it| it.is_confirmed));
         }
@@ -159,7 +159,7 @@ impl Consensus {
     pub fn accept_renamed(&self) -> BoxFuture<'_, Result<Vec<RenamedServer>, RenamingError>> {
         Box::pin(async move {
             let answers = self.introduce_to_all(false).await;
-            if self.leadership().is_known {
+            if self.leader().is_some() {
                 return Err(RenamingError::HasLeader);
             }
             let voters = self.addresses.voters();

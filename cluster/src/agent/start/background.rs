@@ -23,6 +23,7 @@ use crate::{
     },
     deposed_leader,
     leader::{self, LeaderContext, reconcile::LocalServer},
+    peer_probes,
     role::{AgentRole, ServerRole},
     server_member::ServerMember,
 };
@@ -84,6 +85,8 @@ impl Inner {
         self.node.spawn(restarting("live-servers", state, |(lan, consensus)| track_live_servers(lan, consensus)));
         let state = (consensus.clone(), self.lan.clone());
         self.node.spawn(restarting("takeovers", state, |(raft, lan)| deposed_leader::announce_takeovers(raft, lan)));
+        let state = (consensus.clone(), self.node.transport.clone());
+        self.node.spawn(restarting("peer-probes", state, |(raft, transport)| peer_probes::run(raft, transport)));
         if options.bootstrap_expect > 0 && consensus.is_pristine() {
             let join_targets = self.join_targets();
             let bootstrap = Bootstrap {

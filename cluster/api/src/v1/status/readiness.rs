@@ -34,7 +34,7 @@ pub fn readiness(agent: &Agent, max_stale: Duration) -> ReadinessView {
     let view = |ready, reason: &str| ReadinessView { ready, current: reason.is_empty(), reason: reason.to_owned() };
     let state = agent.catalog().state();
     let staleness = agent.catalog().staleness().unwrap_or_default();
-    let has_leader = agent.leadership().is_known;
+    let leadership = agent.leadership();
     if !agent.is_server() && state.subscription_index(&registered_texts()).is_none() {
         return view(false, "this agent has no catalog yet: it has not reached a server that has one");
     }
@@ -47,8 +47,9 @@ pub fn readiness(agent: &Agent, max_stale: Duration) -> ReadinessView {
     }
     match staleness.age {
         Some(age) if age > max_stale => view(false, "the catalog of this agent is older than dns_config.max_stale"),
+        _ if leadership.stall.is_some() => view(true, "this server has a leader, but its writes make no progress"),
         Some(age) => view(true, &format!("no leader or no reachable server for {} s", age.as_secs())),
-        None if agent.is_server() && !has_leader => view(true, "no leader"),
+        None if agent.is_server() && !leadership.is_known => view(true, "no leader"),
         None => view(true, ""),
     }
 }

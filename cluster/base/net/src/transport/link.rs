@@ -39,12 +39,15 @@ use super::{
 
 /// Asks the server for a sign of life. Sent by the side that opened the connection.
 pub const PING: u8 = 1;
-/// Reply to a ping.
+/// Reply to a ping. On a connection for calls it is padded if the ping is, except from servers up to 0.4.0.
 pub const PONG: u8 = 2;
 /// Cancels a request.
 pub const CANCEL: u8 = 3;
 /// Part of a reply that is too large for one frame. A frame of another kind is the last part.
 pub(crate) const FRAGMENT: u8 = 4;
+
+/// Body of a ping that fills an Ethernet packet.
+pub const PING_PADDING: &[u8] = &[0; 1500];
 
 /// The largest part, in bytes. Frames of other requests may come between two parts.
 const MAX_FRAGMENT_BYTES: usize = 1024 * 1024;
@@ -194,6 +197,12 @@ impl RpcLink {
     /// Whether the link has ended.
     pub fn is_closed(&self) -> bool {
         self.shared.state.lock().ended.is_some()
+    }
+
+    /// Sends a ping that fills a packet. If the path drops such packets, later requests get no reply.
+    pub fn send_large_ping(&self) {
+        // If the link has ended, the next request returns the error.
+        let _ = self.frames.send(OutgoingFrame { frame: RpcFrame::new(PING, 0, PING_PADDING), is_request: false });
     }
 
     /// Sends a request with one reply. It is queued when this returns, in the order of the calls.

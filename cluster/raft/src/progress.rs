@@ -1,0 +1,226 @@
+//! Whether this server works. Contact with the others is not enough: a follower has to apply what is committed and to reach
+//! a leader that commits, and a leader has to commit. Pure.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use usher_model::STALL_TIME;
+
+/// Lag from which clients are better served by an error, which sends them to another server.
+const OUTDATED_LAG: Duration = Duration::from_secs(5);
+/// Least time between two marks. It grows with the lag, so that their number stays small.
+const MARK_INTERVAL: Duration = Duration::from_millis(100);
+/// Time for which a server reports that it has resigned.
+const RESIGNATION_MEMORY: Duration = Duration::from_secs(600);
+
+/// Why a server that has a leader, or is one, does not work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stall {
+    /// It has not applied committed entries.
+    Lagging,
+    /// Its requests do not reach the leader.
+    NotForwarding,
+    /// The leader commits nothing.
+    NotCommitting,
+}
+
+/// What a server tells the others of its health. The default stands for servers up to 0.4.0, which tell nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProgressReport {
+    /// Whether it lacks the heartbeats or the committed entries of a leader.
+    pub is_behind: bool,
+    /// Raft ids of the voters that do not respond to its probes.
+    pub unreached: BTreeSet<u64>,
+    /// On a leader: the time for which it has been unable to commit.
+    pub commit_wait: Duration,
+    /// Whether it has recently given up leadership because it committed nothing.
+    pub has_resigned: bool,
+}
+
+/// The evidence of one server's progress.
+#[derive(Debug, Default)]
+pub(super) struct ServerProgress {
+    /// Commit indexes that may not be applied yet, each with the time at which it became known.
+    marks: VecDeque<(u64, Instant)>,
+    /// Raft id of the server that has told of them, and the time of its last message of any kind.
+    source: Option<(u64, Instant)>,
+    /// On a leader with uncommitted entries: the commit index, and since when it has not moved.
+    stuck_commit: Option<(u64, Instant)>,
+    probes: BTreeMap<u64, ProbeState>,
+    resigned_at: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct ProbeState {
+    unanswered_since: Option<Instant>,
+    /// That of the last report.
+    commit_wait: Duration,
+}
+
+impl ServerProgress {
+    /// Records the commit index in a message of `leader`.
+    pub(super) fn record_commit(&mut self, leader: u64, index: u64, now: Instant) {
+        if self.source.replace((leader, now)).is_some_and(|(former, _)| former != leader) {
+            // After a recovery of the quorum the log may be shorter.
+            self.marks.iter_mut().for_each(|(marked, _)| *marked = index.min(*marked));
+        }
+        let interval = MARK_INTERVAL.max(self.age_of_marks(now) / 16);
+        if self.marks.back().is_none_or(|(marked, time)| index > *marked && now - *time >= interval) {
+            self.marks.push_back((index, now));
+        }
+    }
+
+    /// Records a ping. It is all that a leader sends while it waits for this server's responses.
+    pub(super) fn record_ping(&mut self, sender: u64, now: Instant) {
+        self.source = self.source.map(|(leader, time)| (leader, if leader == sender { now } else { time }));
+    }
+
+    /// Records the applied index, and on a leader with uncommitted entries its commit index.
+    pub(super) fn record_log(&mut self, applied: u64, open_commit: Option<u64>, now: Instant) {
+        self.marks.retain(|(index, _)| *index > applied);
+        let unchanged = self.stuck_commit.filter(|(index, _)| Some(*index) == open_commit);
+        self.stuck_commit = unchanged.or(open_commit.map(|index| (index, now)));
+    }
+
+    pub(super) fn begin_probe(&mut self, voter: u64, now: Instant) {
+        self.probes.entry(voter).or_default().unanswered_since.get_or_insert(now);
+    }
+
+    pub(super) fn end_probe(&mut self, voter: u64, report: &ProgressReport) {
+        self.probes.insert(voter, ProbeState { unanswered_since: None, commit_wait: report.commit_wait });
+    }
+
+    pub(super) fn retain_probes(&mut self, is_voter: impl Fn(u64) -> bool) {
+        self.probes.retain(|id, _| is_voter(*id));
+    }
+
+    /// Records that this leader hands over.
+    pub(super) fn record_handover(&mut self, now: Instant) {
+        if self.commit_wait(now) >= STALL_TIME {
+            self.resigned_at = Some(now);
+        }
+    }
+
+    /// The longest stall with its duration. `leader` may be this server.
+    pub(super) fn stall(&self, leader: Option<u64>, now: Instant) -> Option<(Stall, Duration)> {
+        let probe = leader.and_then(|id| self.probes.get(&id)).copied().unwrap_or_default();
+        let waits = [
+            (Stall::Lagging, self.age_of_marks(now)),
+            (Stall::NotForwarding, probe.unanswered_for(now)),
+            (Stall::NotCommitting, self.commit_wait(now).max(probe.commit_wait)),
+        ];
+        waits.into_iter().filter(|(_, wait)| *wait >= STALL_TIME).max_by_key(|(_, wait)| *wait)
+    }
+
+    /// Whether a server that is running has much newer data.
+    pub(super) fn is_outdated(&self, now: Instant) -> bool {
+        self.age_of_marks(now) >= OUTDATED_LAG && self.source.is_some_and(|(_, heard)| now - heard < STALL_TIME)
+    }
+
+    /// The report, as far as it does not depend on heartbeats.
+    pub(super) fn report(&self, now: Instant) -> ProgressReport {
+        let unreached = self.probes.iter().filter(|(_, probe)| probe.unanswered_for(now) >= STALL_TIME);
+        ProgressReport {
+            is_behind: self.age_of_marks(now) >= STALL_TIME,
+            unreached: unreached.map(|(id, _)| *id).collect(),
+            commit_wait: self.commit_wait(now),
+            has_resigned: self.resigned_at.is_some_and(|time| now - time < RESIGNATION_MEMORY),
+        }
+    }
+
+    fn age_of_marks(&self, now: Instant) -> Duration {
+        self.marks.front().map_or(Duration::ZERO, |(_, time)| now - *time)
+    }
+
+    fn commit_wait(&self, now: Instant) -> Duration {
+        self.stuck_commit.map_or(Duration::ZERO, |(_, since)| now - since)
+    }
+}
+
+impl ProbeState {
+    fn unanswered_for(&self, now: Instant) -> Duration {
+        self.unanswered_since.map_or(Duration::ZERO, |since| now - since)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEADER: u64 = 1;
+    const OTHER: u64 = 2;
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// A follower after `seconds` with one commit each, of which it has applied all but the last `missing`.
+    fn follower(seconds: u64, missing: u64) -> (ServerProgress, Instant) {
+        let (mut progress, mut now) = (ServerProgress::default(), Instant::now());
+        for index in 1..=seconds {
+            now += SECOND;
+            progress.record_commit(LEADER, index, now);
+            progress.record_log(index.saturating_sub(missing), None, now);
+        }
+        (progress, now)
+    }
+
+    #[test]
+    fn the_lag_is_the_age_of_the_oldest_missing_commit() {
+        for (missing, lag, is_outdated) in [(0, None, false), (2, None, false), (3, Some(2), false), (6, Some(5), true)]
+        {
+            let (progress, now) = follower(100, missing);
+            assert_eq!(progress.stall(Some(LEADER), now), lag.map(|lag| (Stall::Lagging, lag * SECOND)));
+            assert_eq!((progress.report(now).is_behind, progress.is_outdated(now)), (lag.is_some(), is_outdated));
+        }
+        assert!(follower(10_000, 10_000).0.marks.len() < 200);
+    }
+
+    #[test]
+    fn old_data_is_not_outdated_once_the_leader_is_gone() {
+        let (mut progress, now) = follower(10, 10);
+        let now = now + STALL_TIME;
+        progress.record_ping(OTHER, now);
+        assert!(!progress.is_outdated(now));
+        progress.record_ping(LEADER, now);
+        assert!(progress.is_outdated(now));
+    }
+
+    #[test]
+    fn a_lag_outlasts_an_election_and_ends_at_the_new_commit() {
+        let (mut progress, now) = follower(10, 10);
+        progress.record_commit(OTHER, 3, now);
+        assert!(progress.report(now).is_behind);
+        progress.record_log(3, None, now);
+        assert!(!progress.report(now).is_behind);
+    }
+
+    #[test]
+    fn a_follower_needs_a_leader_that_responds_and_commits() {
+        let (mut progress, start) = follower(1, 0);
+        let now = start + STALL_TIME;
+        progress.begin_probe(LEADER, start);
+        progress.begin_probe(LEADER, now);
+        assert_eq!(progress.stall(Some(LEADER), now), Some((Stall::NotForwarding, STALL_TIME)));
+        assert_eq!((progress.stall(Some(OTHER), now), progress.report(now).unreached), (None, [LEADER].into()));
+        progress.end_probe(LEADER, &ProgressReport { commit_wait: STALL_TIME, ..ProgressReport::default() });
+        assert_eq!(progress.stall(Some(LEADER), now), Some((Stall::NotCommitting, STALL_TIME)));
+        progress.end_probe(LEADER, &ProgressReport::default());
+        assert_eq!(progress.stall(Some(LEADER), now), None);
+    }
+
+    #[test]
+    fn a_busy_leader_works_while_its_commit_index_moves() {
+        let (mut progress, mut now) = (ServerProgress::default(), Instant::now());
+        for (commit, is_stalled) in [(1, false), (2, false), (3, false), (3, false), (3, true)] {
+            now += SECOND;
+            progress.record_log(commit, Some(commit), now);
+            progress.record_handover(now);
+            assert_eq!(progress.stall(Some(LEADER), now).is_some(), is_stalled);
+            assert_eq!(progress.report(now).has_resigned, is_stalled);
+        }
+        assert!(!progress.report(now + RESIGNATION_MEMORY).has_resigned);
+    }
+}
