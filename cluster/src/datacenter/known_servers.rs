@@ -1,8 +1,8 @@
 //! The servers of a datacenter as gossip knows them, and the choice of the one to call.
 //!
 //! Each agent calls one server as long as that responds, and switches now and then, so that agents spread over all
-//! servers, including new ones. A failed server is avoided for a while. `subscription::server_monitor` switches from a
-//! server without a leader to one that has a leader.
+//! servers, including new ones. A failed server is avoided for a while. `subscription::server_monitor` makes these
+//! switches, and only to a server that works.
 
 use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -113,6 +113,11 @@ impl ServerSelector for KnownServers {
         self.choice.lock().fail(server, Instant::now());
     }
 
+    fn draw_next(&self) -> Option<SocketAddr> {
+        let is_due = self.choice.lock().renew_if_due(Instant::now());
+        is_due.then(|| self.alive().into_iter().choose(&mut rand::rng()))?
+    }
+
     fn prefer(&self, server: SocketAddr) {
         self.choice.lock().prefer(server, Instant::now());
     }
@@ -137,8 +142,9 @@ impl ServerChoice {
     /// The server to call. `random` decides among several.
     fn pick(&mut self, alive: &[SocketAddr], now: Instant, random: u64) -> Option<SocketAddr> {
         self.failed.retain(|server, at| alive.contains(server) && now.duration_since(*at) < AVOID);
+        // A choice gets this old only without a monitor.
         if let Some((server, since)) = self.current
-            && now.duration_since(since) < KEEP.max(KEEP_FOR_EACH * self.member_count)
+            && now.duration_since(since) < 2 * self.keep_time()
             && alive.contains(&server)
             && !self.failed.contains_key(&server)
         {
@@ -150,6 +156,16 @@ impl ServerChoice {
         let server = *from.get(index)?;
         self.current = Some((server, now));
         Some(server)
+    }
+
+    fn keep_time(&self) -> Duration {
+        KEEP.max(KEEP_FOR_EACH * self.member_count)
+    }
+
+    /// Whether the time with the current server is over. It then begins again.
+    fn renew_if_due(&mut self, now: Instant) -> bool {
+        let due = self.current.filter(|(_, since)| now.duration_since(*since) >= self.keep_time());
+        due.inspect(|(server, _)| self.current = Some((*server, now))).is_some()
     }
 
     fn fail(&mut self, server: SocketAddr, now: Instant) {
@@ -178,10 +194,12 @@ mod tests {
         assert_eq!(choice.pick(&alive, start, 2), Some(server(2)), "kept to");
         choice.fail(server(2), start);
         assert_eq!(choice.pick(&alive, start, 1), Some(server(3)), "of the two others");
-        assert_eq!(choice.pick(&alive, start + KEEP, 0), Some(server(1)), "time to go on");
-        assert_eq!(choice.pick(&alive[1..], start + KEEP, 0), Some(server(2)), "the one asked is gone");
-        choice.prefer(server(3), start + KEEP);
-        assert_eq!(choice.pick(&alive, start + KEEP, 0), Some(server(3)), "known to be better");
+        assert!(choice.renew_if_due(start + KEEP) && !choice.renew_if_due(start + KEEP));
+        assert_eq!(choice.pick(&alive, start + 2 * KEEP, 0), Some(server(3)), "the monitor has kept it");
+        assert_eq!(choice.pick(&alive, start + 3 * KEEP, 0), Some(server(1)), "time to go on");
+        assert_eq!(choice.pick(&alive[1..], start + 3 * KEEP, 0), Some(server(2)), "the one asked is gone");
+        choice.prefer(server(3), start + 3 * KEEP);
+        assert_eq!(choice.pick(&alive, start + 3 * KEEP, 0), Some(server(3)), "known to be better");
     }
 
     #[test]

@@ -50,8 +50,9 @@ impl RequestRoute for ClientRole {
         let has_only_others =
             move |alive: Vec<SocketAddr>| std::future::ready(!alive.is_empty() && !alive.contains(&server));
         Box::pin(async move {
-            if !self.node.servers.watch_alive().any(has_only_others).await {
-                std::future::pending().await
+            tokio::select! {
+                true = self.node.servers.watch_alive().any(has_only_others) => {}
+                () = self.cache.wait_until_abandoned(server) => {}
             }
         })
     }

@@ -1,7 +1,7 @@
 //! Learns the applied index of the current server and its last leader contact, whether subscribed data changed or not. The
 //! server responds when either changes, so a cluster at rest causes hardly any requests. The applied index is the serial of
-//! the DNS zone, which has to be equal on all agents. Without a leader the server's data may be stale: if another server
-//! has a leader the agent switches to that.
+//! the DNS zone, which has to be equal on all agents. A server that does not work reports that it has no leader. The agent
+//! then switches to one that works, and stays if there is none.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -85,7 +85,8 @@ impl ServerMonitor {
         }))
     }
 
-    /// Switches to another server if only that has a leader. `leader` is `None` if this one has not responded.
+    /// Switches to another server if only that has a leader, or to spread the load.
+    /// `leader` is `None` if this one has not responded.
     async fn review_server(&mut self, server: SocketAddr, leader: Option<LeaderPresence>) {
         let servers = &self.context.servers;
         let is_leaderless = leader != Some(LeaderPresence::Present);
@@ -101,16 +102,23 @@ impl ServerMonitor {
         } else if let Some(leader) = leader {
             servers.set_leader(leader);
         }
+        if !is_leaderless
+            && let Some(next) = servers.selector.draw_next().filter(|next| *next != server)
+            && has_leader(servers, next).await
+        {
+            servers.rebalance(next);
+        }
     }
 }
 
 /// Another server that has a leader.
 async fn server_with_leader(servers: &UpstreamServers, server: SocketAddr) -> Option<SocketAddr> {
-    let has_leader = |other: SocketAddr| async move {
-        let leader = servers.upstream.leader_presence(other, ANSWER_DEADLINE).await;
-        matches!(leader, Ok(LeaderPresence::Present)).then_some(other)
-    };
+    let if_working = |other: SocketAddr| async move { has_leader(servers, other).await.then_some(other) };
     let others = stream::iter(servers.others_alive(server));
-    let results = others.map(has_leader).buffer_unordered(AT_ONCE).filter_map(std::future::ready);
+    let results = others.map(if_working).buffer_unordered(AT_ONCE).filter_map(std::future::ready);
     std::pin::pin!(results).next().await
+}
+
+async fn has_leader(servers: &UpstreamServers, server: SocketAddr) -> bool {
+    servers.upstream.leader_presence(server, ANSWER_DEADLINE).await == Ok(LeaderPresence::Present)
 }

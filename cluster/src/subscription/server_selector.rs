@@ -18,7 +18,10 @@ pub(crate) trait ServerSelector: Send + Sync + 'static {
     /// Reports that a server did not respond, so that others are preferred.
     fn notify_failed(&self, server: SocketAddr);
 
-    /// Selects a server from now on, because it has a leader and the previous one does not.
+    /// A random server, whenever it is time to spread the load again.
+    fn draw_next(&self) -> Option<SocketAddr>;
+
+    /// Selects a server that is known to work.
     fn prefer(&self, server: SocketAddr);
 
     /// The servers that are alive: the current list, then each changed one.

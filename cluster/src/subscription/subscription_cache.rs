@@ -182,6 +182,11 @@ impl SubscriptionCache {
             .any(|it| it.is_moving)
     }
 
+    /// Waits until the agent has left `server` for one that works.
+    pub(crate) async fn wait_until_abandoned(&self, server: SocketAddr) {
+        self.context.servers.wait_until_abandoned(server).await;
+    }
+
     /// The writes so far. A write that begins now belongs to their history.
     pub(crate) fn writes(&self) -> HistoryWrites {
         self.context.writes.current()

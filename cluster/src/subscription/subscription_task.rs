@@ -176,6 +176,8 @@ impl SubscriptionTask {
             update = tokio::select! {
                 next = updates.next() => match next {
                     Some(Ok(update)) => update,
+                    // The server has lost or found its leader. The monitor moves the agent if another one works.
+                    Some(Err(ClusterError::Refused(_))) if had_update => return SubscriptionEnd::Lost { had_update },
                     end => return self.end_lost(server, had_update, end.and_then(Result::err)),
                 },
                 () = &mut server_gone => return self.end_lost(server, had_update, None),

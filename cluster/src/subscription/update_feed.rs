@@ -16,6 +16,7 @@ use futures_util::{
 use tokio::{sync::watch, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use usher_catalog::{Catalog, CatalogState, TopicWatch};
+use usher_model::STALL_TIME;
 use usher_platform::{supervisor, tasks::TaskSet};
 use usher_raft::Leadership;
 
@@ -38,8 +39,8 @@ const HOLD_FOR_EACH: Duration = Duration::from_micros(15_625);
 
 /// Interval at which leader contact is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// A server without leader contact for this long counts as cut off. An election takes half the time.
-const SILENCE: Duration = Duration::from_secs(2);
+/// A server without leader contact for this long counts as cut off. A leader that does not work has handed over by then.
+const SILENCE: Duration = STALL_TIME.saturating_add(Duration::from_secs(1));
 /// Longest subscription at a server that is cut off. The subscriber then selects a server again.
 const MAX_CUT_OFF: Duration = Duration::from_secs(10);
 
@@ -95,7 +96,7 @@ impl UpdateFeed {
     ) -> Self {
         let check = move || {
             let Leadership { is_known, last_contact, .. } = leadership();
-            (last_contact.is_none_or(|ago| ago > SILENCE), is_known)
+            (last_contact.is_none_or(|ago| ago >= SILENCE), is_known)
         };
         let (is_cut_off, is_known) = check();
         let (cut_off_sender, cut_off) = watch::channel(is_cut_off);

@@ -46,7 +46,7 @@ pub(crate) trait SubscriptionUpstream: Send + Sync + 'static {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>>;
 
-    /// Whether the server has a leader.
+    /// Whether the server has a leader. Fails if the path to it drops large packets.
     fn leader_presence(
         &self,
         server: SocketAddr,
@@ -144,6 +144,7 @@ impl SubscriptionUpstream for RpcUpstream {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<LeaderPresence, ClusterError>> {
         async move {
+            self.connections.test_path(server);
             if self.relayed.is_some() {
                 let update = self.fetch(server, PROBE_KEY, 0, deadline).await?;
                 // A relay says how old the data is while that is not current.

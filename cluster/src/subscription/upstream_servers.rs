@@ -151,6 +151,20 @@ impl UpstreamServers {
         self.abandoned.send_replace(Some(server));
     }
 
+    /// Sends further requests to `next`. Those in progress stay where they are.
+    pub(super) fn rebalance(&self, next: SocketAddr) {
+        self.abandoned.send_replace(None);
+        self.selector.prefer(next);
+    }
+
+    /// Waits until the agent has left `server` for one that works.
+    pub(super) async fn wait_until_abandoned(&self, server: SocketAddr) {
+        let is_left =
+            |abandoned: &Option<SocketAddr>| *abandoned == Some(server) && self.selector.pick() != Some(server);
+        // The sender lives in `self`.
+        let _left = self.abandoned.subscribe().wait_for(is_left).await.is_ok();
+    }
+
     /// Records whether the current server has a leader.
     pub(super) fn set_leader(&self, leader: LeaderPresence) {
         let now = Instant::now();

@@ -42,6 +42,22 @@ async fn a_server_without_a_leader_is_left_for_one_that_has() {
     client.end().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn load_is_spread_only_to_servers_that_work() {
+    let cluster = Cluster::default();
+    let [_current, stalled, _working] = [1, 2, 3].map(|number| cluster.add(number));
+    *stalled.silence.lock() = Some(Duration::from_secs(5));
+    let client = Client::of(cluster);
+    for (drawn, chosen) in [(2, 1), (3, 3)] {
+        *client.cluster.next.lock() = Some(address(drawn));
+        while client.cluster.next.lock().is_some() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        assert_eq!(client.cluster.pick(), Some(address(chosen)));
+    }
+    client.end().await;
+}
+
 /// Whether a subscription ends within a minute, without a further update.
 async fn has_ended(updates: &mut BoxStream<'static, SubscriptionUpdate>) -> bool {
     matches!(tokio::time::timeout(Duration::from_secs(60), updates.next()).await, Ok(None))

@@ -99,6 +99,8 @@ impl Server {
 /// The servers of a cluster, used in turn unless they are down.
 #[derive(Default)]
 struct Cluster {
+    /// The server to which the agent is due to move.
+    next: Mutex<Option<SocketAddr>>,
     servers: Mutex<HashMap<SocketAddr, Arc<Server>>>,
     order: Mutex<VecDeque<SocketAddr>>,
     down: Mutex<HashSet<SocketAddr>>,
@@ -159,6 +161,10 @@ impl ServerSelector for Cluster {
         let mut order = self.order.lock();
         order.retain(|known| *known != server);
         order.push_back(server);
+    }
+
+    fn draw_next(&self) -> Option<SocketAddr> {
+        self.next.lock().take()
     }
 
     fn prefer(&self, server: SocketAddr) {
