@@ -17,7 +17,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use tokio::sync::watch::Sender;
+use tokio::sync::{Notify, futures::Notified, watch::Sender};
 use usher_model::{CONSUL_SERVICE, Check, HealthStatus, NodeName, SERF_HEALTH, Service, UNREPORTED_PREFIX};
 
 pub use super::host_knowledge::{AgentLocation, HostKnowledge, network_of};
@@ -50,6 +50,7 @@ pub(crate) struct StalenessSlot {
     /// A copy, and that copy with its corrections.
     corrected: ArcSwapOption<(Arc<CatalogState>, KnownCatalog)>,
     is_cut_off: Sender<bool>,
+    outdated: Notify,
 }
 
 impl Catalog {
@@ -63,7 +64,11 @@ impl Catalog {
             Some(known) if *known == staleness.knowledge => CatalogStaleness { knowledge: known.clone(), ..staleness },
             _ => staleness,
         });
-        slot.staleness.store(staleness.map(Arc::new));
+        let is_outdated = staleness.as_ref().is_some_and(|staleness| staleness.is_outdated);
+        let was_outdated = slot.staleness.swap(staleness.map(Arc::new)).is_some_and(|former| former.is_outdated);
+        if is_outdated && !was_outdated {
+            slot.outdated.notify_waiters();
+        }
         slot.is_set.store(after.is_some(), Ordering::Release);
         if before == after {
             return;
@@ -76,6 +81,11 @@ impl Catalog {
     /// Why this catalog may be stale; `None` if it is current.
     pub fn staleness(&self) -> Option<Arc<CatalogStaleness>> {
         self.staleness.staleness.load_full()
+    }
+
+    /// Completes when this catalog next becomes [outdated](CatalogStaleness::is_outdated).
+    pub fn next_outdated(&self) -> Notified<'_> {
+        self.staleness.outdated.notified()
     }
 
     /// Waits until no server is reachable, so that missing data cannot be fetched.

@@ -144,7 +144,11 @@ pub(crate) async fn read<T>(
             && !went_back
         {
             drop(found);
-            is_over = !cx.wait(deadline, watch.changed()).await?;
+            is_over = tokio::select! {
+                has_changed = cx.wait(deadline, watch.changed()) => !has_changed?,
+                // The change would not arrive here. The next request may go to another server.
+                () = datacenter.catalog().next_outdated() => true,
+            };
             continue;
         }
         let found = as_dns_knows_it(datacenter, query.consistency, &topic, found, read);
