@@ -20,6 +20,7 @@
 //! - `routine`: a run with restarts, crash loops, reboots, shutdowns, new addresses and restores, also during an outage.
 //!   `routine_plan`: its faults. `application`: what really runs on its hosts.
 //! - `splits`: a run with copies of servers, lost addresses, a second cluster, slow disks and long cuts.
+//! - `grey`: a run with a server or link that responds and does not work.
 //! - `secrets`: a run with tickets, rotations, revocations and restores.
 //! - `closed_cluster`: access control, TLS and gossip keys of some clusters. `anonymous`: requests without a token.
 //!   `key_holder`: a stranger who knows the gossip key alone.
@@ -43,6 +44,7 @@ mod drills;
 mod driver;
 mod entropy;
 mod faults;
+mod grey;
 mod hosts;
 mod invariants;
 mod key_holder;

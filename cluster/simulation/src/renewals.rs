@@ -29,6 +29,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(super) const RENEW: &str = "renew/";
 /// Result of a renewal that found both.
 const BOTH: &str = "both";
+/// Result of one that did not find the session.
+pub(super) const SESSION: &str = "a session";
 /// Name of the leased instance, its service and its node.
 const LEASED: &str = "leased";
 /// Name of the instance that registers again late, and the length of its first lease.
@@ -73,7 +75,7 @@ pub(super) async fn renew(agent: &Agent, session: Uuid) -> Option<String> {
     let datacenter = agent.local_datacenter();
     let session = datacenter.renew_session(&session).await.ok()?;
     let lease = datacenter.renew_lease(LEASED, LEASED).await.ok()?;
-    let ended = if session.is_none() { "a session" } else { "a leased instance" };
+    let ended = if session.is_none() { SESSION } else { "a leased instance" };
     Some(if session.is_some() && lease.is_some() { BOTH } else { ended }.to_owned())
 }
 

@@ -14,7 +14,7 @@ use clap::{Parser, ValueEnum};
 use crate::{
     Bug, ClusterSetup,
     cluster::{self, SimulationReport},
-    datacenters, entropy, log, outages, routine, secrets, splits, time,
+    datacenters, entropy, grey, log, outages, routine, secrets, splits, time,
 };
 
 /// Lines of the trace in the report of a violation.
@@ -36,6 +36,8 @@ pub enum Scenario {
     Routine,
     /// Two clusters with copies of servers, lost addresses, slow disks and long cuts.
     Splits,
+    /// One cluster with a server or link that responds and does not work.
+    Grey,
     /// Several datacenters.
     Datacenters,
     /// One secured cluster whose secrets change.
@@ -97,6 +99,7 @@ impl SimulationRun {
                 Scenario::Outages => self.judge(outages::run(&ClusterSetup::for_outages(seed), self.short)),
                 Scenario::Routine => self.judge(routine::run(&ClusterSetup::for_outages(seed))),
                 Scenario::Splits => self.judge(splits::run(seed)),
+                Scenario::Grey => self.judge(grey::run(seed)),
                 Scenario::Datacenters => datacenters::run(seed, self.short),
                 Scenario::Secrets => secrets::run(seed, self.short),
             }

@@ -196,7 +196,7 @@ pub(super) async fn read(shared: &SimulationBoard, host: Host, agent: &Agent, ke
 }
 
 /// Reads a register through a server.
-async fn read_elsewhere(agent: &Agent, key: RegisterKey) -> Result<RegisterValue, String> {
+pub(super) async fn read_elsewhere(agent: &Agent, key: RegisterKey) -> Result<RegisterValue, String> {
     let request = ApiRequest { method: "GET".to_owned(), uri: key.to_string(), ..ApiRequest::default() };
     let response = agent.forward(request, Destination::Any).await.map_err(|error| error.to_string())?;
     let body = String::from_utf8_lossy(&response.body).into_owned();

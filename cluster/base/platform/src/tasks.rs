@@ -14,7 +14,15 @@ use crate::thread_group::ThreadGroup;
 
 /// Spawns a task that shutdown does not wait for.
 pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    tokio::spawn(future.boxed())
+    tokio::spawn(into_task(future))
+}
+
+fn into_task<T: 'static>(future: impl Future<Output = T> + Send + 'static) -> BoxFuture<'static, T> {
+    #[cfg(feature = "simulation")]
+    if crate::simulation::is_running() {
+        return crate::simulation::pauses::pausable(future.boxed());
+    }
+    future.boxed()
 }
 
 /// Set of tasks that shutdown waits for. Clones share it.
@@ -34,8 +42,8 @@ impl TaskSet {
     /// Spawns a task.
     pub fn spawn<T: Send + 'static>(&self, future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         match self.threads.handle() {
-            Some(runtime) => self.tracker.spawn_on(future.boxed(), runtime),
-            None => self.tracker.spawn(future.boxed()),
+            Some(runtime) => self.tracker.spawn_on(into_task(future), runtime),
+            None => self.tracker.spawn(into_task(future)),
         }
     }
 

@@ -30,6 +30,8 @@ const OUTAGE_SEEDS: Range<u64> = 0..4;
 const ROUTINE_SEEDS: Range<u64> = 0..12;
 /// Each episode comes first in one of them.
 const SPLIT_SEEDS: Range<u64> = 0..8;
+/// Three for each kind of fault.
+const GREY_SEEDS: Range<u64> = 0..30;
 /// Variable with the arguments of the simulation that a child process runs, one on each line.
 const CHILD_ARGUMENTS: &str = "USHER_TEST_SIMULATION";
 
@@ -80,6 +82,11 @@ fn routine_operations_never_make_dns_wrong_for_long() {
 }
 
 #[test]
+fn a_server_that_does_not_work_is_left_within_seconds() {
+    first_seed_passes(Scenario::Grey, GREY_SEEDS);
+}
+
+#[test]
 fn a_cluster_stays_one_and_heals_without_an_operator() {
     first_seed_passes(Scenario::Splits, SPLIT_SEEDS);
 }
@@ -96,6 +103,7 @@ fn further_seeds_pass() {
     for (scenario, seeds) in [
         (Scenario::Cluster, CLUSTER_SEEDS),
         (Scenario::Datacenters, DATACENTER_SEEDS),
+        (Scenario::Grey, GREY_SEEDS),
         (Scenario::Outages, OUTAGE_SEEDS),
         (Scenario::Routine, ROUTINE_SEEDS),
         (Scenario::Secrets, SECRETS_SEEDS),

@@ -2,6 +2,8 @@
 //! has an effect outside the thread of a simulation and the directory of such a disk.
 
 pub mod packet_loss;
+pub mod path_faults;
+pub mod pauses;
 pub(crate) mod sockets;
 pub mod sync_observer;
 mod volatile_disk;

@@ -66,7 +66,7 @@ pub(super) fn is_lost(from: IpAddr, to: SocketAddr) -> bool {
 /// Whether a firewall drops a packet of the handshake of a connection.
 pub(crate) fn is_handshake_dropped(from: IpAddr, to: SocketAddr) -> bool {
     let from = SocketAddr::new(from, 0);
-    is_dropped(from, to) || is_dropped(to, from)
+    is_dropped(from, to) || is_dropped(to, from) || super::path_faults::is_port_closed(from, to)
 }
 
 /// Whether a firewall refuses a connection.

@@ -4,7 +4,7 @@ use std::{
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use tokio::{
@@ -13,7 +13,7 @@ use tokio::{
 };
 use turmoil::net as simulated;
 
-use super::packet_loss;
+use super::{packet_loss, path_faults};
 
 /// TCP listener.
 pub enum TcpListener {
@@ -97,7 +97,19 @@ impl AsyncRead for TcpStream {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Real(it) => Pin::new(it).poll_read(context, buffer),
-            Self::Simulated(it) => Pin::new(it).poll_read(context, buffer),
+            Self::Simulated(it) => {
+                let (from, to) = (it.peer_addr()?, it.local_addr()?);
+                let Some(rate) = ready!(path_faults::poll_readable(from, to, context)) else {
+                    return Pin::new(it).poll_read(context, buffer);
+                };
+                let mut burst =
+                    ReadBuf::new(buffer.initialize_unfilled_to(buffer.remaining().min(path_faults::BURST_BYTES)));
+                ready!(Pin::new(it).poll_read(context, &mut burst))?;
+                let length = burst.filled().len();
+                buffer.advance(length);
+                path_faults::charge_read(from, to, length, rate);
+                Poll::Ready(Ok(()))
+            }
         }
     }
 }
@@ -108,7 +120,7 @@ impl AsyncWrite for TcpStream {
             Self::Real(it) => Pin::new(it).poll_write(context, bytes),
             Self::Simulated(it) => {
                 let (from, to) = (it.local_addr()?, it.peer_addr()?);
-                if packet_loss::are_bytes_dropped(from, to)? {
+                if packet_loss::are_bytes_dropped(from, to)? || path_faults::is_write_dropped(from, to, bytes.len())? {
                     return Poll::Ready(Ok(bytes.len()));
                 }
                 let written = Pin::new(&mut *it).poll_write(context, bytes);
