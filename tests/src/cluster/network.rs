@@ -217,7 +217,20 @@ impl NamespaceNetwork {
         rules(self.namespace(other), &format!("ip saddr {one} tcp dport {port} drop"));
     }
 
-    /// Removes all faults.
+    /// Drops the large packets from `senders` to a host, as a tunnel with a wrong MTU does.
+    pub fn drop_large_packets(&self, senders: &[Ipv4Addr], receiver: Ipv4Addr) {
+        let each: Vec<_> = senders.iter().map(|sender| format!("ip saddr {sender} meta length > 1450 drop")).collect();
+        rules(self.namespace(receiver), &each.join("\n"));
+    }
+
+    /// Limits the traffic to a host to a rate such as `2mbit`, for as long as the network exists.
+    pub fn limit_rate(&self, address: Ipv4Addr, rate: &str) {
+        let number = self.hosts.iter().position(|(_, other)| *other == address).expect("it is one of the hosts") + 1;
+        let words = format!("qdisc add dev {}v{number} root tbf rate {rate} burst 32k latency 30ms", self.id);
+        run("tc", &Vec::from_iter(words.split(' '))).unwrap_or_else(|error| panic!("{error}"));
+    }
+
+    /// Removes all faults that drop packets.
     pub fn heal(&self) {
         self.drop_packets(0);
     }

@@ -364,6 +364,35 @@ fn they_last_through_a_restart_of_a_client_agent_with_acls() {
     assert_locks_last_through_a_restart(host.config(json!({"acl": {"tokens": {"default": cluster.token()}}})));
 }
 
+#[test]
+fn a_lock_delay_that_servers_would_shorten_is_refused() {
+    let agent = AgentBuilder::dev().start();
+    for flag in ["-lock-delay=61s", "-lock-delay=14s"] {
+        let refused = agent.cli(&["lock", flag, "jobs/j", "echo ran"]);
+        assert!(refused.out().is_empty() && refused.err().contains("between 15s and 60s"), "{}", refused.err());
+    }
+}
+
+#[test]
+#[ignore = "needs time"]
+#[cfg(target_os = "linux")]
+fn a_longer_lock_delay_keeps_the_command_through_a_longer_outage() {
+    let (directory, file) = directory();
+    let mut cluster = usher_tests::cluster::TestCluster::loopback().servers(1);
+    cluster.wait_until_formed();
+    let mut command = clean_command(binary::usher());
+    let address = format!("-http-addr={}:8500", cluster.address("s1"));
+    command.args(["lock", "-lock-delay=1m", &address, "jobs/j", &two_idle(&file)]);
+    let mut holder = ChildProcess::spawn(&mut command, &directory.path().join("holder")).unwrap();
+    let running = ids(&file, 2);
+    assert_eq!(cluster["s1"].json("/v1/session/list")[0]["LockDelay"], 60_000_000_000_u64);
+
+    cluster["s1"].freeze();
+    assert_eq!(holder.wait(Duration::from_secs(13)), None, "{}", holder.output());
+    assert!(running.iter().all(|id| is_running(*id)), "{}", holder.output());
+    cluster["s1"].thaw();
+}
+
 /// The agent is away for longer than the lock delay and the TTL of the sessions.
 #[cfg(unix)]
 fn assert_locks_last_through_a_restart(builder: AgentBuilder) {

@@ -4,6 +4,7 @@
 
 mod conditions;
 mod fail_open;
+mod grey_failures;
 mod half_dead_host;
 mod repair;
 mod restarts;

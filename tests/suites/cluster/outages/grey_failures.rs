@@ -1,0 +1,83 @@
+//! Servers that respond and do not work. The simulation `grey` has more faults, and checks the times.
+
+use std::net::Ipv4Addr;
+
+use hickory_proto::op::ResponseCode::{NoError, ServFail};
+use serde_json::{Value, json};
+use usher_tests::{cluster::TestCluster, http::Request, poll::eventually};
+
+use super::{WEB, fail_check, wait_for_reply, with_web};
+
+fn other_servers(cluster: &TestCluster, server: &str) -> Vec<Ipv4Addr> {
+    cluster.running_servers().iter().filter(|name| *name != server).map(|name| cluster.address(name)).collect()
+}
+
+/// Waits until all three client agents write large values, and omit an instance that has failed.
+fn wait_until_clients_work(cluster: &TestCluster) {
+    let clients = ["c1", "c2", "c3"].map(|name| &cluster[name]);
+    for client in clients {
+        eventually("a large write", || client.try_put("/v1/kv/large", &json!(client.name.repeat(2000))));
+    }
+    fail_check(clients[0], "web");
+    clients.iter().for_each(|client| wait_for_reply(client, WEB, (NoError, 2), ""));
+}
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn a_follower_that_gets_only_heartbeats_says_so_and_loses_its_agents() {
+    let cluster = with_web(TestCluster::namespaces().servers(3).clients(3));
+    let follower = &cluster[&cluster.wait_for_roles().1];
+    let watch = Request::new("GET", "/v1/health/service/web?stale&index=1000000&wait=10m");
+    let watch = follower.http().open(&watch).unwrap();
+    cluster.network().drop_large_packets(&other_servers(&cluster, &follower.name), follower.address);
+    wait_until_clients_work(&cluster);
+
+    wait_for_reply(follower, WEB, (ServFail, 0), "");
+    let response = watch.response().unwrap();
+    assert_eq!(response.header("x-consul-knownleader"), Some("false"));
+    assert!(response.header("x-consul-lastcontact").unwrap().parse::<u64>().unwrap() >= 5000);
+    eventually("it is not ready", || match follower.http().get("/v1/status/ready").unwrap().status {
+        503 => Ok(()),
+        other => Err(other),
+    });
+    cluster.network().heal();
+    wait_for_reply(follower, WEB, (NoError, 2), "");
+}
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn a_leader_whose_entries_do_not_arrive_hands_over() {
+    let cluster = with_web(TestCluster::namespaces().servers(3).clients(3));
+    let leader = cluster.wait_for_leader();
+    for follower in other_servers(&cluster, &leader) {
+        cluster.network().drop_large_packets(&[cluster.address(&leader)], follower);
+    }
+    wait_until_clients_work(&cluster);
+    cluster[&leader].conditions().wait_until_raised("leader-unreachable");
+}
+
+/// A follower misses 1.5 MB, and returns behind a link that needs more than 4 s for a batch of entries.
+fn assert_catches_up_on_a_narrow_link(settings: Value) {
+    let mut cluster = TestCluster::namespaces().with(settings).servers(3);
+    cluster.wait_until_formed();
+    let (leader, follower) = cluster.wait_for_roles();
+    cluster[&follower].kill();
+    for number in 0..30 {
+        eventually("a write", || cluster[&leader].try_put(&format!("/v1/kv/{number}"), &json!("x".repeat(50_000))));
+    }
+    cluster.network().limit_rate(cluster.address(&follower), "2mbit");
+    cluster[&follower].start();
+    eventually("the last key", || cluster[&follower].try_json("/v1/kv/29?stale&keys"));
+}
+
+#[test]
+#[ignore = "needs root, ip, tc and nft"]
+fn a_follower_on_a_narrow_link_catches_up_by_the_log() {
+    assert_catches_up_on_a_narrow_link(json!({}));
+}
+
+#[test]
+#[ignore = "needs root, ip, tc and nft"]
+fn a_follower_on_a_narrow_link_catches_up_by_a_snapshot() {
+    assert_catches_up_on_a_narrow_link(json!({"raft_snapshot_threshold": 5, "raft_trailing_logs": 1}));
+}
