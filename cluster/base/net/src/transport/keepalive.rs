@@ -34,7 +34,7 @@ impl LinkActivity {
         Self { silence: Mutex::new(Silence { since: Instant::now(), first_request: None }), requested: Notify::new() }
     }
 
-    /// Records that bytes of the server have arrived.
+    /// Records that the server reads requests, or that a reply is arriving which delays the others.
     pub(super) fn record_response(&self) {
         *self.silence.lock() = Silence { since: Instant::now(), first_request: None };
     }

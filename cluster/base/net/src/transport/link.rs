@@ -86,9 +86,9 @@ pub fn into_fragments(mut frame: RpcFrame) -> impl Iterator<Item = RpcFrame> {
 pub struct LinkConfig {
     /// Deadline for the connection and its handshake.
     pub dial: Duration,
-    /// Time without a byte from the server after which it is pinged, unless a request causes that earlier.
+    /// Time without a sign of life from the server after which it is pinged, unless a request causes that earlier.
     pub ping_after: Duration,
-    /// Time without a byte from the server after which the link ends.
+    /// Time without a sign of life from the server after which the link ends.
     pub silence_max: Duration,
     /// Time without a request after which the link ends.
     pub idle: Duration,
@@ -139,6 +139,8 @@ struct LinkState {
     ended: Option<String>,
     waiting: HashMap<u64, PendingRequest>,
     last_used: Instant,
+    /// The highest id that has had a reply.
+    newest_answered: u64,
 }
 
 struct PendingRequest {
@@ -180,7 +182,12 @@ impl RpcLink {
         handshake: Handshake,
         config: LinkConfig,
     ) -> Self {
-        let state = Mutex::new(LinkState { ended: None, waiting: HashMap::new(), last_used: Instant::now() });
+        let state = Mutex::new(LinkState {
+            ended: None,
+            waiting: HashMap::new(),
+            last_used: Instant::now(),
+            newest_answered: 0,
+        });
         let shared = Arc::new(LinkInner { next_id: AtomicU64::new(1), state, activity: LinkActivity::new() });
         let (frames, outgoing) = mpsc::unbounded_channel();
         let task = LinkTask { shared: shared.clone(), group, transport: transport.clone(), address, handshake, config };
@@ -349,12 +356,17 @@ impl LinkInner {
 
     /// Passes a reply to the request that waits for it.
     fn deliver_reply(&self, mut frame: RpcFrame) -> io::Result<()> {
-        self.activity.record_response();
         if frame.kind == PONG {
+            self.activity.record_response();
             return Ok(());
         }
         let mut state = self.state.lock();
         let id = frame.id;
+        // Updates for older requests keep coming when only the way to the server is blocked.
+        if id > state.newest_answered {
+            state.newest_answered = id;
+            self.activity.record_response();
+        }
         if let Some(waiting) = state.waiting.get_mut(&id)
             && (frame.kind == FRAGMENT || !waiting.fragments.is_empty())
         {
