@@ -14,6 +14,7 @@ use usher_catalog::{
     command::{Command, CommandRefusal},
     proposal::{AppliedCommand, ClusterError},
 };
+use usher_model::STALL_TIME;
 
 use super::{
     Consensus, RaftMetrics, ServerState, latest_metrics,
@@ -152,7 +153,8 @@ impl Consensus {
         let now = Instant::now();
         let mut report = self.update_progress(&metrics, now).report(now);
         if metrics.state != ServerState::Leader {
-            report.is_behind |= !self.has_heartbeats();
+            // Entries that wait for this disk may be the reason why nothing is committed.
+            report.is_behind |= !self.has_heartbeats() || self.log.shared().disk.write_time() >= STALL_TIME / 2;
         } else if let (None, Some(acked)) = (self.followed_leader(&metrics), metrics.last_quorum_acked) {
             // Without a quorum it accepts no entries that could wait.
             report.commit_wait = report.commit_wait.max(acked.elapsed());
@@ -235,7 +237,7 @@ impl Consensus {
 
     /// Whether a write to the log has not returned for seconds.
     pub fn is_disk_stalled(&self) -> bool {
-        self.log.shared().disk.is_hung()
+        self.log.shared().disk.write_time() >= STALL_TIME
     }
 
     /// Whether the log's disk is full.

@@ -2,7 +2,7 @@
 //! a leader that commits, and a leader has to commit. Pure.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     time::Duration,
 };
 
@@ -32,10 +32,10 @@ pub enum Stall {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProgressReport {
-    /// Whether it lacks the heartbeats or the committed entries of a leader.
+    /// Whether it lacks the heartbeats or the committed entries of a leader, or is slow to store entries.
     pub is_behind: bool,
-    /// Raft ids of the voters that do not respond to its probes.
-    pub unreached: BTreeSet<u64>,
+    /// Raft ids of the voters that owe it the response to a probe, and for how long.
+    pub probe_waits: BTreeMap<u64, Duration>,
     /// On a leader: the time for which it has been unable to commit.
     pub commit_wait: Duration,
     /// Whether it has recently given up leadership because it committed nothing.
@@ -124,10 +124,10 @@ impl ServerProgress {
 
     /// The report, as far as it does not depend on heartbeats.
     pub(super) fn report(&self, now: Instant) -> ProgressReport {
-        let unreached = self.probes.iter().filter(|(_, probe)| probe.unanswered_for(now) >= STALL_TIME);
+        let probe_waits = self.probes.iter().map(|(id, probe)| (*id, probe.unanswered_for(now)));
         ProgressReport {
             is_behind: self.age_of_marks(now) >= STALL_TIME,
-            unreached: unreached.map(|(id, _)| *id).collect(),
+            probe_waits: probe_waits.filter(|(_, wait)| !wait.is_zero()).collect(),
             commit_wait: self.commit_wait(now),
             has_resigned: self.resigned_at.is_some_and(|time| now - time < RESIGNATION_MEMORY),
         }
@@ -204,7 +204,10 @@ mod tests {
         progress.begin_probe(LEADER, start);
         progress.begin_probe(LEADER, now);
         assert_eq!(progress.stall(Some(LEADER), now), Some((Stall::NotForwarding, STALL_TIME)));
-        assert_eq!((progress.stall(Some(OTHER), now), progress.report(now).unreached), (None, [LEADER].into()));
+        assert_eq!(
+            (progress.stall(Some(OTHER), now), progress.report(now).probe_waits),
+            (None, [(LEADER, STALL_TIME)].into())
+        );
         progress.end_probe(LEADER, &ProgressReport { commit_wait: STALL_TIME, ..ProgressReport::default() });
         assert_eq!(progress.stall(Some(LEADER), now), Some((Stall::NotCommitting, STALL_TIME)));
         progress.end_probe(LEADER, &ProgressReport::default());

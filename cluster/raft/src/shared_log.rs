@@ -3,12 +3,11 @@
 use std::{
     path::PathBuf,
     sync::atomic::{AtomicU64, Ordering},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use usher_model::STALL_TIME;
 
 use super::{
     disk_space::DiskSpace,
@@ -100,8 +99,8 @@ impl LogDisk {
         *self.writing_since.lock() = begins.then(Instant::now);
     }
 
-    /// Whether a write has not returned for seconds. This only names the cause of a stall for operators.
-    pub(super) fn is_hung(&self) -> bool {
-        self.writing_since.lock().is_some_and(|since| since.elapsed() >= STALL_TIME)
+    /// Time for which the write in progress has lasted; zero without one.
+    pub(super) fn write_time(&self) -> Duration {
+        self.writing_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
 }

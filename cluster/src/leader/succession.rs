@@ -8,6 +8,10 @@ use std::{collections::BTreeMap, time::Duration};
 use usher_model::STALL_TIME;
 use usher_raft::ProgressReport;
 
+/// A successor's probes wait for less. A fault of all paths shows on them up to one interval of probes later than on the
+/// leader's.
+const PROMPT: Duration = Duration::from_millis(750);
+
 /// Why a leader hands over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum LeaderFault {
@@ -38,7 +42,7 @@ pub(super) struct VoterSurvey {
 impl VoterSurvey {
     /// Whether requests reach the leader.
     pub(super) fn is_leader_reachable(&self) -> bool {
-        self.has_quorum(self.leader)
+        self.has_quorum(self.leader, STALL_TIME)
     }
 
     /// The leader's first fault that other voters lack, and these voters.
@@ -59,15 +63,16 @@ impl VoterSurvey {
     }
 
     fn candidates(&self, is_fit: impl Fn(&VoterHealth) -> bool) -> Vec<u64> {
-        let others = self.voters.keys().copied().filter(|id| *id != self.leader && self.has_quorum(*id));
+        let others = self.voters.keys().copied().filter(|id| *id != self.leader && self.has_quorum(*id, PROMPT));
         others
             .filter(|id| self.health_of(*id).is_some_and(|health| !health.progress.is_behind && is_fit(health)))
             .collect()
     }
 
-    /// Whether a quorum and this voter reach each other, as far as anyone has reported.
-    fn has_quorum(&self, id: u64) -> bool {
-        let misses = |from, to| self.health_of(from).is_some_and(|health| health.progress.unreached.contains(&to));
+    /// Whether a quorum and this voter reach each other within `limit`, as far as anyone has reported.
+    fn has_quorum(&self, id: u64, limit: Duration) -> bool {
+        let wait = |from, to| self.health_of(from)?.progress.probe_waits.get(&to);
+        let misses = |from, to| wait(from, to).is_some_and(|wait| *wait >= limit);
         self.is_quorum(self.voters.keys().filter(|other| !misses(id, **other) && !misses(**other, id)).count())
     }
 
@@ -87,9 +92,10 @@ mod tests {
     /// A voter is described by words, and by the numbers of those that it does not reach. The first one leads.
     fn survey(voters: &[&str]) -> VoterSurvey {
         let health = |text: &&str| {
+            let wait = if text.contains("lately") { STALL_TIME / 2 } else { STALL_TIME };
             let progress = ProgressReport {
                 is_behind: text.contains("behind"),
-                unreached: text.split(' ').filter_map(|word| word.parse().ok()).collect(),
+                probe_waits: text.split(' ').filter_map(|word| Some((word.parse().ok()?, wait))).collect(),
                 commit_wait: STALL_TIME * u32::from(text.contains("stuck")),
                 has_resigned: text.contains("resigned"),
             };
@@ -120,6 +126,7 @@ mod tests {
             (&["", "0", ""], true),
             (&["", "0 back", "0 back"], false),
             (&["1 2", "0 2", "0 1"], false),
+            (&["1 2", "0 2 lately", "0 1 lately"], false),
             (&["2", "0 2", "dead"], false),
             (&["", "0"], false),
             (&["stuck", "", "behind"], true),

@@ -24,7 +24,7 @@ pub(super) enum GreyFault {
     Path(PathFault, Paths),
     /// Nothing passes in these directions.
     Cut(Paths),
-    HungDisk(Host),
+    HungDisks(Vec<Host>),
     /// The process stands still for the first time, once in each period of the second.
     Pauses(Host, Duration, Duration),
     /// In each second all servers but one are starved.
@@ -46,7 +46,8 @@ impl GreyFault {
             2 => Self::Path(narrow, paths),
             3 => Self::Path(PathFault::LostState, paths),
             4 => Self::Cut(paths),
-            5 => Self::HungDisk(server),
+            5 if setup.seed % 20 == 5 => Self::HungDisks((0..setup.servers).collect()),
+            5 => Self::HungDisks(vec![server]),
             6 => Self::Pauses(server, Duration::from_secs(rand::random_range(1..20)), Duration::from_secs(3600)),
             7 => Self::Pauses(server, STARVED_TIME, Duration::from_secs(1)),
             8 => Self::Starvation,
@@ -56,7 +57,11 @@ impl GreyFault {
 
     /// Whether it affects one server or link.
     pub(super) fn is_single(&self) -> bool {
-        !matches!(self, Self::Starvation | Self::Everywhere(_))
+        match self {
+            Self::HungDisks(hosts) => hosts.len() == 1,
+            Self::Starvation | Self::Everywhere(_) => false,
+            _ => true,
+        }
     }
 
     pub(super) fn is_narrow(&self) -> bool {
@@ -66,8 +71,7 @@ impl GreyFault {
     /// The number of new leaders that it may cause.
     pub(super) fn max_new_leaders(&self) -> usize {
         match self {
-            Self::Starvation | Self::Everywhere(PathFault::WrongMtu) => 0,
-            Self::Everywhere(_) => 1,
+            Self::Starvation | Self::HungDisks(_) | Self::Everywhere(PathFault::WrongMtu) => 0,
             _ => 2,
         }
     }
@@ -85,7 +89,7 @@ impl GreyFault {
                 set(*fault, &(0..servers).flat_map(|from| (0..servers).map(move |to| (from, to))).collect());
             }
             Self::Cut(paths) => packet_loss::set_rules(paths.iter().map(cut).collect()),
-            Self::HungDisk(_) | Self::Pauses(..) | Self::Starvation => {}
+            Self::HungDisks(_) | Self::Pauses(..) | Self::Starvation => {}
         }
     }
 

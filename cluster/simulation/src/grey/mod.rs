@@ -94,8 +94,8 @@ impl GreySimulation {
         let ClusterSetup { seed, servers, clients, .. } = self.setup;
         let start = self.sim.elapsed();
         fault.break_network(servers);
-        if let GreyFault::HungDisk(host) = fault {
-            self.disks[*host].set_health(DiskHealth::Hanging);
+        if let GreyFault::HungDisks(hosts) = fault {
+            hosts.iter().for_each(|host| self.disks[*host].set_health(DiskHealth::Hanging));
         }
         if fault.is_narrow() {
             // Each takes longer than a silent link lasts.
