@@ -59,8 +59,10 @@ pub struct PeerProgress {
 
 /// Time that one server has to take over leadership before the next is tried.
 const TRANSFER_ATTEMPT: Duration = Duration::from_secs(2);
-/// Time that a leader that keeps running tries to transfer leadership.
-const RELIEF_TIME: Duration = Duration::from_secs(10);
+/// Time that a leader tries to transfer leadership for an operator.
+const TRANSFER_TIME: Duration = Duration::from_secs(10);
+/// Time that the others have to replace a leader that does not work.
+const RESIGNATION_TIME: Duration = Duration::from_secs(5);
 
 impl Consensus {
     /// This server's Raft id.
@@ -256,9 +258,23 @@ impl Consensus {
     /// Transfers leadership to one of these voters. Meanwhile this server neither sends heartbeats nor campaigns, so that
     /// the followers elect a leader if they cannot get its last entries.
     pub async fn transfer_leadership_to(&self, targets: &[u64]) {
-        self.progress.lock().record_handover(Instant::now());
         let _abstention = Abstention::begin(&self.raft);
-        self.transfer_leadership(RELIEF_TIME, |id| targets.contains(&id)).await;
+        self.transfer_leadership(TRANSFER_TIME, |id| targets.contains(&id)).await;
+    }
+
+    /// The same for a leader that does not work. With the longest log it would win an election, so it abstains for longer.
+    /// Returns `false` at once if none of the `successors` responds.
+    pub async fn resign(&self, successors: &[u64]) -> bool {
+        let may_lead = |id| successors.contains(&id);
+        if self.next_leader(&latest_metrics(&mut self.raft.metrics()), may_lead).is_none() {
+            return false;
+        }
+        let began = Instant::now();
+        self.progress.lock().record_handover(began);
+        let _abstention = Abstention::begin(&self.raft);
+        self.transfer_leadership(RESIGNATION_TIME, may_lead).await;
+        self.wait_until_deposed(began + RESIGNATION_TIME).await;
+        true
     }
 
     /// Transfers leadership to the most up-to-date voter that is alive and `may_lead`. Returns `false` if this server

@@ -38,8 +38,8 @@ pub struct ProgressReport {
     pub probe_waits: BTreeMap<u64, Duration>,
     /// On a leader: the time for which it has been unable to commit.
     pub commit_wait: Duration,
-    /// Whether it has recently given up leadership because it committed nothing.
-    pub has_resigned: bool,
+    /// How often it has recently given up leadership because it committed nothing.
+    pub resignations: usize,
 }
 
 /// The evidence of one server's progress.
@@ -52,7 +52,7 @@ pub(super) struct ServerProgress {
     /// On a leader with uncommitted entries: the commit index, and since when it has not moved.
     stuck_commit: Option<(u64, Instant)>,
     probes: BTreeMap<u64, ProbeState>,
-    resigned_at: Option<Instant>,
+    resigned_at: Vec<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -102,7 +102,8 @@ impl ServerProgress {
     /// Records that this leader hands over.
     pub(super) fn record_handover(&mut self, now: Instant) {
         if self.commit_wait(now) >= STALL_TIME {
-            self.resigned_at = Some(now);
+            self.resigned_at.retain(|time| now - *time < RESIGNATION_MEMORY);
+            self.resigned_at.push(now);
         }
     }
 
@@ -129,7 +130,7 @@ impl ServerProgress {
             is_behind: self.age_of_marks(now) >= STALL_TIME,
             probe_waits: probe_waits.filter(|(_, wait)| !wait.is_zero()).collect(),
             commit_wait: self.commit_wait(now),
-            has_resigned: self.resigned_at.is_some_and(|time| now - time < RESIGNATION_MEMORY),
+            resignations: self.resigned_at.iter().filter(|time| now - **time < RESIGNATION_MEMORY).count(),
         }
     }
 
@@ -222,8 +223,8 @@ mod tests {
             progress.record_log(commit, Some(commit), now);
             progress.record_handover(now);
             assert_eq!(progress.stall(Some(LEADER), now).is_some(), is_stalled);
-            assert_eq!(progress.report(now).has_resigned, is_stalled);
+            assert_eq!(progress.report(now).resignations, usize::from(is_stalled));
         }
-        assert!(!progress.report(now + RESIGNATION_MEMORY).has_resigned);
+        assert_eq!(progress.report(now + RESIGNATION_MEMORY).resignations, 0);
     }
 }

@@ -35,9 +35,10 @@ pub(super) async fn hand_over_when_faulty(context: &LeaderContext, is_reachable:
         is_reachable.send_replace(survey.is_leader_reachable());
         if let Some((fault, successors)) = survey.find_successors() {
             tracing::warn!(target: "agent.server", "{fault}: transferring leadership");
-            consensus.transfer_leadership_to(&successors).await;
-            surveyor.steady_since.clear();
-            sleep(RETRY_PAUSE).await;
+            if consensus.resign(&successors).await {
+                // No successor has been heard of. This server's next campaign ends its term.
+                sleep(RETRY_PAUSE).await;
+            }
         }
         tokio::select! {
             () = sleep_until(next_survey) => {}

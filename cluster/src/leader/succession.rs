@@ -1,7 +1,7 @@
 //! Decides whether the leader works, and which servers would do better. Pure.
 //!
 //! A successor has shown that it lacks the leader's fault, so leadership does not circle when all servers have it. Only a
-//! leader can show that it commits, so that fault causes one transfer, and no other while a server reports its resignation.
+//! leader can show that it commits, so the transfers for that fault are limited instead.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,6 +11,8 @@ use usher_raft::ProgressReport;
 /// A successor's probes wait for less. A fault of all paths shows on them up to one interval of probes later than on the
 /// leader's.
 const PROMPT: Duration = Duration::from_millis(750);
+/// If this many leaders have recently committed nothing, the next is unlikely to do better.
+const MAX_RESIGNATIONS: usize = 2;
 
 /// Why a leader hands over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,8 +56,8 @@ impl VoterSurvey {
         }
         // The others lack the leader's last entries, and so its vote.
         let can_elect = self.is_quorum(steady.len());
-        let was_tried = self.voters.values().flatten().any(|health| health.progress.has_resigned);
-        if own.progress.commit_wait >= STALL_TIME && can_elect && !was_tried {
+        let resignations: usize = self.voters.values().flatten().map(|health| health.progress.resignations).sum();
+        if own.progress.commit_wait >= STALL_TIME && can_elect && resignations < MAX_RESIGNATIONS {
             return Some((LeaderFault::NotCommitting, steady));
         }
         let with_space = self.candidates(|health| !health.is_disk_full);
@@ -97,7 +99,7 @@ mod tests {
                 is_behind: text.contains("behind"),
                 probe_waits: text.split(' ').filter_map(|word| Some((word.parse().ok()?, wait))).collect(),
                 commit_wait: STALL_TIME * u32::from(text.contains("stuck")),
-                has_resigned: text.contains("resigned"),
+                resignations: text.matches("resigned").count(),
             };
             let steady_for = STALL_TIME * u32::from(!text.contains("back"));
             (*text != "dead").then(|| VoterHealth { progress, is_disk_full: text.contains("full"), steady_for })
@@ -111,7 +113,7 @@ mod tests {
             (&["", "0", "0"][..], Unreachable, &[1, 2][..]),
             (&["1 2", "", "behind"], Unreachable, &[1]),
             (&["2 3 4", "4", "dead", "dead", "dead"], Unreachable, &[1]),
-            (&["stuck", "", ""], NotCommitting, &[1, 2]),
+            (&["stuck", "resigned", ""], NotCommitting, &[1, 2]),
             (&["full", "full", "back"], DiskFull, &[2]),
         ] {
             assert_eq!(survey(voters).find_successors(), Some((fault, successors.to_vec())), "{voters:?}");
@@ -130,7 +132,7 @@ mod tests {
             (&["2", "0 2", "dead"], false),
             (&["", "0"], false),
             (&["stuck", "", "behind"], true),
-            (&["stuck", "resigned", ""], true),
+            (&["stuck", "resigned", "resigned"], true),
             (&["full", "full", "0 1"], true),
         ] {
             let survey = survey(voters);
