@@ -102,12 +102,18 @@ impl ServerMonitor {
         } else if let Some(leader) = leader {
             servers.set_leader(leader);
         }
-        if !is_leaderless
-            && let Some(next) = servers.selector.draw_next().filter(|next| *next != server)
-            && has_leader(servers, next).await
-        {
-            servers.rebalance(next);
+        if !is_leaderless {
+            spread_load(servers, server).await;
         }
+    }
+}
+
+/// Leaves a server that works when that is due, but only for one to which large packets pass, too.
+async fn spread_load(servers: &UpstreamServers, server: SocketAddr) {
+    let Some(next) = servers.selector.draw_next().filter(|next| *next != server) else { return };
+    servers.upstream.test_path(next);
+    if has_leader(servers, next).await {
+        servers.rebalance(next);
     }
 }
 

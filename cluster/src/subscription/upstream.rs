@@ -46,7 +46,7 @@ pub(crate) trait SubscriptionUpstream: Send + Sync + 'static {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>>;
 
-    /// Whether the server has a leader. Fails if the path to it drops large packets.
+    /// Whether the server has a leader.
     fn leader_presence(
         &self,
         server: SocketAddr,
@@ -60,6 +60,9 @@ pub(crate) trait SubscriptionUpstream: Send + Sync + 'static {
         server: SocketAddr,
         newer_than: Option<u64>,
     ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>>;
+
+    /// Makes the next request to `server` fail if the path drops large packets.
+    fn test_path(&self, _server: SocketAddr) {}
 
     /// Completes at the first change of the subscriber's tokens after this call.
     fn next_token_change(&self, _key: &SubscriptionKey) -> BoxFuture<'static, ()> {
@@ -144,7 +147,6 @@ impl SubscriptionUpstream for RpcUpstream {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<LeaderPresence, ClusterError>> {
         async move {
-            self.connections.test_path(server);
             if self.relayed.is_some() {
                 let update = self.fetch(server, PROBE_KEY, 0, deadline).await?;
                 // A relay says how old the data is while that is not current.
@@ -158,6 +160,10 @@ impl SubscriptionUpstream for RpcUpstream {
             }
         }
         .boxed()
+    }
+
+    fn test_path(&self, server: SocketAddr) {
+        self.connections.test_path(server);
     }
 
     fn next_token_change(&self, key: &SubscriptionKey) -> BoxFuture<'static, ()> {
