@@ -1,6 +1,6 @@
 //! The handles that all parts of a node share.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicU64};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -26,6 +26,8 @@ pub(crate) struct NodeContext {
     pub(crate) acl_resolver: Arc<AclResolver>,
     pub(crate) transport: AgentTransport,
     pub(crate) connections: ServerConnections,
+    /// Number of calls that this server has received, without those that only servers make.
+    pub(crate) received_calls: AtomicU64,
     /// ID of the node's cluster, once it is known.
     pub(crate) cluster_id: watch::Sender<Option<String>>,
     /// Members of the node's cluster; empty until gossip has started.
@@ -73,6 +75,7 @@ impl NodeContext {
             acl_resolver,
             transport,
             connections,
+            received_calls: AtomicU64::default(),
             cluster_id: watch::Sender::default(),
             members,
             servers,

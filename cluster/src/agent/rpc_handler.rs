@@ -1,6 +1,9 @@
 //! Handles the RPCs that other agents send to a server.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use usher_catalog::{
@@ -77,6 +80,9 @@ struct ServerRpcHandler {
 
 impl RpcHandler for ServerRpcHandler {
     fn call(&self, request: RpcRequest) -> BoxFuture<'_, Result<RpcResponse, ClusterError>> {
+        if !request.is_server_only() {
+            self.server.node.received_calls.fetch_add(1, Ordering::Relaxed);
+        }
         match request {
             // The leader sends this before it adds a server.
             RpcRequest::Identify if self.server.consensus.is_leaving() => {

@@ -1,6 +1,6 @@
 //! Asks the voters for their health, and transfers leadership when [`VoterSurvey`] finds a better server.
 
-use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, sync::atomic::Ordering, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::{
@@ -29,10 +29,15 @@ pub(super) async fn hand_over_when_faulty(context: &LeaderContext, is_reachable:
     let consensus = &context.consensus;
     let connections = ServerConnections::with_short_timeouts(context.node.transport.clone());
     let mut surveyor = VoterSurveyor { consensus, connections, steady_since: BTreeMap::new() };
+    let mut calls_before_fault = None;
     loop {
         let next_survey = Instant::now() + SURVEY_INTERVAL;
         let survey = surveyor.survey().await;
-        is_reachable.send_replace(survey.is_leader_reachable());
+        // If only servers cannot reach it, client agents come here with their renewals, provided that it works.
+        let calls = context.node.received_calls.load(Ordering::Relaxed);
+        calls_before_fault.take_if(|_| !consensus.leadership().is_known);
+        calls_before_fault = calls_before_fault.or(Some(calls)).filter(|_| !survey.is_leader_reachable());
+        is_reachable.send_replace(calls_before_fault != Some(calls));
         if let Some((fault, successors)) = survey.find_successors() {
             tracing::warn!(target: "agent.server", "{fault}: transferring leadership");
             if consensus.resign(&successors).await {

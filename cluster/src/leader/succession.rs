@@ -42,7 +42,7 @@ pub(super) struct VoterSurvey {
 }
 
 impl VoterSurvey {
-    /// Whether requests reach the leader.
+    /// Whether the requests of a quorum reach the leader.
     pub(super) fn is_leader_reachable(&self) -> bool {
         self.has_quorum(self.leader, STALL_TIME)
     }

@@ -1,10 +1,14 @@
 //! Servers that respond and do not work. The simulation `grey` has more faults, and checks the times.
 
-use std::net::Ipv4Addr;
+use std::{net::Ipv4Addr, time::Duration};
 
 use hickory_proto::op::ResponseCode::{NoError, ServFail};
 use serde_json::{Value, json};
-use usher_tests::{cluster::TestCluster, http::Request, poll::eventually};
+use usher_tests::{
+    cluster::{HostRole, TestCluster},
+    http::Request,
+    poll::{eventually, within},
+};
 
 use super::{WEB, fail_check, wait_for_reply, with_web};
 
@@ -80,4 +84,23 @@ fn a_follower_on_a_narrow_link_catches_up_by_the_log() {
 #[ignore = "needs root, ip, tc and nft"]
 fn a_follower_on_a_narrow_link_catches_up_by_a_snapshot() {
     assert_catches_up_on_a_narrow_link(json!({"raft_snapshot_threshold": 5, "raft_trailing_logs": 1}));
+}
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn a_leader_ends_sessions_only_while_agents_reach_it() {
+    let mut cluster = TestCluster::namespaces().with(json!({"session_ttl_min": "1s"})).servers(2);
+    cluster.wait_until_formed();
+    let (leader, follower) = cluster.wait_for_roles();
+    cluster.network().close_port(cluster.address(&follower), cluster.address(&leader), 8300);
+    cluster[&follower].conditions().wait_until_raised("leader-unreachable");
+    eventually("a session", || cluster[&leader].try_put("/v1/session/create", &json!({"TTL": "3s"})));
+    let has_ended = |cluster: &TestCluster| match cluster[&leader].try_json("/v1/session/list")? {
+        sessions if sessions == json!([]) => Ok(()),
+        sessions => Err(sessions.to_string()),
+    };
+    assert!(within(Duration::from_secs(9), || has_ended(&cluster)).is_err());
+
+    cluster.add("c1", HostRole::Client, json!({}));
+    eventually("the end of the session", || has_ended(&cluster));
 }
