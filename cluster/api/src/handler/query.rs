@@ -123,7 +123,9 @@ pub(crate) async fn read<T>(
     }
 
     let read = |state: &CatalogState| after_restore(state, read(state));
-    let deadline = Instant::now() + with_jitter(query.wait);
+    let is_outdated = query.index > 0 && datacenter.catalog().staleness().is_some_and(|it| it.is_outdated);
+    let deadline =
+        Instant::now() + with_jitter(if is_outdated { query.wait.min(usher_model::STALL_TIME) } else { query.wait });
     let mut first_index = None;
     let mut is_over = false;
     loop {

@@ -31,8 +31,8 @@ fn wait_until_clients_work(cluster: &TestCluster) {
 fn a_follower_that_gets_only_heartbeats_says_so_and_loses_its_agents() {
     let cluster = with_web(TestCluster::namespaces().servers(3).clients(3));
     let follower = &cluster[&cluster.wait_for_roles().1];
-    let watch = Request::new("GET", "/v1/health/service/web?stale&index=1000000&wait=10m");
-    let watch = follower.http().open(&watch).unwrap();
+    let request = Request::new("GET", "/v1/health/service/web?stale&index=1000000&wait=10m");
+    let watch = follower.http().open(&request).unwrap();
     cluster.network().drop_large_packets(&other_servers(&cluster, &follower.name), follower.address);
     wait_until_clients_work(&cluster);
 
@@ -40,6 +40,7 @@ fn a_follower_that_gets_only_heartbeats_says_so_and_loses_its_agents() {
     let response = watch.response().unwrap();
     assert_eq!(response.header("x-consul-knownleader"), Some("false"));
     assert!(response.header("x-consul-lastcontact").unwrap().parse::<u64>().unwrap() >= 5000);
+    assert_eq!(follower.http().open(&request).unwrap().response().unwrap().status, 200);
     eventually("it is not ready", || match follower.http().get("/v1/status/ready").unwrap().status {
         503 => Ok(()),
         other => Err(other),
