@@ -147,10 +147,10 @@ impl SubscriptionUpstream for RpcUpstream {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<LeaderPresence, ClusterError>> {
         async move {
-            if self.relayed.is_some() {
-                let update = self.fetch(server, PROBE_KEY, 0, deadline).await?;
-                // A relay says how old the data is while that is not current.
-                return Ok(update.leader_presence().unwrap_or(LeaderPresence::Present));
+            let update = self.fetch(server, PROBE_KEY, 0, deadline).await?;
+            // A relay says how old the data is while that is not current. The oldest servers say nothing.
+            if let Some(leader) = update.leader_presence().or(self.relayed.as_ref().map(|_| LeaderPresence::Present)) {
+                return Ok(leader);
             }
             let request =
                 ApiRequest { method: "GET".to_owned(), uri: LEADER_CONTACT_URI.to_owned(), ..ApiRequest::default() };
