@@ -27,8 +27,8 @@ pub(crate) async fn run(consensus: Consensus, transport: AgentTransport) {
         consensus.retain_probes(|id| voters.iter().any(|(voter, _)| *voter == id));
         let probes = voters.iter().map(async |(id, address)| {
             loop {
-                let has_responded = consensus.record_probe(*id, probe(&connections, *address)).await;
-                sleep(if has_responded { INTERVAL } else { RETRY_PAUSE }).await;
+                let works = consensus.record_probe(*id, probe(&connections, *address)).await;
+                sleep(if works { INTERVAL } else { RETRY_PAUSE }).await;
             }
         });
         let change = async {

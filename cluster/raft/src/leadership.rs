@@ -160,6 +160,7 @@ impl Consensus {
         } else if let (None, Some(acked)) = (self.followed_leader(&metrics), metrics.last_quorum_acked) {
             // Without a quorum it accepts no entries that could wait.
             report.commit_wait = report.commit_wait.max(acked.elapsed());
+            report.lacks_quorum = true;
         }
         report
     }
@@ -180,10 +181,10 @@ impl Consensus {
         others.filter_map(|id| Some((id, self.addresses.address_of(id)?.parse().ok()?))).collect()
     }
 
-    /// Runs and records a probe of the way that forwarded requests take to a voter. Returns whether it had a response.
+    /// Runs and records a probe of the way that forwarded requests take to a voter. Returns whether that works.
     pub async fn record_probe(&self, voter: u64, probe: impl Future<Output = Option<ProgressReport>>) -> bool {
         self.progress.lock().begin_probe(voter, Instant::now());
-        probe.await.inspect(|report| self.progress.lock().end_probe(voter, report)).is_some()
+        probe.await.is_some_and(|report| self.progress.lock().end_probe(voter, &report))
     }
 
     /// Forgets the probes of former voters.
@@ -337,6 +338,7 @@ impl Consensus {
                 let is_alone = membership.get_joint_config().iter().flatten().all(|voter| *voter == id);
                 is_alone || metrics.last_quorum_acked.is_none_or(|moment| moment.elapsed() < self.lease)
             }
+            false if self.progress.lock().lacks_quorum(id) => false,
             false => self.has_heartbeats() || self.log.shared().election_pace.tolerates_silence(),
         };
         is_fresh.then_some(id)

@@ -38,6 +38,8 @@ pub struct ProgressReport {
     pub probe_waits: BTreeMap<u64, Duration>,
     /// On a leader: the time for which it has been unable to commit.
     pub commit_wait: Duration,
+    /// On a leader: whether the reason is that no quorum responds.
+    pub lacks_quorum: bool,
     /// How often it has recently given up leadership because it committed nothing.
     pub resignations: usize,
 }
@@ -58,8 +60,11 @@ pub(super) struct ServerProgress {
 #[derive(Clone, Copy, Debug, Default)]
 struct ProbeState {
     unanswered_since: Option<Instant>,
-    /// That of the last report.
+    /// Whether the last report had a long wait. A single one may describe an outage that is just ending.
+    was_waiting: bool,
+    /// From the last report, if the one before it had a long wait, too.
     commit_wait: Duration,
+    lacks_quorum: bool,
 }
 
 impl ServerProgress {
@@ -91,8 +96,22 @@ impl ServerProgress {
         self.probes.entry(voter).or_default().unanswered_since.get_or_insert(now);
     }
 
-    pub(super) fn end_probe(&mut self, voter: u64, report: &ProgressReport) {
-        self.probes.insert(voter, ProbeState { unanswered_since: None, commit_wait: report.commit_wait });
+    /// Returns `false` if the voter is a leader that commits nothing.
+    pub(super) fn end_probe(&mut self, voter: u64, report: &ProgressReport) -> bool {
+        let probe = self.probes.entry(voter).or_default();
+        let is_stalled = probe.was_waiting && report.commit_wait >= STALL_TIME;
+        *probe = ProbeState {
+            unanswered_since: None,
+            was_waiting: report.commit_wait >= STALL_TIME / 2,
+            commit_wait: if is_stalled { report.commit_wait } else { Duration::ZERO },
+            lacks_quorum: is_stalled && report.lacks_quorum,
+        };
+        !is_stalled
+    }
+
+    /// Whether this voter sends heartbeats to a minority, and so is no leader.
+    pub(super) fn lacks_quorum(&self, voter: u64) -> bool {
+        self.probes.get(&voter).is_some_and(|probe| probe.lacks_quorum)
     }
 
     pub(super) fn retain_probes(&mut self, is_voter: impl Fn(u64) -> bool) {
@@ -130,6 +149,7 @@ impl ServerProgress {
             is_behind: self.age_of_marks(now) >= STALL_TIME,
             probe_waits: probe_waits.filter(|(_, wait)| !wait.is_zero()).collect(),
             commit_wait: self.commit_wait(now),
+            lacks_quorum: false,
             resignations: self.resigned_at.iter().filter(|time| now - **time < RESIGNATION_MEMORY).count(),
         }
     }
@@ -209,7 +229,9 @@ mod tests {
             (progress.stall(Some(OTHER), now), progress.report(now).probe_waits),
             (None, [(LEADER, STALL_TIME)].into())
         );
-        progress.end_probe(LEADER, &ProgressReport { commit_wait: STALL_TIME, ..ProgressReport::default() });
+        let in_minority = ProgressReport { commit_wait: STALL_TIME, lacks_quorum: true, ..ProgressReport::default() };
+        assert!(progress.end_probe(LEADER, &in_minority) && progress.stall(Some(LEADER), now).is_none());
+        assert!(!progress.end_probe(LEADER, &in_minority) && progress.lacks_quorum(LEADER));
         assert_eq!(progress.stall(Some(LEADER), now), Some((Stall::NotCommitting, STALL_TIME)));
         progress.end_probe(LEADER, &ProgressReport::default());
         assert_eq!(progress.stall(Some(LEADER), now), None);

@@ -16,12 +16,13 @@ use usher_catalog::{
     authz::{AgentTokens, EntryPoint, NeedsSubscription},
 };
 use usher_gossip::membership::Member;
+use usher_model::STALL_TIME;
 use usher_platform::{
     conditions::{ConditionKind, ConditionRegistry},
     datadir::DataDir,
     ticks::sleep_to_tick,
 };
-use usher_raft::{Consensus, RefusedCopy, Stall};
+use usher_raft::{Consensus, Leadership, RefusedCopy, Stall};
 
 use super::Inner;
 
@@ -149,7 +150,11 @@ async fn is_unknown(agent: &Inner, secret: &Secret) -> bool {
 }
 
 fn observe_stall(consensus: &Consensus, conditions: &ConditionRegistry) {
-    let current = consensus.leadership().stall.zip(consensus.leader());
+    let Leadership { stall, is_leader, last_contact, .. } = consensus.leadership();
+    // A stall that a new leader ends needs no operator, and only the leader reports its own.
+    let is_reported =
+        |stall: &Stall| last_contact >= Some(2 * STALL_TIME) && (is_leader || *stall != Stall::NotCommitting);
+    let current = stall.filter(is_reported).zip(consensus.leader());
     for (stall, kind) in [
         (Stall::Lagging, ConditionKind::ServerLagging),
         (Stall::NotForwarding, ConditionKind::LeaderUnreachable),

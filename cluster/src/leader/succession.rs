@@ -100,6 +100,7 @@ mod tests {
                 probe_waits: text.split(' ').filter_map(|word| Some((word.parse().ok()?, wait))).collect(),
                 commit_wait: STALL_TIME * u32::from(text.contains("stuck")),
                 resignations: text.matches("resigned").count(),
+                ..ProgressReport::default()
             };
             let steady_for = STALL_TIME * u32::from(!text.contains("back"));
             (*text != "dead").then(|| VoterHealth { progress, is_disk_full: text.contains("full"), steady_for })

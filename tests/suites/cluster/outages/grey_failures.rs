@@ -105,3 +105,22 @@ fn a_leader_ends_sessions_only_while_agents_reach_it() {
     cluster.add("c1", HostRole::Client, json!({}));
     eventually("the end of the session", || has_ended(&cluster));
 }
+
+#[test]
+#[ignore = "needs time"]
+fn heartbeats_of_a_leader_without_a_quorum_do_not_count() {
+    let mut cluster = TestCluster::loopback().servers(4);
+    cluster.wait_until_formed();
+    let (leader, follower) = cluster.wait_for_roles();
+    cluster
+        .hosts_mut()
+        .iter_mut()
+        .filter(|host| host.name != leader && host.name != follower)
+        .for_each(|host| host.kill());
+    eventually("the follower has no leader", || match cluster[&follower].try_json("/v1/status/leader")? {
+        leader if leader == "" => Ok(()),
+        leader => Err(leader.to_string()),
+    });
+    let status = cluster[&follower].cli(&["status"]).out();
+    assert!(status.contains("have no leader"), "{status}");
+}

@@ -100,7 +100,7 @@ async fn ask_server(cx: &AgentContext, uri: String) -> Result<Reply, String> {
 /// The leader's report, if this server follows one and gets it.
 async fn ask_leader(cx: &AgentContext, uri: String) -> Option<Reply> {
     let leadership = cx.api.agent.leadership();
-    if !leadership.is_known || leadership.is_leader || cx.datacenter.is_err() {
+    if !leadership.has_leader() || leadership.is_leader || cx.datacenter.is_err() {
         return None;
     }
     ask(cx, uri, Destination::Leader, LEADER_TIMEOUT).await.ok().filter(|reply| reply.status == StatusCode::OK)
