@@ -49,7 +49,7 @@ struct ObservedDelays {
     contact: Option<TermContact>,
     /// End of the first stall of this process after that contact. Messages of the leader may have been waiting then.
     resumed: Option<Instant>,
-    /// The latest term whose leader has asked for an election.
+    /// The latest term whose leader has asked for an election, or has stopped.
     resigned_term: Option<u64>,
 }
 
@@ -124,7 +124,7 @@ impl ElectionPace {
         *self.delays.lock() = ObservedDelays::default();
     }
 
-    /// Records that the leader of `term` has asked for an election.
+    /// Records that the leader of `term` has asked for an election, or has stopped.
     pub(super) fn record_resignation(&self, term: u64) {
         self.delays.lock().resigned_term = Some(term);
     }

@@ -183,8 +183,17 @@ impl Consensus {
 
     /// Runs and records a probe of the way that forwarded requests take to a voter. Returns whether that works.
     pub async fn record_probe(&self, voter: u64, probe: impl Future<Output = Option<ProgressReport>>) -> bool {
-        self.progress.lock().begin_probe(voter, Instant::now());
-        probe.await.is_some_and(|report| self.progress.lock().end_probe(voter, &report))
+        let began = Instant::now();
+        self.progress.lock().begin_probe(voter, began);
+        let report = probe.await;
+        // A prompt failure is a refused connection: that server is gone, and not slow.
+        if report.is_none() && began.elapsed() < self.heartbeat_interval() {
+            let metrics = latest_metrics(&mut self.raft.metrics());
+            if metrics.current_leader == Some(voter) {
+                self.log.shared().election_pace.record_resignation(metrics.current_term);
+            }
+        }
+        report.is_some_and(|report| self.progress.lock().end_probe(voter, &report))
     }
 
     /// Forgets the probes of former voters.
