@@ -23,8 +23,8 @@ const SUSPENSION: Duration = Duration::from_secs(40);
 const ABSENCE: Duration = Duration::from_secs(45);
 /// Deadline for client agents to leave a server whose disk hangs.
 const SWITCHING: Duration = Duration::from_secs(10);
-/// Writes while a follower's disk hangs, half a second apart: for longer than it takes to notice that.
-const WRITES_DURING_HANG: usize = 6;
+/// Writes while a disk hangs: more than a leader sends without a response. A follower applies those from memory.
+const WRITES_DURING_HANG: usize = 30;
 /// Deadline for a new cluster to form, and for client agents to register there.
 const STARTING_ANEW: Duration = Duration::from_secs(30);
 
@@ -127,8 +127,9 @@ impl ClusterSimulation {
             self.disks[follower].set_health(DiskHealth::Hanging);
             for _ in 0..WRITES_DURING_HANG {
                 self.shared.send_command(leader, HostCommand::Write);
-                self.run_for(Duration::from_millis(500))?;
+                self.run_for(Duration::from_millis(50))?;
             }
+            self.run_for(usher_model::STALL_TIME + Duration::from_millis(500))?;
             if self.shared.agents()[&follower].leadership().is_known {
                 self.shared.violate(format_args!("lag: the disk of host {follower} hangs, and it passes for current"));
             }
