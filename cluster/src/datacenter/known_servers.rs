@@ -154,7 +154,7 @@ impl ServerChoice {
         let from = if good.is_empty() { alive } else { &good };
         let index = usize::try_from(random % (from.len().max(1) as u64)).unwrap_or(0);
         let server = *from.get(index)?;
-        self.current = Some((server, now));
+        self.prefer(server, now);
         Some(server)
     }
 
@@ -208,5 +208,15 @@ mod tests {
         choice.fail(server(1), start);
         assert_eq!(choice.pick(&[server(1)], start, 7), Some(server(1)));
         assert_eq!(choice.pick(&[], start, 7), None);
+    }
+
+    #[test]
+    fn one_server_is_kept_to_after_all_have_failed() {
+        let (mut choice, start) = (ServerChoice::default(), Instant::now());
+        let alive = [server(1), server(2), server(3)];
+        alive.iter().for_each(|server| choice.fail(*server, start));
+        assert_eq!([1, 2, 0].map(|random| choice.pick(&alive, start, random)), [Some(server(2)); 3]);
+        choice.fail(server(2), start);
+        assert_eq!(choice.pick(&alive, start, 2), Some(server(3)));
     }
 }
