@@ -113,7 +113,8 @@ impl ServerConnections {
         self,
         alternative: impl Fn(SocketAddr) -> Option<SocketAddr> + Send + Sync + 'static,
     ) -> Self {
-        let failover = LinkFailover { after: STALL_TIME, alternative: Box::new(alternative) };
+        // Under packet loss TCP sends a request for the fifth time after 3 s. Ending the link earlier fails its writes.
+        let failover = LinkFailover { after: STALL_TIME * 3 / 2, alternative: Box::new(alternative) };
         Self { pool: LinkPool::with_failover(failover), ..self }
     }
 
