@@ -18,7 +18,7 @@ use usher_model::STALL_TIME;
 
 use super::{
     Consensus, RaftMetrics, ServerState, latest_metrics,
-    progress::{ProgressReport, ServerProgress, Stall},
+    progress::{ProgressReport, ServerProgress, StallCause},
     telemetry,
     types::Proposal,
 };
@@ -30,7 +30,7 @@ pub struct Leadership {
     pub is_known: bool,
     pub is_leader: bool,
     /// Why it does not work although it has a leader.
-    pub stall: Option<Stall>,
+    pub stall: Option<StallCause>,
     /// Whether a running leader has committed entries many seconds ago that are not applied here.
     pub misses_entries: bool,
     /// Time since the last contact with the leader, or since a stall began: zero on a leader without a stall, `None` if
@@ -268,7 +268,7 @@ impl Consensus {
     /// Transfers leadership to one of these voters. Meanwhile this server neither sends heartbeats nor campaigns, so that
     /// the followers elect a leader if they cannot get its last entries.
     pub async fn transfer_leadership_to(&self, targets: &[u64]) {
-        let _abstention = Abstention::begin(&self.raft);
+        let _abstention = AbstentionGuard::begin(&self.raft);
         self.transfer_leadership(TRANSFER_TIME, |id| targets.contains(&id)).await;
     }
 
@@ -281,7 +281,7 @@ impl Consensus {
         }
         let began = Instant::now();
         self.progress.lock().record_handover(began);
-        let _abstention = Abstention::begin(&self.raft);
+        let _abstention = AbstentionGuard::begin(&self.raft);
         self.transfer_leadership(RESIGNATION_TIME, may_lead).await;
         self.wait_until_deposed(began + RESIGNATION_TIME).await;
         true
@@ -361,9 +361,9 @@ impl Consensus {
 }
 
 /// Stops the leader's heartbeats and campaigns until it is dropped.
-struct Abstention<'a>(&'a super::Raft);
+struct AbstentionGuard<'a>(&'a super::Raft);
 
-impl<'a> Abstention<'a> {
+impl<'a> AbstentionGuard<'a> {
     fn begin(raft: &'a super::Raft) -> Self {
         raft.runtime_config().heartbeat(false);
         raft.runtime_config().elect(false);
@@ -371,7 +371,7 @@ impl<'a> Abstention<'a> {
     }
 }
 
-impl Drop for Abstention<'_> {
+impl Drop for AbstentionGuard<'_> {
     fn drop(&mut self) {
         self.0.runtime_config().heartbeat(true);
         self.0.runtime_config().elect(true);

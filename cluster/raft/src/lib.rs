@@ -85,7 +85,7 @@ pub use self::{
     configuration_change::ConfigurationChangeError,
     holder::{claim::RenamedServer, refusal::RefusedCopy, renaming::RenamingError},
     leadership::{Leadership, PeerProgress},
-    progress::{ProgressReport, Stall},
+    progress::{ProgressReport, StallCause},
     snapshot_format::{MAX_SNAPSHOT_RECORD_BYTES, is_portable_state, read_portable_state, write_portable_state},
     types::{RaftNode, ServerIdentity},
 };

@@ -19,7 +19,7 @@ const RESIGNATION_MEMORY: Duration = Duration::from_secs(600);
 
 /// Why a server that has a leader, or is one, does not work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stall {
+pub enum StallCause {
     /// It has not applied committed entries.
     Lagging,
     /// Its requests do not reach the leader.
@@ -28,7 +28,7 @@ pub enum Stall {
     NotCommitting,
 }
 
-/// What a server tells the others of its health. The default stands for servers up to 0.4.0, which tell nothing.
+/// A server's health, for the other servers. The default stands for servers up to 0.4.0, which tell nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProgressReport {
@@ -127,12 +127,12 @@ impl ServerProgress {
     }
 
     /// The longest stall with its duration. `leader` may be this server.
-    pub(super) fn stall(&self, leader: Option<u64>, now: Instant) -> Option<(Stall, Duration)> {
+    pub(super) fn stall(&self, leader: Option<u64>, now: Instant) -> Option<(StallCause, Duration)> {
         let probe = leader.and_then(|id| self.probes.get(&id)).copied().unwrap_or_default();
         let waits = [
-            (Stall::Lagging, self.age_of_marks(now)),
-            (Stall::NotForwarding, probe.unanswered_for(now)),
-            (Stall::NotCommitting, self.commit_wait(now).max(probe.commit_wait)),
+            (StallCause::Lagging, self.age_of_marks(now)),
+            (StallCause::NotForwarding, probe.unanswered_for(now)),
+            (StallCause::NotCommitting, self.commit_wait(now).max(probe.commit_wait)),
         ];
         waits.into_iter().filter(|(_, wait)| *wait >= STALL_TIME).max_by_key(|(_, wait)| *wait)
     }
@@ -193,7 +193,7 @@ mod tests {
         for (missing, lag, is_outdated) in [(0, None, false), (2, None, false), (3, Some(2), false), (6, Some(5), true)]
         {
             let (progress, now) = follower(100, missing);
-            assert_eq!(progress.stall(Some(LEADER), now), lag.map(|lag| (Stall::Lagging, lag * SECOND)));
+            assert_eq!(progress.stall(Some(LEADER), now), lag.map(|lag| (StallCause::Lagging, lag * SECOND)));
             assert_eq!((progress.report(now).is_behind, progress.is_outdated(now)), (lag.is_some(), is_outdated));
         }
         assert!(follower(10_000, 10_000).0.marks.len() < 200);
@@ -224,7 +224,7 @@ mod tests {
         let now = start + STALL_TIME;
         progress.begin_probe(LEADER, start);
         progress.begin_probe(LEADER, now);
-        assert_eq!(progress.stall(Some(LEADER), now), Some((Stall::NotForwarding, STALL_TIME)));
+        assert_eq!(progress.stall(Some(LEADER), now), Some((StallCause::NotForwarding, STALL_TIME)));
         assert_eq!(
             (progress.stall(Some(OTHER), now), progress.report(now).probe_waits),
             (None, [(LEADER, STALL_TIME)].into())
@@ -232,7 +232,7 @@ mod tests {
         let in_minority = ProgressReport { commit_wait: STALL_TIME, lacks_quorum: true, ..ProgressReport::default() };
         assert!(progress.end_probe(LEADER, &in_minority) && progress.stall(Some(LEADER), now).is_none());
         assert!(!progress.end_probe(LEADER, &in_minority) && progress.lacks_quorum(LEADER));
-        assert_eq!(progress.stall(Some(LEADER), now), Some((Stall::NotCommitting, STALL_TIME)));
+        assert_eq!(progress.stall(Some(LEADER), now), Some((StallCause::NotCommitting, STALL_TIME)));
         progress.end_probe(LEADER, &ProgressReport::default());
         assert_eq!(progress.stall(Some(LEADER), now), None);
     }

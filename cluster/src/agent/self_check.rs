@@ -22,7 +22,7 @@ use usher_platform::{
     datadir::DataDir,
     ticks::sleep_to_tick,
 };
-use usher_raft::{Consensus, Leadership, RefusedCopy, Stall};
+use usher_raft::{Consensus, Leadership, RefusedCopy, StallCause};
 
 use super::Inner;
 
@@ -153,12 +153,12 @@ fn observe_stall(consensus: &Consensus, conditions: &ConditionRegistry) {
     let Leadership { stall, is_leader, last_contact, .. } = consensus.leadership();
     // A stall that a new leader ends needs no operator, and only the leader reports its own.
     let is_reported =
-        |stall: &Stall| last_contact >= Some(2 * STALL_TIME) && (is_leader || *stall != Stall::NotCommitting);
+        |stall: &StallCause| last_contact >= Some(2 * STALL_TIME) && (is_leader || *stall != StallCause::NotCommitting);
     let current = stall.filter(is_reported).zip(consensus.leader());
     for (stall, kind) in [
-        (Stall::Lagging, ConditionKind::ServerLagging),
-        (Stall::NotForwarding, ConditionKind::LeaderUnreachable),
-        (Stall::NotCommitting, ConditionKind::LeaderStalled),
+        (StallCause::Lagging, ConditionKind::ServerLagging),
+        (StallCause::NotForwarding, ConditionKind::LeaderUnreachable),
+        (StallCause::NotCommitting, ConditionKind::LeaderStalled),
     ] {
         let leader = current.filter(|(found, _)| *found == stall).map(|(_, (_, address))| address);
         conditions.set(kind, "", leader.map(|address| format!("the leader is {address}")));

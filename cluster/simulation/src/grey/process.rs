@@ -28,7 +28,7 @@ pub(super) const INSTANCES: usize = 4;
 /// A write that takes longer has failed.
 const WRITE_TIME: Duration = Duration::from_secs(5);
 
-/// What the driver has a host do.
+/// An instruction of the driver to a host.
 #[derive(Debug)]
 pub(super) enum HostAction {
     Pause(Duration),
@@ -38,7 +38,7 @@ pub(super) enum HostAction {
     Import(usize),
 }
 
-/// What the programs of all hosts have seen.
+/// The observations of the programs on all hosts.
 #[derive(Default)]
 pub(super) struct UserRecords {
     /// The start of each failed write, and its description.

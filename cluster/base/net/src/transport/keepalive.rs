@@ -19,11 +19,11 @@ const LAST_CHANCE: Duration = Duration::from_millis(100);
 
 /// The signs of life on one link.
 pub(super) struct LinkActivity {
-    silence: Mutex<Silence>,
+    silence: Mutex<SilentPeriod>,
     requested: Notify,
 }
 
-struct Silence {
+struct SilentPeriod {
     since: Instant,
     /// Time of the first request in it.
     first_request: Option<Instant>,
@@ -31,12 +31,15 @@ struct Silence {
 
 impl LinkActivity {
     pub(super) fn new() -> Self {
-        Self { silence: Mutex::new(Silence { since: Instant::now(), first_request: None }), requested: Notify::new() }
+        Self {
+            silence: Mutex::new(SilentPeriod { since: Instant::now(), first_request: None }),
+            requested: Notify::new(),
+        }
     }
 
     /// Records that the server reads requests, or that a reply is arriving which delays the others.
     pub(super) fn record_response(&self) {
-        *self.silence.lock() = Silence { since: Instant::now(), first_request: None };
+        *self.silence.lock() = SilentPeriod { since: Instant::now(), first_request: None };
     }
 
     /// Records that a request is being sent.
@@ -51,7 +54,7 @@ impl LinkActivity {
 }
 
 /// The checks of one link.
-pub(super) struct Keepalive<'l> {
+pub(super) struct LinkKeepalive<'l> {
     pub(super) activity: &'l LinkActivity,
     /// Notified when a link of the pool misses a ping. A firewall loses all connections at once, so the others ping, too.
     pub(super) missed_ping: &'l Notify,
@@ -61,7 +64,7 @@ pub(super) struct Keepalive<'l> {
     pub(super) silence_max: Duration,
 }
 
-impl Keepalive<'_> {
+impl LinkKeepalive<'_> {
     /// Returns when the link is dead. `try_new_connection` is called with each ping, and returns the time that a new
     /// connection has taken, if one works.
     pub(super) async fn wait_until_dead<F: Future<Output = Option<Duration>>>(
@@ -94,7 +97,7 @@ impl Keepalive<'_> {
 
     async fn wait_until_ping_is_due(&self) {
         loop {
-            let Silence { since, first_request } = *self.activity.silence.lock();
+            let SilentPeriod { since, first_request } = *self.activity.silence.lock();
             let due = first_request.map_or(since + self.ping_after, |sent| sent + PING_INTERVAL);
             if due <= Instant::now() {
                 return;
@@ -131,8 +134,8 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     /// Milliseconds until a link ends, if it does within a minute. A new connection is tried 2 s after a ping.
-    async fn time_of_death(dial_time: Option<Duration>, events: impl AsyncFnOnce(&Keepalive<'_>)) -> Option<u128> {
-        let keepalive = Keepalive {
+    async fn time_of_death(dial_time: Option<Duration>, events: impl AsyncFnOnce(&LinkKeepalive<'_>)) -> Option<u128> {
+        let keepalive = LinkKeepalive {
             activity: &LinkActivity::new(),
             missed_ping: &Notify::new(),
             ping: &Notify::new(),
@@ -154,7 +157,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_silent_link_ends_early_only_if_a_new_connection_works() {
-        let request = async |link: &Keepalive<'_>| link.activity.record_request();
+        let request = async |link: &LinkKeepalive<'_>| link.activity.record_request();
         assert_eq!(time_of_death(None, request).await, Some(15_000));
         assert_eq!(time_of_death(Some(Duration::ZERO), request).await, Some(2600));
         assert_eq!(time_of_death(Some(Duration::ZERO), async |_| ()).await, Some(7100));
@@ -166,7 +169,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_link_stays_while_new_connections_are_as_slow() {
-        let respond_late = async |link: &Keepalive<'_>| loop {
+        let respond_late = async |link: &LinkKeepalive<'_>| loop {
             link.ping.notified().await;
             sleep(7 * SECOND).await;
             link.activity.record_response();

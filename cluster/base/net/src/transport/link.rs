@@ -34,7 +34,7 @@ use super::{
     connection::AgentTransport,
     frame::{FrameReader, MemoryBudget, PROGRESS_INTERVAL, RpcFrame, with_write_deadline, write_frame},
     handshake::{self, Handshake},
-    keepalive::{Keepalive, LinkActivity},
+    keepalive::{LinkActivity, LinkKeepalive},
 };
 
 /// Asks the server for a sign of life. Sent by the side that opened the connection.
@@ -104,7 +104,7 @@ pub struct LinkFailover {
     pub alternative: Box<dyn Fn(SocketAddr) -> Option<SocketAddr> + Send + Sync>,
 }
 
-/// What the links of a pool share.
+/// The shared state of the links of a pool.
 #[derive(Default)]
 pub(super) struct LinkGroup {
     pub(super) failover: Option<LinkFailover>,
@@ -428,7 +428,7 @@ impl LinkTask {
         let stream = handshake::dial(&self.transport, self.address, self.handshake, config.dial).await?;
         let (input, output) = tokio::io::split(stream);
         shared.activity.record_response();
-        let keepalive = Keepalive {
+        let keepalive = LinkKeepalive {
             activity: &shared.activity,
             missed_ping: &self.group.missed_ping,
             ping: &Notify::new(),
@@ -478,7 +478,7 @@ async fn read<R: AsyncRead + Unpin>(
     // No budget: replies may take the memory that the requests allow.
     let budget = MemoryBudget::of_kib(usize::MAX >> 4);
     let input = BufReader::with_capacity(32 * 1024, input);
-    // `Keepalive` limits the silence; this timeout is only longer.
+    // `LinkKeepalive` limits the silence; this timeout is only longer.
     let idle = link_config.idle.max(link_config.silence_max) * 2;
     let link = shared.clone();
     let mut frames = FrameReader::new(input, link_config.answer_limit, budget, idle)
