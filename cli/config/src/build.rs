@@ -189,7 +189,7 @@ fn data_dir(given: &str, dev: bool, warnings: &mut Vec<Warning>) -> Result<Optio
 /// Whether to bootstrap alone, and the number of servers expected for the bootstrap.
 fn bootstrap(settings: &Settings, dev: bool, warnings: &mut Vec<Warning>) -> Result<(bool, u32), ConfigError> {
     let expect = settings.bootstrap_expect;
-    if expect > 0 && settings.bootstrap {
+    if expect > 1 && settings.bootstrap {
         return Err(invalid("'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive"));
     }
     let alone = settings.bootstrap || expect == 1;

@@ -9,6 +9,7 @@ mod input;
 mod kv_and_locks;
 mod registrar;
 mod registrar_kubernetes;
+mod registration;
 mod safeguards;
 mod status;
 mod surplus_words;
