@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use serde_json::{Map, Value};
 use usher_telemetry::{
     audit::{AuditOptions, AuditSink},
     logging::LogRotation,
@@ -69,28 +68,6 @@ fn audit_sink(name: &str, sink: &keys::AuditSink) -> Result<AuditSink, String> {
     Ok(AuditSink { name: name.to_owned(), rotation, mode })
 }
 
-/// Joins the blocks `sink "NAME" { … }` of an HCL file, which are a list of objects there, into one object as in JSON.
-pub(crate) fn join_sink_blocks(file: &mut Map<String, Value>) {
-    let Some(Value::Array(blocks)) = file.get_mut("audit") else { return };
-    for block in blocks {
-        let Some(Value::Array(sinks)) = block.get_mut("sink") else { continue };
-        if !sinks.iter().all(Value::is_object) {
-            continue;
-        }
-        let mut joined = Map::new();
-        for (name, sink) in sinks.iter().filter_map(Value::as_object).flatten() {
-            match (joined.get_mut(name), sink) {
-                // Two blocks of one name stay two, which is an error later.
-                (Some(Value::Array(same)), Value::Array(more)) => same.extend(more.iter().cloned()),
-                _ => {
-                    joined.insert(name.clone(), sink.clone());
-                }
-            }
-        }
-        *sinks = vec![Value::Object(joined)];
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -139,8 +116,8 @@ mod tests {
             ),
             ("sink \"a\" { path = \"/a\" mode = \"rw\" }", "mode \"rw\" is not an octal file mode"),
             ("sink \"a\" { path = \"/a\" mode = \"0400\" }", "mode \"0400\" is not an octal file mode"),
+            ("sink \"a\" { mode = \"rw\" } sink \"a\" { path = \"/a\" }", "is not an octal file mode"),
             ("sink \"a\" { path = \"/a\" } sink \"b\" { path = \"/a\" }", "another sink has the same path, \"/a\""),
-            ("sink \"a\" { path = \"/a\" } sink \"a\" { path = \"/b\" }", "'audit.sink[a]' expected a map, got a list"),
         ] {
             let error = load_error(&format!("audit {{ enabled = true {text} }}"));
             assert!(error.contains(expected), "{text}: {error}");

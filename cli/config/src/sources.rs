@@ -23,7 +23,7 @@ use usher_model::{
 use usher_syntax::hcl;
 
 use super::{
-    ConfigError, Warning, audit,
+    ConfigError, Warning,
     files::{ConfigFiles, ConfigFormat},
     flags::AgentFlags,
     invalid,
@@ -146,8 +146,7 @@ impl MergedConfig {
             ConfigError::Parse { place: format!("{name}{location}"), problem }
         };
         if format == ConfigFormat::Hcl {
-            let mut parsed = hcl::parse(text).map_err(|error| failed(Some(error.at), error.problem))?;
-            audit::join_sink_blocks(&mut parsed.value);
+            let parsed = hcl::parse(text).map_err(|error| failed(Some(error.at), error.problem))?;
             let content = self.check_and_merge(name, &Value::Object(parsed.value)).map_err(|error| {
                 let location = first_path(&error).and_then(|path| parsed.positions.get(path)).copied();
                 failed(location, describe_schema_error(&error))

@@ -261,12 +261,22 @@ fn forms_of_hcl_are_valid_where_the_reference_takes_them() {
     let differing = ["node_name =", "ports { dns = .5 }"];
     // Consul refuses a missing final newline and a byte order mark, which some editors leave.
     let saved_by_editors = ["node_name = <<EOF\nabc\nEOF", "\u{FEFF}node_name = \"a\""];
+    // Consul refuses repeated blocks, although it merges those of two files.
+    let repeated = [
+        "service { name = \"a\" } service { name = \"b\" }",
+        "ports { dns = 1 } ports { http = 2 }",
+        "ports = { dns = 1 } ports = { http = 2 }",
+        "ports = [{ dns = 1 }, {http=2}]",
+        "node_meta { a = \"x\" } node_meta { b = \"y\" }",
+        "dns_config { soa { refresh = 1 } soa { retry = 2 } }",
+    ];
     let forms: Vec<(String, bool)> =
         serde_json::from_str(&fs::read_to_string(testdata("hcl-forms.json")).unwrap()).unwrap();
     assert!(forms.len() > 100);
     for (form, valid) in forms {
         let result = load_text(&format!("data_dir = \"/x\"\n{form}"));
-        let expected = valid && !differing.contains(&form.as_str()) || saved_by_editors.contains(&form.as_str());
+        let is_tolerated = saved_by_editors.iter().chain(&repeated).any(|tolerated| *tolerated == form);
+        let expected = valid && !differing.contains(&form.as_str()) || is_tolerated;
         assert_eq!(result.is_ok(), expected, "{form}: {:?}", result.err().map(|error| error.to_string()));
     }
 }

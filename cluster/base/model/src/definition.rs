@@ -314,7 +314,9 @@ mod tests {
             Some(Weights { passing: 5, warning: 0 })
         );
         assert!(check_from_json(&json!({"ttl": 5}), InputSource::File).is_err());
-        assert!(service_from_json(&json!({"check": [{"ttl": "5s"}, {"ttl": "6s"}]}), InputSource::File).is_err());
+        let repeated = json!({"check": [{"ttl": "5s"}, {"ttl": "6s"}]});
+        assert!(service_from_json(&repeated, InputSource::Api).is_err());
+        assert_eq!(service(repeated, InputSource::File).checks.len(), 2);
     }
 
     #[test]

@@ -5,8 +5,8 @@
 //! ```
 //!
 //! [`normalise`] brings JSON and HCL to a common form. HCL wraps every object in a list, so a list of one element may
-//! stand for the element. Durations become nanoseconds. Pure. The tables are those of the configuration, and of
-//! the definitions of services and checks.
+//! stand for the element, and repeated blocks merge as those of two files do. Durations become nanoseconds. Pure. The
+//! tables are those of the configuration, and of the definitions of services and checks.
 
 pub mod key;
 
@@ -115,11 +115,35 @@ struct Normaliser {
 
 impl Normaliser {
     fn table(&mut self, value: &Value, table: &KeyTable, path: KeyPath<'_>) -> Result<Value, SchemaError> {
-        let object = match self.unwrap_one(value) {
-            Value::Object(object) => object,
-            other => return Err(wrong_type(path, "a map", other)),
+        let mut merged = Map::new();
+        for block in self.blocks(value, path)? {
+            table.merge(&mut merged, self.block(block, table, path)?);
+        }
+        Ok(Value::Object(merged))
+    }
+
+    /// An object, or in a file the objects of a repeated block.
+    fn blocks<'v>(&self, value: &'v Value, path: KeyPath<'_>) -> Result<Vec<&'v Map<String, Value>>, SchemaError> {
+        let blocks = match (self.repeated_blocks(value), path) {
+            (None, _) | (_, KeyPath::Top) => std::slice::from_ref(self.unwrap_one(value)),
+            (Some(repeated), _) => repeated,
         };
+        blocks.iter().map(|block| block.as_object().ok_or_else(|| wrong_type(path, "a map", block))).collect()
+    }
+
+    fn repeated_blocks<'v>(&self, value: &'v Value) -> Option<&'v [Value]> {
+        let items = value.as_array()?;
+        (self.source == InputSource::File && items.len() > 1 && items.iter().all(Value::is_object)).then_some(items)
+    }
+
+    fn block(
+        &mut self,
+        object: &Map<String, Value>,
+        table: &KeyTable,
+        path: KeyPath<'_>,
+    ) -> Result<Map<String, Value>, SchemaError> {
         let mut result = Map::new();
+        let mut definitions = Map::new();
         for (name, value) in object {
             let path = KeyPath::Field(&path, name);
             let Some(key) = table.find(name) else {
@@ -141,10 +165,17 @@ impl Normaliser {
             if value.is_null() || matches!(key.value_type, ValueType::Any) {
                 continue;
             }
-            let value = self.value(value, key.value_type, path)?;
-            result.insert(key.name.to_owned(), value);
+            if let Some(blocks) = self.repeated_blocks(value)
+                && let Some(list) = table.list_for(key)
+            {
+                let items = blocks.iter().map(|block| self.value(block, key.value_type, path));
+                definitions.insert(list.name.to_owned(), items.collect::<Result<_, _>>()?);
+            } else {
+                result.insert(key.name.to_owned(), self.value(value, key.value_type, path)?);
+            }
         }
-        Ok(Value::Object(result))
+        table.merge(&mut result, definitions);
+        Ok(result)
     }
 
     fn value(&mut self, value: &Value, kind: ValueType, path: KeyPath<'_>) -> Result<Value, SchemaError> {
@@ -208,14 +239,14 @@ impl Normaliser {
         path: KeyPath<'_>,
         mut item: impl FnMut(&mut Self, &Value, KeyPath<'_>) -> Result<Value, SchemaError>,
     ) -> Result<Value, SchemaError> {
-        let object = match self.unwrap_one(value) {
-            Value::Object(object) => object,
-            other => return Err(wrong_type(path, "a map", other)),
-        };
         let mut result = Map::new();
-        for (name, value) in object {
-            if !value.is_null() {
-                result.insert(name.clone(), item(self, value, KeyPath::Item(&path, name))?);
+        for (name, value) in self.blocks(value, path)?.into_iter().flatten() {
+            if value.is_null() {
+                continue;
+            }
+            match (result.get_mut(name), item(self, value, KeyPath::Item(&path, name))?) {
+                (Some(Value::Object(earlier)), Value::Object(more)) => earlier.extend(more),
+                (_, value) => _ = result.insert(name.clone(), value),
             }
         }
         Ok(Value::Object(result))
@@ -308,6 +339,11 @@ fn wrong_type(path: KeyPath<'_>, expected: &'static str, found: &Value) -> Schem
 }
 
 impl KeyTable {
+    /// The list of which `key` defines one item, such as `services` for `service`. Such blocks do not merge.
+    fn list_for(&self, key: &SettingKey) -> Option<&SettingKey> {
+        self.find(&format!("{}s", key.name)).filter(|list| matches!(list.value_type, ValueType::ObjectList(_)))
+    }
+
     /// Merges `over` into `base`, both normalised by this table. Lists are appended, maps and objects merged; any other
     /// value of `over` replaces that of `base`.
     pub fn merge(&self, base: &mut Map<String, Value>, over: Map<String, Value>) {
