@@ -378,3 +378,16 @@ async fn the_agents_certificate_serves_where_dns_has_none_of_its_own() {
     checked(&Dot::connect(port, &authority).await.unwrap().ask(std::slice::from_ref(&packet)).await[0]);
     checked(&Doq::connect(port, &authority).await.unwrap().ask(&packet).await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_api_responds_to_head_over_http2_without_a_body() {
+    let authority = TestCa::new();
+    let files = Files::of(&authority);
+    let port = usher_tests::ports::free_port();
+    let settings = json!({"ports": {"https": port}, "cert_file": files.certificate(), "key_file": files.key()});
+    let _agent = AgentBuilder::dev().config(settings).start();
+    let client = Doh::connect(port, &authority).await.unwrap();
+    let request = Request::head("https://localhost/ui/dc1/services").body(()).unwrap();
+    let response = client.request(request, Vec::new()).await;
+    assert!(response.headers().contains_key("content-length") && response.body().is_empty(), "{response:?}");
+}

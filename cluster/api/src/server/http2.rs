@@ -5,8 +5,11 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use http::{HeaderValue, Request, Uri, header::HOST};
-use hyper::{server::conn::http2, service::service_fn};
+use http::{
+    HeaderValue, Method, Request, Response, Uri,
+    header::{CONTENT_LENGTH, HOST},
+};
+use hyper::{body::Body as _, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -14,7 +17,7 @@ use super::{
     HttpServer, NoHalfClose, RequestSource, TCP_KEEPALIVE, idle_tracker::IdleTracker, respond,
     unread_body::drop_if_unread,
 };
-use crate::handler::reply::ClientCertificate;
+use crate::handler::{reply::ClientCertificate, response::ResponseBody};
 
 /// Limit of concurrent requests on a connection; more wait.
 const MAX_STREAMS: u32 = 100;
@@ -43,7 +46,9 @@ pub(super) async fn serve_connection<S>(
         let request = ClientCertificate::attach(certificate.as_ref(), to_http1_request(request));
         async move {
             let write_timeout = server.api.options.load().write_timeout;
-            let response = drop_if_unread(respond(server, peer, NoHalfClose, request).await?, write_timeout);
+            let is_head = request.method() == Method::HEAD;
+            let response = respond(server, peer, NoHalfClose, request).await?;
+            let response = if is_head { remove_body(response) } else { drop_if_unread(response, write_timeout) };
             Ok::<_, Infallible>(response.map(|body| work.track_body(body)))
         }
     });
@@ -57,6 +62,14 @@ pub(super) async fn serve_connection<S>(
         () = server.drive(http.serve_connection(TokioIo::new(stream), service)) => {}
         () = idle_tracker.wait_until_idle(idle) => {}
     }
+}
+
+/// Makes the response to a HEAD request, which hyper does only for HTTP/1.
+fn remove_body(response: Response<ResponseBody>) -> Response<ResponseBody> {
+    let (mut head, body) = response.into_parts();
+    let length = body.size_hint().exact().filter(|length| *length > 0);
+    head.headers.extend(length.map(|length| (CONTENT_LENGTH, length.into())));
+    Response::from_parts(head, ResponseBody::default())
 }
 
 /// Converts a request to its form in HTTP/1.1: the URI without the host, and the host as a header.
