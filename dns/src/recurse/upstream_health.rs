@@ -22,6 +22,7 @@ pub(super) struct UpstreamHealth {
     last_until: Option<Instant>,
     failures: u8,
     down_until: Option<Instant>,
+    has_failed_probe: bool,
 }
 
 impl UpstreamHealth {
@@ -36,9 +37,14 @@ impl UpstreamHealth {
         self.down_until = (self.failures >= MAX_FAILURES).then(|| now + DOWN);
     }
 
-    /// Whether the recent queries have all failed.
+    /// Records the result of a probe, which follows failed queries.
+    pub(super) fn on_probe(&mut self, has_replied: bool) {
+        self.has_failed_probe = !has_replied;
+    }
+
+    /// Whether the recent queries have all failed. They may be for one slow domain, so the probe has to fail, too.
     pub(super) fn is_down(&self, now: Instant) -> bool {
-        self.down_until.is_some_and(|until| now < until)
+        self.has_failed_probe && self.down_until.is_some_and(|until| now < until)
     }
 
     /// Records a timeout.
@@ -97,5 +103,17 @@ mod tests {
             }
             assert_eq!(health.is_demoted(now), *last, "{seconds} s");
         }
+    }
+
+    #[test]
+    fn a_recursor_is_down_only_if_its_probe_fails_too() {
+        let now = Instant::now();
+        let mut health = UpstreamHealth::default();
+        (0..MAX_FAILURES).for_each(|_| health.on_timeout(now));
+        assert!(!health.is_down(now));
+        health.on_probe(false);
+        assert!(health.is_down(now) && !health.is_down(now + DOWN));
+        health.on_probe(true);
+        assert!(!health.is_down(now));
     }
 }
