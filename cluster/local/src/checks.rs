@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::sync::watch;
 use usher_catalog::Catalog;
-use usher_model::{CheckId, HealthStatus, NODE_MAINTENANCE_ID, ServiceId, check::CheckSpec};
+use usher_model::{Check, CheckId, HealthStatus, NODE_MAINTENANCE_ID, Node, ServiceId, check::CheckSpec};
 
 use super::{
     CheckSpecs, LocalError, LocalRegistry, LocalState, RegistrationTable, ResultTicket,
@@ -37,6 +37,15 @@ impl LocalRegistry {
             Ok(())
         }
         .boxed()
+    }
+
+    /// The [`Check::cause`] in a new output of a check.
+    pub(crate) fn find_cause(&self, id: &CheckId, output: &str) -> String {
+        let registrations = self.registrations.load();
+        let registered = registrations.check(id).map(|check| Check::clone(check)).unwrap_or_default();
+        let address = registrations.service(&registered.service_id).map_or("", |service| &service.address);
+        let node = Node { name: self.sync.node().name.clone(), address: self.node_address(), ..Node::default() };
+        Check { output: output.to_owned(), ..registered }.cause(&node, address)
     }
 
     /// Whether fail-open returns the instance with this id, or no server can tell.

@@ -59,7 +59,7 @@ fn change(
     let instance = new.or(old)?;
     let cause = match (old, new) {
         (None, Some(new)) => match find_cause(&[], new, now) {
-            Some(check) if now != "passing" => format!("registered; {}", describe_check(check)),
+            Some(check) if now != "passing" => format!("registered; {}", describe_check(check, new)),
             _ => "registered".to_owned(),
         },
         (Some(old), None) => match after.node_entry(&old.node.name).found() {
@@ -140,12 +140,12 @@ fn reason(old: &ServiceInstance, new: &ServiceInstance, before: &str, now: &str)
         return "draining ended".to_owned();
     }
     if let Some(check) = find_cause(&old.checks, new, now) {
-        return describe_check(check);
+        return describe_check(check, new);
     }
     // The status improved: the checks behind the old one have changed or were removed.
     let failing = old.checks.iter().filter(|check| check.status == old.status);
     let causes = failing.map(|check| match new.checks.iter().find(|it| it.id == check.id) {
-        Some(check) => describe_check(check),
+        Some(check) => describe_check(check, new),
         None if is_maintenance(check) => "maintenance ended".to_owned(),
         None => format!("check {:?} was removed", check.id),
     });
@@ -165,11 +165,11 @@ fn is_maintenance(check: &Check) -> bool {
     check.id.starts_with("_service_maintenance") || check.id.starts_with("_node_maintenance")
 }
 
-fn describe_check(check: &Check) -> String {
+fn describe_check(check: &Check, instance: &ServiceInstance) -> String {
     if is_maintenance(check) {
         return format!("maintenance: {}", check.notes);
     }
-    let output = check.short_output();
+    let output = check.cause(&instance.node, &instance.service.address);
     let kind = if check.service_id.is_empty() { "node check" } else { "check" };
     let summary = format!("{kind} {:?} is {}", check.id, check.status.as_str());
     if output.is_empty() { summary } else { format!("{summary}: {output}") }

@@ -123,3 +123,22 @@ fn the_history_of_a_name_says_why_its_changes_are_missing() {
         other => Err(other),
     });
 }
+
+#[test]
+fn every_interface_has_the_same_cause() {
+    let agent = AgentBuilder::dev().config(json!({"node_name": "n1"})).start();
+    register(&agent, "shop", "s1");
+    let cause = "password rejected for user shop";
+    let filler = "x".repeat(100);
+    report(&agent, "s1", "critical", &json!({"a": filler, "db": {"error": cause}, "z": filler}).to_string());
+    for words in [&["status"][..], &["services", "list"], &["dns", "explain", "shop"], &["dns", "history", "shop"]] {
+        eventually(&words.join(" "), || {
+            let shown = agent.cli(words).out();
+            if shown.contains(cause) { Ok(()) } else { Err(shown) }
+        });
+    }
+    agent.wait_for_output(&format!("reason={cause:?}"));
+    for page in ["/ui/dc1/services/shop", "/ui/dc1/nodes/n1", "/ui/agent"] {
+        assert!(agent.get(page).text().contains(&format!(">{cause}<")), "{page}");
+    }
+}

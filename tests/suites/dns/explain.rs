@@ -23,7 +23,7 @@ fn who_was_left_out_and_why() {
         "           the catalog has 2 instances of this service",
         "           DNS may return 1 of 2 instances",
         "n1    web  10.0.0.1:80  yes       weight 1",
-        "n2    web  10.0.0.2:80  no        critical: check \"alive\": connect refused",
+        "n2    web  10.0.0.2:80  no        critical: check \"alive\": connect refused more",
         "    answer v1.web.service.consul. 0 A 10.0.0.1",
     ];
     for line in wanted {

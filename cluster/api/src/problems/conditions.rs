@@ -3,8 +3,9 @@
 use usher_cluster::agent::published_conditions;
 use usher_gossip::membership::MemberStatus;
 use usher_model::api::{ProblemKind, ProblemView, StatusReport};
+use usher_syntax::shortened;
 
-use super::{condition_text::text_of, facts::ClusterFacts, group::ProblemGroups, wording::shortened};
+use super::{condition_text::text_of, facts::ClusterFacts, group::ProblemGroups};
 
 /// Characters of one detail, and details of one kind that a cause has.
 const MAX_DETAIL_CHARS: usize = 300;

@@ -3,13 +3,12 @@
 use std::{sync::Arc, time::SystemTime};
 
 use usher_catalog::ServiceInstance;
-use usher_model::{Check, HealthStatus, SERF_HEALTH, UNREPORTED_PREFIX, is_maintenance};
+use usher_model::{Check, HealthStatus, SERF_HEALTH, UNREPORTED_PREFIX, cause::CheckCause, is_maintenance};
+use usher_syntax::shortened;
 
 use super::{
-    cause::CheckCause,
     hosts::{HostState, HostTable},
     timeline::{FlapRecord, ServiceTimeline},
-    wording::shortened,
 };
 
 /// Characters of the reason for a maintenance, and of the cause of a recorded change.
@@ -53,8 +52,7 @@ impl InstanceFault {
         }
         let is_worst = |check: &&Arc<Check>| check.status == instance.status && is_failing(check);
         if let Some(check) = instance.checks.iter().find(is_worst) {
-            let address = if check.service_id.is_empty() { "" } else { &instance.service.address };
-            return Some(Self::Check(CheckCause::of(check, &instance.node, address)));
+            return Some(Self::Check(CheckCause::of(check, &instance.node, &instance.service.address)));
         }
         // Only the leader's checks about a host that cannot report are left.
         (host == Some(HostState::CutOff) || instance.status != HealthStatus::Passing).then_some(Self::HostCutOff)

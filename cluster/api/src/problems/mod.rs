@@ -7,7 +7,6 @@
 //!
 //! Only [`facts`] reads from the agent; all else is pure. A report takes one pass over the catalog.
 
-mod cause;
 mod condition_text;
 mod conditions;
 mod diagnosis;

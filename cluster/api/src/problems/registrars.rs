@@ -10,8 +10,9 @@ use usher_model::{
     },
     registrar::{CLUSTER_NODE_PREFIX, RegistrarState},
 };
+use usher_syntax::shortened;
 
-use super::{facts::ClusterFacts, group::ProblemGroups, wording::shortened};
+use super::{facts::ClusterFacts, group::ProblemGroups};
 
 const MAX_REASON_CHARS: usize = 300;
 

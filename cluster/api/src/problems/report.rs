@@ -9,17 +9,17 @@ use usher_model::{
         ProblemSeverity::{Critical, Notice, Warning},
         StatusReport,
     },
+    cause::CheckCause,
 };
+use usher_syntax::shortened;
 
 use super::{
-    cause::CheckCause,
     conditions,
     diagnosis::{is_failing, maintenance_reason},
     facts::ClusterFacts,
     group::ProblemGroups,
     hosts::{HostState, HostTable},
     registrars, servers, services,
-    wording::shortened,
 };
 
 /// Problems listed of each kind and severity. The others are only counted.

@@ -7,11 +7,12 @@ use usher_model::api::{
     StatusReport,
 };
 use usher_raft::RaftPeer;
+use usher_syntax::shortened;
 
 use super::{
     facts::{ClusterFacts, RaftFacts},
     group::ProblemGroups,
-    wording::{by_number, counted, shortened},
+    wording::{by_number, counted},
 };
 
 /// Characters of the error of a call to a server.

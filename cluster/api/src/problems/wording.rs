@@ -1,5 +1,7 @@
 //! Words for numbers and names, and commands with names in them. Pure.
 
+use usher_syntax::shortened;
+
 /// Names that a sentence lists.
 const MAX_LISTED: usize = 4;
 /// Characters of a name in a sentence.
@@ -21,18 +23,6 @@ pub(super) fn listed<'n>(names: impl ExactSizeIterator<Item = &'n str>) -> Strin
     let others = names.len().saturating_sub(MAX_LISTED);
     let first: Vec<String> = names.take(MAX_LISTED).map(|name| shortened(name, MAX_NAME_CHARS)).collect();
     if others == 0 { first.join(", ") } else { format!("{} and {others} more", first.join(", ")) }
-}
-
-/// A text in one line. A long one loses its middle: errors begin with what was tried, and end with the reason.
-pub(super) fn shortened(text: &str, max_chars: usize) -> String {
-    let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let length = line.chars().count();
-    if length <= max_chars {
-        return line;
-    }
-    let start: String = line.chars().take(max_chars / 2).collect();
-    let end: String = line.chars().skip(length - max_chars / 2).collect();
-    format!("{start}…{end}")
 }
 
 /// `usher`, these words, and a name that a shell passes on unchanged. `None` for a name that cannot be typed.

@@ -95,7 +95,7 @@ fn instances(cx: &RequestContext, site: &Site<'_>, entry: &NodeEntry) -> Markup 
                 td { (service.id) }
                 td { (widgets::endpoint(address, service.port)) }
                 td { (widgets::tags(&service.tags)) }
-                td.reason { (widgets::failure_reason(instance_checks(entry, &service.id))) }
+                td.reason { (widgets::failure_reason(instance_checks(entry, &service.id), &entry.node, address)) }
             }
         }
     };

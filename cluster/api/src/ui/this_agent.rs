@@ -64,6 +64,7 @@ pub(crate) async fn this_agent(mut cx: AgentContext) -> Result<Reply, ApiError> 
 
 fn own_services(cx: &AgentContext, site: &Site<'_>, node: &str) -> Markup {
     let local = cx.api.agent.local().state();
+    let own = cx.api.agent.local().node_entry(&local);
     let readable = local.services.values().filter(|it| cx.may_read_item(&ItemPermission::instance(node, &it.name)));
     let checks = |id: &str| -> Vec<&Check> {
         local.checks.values().map(AsRef::as_ref).filter(|it: &&Check| ["", id].contains(&&*it.service_id)).collect()
@@ -77,7 +78,7 @@ fn own_services(cx: &AgentContext, site: &Site<'_>, node: &str) -> Markup {
                 summary {
                     (widgets::status(state_of(checks.iter().copied()))) " " b { (service.id) } " "
                     span.quiet { "port " (service.port) } " "
-                    span.reason { (widgets::failure_reason(checks.iter().copied())) }
+                    span.reason { (widgets::failure_reason(checks.iter().copied(), &own.node, &service.address)) }
                 }
                 div.body {
                     p { (explain_link(cx, site, &service.name)) " " (widgets::tags(&service.tags)) }

@@ -6,7 +6,7 @@
 use std::fmt::Display;
 
 use maud::{Markup, html};
-use usher_model::{Check, HealthStatus};
+use usher_model::{Check, HealthStatus, Node};
 
 /// A number with its noun, which is given in the singular.
 pub(super) fn counted<N: Display>(number: N, noun: &str) -> String {
@@ -157,10 +157,10 @@ pub(super) fn checks<'c>(checks: impl Iterator<Item = &'c Check>) -> Markup {
 
 /// The reason why an instance with these checks does not pass, in one line; empty if it passes. The checks of its node
 /// must come first: they explain the failures of its own.
-pub(super) fn failure_reason<'c>(checks: impl Iterator<Item = &'c Check>) -> String {
+pub(super) fn failure_reason<'c>(checks: impl Iterator<Item = &'c Check>, node: &Node, address: &str) -> String {
     let failing = checks.filter(|check| check.status != HealthStatus::Passing);
     let Some(check) = failing.min_by_key(|check| severity(check.status.as_str())) else { return String::new() };
-    match check.short_output() {
+    match check.cause(node, address) {
         output if !output.is_empty() => output,
         _ if !check.notes.is_empty() => format!("{}: {}", check_name(check), check.notes),
         _ => check_name(check).to_owned(),
@@ -200,8 +200,8 @@ mod tests {
             ..Check::default()
         };
         let checks = [check("passing", "a"), check("warning", "b"), check("critical", "c"), check("critical", "d")];
-        assert_eq!(failure_reason(checks.iter()), "c");
-        assert_eq!(failure_reason(checks.iter().take(1)), "");
-        assert_eq!(failure_reason([check("warning", " ")].iter()), "disk");
+        assert_eq!(failure_reason(checks.iter(), &Node::default(), ""), "c");
+        assert_eq!(failure_reason(checks.iter().take(1), &Node::default(), ""), "");
+        assert_eq!(failure_reason([check("warning", " ")].iter(), &Node::default(), ""), "disk");
     }
 }

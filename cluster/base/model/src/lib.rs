@@ -8,6 +8,7 @@
 
 pub mod api;
 pub mod binary;
+pub mod cause;
 pub mod check;
 pub mod coordinate;
 pub mod definition;
@@ -164,36 +165,5 @@ impl PartialEq for Check {
             && *definition == other.definition
             && *create_index == other.create_index
             && *modify_index == other.modify_index
-    }
-}
-
-impl Check {
-    /// The first line of the output. A long one loses its middle: it begins with what was checked, and ends with the
-    /// reason.
-    pub fn short_output(&self) -> String {
-        const MAX_START_CHARS: usize = 80;
-        const MAX_END_CHARS: usize = 60;
-        let line = self.output.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
-        let length = line.chars().count();
-        if length <= MAX_START_CHARS + MAX_END_CHARS {
-            return line.to_owned();
-        }
-        let start: String = line.chars().take(MAX_START_CHARS).collect();
-        let end: String = line.chars().skip(length - MAX_END_CHARS).collect();
-        format!("{start} … {end}")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_output_keeps_its_end() {
-        let short = |output: &str| Check { output: output.to_owned(), ..Check::default() }.short_output();
-        assert_eq!(short("\n refused \nmore"), "refused");
-        let shown = short(&format!("Get \"http://{}/\": dial tcp: connect: connection refused\n", "ä".repeat(4_000)));
-        assert!(shown.starts_with("Get \"http://ä") && shown.ends_with(" connect: connection refused"), "{shown}");
-        assert!(shown.chars().count() < 150, "{shown}");
     }
 }

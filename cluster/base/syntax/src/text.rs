@@ -94,6 +94,18 @@ pub fn one_line(text: &str) -> String {
     lines.join(" ")
 }
 
+/// A text in one line. A long one loses its middle: errors begin with what was tried, and end with the reason.
+pub fn shortened(text: &str, max_chars: usize) -> String {
+    let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let length = line.chars().count();
+    if length <= max_chars {
+        return line;
+    }
+    let start: String = line.chars().take(max_chars / 2).collect();
+    let end: String = line.chars().skip(length - max_chars / 2).collect();
+    format!("{start}…{end}")
+}
+
 /// Base64 without the line ends that `base64 FILE` and MIME write, which Go ignores as well.
 pub fn without_line_ends(text: &str) -> String {
     text.replace(['\r', '\n'], "")

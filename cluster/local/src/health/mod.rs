@@ -39,7 +39,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
-use usher_model::{Check, CheckId, HealthStatus, check::CheckSpec};
+use usher_model::{CheckId, HealthStatus, check::CheckSpec};
 use usher_platform::{clock, supervisor, tasks::TaskSet};
 use usher_probe::{CheckOutcome, CompletedCheck};
 
@@ -157,7 +157,7 @@ impl HealthChecks {
             shared.renew(&mut timers, &key, &spec);
             let is_new = shared.local.latest(&key).is_none_or(|(known, _)| known != status);
             if is_new {
-                log_status(&spec, &status, &output);
+                log_status(&shared.local, &spec, &status, &output);
             }
             (shared.submit(&mut timers, &key, &spec, CheckOutcome::new(status, output)), is_new)
         };
@@ -277,11 +277,11 @@ impl HealthShared {
 const STALL: Duration = Duration::from_millis(250);
 
 /// Logs a new status of a check, with the reason if it is not passing.
-fn log_status(spec: &CheckSpec, status: &HealthStatus, output: &str) {
+fn log_status(local: &LocalRegistry, spec: &CheckSpec, status: &HealthStatus, output: &str) {
     if *status == HealthStatus::Passing {
         return tracing::info!(target: "agent", "Check is now passing: check={}", spec.id);
     }
-    let reason = Check { output: output.to_owned(), ..Check::default() }.short_output();
+    let reason = local.find_cause(&spec.id, output);
     let reason = if reason.is_empty() { reason } else { format!(" reason={reason:?}") };
     tracing::warn!(target: "agent", "Check is now {}: check={}{reason}", status.as_str(), spec.id);
 }

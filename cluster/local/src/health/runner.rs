@@ -452,7 +452,7 @@ impl CheckRunner {
         if let Some(status) = new_status {
             // A new check is critical before it has run, so its first failure is no change.
             if status != known || (is_first && status != HealthStatus::Passing) {
-                log_status(&spec, &status, &outcome.output);
+                log_status(&self.shared.local, &spec, &status, &outcome.output);
             }
             let outcome = CheckOutcome::new(status, outcome.output);
             self.shared.submit(&mut self.shared.timers.lock(), &key, &spec, outcome);

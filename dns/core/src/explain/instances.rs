@@ -243,7 +243,7 @@ fn describe_freshness(service: &str, context: &AnswerContext<'_>) -> impl Iterat
 /// The checks with this status, and their output.
 fn describe_checks(instance: &ServiceInstance, status: &HealthStatus) -> String {
     let describe = |check: &Check| {
-        let output = check.short_output();
+        let output = check.cause(&instance.node, &instance.service.address);
         let kind = if check.service_id.is_empty() { "node check" } else { "check" };
         if output.is_empty() { format!("{kind} {:?}", check.id) } else { format!("{kind} {:?}: {output}", check.id) }
     };

@@ -10,9 +10,9 @@
 use std::net::{IpAddr, SocketAddr};
 
 use serde_json::Value;
-use usher_model::{Check, Node};
+use usher_syntax::shortened;
 
-use super::wording::shortened;
+use crate::{Check, Node};
 
 /// Characters of a cause.
 const MAX_CAUSE_CHARS: usize = 160;
@@ -27,36 +27,48 @@ const GOOD_STATUSES: [&str; 6] = ["up", "ok", "pass", "passing", "healthy", "suc
 
 /// The reason why a check does not pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct CheckCause {
+pub struct CheckCause {
     /// One line.
-    pub(super) text: String,
+    pub text: String,
     /// Equal for causes that differ only in the instance's own address, in times and in measurements.
-    pub(super) key: String,
+    pub key: String,
+}
+
+impl Check {
+    /// The cause in its output, in one line; empty without output. `address` is that of its instance, if that has one.
+    pub fn cause(&self, node: &Node, address: &str) -> String {
+        let output = self.output.get(..self.output.floor_char_boundary(MAX_OUTPUT_BYTES)).unwrap_or_default().trim();
+        let text = match http_response(output) {
+            Some((status, body)) => json_reason(body).unwrap_or_else(|| describe_response(status, body)),
+            None if DIALING_KINDS.contains(&self.kind.as_str()) => {
+                without_own_target(output, &OwnHosts::of(self, node, address)).to_owned()
+            }
+            None => json_reason(output).unwrap_or_else(|| output.to_owned()),
+        };
+        shortened(&text, MAX_CAUSE_CHARS)
+    }
 }
 
 impl CheckCause {
-    /// The cause of a check on `node`. `address` is that of its instance; empty if it has none of its own.
-    pub(super) fn of(check: &Check, node: &Node, address: &str) -> Self {
-        let own = OwnHosts([&node.name, &node.address, address]);
-        let output = check.output.get(..check.output.floor_char_boundary(MAX_OUTPUT_BYTES)).unwrap_or_default().trim();
-        let text = match http_response(output) {
-            Some((status, body)) => json_reason(body).unwrap_or_else(|| describe_response(status, body)),
-            None if DIALING_KINDS.contains(&check.kind.as_str()) => without_own_target(output, &own).to_owned(),
-            None => json_reason(output).unwrap_or_else(|| output.to_owned()),
-        };
-        let text = match text.is_empty() {
-            true => format!("check {:?} is {}, without output", check.id, check.status.as_str()),
-            false => text,
-        };
-        let text = shortened(&text, MAX_CAUSE_CHARS);
-        Self { key: grouping_key(&text, &own), text }
+    /// The [`Check::cause`] with its key. A check without output is its own cause.
+    pub fn of(check: &Check, node: &Node, address: &str) -> Self {
+        let mut text = check.cause(node, address);
+        if text.is_empty() {
+            let summary = format!("check {:?} is {}, without output", check.id, check.status.as_str());
+            text = shortened(&summary, MAX_CAUSE_CHARS);
+        }
+        Self { key: grouping_key(&text, &OwnHosts::of(check, node, address)), text }
     }
 }
 
 /// The names and addresses by which a check reaches its own instance.
 struct OwnHosts<'a>([&'a str; 3]);
 
-impl OwnHosts<'_> {
+impl<'a> OwnHosts<'a> {
+    fn of(check: &Check, node: &'a Node, address: &'a str) -> Self {
+        Self([&node.name, &node.address, if check.service_id.is_empty() { "" } else { address }])
+    }
+
     /// Whether a URL, `HOST:PORT` or a host is the instance's.
     fn contains(&self, target: &str) -> bool {
         let authority = target.split_once("://").map_or(target, |(_, rest)| rest.split('/').next().unwrap_or(rest));
