@@ -3018,6 +3018,7 @@ components:
         Health: {type: string, description: 'A status, `maintenance` or `draining`.'}
         Flapping: {type: boolean}
         Reason: {type: string}
+        Exclusion: {type: string, description: The reason why other instances take its clients.}
         Since: {type: string}
 
     TopNames:

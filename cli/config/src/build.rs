@@ -5,6 +5,7 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use serde_json::{Map, Value};
+use usher_catalog::service_verdict::DnsCriteria;
 use usher_cluster::agent::Options;
 use usher_telemetry::logging::{self, LogRotation, SyslogTarget, level_by_name};
 
@@ -60,8 +61,13 @@ pub(crate) fn build(merged: MergedConfig, flags: &AgentFlags, host: &[HostInterf
         addrs: addresses.dns,
         backend: dns::backend(&settings)?,
     };
-    let api_options =
-        usher_api::Options { dns_max_stale: dns.policy.max_stale, ..part_options(&value, Default::default())? };
+    let dns_criteria =
+        DnsCriteria { only_passing: dns.policy.only_passing, ignores_priorities: !dns.policy.is_rfc_mode() };
+    let api_options = usher_api::Options {
+        dns_max_stale: dns.policy.max_stale,
+        dns_criteria,
+        ..part_options(&value, Default::default())?
+    };
     warnings.extend(dns::empty_zone_warnings(&dns.policy.zones));
     let config = Config {
         dev,

@@ -120,9 +120,11 @@ impl CatalogState {
             Command::Access(change) => acl::apply(&mut self.acl, index, change, changes),
             Command::Signing(change) => signing_keys::apply(&mut self.signing_keys, index, change, changes),
             Command::FailOpen(change) => {
-                apply::service_rules::apply(self, |state| &mut state.fail_open, change, changes)
+                apply::service_rules::apply(self, index, |state| &mut state.fail_open, change, changes)
             }
-            Command::Traffic(change) => apply::service_rules::apply(self, |state| &mut state.traffic, change, changes),
+            Command::Traffic(change) => {
+                apply::service_rules::apply(self, index, |state| &mut state.traffic, change, changes)
+            }
             Command::Rotation(change) => apply::rotation::apply(self, index, change, changes),
         };
         applied.map(|()| Vec::new())

@@ -57,16 +57,9 @@ impl ServiceRule for FailOpenRule {
 }
 
 impl FailOpenRule {
-    /// Decides for a name with these instances, each with whether it is healthy. `None` unless failing ones are added.
-    pub fn judge<'i>(
-        &self,
-        instances: impl Iterator<Item = (&'i ServiceInstance, bool)> + Clone,
-    ) -> Option<FailingOpen> {
-        self.judge_groups(instances.map(|(instance, is_healthy)| (instance.into(), is_healthy, 1)))
-    }
-
-    /// The same for groups of equal instances, each with whether they are healthy and with their number.
-    pub fn judge_groups(
+    /// Decides for sets of equal instances, each with whether they are healthy and with their number. `None` unless failing
+    /// ones are added.
+    pub(crate) fn judge(
         &self,
         groups: impl Iterator<Item = (FailOpenFacts, bool, usize)> + Clone,
     ) -> Option<FailingOpen> {
@@ -85,6 +78,13 @@ impl FailOpenRule {
     }
 }
 
+impl FailOpenFacts {
+    /// The reasons against returning a failing instance, the strongest first.
+    pub(crate) fn obstacles(self) -> [bool; 2] {
+        [self.is_in_maintenance, self.is_on_dead_host]
+    }
+}
+
 impl From<&ServiceInstance> for FailOpenFacts {
     fn from(instance: &ServiceInstance) -> Self {
         Self {
@@ -97,7 +97,7 @@ impl From<&ServiceInstance> for FailOpenFacts {
 
 impl FailingOpen {
     /// Whether a failing instance of the name is returned.
-    pub fn admits(&self, facts: FailOpenFacts) -> bool {
+    pub(crate) fn admits(&self, facts: FailOpenFacts) -> bool {
         !facts.is_in_maintenance
             && facts.priority >= self.min_priority
             && (self.has_only_dead_hosts || !facts.is_on_dead_host)

@@ -1,16 +1,28 @@
-//! Selection of the instances that are in service, and so get new clients.
+//! The verdict on the instances of a request: which are in service, and so get new clients, and why the others are not. Every
+//! interface reads it. Pure.
 //!
-//! Of the healthy instances that a request selects, those with the best [`InstanceReadiness`] are in service. A failover goes
-//! to a datacenter with a better one. So the last instances of a name stay in service, whatever their state.
+//! | step | leaves out |
+//! |---|---|
+//! | health | failing instances, unless the name [fails open](crate::fail_open) |
+//! | readiness | instances that drain or do not resolve, while there are better ones |
+//! | share | instances to which the [traffic rule](crate::traffic) gives 0 %, while others are as ready |
+//! | priority | all but the lowest priority |
+//!
+//! Only the first step can leave none. So the last healthy instances of a name stay in service, whatever their state.
 
 use std::time::Duration;
 
-use crate::entry::ServiceInstance;
+use crate::{
+    entry::ServiceInstance,
+    fail_open::{FailOpenFacts, FailOpenRule, FailingOpen},
+    traffic::{GroupShares, TrafficSplit},
+};
 
 /// Maximum wait for data that would only improve a usable answer, such as the instances that may replace draining ones.
 pub const MAX_OPTIONAL_WAIT: Duration = Duration::from_millis(500);
 
-/// How fit an instance is for new clients, apart from its health. The best is the lowest.
+/// How fit an instance is for new clients, apart from its health and its share. The best is the lowest. A failover goes to a
+/// datacenter with a better one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum InstanceReadiness {
     Ready,
@@ -26,27 +38,181 @@ impl InstanceReadiness {
         if instance.service.draining { Self::Draining } else { Self::Ready }
     }
 
-    /// The readiness of those in service among these healthy instances.
-    pub fn best<'i>(healthy: impl IntoIterator<Item = &'i ServiceInstance>) -> Option<Self> {
-        let mut all = healthy.into_iter().map(Self::of).peekable();
-        let first = *all.peek()?;
-        Some(all.find(|readiness| *readiness == Self::Ready).unwrap_or(first))
-    }
-
-    /// Whether others take its clients. `best` is the readiness of the instances in service.
-    pub fn is_replaced(self, best: Option<Self>) -> bool {
-        best.is_some_and(|best| best < self)
-    }
-
     /// Whether a failover prefers it to `other`, which is `None` for a datacenter without a healthy instance.
     pub fn is_better_than(self, other: Option<Self>) -> bool {
         other.is_none_or(|other| self < other)
     }
 }
 
-/// Keeps those of the healthy instances that are in service. Returns their readiness.
-pub fn retain_in_service(healthy: &mut Vec<impl AsRef<ServiceInstance>>) -> Option<InstanceReadiness> {
-    let best = InstanceReadiness::best(healthy.iter().map(AsRef::as_ref));
-    healthy.retain(|instance| !InstanceReadiness::of(instance.as_ref()).is_replaced(best));
-    best
+/// The properties of an instance that the verdict depends on.
+#[derive(Clone, Copy, Debug)]
+pub struct InstanceFacts {
+    pub is_healthy: bool,
+    pub readiness: InstanceReadiness,
+    /// Its number by the shares of the traffic rule; 0 without any.
+    pub traffic_group: usize,
+    pub fail_open: FailOpenFacts,
+}
+
+impl InstanceFacts {
+    /// Whether it is healthy, and clients can find its address.
+    pub fn is_reachable(&self) -> bool {
+        self.is_healthy && self.readiness <= InstanceReadiness::Draining
+    }
+}
+
+/// The rules that apply to a request.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RequestRules<'r> {
+    pub fail_open: Option<&'r FailOpenRule>,
+    pub shares: GroupShares,
+    pub has_priorities: bool,
+}
+
+/// The reason why an instance is not in service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExclusionReason {
+    Unhealthy,
+    Draining,
+    Unresolved,
+    NoShare,
+    /// There are instances with a lower priority.
+    Standby,
+}
+
+impl ExclusionReason {
+    /// The reason in one line.
+    pub fn describe(self, instance: &ServiceInstance) -> String {
+        match self {
+            Self::Unhealthy => "it is not healthy".to_owned(),
+            Self::Draining => "draining: there are other healthy instances".to_owned(),
+            Self::Unresolved => "its address does not resolve, and there are other instances".to_owned(),
+            Self::NoShare => "the traffic rule gives its group no share".to_owned(),
+            Self::Standby => {
+                format!("priority {}: there are instances with a lower one", instance.service.srv_priority())
+            }
+        }
+    }
+}
+
+/// The best is the lowest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct InstanceRank {
+    readiness: InstanceReadiness,
+    has_no_share: bool,
+}
+
+/// The result for all instances of one request.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TrafficVerdict {
+    pub failing_open: Option<FailingOpen>,
+    /// The best readiness of a healthy instance.
+    pub healthy_readiness: Option<InstanceReadiness>,
+    /// The priority of the instances in service; `None` if priorities are ignored.
+    pub best_priority: Option<u16>,
+    /// Whether the instances are in more than one group of the traffic rule.
+    pub has_several_groups: bool,
+    shares: GroupShares,
+    /// The worst rank of the instances in service.
+    needed_rank: Option<InstanceRank>,
+}
+
+impl TrafficVerdict {
+    /// Decides for sets of equal instances, each with its size.
+    pub fn new(sets: impl Iterator<Item = (InstanceFacts, usize)> + Clone, rules: RequestRules<'_>) -> Self {
+        let mut verdict = Self { shares: rules.shares, ..Self::default() };
+        let all = sets.clone().map(|(facts, _)| facts);
+        verdict.needed_rank = all.clone().filter(|it| it.is_healthy).map(|it| verdict.rank(it)).min();
+        verdict.healthy_readiness = verdict.needed_rank.map(|rank| rank.readiness);
+        if let Some(rule) = rules.fail_open {
+            verdict.apply_fail_open(sets, rule);
+        }
+        if rules.has_priorities {
+            let in_service = all.clone().filter(|it| verdict.judge(*it).is_ok());
+            verdict.best_priority = in_service.map(|it| it.fail_open.priority).min();
+        }
+        let mut groups = all.map(|it| it.traffic_group);
+        verdict.has_several_groups = groups.next().is_some_and(|first| groups.any(|group| group != first));
+        verdict
+    }
+
+    /// Counts the instances with a share, or those without one if they have taken over.
+    fn apply_fail_open(&mut self, sets: impl Iterator<Item = (InstanceFacts, usize)> + Clone, rule: &FailOpenRule) {
+        let all = sets.clone().map(|(facts, _)| facts);
+        // Failing instances do not replace a healthy one that clients can reach.
+        let reachable = all.clone().filter(InstanceFacts::is_reachable).map(|it| self.rank(it)).min();
+        let last_resort = || all.map(|it| (it.fail_open.obstacles(), self.rank(it))).min().map(|(_, rank)| rank);
+        let Some(best) = reachable.or_else(last_resort) else { return };
+        let shares = self.shares;
+        let counted = sets.filter(move |(it, _)| shares.is_zero(it.traffic_group) == best.has_no_share);
+        self.failing_open = rule.judge(counted.clone().map(|(it, size)| (it.fail_open, it.is_healthy, size)));
+        if let (Some(open), None) = (self.failing_open, reachable) {
+            let admitted = counted.filter(|(it, _)| it.is_healthy || open.admits(it.fail_open));
+            self.needed_rank = admitted.map(|(it, _)| self.rank(it)).min();
+        }
+    }
+
+    /// Whether an instance is in service, or the reason why it is not.
+    pub fn judge(&self, facts: InstanceFacts) -> Result<(), ExclusionReason> {
+        if !self.admits(facts) {
+            return Err(ExclusionReason::Unhealthy);
+        }
+        if let Some(reason) = self.replacement_reason(facts) {
+            return Err(reason);
+        }
+        if self.is_standby(facts) { Err(ExclusionReason::Standby) } else { Ok(()) }
+    }
+
+    /// The reason why others take the clients of an instance, whatever its health.
+    pub fn replacement_reason(&self, facts: InstanceFacts) -> Option<ExclusionReason> {
+        let needed = self.needed_rank.filter(|needed| *needed < self.rank(facts))?;
+        Some(match facts.readiness {
+            readiness if readiness == needed.readiness => ExclusionReason::NoShare,
+            InstanceReadiness::Draining => ExclusionReason::Draining,
+            _ => ExclusionReason::Unresolved,
+        })
+    }
+
+    /// Whether instances without a share are in service, for lack of others.
+    pub fn is_taken_over(&self) -> bool {
+        self.needed_rank.is_some_and(|rank| rank.has_no_share)
+    }
+
+    /// Whether the percentages of a rule apply. While a name fails open, checks say nothing about a group's capacity.
+    pub fn has_percentages(&self) -> bool {
+        self.shares.has_percentages() && self.failing_open.is_none()
+    }
+
+    /// Divides the traffic among the groups of these instances.
+    pub fn split(&self, sets: impl Iterator<Item = (InstanceFacts, usize)>) -> TrafficSplit {
+        let mut split = TrafficSplit::default();
+        for (facts, size) in sets {
+            let Some(group) = split.get_mut(facts.traffic_group) else { continue };
+            match self.judge(facts) {
+                Ok(()) if self.has_percentages() && !self.is_taken_over() => {
+                    group.share = self.shares.percent(facts.traffic_group).into();
+                }
+                Ok(()) => group.share += size as f64,
+                Err(ExclusionReason::NoShare) if !self.is_standby(facts) => {}
+                Err(_) => continue,
+            }
+            group.instances += size;
+        }
+        let total = split.iter().map(|group| group.share).sum::<f64>().max(1.0);
+        split.iter_mut().for_each(|group| group.share /= total);
+        split
+    }
+
+    fn admits(&self, facts: InstanceFacts) -> bool {
+        let is_counted = || self.rank(facts).has_no_share == self.is_taken_over();
+        facts.is_healthy || self.failing_open.is_some_and(|open| open.admits(facts.fail_open) && is_counted())
+    }
+
+    fn is_standby(&self, facts: InstanceFacts) -> bool {
+        self.best_priority.is_some_and(|best| facts.fail_open.priority > best)
+    }
+
+    fn rank(&self, facts: InstanceFacts) -> InstanceRank {
+        InstanceRank { readiness: facts.readiness, has_no_share: self.shares.is_zero(facts.traffic_group) }
+    }
 }

@@ -73,6 +73,7 @@ mod rules;
 mod secret;
 mod service_names;
 pub mod service_rules;
+pub mod service_verdict;
 pub mod session;
 pub mod signing_keys;
 mod snapshot;

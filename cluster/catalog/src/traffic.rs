@@ -3,17 +3,10 @@
 //! The shares of a rule divide the instances in service into numbered *groups*: one for each tag, and a last one for the
 //! instances that have none of them. An instance with several of the tags is in the group of the first.
 
-use std::array::from_fn;
-
 use serde::{Deserialize, Serialize};
-use usher_model::{
-    HealthStatus,
-    api::{ServiceTraffic, TrafficGroupView, TrafficRuleView, TrafficShareView},
-};
+use usher_model::api::{ServiceTraffic, TrafficGroupView, TrafficRuleView, TrafficShareView};
 
-use super::{
-    entry::ServiceInstance, fail_open::FailingOpen, in_service::InstanceReadiness, service_rules::ServiceRule,
-};
+use super::{entry::ServiceInstance, service_rules::ServiceRule};
 
 /// Maximum number of tags in a rule.
 pub const MAX_SHARES: usize = 8;
@@ -39,8 +32,24 @@ pub struct TrafficShare {
     pub percent: u8,
 }
 
-/// The number of instances in service of each group.
-pub type GroupSizes = [usize; MAX_SHARES + 1];
+/// The shares of a rule as they apply to one request.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct GroupShares {
+    /// `None` if only shares of 0 apply.
+    percents: Option<[u8; MAX_SHARES + 1]>,
+    is_zero: [bool; MAX_SHARES + 1],
+}
+
+/// The traffic of each group.
+pub type TrafficSplit = [GroupTraffic; MAX_SHARES + 1];
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct GroupTraffic {
+    /// The number of its instances that are in service, or lack only a share.
+    pub instances: usize,
+    /// Its part of the traffic, 0 to 1.
+    pub share: f64,
+}
 
 impl ServiceRule for TrafficRule {
     const KIND: &'static str = "traffic rule";
@@ -81,50 +90,44 @@ fn total_percent(shares: &[TrafficShare]) -> u32 {
     shares.iter().map(|share| u32::from(share.percent)).sum()
 }
 
-/// The percentage that a rule gives to each group.
-pub fn group_percents(shares: &[TrafficShare]) -> impl Iterator<Item = u32> + Clone {
-    shares.iter().map(|share| u32::from(share.percent)).chain([100_u32.saturating_sub(total_percent(shares))])
-}
+impl GroupShares {
+    /// For a request without a tag.
+    pub fn new(shares: &[TrafficShare]) -> Self {
+        if shares.is_empty() {
+            return Self::default();
+        }
+        let rest = shares.iter().fold(100_u8, |rest, share| rest.saturating_sub(share.percent));
+        let percents = std::array::from_fn(|group| shares.get(group).map_or(rest, |share| share.percent));
+        Self { percents: Some(percents), is_zero: percents.map(|percent| percent == 0) }
+    }
 
-/// The sizes of the groups, from the numbers of their healthy instances in service and of all. Those that fail open count
-/// only if no group has a healthy one.
-pub fn counted_sizes(healthy: GroupSizes, all: GroupSizes) -> GroupSizes {
-    if healthy == GroupSizes::default() { all } else { healthy }
-}
+    /// For a request with tags. Only shares of 0 apply, except those of the tags that it asks for.
+    pub fn for_tags(shares: &[TrafficShare], is_requested: impl Fn(&str) -> bool) -> Self {
+        let mut is_zero = Self::new(shares).is_zero;
+        for (is_zero, share) in is_zero.iter_mut().zip(shares) {
+            *is_zero &= !is_requested(&share.tag);
+        }
+        Self { percents: None, is_zero }
+    }
 
-/// The part of the traffic that each group gets, 0 to 1. An empty group leaves its share to the others, in proportion to
-/// theirs. If none of them has one, they get the traffic by their sizes.
-pub fn resulting_shares(shares: &[TrafficShare], sizes: &GroupSizes) -> impl Iterator<Item = f64> {
-    let groups = group_percents(shares).zip(sizes);
-    let total: u32 = groups.clone().filter(|(_, size)| **size > 0).map(|(percent, _)| percent).sum();
-    groups.map(move |(percent, size)| match (*size, total) {
-        (0, _) => 0.0,
-        (size, 0) => size as f64 / sizes.iter().sum::<usize>() as f64,
-        _ => f64::from(percent) / f64::from(total),
-    })
+    pub(crate) fn has_percentages(&self) -> bool {
+        self.percents.is_some()
+    }
+
+    pub(crate) fn percent(&self, group: usize) -> u8 {
+        self.percents.and_then(|percents| percents.get(group).copied()).unwrap_or(0)
+    }
+
+    pub(crate) fn is_zero(&self, group: usize) -> bool {
+        self.is_zero.get(group) == Some(&true)
+    }
 }
 
 impl TrafficRule {
     /// The [`Command::GENERATION`](crate::command::Command::GENERATION) of the agents that follow traffic rules.
     pub const SINCE: u32 = 8;
 
-    /// The sizes of the groups for the plain name of a service with these instances.
-    pub fn group_sizes(&self, mut instances: Vec<&ServiceInstance>, failing_open: Option<FailingOpen>) -> GroupSizes {
-        let is_healthy = |instance: &&ServiceInstance| instance.status != HealthStatus::Critical;
-        instances.retain(|it| is_healthy(it) || failing_open.is_some_and(|open| open.admits((*it).into())));
-        let admitted = instances.iter().copied();
-        let best = InstanceReadiness::best(admitted.clone().filter(is_healthy)).or(InstanceReadiness::best(admitted));
-        instances.retain(|instance| !InstanceReadiness::of(instance).is_replaced(best));
-        let best_priority = instances.iter().map(|instance| instance.service.srv_priority()).min();
-        instances.retain(|instance| Some(instance.service.srv_priority()) == best_priority);
-        let members = |group| instances.iter().copied().filter(move |instance| self.group_of(instance) == group);
-        counted_sizes(
-            from_fn(|group| members(group).filter(is_healthy).count()),
-            from_fn(|group| members(group).count()),
-        )
-    }
-
-    fn group_of(&self, instance: &ServiceInstance) -> usize {
+    pub(crate) fn group_of(&self, instance: &ServiceInstance) -> usize {
         let has_tag =
             |share: &TrafficShare| instance.service.tags.iter().any(|tag| tag.eq_ignore_ascii_case(&share.tag));
         self.shares.iter().position(has_tag).unwrap_or(self.shares.len())
@@ -140,33 +143,15 @@ impl TrafficRule {
         }
     }
 
-    /// Its effect on a service whose groups have these sizes.
-    pub fn effect(&self, service: &str, sizes: &GroupSizes) -> ServiceTraffic {
+    /// Its effect on a service whose traffic is split like this.
+    pub fn effect(&self, service: &str, split: &TrafficSplit) -> ServiceTraffic {
         let others = (!self.shares.is_empty()).then(String::new);
         let tags = self.shares.iter().map(|share| share.tag.clone()).chain(others);
-        let groups = tags.zip(*sizes).zip(resulting_shares(&self.shares, sizes));
-        let view = |((tag, instances), share): (_, f64)| TrafficGroupView { tag, instances, percent: 100.0 * share };
-        ServiceTraffic { service: service.to_owned(), rule: self.view(), groups: groups.map(view).collect() }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_empty_group_leaves_its_share_to_the_others() {
-        for (percents, sizes, expected) in [
-            ([10, 30], [1, 5, 9], [10, 30, 60]),
-            ([10, 30], [1, 5, 0], [25, 75, 0]),
-            ([100, 0], [1, 1, 1], [100, 0, 0]),
-            ([100, 0], [0, 1, 3], [0, 25, 75]),
-            ([50, 50], [0, 0, 0], [0, 0, 0]),
-        ] {
-            let shares = percents.map(|percent| TrafficShare { percent, ..TrafficShare::default() });
-            let sizes = from_fn(|group| sizes.get(group).copied().unwrap_or(0));
-            let found: Vec<_> = resulting_shares(&shares, &sizes).map(|share| (share * 100.0).round()).collect();
-            assert_eq!(found, expected.map(f64::from), "{percents:?} {sizes:?}");
-        }
+        let view = |(tag, group): (_, &GroupTraffic)| TrafficGroupView {
+            tag,
+            instances: group.instances,
+            percent: 100.0 * group.share,
+        };
+        ServiceTraffic { service: service.to_owned(), rule: self.view(), groups: tags.zip(split).map(view).collect() }
     }
 }

@@ -340,7 +340,8 @@ fn each_answer_has_one_group_by_the_shares() {
             assert_about(&srv_percent_by_network(&fixture), expected);
             assert!([2, 70].contains(&values(&fixture, "web.service.consul A tcp").len()));
             assert!(values(&fixture, "web.service.consul SRV tcp").iter().any(|it| it.starts_with("1 65535 ")));
-            assert_eq!(values(&fixture, "v2.web.service.consul A tcp").len(), 4);
+            let with_v2 = if shares.contains(&("v3", 0)) { 2 } else { 4 };
+            assert_eq!(values(&fixture, "v2.web.service.consul A tcp").len(), with_v2);
             assert_eq!(values(&fixture, "v3.query.consul A").len(), 2);
         }
     }
@@ -352,9 +353,7 @@ fn a_group_that_is_not_in_service_gets_no_share() {
     for (other, status) in [
         (v2(), "critical"),
         (Service { draining: true, ..v2() }, "passing"),
-        (Service { priority: Some(2), ..v2() }, "passing"),
         (Service { address: "gone.service.consul".into(), ..v2() }, "passing"),
-        (Service { address: "2001:db8::2".into(), ..v2() }, "passing"),
     ] {
         let mut fixture = DnsFixture::new(DnsPolicy::default());
         fixture.add("old", "10.1.0.1", service("web", "", 80));
@@ -368,6 +367,46 @@ fn a_group_that_is_not_in_service_gets_no_share() {
             until: None,
         })));
         assert_eq!(values(&fixture, "web.service.consul A"), ["10.1.0.1"]);
+    }
+}
+
+#[test]
+fn a_share_of_zero_goes_before_priorities_and_families_and_other_shares_after_them() {
+    let old = || service("web", "", 80);
+    for (old, expected) in [
+        (Service { priority: Some(2), ..old() }, &["10.1.0.1"][..]),
+        (Service { address: "2001:db8::1".into(), ..old() }, &[]),
+    ] {
+        let mut fixture = DnsFixture::new(DnsPolicy::default());
+        fixture.add("old", "10.1.0.1", old);
+        fixture.add("new", "10.2.0.1", tagged(service("web", "", 80), &["v2"]));
+        set_traffic(&mut fixture, &[("v2", 0)], 0);
+        assert_eq!(values(&fixture, "web.service.consul A"), expected);
+        set_traffic(&mut fixture, &[("v2", 1)], 0);
+        assert_about(&percent_by_network(&fixture, "web.service.consul A", 0), &[(2, 100)]);
+    }
+}
+
+#[test]
+fn fail_open_counts_only_instances_with_a_share_and_suspends_percentages() {
+    // The healthy ones of nine old instances, the share and the status of nine new ones, and the size of an answer.
+    for (healthy, share, status, expected) in [
+        (8, 0, "critical", 8),
+        (2, 0, "passing", 9),
+        (0, 0, "critical", 9),
+        (0, 10, "passing", 18),
+        (8, 100, "critical", 8),
+    ] {
+        let mut fixture = DnsFixture::new(DnsPolicy::default());
+        add_instances(&mut fixture, 1, 9, &service("web", "", 80));
+        add_instances(&mut fixture, 2, 9, &tagged(service("web", "", 80), &["v2"]));
+        (healthy..9).for_each(|at| fixture.check(&format!("n1-{at}"), &format!("10.1.0.{at}"), "web", "critical"));
+        (0..9).for_each(|at| fixture.check(&format!("n2-{at}"), &format!("10.2.0.{at}"), "web", status));
+        set_traffic(&mut fixture, &[("v2", share)], 0);
+        let rule = FailOpenRule { pattern: "web".into(), below: 60, until: None };
+        fixture.apply(Command::FailOpen(RuleChange::Set(rule)));
+        let found = values(&fixture, "web.service.consul A tcp");
+        assert!(found.len() == expected && found[0] == "10.1.0.0", "{healthy} {share} {status}: {found:?}");
     }
 }
 

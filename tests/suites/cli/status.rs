@@ -142,3 +142,33 @@ fn every_interface_has_the_same_cause() {
         assert!(agent.get(page).text().contains(&format!(">{cause}<")), "{page}");
     }
 }
+
+#[test]
+fn a_service_without_a_usable_address_is_down() {
+    let agent = AgentBuilder::dev().start();
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "shop", "Address": "10.0.0.7:80"}));
+    wait_for_status(&agent, 2, &["critical  shop has no healthy instance", "its address \"10.0.0.7:80\" is neither"]);
+    assert!(agent.get("/v1/agent/metrics?format=prometheus").text().contains("service_down{service=\"shop\"} 1"));
+    assert!(agent.get("/ui/dc1/services/shop").text().contains(">down<"));
+    assert_eq!(agent.get("/v1/health/service/shop?passing").json().as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn a_rule_that_overloads_an_instance_is_a_warning() {
+    let agent = AgentBuilder::dev().start();
+    register(&agent, "shop", "old");
+    for id in ["a", "b", "c", "d"] {
+        agent.put_ok("/v1/agent/service/register", &json!({"Name": "shop", "ID": id, "Tags": ["v2"]}));
+    }
+    for (share, code, text) in [
+        ("v2=10", 2, "warning   The traffic of shop is uneven: v2=10 sends 90 % to 1 of 5 instances"),
+        ("v2=50", 0, "all is well"),
+        ("v3=100", 0, "all is well"),
+        ("v2=0", 2, "100 % to 1 of 5 instances"),
+    ] {
+        agent.cli(&["services", "traffic", "shop", share]);
+        wait_for_status(&agent, code, &[text]);
+    }
+    agent.cli(&["services", "drain", "-id=old"]);
+    wait_for_status(&agent, 2, &["v2=0 sends 100 % to 4 instances with a share of 0"]);
+}

@@ -30,6 +30,7 @@ mod udp_backends;
 mod update_programs;
 mod updates;
 mod usable_answers;
+mod verdict;
 mod zone_files;
 mod zone_judge;
 #[cfg(target_os = "linux")]

@@ -56,7 +56,8 @@ fn mistakes_are_refused_or_get_a_warning() {
     let agent = AgentBuilder::dev().start();
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Tags": ["a=b"]}));
     for (words, is_stored, message) in [
-        ("web a=b=10%", true, ""),
+        ("web a=b=100%", true, ""),
+        ("web a=b=10", true, "follow only shares of 0 and 100 %"),
         ("web v2=0", true, "No instance with the tag \"v2\""),
         ("wbe v2=10", true, "no service \"wbe\""),
         ("web", false, "TAG=PERCENT"),
@@ -108,4 +109,28 @@ fn a_forward_keeps_the_shares_beside_idle_connections_and_falls_back_to_any_grou
     set_share("v2=100");
     wait_for(old.acceptor().port(), "State", "draining".into());
     request();
+}
+
+#[test]
+fn a_rule_ends_blocking_queries_and_shortens_the_ttl() {
+    let settings = json!({"dns_config": {"service_ttl": {"*": "30s"}}});
+    let cluster = TestCluster::loopback().with(settings).servers(1).clients(1);
+    cluster.wait_until_formed();
+    let client = &cluster["c1"];
+    for (tag, address) in [("v1", OLD), ("v2", NEW)] {
+        client.put("/v1/agent/service/register", &json!({"Name": "web", "ID": tag, "Tags": [tag], "Address": address}));
+    }
+    cluster.wait_for_answer_everywhere(WEB, &[OLD, NEW]);
+    let ttl = || client.try_dns(WEB).unwrap().answers[0].ttl;
+    assert_eq!(ttl(), 30);
+    for (target, idle) in [("service/web?stale", "v2"), ("service/web?consistent", "v1"), ("state/any?stale", "v2")] {
+        let target = format!("/v1/health/{target}");
+        let index = client.try_get(&target).unwrap().header("x-consul-index").unwrap().to_owned();
+        std::thread::scope(|scope| {
+            let blocking = scope.spawn(|| client.try_get(&format!("{target}&index={index}")).unwrap().text());
+            client.cli_ok(&["services", "traffic", "web", &format!("{idle}=0")]);
+            assert!(blocking.join().unwrap().contains(&format!("_service_traffic:{idle}")), "{target}");
+        });
+    }
+    assert_eq!(ttl(), 1);
 }

@@ -16,9 +16,9 @@ use crate::{
 /// Divide the traffic of a service among its tags
 ///
 /// Each tag gets its percentage of the DNS answers and forwarded connections, and the instances without any of these tags
-/// get the rest. If a tag has no instance in service, the others get its share. A name with a tag ignores the shares.
-/// The rule is stored in the catalog, applies to every agent, and replaces the service's former rule. Without arguments,
-/// lists the rules.
+/// get the rest. If a tag has no instance in service, the others get its share. Clients of the HTTP API and of Eureka,
+/// and names with another tag, follow only shares of 0 and 100 %. The rule is stored in the catalog, applies to every
+/// agent, and replaces the service's former rule. Without arguments, lists the rules.
 ///
 /// Examples:
 ///     usher services traffic web v2=10
@@ -64,6 +64,11 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
             };
             let body = json!({ "Shares": rule.shares, "Addresses": rule.addresses, "For": time.map(duration::format) });
             endpoint.set(service, &body, &format!("{service:?} has the traffic rule {rule}"), out).await?;
+            if rule.shares.iter().any(|share| (1..100).contains(&share.percent)) {
+                out.problem(
+                    "Clients of the HTTP API and of Eureka, such as Traefik, follow only shares of 0 and 100 %.",
+                );
+            }
         }
         (Some(service), false, None, true) => endpoint.remove(service, out).await?,
         _ => {

@@ -10,7 +10,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Map, Value, json};
-use usher_catalog::{ServiceEntry, ServiceInstance, in_service::InstanceReadiness, lease};
+use usher_catalog::{ServiceInstance, lease, service_verdict::ServiceVerdict};
 use usher_model::{Check, HealthStatus, Locality, NamedPort, Service};
 
 use crate::handler::eureka_index::LookupKey;
@@ -199,23 +199,14 @@ pub(super) fn parse_changed_at(text: &str) -> Option<i64> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct AppInstance<'a> {
     pub(super) instance: &'a ServiceInstance,
-    /// Whether it drains, and others take its clients.
+    /// Whether it drains or has no share, and others take its clients.
     is_replaced: bool,
 }
 
 impl<'a> AppInstance<'a> {
-    /// `best` is the [`best_readiness`] of its service.
-    pub(super) fn new(instance: &'a ServiceInstance, best: Option<InstanceReadiness>) -> Self {
-        Self { instance, is_replaced: InstanceReadiness::of(instance).is_replaced(best) }
+    pub(super) fn new(instance: &'a ServiceInstance, verdict: &ServiceVerdict<'_>) -> Self {
+        Self { instance, is_replaced: verdict.replacement_reason(instance).is_some() }
     }
-}
-
-/// The readiness of the instances in service, among those that the caller may read.
-pub(super) fn best_readiness(
-    entry: &ServiceEntry,
-    is_readable: impl Fn(&ServiceInstance) -> bool,
-) -> Option<InstanceReadiness> {
-    InstanceReadiness::best(entry.non_critical().iter().map(AsRef::as_ref).filter(|instance| is_readable(instance)))
 }
 
 /// Converts an instance of the catalog to Eureka's format.
@@ -258,7 +249,7 @@ pub(super) fn from_catalog(listed: AppInstance<'_>) -> EurekaInstance {
 
 /// Its ID, and each of its virtual addresses in lower case.
 pub(super) fn lookup_keys(instance: &ServiceInstance) -> Vec<LookupKey> {
-    let fields = from_catalog(AppInstance::new(instance, None));
+    let fields = from_catalog(AppInstance { instance, is_replaced: false });
     let mut keys = vec![("instanceId", text(&fields, "instanceId"))];
     for field in ["vipAddress", "secureVipAddress"] {
         keys.extend(text(&fields, field).split(',').map(|name| (field, name.trim().to_ascii_lowercase())));
@@ -398,7 +389,7 @@ mod tests {
     }
 
     fn from_catalog(instance: &ServiceInstance) -> EurekaInstance {
-        super::from_catalog(AppInstance::new(instance, None))
+        super::from_catalog(AppInstance { instance, is_replaced: false })
     }
 
     fn in_catalog(registered: LeasedInstance) -> Arc<ServiceInstance> {

@@ -1,13 +1,13 @@
 //! Lists of applications with their instances, and deltas between two versions of the catalog.
 
-use std::{cell::LazyCell, collections::HashSet, ptr, sync::Arc};
+use std::{collections::HashSet, ptr, sync::Arc};
 
 use serde_json::{Value, json};
-use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance};
+use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance, service_verdict::ServiceVerdict};
 use usher_model::permission::{Permission, Resource};
 
 use super::{
-    instance::{self, AppInstance, best_readiness},
+    instance::{self, AppInstance},
     xml,
 };
 use crate::handler::eureka_deltas::StatusCounts;
@@ -59,13 +59,19 @@ fn is_listed_app(may: PermissionCheck<'_>, name: &str) -> bool {
     name != SERVER_SERVICE && may(&Permission::read(Resource::Service, name))
 }
 
+/// The verdict on the instances that the caller may read.
+fn judge_app<'s>(state: &'s CatalogState, entry: &ServiceEntry, may: PermissionCheck<'_>) -> ServiceVerdict<'s> {
+    state.list_verdict(entry.name(), &[], entry.instances.iter().map(AsRef::as_ref).filter(|it| may_read(may, it)))
+}
+
 /// The readable instances of one application.
 pub(super) fn app_instances<'a>(
+    state: &'a CatalogState,
     entry: &'a ServiceEntry,
     may: PermissionCheck<'_>,
 ) -> impl Iterator<Item = AppInstance<'a>> {
-    let best = LazyCell::new(move || best_readiness(entry, |it| may_read(may, it)));
-    entry.instances.iter().filter(move |it| may_read(may, it)).map(move |instance| AppInstance::new(instance, *best))
+    let verdict = judge_app(state, entry, may);
+    entry.instances.iter().filter(move |it| may_read(may, it)).map(move |instance| AppInstance::new(instance, &verdict))
 }
 
 /// The readable instances of all applications.
@@ -74,7 +80,7 @@ pub(super) fn all_instances<'a>(
     may: PermissionCheck<'_>,
 ) -> impl Iterator<Item = InstanceChange<'a>> {
     let entries = state.service_entries().filter(move |entry| is_listed_app(may, entry.name()));
-    entries.flat_map(move |entry| app_instances(entry, may)).map(|instance| (instance, "ADDED"))
+    entries.flat_map(move |entry| app_instances(state, entry, may)).map(|instance| (instance, "ADDED"))
 }
 
 /// Whether an instance is found without the name of its application.
@@ -91,8 +97,9 @@ pub(super) fn selected_instances<'a>(
     let mut listed = Vec::new();
     for app in selected.chunk_by(|one, other| one.service.name == other.service.name) {
         if let Some(entry) = app.first().and_then(|first| state.service_entry(&first.service.name).found()) {
-            let best = best_readiness(entry, |it| may_read(may, it));
-            listed.extend(app.iter().filter(|it| may_read(may, it)).map(|it| (AppInstance::new(it, best), "ADDED")));
+            let verdict = judge_app(state, entry, may);
+            listed
+                .extend(app.iter().filter(|it| may_read(may, it)).map(|it| (AppInstance::new(it, &verdict), "ADDED")));
         }
     }
     listed
@@ -108,33 +115,37 @@ fn item_changes<'a>(
     after: &'a CatalogState,
     may: PermissionCheck<'_>,
 ) -> Vec<InstanceVersions<'a>> {
-    let all = |entry: Option<&'a Arc<ServiceEntry>>| entry.into_iter().flat_map(|it| app_instances(it, may));
+    let all = |state, entry: Option<&'a Arc<ServiceEntry>>| {
+        entry.into_iter().flat_map(move |it| app_instances(state, it, may))
+    };
     let mut changes = Vec::new();
     for name in after.diff_since(before).services.iter().filter(|name| is_listed_app(may, name)) {
         match (before.service_entry(name).found(), after.service_entry(name).found()) {
-            (Some(old), Some(new)) => changes.extend(app_changes(old, new, may)),
-            (old, None) => changes.extend(all(old).map(|removed| (Some(removed), None))),
-            (None, new) => changes.extend(all(new).map(|added| (None, Some(added)))),
+            (Some(old), Some(new)) => changes.extend(app_changes((before, old), (after, new), may)),
+            (old, None) => changes.extend(all(before, old).map(|removed| (Some(removed), None))),
+            (None, new) => changes.extend(all(after, new).map(|added| (None, Some(added)))),
         }
     }
     changes
 }
 
-/// The changes of one application. The status of a draining instance also changes with the other instances, so it
-/// may have changed and changed back.
+/// The changes of one application. The status of an instance that drains or has a traffic rule also changes with the other
+/// instances, so it may have changed and changed back.
 fn app_changes<'a>(
-    old: &'a ServiceEntry,
-    new: &'a ServiceEntry,
+    (old_state, old): (&CatalogState, &'a ServiceEntry),
+    (new_state, new): (&CatalogState, &'a ServiceEntry),
     may: PermissionCheck<'_>,
 ) -> Vec<InstanceVersions<'a>> {
-    let [old_best, new_best] = [old, new].map(|entry| best_readiness(entry, |it| may_read(may, it)));
+    let old_verdict = judge_app(old_state, old, may);
+    let new_verdict = judge_app(new_state, new, may);
+    let has_shares = [old_verdict.rule, new_verdict.rule].iter().flatten().any(|rule| !rule.shares.is_empty());
     let mut changes: Vec<_> = new.instances.changes_since(&old.instances).map(|it| (it.before(), it.after())).collect();
     let changed: HashSet<_> = changes.iter().filter_map(|(_, after)| after.map(Arc::as_ptr)).collect();
-    let draining = new.instances.iter().filter(|it| it.service.draining && !changed.contains(&Arc::as_ptr(it)));
-    changes.extend(draining.map(|instance| (Some(instance), Some(instance))));
+    let dependent = new.instances.iter().filter(|it| has_shares || it.service.draining);
+    changes.extend(dependent.filter(|it| !changed.contains(&Arc::as_ptr(it))).map(|it| (Some(it), Some(it))));
     changes.retain(|(before, after)| after.or(*before).is_some_and(|instance| may_read(may, instance)));
-    let listed = |instance: Option<&'a Arc<ServiceInstance>>, best| instance.map(|it| AppInstance::new(it, best));
-    changes.into_iter().map(|(before, after)| (listed(before, old_best), listed(after, new_best))).collect()
+    let listed = |instance: Option<&'a Arc<ServiceInstance>>, verdict| instance.map(|it| AppInstance::new(it, verdict));
+    changes.into_iter().map(|(before, after)| (listed(before, &old_verdict), listed(after, &new_verdict))).collect()
 }
 
 /// The delta between two versions of the catalog.

@@ -123,7 +123,7 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
         EurekaPath::App(app) => {
             let may = |permission: &Permission<'_>| cx.may_see(permission);
             let entry = state.service_entry(app).found().ok_or_else(ApiError::not_found)?;
-            let instances: Vec<Value> = listing::app_instances(entry, &may).map(instance_json).collect();
+            let instances: Vec<Value> = listing::app_instances(&state, entry, &may).map(instance_json).collect();
             if instances.is_empty() {
                 return missing();
             }

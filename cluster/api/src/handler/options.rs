@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ipnet::IpNet;
+use usher_catalog::service_verdict::DnsCriteria;
 use usher_model::discoverability::DottedNames;
 use usher_telemetry::metrics::MetricsSinks;
 
@@ -51,6 +52,8 @@ pub struct Options {
     pub dotted_names: DottedNames,
     /// Age of the catalog beyond which this agent's DNS does not use it, for its readiness.
     pub dns_max_stale: Duration,
+    /// The way in which this agent's DNS selects instances, for reports and the UI.
+    pub dns_criteria: DnsCriteria,
     /// Whether JSON is always indented, as with `-dev`.
     pub pretty: bool,
     pub ui: UiOptions,
@@ -82,6 +85,7 @@ impl Default for Options {
             translate_wan_addrs: false,
             dotted_names: DottedNames::default(),
             dns_max_stale: Duration::MAX,
+            dns_criteria: DnsCriteria::default(),
             pretty: false,
             ui: UiOptions::default(),
         }

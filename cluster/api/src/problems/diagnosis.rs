@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::SystemTime};
 
 use usher_catalog::ServiceInstance;
-use usher_model::{Check, HealthStatus, SERF_HEALTH, UNREPORTED_PREFIX, cause::CheckCause, is_maintenance};
+use usher_model::{
+    Check, HealthStatus, SERF_HEALTH, UNREPORTED_PREFIX, cause::CheckCause, discoverability::describe_unusable,
+    is_maintenance,
+};
 use usher_syntax::shortened;
 
 use super::{
@@ -22,6 +25,8 @@ pub(super) enum InstanceFault {
     HostFailed,
     /// With the reason that was given.
     Maintenance(String),
+    /// With its description.
+    UnusableAddress(String),
     /// Whatever its health at this moment.
     Flapping(FlapRecord),
     /// Its worst check, which may be one of its node.
@@ -47,6 +52,9 @@ impl InstanceFault {
         if let Some(check) = instance.checks.iter().find(|check| is_maintenance(&check.id)) {
             return Some(Self::Maintenance(maintenance_reason(check)));
         }
+        if !instance.has_usable_address() {
+            return Some(Self::UnusableAddress(shortened(&describe_unusable(instance.dns_address()), MAX_NOTE_CHARS)));
+        }
         if let Some(record) = timeline.flapping(instance, now) {
             return Some(Self::Flapping(FlapRecord { cause: shortened(&record.cause, MAX_NOTE_CHARS), ..record }));
         }
@@ -63,11 +71,16 @@ impl InstanceFault {
         match self {
             Self::HostFailed => "its host does not respond".to_owned(),
             Self::HostCutOff => "its host reaches no server".to_owned(),
-            Self::Maintenance(reason) => reason.clone(),
+            Self::Maintenance(reason) | Self::UnusableAddress(reason) => reason.clone(),
             Self::Flapping(record) => record.cause.clone(),
             Self::Check(cause) => cause.text.clone(),
         }
     }
+}
+
+/// The status of an instance's checks, or critical if no client of DNS can use its address.
+pub(crate) fn effective_status(instance: &ServiceInstance) -> &HealthStatus {
+    if instance.has_usable_address() { &instance.status } else { &HealthStatus::Critical }
 }
 
 /// Whether a check does not pass, and is not one that Usher writes about hosts or maintenance.

@@ -5,7 +5,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use usher_catalog::{KnownCatalog, ServiceEntry, ServiceInstance, acl::AclToken};
+use usher_catalog::{
+    KnownCatalog, ServiceEntry, ServiceInstance,
+    acl::AclToken,
+    service_verdict::{DnsCriteria, ServiceVerdict},
+};
 use usher_cluster::{
     agent::{Datacenter, ServerHealth},
     history::InstanceTransition,
@@ -32,6 +36,7 @@ pub(crate) struct ClusterFacts<'a> {
     pub(super) state: KnownCatalog,
     /// Time since the catalog was last known to be current; `None` if it is.
     pub(super) age: Option<Duration>,
+    pub(super) dns_criteria: DnsCriteria,
     pub(super) members: Vec<Member>,
     /// Names of the client agents that gossip, but reach no server.
     pub(super) cut_off: Vec<String>,
@@ -45,6 +50,15 @@ pub(crate) struct ClusterFacts<'a> {
     /// `None` where changes are not recorded.
     pub(super) history: Option<HistoryFacts<'a>>,
     pub(super) caller: Box<dyn CallerView + 'a>,
+}
+
+/// The instances of a service, with the verdict of DNS on its plain name.
+pub(super) struct JudgedService<'a> {
+    pub(super) name: &'a str,
+    pub(super) instances: Vec<&'a ServiceInstance>,
+    pub(super) verdict: ServiceVerdict<'a>,
+    /// Whether it is known to have no healthy instance.
+    pub(super) is_down: bool,
 }
 
 /// A server's view of the Raft configuration.
@@ -151,6 +165,7 @@ impl<'a> ClusterFacts<'a> {
             node: datacenter.options().node_name.clone(),
             age: known.age(),
             state: known,
+            dns_criteria: cx.options.dns_criteria,
             members: datacenter.members(),
             cut_off: datacenter.cut_off_agents(),
             is_held_back: datacenter.is_held_back(),
@@ -166,12 +181,19 @@ impl<'a> ClusterFacts<'a> {
         self.caller.may_read(ItemPermission::node(node))
     }
 
-    /// The instances of a service that the caller may read.
-    pub(super) fn readable_instances<'e>(&self, entry: &'e ServiceEntry) -> Vec<&'e ServiceInstance> {
-        if !self.caller.may_read(ItemPermission::service(entry.name())) {
-            return Vec::new();
+    /// The part of a service that the caller may read; `None` if that is no instance.
+    pub(super) fn judge<'e>(&'e self, entry: &'e ServiceEntry) -> Option<JudgedService<'e>> {
+        let name = entry.name();
+        if !self.caller.may_read(ItemPermission::service(name)) {
+            return None;
         }
-        entry.instances.iter().map(AsRef::as_ref).filter(|it| self.may_read_node(&it.node.name)).collect()
+        let readable = entry.instances.iter().filter(|it| self.may_read_node(&it.node.name));
+        let instances: Vec<&ServiceInstance> = readable.map(AsRef::as_ref).collect();
+        let now = clock::since_1970(self.now).as_secs();
+        let verdict = self.state.dns_verdict(name, &[], instances.iter().copied(), self.dns_criteria, now);
+        // Of some services an agent without a server knows only its own instances.
+        let is_down = !verdict.has_healthy_instance() && !self.state.has_only_own_instances(name);
+        (!instances.is_empty()).then_some(JudgedService { name, instances, verdict, is_down })
     }
 
     /// Describes these facts. Call it last: it tells whether anything was filtered so far.

@@ -176,7 +176,11 @@ impl<'a> ProblemGroup<'a> {
             ),
             ProblemKind::InvalidDefinition => format!("{hosts} left out an invalid definition"),
             ProblemKind::Maintenance => format!("{members} {} in maintenance", by_members("is", "are")),
-            ProblemKind::FailingChecks | ProblemKind::AgentCondition | ProblemKind::Unknown => members.clone(),
+            ProblemKind::UnevenTraffic => format!("The traffic of {services} is uneven"),
+            ProblemKind::FailingChecks
+            | ProblemKind::UnusableAddress
+            | ProblemKind::AgentCondition
+            | ProblemKind::Unknown => members.clone(),
         }
     }
 
@@ -230,6 +234,12 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::InvalidDefinition => ("Correct the file there, and run usher reload.", Vec::new()),
             ProblemKind::Maintenance => {
                 ("usher maint -disable on the host ends it, with -service=ID for an instance.", Vec::new())
+            }
+            ProblemKind::UnusableAddress => {
+                ("Register an IP address or a host name, without a port.", vec![for_service("services list")])
+            }
+            ProblemKind::UnevenTraffic => {
+                ("Add instances, or change the rule with usher services traffic.", vec![for_service("services list")])
             }
             ProblemKind::FailingChecks | ProblemKind::Unknown => ("", vec![for_service("services list")]),
         }

@@ -1,14 +1,17 @@
 //! Instances with their health and its reason, by the same rules as problems. Pure.
 
-use std::time::UNIX_EPOCH;
-
-use usher_catalog::{ServiceEntry, ServiceInstance};
+use usher_catalog::{ServiceEntry, ServiceInstance, in_service::ExclusionReason};
 use usher_model::{
     HealthStatus,
-    api::{InstanceReport, InstanceStatus, ServiceTraffic, format_time},
+    api::{InstanceReport, InstanceStatus, format_time},
 };
 
-use super::{diagnosis::InstanceFault, facts::ClusterFacts, hosts::HostTable, timeline::ServiceTimeline};
+use super::{
+    diagnosis::{InstanceFault, effective_status},
+    facts::{ClusterFacts, JudgedService},
+    hosts::HostTable,
+    timeline::ServiceTimeline,
+};
 
 /// Instances listed. The others are only counted.
 const MAX_INSTANCES: usize = 10_000;
@@ -30,10 +33,10 @@ fn list(facts: &ClusterFacts<'_>, service: &str, only_failing: bool) -> Instance
     };
     let hosts = HostTable::of(facts);
     let mut report = InstanceReport::default();
-    for entry in entries {
+    for JudgedService { name, instances, verdict, .. } in entries.into_iter().filter_map(|entry| facts.judge(entry)) {
         let listed_before = report.instances.len();
-        let timeline = ServiceTimeline::of(facts, entry.name());
-        for instance in facts.readable_instances(entry) {
+        let timeline = ServiceTimeline::of(facts, name);
+        for instance in &instances {
             let fault = InstanceFault::of(instance, &hosts, &timeline, facts.now);
             if only_failing && fault.is_none() {
                 continue;
@@ -43,25 +46,20 @@ fn list(facts: &ClusterFacts<'_>, service: &str, only_failing: bool) -> Instance
                 continue;
             }
             let since = timeline.since(instance).map(format_time).unwrap_or_default();
-            report.instances.push(InstanceStatus { since, ..instance_status(instance, fault.as_ref()) });
+            let exclusion = verdict.judge(instance).err().filter(|reason| *reason != ExclusionReason::Unhealthy);
+            let exclusion = exclusion.map(|reason| reason.describe(instance)).unwrap_or_default();
+            report.instances.push(InstanceStatus { since, exclusion, ..instance_status(instance, fault.as_ref()) });
         }
         if report.instances.len() > listed_before {
-            report.traffic.extend(traffic(facts, entry));
+            report.traffic.extend(verdict.rule.map(|rule| rule.effect(name, &verdict.split(&instances))));
         }
     }
     InstanceReport { source: facts.source(), ..report }
 }
 
-/// The effect of the service's traffic rule on the instances that the caller may read.
-fn traffic(facts: &ClusterFacts<'_>, entry: &ServiceEntry) -> Option<ServiceTraffic> {
-    let now = facts.now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let rule = facts.state.traffic_rule(entry.name(), now)?;
-    let sizes = rule.group_sizes(Vec::from_iter(facts.readable_instances(entry)), facts.state.failing_open(entry, now));
-    Some(rule.effect(entry.name(), &sizes))
-}
-
 fn instance_status(instance: &ServiceInstance, fault: Option<&InstanceFault>) -> InstanceStatus {
-    let ServiceInstance { node, service, status, .. } = instance;
+    let ServiceInstance { node, service, .. } = instance;
+    let status = effective_status(instance);
     let health = match fault {
         Some(InstanceFault::Maintenance(_)) => "maintenance",
         _ if service.draining && *status != HealthStatus::Critical => "draining",
@@ -77,6 +75,6 @@ fn instance_status(instance: &ServiceInstance, fault: Option<&InstanceFault>) ->
         health: health.to_owned(),
         flapping: matches!(fault, Some(InstanceFault::Flapping(_))),
         reason: fault.map(InstanceFault::describe).unwrap_or_default(),
-        since: String::new(),
+        ..InstanceStatus::default()
     }
 }

@@ -19,6 +19,7 @@ mod report;
 mod servers;
 mod services;
 mod timeline;
+mod traffic;
 mod wording;
 
 use std::collections::BTreeSet;
@@ -28,6 +29,7 @@ use usher_model::api::{ProblemKind, ProblemSeverity, StatusReport};
 
 pub(crate) use self::{
     conditions::{merge_conditions, own_conditions},
+    diagnosis::effective_status,
     facts::ClusterFacts,
     instances::{list_failing_instances, list_instances},
     report::find_problems,

@@ -19,7 +19,7 @@ use super::{
     facts::ClusterFacts,
     group::ProblemGroups,
     hosts::{HostState, HostTable},
-    registrars, servers, services,
+    registrars, servers, services, traffic,
 };
 
 /// Problems listed of each kind and severity. The others are only counted.
@@ -29,6 +29,7 @@ const MAX_REASON_CHARS: usize = 300;
 
 /// The report on these facts.
 pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
+    let judged: Vec<_> = facts.state.service_entries().filter_map(|entry| facts.judge(entry)).collect();
     let hosts = HostTable::of(facts);
     let nodes = facts.state.node_dump().value;
     let mut report = StatusReport { hosts: hosts.counts(), ..StatusReport::default() };
@@ -44,8 +45,9 @@ pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
     for name in hosts.names_in(HostState::CutOff) {
         groups.entry(Warning, ProblemKind::CutOffHosts, "", "").nodes.insert(name);
     }
-    for entry in facts.state.service_entries() {
-        services::examine(facts, &hosts, entry, &mut report, &mut groups);
+    for service in &judged {
+        services::examine(facts, &hosts, service, &mut report, &mut groups);
+        traffic::examine(service, &mut groups);
     }
     for entry in &nodes {
         if facts.may_read_node(&entry.node.name) && hosts.state(&entry.node.name) != Some(HostState::Failed) {

@@ -1,8 +1,6 @@
 //! The problems of one service and of its instances. Pure.
 
-use std::time::UNIX_EPOCH;
-
-use usher_catalog::{ServiceEntry, ServiceInstance};
+use usher_catalog::{ServiceInstance, fail_open::FailingOpen};
 use usher_model::{
     HealthStatus,
     api::{
@@ -13,8 +11,8 @@ use usher_model::{
 };
 
 use super::{
-    diagnosis::InstanceFault,
-    facts::ClusterFacts,
+    diagnosis::{InstanceFault, effective_status},
+    facts::{ClusterFacts, JudgedService},
     group::ProblemGroups,
     hosts::HostTable,
     timeline::ServiceTimeline,
@@ -25,48 +23,41 @@ use super::{
 pub(super) fn examine<'a>(
     facts: &ClusterFacts<'_>,
     hosts: &HostTable<'_>,
-    entry: &'a ServiceEntry,
+    service: &JudgedService<'a>,
     report: &mut StatusReport,
     groups: &mut ProblemGroups<'a>,
 ) {
-    let name = entry.name();
-    let instances = facts.readable_instances(entry);
-    if instances.is_empty() {
-        return;
-    }
+    let JudgedService { name, ref instances, verdict, is_down } = *service;
     let timeline = ServiceTimeline::of(facts, name);
     let mut counts = HealthCounts::default();
     let mut is_flapping = false;
-    for instance in &instances {
-        count(&mut counts, &instance.status);
-        count(&mut report.instances, &instance.status);
+    for instance in instances {
+        count(&mut counts, effective_status(instance));
+        count(&mut report.instances, effective_status(instance));
         if let Some(fault) = InstanceFault::of(instance, hosts, &timeline, facts.now) {
             is_flapping |= matches!(fault, InstanceFault::Flapping(_));
             add_instance(name, instance, &fault, hosts, &timeline, groups);
         }
     }
-    let healthy = counts.passing + counts.warning;
-    // Of some services an agent without a server knows only its own instances.
-    let has_all = !facts.state.has_only_own_instances(name);
-    match (healthy, counts.passing == counts.total()) {
-        (0, _) if has_all => report.services.critical += 1,
+    match (is_down, counts.passing == counts.total()) {
+        (true, _) => report.services.critical += 1,
         (_, false) => report.services.warning += 1,
         (_, true) => report.services.passing += 1,
     }
-    let severity = if healthy == 0 { Critical } else { Warning };
-    let now = facts.now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let group = if counts.critical > 0 && facts.state.failing_open(entry, now).is_some() {
-        let total = counted(counts.total(), "instance");
+    let severity = if is_down { Critical } else { Warning };
+    let only_warns = counts.passing == 0 && !is_flapping && !facts.state.has_only_own_instances(name);
+    let group = if let Some(FailingOpen { healthy, total, .. }) = verdict.traffic.failing_open {
+        let total = counted(total, "instance");
         let verb = by_number(healthy, "is", "are");
         let cause = format!("{healthy} of {total} {verb} healthy, so DNS also returns unhealthy ones");
         groups.entry(severity, ProblemKind::FailsOpen, name, &cause)
-    } else if has_all && (healthy == 0 || counts.passing == 0 && !is_flapping) {
+    } else if is_down || only_warns {
         groups.entry(severity, ProblemKind::NoHealthyInstance, "", "")
     } else {
         return;
     };
     group.services.insert(name);
-    if healthy == 0 {
+    if is_down {
         // A service that was never healthy is down since its first registration.
         group.add_time(timeline.last_loss().or_else(|| instances.iter().map(|it| timeline.since(it)).min().flatten()));
     }
@@ -100,6 +91,7 @@ fn add_instance<'a>(
         }
         InstanceFault::HostCutOff => groups.entry(Warning, ProblemKind::CutOffHosts, "", ""),
         InstanceFault::Maintenance(reason) => groups.entry(Notice, ProblemKind::Maintenance, reason, reason),
+        InstanceFault::UnusableAddress(cause) => groups.entry(Critical, ProblemKind::UnusableAddress, service, cause),
         InstanceFault::Flapping(record) => groups.entry(Warning, ProblemKind::Flapping, service, &record.cause),
         InstanceFault::Check(cause) => {
             groups.entry(severity_of(&instance.status), ProblemKind::FailingChecks, &cause.key, &cause.text)
@@ -115,6 +107,7 @@ fn add_instance<'a>(
         InstanceFault::HostFailed | InstanceFault::HostCutOff => {
             timeline.since_by_host(instance).into_iter().for_each(|since| group.add_time(Some(since)));
         }
+        InstanceFault::UnusableAddress(_) => {}
         InstanceFault::Maintenance(_) | InstanceFault::Check(_) => group.add_time(timeline.since(instance)),
     }
 }

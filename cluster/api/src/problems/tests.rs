@@ -101,6 +101,7 @@ impl IncidentFixture {
             node: "s1".into(),
             state: KnownCatalog::uncorrected(self.state.clone()),
             age: None,
+            dns_criteria: Default::default(),
             members: Vec::new(),
             cut_off: Vec::new(),
             is_held_back: false,

@@ -1,12 +1,13 @@
 //! The state of a service and that of a host, each in one word, and the numbers of instances behind them.
 
 use maud::{Markup, html};
-use usher_catalog::{NodeEntry, ServiceEntry};
+use usher_catalog::{NodeEntry, ServiceEntry, ServiceInstance, service_verdict::ServiceVerdict};
 use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, SERF_HEALTH, is_maintenance};
 
 use super::widgets;
 use crate::{
     handler::context::{ItemPermission, RequestContext},
+    problems::effective_status,
     v1::catalog::views::aggregated_status,
 };
 
@@ -25,11 +26,8 @@ pub(super) struct InstanceCounts {
 impl InstanceCounts {
     /// Counts the instances of a service on the nodes that the caller may read.
     pub(super) fn of_service(cx: &RequestContext, entry: &ServiceEntry) -> Self {
-        if !cx.authorizer.settings().enabled && entry.passing().len() == entry.instances.len() {
-            return Self { passing: entry.instances.len(), ..Self::default() };
-        }
         let readable = entry.instances.iter().filter(|it| cx.may_read_item(&ItemPermission::node(&it.node.name)));
-        Self::of_states(readable.map(|it| aggregated_status(it)))
+        Self::of_states(readable.map(|it| instance_state(it)))
     }
 
     /// Counts the instances on a node of the services that the caller may read.
@@ -95,6 +93,14 @@ impl InstanceCounts {
     }
 }
 
+/// `maintenance`, or else the status that reports give an instance.
+pub(super) fn instance_state(instance: &ServiceInstance) -> &str {
+    match aggregated_status(instance) {
+        "maintenance" => "maintenance",
+        _ => effective_status(instance).as_str(),
+    }
+}
+
 /// The checks that decide about an instance: those of its node, then its own.
 pub(super) fn instance_checks<'n>(entry: &'n NodeEntry, service_id: &'n str) -> impl Iterator<Item = &'n Check> {
     entry.checks_of("").chain(entry.checks_of(service_id)).map(AsRef::as_ref)
@@ -127,14 +133,18 @@ pub(super) enum ServiceState {
 }
 
 impl ServiceState {
-    pub(super) fn new(counts: InstanceCounts, is_failing_open: bool) -> Self {
+    pub(super) fn of(counts: InstanceCounts, verdict: &ServiceVerdict<'_>) -> Self {
+        Self::new(counts, verdict.has_healthy_instance(), verdict.traffic.failing_open.is_some())
+    }
+
+    pub(super) fn new(counts: InstanceCounts, has_healthy: bool, is_failing_open: bool) -> Self {
         match counts {
             _ if counts.total() == 0 => Self::Unknown,
             _ if is_failing_open => Self::FailsOpen,
-            InstanceCounts { critical: 1.., passing: 0, warning: 0, .. } => Self::Down,
+            _ if counts.maintenance == counts.total() => Self::Maintenance,
+            _ if !has_healthy || counts.healthy() == 0 => Self::Down,
             InstanceCounts { critical: 1.., .. } => Self::Degraded,
             InstanceCounts { warning: 1.., .. } => Self::Warning,
-            InstanceCounts { passing: 0, .. } => Self::Maintenance,
             _ => Self::Healthy,
         }
     }
@@ -212,7 +222,7 @@ mod tests {
             ("critical", true, "fails open"),
         ] {
             let counts = InstanceCounts::of_states(states.split_whitespace());
-            assert_eq!(ServiceState::new(counts, is_failing_open).as_str(), expected, "{states}");
+            assert_eq!(ServiceState::new(counts, counts.healthy() > 0, is_failing_open).as_str(), expected, "{states}");
         }
     }
 

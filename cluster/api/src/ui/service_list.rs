@@ -26,7 +26,7 @@ use crate::{
         reply::Reply,
     },
     problems::status_report,
-    v1::catalog::{fail_open::failing_open, query_reports::minutes_by_service},
+    v1::catalog::{query_reports::minutes_by_service, service_rules::judge_service},
 };
 
 const ROWS_PER_PAGE: usize = 100;
@@ -97,7 +97,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
     let rows = listed.map(|entry| {
         let name = entry.name();
         let counts = InstanceCounts::of_service(cx, entry);
-        let state = ServiceState::new(counts, failing_open(state, entry).is_some());
+        let state = ServiceState::of(counts, &judge_service(&cx.options, state, entry));
         let is_flapping = flapping.contains(&name);
         let queries = queries.get(&ServiceName::from(name));
         ServiceRow { name, tags: entry.tags().collect(), counts, state, is_flapping, queries }
@@ -186,7 +186,7 @@ mod tests {
             name,
             tags: vec![tag],
             counts,
-            state: ServiceState::new(counts, false),
+            state: ServiceState::new(counts, true, false),
             is_flapping: false,
             queries: None,
         }

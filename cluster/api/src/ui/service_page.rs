@@ -5,7 +5,9 @@ use std::{borrow::Cow, collections::HashMap, time::SystemTime};
 use maud::{Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use regex::{Captures, Regex};
-use usher_catalog::{KnownCatalog, ServiceEntry, ServiceInstance, fail_open::FailingOpen};
+use usher_catalog::{
+    KnownCatalog, ServiceEntry, ServiceInstance, in_service::ExclusionReason, service_verdict::ServiceVerdict,
+};
 use usher_cluster::{
     agent::Datacenter,
     history::{History, InstanceTransition},
@@ -21,7 +23,7 @@ use super::{
     chart::ChartWindow,
     clients,
     frame::{Site, UiSection},
-    health::{InstanceCounts, ServiceState},
+    health::{InstanceCounts, ServiceState, instance_state},
     listing::ListQuery,
     time, widgets,
 };
@@ -31,7 +33,7 @@ use crate::{
         reply::Reply,
     },
     problems::{ClusterFacts, list_instances},
-    v1::catalog::{fail_open::failing_open, history::change_view, query_reports::clients_of, views::aggregated_status},
+    v1::catalog::{history::change_view, query_reports::clients_of, service_rules::judge_service},
 };
 
 const INSTANCES_PER_PAGE: usize = 200;
@@ -81,10 +83,10 @@ pub(super) fn view(
         return page.with_status(http::StatusCode::NOT_FOUND);
     };
     let counts = InstanceCounts::of_service(cx, entry);
-    let open = failing_open(state, entry);
+    let verdict = judge_service(&cx.options, state, entry);
     let dns_name = site.dns_name(name, &cx.options.ui.domain);
     let beside_title = html! {
-        (widgets::status(ServiceState::new(counts, open.is_some()).as_str()))
+        (widgets::status(ServiceState::of(counts, &verdict).as_str()))
         span.actions {
             a.button href=(site.link_to_name(&dns_name, "SRV")) { "Explain the DNS answer" }
             @if let Some(template) = &cx.options.ui.dashboard {
@@ -100,7 +102,7 @@ pub(super) fn view(
                 None => code { (dns_name) },
             }
         }
-        @if let Some(open) = open {
+        @if let Some(open) = verdict.traffic.failing_open {
             p.notice.warning {
                 "Fewer than " (open.below)
                 " % of the instances are healthy, so this service fails open: DNS also returns unhealthy ones."
@@ -109,7 +111,7 @@ pub(super) fn view(
         @if state.is_overruled(name) {
             p.notice.warning { "This server's own checks and gossip override its cached state of this service." }
         }
-        (instances(cx, site, datacenter, entry, counts, open))
+        (instances(cx, site, datacenter, entry, counts, &verdict))
         (past(cx, site, datacenter, name, counts, changes))
     };
     site.page_with(UiSection::Services, name, &beside_title, &content)
@@ -126,17 +128,17 @@ fn instances(
     datacenter: &Datacenter,
     entry: &ServiceEntry,
     counts: InstanceCounts,
-    open: Option<FailingOpen>,
+    verdict: &ServiceVerdict<'_>,
 ) -> Markup {
     let query = ListQuery::new(cx, site.link(&["services", entry.name()]), INSTANCES_PER_PAGE);
     let is_shown = |it: &&ServiceInstance| {
         let texts = [it.service.id.as_str(), &it.node.name, address_of(it)].into_iter();
         cx.may_read_item(&ItemPermission::node(&it.node.name))
-            && (query.status.is_empty() || aggregated_status(it) == query.status)
+            && (query.status.is_empty() || instance_state(it) == query.status)
             && query.matches(&texts.chain(it.service.tags.iter().map(String::as_str)))
     };
     let mut instances: Vec<&ServiceInstance> = entry.instances.iter().map(AsRef::as_ref).filter(is_shown).collect();
-    instances.sort_by_key(|it| widgets::severity(aggregated_status(it)));
+    instances.sort_by_key(|it| widgets::severity(instance_state(it)));
     let report = list_instances(&ClusterFacts::gather(cx, datacenter), entry.name());
     let draining = report.instances.iter().filter(|it| it.health == "draining").count();
     let findings: HashMap<_, _> = report.instances.iter().map(|it| ((&*it.node, &*it.id), it)).collect();
@@ -153,7 +155,7 @@ fn instances(
             @if instances.is_empty() { (widgets::empty("No instance matches.")) }
             @for instance in query.page_of(&instances) {
                 @let finding = findings.get(&(&*instance.node.name, &*instance.service.id)).copied();
-                (instance_row(site, instance, finding, &removal_effect(instance, counts.healthy(), draining, open)))
+                (instance_row(site, instance, finding, verdict, &removal_effect(instance, counts.healthy(), draining, verdict)))
             }
             (query.pager(instances.len()))
         }
@@ -165,14 +167,12 @@ fn address_of(instance: &ServiceInstance) -> &String {
 }
 
 /// The warning before an instance is taken out. Of the `healthy` instances of its service, some are `draining`.
-fn removal_effect(instance: &ServiceInstance, healthy: usize, draining: usize, open: Option<FailingOpen>) -> String {
+fn removal_effect(instance: &ServiceInstance, healthy: usize, draining: usize, verdict: &ServiceVerdict<'_>) -> String {
     let is_failing = instance.status == HealthStatus::Critical;
     let others_draining = draining.saturating_sub(instance.service.draining.into());
     match healthy.saturating_sub(1) {
-        _ if is_failing && open.is_some_and(|open| open.admits(instance.into())) => {
-            "DNS returns this instance although it is unhealthy.".to_owned()
-        }
-        _ if is_failing => "DNS does not return this instance at the moment.".to_owned(),
+        _ if verdict.judge(instance).is_err() => "DNS does not return this instance at the moment.".to_owned(),
+        _ if is_failing => "DNS returns this instance although it is unhealthy.".to_owned(),
         0 => format!("It is the last healthy instance of {}.", instance.service.name),
         others if others_draining > 0 => {
             format!("Other healthy instances: {others}, of which draining: {others_draining}.")
@@ -183,10 +183,16 @@ fn removal_effect(instance: &ServiceInstance, healthy: usize, draining: usize, o
 }
 
 /// An instance in one line, which unfolds to its checks and settings.
-fn instance_row(site: &Site<'_>, instance: &ServiceInstance, finding: Option<&InstanceStatus>, effect: &str) -> Markup {
+fn instance_row(
+    site: &Site<'_>,
+    instance: &ServiceInstance,
+    finding: Option<&InstanceStatus>,
+    verdict: &ServiceVerdict<'_>,
+    effect: &str,
+) -> Markup {
     let service = &*instance.service;
     let node = &instance.node.name;
-    let state = aggregated_status(instance);
+    let state = instance_state(instance);
     let reason = finding.map_or("", |it| &it.reason);
     html! {
         details.row.instance data-key={ (node) " " (service.id) } {
@@ -197,6 +203,11 @@ fn instance_row(site: &Site<'_>, instance: &ServiceInstance, finding: Option<&In
                 span.reason {
                     @if finding.is_some_and(|it| it.flapping) { (widgets::status("flapping")) " " }
                     @if service.draining { (widgets::status("draining")) " " }
+                    @match verdict.judge(instance) {
+                        Err(ExclusionReason::NoShare) => { (widgets::status("no share")) " " }
+                        Err(ExclusionReason::Standby) => { (widgets::status("standby")) " " }
+                        _ => {}
+                    }
                     @if reason.is_empty() { (widgets::tags(&service.tags)) } @else { (reason) }
                 } " "
                 @if let Some(since) = finding.and_then(|it| parse_time(&it.since)) { span.since.quiet { "for " (time::since(since, "")) } }

@@ -13,7 +13,7 @@ use super::{
 pub(super) fn tiles(site: &Site<'_>, report: &StatusReport, services: &[(ServiceState, InstanceCounts)]) -> Markup {
     let count = |state: ServiceState| (state.as_str(), services.iter().filter(|it| it.0 == state).count());
     let sick = [ServiceState::Down, ServiceState::FailsOpen, ServiceState::Degraded, ServiceState::Warning].map(count);
-    let up = services.iter().filter(|(_, counts)| counts.healthy() > 0).count();
+    let up = services.iter().filter(|(state, counts)| *state != ServiceState::Down && counts.healthy() > 0).count();
     let instances = services.iter().fold(InstanceCounts::default(), |sum, (_, counts)| sum.plus(*counts));
     let hosts = &report.hosts;
     let silent = [("failed", hosts.critical), ("no server", hosts.warning)];

@@ -19,7 +19,7 @@ use crate::{
         response,
     },
     problems::{ClusterFacts, own_conditions},
-    v1::catalog::fail_open::failing_open,
+    v1::catalog::service_rules::judge_service,
 };
 
 /// Services shown of each kind.
@@ -93,7 +93,7 @@ fn known_services(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog) ->
     let readable = state.service_entries().filter(|entry| cx.may_read_item(&ItemPermission::service(entry.name())));
     let row = |entry: &ServiceEntry| {
         let counts = InstanceCounts::of_service(cx, entry);
-        let service_state = ServiceState::new(counts, failing_open(state, entry).is_some());
+        let service_state = ServiceState::of(counts, &judge_service(&cx.options, state, entry));
         let row = html! {
             tr data-key=(entry.name()) {
                 td.state { (widgets::status(service_state.as_str())) }

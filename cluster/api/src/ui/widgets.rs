@@ -24,7 +24,7 @@ pub(super) fn tone(state: &str) -> &'static str {
         "warning" | "degraded" | "flapping" | "fails open" | "no server" | "leaving" => "warning",
         "critical" | "down" | "not healthy" | "refusing" => "critical",
         "failed" => "dead",
-        "maintenance" | "draining" => "paused",
+        "maintenance" | "draining" | "no share" | "standby" => "paused",
         _ => "other",
     }
 }

@@ -14,7 +14,7 @@ use usher_catalog::{
     acl::Secret,
     authz::Authorizer,
     command::Command,
-    in_service::{InstanceReadiness, MAX_OPTIONAL_WAIT, retain_in_service},
+    in_service::{InstanceReadiness, MAX_OPTIONAL_WAIT},
     prepared_query::{PreparedQuery, QueryChange, QueryFailover, QueryTemplate, ServiceQuery},
 };
 use usher_model::{
@@ -198,14 +198,13 @@ async fn execute(cx: &RequestContext, name: &str) -> Result<Reply, ApiError> {
     authorizer.require_known_token()?;
     let (found, meta) = query::read_nonblocking(cx, |state| {
         let query = resolve_query(state, name)?;
-        let instances = instances(cx, &authorizer, state, &query.service);
+        let instances = select_in_service(cx, &authorizer, state, &query.service);
         Ok::<_, ApiError>((query, instances))
     })
     .await?;
-    let (query, mut instances) = found?;
+    let (query, (mut instances, mut readiness)) = found?;
     let mut datacenter = own.name().to_owned();
     let mut failovers = 0;
-    let mut readiness = retain_in_service(&mut instances);
     if readiness != Some(InstanceReadiness::Ready) {
         for other in query.service.failover.select_datacenters(&own.other_datacenters()) {
             failovers += 1;
@@ -218,8 +217,7 @@ async fn execute(cx: &RequestContext, name: &str) -> Result<Reply, ApiError> {
                     let authorizer = authorizer
                         .in_datacenter(other, &own.catalog().state())
                         .map_err(|_| ApiError::internal("the permissions of the token there are not known here"))?;
-                    let mut there = self::instances(cx, &authorizer, &remote.state, &query.service);
-                    let found = retain_in_service(&mut there);
+                    let (there, found) = select_in_service(cx, &authorizer, &remote.state, &query.service);
                     // As in Consul, an empty result names the last datacenter that was tried.
                     if found.map_or(readiness.is_none(), |found| found.is_better_than(readiness)) {
                         (datacenter, instances, readiness) = (other.to_owned(), there, found);
@@ -253,6 +251,19 @@ fn limit(text: &str) -> Result<u32, ApiError> {
     let invalid = |_| ApiError::internal(format!("Bad limit: strconv.Atoi: parsing {text:?}: invalid syntax"));
     let limit: i64 = text.parse().map_err(invalid)?;
     Ok(u32::try_from(limit.max(0)).unwrap_or(u32::MAX))
+}
+
+/// Those of the matching instances that are in service, and their readiness.
+fn select_in_service(
+    cx: &RequestContext,
+    authorizer: &Authorizer,
+    state: &CatalogState,
+    service: &ServiceQuery,
+) -> (Vec<Arc<ServiceInstance>>, Option<InstanceReadiness>) {
+    let mut instances = instances(cx, authorizer, state, service);
+    let tags: Vec<&str> = service.tags.iter().map(String::as_str).collect();
+    let readiness = state.retain_in_service(&service.name, &tags, &mut instances);
+    (instances, readiness)
 }
 
 /// The matching instances that `authorizer` may read, sorted by distance if an origin is given, else shuffled.

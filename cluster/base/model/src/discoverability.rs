@@ -38,6 +38,11 @@ pub fn is_usable_address(address: &str) -> bool {
     parse_address(address).is_some() || is_host_name(address)
 }
 
+/// The reason why DNS leaves out an instance whose address is not usable.
+pub fn describe_unusable(address: &str) -> String {
+    format!("its address {address:?} is neither an IP address nor a host name")
+}
+
 /// Whether resolvers take these labels as the beginning of a host name. Underscores count as letters.
 pub fn are_host_labels(labels: &str) -> bool {
     labels.split('.').all(|label| is_host_label(label) && !label.starts_with('-') && !label.ends_with('-'))

@@ -2,7 +2,10 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use usher_model::{Check, HealthStatus, Node, SERF_HEALTH, Service, UNREPORTED_PREFIX, is_maintenance};
+use usher_model::{
+    Check, HealthStatus, LAN_IPV4, LAN_IPV6, Node, SERF_HEALTH, Service, UNREPORTED_PREFIX,
+    discoverability::is_usable_address, is_maintenance,
+};
 
 use super::{HostAddress, NodeEntry};
 
@@ -59,6 +62,25 @@ impl ServiceInstance {
     /// The status of its node's `serfHealth`; `None` on a node without an agent.
     pub(crate) fn host_health(&self) -> Option<&HealthStatus> {
         self.checks.iter().find(|check| check.id.is_spelled(SERF_HEALTH)).map(|check| &check.status)
+    }
+
+    /// The address that DNS prefers for a query of any family.
+    pub fn dns_address(&self) -> &str {
+        let of_service = |tag| self.service.tagged_addresses.get(tag).map(|tagged| &tagged.address);
+        let of_node = |tag| self.node.tagged_addresses.get(tag);
+        let choices = [
+            of_service(LAN_IPV6),
+            of_service(LAN_IPV4),
+            Some(&self.service.address),
+            of_node(LAN_IPV6),
+            of_node(LAN_IPV4),
+        ];
+        choices.into_iter().flatten().find(|address| !address.is_empty()).unwrap_or(&self.node.address)
+    }
+
+    /// Whether that is an IP address or a host name.
+    pub fn has_usable_address(&self) -> bool {
+        is_usable_address(self.dns_address())
     }
 
     /// Whether its agent is gone, or has given it up without saying why.

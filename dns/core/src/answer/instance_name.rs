@@ -26,8 +26,8 @@ use crate::{
     wire::{rcode, rtype},
 };
 
-/// Maximum TTL in seconds of a service with a draining instance.
-const DRAINING_TTL: u32 = 1;
+/// Maximum TTL in seconds of a service whose traffic is shifting: an instance drains, or shares divide it.
+const SHIFTING_TTL: u32 = 1;
 
 /// A name that stands for instances.
 pub(super) trait InstanceName<'a> {
@@ -165,7 +165,7 @@ impl<'q> ServiceRequest<'q, '_> {
             read_scope,
             config,
             fail_open: may_fail_open.then(|| context.catalog.fail_open_rule(name, context.now.into())).flatten(),
-            shares: traffic_rule.filter(|_| !criteria.has_tags()).map_or(&[], |rule| &rule.shares),
+            shares: traffic_rule.map_or(&[], |rule| &rule.shares),
             draws_group: context.is_for_client,
             has_weights: config.policy.is_rfc_mode() || traffic_rule.is_some(),
             zone: config.preferred_zone(name).filter(|_| context.is_for_client && !is_one_instance),
@@ -181,7 +181,7 @@ impl<'q> ServiceRequest<'q, '_> {
 impl<'a> FoundService<'a, '_> {
     /// The best readiness of a healthy instance.
     pub(super) fn readiness(&self) -> Option<InstanceReadiness> {
-        self.selected.as_ref()?.selection.rules.healthy_readiness
+        self.selected.as_ref()?.selection.rules.verdict.healthy_readiness
     }
 
     /// Whether there are instances to return, healthy or not.
@@ -212,7 +212,7 @@ impl<'a> FoundService<'a, '_> {
             return None;
         }
         (out.truncation_style, out.has_instances) = (TruncationStyle::Service, true);
-        if let Some(open) = selection.rules.failing_open {
+        if let Some(open) = selection.rules.verdict.failing_open {
             out.fails_open = true;
             let message = format_args!(
                 "service {:?} fails open: {} of {} instances are healthy, fewer than {} %",
@@ -224,7 +224,8 @@ impl<'a> FoundService<'a, '_> {
             out.set_ede(info_code::OTHER, message);
         }
         // All records of an RRset have the same TTL (RFC 2181 5.2).
-        let ttl = if rendered.draining { ttl.min(DRAINING_TTL) } else { ttl };
+        let is_shifting = rendered.draining || selection.rules.verdict.has_several_groups;
+        let ttl = if is_shifting { ttl.min(SHIFTING_TTL) } else { ttl };
         let is_limited = self.context.is_for_client && matches!(query.qtype, rtype::A | rtype::AAAA | rtype::ANY);
         let max_addresses = traffic_rule.map(|rule| rule.addresses).filter(|max| is_limited && *max > 0);
         Some(ServiceLookup {

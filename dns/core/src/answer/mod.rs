@@ -92,7 +92,7 @@ pub(crate) use self::{
     instance_labels::matches_label,
     instance_name::SelectedService,
     metadata_records::missing_metadata,
-    rendered::{SrvRank, instance_address},
+    rendered::SrvRank,
     rendered_service::RenderedInstance,
     resolve::DatacenterResult,
     response::{ShuffledInstances, buffered},

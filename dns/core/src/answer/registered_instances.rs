@@ -12,7 +12,7 @@ use usher_model::{
 use super::{
     DatacenterResult, RenderedInstance,
     read_scope::ReadScope,
-    rendered::{AddressFamily, RenderedAddress, instance_address, low_word},
+    rendered::{AddressFamily, RenderedAddress, low_word},
 };
 use crate::wire::name::display_name;
 
@@ -59,12 +59,12 @@ pub(crate) fn registered_instances(
         let group = service.selection.group_of(rendered);
         let rules = &service.selection.rules;
         let traffic_group = group.map(|it| it.traffic_group).filter(|_| rules.traffic_groups.len() > 1);
-        let reachable = group.filter(|it| it.is_healthy && it.readiness <= InstanceReadiness::Draining && port != 0);
+        let reachable = group.filter(|it| it.facts().is_reachable() && port != 0);
         let is_passed_over =
             reachable.is_some_and(|it| it.readiness == InstanceReadiness::Draining || rules.judge(&it).is_err());
         let last_resort = is_passed_over.then(|| ListedInstance {
             addresses: rendered.ip_addresses().collect(),
-            host: host.unwrap_or(instance_address(&instance.node, &instance.service)).to_owned(),
+            host: host.unwrap_or(instance.dns_address()).to_owned(),
             has_host_name: host.is_some(),
             port,
             priority: instance.service.srv_priority(),

@@ -14,7 +14,7 @@ use std::{
 use usher_catalog::{NodeEntry, ReaderCache, ServiceInstance, fail_open::FailOpenFacts, in_service::InstanceReadiness};
 use usher_model::{
     HealthStatus, LAN_IPV4, LAN_IPV6, Node, Service,
-    discoverability::{are_host_labels, is_usable_address, parse_address},
+    discoverability::{are_host_labels, parse_address},
 };
 
 use super::{txt, wan_addresses};
@@ -290,7 +290,7 @@ impl InstanceRendering {
             published_txt,
             mongodb_txt,
             has_usable_address: matches!(any, RenderedAddress::Node(_) | RenderedAddress::Other(_))
-                || is_usable_address(instance_address(&instance.node, service)),
+                || instance.has_usable_address(),
             traits: InstanceTraits::new(instance, addresses),
             port: low_word(service.port),
             passing: instance.status == HealthStatus::Passing,
@@ -447,12 +447,6 @@ fn render_address(
         Some(ip) => RenderedAddress::Other(ip),
         None => render_host_name(address, bytes),
     }
-}
-
-/// The address that the SRV record of an instance leads to.
-pub(crate) fn instance_address<'i>(node: &'i Node, service: &'i Service) -> &'i str {
-    let own = service_address(service, AddressFamily::Any);
-    if own.is_empty() { node_address(node, AddressFamily::Any) } else { own }
 }
 
 fn service_address(service: &Service, family: AddressFamily) -> &str {

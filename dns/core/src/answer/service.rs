@@ -3,7 +3,6 @@
 use std::fmt;
 
 use usher_catalog::{ServiceEntry, ServiceInstance, in_service::InstanceReadiness, prepared_query::QueryFailover};
-use usher_model::discoverability::is_usable_address;
 
 use super::{
     InstancePicker,
@@ -15,7 +14,6 @@ use super::{
     negative::{answer_nodata, answer_nxdomain},
     port_prefix::PortPrefix,
     record_query::RecordQuery,
-    rendered::instance_address,
     response::{Answer, ShuffledInstances},
     selection::InstanceCriteria,
     service_type,
@@ -181,7 +179,7 @@ fn answer_no_instance<'a>(
     match tags {
         _ if tagged > 0 => {
             out.is_unavailable = true;
-            let is_unusable = |it: &ServiceInstance| !is_usable_address(instance_address(&it.node, &it.service));
+            let is_unusable = |it: &ServiceInstance| !it.has_usable_address();
             let reason = match context.config.policy.only_passing {
                 _ if rendered_service.tagged(tags).any(|it| !it.is_critical && is_unusable(&it.instance)) => {
                     "none healthy whose address is an IP address or a host name"

@@ -1,22 +1,22 @@
 //! Puts a selection into words: why each instance of a service is returned, or not. The selection decides.
 
 use usher_catalog::{
-    ServiceInstance, fail_open::FailingOpen, in_service::InstanceReadiness, prepared_query::ServiceQuery,
+    ServiceInstance, fail_open::FailingOpen, in_service::ExclusionReason, prepared_query::ServiceQuery,
 };
 use usher_model::{
     Check, HealthStatus,
     api::{Explanation, InstanceExplanation},
-    discoverability::is_usable_address,
+    discoverability::describe_unusable,
     permission::{Permission, Resource},
 };
 
 use crate::{
     answer::{
-        AnswerContext, DatacenterResult, RenderedInstance, SelectedService, SrvRank, instance_address, matches_label,
+        AnswerContext, DatacenterResult, RenderedInstance, SelectedService, SrvRank, matches_label,
         metadata::describe_errors,
         missing_metadata,
         read_scope::ReadScope,
-        selection::{ExclusionReason, InstanceSelection, ZoneShares},
+        selection::{InstanceSelection, OmissionReason, ZoneShares},
     },
     locality::ZoneProximity,
     query_target::InstanceFilter,
@@ -62,9 +62,11 @@ impl InstanceExplainer<'_> {
         steps.push(format!("{holder} has {all} of it"));
         let verdicts: Vec<_> = match &self.found.service {
             Some(selected @ SelectedService { rendered, selection, .. }) => {
-                steps.extend(selection.rules.failing_open.map(|FailingOpen { healthy, total, below, .. }| {
-                    format!("it fails open: {healthy} of {total} are healthy, fewer than {below} %")
-                }));
+                steps.extend(selection.rules.verdict.failing_open.map(
+                    |FailingOpen { healthy, total, below, .. }| {
+                        format!("it fails open: {healthy} of {total} are healthy, fewer than {below} %")
+                    },
+                ));
                 steps.extend(describe_shares(selected, context));
                 rendered.iter().map(|instance| self.verdict(instance, selection)).collect()
             }
@@ -92,19 +94,12 @@ impl InstanceExplainer<'_> {
         let group = selection.group_of(rendered).ok_or_else(|| self.describe_mismatch(instance))?;
         let is_healthy = group.is_healthy;
         let rank = selection.rules.judge(&group).map_err(|exclusion| match exclusion {
-            ExclusionReason::Unhealthy => self.describe_failure(instance),
-            ExclusionReason::NotReady if group.readiness == InstanceReadiness::Draining => {
-                "draining: there are other healthy instances".to_owned()
-            }
-            ExclusionReason::NotReady => "its address does not resolve, and there are other instances".to_owned(),
-            ExclusionReason::Priority => {
-                format!("priority {}: there are instances with a lower one", instance.service.srv_priority())
-            }
-            ExclusionReason::AddressFamily if self.qtype == rtype::AAAA => "it has no IPv6 address".to_owned(),
-            ExclusionReason::AddressFamily if self.qtype == rtype::A => "it has no IPv4 address".to_owned(),
-            ExclusionReason::AddressFamily => "it has no IP address".to_owned(),
-            ExclusionReason::NoShare => "the traffic rule gives its group no share".to_owned(),
-            ExclusionReason::Zone => {
+            OmissionReason::NotInService(ExclusionReason::Unhealthy) => self.describe_failure(instance),
+            OmissionReason::NotInService(reason) => reason.describe(instance),
+            OmissionReason::AddressFamily if self.qtype == rtype::AAAA => "it has no IPv6 address".to_owned(),
+            OmissionReason::AddressFamily if self.qtype == rtype::A => "it has no IPv4 address".to_owned(),
+            OmissionReason::AddressFamily => "it has no IP address".to_owned(),
+            OmissionReason::Zone => {
                 format!("{}: nearer zones have enough healthy instances", describe_locality(instance))
             }
         })?;
@@ -135,9 +130,8 @@ impl InstanceExplainer<'_> {
         if let Some(denial) = permissions.into_iter().find_map(denied) {
             return denial;
         }
-        let address = instance_address(node, service);
-        if self.is_rfc_mode() && !is_usable_address(address) {
-            return format!("its address {address:?} is neither an IP address nor a host name");
+        if self.is_rfc_mode() && !instance.has_usable_address() {
+            return describe_unusable(instance.dns_address());
         }
         let tags = &service.tags;
         match self.conditions {
@@ -184,9 +178,13 @@ fn describe_weight(instance: &ServiceInstance, SrvRank { weight, .. }: SrvRank, 
 fn describe_shares(selected: &SelectedService<'_>, context: &AnswerContext<'_>) -> Vec<String> {
     let rules = &selected.selection.rules;
     let is_divided = rules.traffic_groups.len() > 1;
-    let mut steps = Vec::from_iter(selected.traffic_rule.map(|rule| match is_divided || rule.shares.is_empty() {
-        true => rule.effect(selected.entry.name(), &rules.group_sizes()).to_string(),
-        false => format!("traffic rule {:?} ({}): a name with a tag ignores the shares", rule.pattern, rule.view()),
+    let mut steps = Vec::from_iter(selected.traffic_rule.map(|rule| {
+        let effect = rule.effect(selected.entry.name(), &rules.split);
+        match rules.verdict.failing_open {
+            _ if is_divided || rule.shares.is_empty() => effect.to_string(),
+            Some(_) => format!("{effect}; only shares of 0 apply while it fails open"),
+            None => format!("{effect}; a name with a tag follows only the shares of 0 of other tags"),
+        }
     }));
     for (number, group) in rules.traffic_groups.iter().enumerate().filter(|(_, group)| group.share > 0.0) {
         let scope = match selected.traffic_rule.and_then(|rule| rule.shares.get(number)) {

@@ -25,14 +25,14 @@ fn the_deploys_of_the_manual_lose_no_request() {
     let block = |heading, index| code_blocks::of_section("deploys.md", heading).remove(index);
     let functions = block("Start and stop an instance", 0);
     let type_in = |heading, index| site.run(&format!("{functions}\n{}", block(heading, index)));
-    let wait_for_version = |version, except: &[&str]| {
-        routes_without(except).into_iter().for_each(|route| site.wait_for(route, has_only(version)));
+    let wait_for_version = |version| {
+        ROUTES.into_iter().for_each(|route| site.wait_for(route, has_only(version)));
     };
     type_in("Start and stop an instance", 1);
-    wait_for_version("v1", &[]);
+    wait_for_version("v1");
     site.assert_loses_no_request(&ROUTES, || {
         type_in("Rolling deploy", 0);
-        wait_for_version("v2", &[]);
+        wait_for_version("v2");
         type_in("Canary", 0);
         for route in routes_without(&["Caddy", "nginx", "Traefik"]) {
             site.wait_for(route, |pages| pages.contains_key("v3"));
@@ -42,11 +42,15 @@ fn the_deploys_of_the_manual_lose_no_request() {
         }
         type_in("Rollback", 0);
         type_in("Blue-green deploy", 0);
-        wait_for_version("v2", &["Traefik"]);
+        wait_for_version("v2");
         type_in("Blue-green deploy", 1);
-        wait_for_version("v4", &["Traefik"]);
+        wait_for_version("v4");
+        site.run("usher services traffic shop v4=0");
+        wait_for_version("v2");
+        type_in("Blue-green deploy", 1);
+        wait_for_version("v4");
         type_in("Blue-green deploy", 2);
-        wait_for_version("v4", &[]);
+        wait_for_version("v4");
     });
 }
 
@@ -96,7 +100,7 @@ fn the_configurations_hold_with_500_instances_and_through_a_restart() {
     });
     register(&site, [("127.0.3.1".to_owned(), json!({}))]);
     site.run("usher services traffic shop first=100");
-    routes_without(&["Traefik", "Unbound"]).into_iter().for_each(|route| site.wait_for(route, has_only("127.0.3.1")));
+    routes_without(&["Unbound"]).into_iter().for_each(|route| site.wait_for(route, has_only("127.0.3.1")));
 }
 
 /// The first of two instances is to get a tenth of the requests, or none. A route that ignores the reason gives it half.

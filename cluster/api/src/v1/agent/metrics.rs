@@ -15,10 +15,12 @@ use usher_telemetry::metrics::{AgentMetrics, wait_for_interval_end};
 use crate::{
     handler::{
         context::{AgentContext, ItemPermission},
+        options::Options,
         reply::{ApiError, Reply, ReplyBody},
         state::ApiState,
     },
     problems,
+    v1::catalog::service_rules::judge_service,
 };
 
 /// Services without a healthy instance that get a series of their own. The others are only counted.
@@ -44,7 +46,7 @@ pub(crate) async fn metrics(cx: AgentContext) -> Result<Reply, ApiError> {
 fn render_down_services(cx: &AgentContext) -> String {
     let state = cx.api.agent.catalog().state();
     let is_readable = |name: &&str| ItemPermission::service(name).is_granted_to(&cx.authorizer);
-    let names = down_services(&state).filter(is_readable);
+    let names = down_services(&cx.options, &state).filter(is_readable);
     cx.api.metrics.render_flags("usher.service.down", "service", names.take(MAX_NAMED_SERVICES))
 }
 
@@ -54,9 +56,12 @@ fn render_critical_problems(cx: &AgentContext, datacenter: &Datacenter) -> Strin
     cx.api.metrics.render_flags("usher.problem.critical", "kind", kinds.iter().map(String::as_str))
 }
 
-/// Names of the services whose instances are all critical.
-fn down_services(state: &CatalogState) -> impl Iterator<Item = &str> {
-    state.service_entries().filter(|entry| entry.non_critical().is_empty()).map(ServiceEntry::name)
+/// Names of the services for which DNS has no healthy instance.
+fn down_services<'s>(options: &Options, state: &'s CatalogState) -> impl Iterator<Item = &'s str> {
+    state
+        .service_entries()
+        .filter(|entry| !judge_service(options, state, entry).has_healthy_instance())
+        .map(ServiceEntry::name)
 }
 
 /// `GET /v1/agent/metrics/stream`: a line of JSON at the end of each interval of ten seconds, until the client
@@ -91,7 +96,7 @@ pub(crate) fn current_metrics(api: &ApiState) -> &AgentMetrics {
         set("state.nodes", state.nodes().value.len() as f64);
         set("state.services", state.services(&[]).value.len() as f64);
         set("state.service_instances", services as f64);
-        set("usher.services.down", down_services(&state).count() as f64);
+        set("usher.services.down", down_services(&api.options.load(), &state).count() as f64);
         set("state.kv_entries", state.key_count() as f64);
         let (servers, clients): (Vec<_>, Vec<_>) = agent
             .members_lan()

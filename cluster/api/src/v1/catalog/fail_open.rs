@@ -1,14 +1,9 @@
 //! `/v1/catalog/fail-open`: the rules by which DNS returns failing instances. Consul has no such endpoint.
 
-use usher_catalog::{
-    CatalogState, ServiceEntry,
-    command::Command,
-    fail_open::{FailOpenRule, FailingOpen},
-    service_rules::ServiceRule as _,
-};
+use usher_catalog::{ServiceEntry, command::Command, fail_open::FailOpenRule, service_rules::ServiceRule as _};
 use usher_model::api::FailOpenView;
 
-use super::service_rules::{self, unix_seconds};
+use super::service_rules::{self, judge_service, unix_seconds};
 use crate::handler::{
     body::{self, BodyError, BodyFields},
     context::{ItemPermission, RequestContext},
@@ -29,9 +24,8 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
         open: Vec::new(),
     };
     let mut views: Vec<_> = service_rules::readable(&cx, state.fail_open_rules()).into_iter().map(view).collect();
-    for entry in
-        state.service_entries().filter(|entry| failing_open(&state, entry).is_some() && is_readable(entry.name()))
-    {
+    let fails_open = |entry: &ServiceEntry| judge_service(&cx.options, &state, entry).traffic.failing_open.is_some();
+    for entry in state.service_entries().filter(|entry| fails_open(entry) && is_readable(entry.name())) {
         let position = |rule: &FailOpenRule| views.binary_search_by(|view| view.service.cmp(&rule.pattern)).ok();
         if let Some(view) = state.fail_open_rule(entry.name(), now).and_then(position).and_then(|at| views.get_mut(at))
         {
@@ -56,11 +50,6 @@ pub(crate) async fn set(cx: RequestContext) -> Result<Reply, ApiError> {
 /// `DELETE /v1/catalog/fail-open/:service`.
 pub(crate) async fn remove(cx: RequestContext) -> Result<Reply, ApiError> {
     service_rules::remove(&cx, Command::FailOpen).await
-}
-
-/// Whether the plain name of a service fails open at this moment.
-pub(crate) fn failing_open(state: &CatalogState, entry: &ServiceEntry) -> Option<FailingOpen> {
-    state.failing_open(entry, unix_seconds())
 }
 
 /// The percentage, and the time in nanoseconds.

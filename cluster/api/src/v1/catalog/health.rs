@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use usher_catalog::{CatalogState, Topic, in_service::retain_in_service};
+use usher_catalog::{CatalogState, Topic};
 use usher_model::{Check, FoldedName, HealthStatus};
 use usher_syntax::filter::Filter;
 
-use super::{draining_check, has_meta, instances, selectors, views};
+use super::{has_meta, instances, replacement_check, selectors, views};
 use crate::handler::{
     context::{ItemPermission, RequestContext},
     list_read, query,
@@ -47,9 +47,9 @@ pub(crate) async fn state(cx: RequestContext) -> Result<Reply, ApiError> {
     let index_of = move |state: &CatalogState| state.checks_index(watched.as_ref());
     let reply = list_read::read(cx, topic, index_of, move |cx, state| {
         let mut checks = state.checks_in_state(status.as_ref()).value;
-        // Alerts read the lists of one status, and draining is no failure.
+        // Alerts read the lists of one status, and these checks are no failures.
         if status.is_none() {
-            checks.extend(draining_check::all(state));
+            checks.extend(replacement_check::all(state));
         }
         checks_reply(cx, retain_on_nodes(cx, state, checks), &filter)
     });
@@ -91,11 +91,15 @@ pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
     let reply = list_read::read(cx, topic, index_of, move |cx, state| {
         let entry = state.service(&cx.path_param).value;
         let mut instances = instances(cx, entry.as_deref(), &filter);
+        let tags: Vec<&str> = cx.params.all("tag").collect();
         if passing {
             instances.retain(|instance| instance.checks.iter().all(|check| check.status == HealthStatus::Passing));
-            retain_in_service(&mut instances);
         }
-        let instances = draining_check::add_to_instances(&instances);
+        let verdict = state.list_verdict(&cx.path_param, &tags, instances.iter().map(|instance| &***instance));
+        if passing {
+            instances.retain(|instance| verdict.replacement_reason(instance).is_none());
+        }
+        let instances = replacement_check::add_to_instances(&instances, &verdict);
         let views: Vec<_> = instances.iter().map(|instance| views::HealthView::from(&**instance)).collect();
         Reply::json(&views)
     });

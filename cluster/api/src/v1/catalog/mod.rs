@@ -4,15 +4,15 @@
 //! otherwise tell whether a hidden item matches.
 
 pub(crate) mod check_definition;
-mod draining_check;
 pub(crate) mod fail_open;
 pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod internal;
 pub(crate) mod maintenance;
 pub(crate) mod query_reports;
+mod replacement_check;
 pub(crate) mod selectors;
-mod service_rules;
+pub(crate) mod service_rules;
 pub(crate) mod traffic;
 pub(crate) mod views;
 pub(crate) mod write;

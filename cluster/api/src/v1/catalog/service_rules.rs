@@ -1,14 +1,17 @@
 //! Shared code of the endpoints for fail-open and traffic rules.
 
 use usher_catalog::{
+    CatalogState, ServiceEntry,
     command::Command,
     service_rules::{RuleChange, ServiceRule, prefix_of},
+    service_verdict::ServiceVerdict,
 };
 use usher_platform::clock;
 use usher_syntax::duration;
 
 use crate::handler::{
     context::{ItemPermission, RequestContext},
+    options::Options,
     query,
     reply::{ApiError, Consistency, Reply},
 };
@@ -66,6 +69,21 @@ pub(super) async fn remove<R>(cx: &RequestContext, command: fn(RuleChange<R>) ->
     let command = command(RuleChange::Delete(pattern(cx)?));
     cx.datacenter()?.write(command).await?.outcome?;
     Reply::json(&true)
+}
+
+/// The verdict of DNS on the plain name of a service at this moment.
+pub(crate) fn judge_service<'s>(
+    options: &Options,
+    state: &'s CatalogState,
+    entry: &ServiceEntry,
+) -> ServiceVerdict<'s> {
+    state.dns_verdict(
+        entry.name(),
+        &[],
+        entry.instances.iter().map(AsRef::as_ref),
+        options.dns_criteria,
+        unix_seconds(),
+    )
 }
 
 pub(super) fn unix_seconds() -> u64 {

@@ -7,7 +7,7 @@ use usher_catalog::{
 };
 use usher_gossip::membership::Member;
 
-use super::{fail_open::failing_open, service_rules};
+use super::service_rules;
 use crate::handler::{
     body::{self, BodyError, BodyFields},
     context::{ItemPermission, RequestContext},
@@ -31,7 +31,7 @@ pub(crate) async fn set(cx: RequestContext) -> Result<Reply, ApiError> {
     let mut warnings = Vec::from_iter(service_rules::set(&cx, rule.clone(), Command::Traffic).await?);
     let datacenter = cx.datacenter()?;
     warnings.extend(old_agents_warning(&cx, &datacenter.members_before(TrafficRule::SINCE)));
-    warnings.extend(empty_group_warnings(&rule, &datacenter.catalog().state()));
+    warnings.extend(empty_group_warnings(&cx, &rule, &datacenter.catalog().state()));
     Ok(warnings::report(Reply::json(&true)?, &warnings))
 }
 
@@ -52,10 +52,11 @@ fn old_agents_warning(cx: &RequestContext, old: &[Member]) -> Option<String> {
 }
 
 /// A warning for each tag without an instance, as after a typing error.
-fn empty_group_warnings(rule: &TrafficRule, state: &CatalogState) -> Vec<String> {
+fn empty_group_warnings(cx: &RequestContext, rule: &TrafficRule, state: &CatalogState) -> Vec<String> {
     let Some(entry) = state.service_entry(&rule.pattern).found() else { return Vec::new() };
-    let sizes = rule.group_sizes(entry.instances.iter().map(AsRef::as_ref).collect(), failing_open(state, entry));
-    let empty = rule.shares.iter().zip(sizes).filter(|(_, size)| *size == 0);
+    let instances: Vec<_> = entry.instances.iter().map(AsRef::as_ref).collect();
+    let split = service_rules::judge_service(&cx.options, state, entry).split(&instances);
+    let empty = rule.shares.iter().zip(split).filter(|(_, group)| group.instances == 0);
     let warning =
         |tag| format!("No instance with the tag {tag:?} is in service. Until one is, the others get all traffic.");
     empty.map(|(share, _)| warning(&share.tag)).collect()

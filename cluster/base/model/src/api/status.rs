@@ -106,6 +106,9 @@ api_types! {
         flapping: bool,
         /// One line; empty if nothing is wrong.
         reason: String,
+        /// The reason why other instances take its clients, in one line.
+        #[serde(skip_serializing_if = "String::is_empty")]
+        exclusion: String,
         /// Time of the last change of its health; empty if that is not known.
         since: String,
     }
@@ -180,6 +183,10 @@ pub enum ProblemKind {
     NoSpareServer,
     /// Checks fail or warn with the same cause.
     FailingChecks,
+    /// Instances have an address that is neither an IP address nor a host name.
+    UnusableAddress,
+    /// A traffic rule gives instances far more than their part.
+    UnevenTraffic,
     Flapping,
     InvalidDefinition,
     Maintenance,

@@ -3,7 +3,7 @@
 use usher_catalog::{
     in_service::InstanceReadiness,
     prepared_query::ServiceQuery,
-    traffic::{MAX_SHARES, TrafficShare},
+    traffic::{GroupShares, MAX_SHARES, TrafficShare},
 };
 
 use super::{InstanceGroup, SelectionInputs};
@@ -27,12 +27,21 @@ pub(in crate::answer) enum InstanceCriteria<'q> {
 }
 
 impl InstanceCriteria<'_> {
-    /// Whether the name asks for a tag, or has a port prefix in its place. It then ignores the shares of a rule.
-    pub(in crate::answer) fn has_tags(&self) -> bool {
+    /// The shares of a traffic rule as they apply to the name.
+    pub(super) fn group_shares(&self, shares: &[TrafficShare]) -> GroupShares {
         match self {
-            Self::Filter(filter) => filter.tags != TagFilter::Any,
-            Self::Prefix(_) => true,
-            Self::Query(query) => query.tags.iter().any(|tag| !tag.starts_with('!')),
+            Self::Filter(InstanceFilter { tags: TagFilter::One(tag), .. }) => {
+                GroupShares::for_tags(shares, |own| tag.eq_ignore_ascii_case(own))
+            }
+            Self::Filter(InstanceFilter { tags: TagFilter::All(tags), .. }) => {
+                GroupShares::for_tags(shares, |own| tags.split('.').any(|tag| tag.eq_ignore_ascii_case(own)))
+            }
+            Self::Query(query) if query.tags.iter().any(|tag| !tag.starts_with('!')) => {
+                GroupShares::for_tags(shares, |own| query.tags.iter().any(|tag| tag.eq_ignore_ascii_case(own)))
+            }
+            Self::Filter(_) | Self::Query(_) => GroupShares::new(shares),
+            // Clients need the TLSA records of a version before it gets traffic.
+            Self::Prefix(_) => GroupShares::default(),
         }
     }
 }

@@ -24,12 +24,17 @@ mod zones;
 
 use std::ops::Range;
 
-use usher_catalog::{NodeDistances, fail_open::FailOpenRule, in_service::InstanceReadiness, traffic::TrafficShare};
+use usher_catalog::{
+    NodeDistances,
+    fail_open::FailOpenRule,
+    in_service::{InstanceFacts, InstanceReadiness},
+    traffic::TrafficShare,
+};
 
 pub(super) use self::{cache::SelectionCache, criteria::InstanceCriteria, draw::InstanceDraw};
 use self::{criteria::ChunkMatch, rules::PoolKey};
 pub(crate) use self::{
-    rules::{ExclusionReason, SelectionPurpose, SelectionRules},
+    rules::{OmissionReason, SelectionPurpose, SelectionRules},
     zones::ZoneShares,
 };
 use super::{
@@ -48,7 +53,7 @@ pub(super) struct SelectionInputs<'q> {
     pub(super) read_scope: ReadScope<'q>,
     pub(super) config: &'q AnswerConfig,
     pub(super) fail_open: Option<&'q FailOpenRule>,
-    /// Those of the traffic rule, if they apply to the name.
+    /// Those of the traffic rule.
     pub(super) shares: &'q [TrafficShare],
     /// Whether an answer has the addresses of one of their groups. Otherwise it has all groups with a share.
     pub(super) draws_group: bool,
@@ -140,6 +145,11 @@ pub(crate) struct InstanceGroup {
 }
 
 impl InstanceGroup {
+    pub(super) fn facts(&self) -> InstanceFacts {
+        let Self { is_healthy, readiness, traffic_group, .. } = *self;
+        InstanceFacts { is_healthy, readiness, traffic_group, fail_open: self.traits.facts }
+    }
+
     fn len(&self) -> usize {
         self.members.count_ones() as usize
     }
@@ -179,7 +189,7 @@ impl InstanceSelection {
     }
 
     pub(crate) fn fails_open(&self) -> bool {
-        self.rules.failing_open.is_some()
+        self.rules.verdict.failing_open.is_some()
     }
 
     /// Whether every answer has the same instances, and every order has the same chance.

@@ -2,17 +2,13 @@
 //!
 //! | step | leaves out | applies to |
 //! |---|---|---|
-//! | health | failing instances, unless the name fails open ([`usher_catalog::fail_open`]) | all types |
-//! | readiness | instances that drain or do not resolve, while there are better ones ([`usher_catalog::in_service`]) | all types |
-//! | priority | all but the lowest priority, in RFC mode | addresses, TXT |
+//! | verdict | instances that are not in service ([`usher_catalog::in_service`]) | all types; lists keep standbys |
 //! | family | instances with an address of the other family | A, AAAA |
-//! | shares | the groups of a traffic rule that get no share ([`usher_catalog::traffic`]) | all types |
 //! | zones | instances outside the zones that get a share of their group's answers ([`ZoneShares`]) | addresses |
 
 use usher_catalog::{
-    fail_open::FailingOpen,
-    in_service::InstanceReadiness,
-    traffic::{GroupSizes, counted_sizes, group_percents, resulting_shares},
+    in_service::{ExclusionReason, RequestRules, TrafficVerdict},
+    traffic::TrafficSplit,
 };
 
 use super::{InstanceGroup, SelectionInputs, zones::ZoneShares};
@@ -48,16 +44,10 @@ impl SelectionPurpose {
 
 /// The reason why an instance of a name is not returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ExclusionReason {
-    Unhealthy,
-    /// There are instances with a better readiness.
-    NotReady,
-    /// There are instances with a lower priority.
-    Priority,
+pub(crate) enum OmissionReason {
+    NotInService(ExclusionReason),
     /// It has no address of the query's family.
     AddressFamily,
-    /// Other groups get all traffic.
-    NoShare,
     /// Nearer zones get all answers.
     Zone,
 }
@@ -66,18 +56,14 @@ pub(crate) enum ExclusionReason {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SelectionRules {
     purpose: SelectionPurpose,
-    pub(crate) failing_open: Option<FailingOpen>,
-    /// The best readiness of a healthy instance.
-    pub(in crate::answer) healthy_readiness: Option<InstanceReadiness>,
-    /// The worst readiness of the instances in service.
-    needed_readiness: Option<InstanceReadiness>,
-    /// The priority of the instances in service; `None` if priorities are ignored.
-    best_priority: Option<u16>,
+    pub(crate) verdict: TrafficVerdict,
+    /// Among the instances with a record in the answer. Empty without shares.
+    pub(crate) split: TrafficSplit,
     /// Whether an instance in service has an IP address of the other family only.
     pub(in crate::answer) has_other_family: bool,
     /// Whether an answer has one traffic group.
     draws_group: bool,
-    /// Without shares there is one.
+    /// Without percentages there is one.
     pub(crate) traffic_groups: Vec<TrafficGroup>,
 }
 
@@ -88,11 +74,6 @@ pub(crate) struct TrafficGroup {
     pub(crate) share: f64,
     /// The kind of its addresses in answers. Host names are returned only if no instance has an IP address.
     address_kind: AddressKind,
-    /// The number of its instances in service that have a record in the answer, and of the healthy ones among them.
-    size: usize,
-    healthy: usize,
-    /// Whether the rule gives it a share, so that its standbys are listed even while it gets none.
-    is_wanted: bool,
     pub(crate) zones: Option<ZoneShares>,
     /// The factor by which its SRV weights add up to its share.
     weight_factor: Option<f64>,
@@ -113,42 +94,41 @@ impl SelectionRules {
         inputs: &SelectionInputs<'_>,
         localities: &mut Vec<LocalityId>,
     ) {
-        let mut traffic_groups = std::mem::take(&mut self.traffic_groups);
-        *self = Self::for_instances_in_service(groups, inputs);
-        traffic_groups.clear();
-        traffic_groups.extend((0..=inputs.shares.len()).map(|at| self.traffic_group(at, groups, inputs, localities)));
-        self.traffic_groups = traffic_groups;
-        if inputs.shares.is_empty() {
+        let rules = RequestRules {
+            fail_open: inputs.fail_open,
+            shares: inputs.criteria.group_shares(inputs.shares),
+            has_priorities: inputs.config.policy.is_rfc_mode() || inputs.purpose == SelectionPurpose::Listing,
+        };
+        self.verdict = TrafficVerdict::new(groups.iter().map(|group| (group.facts(), group.len())), rules);
+        self.purpose = inputs.purpose;
+        self.draws_group = inputs.draws_group && matches!(inputs.purpose, SelectionPurpose::Addresses(_));
+        let has_other_family =
+            self.in_service(groups).any(|it| self.address_kind(&it.traits) == AddressKind::OtherFamily);
+        self.has_other_family = has_other_family;
+        let last_group = if self.verdict.has_percentages() { inputs.shares.len() } else { 0 };
+        self.traffic_groups.clear();
+        for number in 0..=last_group {
+            self.traffic_groups.push(self.traffic_group(number, groups, inputs, localities));
+        }
+        self.split = if inputs.shares.is_empty() { TrafficSplit::default() } else { self.split_traffic(groups) };
+        if !self.verdict.has_percentages() {
             return;
         }
-        let sizes = self.group_sizes();
-        for (group, share) in self.traffic_groups.iter_mut().zip(resulting_shares(inputs.shares, &sizes)) {
-            group.share = share;
+        for (group, traffic) in self.traffic_groups.iter_mut().zip(self.split) {
+            group.share = traffic.share;
         }
         if self.purpose == SelectionPurpose::Listing {
             self.scale_weights(groups);
         }
     }
 
-    fn for_instances_in_service(groups: &[InstanceGroup], inputs: &SelectionInputs<'_>) -> Self {
-        let counted = groups.iter().map(|group| (group.traits.facts, group.is_healthy, group.len()));
-        let mut rules = Self {
-            purpose: inputs.purpose,
-            draws_group: inputs.draws_group && matches!(inputs.purpose, SelectionPurpose::Addresses(_)),
-            failing_open: inputs.fail_open.and_then(|rule| rule.judge_groups(counted)),
-            healthy_readiness: groups.iter().filter(|group| group.is_healthy).map(|group| group.readiness).min(),
-            ..Self::default()
+    /// An instance in service counts only if it has a record in the answer.
+    fn split_traffic(&self, groups: &[InstanceGroup]) -> TrafficSplit {
+        let has_record = |group: &InstanceGroup| {
+            self.traffic_of(group).is_some_and(|traffic| traffic.address_kind == self.address_kind(&group.traits))
         };
-        // Failing instances do not replace a healthy one that clients can reach.
-        let of_reachable = rules.healthy_readiness.filter(|readiness| *readiness <= InstanceReadiness::Draining);
-        let admitted = groups.iter().filter(|group| rules.admits(group));
-        rules.needed_readiness = of_reachable.or_else(|| admitted.map(|group| group.readiness).min());
-        if inputs.config.policy.is_rfc_mode() || inputs.purpose == SelectionPurpose::Listing {
-            rules.best_priority = rules.in_service(groups).map(|group| group.traits.facts.priority).min();
-        }
-        let is_other = |group: &InstanceGroup| rules.address_kind(&group.traits) == AddressKind::OtherFamily;
-        let has_other_family = rules.in_service(groups).any(is_other);
-        Self { has_other_family, ..rules }
+        let counted = groups.iter().filter(|group| has_record(group) || self.verdict.judge(group.facts()).is_err());
+        self.verdict.split(counted.map(|group| (group.facts(), group.len())))
     }
 
     /// The traffic group with this number, as if it got all traffic.
@@ -159,7 +139,7 @@ impl SelectionRules {
         inputs: &SelectionInputs<'_>,
         localities: &mut Vec<LocalityId>,
     ) -> TrafficGroup {
-        let is_member = move |group: &&InstanceGroup| group.traffic_group == number;
+        let is_member = move |group: &&InstanceGroup| self.group_number(group) == number;
         let with =
             |kind| self.in_service(groups).filter(move |it| is_member(it) && self.address_kind(&it.traits) == kind);
         // A name with an address of either family cannot be an alias for the other.
@@ -168,14 +148,11 @@ impl SelectionRules {
         let address_kind = if is_alias { AddressKind::HostName } else { AddressKind::Matching };
         // No zone preference while failing open: check results then say nothing about a zone's capacity.
         let own_zone =
-            inputs.zone.filter(|_| self.purpose != SelectionPurpose::Metadata && self.failing_open.is_none());
+            inputs.zone.filter(|_| self.purpose != SelectionPurpose::Metadata && self.verdict.failing_open.is_none());
         let registered = groups.iter().filter(|group| is_member(group) && self.has_best_priority(&group.traits));
         TrafficGroup {
             share: 1.0,
             address_kind,
-            size: with(address_kind).map(InstanceGroup::len).sum(),
-            healthy: with(address_kind).filter(|group| group.is_healthy).map(InstanceGroup::len).sum(),
-            is_wanted: group_percents(inputs.shares).nth(number) > Some(0),
             zones: own_zone.and_then(|own| ZoneShares::new(own, registered, with(address_kind), localities)),
             weight_factor: None,
         }
@@ -187,7 +164,7 @@ impl SelectionRules {
         for number in 0..self.traffic_groups.len() {
             let members = groups.iter().filter(|group| group.traffic_group == number);
             let ranked = members.filter_map(|group| Some((self.judge(group).ok()?, group.len())));
-            let first = ranked.filter(|(rank, _)| Some(rank.priority) == self.best_priority);
+            let first = ranked.filter(|(rank, _)| Some(rank.priority) == self.verdict.best_priority);
             let total: f64 = first.clone().map(|(rank, count)| f64::from(rank.weight) * count as f64).sum();
             let highest = first.map(|(rank, _)| rank.weight).max().unwrap_or(0);
             if let Some(group) = self.traffic_groups.get_mut(number).filter(|_| highest > 0) {
@@ -200,34 +177,24 @@ impl SelectionRules {
         }
     }
 
-    pub(crate) fn group_sizes(&self) -> GroupSizes {
-        let count =
-            |of: fn(&TrafficGroup) -> usize| std::array::from_fn(|at| self.traffic_groups.get(at).map_or(0, of));
-        counted_sizes(count(|group| group.healthy), count(|group| group.size))
-    }
-
     /// The priority and weight with which an instance of the name is returned, or the reason why it is not.
-    pub(crate) fn judge(&self, group: &InstanceGroup) -> Result<SrvRank, ExclusionReason> {
+    pub(crate) fn judge(&self, group: &InstanceGroup) -> Result<SrvRank, OmissionReason> {
+        let is_listing = self.purpose == SelectionPurpose::Listing;
+        match self.verdict.judge(group.facts()) {
+            Err(ExclusionReason::Standby) if is_listing => {}
+            verdict => verdict.map_err(OmissionReason::NotInService)?,
+        }
         let traits = &group.traits;
-        if !self.admits(group) {
-            return Err(ExclusionReason::Unhealthy);
+        let rank = traits.rank(self.verdict.failing_open.is_some());
+        let traffic = self.traffic_of(group).ok_or(OmissionReason::NotInService(ExclusionReason::NoShare))?;
+        if is_listing {
+            return Ok(traffic.adjust(rank, traits.locality, self.verdict.best_priority.unwrap_or(rank.priority)));
         }
-        if self.is_replaced(group) {
-            return Err(ExclusionReason::NotReady);
-        }
-        let rank = traits.rank(self.failing_open.is_some());
-        let traffic = self.traffic_groups.get(group.traffic_group).ok_or(ExclusionReason::NoShare)?;
         let address_kind = self.address_kind(traits);
-        let is_listed = traffic.share > 0.0 || (traffic.is_wanted && !self.has_best_priority(traits));
         match &traffic.zones {
-            _ if self.purpose == SelectionPurpose::Listing && is_listed => {
-                Ok(traffic.adjust(rank, traits.locality, self.best_priority.unwrap_or(rank.priority)))
-            }
-            _ if !self.has_best_priority(traits) => Err(ExclusionReason::Priority),
-            _ if address_kind == AddressKind::OtherFamily => Err(ExclusionReason::AddressFamily),
-            _ if traffic.share == 0.0 => Err(ExclusionReason::NoShare),
-            Some(_) if address_kind != traffic.address_kind => Err(ExclusionReason::AddressFamily),
-            Some(zones) if zones.share(zones.proximity_of(traits.locality)) == 0.0 => Err(ExclusionReason::Zone),
+            _ if address_kind == AddressKind::OtherFamily || traffic.share == 0.0 => Err(OmissionReason::AddressFamily),
+            Some(_) if address_kind != traffic.address_kind => Err(OmissionReason::AddressFamily),
+            Some(zones) if zones.share(zones.proximity_of(traits.locality)) == 0.0 => Err(OmissionReason::Zone),
             _ => Ok(rank),
         }
     }
@@ -237,7 +204,7 @@ impl SelectionRules {
             return PoolKey::default();
         }
         let proximity = self.zones_of(group).map(|zones| zones.proximity_of(group.traits.locality));
-        PoolKey { traffic_group: Some(group.traffic_group), proximity }
+        PoolKey { traffic_group: Some(self.group_number(group)), proximity }
     }
 
     /// The share of the answers that come from a pool, 0 to 1.
@@ -253,24 +220,24 @@ impl SelectionRules {
     }
 
     pub(crate) fn zones_of(&self, group: &InstanceGroup) -> Option<&ZoneShares> {
-        self.traffic_groups.get(group.traffic_group)?.zones.as_ref()
+        self.traffic_of(group)?.zones.as_ref()
     }
 
     /// The groups that are meant to get new connections.
     fn in_service<'g>(&'g self, groups: &'g [InstanceGroup]) -> impl Iterator<Item = &'g InstanceGroup> + Clone {
-        groups.iter().filter(|it| self.admits(it) && !self.is_replaced(it) && self.has_best_priority(&it.traits))
+        groups.iter().filter(|it| self.verdict.judge(it.facts()).is_ok())
     }
 
-    fn admits(&self, group: &InstanceGroup) -> bool {
-        group.is_healthy || self.failing_open.is_some_and(|open| open.admits(group.traits.facts))
+    fn group_number(&self, group: &InstanceGroup) -> usize {
+        if self.verdict.has_percentages() { group.traffic_group } else { 0 }
     }
 
-    fn is_replaced(&self, group: &InstanceGroup) -> bool {
-        group.readiness.is_replaced(self.needed_readiness)
+    fn traffic_of(&self, group: &InstanceGroup) -> Option<&TrafficGroup> {
+        self.traffic_groups.get(self.group_number(group))
     }
 
     fn has_best_priority(&self, traits: &InstanceTraits) -> bool {
-        self.best_priority.is_none_or(|best| traits.facts.priority == best)
+        self.verdict.best_priority.is_none_or(|best| traits.facts.priority == best)
     }
 
     fn address_kind(&self, traits: &InstanceTraits) -> AddressKind {

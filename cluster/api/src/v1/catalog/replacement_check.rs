@@ -1,0 +1,54 @@
+//! The critical check by which clients that know only Consul's fields see that others replace an instance, which drains or has
+//! no share. The catalog does not store it, because it depends on the other instances.
+
+use std::{borrow::Cow, sync::Arc};
+
+use usher_catalog::{CatalogState, ServiceInstance, in_service::ExclusionReason, service_verdict::ServiceVerdict};
+use usher_model::{Check, HealthStatus};
+
+/// The instances of a response, of which those that are replaced have the check.
+pub(super) fn add_to_instances<'i>(
+    instances: &[&'i Arc<ServiceInstance>],
+    verdict: &ServiceVerdict<'_>,
+) -> Vec<Cow<'i, ServiceInstance>> {
+    let instances = instances.iter().map(|instance| &***instance);
+    let with_check = |instance: &'i ServiceInstance| match replacement_check(instance, verdict) {
+        Some(check) => {
+            let checks = instance.checks.iter().cloned().chain([check]).collect();
+            Cow::Owned(ServiceInstance { checks, status: HealthStatus::Critical, ..instance.clone() })
+        }
+        None => Cow::Borrowed(instance),
+    };
+    instances.map(with_check).collect()
+}
+
+/// Those of the whole catalog. Traefik reads the instances again only when the list of all checks differs.
+pub(super) fn all(state: &CatalogState) -> impl Iterator<Item = Arc<Check>> {
+    state.service_entries().flat_map(|entry| {
+        let verdict = state.list_verdict(entry.name(), &[], entry.instances.iter().map(AsRef::as_ref));
+        entry.instances.iter().filter_map(move |instance| replacement_check(instance, &verdict))
+    })
+}
+
+fn replacement_check(instance: &ServiceInstance, verdict: &ServiceVerdict<'_>) -> Option<Arc<Check>> {
+    let (kind, name, notes) = match verdict.replacement_reason(instance)? {
+        ExclusionReason::NoShare => ("traffic", "Service Traffic", "The traffic rule gives this instance no share."),
+        _ => ("draining", "Service Draining", "This instance is draining, and others take its clients."),
+    };
+    let service = &instance.service;
+    let check = Check {
+        node: instance.node.name.clone(),
+        id: format!("_service_{kind}:{}", service.id).into(),
+        name: name.to_owned(),
+        status: HealthStatus::Critical,
+        notes: notes.to_owned(),
+        service_id: service.id.clone(),
+        service_name: service.name.clone(),
+        service_tags: service.tags.as_slice().into(),
+        kind: kind.into(),
+        create_index: service.modify_index,
+        modify_index: service.modify_index,
+        ..Check::default()
+    };
+    Some(Arc::new(check))
+}
