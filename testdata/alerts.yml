@@ -80,11 +80,23 @@ tests:
     input_series:
       - { series: 'consul_server_isLeader{job="usher", instance="a"}', values: "1x9 stale" }
       - { series: 'consul_server_isLeader{job="usher", instance="b"}', values: "0 stale" }
-      - { series: 'consul_usher_problem_critical{instance="a", kind="failed-hosts"}', values: "_ 1x8 stale" }
+      - { series: 'consul_usher_problem_critical{instance="a", kind="failed-servers"}', values: "_ 1x8 stale" }
     promql_expr_test:
       - expr: 'count by (alertname, kind) (ALERTS{alertstate="firing"})'
         eval_time: 4m
-        exp_samples: [{ labels: '{alertname="UsherHasCriticalProblem", kind="failed-hosts"}', value: 1 }]
+        exp_samples: [{ labels: '{alertname="UsherHasCriticalProblem", kind="failed-servers"}', value: 1 }]
       - expr: 'count by (alertname, kind) (ALERTS{alertstate="firing"})'
         eval_time: 12m
         exp_samples: [{ labels: '{alertname="UsherServersAreGone"}', value: 1 }]
+  - name: a second server dies while the first is still gone
+    interval: 1m
+    input_series:
+      - { series: 'consul_server_isLeader{job="usher", instance="a"}', values: "1x9" }
+      - { series: 'consul_usher_problem_critical{instance="a", kind="failed-hosts"}', values: "1x9" }
+      - { series: 'consul_usher_problem_critical{instance="a", kind="failed-servers"}', values: "1x9" }
+      - { series: 'consul_usher_node_critical{instance="a", kind="failed-servers", node="b"}', values: "1x9" }
+      - { series: 'consul_usher_node_critical{instance="a", kind="failed-servers", node="c"}', values: "_x4 1x5" }
+    promql_expr_test:
+      - expr: 'count by (node) (ALERTS{alertstate="firing"})'
+        eval_time: 8m
+        exp_samples: [{ labels: '{node="b"}', value: 1 }, { labels: '{node="c"}', value: 1 }]

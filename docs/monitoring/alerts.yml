@@ -18,13 +18,17 @@ groups:
         annotations:
           summary: "Prometheus reaches no server"
           action: "Check the servers, and the targets of the job. See docs/outages.md#no-server-is-reachable"
-      # All that usher status calls critical, except for two kinds that other rules report in more detail.
+      # All that usher status calls critical, except for the kinds that other rules report in more detail. Each node has
+      # an alert of its own if the token of the job may read it.
       - alert: UsherHasCriticalProblem
-        expr: max by (kind) (consul_usher_problem_critical{kind!~"held-back|no-healthy-instance"})
+        expr: >-
+          (max by (kind, node) (consul_usher_node_critical) or on (kind) max by (kind) (consul_usher_problem_critical))
+          unless on (kind) consul_usher_problem_critical{
+            kind=~"held-back|no-healthy-instance|fails-open|failing-checks|failed-hosts|unusable-address"}
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "usher status reports {{ $labels.kind }}"
+          summary: "usher status reports {{ $labels.kind }}{{ with $labels.node }}: {{ . }}{{ end }}"
           action: "usher status gives the hosts, the cause and the next step. See docs/troubleshooting.md"
       - alert: UsherNoLeader
         expr: sum(consul_server_isLeader) == 0

@@ -172,3 +172,22 @@ fn a_rule_that_overloads_an_instance_is_a_warning() {
     agent.cli(&["services", "drain", "-id=old"]);
     wait_for_status(&agent, 2, &["v2=0 sends 100 % to 4 instances with a share of 0"]);
 }
+
+#[test]
+#[ignore = "needs time"]
+fn a_failed_host_does_not_hide_a_failed_server() {
+    let mut cluster = usher_tests::cluster::TestCluster::loopback().servers(3).clients(1);
+    cluster.wait_until_formed();
+    cluster.wait_for_voters(3);
+    for (host, severity) in [("c1", "warning "), ("s3", "critical")] {
+        cluster[host].kill();
+        eventually(host, || {
+            let status = cluster["s1"].cli(&["status"]).out();
+            if status.contains(&format!("{severity}  Host {host} does not respond")) { Ok(()) } else { Err(status) }
+        });
+    }
+    eventually("the metric of the server", || {
+        let metrics = cluster["s1"].try_get("/v1/agent/metrics?format=prometheus")?.text();
+        if metrics.contains(r#"node_critical{kind="failed-servers",node="s3"} 1"#) { Ok(()) } else { Err(metrics) }
+    });
+}

@@ -120,7 +120,7 @@ impl CallerView for &RequestContext {
     }
 }
 
-/// The view for metrics, which name no host and no service.
+/// The view for metrics, which filter the names themselves.
 pub(super) struct WholeView;
 
 impl CallerView for WholeView {

@@ -2,13 +2,22 @@
 //!
 //! Gossip goes first: without a leader, or while it holds back, the catalog does not learn of failures.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use usher_cluster::liveness::{HostEvidence, OutReason, UnknownReason, Verdict};
 use usher_gossip::membership::MemberPhase;
-use usher_model::{AnyCase, HealthStatus, SERF_HEALTH, api::HealthCounts};
+use usher_model::{
+    AnyCase, HealthStatus, SERF_HEALTH,
+    api::{HealthCounts, ProblemKind, ProblemSeverity},
+};
 
-use super::facts::ClusterFacts;
+use super::{
+    facts::{ClusterFacts, JudgedService},
+    group::{ProblemGroup, ProblemGroups},
+};
+
+/// The beginning of the keys of failed servers, which tells them from other hosts.
+pub(super) const FAILED_SERVERS: &str = "failed-servers";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HostState {
@@ -25,6 +34,9 @@ pub(super) struct HostTable<'a> {
     hosts: BTreeMap<AnyCase<'a>, (&'a str, HostState)>,
     /// The causes of the failed hosts that have a known one.
     causes: BTreeMap<AnyCase<'a>, &'static str>,
+    servers: BTreeSet<AnyCase<'a>>,
+    /// The nodes with an instance of a service that is down.
+    with_down_service: BTreeSet<AnyCase<'a>>,
 }
 
 impl<'a> HostTable<'a> {
@@ -59,7 +71,27 @@ impl<'a> HostTable<'a> {
             hosts.insert(AnyCase(name), (name.as_str(), HostState::CutOff));
         }
         hosts.retain(|_, (name, _)| facts.may_read_node(name));
-        Self { hosts, causes }
+        let servers = match &facts.raft {
+            Some(raft) => raft.peers.iter().map(|peer| AnyCase(&peer.node_name)).collect(),
+            None => facts.members.iter().filter(|it| it.is_server()).map(|it| AnyCase(&it.name)).collect(),
+        };
+        Self { hosts, causes, servers, with_down_service: BTreeSet::new() }
+    }
+
+    /// Records the services on which the severity of a node's failure depends.
+    pub(super) fn with_services(mut self, services: &[JudgedService<'a>]) -> Self {
+        let instances = services.iter().filter(|service| service.is_down).flat_map(|service| &service.instances);
+        self.with_down_service = instances.map(|instance| AnyCase(&instance.node.name)).collect();
+        self
+    }
+
+    /// The severity of a failure that takes a node's instances out of DNS.
+    pub(super) fn severity(&self, node: &str) -> ProblemSeverity {
+        if self.with_down_service.contains(&AnyCase(node)) {
+            ProblemSeverity::Critical
+        } else {
+            ProblemSeverity::Warning
+        }
     }
 
     /// The state of a node; `None` if it has no agent.
@@ -67,9 +99,23 @@ impl<'a> HostTable<'a> {
         self.hosts.get(&AnyCase(node)).map(|(_, state)| *state)
     }
 
-    /// Why a node has failed; empty if it just does not respond.
-    pub(super) fn cause(&self, node: &str) -> &'static str {
-        self.causes.get(&AnyCase(node)).copied().unwrap_or_default()
+    /// The group of a failed node. Its cause is empty if the node just does not respond.
+    pub(super) fn group_of_failed<'g, 'p>(
+        &self,
+        node: &str,
+        groups: &'g mut ProblemGroups<'p>,
+    ) -> &'g mut ProblemGroup<'p> {
+        let cause = self.causes.get(&AnyCase(node)).copied().unwrap_or_default();
+        if self.servers.contains(&AnyCase(node)) {
+            groups.entry(
+                ProblemSeverity::Critical,
+                ProblemKind::FailedHosts,
+                &format!("{FAILED_SERVERS} {cause}"),
+                cause,
+            )
+        } else {
+            groups.entry(self.severity(node), ProblemKind::FailedHosts, cause, cause)
+        }
     }
 
     pub(super) fn names_in(&self, wanted: HostState) -> impl Iterator<Item = &'a str> {

@@ -22,7 +22,7 @@ mod timeline;
 mod traffic;
 mod wording;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use usher_cluster::agent::Datacenter;
 use usher_model::api::{ProblemKind, ProblemSeverity, StatusReport};
@@ -41,17 +41,24 @@ pub(crate) fn status_report(cx: &RequestContext, datacenter: &Datacenter) -> Sta
     find_problems(&ClusterFacts::gather(cx, datacenter))
 }
 
-/// The kinds of all critical problems, whatever the caller may read. A condition has its own name.
-pub(crate) fn critical_kinds(cx: &RequestContext, datacenter: &Datacenter) -> BTreeSet<String> {
+/// The kinds of all critical problems with their first nodes, whatever the caller may read. A condition has its own name,
+/// and failed servers have one besides that of failed hosts.
+pub(crate) fn critical_kinds(cx: &RequestContext, datacenter: &Datacenter) -> BTreeMap<String, BTreeSet<String>> {
     let facts = ClusterFacts { caller: Box::new(facts::WholeView), ..ClusterFacts::gather(cx, datacenter) };
-    let critical = find_problems(&facts).problems.into_iter().filter(|it| it.severity == ProblemSeverity::Critical);
-    critical
-        .filter_map(|problem| {
-            // An id has the severity, the kind and the name of a condition.
-            let word = if problem.kind == ProblemKind::AgentCondition { 2 } else { 1 };
-            problem.id.split(' ').nth(word).map(str::to_owned)
-        })
-        .collect()
+    let mut kinds = BTreeMap::<String, BTreeSet<String>>::new();
+    for problem in find_problems(&facts).problems.iter().filter(|it| it.severity == ProblemSeverity::Critical) {
+        // An id has the severity, the kind and the key.
+        let mut words = problem.id.split(' ').skip(1);
+        let names = match (problem.kind, words.next(), words.next()) {
+            (ProblemKind::AgentCondition, _, key) => [None, key],
+            (ProblemKind::FailedHosts, kind, key @ Some(hosts::FAILED_SERVERS)) => [kind, key],
+            (_, kind, _) => [kind, None],
+        };
+        for name in names.into_iter().flatten() {
+            kinds.entry(name.to_owned()).or_default().extend(problem.nodes.iter().cloned());
+        }
+    }
+    kinds
 }
 
 #[cfg(test)]

@@ -3,10 +3,10 @@
 use usher_catalog::NodeEntry;
 use usher_cluster::agent::is_only_restored;
 use usher_model::{
-    INVALID_DEFINITIONS, NODE_MAINTENANCE_ID,
+    HealthStatus, INVALID_DEFINITIONS, NODE_MAINTENANCE_ID,
     api::{
         ProblemKind,
-        ProblemSeverity::{Critical, Notice, Warning},
+        ProblemSeverity::{Notice, Warning},
         StatusReport,
     },
     cause::CheckCause,
@@ -30,7 +30,7 @@ const MAX_REASON_CHARS: usize = 300;
 /// The report on these facts.
 pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
     let judged: Vec<_> = facts.state.service_entries().filter_map(|entry| facts.judge(entry)).collect();
-    let hosts = HostTable::of(facts);
+    let hosts = HostTable::of(facts).with_services(&judged);
     let nodes = facts.state.node_dump().value;
     let mut report = StatusReport { hosts: hosts.counts(), ..StatusReport::default() };
     let mut groups = ProblemGroups::default();
@@ -40,7 +40,7 @@ pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
         groups.entry(Notice, ProblemKind::RestartingHosts, "", "").nodes.insert(name);
     }
     for name in hosts.names_in(HostState::Failed) {
-        groups.entry(Critical, ProblemKind::FailedHosts, hosts.cause(name), hosts.cause(name)).nodes.insert(name);
+        hosts.group_of_failed(name, &mut groups).nodes.insert(name);
     }
     for name in hosts.names_in(HostState::CutOff) {
         groups.entry(Warning, ProblemKind::CutOffHosts, "", "").nodes.insert(name);
@@ -51,7 +51,7 @@ pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
     }
     for entry in &nodes {
         if facts.may_read_node(&entry.node.name) && hosts.state(&entry.node.name) != Some(HostState::Failed) {
-            examine_node(entry, &mut groups);
+            examine_node(entry, &hosts, &mut groups);
             registrars::examine(facts, entry, &mut groups);
         }
     }
@@ -61,7 +61,7 @@ pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
 }
 
 /// Adds the problems of a node's own checks. Its instances, if it has any, are in the same groups.
-fn examine_node<'a>(entry: &'a NodeEntry, groups: &mut ProblemGroups<'a>) {
+fn examine_node<'a>(entry: &'a NodeEntry, hosts: &HostTable<'_>, groups: &mut ProblemGroups<'a>) {
     let mut add = |severity, kind, key: &str, cause: &str| {
         groups.entry(severity, kind, key, cause).nodes.insert(&entry.node.name);
     };
@@ -77,6 +77,7 @@ fn examine_node<'a>(entry: &'a NodeEntry, groups: &mut ProblemGroups<'a>) {
     }
     for check in entry.checks_of("").filter(|check| is_failing(check)) {
         let cause = CheckCause::of(check, &entry.node, "");
-        add(services::severity_of(&check.status), ProblemKind::FailingChecks, &cause.key, &cause.text);
+        let severity = if check.status == HealthStatus::Critical { hosts.severity(&entry.node.name) } else { Warning };
+        add(severity, ProblemKind::FailingChecks, &cause.key, &cause.text);
     }
 }

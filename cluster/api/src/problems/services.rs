@@ -28,6 +28,7 @@ pub(super) fn examine<'a>(
     groups: &mut ProblemGroups<'a>,
 ) {
     let JudgedService { name, ref instances, verdict, is_down } = *service;
+    let severity = if is_down { Critical } else { Warning };
     let timeline = ServiceTimeline::of(facts, name);
     let mut counts = HealthCounts::default();
     let mut is_flapping = false;
@@ -36,7 +37,7 @@ pub(super) fn examine<'a>(
         count(&mut report.instances, effective_status(instance));
         if let Some(fault) = InstanceFault::of(instance, hosts, &timeline, facts.now) {
             is_flapping |= matches!(fault, InstanceFault::Flapping(_));
-            add_instance(name, instance, &fault, hosts, &timeline, groups);
+            add_instance(name, severity, instance, &fault, hosts, &timeline, groups);
         }
     }
     match (is_down, counts.passing == counts.total()) {
@@ -44,7 +45,6 @@ pub(super) fn examine<'a>(
         (_, false) => report.services.warning += 1,
         (_, true) => report.services.passing += 1,
     }
-    let severity = if is_down { Critical } else { Warning };
     let only_warns = counts.passing == 0 && !is_flapping && !facts.state.has_only_own_instances(name);
     let group = if let Some(FailingOpen { healthy, total, .. }) = verdict.traffic.failing_open {
         let total = counted(total, "instance");
@@ -71,13 +71,10 @@ fn count(counts: &mut HealthCounts, status: &HealthStatus) {
     }
 }
 
-/// The severity of a check that does not pass.
-pub(super) fn severity_of(status: &HealthStatus) -> ProblemSeverity {
-    if *status == HealthStatus::Critical { Critical } else { Warning }
-}
-
+/// `severity` is that of a failed instance of this service.
 fn add_instance<'a>(
     service: &'a str,
+    severity: ProblemSeverity,
     instance: &'a ServiceInstance,
     fault: &InstanceFault,
     hosts: &HostTable<'_>,
@@ -85,17 +82,12 @@ fn add_instance<'a>(
     groups: &mut ProblemGroups<'a>,
 ) {
     let group = match fault {
-        InstanceFault::HostFailed => {
-            let cause = hosts.cause(&instance.node.name);
-            groups.entry(Critical, ProblemKind::FailedHosts, cause, cause)
-        }
+        InstanceFault::HostFailed => hosts.group_of_failed(&instance.node.name, groups),
         InstanceFault::HostCutOff => groups.entry(Warning, ProblemKind::CutOffHosts, "", ""),
         InstanceFault::Maintenance(reason) => groups.entry(Notice, ProblemKind::Maintenance, reason, reason),
-        InstanceFault::UnusableAddress(cause) => groups.entry(Critical, ProblemKind::UnusableAddress, service, cause),
+        InstanceFault::UnusableAddress(cause) => groups.entry(severity, ProblemKind::UnusableAddress, service, cause),
         InstanceFault::Flapping(record) => groups.entry(Warning, ProblemKind::Flapping, service, &record.cause),
-        InstanceFault::Check(cause) => {
-            groups.entry(severity_of(&instance.status), ProblemKind::FailingChecks, &cause.key, &cause.text)
-        }
+        InstanceFault::Check(cause) => groups.entry(severity, ProblemKind::FailingChecks, &cause.key, &cause.text),
     };
     group.add_instance(service, instance);
     match fault {

@@ -162,7 +162,7 @@ fn a_dead_host_hides_its_checks() {
     fixture.check("idle", "", "disk", "warning", "full");
     assert_eq!(
         fixture.problems(),
-        ["critical|Host a does not respond (1 instance of web)||", "warning|Host idle|full|"]
+        ["warning|Host a does not respond (1 instance of web)||", "warning|Host idle|full|"]
     );
 }
 
@@ -221,4 +221,21 @@ fn a_report_is_bounded() {
     let largest = &report.problems[1];
     assert_eq!((largest.cause.as_str(), largest.instance_count, largest.instances.len()), ("common", 100, 20));
     assert!(serde_json::to_string(&report).unwrap().len() < 12_000);
+}
+
+#[test]
+fn a_failure_is_critical_only_if_its_service_is_down() {
+    let mut fixture = IncidentFixture::default();
+    fixture.instance("a", "db", "passing", "");
+    fixture.instance("b", "db", "critical", "standby");
+    fixture.check("idle", "", SERF_HEALTH, "critical", "");
+    assert_eq!(fixture.problems(), ["warning|Host idle does not respond||", "warning|1 instance of db|standby|>3600"]);
+    fixture.check("a", "", SERF_HEALTH, "critical", "");
+    let expected = [
+        "critical|db has no healthy instance||>3600",
+        "critical|Host a does not respond (1 instance of db)||",
+        "critical|1 instance of db|standby|>3600",
+        "warning|Host idle does not respond||",
+    ];
+    assert_eq!(fixture.problems(), expected);
 }

@@ -19,7 +19,7 @@ fn it_answers_whatever_is_left_of_the_cluster() {
     cluster["s2"].kill();
     let no_leader = "The servers have no leader: 1 of 2 voters is alive, and a leader needs 2";
     for host in ["s1", "c1"] {
-        wait_for_command(&cluster[host], "status", 2, &[no_leader, "Hosts c2, s2 do not respond"]);
+        wait_for_command(&cluster[host], "status", 2, &[no_leader, "critical  Host s2 does not respond"]);
         wait_for_command(&cluster[host], "services list web", 0, &["its host does not respond", "last current"]);
         wait_for_command(&cluster[host], "status -ready -current", 1, &["no leader"]);
         wait_for_command(&cluster[host], "status -ready", 0, &[]);

@@ -47,13 +47,16 @@ fn render_down_services(cx: &AgentContext) -> String {
     let state = cx.api.agent.catalog().state();
     let is_readable = |name: &&str| ItemPermission::service(name).is_granted_to(&cx.authorizer);
     let names = down_services(&cx.options, &state).filter(is_readable);
-    cx.api.metrics.render_flags("usher.service.down", "service", names.take(MAX_NAMED_SERVICES))
+    cx.api.metrics.render_flags("usher.service.down", ["service"], names.take(MAX_NAMED_SERVICES).map(|name| [name]))
 }
 
-/// A series for each kind of problem that `usher status` calls critical.
+/// A series for each kind of problem that `usher status` calls critical, and for each of its nodes that the caller may read.
 fn render_critical_problems(cx: &AgentContext, datacenter: &Datacenter) -> String {
     let kinds = problems::critical_kinds(cx, datacenter);
-    cx.api.metrics.render_flags("usher.problem.critical", "kind", kinds.iter().map(String::as_str))
+    let nodes = kinds.iter().flat_map(|(kind, nodes)| nodes.iter().map(move |node| [kind.as_str(), node]));
+    let readable = nodes.filter(|[_, node]| ItemPermission::node(node).is_granted_to(&cx.authorizer));
+    let by_kind = cx.api.metrics.render_flags("usher.problem.critical", ["kind"], kinds.keys().map(|it| [it.as_str()]));
+    by_kind + &cx.api.metrics.render_flags("usher.node.critical", ["kind", "node"], readable)
 }
 
 /// Names of the services for which DNS has no healthy instance.

@@ -125,13 +125,20 @@ impl AgentMetrics {
         text.finish() + &process::render_process_metrics()
     }
 
-    /// A gauge in Prometheus' text format that is 1 for each of these values of a label. Its series are not stored, so each
-    /// ends with the last scrape that has it.
-    pub fn render_flags<'v>(&self, name: &str, label: &str, values: impl Iterator<Item = &'v str>) -> String {
+    /// A gauge in Prometheus' format that is not stored, with the value 1 for each set of label values.
+    pub fn render_flags<'v, const N: usize>(
+        &self,
+        name: &str,
+        labels: [&'static str; N],
+        series: impl Iterator<Item = [&'v str; N]>,
+    ) -> String {
         let Some(name) = self.inner.recorder.filter.full_name(name) else { return String::new() };
-        let key = Key::from_name(name);
         let mut text = PrometheusText::default();
-        values.for_each(|value| text.add_part("gauge", &key, "", Some((label, value)), 1));
+        for values in series {
+            let labels: Vec<_> =
+                labels.iter().zip(values).map(|(label, value)| Label::new(*label, value.to_owned())).collect();
+            text.add_part("gauge", &Key::from_parts(name.clone(), labels), "", None, 1);
+        }
         text.finish()
     }
 }
