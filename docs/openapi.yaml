@@ -806,6 +806,7 @@ paths:
       x-permission: service:read, node:read
       parameters:
         - {name: service, in: query, schema: {type: string}, description: Only those of this service.}
+        - {name: id, in: query, schema: {type: string}, description: Only those with this ID.}
         - {name: failing, in: query, schema: {type: boolean}, description: Only those with a reason.}
         - {$ref: '#/components/parameters/dc'}
       responses:

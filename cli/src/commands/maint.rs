@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeMap, process::ExitCode};
 
+use clap::builder::NonEmptyStringValueParser;
 use serde::de::IgnoredAny;
 use usher_client::{ApiClient, flags::HttpFlags};
-use usher_model::api;
+use usher_model::api::{self, ActionKind, RemoteAction};
 use usher_syntax::one_line;
 
-use super::{CommandError, error::ErrorContext, format::FormatFlags};
+use super::{CommandError, error::ErrorContext, format::FormatFlags, remote_action};
 use crate::output::Output;
 
 /// ID of the check of a node in maintenance.
@@ -24,6 +25,7 @@ const SERVICE_CHECK: &str = "_service_maintenance:";
 /// Examples:
 ///     usher maint -enable -reason='kernel upgrade'
 ///     usher maint -enable -service=web-1 -reason='new version'
+///     usher maint -enable -id=web-1 -node=app1
 ///     usher maint
 ///     usher maint -disable -service=web-1
 #[derive(clap::Args, Debug, Default)]
@@ -41,10 +43,23 @@ pub struct Args {
     /// ID of the service. The default is the whole node.
     #[arg(long, value_name = "id", default_value = "", hide_default_value = true)]
     service: String,
+    /// The same as -service.
+    #[arg(long, value_name = "id", conflicts_with = "service", value_parser = NonEmptyStringValueParser::new())]
+    id: Option<String>,
+    /// Node to change or to list. The default is that of the agent.
+    #[arg(long, value_name = "name", value_parser = NonEmptyStringValueParser::new())]
+    node: Option<String>,
     #[command(flatten)]
     format: FormatFlags,
     #[command(flatten)]
     pub(super) http: HttpFlags,
+}
+
+impl Args {
+    /// Empty for the whole node.
+    fn service_id(&self) -> &str {
+        self.id.as_ref().unwrap_or(&self.service)
+    }
 }
 
 /// Action of the command.
@@ -56,8 +71,12 @@ enum MaintAction {
 
 /// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
-    match parse_action(args)? {
-        MaintAction::Show => show(args.format, client, out).await?,
+    let action = parse_action(args)?;
+    if let Some(node) = &args.node {
+        remote_action::require_target(node, args.service_id(), client).await?;
+    }
+    match action {
+        MaintAction::Show => show(args, client, out).await?,
         MaintAction::Set(enable) => set(args, enable, client, out).await?,
     }
     Ok(ExitCode::SUCCESS)
@@ -67,7 +86,7 @@ fn parse_action(args: &Args) -> Result<MaintAction, CommandError> {
     let refused = match (args.enable, args.disable) {
         (true, true) => "Only one of -enable or -disable may be provided",
         (false, _) if !args.reason.is_empty() => "Reason may only be provided with -enable",
-        (false, false) if !args.service.is_empty() => "Service requires either -enable or -disable",
+        (false, false) if !args.service_id().is_empty() => "Service requires either -enable or -disable",
         (false, false) => return Ok(MaintAction::Show),
         (enable, _) => return Ok(MaintAction::Set(enable)),
     };
@@ -76,13 +95,22 @@ fn parse_action(args: &Args) -> Result<MaintAction, CommandError> {
 
 async fn set(args: &Args, enable: bool, client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
     let (doing, done) = if enable { ("enabling", "enabled") } else { ("disabling", "disabled") };
-    let (request, kind) = match args.service.as_str() {
+    let (request, kind) = match args.service_id() {
         "" => (client.agent_request("/v1/agent/maintenance"), "node"),
         id => (client.agent_request("/v1/agent/service/maintenance").segment(id), "service"),
     };
     let request = request.with("enable", if enable { "true" } else { "false" }).with_nonempty("reason", &args.reason);
-    let warnings = client.put_for_warnings(request, None).await.context(format!("Error {doing} {kind} maintenance"))?;
-    match args.service.as_str() {
+    let mut warnings = Vec::new();
+    if let Some(node) = &args.node {
+        let action =
+            RemoteAction::new(if enable { ActionKind::Maintain } else { ActionKind::Resume }, node, args.service_id());
+        remote_action::perform(&RemoteAction { reason: args.reason.clone(), ..action }, client, out).await?;
+    } else {
+        let result = client.put_for_warnings(request, None).await;
+        remote_action::locate_if_missing(&result, args.service_id(), client, out).await;
+        warnings = result.context(format!("Error {doing} {kind} maintenance"))?;
+    }
+    match args.service_id() {
         "" => out.line(format!("Node maintenance is now {done}"))?,
         id => out.line(format!("Service maintenance is now {done} for {id:?}"))?,
     }
@@ -90,18 +118,26 @@ async fn set(args: &Args, enable: bool, client: &ApiClient, out: &mut Output) ->
     Ok(())
 }
 
-async fn show(format: FormatFlags, client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
+async fn fetch_own_checks(client: &ApiClient) -> Result<Vec<api::AgentCheck>, CommandError> {
     // Without permission to read the agent, the list of checks is shorter and would wrongly show no maintenance.
     let _agent: IgnoredAny =
         client.get(client.agent_request("/v1/agent/self")).await.context("Error querying agent")?;
     let request = client.agent_request("/v1/agent/checks");
     let checks: BTreeMap<String, api::AgentCheck> = client.get(request).await.context("Error getting checks")?;
+    Ok(checks.into_values().collect())
+}
+
+async fn show(args: &Args, client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
+    let checks = match &args.node {
+        Some(node) => remote_action::fetch_checks(node, client).await?,
+        None => fetch_own_checks(client).await?,
+    };
     let is_maintenance =
         |check: &&api::AgentCheck| check.check_id == NODE_CHECK || check.check_id.starts_with(SERVICE_CHECK);
-    if format.print_if_json(out, &checks.values().filter(is_maintenance).collect::<Vec<_>>())? {
+    if args.format.print_if_json(out, &checks.iter().filter(is_maintenance).collect::<Vec<_>>())? {
         return Ok(());
     }
-    for line in render_lines(checks.values()) {
+    for line in render_lines(checks.iter()) {
         out.line(line)?;
     }
     Ok(())

@@ -42,6 +42,7 @@ pub mod monitor;
 pub mod operator;
 pub mod registrar;
 pub mod reload;
+mod remote_action;
 pub mod rtt;
 pub mod secure;
 pub mod services;

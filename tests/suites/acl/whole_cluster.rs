@@ -76,6 +76,7 @@ fn an_agent_without_access_control_gives_no_orders() {
     let order = |node: &str, action: &str| json!({"Node": node, "ServiceID": "web", "Do": action, "Reason": "x"});
     for (target, body) in [
         ("/v1/internal/ui/order", order("c1", "maintain")),
+        ("/v1/internal/ui/order", order("c1", "drain")),
         ("/v1/internal/ui/order", order("c1", "remove")),
         ("/v1/event/fire/deploy", json!("x")),
     ] {

@@ -7,6 +7,7 @@ mod first_steps;
 mod follow;
 mod input;
 mod kv_and_locks;
+mod other_nodes;
 mod registrar;
 mod registrar_kubernetes;
 mod registration;

@@ -2,15 +2,18 @@
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
+use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
+use usher_model::api::{ActionKind, RemoteAction};
 use usher_syntax::{duration, values::go_duration};
 
 use super::{definition_files, drain::set_draining};
 use crate::{
     commands::{
         error::{CommandError, ErrorContext},
+        remote_action,
         typo::closest_name,
     },
     output::{Output, progress::waiting_for},
@@ -24,12 +27,15 @@ const REMOVAL_TIME: Duration = Duration::from_secs(5);
 /// Removes a service by its ID, or all services in files that 'services register' accepts. Use the agent with which the
 /// service was registered. Removing a service that does not exist is not an error.
 ///
+/// With -node any agent removes a service of that node, also one without an agent. The service then has to exist.
+///
 /// With -drain the services first drain for that time, so that clients and load balancers move to other instances. If
 /// the command is interrupted, they stay registered, and return to service 5s after that time.
 ///
 /// Examples:
 ///     usher services deregister -id=web
 ///     usher services deregister -id=web -drain=30s
+///     usher services deregister -id=web -node=app1
 ///     usher services deregister web.json
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
@@ -37,11 +43,14 @@ pub struct Args {
     /// ID of the service, or its name if it was registered without an ID.
     #[arg(long, value_name = "id", default_value = "", hide_default_value = true)]
     id: String,
+    /// Node that has the service. The default is that of the agent.
+    #[arg(long, value_name = "name", value_parser = NonEmptyStringValueParser::new())]
+    node: Option<String>,
     /// Time to drain the services before they are removed, such as 30s. Use at least their previous TTL.
     #[arg(long, value_name = "time", value_parser = go_duration)]
     drain: Option<Duration>,
     /// (Consul Enterprise; agents refuse any)
-    #[arg(long, value_name = "name", default_value = "", hide = true)]
+    #[arg(long, value_name = "name", default_value = "", hide = true, conflicts_with = "node")]
     namespace: String,
     /// Files with definitions in JSON or HCL, or directories of them.
     #[arg(value_name = "file")]
@@ -53,6 +62,48 @@ pub struct Args {
 /// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let ids = ids(args, out)?;
+    match &args.node {
+        Some(node) => deregister_at_node(node, &ids, args.drain, client, out).await?,
+        None => deregister_at_agent(args, ids, client, out).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn deregister_at_node(
+    node: &str,
+    ids: &[String],
+    drain: Option<Duration>,
+    client: &ApiClient,
+    out: &mut Output,
+) -> Result<(), CommandError> {
+    for id in ids {
+        remote_action::require_target(node, id, client).await?;
+    }
+    if let Some(time) = drain {
+        // The first service also drains while the others are confirmed.
+        let seconds = u32::try_from(time.as_secs() + 1 + REMOVAL_TIME.as_secs() * ids.len() as u64).ok();
+        for id in ids {
+            let action = RemoteAction { seconds, ..RemoteAction::new(ActionKind::Drain, node, id) };
+            remote_action::perform(&action, client, out).await?;
+            out.step(format!("Draining service for {}: {id}", duration::format(time)))?;
+        }
+        waiting_for("the end of the draining", sleep(time)).await;
+    }
+    for id in ids {
+        let known = remote_action::fetch_instance(node, id, client).await?;
+        remote_action::perform(&RemoteAction::new(ActionKind::Remove, node, id), client, out).await?;
+        out.step(format!("Deregistered service: {id}"))?;
+        warn_of_registrar(known, out);
+    }
+    Ok(())
+}
+
+async fn deregister_at_agent(
+    args: &Args,
+    ids: Vec<String>,
+    client: &ApiClient,
+    out: &mut Output,
+) -> Result<(), CommandError> {
     if let Some(time) = args.drain {
         for id in &ids {
             let warnings = match set_draining(id, true, Some(time + REMOVAL_TIME), client).await {
@@ -77,31 +128,37 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
             out.step(format!("Deregistered service: {id}"))?;
         }
         warnings.into_iter().for_each(|warning| out.problem(warning));
-        if known.is_ok_and(|service| service.pointer("/Meta/registrar").is_some()) {
-            out.problem(
-                "The registrar registers it again while its container runs. Stop that, or use 'usher services drain'.",
-            );
-        }
+        warn_of_registrar(known.ok(), out);
         if is_missing {
-            let advice = match client.get(client.agent_request("/v1/agent/services")).await {
+            let here = match client.get(client.agent_request("/v1/agent/services")).await {
                 Ok(known) => advice_for_missing(&id, &known),
-                Err(error) => format!("Cannot list its services: {error}"),
+                Err(error) => Some(format!("Cannot list its services: {error}")),
             };
+            let hints: Vec<String> = remote_action::locate(&id, client).await.into_iter().chain(here).collect();
+            let advice =
+                if hints.is_empty() { "Deregister a service at the agent that has it." } else { &hints.join(" ") };
             out.problem(format!("This agent has no service \"{id}\". {advice}"));
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
+}
+
+fn warn_of_registrar(service: Option<Value>, out: &mut Output) {
+    if service.is_some_and(|service| service.pointer("/Meta/registrar").is_some()) {
+        out.problem(
+            "The registrar registers it again while its container runs. Stop that, or use 'usher services drain'.",
+        );
+    }
 }
 
 /// Names what may be meant by an unknown ID. `known` has the agent's services by their IDs.
-fn advice_for_missing(id: &str, known: &Map<String, Value>) -> String {
+fn advice_for_missing(id: &str, known: &Map<String, Value>) -> Option<String> {
     let of_name = known.iter().filter(|(_, service)| service.get("Service").is_some_and(|name| name == id));
     let of_name: Vec<&str> = of_name.map(|(id, _)| id.as_str()).collect();
-    match closest_name(id, known.keys().map(String::as_str)) {
-        _ if !of_name.is_empty() => format!("That is a name, and its IDs here are: {}", of_name.join(", ")),
-        Some(meant) => format!("Did you mean -id={meant}?"),
-        None => "Deregister a service at the agent that has it.".to_owned(),
+    if !of_name.is_empty() {
+        return Some(format!("That is a name, and its IDs here are: {}", of_name.join(", ")));
     }
+    closest_name(id, known.keys().map(String::as_str)).map(|meant| format!("Did you mean -id={meant}?"))
 }
 
 fn ids(args: &Args, out: &mut Output) -> Result<Vec<String>, CommandError> {

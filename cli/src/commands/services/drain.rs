@@ -2,13 +2,20 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Map, Value};
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
-use usher_model::service::SERVICE_FIELDS;
+use usher_model::{
+    api::{ActionKind, RemoteAction},
+    service::SERVICE_FIELDS,
+};
 use usher_syntax::duration;
 
 use crate::{
-    commands::error::{CommandError, ErrorContext},
+    commands::{
+        error::{CommandError, ErrorContext},
+        remote_action,
+    },
     output::Output,
 };
 
@@ -16,17 +23,21 @@ use crate::{
 ///
 /// A draining instance keeps its connections, and gets no new clients while another instance is healthy. It drains until
 /// -off or its deregistration, also after a reload, a restart of the agent or another registration. Use the agent with
-/// which the service was registered.
+/// which the service was registered, or -node.
 ///
 /// Examples:
 ///     usher services drain -id=web
 ///     usher services drain -id=web -off
+///     usher services drain -id=web -node=app1
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
     /// ID of the service, or its name if it was registered without an ID.
     #[arg(long, value_name = "id")]
     id: String,
+    /// Node that has the service. The default is that of the agent.
+    #[arg(long, value_name = "name", value_parser = NonEmptyStringValueParser::new())]
+    node: Option<String>,
     /// End the draining.
     #[arg(long)]
     off: bool,
@@ -37,7 +48,16 @@ pub struct Args {
 /// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let Args { id, off, .. } = args;
-    let warnings = set_draining(id, !off, None, client).await.context(format!("Error changing service \"{id}\""))?;
+    let mut warnings = Vec::new();
+    if let Some(node) = &args.node {
+        let kind = if *off { ActionKind::Undrain } else { ActionKind::Drain };
+        remote_action::require_target(node, id, client).await?;
+        remote_action::perform(&RemoteAction::new(kind, node, id), client, out).await?;
+    } else {
+        let result = set_draining(id, !off, None, client).await;
+        remote_action::locate_if_missing(&result, id, client, out).await;
+        warnings = result.context(format!("Error changing service \"{id}\""))?;
+    }
     out.step(if *off { format!("Stopped draining service: {id}") } else { format!("Draining service: {id}") })?;
     warnings.into_iter().for_each(|warning| out.problem(warning));
     Ok(ExitCode::SUCCESS)

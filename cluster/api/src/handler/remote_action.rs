@@ -1,4 +1,4 @@
-//! Removes an instance or puts it into maintenance mode, through the agent that registered it. That agent would
+//! Removes or drains an instance, or puts it into maintenance mode, through the agent that registered it. That agent would
 //! register an instance again that was removed from the catalog alone.
 //!
 //! ```text
@@ -9,7 +9,7 @@
 //!
 //! The request is a user event that only agents may send, because client agents accept no RPCs.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -28,7 +28,8 @@ use usher_gossip::{
     membership::MemberStatus,
 };
 use usher_model::{
-    NodeName,
+    CONSUL_SERVICE, NodeName,
+    api::{ActionKind, RemoteAction},
     permission::{Permission, Resource},
 };
 
@@ -36,48 +37,11 @@ use super::{
     context::{AgentContext, ItemPermission},
     forward,
     reply::{ApiError, Reply},
+    warnings,
 };
 
 /// Stands for the agents whose names the caller may not read.
 const UNNAMED_AGENT: &str = "another agent";
-
-/// An action on a node or an instance.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct RemoteAction {
-    /// The node whose agent performs the action.
-    node: NodeName,
-    /// The instance; empty for the whole node.
-    #[serde(rename = "ServiceID", default)]
-    service_id: String,
-    #[serde(rename = "Do")]
-    kind: ActionKind,
-    /// Reason, shown with the maintenance mode.
-    #[serde(default)]
-    reason: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-enum ActionKind {
-    /// Enable maintenance mode, which hides the instance from DNS and health results.
-    Maintain,
-    /// Disable maintenance mode.
-    Resume,
-    /// Deregister.
-    Remove,
-}
-
-impl ActionKind {
-    /// Its name in the log.
-    fn name(self) -> &'static str {
-        match self {
-            Self::Maintain => "enable-maintenance",
-            Self::Resume => "disable-maintenance",
-            Self::Remove => "deregister",
-        }
-    }
-}
 
 /// `PUT /v1/internal/ui/order`.
 pub(crate) async fn submit_action(cx: AgentContext) -> Result<Reply, ApiError> {
@@ -86,28 +50,50 @@ pub(crate) async fn submit_action(cx: AgentContext) -> Result<Reply, ApiError> {
     if action.kind == ActionKind::Remove && action.service_id.is_empty() {
         return Err(ApiError::bad_request("Missing ServiceID: use `usher force-leave` to remove a whole node"));
     }
+    if matches!(action.kind, ActionKind::Drain | ActionKind::Undrain) && action.service_id.is_empty() {
+        return Err(ApiError::bad_request("Missing ServiceID: only an instance can drain"));
+    }
+    if action.kind == ActionKind::Remove
+        && action.service_id.eq_ignore_ascii_case(CONSUL_SERVICE)
+        && is_server(&cx.api.agent, &action.node)
+    {
+        return Err(ApiError::bad_request(
+            "The leader keeps this service for each server: use `usher leave` to remove one",
+        ));
+    }
     let agent = &cx.api.agent;
     // This datacenter may have a node of the same name.
     let datacenter = cx.params.datacenter();
     if !datacenter.is_empty() && !datacenter.eq_ignore_ascii_case(agent.own_datacenter()) {
-        let text = format!("{} is in datacenter {datacenter}: open the UI of an agent there", action.node);
+        let text = format!("{} is in datacenter {datacenter}: use an agent there", action.node);
         return Err(ApiError::new(StatusCode::CONFLICT, text));
     }
     if action.node == agent.options().node_name {
         perform(agent, &action, &cx.authorizer).await.map_err(ApiError::failed)?;
         return Ok(Reply::empty());
     }
-    if agent.members_lan().iter().any(|it| action.node == it.name && it.status == MemberStatus::Alive) {
+    let statuses: Vec<_> = agent.members_lan().iter().filter(|it| action.node == it.name).map(|it| it.status).collect();
+    if statuses.contains(&MemberStatus::Alive) {
         let payload = serde_json::to_vec(&action).map_err(ApiError::failed)?;
-        cx.datacenter()?.fire(NewEvent { name: ACTION_EVENT.to_owned(), payload, ..NewEvent::default() }).await?;
+        let event = NewEvent { name: ACTION_EVENT.to_owned(), payload, ..NewEvent::default() };
+        event.validate().map_err(|error| {
+            ApiError::bad_request(format_args!("Shorten the reason, or use the agent of that node: {error}"))
+        })?;
+        cx.datacenter()?.fire(event).await?;
         return Ok(Reply::empty());
     }
     if action.kind != ActionKind::Remove {
-        let text = format!("{} has no running agent", action.node);
+        let text = format!("{} has no running agent, so its services can only be deregistered", action.node);
         return Err(ApiError::new(StatusCode::CONFLICT, text));
     }
-    cx.datacenter()?.write(deregister_command(&action)).await?;
-    Ok(Reply::empty())
+    cx.datacenter()?.write(deregister_command(&action)).await?.outcome?;
+    let warning =
+        format!("The agent of {} is not running. If it returns, it registers the service again.", action.node);
+    Ok(warnings::report(Reply::empty(), (!statuses.is_empty()).then_some(warning).as_slice()))
+}
+
+fn is_server(agent: &Agent, node: &NodeName) -> bool {
+    agent.members_lan().iter().any(|it| *node == it.name && it.is_server() && it.status == MemberStatus::Alive)
 }
 
 /// `GET /v1/internal/ui/followers/:service`: the client agents that subscribe to a service at this server.
@@ -252,8 +238,12 @@ async fn perform(agent: &Agent, action: &RemoteAction, authorizer: &Authorizer) 
             }
             Ok(())
         }
-        kind => {
-            let enable = kind == ActionKind::Maintain;
+        ActionKind::Drain | ActionKind::Undrain => {
+            let time = action.seconds.map(|seconds| Duration::from_secs(seconds.into()));
+            Ok(local.set_draining(&action.service_id.as_str().into(), action.kind == ActionKind::Drain, time).await?)
+        }
+        ActionKind::Maintain | ActionKind::Resume => {
+            let enable = action.kind == ActionKind::Maintain;
             local.set_maintenance(service, enable, &action.reason, authorizer.secret()).await?;
             Ok(())
         }

@@ -233,7 +233,7 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::Flapping => ("With failures_before_critical a check ignores short failures.", vec![history]),
             ProblemKind::InvalidDefinition => ("Correct the file there, and run usher reload.", Vec::new()),
             ProblemKind::Maintenance => {
-                ("usher maint -disable on the host ends it, with -service=ID for an instance.", Vec::new())
+                ("usher maint -disable -node=NAME ends it, with -id=ID for an instance.", Vec::new())
             }
             ProblemKind::UnusableAddress => {
                 ("Register an IP address or a host name, without a port.", vec![for_service("services list")])

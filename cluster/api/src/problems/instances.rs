@@ -16,17 +16,17 @@ use super::{
 /// Instances listed. The others are only counted.
 const MAX_INSTANCES: usize = 10_000;
 
-/// The instances of a service that the caller may read; those of all services if the name is empty.
-pub(crate) fn list_instances(facts: &ClusterFacts<'_>, service: &str) -> InstanceReport {
-    list(facts, service, false)
+/// The instances that a request asks for. An empty text stands for all.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct InstanceFilter<'a> {
+    pub(crate) service: &'a str,
+    pub(crate) id: &'a str,
+    pub(crate) only_failing: bool,
 }
 
-/// Like [`list_instances`], without those that are well.
-pub(crate) fn list_failing_instances(facts: &ClusterFacts<'_>, service: &str) -> InstanceReport {
-    list(facts, service, true)
-}
-
-fn list(facts: &ClusterFacts<'_>, service: &str, only_failing: bool) -> InstanceReport {
+/// The matching instances that the caller may read.
+pub(crate) fn list_instances(facts: &ClusterFacts<'_>, filter: InstanceFilter<'_>) -> InstanceReport {
+    let InstanceFilter { service, id, only_failing } = filter;
     let entries: Vec<&ServiceEntry> = match service {
         "" => facts.state.service_entries().collect(),
         name => facts.state.service_entry(name).found().map(AsRef::as_ref).into_iter().collect(),
@@ -36,7 +36,7 @@ fn list(facts: &ClusterFacts<'_>, service: &str, only_failing: bool) -> Instance
     for JudgedService { name, instances, verdict, .. } in entries.into_iter().filter_map(|entry| facts.judge(entry)) {
         let listed_before = report.instances.len();
         let timeline = ServiceTimeline::of(facts, name);
-        for instance in &instances {
+        for instance in instances.iter().filter(|instance| id.is_empty() || instance.service.id == id) {
             let fault = InstanceFault::of(instance, &hosts, &timeline, facts.now);
             if only_failing && fault.is_none() {
                 continue;

@@ -31,7 +31,7 @@ pub(crate) use self::{
     conditions::{merge_conditions, own_conditions},
     diagnosis::effective_status,
     facts::ClusterFacts,
-    instances::{list_failing_instances, list_instances},
+    instances::{InstanceFilter, list_instances},
     report::find_problems,
 };
 use crate::handler::context::RequestContext;

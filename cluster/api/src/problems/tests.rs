@@ -13,8 +13,9 @@ use usher_model::{
 };
 
 use super::{
+    InstanceFilter,
     facts::{CallerView, ClusterFacts, HistoryFacts},
-    find_problems, list_failing_instances,
+    find_problems, list_instances,
 };
 use crate::handler::context::ItemPermission;
 
@@ -205,8 +206,9 @@ fn nothing_is_said_of_what_the_caller_may_not_read() {
     facts.cut_off = vec!["secret".into()];
     let report = find_problems(&facts);
     assert_eq!((lines(&report), report.instances.total(), report.hosts.total()), (vec![], 1, 0));
-    assert_eq!(list_failing_instances(&facts, "").instances, []);
-    assert_eq!(list_failing_instances(&fixture.facts(""), "").instances.len(), 2);
+    let failing = InstanceFilter { only_failing: true, ..InstanceFilter::default() };
+    assert_eq!(list_instances(&facts, failing).instances, []);
+    assert_eq!(list_instances(&fixture.facts(""), failing).instances.len(), 2);
 }
 
 #[test]

@@ -32,7 +32,7 @@ use crate::{
         context::{ItemPermission, RequestContext},
         reply::Reply,
     },
-    problems::{ClusterFacts, list_instances},
+    problems::{ClusterFacts, InstanceFilter, list_instances},
     v1::catalog::{history::change_view, query_reports::clients_of, service_rules::judge_service},
 };
 
@@ -139,7 +139,10 @@ fn instances(
     };
     let mut instances: Vec<&ServiceInstance> = entry.instances.iter().map(AsRef::as_ref).filter(is_shown).collect();
     instances.sort_by_key(|it| widgets::severity(instance_state(it)));
-    let report = list_instances(&ClusterFacts::gather(cx, datacenter), entry.name());
+    let report = list_instances(
+        &ClusterFacts::gather(cx, datacenter),
+        InstanceFilter { service: entry.name(), ..InstanceFilter::default() },
+    );
     let draining = report.instances.iter().filter(|it| it.health == "draining").count();
     let findings: HashMap<_, _> = report.instances.iter().map(|it| ((&*it.node, &*it.id), it)).collect();
     html! {

@@ -19,7 +19,7 @@ use crate::{
         forward::{self, ForwardedRequest},
         reply::{ApiError, Reply},
     },
-    problems::{self, ClusterFacts},
+    problems::{self, ClusterFacts, InstanceFilter},
 };
 
 /// Time for which a follower waits for the leader.
@@ -46,11 +46,11 @@ pub(crate) async fn problems(mut cx: AgentContext) -> Result<Reply, ApiError> {
     Reply::json(&report)
 }
 
-/// `GET /v1/status/instances`, of all services or of `?service=`. With `?failing` only those with a reason.
+/// `GET /v1/status/instances`, all or those with `?service=` and `?id=`. With `?failing` only those with a reason.
 pub(crate) async fn instances(mut cx: AgentContext) -> Result<Reply, ApiError> {
-    let service = cx.params.value("service").to_owned();
-    let list = if cx.params.has("failing") { problems::list_failing_instances } else { problems::list_instances };
-    answer(&mut cx, "/v1/status/instances", |facts| list(facts, &service)).await
+    let [service, id] = ["service", "id"].map(|name| cx.params.value(name).to_owned());
+    let filter = InstanceFilter { service: &service, id: &id, only_failing: cx.params.has("failing") };
+    answer(&mut cx, "/v1/status/instances", |facts| problems::list_instances(facts, filter)).await
 }
 
 /// The reply of the best informed agent that responds.
@@ -83,7 +83,8 @@ async fn answer<T: Serialize>(
 /// The path with the parameters that choose the result. A token travels beside it.
 fn forwarded_uri(cx: &AgentContext, path: &str) -> String {
     let mut query = url::form_urlencoded::Serializer::new(String::new());
-    let pairs = [("dc", cx.params.datacenter()), ("service", cx.params.value("service"))];
+    let pairs =
+        [("dc", cx.params.datacenter()), ("service", cx.params.value("service")), ("id", cx.params.value("id"))];
     query.extend_pairs(pairs.iter().filter(|(_, value)| !value.is_empty()));
     query.extend_pairs(cx.params.has("failing").then_some(("failing", "")));
     format!("{path}?{}", query.finish())

@@ -15,6 +15,7 @@ macro_rules! api_types {
 }
 
 mod acl;
+mod action;
 mod agent;
 mod catalog;
 mod dns;
@@ -27,7 +28,9 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Deserializer};
 
-pub use self::{acl::*, agent::*, catalog::*, dns::*, explanation_words::*, operator::*, status::*, traffic::*};
+pub use self::{
+    acl::*, action::*, agent::*, catalog::*, dns::*, explanation_words::*, operator::*, status::*, traffic::*,
+};
 
 /// Header of a response with its warnings.
 pub const WARNING_HEADER: &str = "x-usher-warning";
