@@ -20,7 +20,7 @@ pub(crate) fn service(definition: &ServiceDefinition) -> Service {
 }
 
 /// Checks that a definition declares, with id, name and service filled in. Of several with one id the last one counts.
-pub(crate) fn checks(definition: &ServiceDefinition) -> Vec<CheckSpec> {
+pub fn checks(definition: &ServiceDefinition) -> Vec<CheckSpec> {
     let service_id = &definition.effective_id();
     let numbered = definition.checks.len() > 1;
     let mut specs: Vec<CheckSpec> = Vec::with_capacity(definition.checks.len() + 1);

@@ -27,3 +27,26 @@ fn repeated_blocks_merge_as_those_of_two_files() {
     assert_eq!(agent.get("/v1/agent/checks").json().as_object().unwrap().len(), 2);
     assert_eq!(agent.get("/v1/agent/service/db").json()["Meta"], json!({"a": "1", "b": "2"}));
 }
+
+#[test]
+fn a_registration_names_what_it_has_replaced_and_kept() {
+    let agent = AgentBuilder::dev().start();
+    for (flags, message) in [
+        ("-port=80 -check-ttl=1h", ""),
+        ("-port=80 -check-ttl=1h", ""),
+        ("-port=81 -check-ttl=1h", r#"Replaced the instance "web" of "web" (the node's address, port 80)"#),
+        ("-port=81", r#"(-replace-checks removes them): ["service:web"]"#),
+        ("-port=81 -replace-checks", r#"Removed checks: ["service:web"]"#),
+        ("-port=81", ""),
+        ("-id=second -address=10.0.0.1:80", "neither an IP address nor a host name"),
+        ("-id=third -address=${HOST_IP}", "a template that was not filled in"),
+    ] {
+        let ended = agent.cli(&format!("services register -name=web {flags}").split(' ').collect::<Vec<_>>());
+        assert_eq!((ended.code, ended.out().as_str()), (0, "Registered service: web\n"));
+        assert!(
+            ended.err().contains(message) && ended.err().is_empty() == message.is_empty(),
+            "{flags}: {}",
+            ended.err()
+        );
+    }
+}

@@ -23,7 +23,7 @@ use crate::{
 /// Registers one service described by flags, or any number from files in JSON or
 /// HCL, in the format of the agent's configuration. They stay registered until
 /// 'usher services deregister'. Registering an ID again replaces all its fields,
-/// but keeps the checks that you omit.
+/// but keeps the checks that you omit, unless you give -replace-checks.
 ///
 /// With -exec the service is registered while the command runs. The command gets its port in the environment variable
 /// PORT (a free port, unless -port or PORT is set) and its ID in USHER_SERVICE_ID. If another instance has the name as
@@ -71,6 +71,9 @@ pub struct Args {
     /// Additional address for a purpose, such as lan=10.0.0.1:8080. May be given several times.
     #[arg(long, value_name = "purpose=address:port")]
     tagged_address: Vec<KeyValue>,
+    /// Remove the checks of the instance that this registration lacks.
+    #[arg(long)]
+    replace_checks: bool,
     /// (Consul Enterprise; agents refuse any)
     #[arg(long, value_name = "name", default_value = "", hide = true)]
     namespace: String,
@@ -91,7 +94,7 @@ pub struct Args {
 /// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let mut services = services(args, out)?;
-    if let Some(warning) = address_warning(&args.address) {
+    for warning in services.iter().filter_map(|service| address_warning(&service.address)) {
         out.problem(warning);
     }
     let port = args.lease.assign_port(&mut services)?;
@@ -99,11 +102,15 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     if args.files.is_empty() {
         services.iter_mut().try_for_each(check_target::complete).map_err(CommandError::Usage)?;
     }
+    let mut request = client.agent_request("/v1/agent/service/register").with_flag("report-changes");
+    if args.replace_checks {
+        request = request.with_flag("replace-existing-checks");
+    }
     if !args.lease.program().is_empty() {
-        return lease::run(services, port, &args.lease, client, out).await;
+        return lease::run(services, request, port, &args.lease, client, out).await;
     }
     for service in services {
-        let request = client.agent_request("/v1/agent/service/register").with_nonempty("ns", &args.namespace);
+        let request = request.clone().with_nonempty("ns", &args.namespace);
         let body = service_to_json(&service);
         let warnings = client.put_for_warnings(request, Some(&body)).await;
         for warning in warnings.context(format!("Error registering service \"{}\"", service.name))? {

@@ -75,7 +75,8 @@ pub fn service_warnings(service: &Service, dotted_names: DottedNames) -> Vec<Str
     let ports = named_ports.chain(tagged.map(|tagged| tagged.port)).chain([service.port]);
     let ports = distinct(ports.filter(|port| u16::try_from(*port).is_err()))
         .map(|port| format!("Service port is not 0 to 65535, so DNS returns a wrong one: service={name} port={port}"));
-    labels.chain(addresses).chain(ports).take(MAX_WARNINGS).collect()
+    // Labels come last: there may be many tags that are not meant for DNS.
+    addresses.chain(ports).chain(labels).take(MAX_WARNINGS).collect()
 }
 
 /// Warnings of a node's addresses.

@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use usher_client::{
     ApiClient, ClientError,
     error::without_os_codes,
+    request_target::RequestTarget,
     subprocess::{Signal, listen_for_signals, signal_exit_code},
 };
 use usher_model::{ServiceDefinition, definition::service_to_json};
@@ -97,9 +98,10 @@ impl LeaseFlags {
     }
 }
 
-/// Registers the only service, runs the program while renewing its lease, and exits with the child process's code.
+/// Registers the only service by `request`, runs the program while renewing its lease, and exits with the child process's code.
 pub async fn run(
     services: Vec<ServiceDefinition>,
+    request: RequestTarget,
     port_source: PortSource,
     flags: &LeaseFlags,
     client: &ApiClient,
@@ -112,7 +114,7 @@ pub async fn run(
     let mut leased = LeasedService { service, lease, client, phase: Cell::new(LeasePhase::Serving) };
     let mut signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     tokio::select! {
-        registered = leased.register_first() => {
+        registered = leased.register_first(request) => {
             for warning in registered.context(leased.failed_to_register())? {
                 out.problem(warning);
             }
@@ -168,15 +170,15 @@ impl LeasedService<'_> {
     }
 
     /// Like [`Self::register`]. A service without an ID gets one of its own if another instance has its name as the ID.
-    async fn register_first(&mut self) -> Result<Vec<String>, ClientError> {
+    async fn register_first(&mut self, request: RequestTarget) -> Result<Vec<String>, ClientError> {
         if self.service.id.is_empty() {
-            let request = self.client.agent_request("/v1/agent/service/register").with_flag("keep-other");
+            let request = request.clone().with_flag("keep-other");
             match self.client.put_for_warnings(request, Some(&service_to_json(&self.service))).await {
                 Err(ClientError::Status { code: ID_TAKEN, .. }) => self.service.id = own_id(&self.service).into(),
                 result => return result,
             }
         }
-        self.register().await
+        self.client.put_for_warnings(request, Some(&service_to_json(&self.service))).await
     }
 
     /// Whether the agent says that an instance of another name, address or port has the ID.

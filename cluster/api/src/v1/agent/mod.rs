@@ -14,6 +14,7 @@ pub(crate) mod pprof;
 pub(crate) mod query_stats;
 pub(crate) mod query_tail;
 pub(crate) mod registration;
+mod replacement;
 pub(crate) mod reports;
 pub(crate) mod self_info;
 pub(crate) mod services;

@@ -11,7 +11,7 @@ use usher_model::{
     permission::{Permission, Resource},
 };
 
-use super::{find_check, find_service};
+use super::{find_check, find_service, replacement};
 use crate::handler::{
     body,
     context::AgentContext,
@@ -21,6 +21,7 @@ use crate::handler::{
 
 /// `PUT /v1/agent/service/register`. `?replace-existing-checks` removes checks that the new definition lacks. With
 /// `?keep-other` the status is 409 if an instance of another name, address or port has the ID.
+/// With `?report-changes` warnings name what was replaced and kept.
 pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError> {
     let value = null_to_object(body::parse(&cx.body).map_err(ApiError::decode_failed)?);
     let mut definition = definition::service_from_json(&value, InputSource::Api).map_err(ApiError::decode_failed)?;
@@ -39,11 +40,15 @@ pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError
     if definition.token.is_empty() {
         definition.token = cx.registration_token();
     }
-    let warnings = service_warnings(&definition, cx.options.dotted_names);
+    let mut warnings = service_warnings(&definition, cx.options.dotted_names);
+    let reported = cx.params.has("report-changes").then(|| (definition.clone(), cx.api.agent.local().state()));
     if cx.params.has("keep-other") {
         cx.api.agent.claim_service(definition, replace).await?;
     } else {
         cx.api.agent.register_service(definition, replace).await?;
+    }
+    if let Some((definition, before)) = reported {
+        warnings = [replacement::describe(&definition, &before, &cx.api.agent.local().state()), warnings].concat();
     }
     Ok(warnings::report(Reply::empty(), &warnings))
 }
