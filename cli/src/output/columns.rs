@@ -4,6 +4,9 @@
 
 use super::style::StyledText;
 
+/// Spaces between columns.
+pub(super) const GAP: usize = 2;
+
 /// Formats rows as columns with two spaces in between. Every cell but the last of its row is padded to the width of its
 /// column. White space around a cell's text is removed.
 pub fn columns<R, C>(rows: R) -> String
@@ -20,7 +23,7 @@ where
     R: IntoIterator<Item = C>,
     C: IntoIterator<Item = StyledText>,
 {
-    format_rows(rows.into_iter().map(|row| row.into_iter().collect()).collect(), 2)
+    format_rows(rows.into_iter().map(|row| row.into_iter().collect()).collect(), GAP)
 }
 
 /// Formats rows as columns with `gap` spaces in between. Cells stay as they are.

@@ -6,6 +6,7 @@
 
 pub mod columns;
 mod control_characters;
+pub mod fitted_table;
 pub mod progress;
 pub mod style;
 
@@ -22,6 +23,7 @@ pub struct Output {
     is_terminal: bool,
     /// Whether results go to a terminal that is to get colours.
     has_colours: bool,
+    width: Option<usize>,
 }
 
 impl Output {
@@ -29,17 +31,29 @@ impl Output {
     pub fn stdio() -> Self {
         let has_colours = io::stdout().is_terminal() && style::wants_colours(|name| std::env::var(name).ok());
         let is_terminal = io::stdout().is_terminal() && io::stderr().is_terminal();
-        Self { is_terminal, has_colours, ..Self::new(io::stdout(), io::stderr()) }
+        let width = terminal_size::terminal_size_of(io::stdout()).map(|(width, _)| width.0.into());
+        Self { is_terminal, has_colours, width, ..Self::new(io::stdout(), io::stderr()) }
     }
 
     /// Uses other streams, such as buffers.
     pub fn new(results: impl Write + Send + 'static, problems: impl Write + Send + 'static) -> Self {
-        Self { results: Box::new(results), problems: Box::new(problems), is_terminal: false, has_colours: false }
+        Self {
+            results: Box::new(results),
+            problems: Box::new(problems),
+            is_terminal: false,
+            has_colours: false,
+            width: None,
+        }
     }
 
     /// Whether a person reads everything, and no script any of it.
     pub fn is_terminal(&self) -> bool {
         self.is_terminal
+    }
+
+    /// The number of columns, if results go to a terminal.
+    pub fn width(&self) -> Option<usize> {
+        self.width
     }
 
     /// Writes a line of a result. The text may have several lines.

@@ -123,3 +123,26 @@ fn a_terminal_gets_colours_and_signs_of_life() {
     agent.signal(Signal::STOP);
     shows("", &format!("Waiting for a response from http://{address}"));
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "needs script"]
+fn tables_with_long_ids_fit_a_terminal() {
+    use usher_tests::{binary::usher, environment::clean_command, programs::find_program};
+
+    let agent = AgentBuilder::dev().start();
+    let id = "_nomad-task-5b1c7e00-93af-4d26-b7c4-0e8a61f3d952-group-storefront-storefront-http";
+    let tags = ["traefik.http.routers.shop.rule=Host(`shop.example`)", "traefik.http.routers.shop.tls=true"];
+    let service = serde_json::json!({"Name": "shop", "ID": id, "Tags": tags, "Check": {"TTL": "1h"}});
+    agent.put_ok("/v1/agent/service/register", &service);
+    assert!(agent.cli(&["services", "list"]).out().contains(&format!("  {id}  ")));
+    for words in ["services list", "dns explain shop", "catalog services -tags"] {
+        let mut command = clean_command(find_program("script"));
+        command.args(["-qc", &format!("stty rows 24 cols 80; \"$USHER\" {words}"), "/dev/null"]);
+        command.env("USHER", usher()).env("SHELL", "/bin/sh").env("NO_COLOR", "1");
+        command.env("USHER_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
+        let shown = String::from_utf8(command.output().unwrap().stdout).unwrap();
+        let table = shown.split("Reply:").next().unwrap();
+        assert!(table.contains("shop") && table.split(['\r', '\n']).all(|line| line.chars().count() <= 80), "{shown}");
+    }
+}

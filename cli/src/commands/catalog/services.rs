@@ -12,7 +12,7 @@ use crate::{
         error::{CommandError, ErrorContext},
         format::FormatFlags,
     },
-    output::{Output, columns::columns_with_gap},
+    output::{Output, columns::columns_with_gap, fitted_table::wrap},
 };
 
 /// Number of spaces between a service and its tags.
@@ -57,7 +57,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         access_hint::explain_empty(client, out).await;
         return Ok(ExitCode::SUCCESS);
     }
-    out.line(if args.tags { render_with_tags(services) } else { render_names(services) })?;
+    out.line(if args.tags { render_with_tags(services, out.width()) } else { render_names(services) })?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -99,10 +99,14 @@ fn render_names(services: ServiceTags) -> String {
     names.join("\n")
 }
 
-fn render_with_tags(services: ServiceTags) -> String {
-    let rows = services.into_iter().map(|(name, mut tags)| {
+/// On a terminal of this `width`, long lists of tags continue on further lines.
+fn render_with_tags(services: ServiceTags, width: Option<usize>) -> String {
+    let margin = services.keys().map(|name| name.chars().count()).max().unwrap_or(0) + GAP;
+    let room = width.map_or(usize::MAX, |width| width.saturating_sub(margin).max(width / 4));
+    let rows = services.into_iter().flat_map(|(name, mut tags)| {
         tags.sort();
-        [name, tags.join(",")]
+        let names = std::iter::once(name).chain(std::iter::repeat(String::new()));
+        names.zip(wrap(&tags.join(","), ',', room)).map(<[String; 2]>::from)
     });
     // Spaces after a last service without tags are not printed.
     columns_with_gap(rows, GAP).trim_end().to_owned()
@@ -131,8 +135,8 @@ mod tests {
             .into(),
         };
         assert_eq!(render_names(by_name(node.clone())), "longername\nweb");
-        assert_eq!(render_with_tags(by_name(node)), "longername      \nweb             a,b,b,c");
+        assert_eq!(render_with_tags(by_name(node), None), "longername      \nweb             a,b,b,c");
         let node = NodeServices { services: [instance("c", "cache", &["a"]), instance("d", "db", &[])].into() };
-        assert_eq!(render_with_tags(by_name(node)), "cache      a\ndb");
+        assert_eq!(render_with_tags(by_name(node), None), "cache      a\ndb");
     }
 }

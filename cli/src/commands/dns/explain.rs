@@ -14,7 +14,7 @@ use crate::{
     },
     output::{
         Output,
-        columns::styled_columns,
+        fitted_table::fit_table,
         style::{StyledText, TextStyle},
     },
 };
@@ -68,7 +68,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     let has_record = reply.into_iter().flatten().filter_map(Value::as_str).any(|line| line.starts_with("answer "));
     let code = if args.fail && !has_record { ExitCode::from(NO_RECORD) } else { ExitCode::SUCCESS };
     let Some(explanation) = args.format.print_or_parse::<Explanation>(out, response)? else { return Ok(code) };
-    out.styled(&render_explanation(&explanation, has_record))?;
+    out.styled(&render_explanation(&explanation, has_record, out.width()))?;
     if has_record && out.is_terminal() {
         out.styled(
             &TextStyle::Faint.paint(format!("\nIf applications cannot resolve it: usher dns check {}", args.name)),
@@ -82,14 +82,14 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     Ok(code)
 }
 
-fn render_explanation(explanation: &Explanation, has_record: bool) -> StyledText {
+fn render_explanation(explanation: &Explanation, has_record: bool, width: Option<usize>) -> StyledText {
     let mut lines = vec![format!("Query:     {}", explanation.question), format!("Read as:   {}", explanation.read_as)];
     lines.extend(explanation.steps.iter().map(|step| format!("           {}", plain_step(step))));
     let mut text = StyledText::from_lines(lines);
     if !explanation.instances.is_empty() {
         let header = ["Node", "ID", "Address", "Returned", "Details"].map(|it| TextStyle::Strong.paint(it));
         text += StyledText::from("\n\n")
-            + styled_columns([header].into_iter().chain(explanation.instances.iter().map(row)));
+            + fit_table([header].into_iter().chain(explanation.instances.iter().map(row)), width);
     }
     if let Some((head, records)) = explanation.reply.split_first() {
         let style = if has_record { TextStyle::Good } else { TextStyle::Bad };
@@ -142,6 +142,6 @@ n1    b   10.0.0.1:80  no        critical: check \"x\"
 
 Reply:     NOERROR (authoritative)
     answer web.service.consul. 0 A 10.0.0.1";
-        assert_eq!(render_explanation(&explanation, true).to_string(), wanted);
+        assert_eq!(render_explanation(&explanation, true, None).to_string(), wanted);
     }
 }

@@ -12,7 +12,7 @@ use crate::{
     },
     output::{
         Output,
-        columns::styled_columns,
+        fitted_table::fit_table,
         style::{StyledText, TextStyle, counted, paint_state},
     },
 };
@@ -53,18 +53,18 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     let request = request.with("cluster", &(!args.local).to_string());
     let response = client.get(request).await.context("Error reading the history")?;
     if let Some(history) = args.format.print_or_parse::<NameHistoryView>(out, response)? {
-        out.styled(&render_history(&history, args.limit))?;
+        out.styled(&render_history(&history, args.limit, out.width()))?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn render_history(history: &NameHistoryView, limit: usize) -> StyledText {
-    let mut text = render_changes(history) + "\n\n" + describe_queries(history) + "\n";
+fn render_history(history: &NameHistoryView, limit: usize, width: Option<usize>) -> StyledText {
+    let mut text = render_changes(history, width) + "\n\n" + describe_queries(history) + "\n";
     let shown = history.askers.len().min(limit);
     if shown > 0 {
         let head = ["Client", "Queries", "Last", "Node", "Failed", "Last failed"].map(StyledText::from);
         text += "\n";
-        text += styled_columns([head].into_iter().chain(history.askers.iter().take(shown).map(client_row))) + "\n";
+        text += fit_table([head].into_iter().chain(history.askers.iter().take(shown).map(client_row)), width) + "\n";
         if history.clients > shown {
             text += format!("{}; see them with -limit.\n", counted(history.clients - shown, "more client"));
         }
@@ -73,7 +73,7 @@ fn render_history(history: &NameHistoryView, limit: usize) -> StyledText {
     text + TextStyle::Faint.paint(history.coverage.describe())
 }
 
-fn render_changes(history: &NameHistoryView) -> StyledText {
+fn render_changes(history: &NameHistoryView, width: Option<usize>) -> StyledText {
     match (history.service.as_str(), history.since.as_str()) {
         ("", _) => format!("{} is not the name of a service.", history.name).into(),
         (service, _) if !history.changes_error.is_empty() => {
@@ -87,7 +87,7 @@ fn render_changes(history: &NameHistoryView) -> StyledText {
         }
         _ => {
             let head = ["Time", "Node", "ID", "Change", "Why"].map(StyledText::from);
-            styled_columns([head].into_iter().chain(history.changes.iter().map(change_row)))
+            fit_table([head].into_iter().chain(history.changes.iter().map(change_row)), width)
         }
     }
 }
@@ -182,13 +182,13 @@ Client    Queries  Last                  Node  Failed  Last failed
 1 more client; see them with -limit.
 
 Counted at 1 node in the last hour. No current report from old.";
-        assert_eq!(render_history(&history, 1).to_string(), wanted);
+        assert_eq!(render_history(&history, 1, None).to_string(), wanted);
         let nothing = NameHistoryView { name: "a.consul.".into(), ..NameHistoryView::default() };
         let wanted = "\
 a.consul. is not the name of a service.
 
 Agents received no queries for a.consul.
 Counted at this agent in the last hour.";
-        assert_eq!(render_history(&nothing, 1).to_string(), wanted);
+        assert_eq!(render_history(&nothing, 1, None).to_string(), wanted);
     }
 }

@@ -12,7 +12,7 @@ use crate::{
     },
     output::{
         Output,
-        columns::styled_columns,
+        fitted_table::fit_table,
         style::{StyledText, TextStyle},
     },
 };
@@ -62,21 +62,22 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         ));
     }
     if let Some(top) = args.format.print_or_parse::<TopNamesView>(out, response)? {
-        out.styled(&render_top(&top))?;
+        out.styled(&render_top(&top, out.width()))?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn render_top(top: &TopNamesView) -> StyledText {
+fn render_top(top: &TopNamesView, width: Option<usize>) -> StyledText {
     let TopNamesView { names, missing, coverage } = top;
     let mut text = StyledText::default();
     if !names.is_empty() {
-        text += table(["Name", "Queries", "Last", "Clients", "Failed"], names, |name| [clients(name), failures(name)])
-            + "\n\n";
+        text += table(["Name", "Queries", "Last", "Clients", "Failed"], names, width, |name| {
+            [clients(name), failures(name)]
+        }) + "\n\n";
     }
     if !missing.is_empty() {
         let nearest = |name: &NameStatsView| name.nearest.clone().unwrap_or_else(|| "-".to_owned()).into();
-        text += table(["Nonexistent name", "Queries", "Last", "Similar name", "Clients"], missing, |name| {
+        text += table(["Nonexistent name", "Queries", "Last", "Similar name", "Clients"], missing, width, |name| {
             [nearest(name), clients(name)]
         }) + "\n\n";
     }
@@ -89,13 +90,14 @@ fn render_top(top: &TopNamesView) -> StyledText {
 fn table(
     head: [&str; 5],
     names: &[NameStatsView],
+    width: Option<usize>,
     last_cells: impl Fn(&NameStatsView) -> [StyledText; 2],
 ) -> StyledText {
     let row = |name: &NameStatsView| {
         let cells = [name.name.clone(), name.questions.to_string(), name.last.clone()];
         cells.into_iter().map(StyledText::from).chain(last_cells(name)).collect::<Vec<_>>()
     };
-    styled_columns([head.map(StyledText::from).to_vec()].into_iter().chain(names.iter().map(row)))
+    fit_table([head.map(StyledText::from).to_vec()].into_iter().chain(names.iter().map(row)), width)
 }
 
 fn failures(name: &NameStatsView) -> StyledText {
@@ -155,8 +157,8 @@ Nonexistent name     Queries  Last                  Similar name         Clients
 wbe.service.consul.  7        2026-01-01T00:00:00Z  web.service.consul.  127.0.0.7 on a (7)
 
 Counted at 3 nodes in the last hour.";
-        assert_eq!(render_top(&top).to_string(), wanted);
+        assert_eq!(render_top(&top, None).to_string(), wanted);
         let nothing = "No name of the cluster's domain was queried.\nCounted at this agent in the last hour.";
-        assert_eq!(render_top(&TopNamesView::default()).to_string(), nothing);
+        assert_eq!(render_top(&TopNamesView::default(), None).to_string(), nothing);
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     },
     output::{
         Output,
-        columns::styled_columns,
+        fitted_table::fit_table,
         style::{StyledText, counted, paint_state},
     },
 };
@@ -55,8 +55,8 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     if !args.format.print_if_json(out, &report)? && !report.instances.is_empty() {
         let head =
             ["Service", "ID", "Node", "Address", "Port", "Health", "For", "Reason"].map(StyledText::from).to_vec();
-        let rows = report.instances.iter().map(|instance| row(instance, &report.source));
-        out.styled(&styled_columns(std::iter::once(head).chain(rows)))?;
+        let rows = report.instances.iter().map(|instance| row(instance, &report.source, out.is_terminal()));
+        out.styled(&fit_table(std::iter::once(head).chain(rows), out.width()))?;
         for traffic in &report.traffic {
             out.line(format!("\n{} follows the {traffic}.", one_line(&traffic.service)))?;
         }
@@ -80,7 +80,8 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     Ok(if is_missing { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-fn row(instance: &InstanceStatus, source: &StatusSource) -> Vec<StyledText> {
+/// Scripts take any reason for a failure, so only a terminal gets those of healthy instances.
+fn row(instance: &InstanceStatus, source: &StatusSource, is_terminal: bool) -> Vec<StyledText> {
     let cell = |text: &str| StyledText::from(if text.is_empty() { "-".to_owned() } else { one_line(text) });
     let mut row = [&instance.service, &instance.id, &instance.node, &instance.address].map(|text| cell(text)).to_vec();
     row.push(instance.port.to_string().into());
@@ -88,6 +89,8 @@ fn row(instance: &InstanceStatus, source: &StatusSource) -> Vec<StyledText> {
     row.push(cell(&time_since(&instance.since, source).unwrap_or_default()));
     row.push(if instance.flapping {
         paint_state("flapping") + ": " + cell(&instance.reason)
+    } else if instance.reason.is_empty() && is_terminal {
+        cell(&instance.exclusion)
     } else {
         cell(&instance.reason)
     });
