@@ -326,3 +326,37 @@ fn every_view_is_for_everybody() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
+
+#[test]
+#[ignore = "needs chromium and chromedriver"]
+fn a_person_drains_an_instance_and_shifts_traffic() {
+    let browser = Browser::start();
+    let agent = AgentBuilder::dev().config(json!({"node_name": "one"})).start();
+    register(&agent, "w1", "passing");
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "ID": "w2", "Tags": ["v=2"]}));
+    let answers = || agent.dns_answers("web.service.consul A").len();
+    browser.open(&url(&agent, "/ui/dc1/services/web"));
+    browser.click("//summary[contains(., 'w1')]");
+    browser.click("//details[contains(., 'w1')]//button[.='Drain']");
+    browser.answer_dialog("Drain");
+    browser.wait_for_text("w1 is out of DNS on one.");
+    assert_eq!(answers(), 1);
+    browser.press("End draining");
+    browser.wait_for_text("w1 is back in DNS on one.");
+    browser.press("Close");
+
+    browser.fill("shares", "half");
+    browser.press("Set rule");
+    browser.wait_for_text("Give tags with whole percentages");
+    browser.press("Close");
+    browser.fill("shares", "v=2=0");
+    browser.press("Set rule");
+    assert!(browser.answer_dialog("Set").contains("v=2 gets 0 %."));
+    browser.wait_for_text("no share");
+    assert_eq!(answers(), 1);
+    browser.press("Close");
+    browser.press("Remove rule");
+    browser.answer_dialog("Remove");
+    browser.wait_until_gone("no share");
+    assert_eq!(answers(), 2);
+}

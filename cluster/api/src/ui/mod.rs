@@ -34,6 +34,7 @@ mod sessions;
 mod summary;
 mod this_agent;
 mod time;
+mod traffic_form;
 mod widgets;
 
 use std::{borrow::Cow, time::Duration};

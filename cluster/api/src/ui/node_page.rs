@@ -42,7 +42,7 @@ pub(super) fn view(
     let beside_title = html! {
         (widgets::status(node_state.as_str()))
         @if !matches!(node_state, NodeState::Failed | NodeState::External) {
-            (widgets::action_buttons([site.datacenter(), &node.name], ["", ""], in_maintenance, "DNS stops returning all instances on this node."))
+            (widgets::action_buttons([site.datacenter(), &node.name], ["", ""], in_maintenance, false, "DNS stops returning all instances on this node."))
         }
     };
     let facts = html! {

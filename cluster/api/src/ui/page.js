@@ -1,4 +1,4 @@
-// Keeps a page current, and adds forms that change keys, instances and nodes. Pages are readable without it.
+// Keeps a page current, and adds forms that change keys, instances, nodes and traffic rules. Pages are readable without it.
 
 const at = document.documentElement.dataset.at;
 // The browser sends the login to the page's own paths alone.
@@ -94,7 +94,7 @@ if (!("still" in document.documentElement.dataset)) {
 // --- Forms that need this script are hidden without it.
 
 function unlock(parent) {
-  for (const form of parent.querySelectorAll("form[data-keys], form[data-node]")) form.hidden = false;
+  for (const form of parent.querySelectorAll("form[data-keys], form[data-node], form[data-traffic]")) form.hidden = false;
 }
 unlock(main);
 
@@ -219,6 +219,7 @@ document.addEventListener("submit", async (event) => {
   const { value } = event.submitter;
   const target = id ? `${id} on ${node}` : `node ${node}`;
   if (value === "maintain" && !(await confirmChange(`Put ${target} into maintenance?`, effect, "Start maintenance"))) return;
+  if (value === "drain" && !(await confirmChange(`Drain ${target}?`, effect, "Drain"))) return;
   if (value === "remove" && !(await confirmChange(`Remove ${target}?`, effect, "Remove"))) return;
   const action = { Node: node, ServiceID: id, Do: value, Reason: "set on the web page" };
   report(`Changing ${target} …`);
@@ -227,8 +228,59 @@ document.addEventListener("submit", async (event) => {
     const answer = await ask(`${api}/internal/ui/order?${new URLSearchParams({ dc })}`, "PUT", JSON.stringify(action));
     if (!answer.ok) return report(`Failed: ${await answer.text()}`);
     if (!id) return report(`The agent of ${node} was told to ${value === "resume" ? "end" : "start"} its maintenance.`);
-    await showEffect({ service, node, id }, value === "resume");
+    await showEffect({ service, node, id }, ["resume", "undrain"].includes(value));
   } catch {
     report("Failed: the agent does not respond.");
   }
+});
+
+// --- Traffic rules
+
+// The rule in a form; undefined if its shares are not valid. A tag may itself contain spaces and `=`.
+function readRule({ shares, addresses, time }) {
+  const text = shares.value.trim();
+  const parts = [...text.matchAll(/(.+?)\s*=\s*(\d+)\s*%?(?:[\s,]+|$)/gy)];
+  if (parts.map(([part]) => part).join("") !== text) return undefined;
+  const Shares = parts.map(([, Tag, percent]) => ({ Tag, Percent: Number(percent) }));
+  return { Shares, Addresses: Number(addresses.value), For: time.value.trim() || null };
+}
+
+function describeRule({ Shares, For }) {
+  const shares = Shares.map(({ Tag, Percent }) => `${Tag} gets ${Percent} %. `).join("");
+  const end = For ? `The rule expires after ${For}.` : "The rule does not expire.";
+  return `${shares}${end} Clients of the HTTP API follow only shares of 0 and 100 %.`;
+}
+
+async function changeRule(form, method, rule) {
+  report("Changing the rule …");
+  done.hidden = false;
+  const { dc, traffic } = form.dataset;
+  const url = `${api}/catalog/traffic/${encodeURIComponent(traffic)}?${new URLSearchParams({ dc })}`;
+  try {
+    const answer = await ask(url, method, JSON.stringify(rule));
+    if (!answer.ok) return report(`Failed: ${await answer.text()}`);
+    // Fields follow live updates only while they have no typed text.
+    form.reset();
+    report(`The rule is ${rule ? "set" : "removed"}. ${answer.headers.get("X-Usher-Warning") ?? ""}`);
+  } catch {
+    report("Failed: the agent does not respond.");
+  }
+}
+
+document.addEventListener("submit", async (event) => {
+  const form = event.target;
+  const service = form.dataset.traffic;
+  if (service === undefined) return;
+  event.preventDefault();
+  if (event.submitter?.name === "remove") {
+    const effect = "Versions with a share of 0 get traffic again, unless the rule of a prefix applies.";
+    if (await confirmChange(`Remove the traffic rule of ${service}?`, effect, "Remove")) await changeRule(form, "DELETE");
+    return;
+  }
+  const rule = readRule(form.elements);
+  if (!rule) {
+    done.hidden = false;
+    return report("Give tags with whole percentages, such as v2=10.");
+  }
+  if (await confirmChange(`Set the traffic rule of ${service}?`, describeRule(rule), "Set")) await changeRule(form, "PUT", rule);
 });

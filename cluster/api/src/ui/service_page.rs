@@ -25,7 +25,7 @@ use super::{
     frame::{Site, UiSection},
     health::{InstanceCounts, ServiceState, instance_state},
     listing::ListQuery,
-    time, widgets,
+    time, traffic_form, widgets,
 };
 use crate::{
     handler::{
@@ -112,6 +112,7 @@ pub(super) fn view(
             p.notice.warning { "This server's own checks and gossip override its cached state of this service." }
         }
         (instances(cx, site, datacenter, entry, counts, &verdict))
+        (traffic_form::card(site, name, verdict.rule))
         (past(cx, site, datacenter, name, counts, changes))
     };
     site.page_with(UiSection::Services, name, &beside_title, &content)
@@ -146,7 +147,7 @@ fn instances(
     let draining = report.instances.iter().filter(|it| it.health == "draining").count();
     let findings: HashMap<_, _> = report.instances.iter().map(|it| ((&*it.node, &*it.id), it)).collect();
     html! {
-        @for traffic in &report.traffic { p.notice { "DNS and forwards follow the " (traffic) "." } }
+        @for traffic in &report.traffic { p.notice { "This service follows the " (traffic) "." } }
         section.card data-key="instances" {
             div.head {
                 h2 { (widgets::counted(counts.total(), "instance")) }
@@ -227,7 +228,7 @@ fn instance_row(
                     }
                     (widgets::pairs(service.meta.iter()))
                 }
-                (widgets::action_buttons([site.datacenter(), node], [&service.name, &service.id], state == "maintenance", effect))
+                (widgets::action_buttons([site.datacenter(), node], [&service.name, &service.id], state == "maintenance", service.draining, effect))
             }
         }
     }

@@ -109,11 +109,17 @@ pub(super) fn action_buttons(
     [datacenter, node]: [&str; 2],
     [service, id]: [&str; 2],
     in_maintenance: bool,
+    is_draining: bool,
     effect: &str,
 ) -> Markup {
     html! {
         form.orders hidden data-dc=(datacenter) data-node=(node)
             data-service=(service) data-id=(id) data-effect=(effect) {
+            @if is_draining {
+                button name="do" value="undrain" { "End draining" }
+            } @else if !id.is_empty() {
+                button name="do" value="drain" { "Drain" }
+            }
             @if in_maintenance {
                 button name="do" value="resume" { "End maintenance" }
             } @else {
