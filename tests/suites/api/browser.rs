@@ -285,6 +285,16 @@ fn every_view_is_for_everybody() {
     register(&agent, "w2", "critical");
     register(&agent, "w3", "warning");
     agent.put_ok(&format!("/v1/agent/check/fail/service:w2?note={}", "long".repeat(60)), &json!(null));
+    let tags =
+        ["traefik.enable=true", "traefik.http.routers.recommendations.rule=Host(`recommendations.shop.example`)"];
+    for (number, address) in
+        ["10.200.113.201", "shop-main.cluster-c9akciq32.eu-central-1.db.example.com"].iter().enumerate()
+    {
+        let id = format!("_nomad-task-5b1c7e0{number}-93af-4d26-b7c4-0e8a61f3d952-group-recommendations-web-http");
+        let service =
+            json!({"Name": "web", "ID": id, "Tags": tags, "Address": address, "Port": 28080, "Check": {"TTL": "1h"}});
+        agent.put_ok("/v1/agent/service/register", &service);
+    }
     agent.put("/v1/kv/config/port", &json!(8080));
     agent.put_ok("/v1/session/create", &json!({"Name": "lock", "TTL": "1h"}));
     agent
@@ -322,7 +332,11 @@ fn every_view_is_for_everybody() {
         if browser.run_script("return document.documentElement.scrollWidth > 390", &json!([])) == true {
             wrong.push(format!("{view}: it is wider than a phone"));
         }
-        browser.resize(1200);
+        browser.resize(1280);
+        let scrolls = "return [...document.querySelectorAll('html, .card, .table')].some(it => it.scrollWidth > it.clientWidth + 1)";
+        if browser.run_script(scrolls, &json!([])) == true {
+            wrong.push(format!("{view}: it overflows at 1,280 pixels"));
+        }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

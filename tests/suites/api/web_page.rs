@@ -303,3 +303,15 @@ fn who_logs_in_over_tls_is_not_known_without() {
     assert!(cookie("https").contains("; Secure"));
     assert!(!cookie("http").contains("; Secure"));
 }
+
+#[test]
+fn services_and_instances_are_found_by_address() {
+    let agent = AgentBuilder::dev().start();
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Address": "10.1.2.3", "Port": 80}));
+    for page in ["services", "services/web"] {
+        for (filter, is_found) in [("10.1.2.3", true), ("10.1.2.3:80", true), ("10.1.2.3:81", false)] {
+            let text = agent.get(&format!("/ui/dc1/{page}?filter={filter}")).text();
+            assert_eq!(text.contains(" matches."), !is_found, "{page} {filter}");
+        }
+    }
+}

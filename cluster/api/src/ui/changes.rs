@@ -35,7 +35,7 @@ fn rows(site: &Site<'_>, label: &str, changes: &[ChangeView]) -> Markup {
             tr data-key={ (it.time) " " (it.node) " " (it.service_id) } {
                 td.quiet { (time::ago(&it.time)) }
                 th scope="row" {
-                    (it.service_id) " " span.quiet { "on" } " " a href=(site.link(&["nodes", &it.node])) { (it.node) }
+                    (widgets::instance_id(&it.service_id)) " " span.quiet { "on" } " " a href=(site.link(&["nodes", &it.node])) { (it.node) }
                     small { (widgets::endpoint(&it.address, it.port)) }
                 }
                 td.change {

@@ -159,7 +159,7 @@ fn explained(site: &Site<'_>, explanation: &Explanation, changes: &[ChangeView])
             tr data-key={ (it.node) " " (it.id) } {
                 td.state { (widgets::status(&it.status)) }
                 th scope="row" {
-                    (it.id) " " span.quiet { "on" } " " a href=(site.link(&["nodes", &it.node])) { (it.node) }
+                    (widgets::instance_id(&it.id)) " " span.quiet { "on" } " " a href=(site.link(&["nodes", &it.node])) { (it.node) }
                     small { (widgets::endpoint(&it.address, it.port)) }
                 }
                 td.change { @if it.answerable { "returned" } @else { b { "left out" } } }
@@ -171,7 +171,7 @@ fn explained(site: &Site<'_>, explanation: &Explanation, changes: &[ChangeView])
     let head = widgets::columns(&["State", "Instance", "In DNS", "Reason", "Last change"]);
     html! {
         (widgets::card("Answer of this agent", &widgets::counted(explanation.size, "byte"), &html! {
-            pre.records tabindex="0" {
+            pre {
                 @if let Some((head, records)) = explanation.reply.split_first() {
                     (plain_head(head)) "\n" @for line in records { (line) "\n" }
                 }

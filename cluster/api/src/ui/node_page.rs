@@ -92,9 +92,9 @@ fn instances(cx: &RequestContext, site: &Site<'_>, entry: &NodeEntry) -> Markup 
             tr data-key=(service.id) {
                 td.state { (widgets::status(state)) }
                 th scope="row" { a href=(site.link(&["services", &service.name])) { (service.name) } }
-                td { (service.id) }
+                td { (widgets::instance_id(&service.id)) }
                 td { (widgets::endpoint(address, service.port)) }
-                td { (widgets::tags(&service.tags)) }
+                td { (widgets::first_tags(&service.tags)) }
                 td.reason { (widgets::failure_reason(instance_checks(entry, &service.id), &entry.node, address)) }
             }
         }

@@ -17,7 +17,7 @@ use super::{
     health::{InstanceCounts, ServiceState},
     listing::ListQuery,
     problems,
-    service_page::readable_changes,
+    service_page::{endpoint_of, readable_changes},
     summary, widgets,
 };
 use crate::{
@@ -30,8 +30,6 @@ use crate::{
 };
 
 const ROWS_PER_PAGE: usize = 100;
-/// Tags shown in a row.
-const MAX_TAGS: usize = 4;
 const STATUSES: [&str; 5] = ["down", "critical", "warning", "maintenance", "passing"];
 
 /// A row of the list.
@@ -84,7 +82,7 @@ fn sort(rows: &mut [ServiceRow<'_>], by: &str) {
     }
 }
 
-/// Renders the page. `?filter=` has words to find in names and tags.
+/// Renders the page. `?filter=` has words to find in names, tags and addresses.
 pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, datacenter: &Datacenter) -> Reply {
     let query = ListQuery::new(cx, site.link(&["services"]), ROWS_PER_PAGE);
     let queries = clients::are_readable(cx, datacenter).then(|| minutes_by_service(cx)).flatten();
@@ -104,7 +102,9 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
     });
     let mut rows: Vec<ServiceRow<'_>> = rows.collect();
     let services: Vec<_> = rows.iter().map(|row| (row.state, row.counts)).collect();
-    rows.retain(|row| row.has_status(query.status) && query.matches(&row.tags.iter().copied().chain([row.name])));
+    rows.retain(|row| {
+        row.has_status(query.status) && (query.filter.is_empty() || matches_filter(cx, state, &query, row))
+    });
     sort(&mut rows, query.sort);
     let content = html! {
         // A caller who may read nothing is not told that all is well.
@@ -115,7 +115,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
         section.card #services data-key="services" {
             div.head {
                 h2 { (widgets::counted(services.len(), "service")) }
-                (widgets::filter_form(Some(("Name or tag", query.filter)), query.status, &STATUSES))
+                (widgets::filter_form(Some(("Name, tag or address", query.filter)), query.status, &STATUSES))
             }
             @if rows.is_empty() {
                 (widgets::empty("No service matches."))
@@ -126,6 +126,13 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
         }
     };
     site.page(UiSection::Services, "Services", &content)
+}
+
+fn matches_filter(cx: &RequestContext, state: &KnownCatalog, query: &ListQuery<'_>, row: &ServiceRow<'_>) -> bool {
+    let instances = state.service_entry(row.name).found().into_iter().flat_map(|entry| &entry.instances);
+    let readable = instances.filter(|it| cx.may_read_item(&ItemPermission::node(&it.node.name)));
+    let endpoints: Vec<String> = readable.map(|it| endpoint_of(it)).collect();
+    query.matches(&row.tags.iter().copied().chain([row.name]).chain(endpoints.iter().map(String::as_str)))
 }
 
 fn table(
@@ -150,7 +157,6 @@ fn table(
     };
     let body = html! {
         @for row in rows {
-            @let (tags, more_tags) = row.tags.split_at(row.tags.len().min(MAX_TAGS));
             tr data-key=(row.name) data-tone=(widgets::tone(row.state.as_str())) {
                 td.state { (widgets::status(row.state.as_str())) }
                 th scope="row" {
@@ -169,7 +175,7 @@ fn table(
                         }
                     }
                 }
-                td.extra { (widgets::tags(tags)) @if !more_tags.is_empty() { span.quiet { "+" (more_tags.len()) } } }
+                td.extra { (widgets::first_tags(&row.tags)) }
             }
         }
     };

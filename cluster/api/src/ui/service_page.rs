@@ -133,7 +133,8 @@ fn instances(
 ) -> Markup {
     let query = ListQuery::new(cx, site.link(&["services", entry.name()]), INSTANCES_PER_PAGE);
     let is_shown = |it: &&ServiceInstance| {
-        let texts = [it.service.id.as_str(), &it.node.name, address_of(it)].into_iter();
+        let endpoint = endpoint_of(it);
+        let texts = [it.service.id.as_str(), &it.node.name, &endpoint].into_iter();
         cx.may_read_item(&ItemPermission::node(&it.node.name))
             && (query.status.is_empty() || instance_state(it) == query.status)
             && query.matches(&texts.chain(it.service.tags.iter().map(String::as_str)))
@@ -153,7 +154,7 @@ fn instances(
                 h2 { (widgets::counted(counts.total(), "instance")) }
                 @for (state, count) in counts.exceptions() { (widgets::state_count(state, count)) }
                 @if counts.total() >= MIN_FILTERED || instances.len() < counts.total() {
-                    (widgets::filter_form(Some(("ID, node or tag", query.filter)), query.status, &["critical", "warning", "maintenance", "passing"]))
+                    (widgets::filter_form(Some(("ID, node, address or tag", query.filter)), query.status, &["critical", "warning", "maintenance", "passing"]))
                 }
             }
             @if instances.is_empty() { (widgets::empty("No instance matches.")) }
@@ -164,6 +165,11 @@ fn instances(
             (query.pager(instances.len()))
         }
     }
+}
+
+/// `ADDRESS:PORT`, as the page shows it.
+pub(super) fn endpoint_of(instance: &ServiceInstance) -> String {
+    widgets::endpoint_text(address_of(instance), instance.service.port)
 }
 
 fn address_of(instance: &ServiceInstance) -> &String {
@@ -202,7 +208,7 @@ fn instance_row(
         details.row.instance data-key={ (node) " " (service.id) } {
             summary {
                 (widgets::status(state)) " "
-                span { b { (service.id) } " " span.quiet { "on" } " " (node) } " "
+                span { b { (node) } " " small { (widgets::instance_id(&service.id)) } } " "
                 (widgets::endpoint(address_of(instance), service.port)) " "
                 span.reason {
                     @if finding.is_some_and(|it| it.flapping) { (widgets::status("flapping")) " " }
@@ -212,13 +218,14 @@ fn instance_row(
                         Err(ExclusionReason::Standby) => { (widgets::status("standby")) " " }
                         _ => {}
                     }
-                    @if reason.is_empty() { (widgets::tags(&service.tags)) } @else { (reason) }
+                    @if reason.is_empty() { (widgets::first_tags(&service.tags)) } @else { (reason) }
                 } " "
                 @if let Some(since) = finding.and_then(|it| parse_time(&it.since)) { span.since.quiet { "for " (time::since(since, "")) } }
             }
             div.body {
                 (widgets::checks(instance.checks.iter().map(AsRef::as_ref)))
                 dl {
+                    dt { "ID" } dd { code { (service.id) } }
                     dt { "Node" } dd { a href=(site.link(&["nodes", node])) { (node) } }
                     @if !service.tags.is_empty() { dt { "Tags" } dd { (widgets::tags(&service.tags)) } }
                     dt { "Priority" } dd { (service.srv_priority()) }

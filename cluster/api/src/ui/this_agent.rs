@@ -76,7 +76,7 @@ fn own_services(cx: &AgentContext, site: &Site<'_>, node: &str) -> Markup {
         @for (service, checks) in services {
             details.row.instance data-key=(service.id) {
                 summary {
-                    (widgets::status(state_of(checks.iter().copied()))) " " b { (service.id) } " "
+                    (widgets::status(state_of(checks.iter().copied()))) " " b { (widgets::instance_id(&service.id)) } " "
                     span.quiet { "port " (service.port) } " "
                     span.reason { (widgets::failure_reason(checks.iter().copied(), &own.node, &service.address)) }
                 }

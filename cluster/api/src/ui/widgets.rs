@@ -8,6 +8,10 @@ use std::fmt::Display;
 use maud::{Markup, html};
 use usher_model::{Check, HealthStatus, Node};
 
+/// Tags shown in a row, and their length together. The first one is always shown.
+const MAX_TAGS: usize = 4;
+const MAX_TAG_BYTES: usize = 32;
+
 /// A number with its noun, which is given in the singular.
 pub(super) fn counted<N: Display>(number: N, noun: &str) -> String {
     match (number.to_string(), noun.strip_suffix("ry")) {
@@ -175,7 +179,23 @@ pub(super) fn failure_reason<'c>(checks: impl Iterator<Item = &'c Check>, node: 
 
 /// Tags in one line.
 pub(super) fn tags<T: AsRef<str>>(tags: &[T]) -> Markup {
-    html! { @for tag in tags { span.tag { (tag.as_ref()) } " " } }
+    html! { @for tag in tags { span.tag title=(tag.as_ref()) { (tag.as_ref()) } " " } }
+}
+
+/// The first tags for a row of a list, and the number of the others. Those like `KEY=VALUE` are mostly settings of other
+/// programs, and come last.
+pub(super) fn first_tags<T: AsRef<str>>(all: &[T]) -> Markup {
+    let mut sorted: Vec<&str> = all.iter().map(AsRef::as_ref).collect();
+    sorted.sort_by_key(|tag| tag.contains('='));
+    let fits = |count: &usize| sorted.iter().take(*count).map(|tag| tag.len()).sum::<usize>() <= MAX_TAG_BYTES;
+    let shown = (1..=MAX_TAGS).rfind(fits).unwrap_or(1);
+    let (first, others) = sorted.split_at(sorted.len().min(shown));
+    html! { (tags(first)) @if !others.is_empty() { span.quiet { "+" (others.len()) } } }
+}
+
+/// The ID of an instance in one line. A long one is cut, and shown whole under the pointer.
+pub(super) fn instance_id(id: &str) -> Markup {
+    html! { span.id title=(id) { (id) } }
 }
 
 /// The entries of a `dl` of names and values.
@@ -185,7 +205,11 @@ pub(super) fn pairs<'p>(pairs: impl Iterator<Item = (&'p String, &'p String)>) -
 
 /// An address with its port.
 pub(super) fn endpoint(address: &str, port: impl Display) -> Markup {
-    html! { code { @if address.contains(':') { "[" (address) "]" } @else { (address) } ":" (port.to_string()) } }
+    html! { code.endpoint { (endpoint_text(address, port)) } }
+}
+
+pub(super) fn endpoint_text(address: &str, port: impl Display) -> String {
+    if address.contains(':') { format!("[{address}]:{port}") } else { format!("{address}:{port}") }
 }
 
 #[cfg(test)]
