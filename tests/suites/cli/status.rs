@@ -150,6 +150,7 @@ fn a_service_without_a_usable_address_is_down() {
     wait_for_status(&agent, 2, &["critical  shop has no healthy instance", "its address \"10.0.0.7:80\" is neither"]);
     assert!(agent.get("/v1/agent/metrics?format=prometheus").text().contains("service_down{service=\"shop\"} 1"));
     assert!(agent.get("/ui/dc1/services/shop").text().contains(">down<"));
+    assert!(agent.get("/ui/dc1/nodes").text().contains("1 critical"));
     assert_eq!(agent.get("/v1/health/service/shop?passing").json().as_array().unwrap().len(), 1);
 }
 

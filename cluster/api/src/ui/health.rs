@@ -1,7 +1,7 @@
 //! The state of a service and that of a host, each in one word, and the numbers of instances behind them.
 
 use maud::{Markup, html};
-use usher_catalog::{NodeEntry, ServiceEntry, ServiceInstance, service_verdict::ServiceVerdict};
+use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, service_verdict::ServiceVerdict};
 use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, SERF_HEALTH, is_maintenance};
 
 use super::widgets;
@@ -31,9 +31,8 @@ impl InstanceCounts {
     }
 
     /// Counts the instances on a node of the services that the caller may read.
-    pub(super) fn of_node(cx: &RequestContext, entry: &NodeEntry) -> Self {
-        let readable = entry.services.iter().filter(|it| cx.may_read_item(&ItemPermission::service(&it.name)));
-        Self::of_states(readable.map(|service| state_of(instance_checks(entry, &service.id))))
+    pub(super) fn of_node(cx: &RequestContext, state: &CatalogState, entry: &NodeEntry) -> Self {
+        Self::of_states(instances_on(cx, state, entry).map(instance_state))
     }
 
     fn of_states<'s>(states: impl Iterator<Item = &'s str>) -> Self {
@@ -101,9 +100,16 @@ pub(super) fn instance_state(instance: &ServiceInstance) -> &str {
     }
 }
 
-/// The checks that decide about an instance: those of its node, then its own.
-pub(super) fn instance_checks<'n>(entry: &'n NodeEntry, service_id: &'n str) -> impl Iterator<Item = &'n Check> {
-    entry.checks_of("").chain(entry.checks_of(service_id)).map(AsRef::as_ref)
+/// The instances on a node of the services that the caller may read.
+pub(super) fn instances_on<'s>(
+    cx: &RequestContext,
+    state: &'s CatalogState,
+    entry: &NodeEntry,
+) -> impl Iterator<Item = &'s ServiceInstance> {
+    let readable = entry.services.iter().filter(|it| cx.may_read_item(&ItemPermission::service(&it.name)));
+    readable
+        .filter_map(|it| state.service_entry(&it.name).found()?.instance(&entry.node.name, &it.id))
+        .map(AsRef::as_ref)
 }
 
 /// `maintenance`, or else the worst status of the checks.

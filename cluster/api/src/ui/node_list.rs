@@ -52,8 +52,11 @@ pub(super) fn readable_nodes<'s>(cx: &RequestContext, state: &'s KnownCatalog) -
 pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, datacenter: &Datacenter) -> Reply {
     let query = ListQuery::new(cx, site.link(&["nodes"]), ROWS_PER_PAGE);
     let cut_off = datacenter.cut_off_agents();
-    let row =
-        |entry| NodeRow { entry, state: NodeState::new(entry, &cut_off), counts: InstanceCounts::of_node(cx, entry) };
+    let row = |entry| NodeRow {
+        entry,
+        state: NodeState::new(entry, &cut_off),
+        counts: InstanceCounts::of_node(cx, state, entry),
+    };
     let mut rows: Vec<NodeRow<'_>> = readable_nodes(cx, state).into_iter().map(row).collect();
     let all = rows.len();
     rows.retain(|row| {

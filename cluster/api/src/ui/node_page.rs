@@ -5,12 +5,13 @@ use usher_catalog::{KnownCatalog, NodeEntry};
 use usher_cluster::agent::Datacenter;
 use usher_model::{
     NODE_MAINTENANCE_ID,
+    discoverability::describe_unusable,
     permission::{Permission, Resource},
 };
 
 use super::{
     frame::{self, Site, UiSection},
-    health::{NodeState, instance_checks, state_of},
+    health::{NodeState, instance_state, instances_on},
     widgets,
 };
 use crate::handler::{
@@ -66,7 +67,7 @@ pub(super) fn view(
         @if node_state == NodeState::CutOff {
             p.notice.warning { "The agent of this host gossips, but reaches no server. Its log has the server's port and the error." }
         }
-        (widgets::card("Instances", "", &instances(cx, site, entry)))
+        (widgets::card("Instances", "", &instances(cx, site, state, entry)))
         div.columns {
             @if entry.checks_of("").next().is_some() {
                 (widgets::card("Checks of the node", "", &widgets::checks(entry.checks_of("").map(AsRef::as_ref))))
@@ -82,12 +83,12 @@ pub(super) fn view(
 }
 
 /// The instances that the caller may read, the worst first.
-fn instances(cx: &RequestContext, site: &Site<'_>, entry: &NodeEntry) -> Markup {
-    let readable = entry.services.iter().filter(|it| cx.may_read_item(&ItemPermission::service(&it.name)));
-    let mut rows: Vec<_> = readable.map(|service| (state_of(instance_checks(entry, &service.id)), service)).collect();
+fn instances(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, entry: &NodeEntry) -> Markup {
+    let mut rows: Vec<_> = instances_on(cx, state, entry).map(|it| (instance_state(it), it)).collect();
     rows.sort_by_key(|(state, _)| widgets::severity(state));
     let body = html! {
-        @for (state, service) in &rows {
+        @for (state, instance) in &rows {
+            @let service = &instance.service;
             @let address = if service.address.is_empty() { &entry.node.address } else { &service.address };
             tr data-key=(service.id) {
                 td.state { (widgets::status(state)) }
@@ -95,7 +96,13 @@ fn instances(cx: &RequestContext, site: &Site<'_>, entry: &NodeEntry) -> Markup 
                 td { (widgets::instance_id(&service.id)) }
                 td { (widgets::endpoint(address, service.port)) }
                 td { (widgets::first_tags(&service.tags)) }
-                td.reason { (widgets::failure_reason(instance_checks(entry, &service.id), &entry.node, address)) }
+                td.reason {
+                    @if instance.has_usable_address() {
+                        (widgets::failure_reason(instance.checks.iter().map(AsRef::as_ref), &entry.node, address))
+                    } @else {
+                        (describe_unusable(instance.dns_address()))
+                    }
+                }
             }
         }
     };
