@@ -137,7 +137,12 @@ impl CatalogState {
         // A list changes only with its index, so an expired rule applies until the leader removes it.
         let rule = self.traffic.matching(service).next();
         let rules = RequestRules { shares: shares_for(rule, tags), ..RequestRules::default() };
-        ServiceVerdict::new(instances, is_healthy, rule, rules)
+        let mut instances: Vec<_> = instances.collect();
+        // As in DNS, a version without usable addresses replaces no other. Unlike there, it stays in the list.
+        if rule.is_some() && instances.iter().any(|it| is_healthy(it) && it.has_usable_address()) {
+            instances.retain(|it| it.has_usable_address());
+        }
+        ServiceVerdict::new(instances.into_iter(), is_healthy, rule, rules)
     }
 
     /// Whether fail-open admits a failing instance at `now`, for the plain name of its service or for one of its tags.

@@ -152,6 +152,10 @@ fn a_service_without_a_usable_address_is_down() {
     assert!(agent.get("/ui/dc1/services/shop").text().contains(">down<"));
     assert!(agent.get("/ui/dc1/nodes").text().contains("1 critical"));
     assert_eq!(agent.get("/v1/health/service/shop?passing").json().as_array().unwrap().len(), 1);
+
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "shop", "ID": "usable", "Tags": ["old"]}));
+    agent.cli(&["services", "traffic", "shop", "old=0"]);
+    assert!(agent.get("/v1/health/service/shop?passing").text().contains("usable"));
 }
 
 #[test]
