@@ -174,6 +174,8 @@ fn a_rule_that_overloads_an_instance_is_a_warning() {
         agent.cli(&["services", "traffic", "shop", share]);
         wait_for_status(&agent, code, &[text]);
     }
+    report(&agent, "old", "warning", "busy");
+    wait_for_status(&agent, 2, &["requests with ?passing get the others"]);
     agent.cli(&["services", "drain", "-id=old"]);
     wait_for_status(&agent, 2, &["v2=0 sends 100 % to 4 instances with a share of 0"]);
 }

@@ -1,6 +1,10 @@
 //! Traffic rules whose effect is probably not intended. Pure.
 
-use usher_model::api::{ProblemKind, ProblemSeverity};
+use usher_catalog::{ServiceInstance, in_service::ExclusionReason};
+use usher_model::{
+    HealthStatus,
+    api::{ProblemKind, ProblemSeverity},
+};
 
 use super::{facts::JudgedService, group::ProblemGroups, wording::counted};
 
@@ -21,6 +25,15 @@ fn find_cause(service: &JudgedService<'_>) -> Option<String> {
     let verdict = &service.verdict;
     let effect = verdict.rule?.effect(service.name, &verdict.split(&service.instances));
     let total: usize = effect.groups.iter().map(|group| group.instances).sum();
+    let is_passing = |it: &&&ServiceInstance| it.status == HealthStatus::Passing;
+    let passing: Vec<_> =
+        service.instances.iter().filter(is_passing).map(|it| verdict.replacement_reason(it)).collect();
+    if passing.contains(&Some(ExclusionReason::NoShare)) && !passing.contains(&None) {
+        return Some(format!(
+            "no instance with a share of {} passes, so requests with ?passing get the others",
+            effect.rule
+        ));
+    }
     effect.groups.iter().filter(|group| group.percent > 0.0).find_map(|group| {
         let summary = format!("{} sends {:.0} % to", effect.rule, group.percent);
         // A rule for a prefix also matches services that use none of its tags.
