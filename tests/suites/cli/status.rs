@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
+    cluster::{HostRole, TestCluster},
     environment::clean_command,
     poll::eventually,
 };
@@ -183,7 +184,7 @@ fn a_rule_that_overloads_an_instance_is_a_warning() {
 #[test]
 #[ignore = "needs time"]
 fn a_failed_host_does_not_hide_a_failed_server() {
-    let mut cluster = usher_tests::cluster::TestCluster::loopback().servers(3).clients(1);
+    let mut cluster = TestCluster::loopback().servers(3).clients(1);
     cluster.wait_until_formed();
     cluster.wait_for_voters(3);
     for (host, severity) in [("c1", "warning "), ("s3", "critical")] {
@@ -197,4 +198,19 @@ fn a_failed_host_does_not_hide_a_failed_server() {
         let metrics = cluster["s1"].try_get("/v1/agent/metrics?format=prometheus")?.text();
         if metrics.contains(r#"node_critical{kind="failed-servers",node="s3"} 1"#) { Ok(()) } else { Err(metrics) }
     });
+}
+
+#[test]
+fn the_report_follows_only_passing_of_the_agent_that_is_asked() {
+    let mut cluster = TestCluster::loopback().servers(1);
+    cluster.add("c1", HostRole::Client, json!({"dns_config": {"only_passing": true}}));
+    cluster.wait_until_formed();
+    cluster["s1"]
+        .put("/v1/agent/service/register", &json!({"Name": "web", "Check": {"TTL": "1h", "Status": "warning"}}));
+    for (host, text) in [("c1", "critical  web has no healthy"), ("s1", "warning   web has no instance that passes")] {
+        eventually(text, || {
+            let status = cluster[host].cli(&["status"]).out();
+            if status.contains(text) { Ok(()) } else { Err(status) }
+        });
+    }
 }

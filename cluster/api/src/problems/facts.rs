@@ -27,6 +27,15 @@ use crate::handler::context::{ItemPermission, RequestContext};
 /// Time for which servers keep the changes of instances.
 const HISTORY_SPAN: Duration = Duration::from_secs(3600);
 
+/// Query parameter with `only_passing` of the agent that forwards a request for a report.
+pub(crate) const ONLY_PASSING_PARAM: &str = "only-passing";
+
+/// The settings of DNS at the agent that the caller has asked.
+pub(crate) fn dns_criteria(cx: &RequestContext) -> DnsCriteria {
+    let own = cx.options.dns_criteria;
+    DnsCriteria { only_passing: cx.params.value(ONLY_PASSING_PARAM).parse().unwrap_or(own.only_passing), ..own }
+}
+
 /// One agent's view of its datacenter.
 pub(crate) struct ClusterFacts<'a> {
     pub(super) now: SystemTime,
@@ -165,7 +174,7 @@ impl<'a> ClusterFacts<'a> {
             node: datacenter.options().node_name.clone(),
             age: known.age(),
             state: known,
-            dns_criteria: cx.options.dns_criteria,
+            dns_criteria: dns_criteria(cx),
             members: datacenter.members(),
             cut_off: datacenter.cut_off_agents(),
             is_held_back: datacenter.is_held_back(),

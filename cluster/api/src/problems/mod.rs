@@ -30,7 +30,7 @@ use usher_model::api::{ProblemKind, ProblemSeverity, StatusReport};
 pub(crate) use self::{
     conditions::{merge_conditions, own_conditions},
     diagnosis::effective_status,
-    facts::ClusterFacts,
+    facts::{ClusterFacts, ONLY_PASSING_PARAM, dns_criteria},
     instances::{InstanceFilter, list_instances},
     report::find_problems,
 };

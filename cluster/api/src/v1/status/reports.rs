@@ -87,6 +87,7 @@ fn forwarded_uri(cx: &AgentContext, path: &str) -> String {
         [("dc", cx.params.datacenter()), ("service", cx.params.value("service")), ("id", cx.params.value("id"))];
     query.extend_pairs(pairs.iter().filter(|(_, value)| !value.is_empty()));
     query.extend_pairs(cx.params.has("failing").then_some(("failing", "")));
+    query.append_pair(problems::ONLY_PASSING_PARAM, &problems::dns_criteria(cx).only_passing.to_string());
     format!("{path}?{}", query.finish())
 }
 
