@@ -20,6 +20,6 @@ mod tests;
 pub(crate) use self::report::QueryReport;
 pub use self::{
     node_report::NodeReport,
-    summary::{QuerySubject, QuerySummary},
+    summary::{QuerySubject, QuerySummary, failed_names},
     table::QueryReportTable,
 };

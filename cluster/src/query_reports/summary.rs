@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -33,6 +33,14 @@ pub enum QuerySubject<'a> {
     Name(&'a str),
     /// Those for any name of a service.
     Service(&'a str),
+}
+
+/// The names of services whose last query at a node has failed, `since` that time or later.
+pub fn failed_names(reports: &[Arc<NodeReport>], since: SystemTime) -> BTreeSet<String> {
+    let recent =
+        reports.iter().flat_map(|report| report.names.iter().filter(move |name| report.time_of(name.age()) >= since));
+    let failed = recent.filter(|name| !name.service().is_empty() && name.last_outcome() != QueryOutcome::Answered);
+    failed.map(|name| name.text().to_owned()).collect()
 }
 
 /// The reports that one caller may read, at one time.

@@ -214,3 +214,21 @@ fn the_report_follows_only_passing_of_the_agent_that_is_asked() {
         });
     }
 }
+
+#[test]
+#[ignore = "needs time"]
+fn a_failed_tag_is_critical_while_clients_query_it() {
+    let agent = AgentBuilder::dev().start();
+    register(&agent, "db", "replica");
+    agent.put_ok(
+        "/v1/agent/service/register",
+        &json!({"Name": "db", "Tags": ["Primary", "v1"], "Check": {"TTL": "1h"}}),
+    );
+    let metrics = || agent.get("/v1/agent/metrics?format=prometheus").text();
+    assert!(!metrics().contains("problem_critical"));
+    assert!(agent.dns_answers("primary.db.service.consul A").is_empty());
+    wait_for_status(&agent, 2, &["critical  db has no healthy instance with a tag that clients query: Primary\n"]);
+    assert!(metrics().contains("problem_critical{kind=\"failed-tag\"} 1"));
+    report(&agent, "service:db", "passing", "");
+    wait_for_status(&agent, 0, &["all is well"]);
+}

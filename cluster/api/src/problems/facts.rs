@@ -1,6 +1,8 @@
 //! The input of a report: all that an agent knows of its datacenter at one moment, and what the caller may read of it.
 
 use std::{
+    cell::LazyCell,
+    collections::BTreeSet,
     sync::atomic::Ordering,
     time::{Duration, SystemTime},
 };
@@ -13,6 +15,7 @@ use usher_catalog::{
 use usher_cluster::{
     agent::{Datacenter, ServerHealth},
     history::InstanceTransition,
+    query_reports::failed_names,
 };
 use usher_gossip::membership::Member;
 use usher_model::{
@@ -26,6 +29,8 @@ use crate::handler::context::{ItemPermission, RequestContext};
 
 /// Time for which servers keep the changes of instances.
 const HISTORY_SPAN: Duration = Duration::from_secs(3600);
+/// Time for which a failed query shows that its name is in use.
+const USAGE_SPAN: Duration = Duration::from_secs(300);
 
 /// Query parameter with `only_passing` of the agent that forwards a request for a report.
 pub(crate) const ONLY_PASSING_PARAM: &str = "only-passing";
@@ -58,6 +63,8 @@ pub(crate) struct ClusterFacts<'a> {
     pub(crate) server_error: Option<String>,
     /// `None` where changes are not recorded.
     pub(super) history: Option<HistoryFacts<'a>>,
+    /// The DNS names for which clients have recently had no answer.
+    pub(super) failed_names: LazyNames<'a>,
     pub(super) caller: Box<dyn CallerView + 'a>,
 }
 
@@ -85,6 +92,8 @@ pub(super) struct HistoryFacts<'a> {
     pub(super) start: SystemTime,
     pub(super) changes_of: ChangeLookup<'a>,
 }
+
+type LazyNames<'a> = LazyCell<BTreeSet<String>, Box<dyn FnOnce() -> BTreeSet<String> + 'a>>;
 
 /// Returns the changes of a service, the newest first.
 type ChangeLookup<'a> = Box<dyn Fn(&str) -> Vec<InstanceTransition> + 'a>;
@@ -182,6 +191,10 @@ impl<'a> ClusterFacts<'a> {
             raft,
             server_error: datacenter.server_outage(),
             history,
+            failed_names: LazyCell::new(Box::new(move || {
+                let reports = datacenter.query_reports().map(|table| table.reports_at(now)).unwrap_or_default();
+                failed_names(&reports, now.checked_sub(USAGE_SPAN).unwrap_or(now))
+            })),
             caller: Box::new(cx),
         }
     }

@@ -159,6 +159,7 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::NoHealthyInstance => {
                 format!("{services} {} no instance that passes", by_services("has", "have"))
             }
+            ProblemKind::FailedTag => format!("{services} has no healthy instance with a tag that clients query"),
             ProblemKind::FailsOpen => format!("{services} fails open"),
             ProblemKind::FailedHosts => format!("{hosts} {} not respond{with_instances}", by_nodes("does", "do")),
             ProblemKind::CutOffHosts => {
@@ -222,6 +223,7 @@ impl<'a> ProblemGroup<'a> {
                 "If the instances still work, usher services fail-open lets DNS return them.",
                 vec![for_service("dns explain"), history],
             ),
+            ProblemKind::FailedTag => ("", vec![for_service("services list"), history]),
             ProblemKind::FailsOpen => ("", vec![for_service("services list"), plain("services fail-open")]),
             ProblemKind::FailedHosts => (
                 "If a host is permanently gone, usher force-leave NAME removes it.",

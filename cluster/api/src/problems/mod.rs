@@ -18,6 +18,7 @@ mod registrars;
 mod report;
 mod servers;
 mod services;
+mod tags;
 mod timeline;
 mod traffic;
 mod wording;

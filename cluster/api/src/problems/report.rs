@@ -19,7 +19,7 @@ use super::{
     facts::ClusterFacts,
     group::ProblemGroups,
     hosts::{HostState, HostTable},
-    registrars, servers, services, traffic,
+    registrars, servers, services, tags, traffic,
 };
 
 /// Problems listed of each kind and severity. The others are only counted.
@@ -47,6 +47,7 @@ pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
     }
     for service in &judged {
         services::examine(facts, &hosts, service, &mut report, &mut groups);
+        tags::examine(facts, service, &mut groups);
         traffic::examine(service, &mut groups);
     }
     for entry in &nodes {

@@ -110,6 +110,7 @@ impl IncidentFixture {
             raft: None,
             server_error: None,
             history: Some(HistoryFacts { start: ago(3600), changes_of: Box::new(changes_of) }),
+            failed_names: std::cell::LazyCell::new(Box::new(Default::default)),
             caller: Box::new(CallerWithout(hidden)),
         }
     }

@@ -169,6 +169,8 @@ pub enum ProblemKind {
     /// The leader leaves silent hosts unmarked, because nearly all have fallen silent at once.
     HeldBack,
     NoHealthyInstance,
+    /// Clients query a tag whose instances have all failed, while their service has other ones.
+    FailedTag,
     FailsOpen,
     FailedHosts,
     /// Client agents gossip, but reach no server.
