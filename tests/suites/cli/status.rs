@@ -232,3 +232,23 @@ fn a_failed_tag_is_critical_while_clients_query_it() {
     report(&agent, "service:db", "passing", "");
     wait_for_status(&agent, 0, &["all is well"]);
 }
+
+#[test]
+fn metrics_name_only_the_nodes_that_the_token_may_read() {
+    let secret = "11111111-2222-4333-8444-555555555555";
+    let tokens = json!({"initial_management": secret, "default": secret});
+    let agent = AgentBuilder::dev()
+        .config(json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}}))
+        .start();
+    for node in ["shown", "hidden"] {
+        let check = json!({"Name": "up", "ServiceID": "web", "Status": "critical"});
+        let body = json!({"Node": node, "Address": "10.0.0.1", "Service": {"Service": "web"}, "Check": check});
+        agent.put_ok("/v1/catalog/register", &body);
+    }
+    let rules = r#"agent_prefix "" { policy = "read" } node "shown" { policy = "read" }"#;
+    agent.put_ok("/v1/acl/policy", &json!({"Name": "metrics", "Rules": rules}));
+    let token = agent.put("/v1/acl/token", &json!({"Policies": [{"Name": "metrics"}]})).json();
+    let metrics =
+        agent.get(&format!("/v1/agent/metrics?format=prometheus&token={}", token["SecretID"].as_str().unwrap())).text();
+    assert!(metrics.contains("node=\"shown\"") && !metrics.contains("node=\"hidden\""), "{metrics}");
+}
