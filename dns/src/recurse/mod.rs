@@ -334,7 +334,12 @@ impl Inner {
                     refusals += usize::from(upstream_reply::rcode(&reply) == u16::from(rcode::REFUSED));
                     tracing::debug!(%recursor, code = upstream_reply::rcode(&reply), "recursor has no answer");
                 }
-                Err(error) => tracing::debug!(%recursor, %error, "recursor failed"),
+                Err(error) => {
+                    let mut name = QName::default();
+                    name.read(query, HEADER);
+                    upstream.health.lock().on_failed_name(&name);
+                    tracing::debug!(%recursor, %error, "recursor failed");
+                }
             }
             outcome = AskOutcome::Failed;
             metrics::counter!("dns.recursor.failed", "recursor" => recursor.to_string()).increment(1);

@@ -3,9 +3,10 @@
 //! Each query to such a recursor costs its timeout. A single timeout is not enough: a recursor that is slow for one
 //! name may know others, and the configured order may be deliberate. Pure: time is passed in.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::Instant;
+use usher_dns_core::wire::qname::QName;
 
 /// Timeouts in a row after which a recursor is tried last.
 const MAX_SILENT: u8 = 3;
@@ -14,6 +15,8 @@ const LAST: Duration = Duration::from_secs(10);
 /// Failures in a row after which a recursor counts as down, and the time for which it does after the last.
 const MAX_FAILURES: u8 = 5;
 const DOWN: Duration = Duration::from_secs(60);
+/// Failures in this many domains count even if the recursor responds to a probe, which it may do without an uplink.
+const MAX_FAILED_DOMAINS: usize = 3;
 
 /// The recent failures of a recursor.
 #[derive(Debug, Default)]
@@ -23,6 +26,8 @@ pub(super) struct UpstreamHealth {
     failures: u8,
     down_until: Option<Instant>,
     has_failed_probe: bool,
+    /// The first second-level domains of the failed queries.
+    failed_domains: BTreeSet<Vec<u8>>,
 }
 
 impl UpstreamHealth {
@@ -42,9 +47,18 @@ impl UpstreamHealth {
         self.has_failed_probe = !has_replied;
     }
 
-    /// Whether the recent queries have all failed. They may be for one slow domain, so the probe has to fail, too.
+    /// Records the name of a query without a reply.
+    pub(super) fn on_failed_name(&mut self, name: &QName) {
+        let labels = name.label_count();
+        if self.failed_domains.len() < MAX_FAILED_DOMAINS {
+            self.failed_domains.insert(name.span(labels.saturating_sub(2), labels).to_ascii_lowercase());
+        }
+    }
+
+    /// Whether the recent queries have all failed, and one slow domain does not explain that.
     pub(super) fn is_down(&self, now: Instant) -> bool {
-        self.has_failed_probe && self.down_until.is_some_and(|until| now < until)
+        let is_general = self.has_failed_probe || self.failed_domains.len() >= MAX_FAILED_DOMAINS;
+        is_general && self.down_until.is_some_and(|until| now < until)
     }
 
     /// Records a timeout.
@@ -106,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recursor_is_down_only_if_its_probe_fails_too() {
+    fn a_recursor_is_down_only_if_its_probe_or_several_domains_fail() {
         let now = Instant::now();
         let mut health = UpstreamHealth::default();
         (0..MAX_FAILURES).for_each(|_| health.on_timeout(now));
@@ -114,6 +128,11 @@ mod tests {
         health.on_probe(false);
         assert!(health.is_down(now) && !health.is_down(now + DOWN));
         health.on_probe(true);
-        assert!(!health.is_down(now));
+        for (text, is_down) in [("a.one.test", false), ("b.ONE.test", false), ("two.test", false), ("three", true)] {
+            let mut name = QName::default();
+            name.set(&usher_dns_core::wire::name::encoded_name(text).unwrap()).unwrap();
+            health.on_failed_name(&name);
+            assert_eq!(health.is_down(now), is_down, "{text}");
+        }
     }
 }
