@@ -3,7 +3,7 @@
 use usher_model::{HealthStatus, Service};
 
 use crate::{
-    entry::ServiceInstance,
+    entry::{ServiceEntry, ServiceInstance},
     in_service::{ExclusionReason, InstanceFacts, InstanceReadiness, RequestRules, TrafficVerdict},
     state::CatalogState,
     traffic::{GroupShares, TrafficRule, TrafficSplit},
@@ -17,6 +17,17 @@ pub struct DnsCriteria {
 }
 
 type HealthTest = fn(&ServiceInstance) -> bool;
+
+impl DnsCriteria {
+    /// [`ServiceVerdict::has_healthy_instance`], which stops at the first one.
+    pub fn has_healthy_instance(self, entry: &ServiceEntry) -> bool {
+        entry.non_critical().iter().any(|instance| self.health_test()(instance) && instance.has_usable_address())
+    }
+
+    fn health_test(self) -> HealthTest {
+        if self.only_passing { |instance| instance.status == HealthStatus::Passing } else { is_not_critical }
+    }
+}
 
 /// The verdict on the instances of one request.
 #[derive(Clone, Copy, Debug)]
@@ -100,9 +111,7 @@ impl CatalogState {
             shares: shares_for(rule, tags),
             has_priorities: !criteria.ignores_priorities,
         };
-        let is_healthy: HealthTest =
-            if criteria.only_passing { |it| it.status == HealthStatus::Passing } else { is_not_critical };
-        ServiceVerdict::new(instances.filter(|it| it.has_usable_address()), is_healthy, rule, rules)
+        ServiceVerdict::new(instances.filter(|it| it.has_usable_address()), criteria.health_test(), rule, rules)
     }
 
     /// The verdict for a list of the HTTP API, whose clients read checks, addresses and priorities themselves.

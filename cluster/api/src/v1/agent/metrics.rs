@@ -20,7 +20,6 @@ use crate::{
         state::ApiState,
     },
     problems,
-    v1::catalog::service_rules::judge_service,
 };
 
 /// Services without a healthy instance that get a series of their own. The others are only counted.
@@ -61,10 +60,7 @@ fn render_critical_problems(cx: &AgentContext, datacenter: &Datacenter) -> Strin
 
 /// Names of the services for which DNS has no healthy instance.
 fn down_services<'s>(options: &Options, state: &'s CatalogState) -> impl Iterator<Item = &'s str> {
-    state
-        .service_entries()
-        .filter(|entry| !judge_service(options, state, entry).has_healthy_instance())
-        .map(ServiceEntry::name)
+    state.service_entries().filter(|entry| !options.dns_criteria.has_healthy_instance(entry)).map(ServiceEntry::name)
 }
 
 /// `GET /v1/agent/metrics/stream`: a line of JSON at the end of each interval of ten seconds, until the client
