@@ -58,8 +58,7 @@ impl Output {
 
     /// Writes a line of a result. The text may have several lines.
     pub fn line(&mut self, text: impl AsRef<str>) -> io::Result<()> {
-        writeln!(self.results, "{}", escape_controls(text.as_ref()))?;
-        self.results.flush()
+        self.raw(format!("{}\n", escape_controls(text.as_ref())).as_bytes())
     }
 
     /// Like [`Self::line`], with colours on a terminal.
@@ -81,8 +80,37 @@ impl Output {
         self.results.flush()
     }
 
-    /// Writes a problem. Errors of writing are ignored.
+    /// Writes a problem in one piece, because a child process may share the stream. Errors of writing are ignored.
     pub fn problem(&mut self, text: impl AsRef<str>) {
-        let _ = writeln!(self.problems, "{}", escape_controls(text.as_ref()));
+        let _ = self.problems.write_all(format!("{}\n", escape_controls(text.as_ref())).as_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::{Sender, channel};
+
+    use super::*;
+
+    struct WriteRecorder(Sender<Vec<u8>>);
+
+    impl Write for WriteRecorder {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.send(bytes.to_vec()).unwrap();
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_line_and_its_end_are_one_write() {
+        let (sender, writes) = channel();
+        let mut out = Output::new(WriteRecorder(sender.clone()), WriteRecorder(sender));
+        out.line("one").unwrap();
+        out.problem("two");
+        assert_eq!(writes.try_iter().collect::<Vec<_>>(), [b"one\n", b"two\n"]);
     }
 }
