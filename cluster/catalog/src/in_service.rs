@@ -4,7 +4,7 @@
 //! | step | leaves out |
 //! |---|---|
 //! | health | failing instances, unless the name [fails open](crate::fail_open) |
-//! | readiness | instances that drain or do not resolve, while there are better ones |
+//! | readiness | instances that drain, have failed in an outage or do not resolve, while there are better ones |
 //! | share | instances to which the [traffic rule](crate::traffic) gives 0 %, while others are as ready |
 //! | priority | all but the lowest priority |
 //!
@@ -27,6 +27,9 @@ pub const MAX_OPTIONAL_WAIT: Duration = Duration::from_millis(500);
 pub enum InstanceReadiness {
     Ready,
     Draining,
+    /// A check began to fail during an outage of the servers.
+    Doubtful,
+    DoubtfulAndDraining,
     /// The lookup of its host name has failed. Only DNS finds this and the next one.
     LookupFailed,
     /// Its host name does not exist.
@@ -35,7 +38,17 @@ pub enum InstanceReadiness {
 
 impl InstanceReadiness {
     pub fn of(instance: &ServiceInstance) -> Self {
-        if instance.service.draining { Self::Draining } else { Self::Ready }
+        match (instance.is_doubtful, instance.service.draining) {
+            (false, false) => Self::Ready,
+            (false, true) => Self::Draining,
+            (true, false) => Self::Doubtful,
+            (true, true) => Self::DoubtfulAndDraining,
+        }
+    }
+
+    /// Whether clients can use the instance, but get it only for lack of a better one.
+    pub fn is_last_resort(self) -> bool {
+        Self::Ready < self && self < Self::LookupFailed
     }
 
     /// Whether a failover prefers it to `other`, which is `None` for a datacenter without a healthy instance.
@@ -57,7 +70,7 @@ pub struct InstanceFacts {
 impl InstanceFacts {
     /// Whether it is healthy, and clients can find its address.
     pub fn is_reachable(&self) -> bool {
-        self.is_healthy && self.readiness <= InstanceReadiness::Draining
+        self.is_healthy && self.readiness < InstanceReadiness::LookupFailed
     }
 }
 
@@ -74,6 +87,7 @@ pub struct RequestRules<'r> {
 pub enum ExclusionReason {
     Unhealthy,
     Draining,
+    Doubtful,
     Unresolved,
     NoShare,
     /// There are instances with a lower priority.
@@ -86,6 +100,7 @@ impl ExclusionReason {
         match self {
             Self::Unhealthy => "it is not healthy".to_owned(),
             Self::Draining => "draining: there are other healthy instances".to_owned(),
+            Self::Doubtful => "a check began to fail during an outage, and there are healthy instances".to_owned(),
             Self::Unresolved => "its address does not resolve, and there are other instances".to_owned(),
             Self::NoShare => "the traffic rule gives its group no share".to_owned(),
             Self::Standby => {
@@ -168,7 +183,8 @@ impl TrafficVerdict {
         let needed = self.needed_rank.filter(|needed| *needed < self.rank(facts))?;
         Some(match facts.readiness {
             readiness if readiness == needed.readiness => ExclusionReason::NoShare,
-            InstanceReadiness::Draining => ExclusionReason::Draining,
+            InstanceReadiness::Draining | InstanceReadiness::DoubtfulAndDraining => ExclusionReason::Draining,
+            InstanceReadiness::Doubtful => ExclusionReason::Doubtful,
             _ => ExclusionReason::Unresolved,
         })
     }

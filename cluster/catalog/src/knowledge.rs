@@ -186,7 +186,7 @@ impl CatalogState {
                     Whereabouts::Uncertain if !is_at_node => continue,
                     Whereabouts::Moved(_) | Whereabouts::Uncertain => {
                         corrections.uncertain.insert(name.clone());
-                        with_unreported_check(instance)
+                        with_unreported_check(instance, false)
                     }
                 };
                 ServiceEntry::make_mut(self.services.entry(name.clone()).or_default()).instances.put(corrected);
@@ -204,13 +204,16 @@ impl CatalogState {
         for (name, copied) in &self.services.clone() {
             let mut entry = None;
             for instance in &copied.instances {
+                let doubtful = knowledge.doubts(instance).then(|| with_unreported_check(instance, true));
+                let instance = doubtful.as_ref().unwrap_or(instance);
                 let corrected = match knowledge.judge(instance) {
+                    InstanceCorrection::None if doubtful.is_some() => Some(instance.clone()),
                     InstanceCorrection::None => continue,
                     InstanceCorrection::Remove => None,
                     InstanceCorrection::HostHealth(status, output) => Some(with_host_health(instance, status, output)),
                     InstanceCorrection::Unusable => {
                         corrections.uncertain.insert(name.clone());
-                        Some(with_unreported_check(instance))
+                        Some(with_unreported_check(instance, false))
                     }
                     InstanceCorrection::UnknownTags => {
                         corrections.uncertain.insert(name.clone());
@@ -260,7 +263,8 @@ impl CatalogState {
                 corrections.uncertain.insert(name.clone());
             }
             instance.service = Arc::new(Service { create_index, modify_index, tags, ..Service::clone(service) });
-            if instance.service == copied.service && instance.status == copied.status {
+            let has_same_health = instance.status == copied.status && instance.is_doubtful == copied.is_doubtful;
+            if instance.service == copied.service && has_same_health {
                 return;
             }
         }
@@ -319,6 +323,14 @@ enum InstanceCorrection<'k> {
 }
 
 impl HostKnowledge {
+    /// Whether the host of an instance says that a check has failed in the outage.
+    fn doubts(&self, instance: &ServiceInstance) -> bool {
+        let ServiceInstance { node, service, .. } = instance;
+        let is_own = self.own_node.as_ref().is_some_and(|own| own.node.name == node.name);
+        let is_out = instance.own_checks().any(|check| check.counts_as_critical());
+        !is_own && !is_out && self.unreported.get(&node.name).is_some_and(|it| it.doubtful.contains(&service.id))
+    }
+
     fn judge(&self, instance: &ServiceInstance) -> InstanceCorrection<'_> {
         let ServiceInstance { node, service, .. } = instance;
         if let Some(own) = self.own_node.as_ref().filter(|own| own.node.name == node.name) {
@@ -359,8 +371,8 @@ fn with_host_health(instance: &ServiceInstance, status: HealthStatus, output: &s
     Arc::new(ServiceInstance::from_parts(instance.node.clone(), instance.service.clone(), checks))
 }
 
-fn with_unreported_check(instance: &ServiceInstance) -> Arc<ServiceInstance> {
-    let check = Arc::new(unreported_check(&instance.node.name, &instance.service.id));
+fn with_unreported_check(instance: &ServiceInstance, is_doubtful: bool) -> Arc<ServiceInstance> {
+    let check = Arc::new(unreported_check(&instance.node.name, &instance.service.id).with_outage_mark(is_doubtful));
     let checks = instance.checks.iter().filter(|other| other.id != check.id).cloned().chain([check.clone()]).collect();
     Arc::new(ServiceInstance::from_parts(instance.node.clone(), instance.service.clone(), checks))
 }

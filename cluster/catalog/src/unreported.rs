@@ -7,6 +7,9 @@ use usher_model::fold_case;
 
 /// Stands for all instances of a host.
 const ALL: &str = "*";
+/// Divides the unusable instances in a tag from the doubtful ones. Agents up to 0.4.0 take it for a checksum that matches
+/// nothing, and so take both kinds for unusable.
+const DIVIDER: &str = ",?,";
 
 /// Instances of one host, by the checksums of their ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,10 +22,6 @@ impl InstanceSet {
 
     pub fn of<'i>(service_ids: impl Iterator<Item = &'i str>) -> Self {
         Self(service_ids.map(checksum).collect::<Vec<_>>().join(","))
-    }
-
-    pub fn from_tag(value: Option<&str>) -> Self {
-        Self(value.unwrap_or_default().to_owned())
     }
 
     /// The value of its tag; `None` if it is empty.
@@ -47,17 +46,58 @@ impl InstanceSet {
 pub struct UnreportedChanges {
     /// Those that have failed, are gone, or have another name, address or port.
     pub unusable: InstanceSet,
+    /// Those with a check that has failed in the outage.
+    #[serde(default)]
+    pub doubtful: InstanceSet,
     /// Those that have other tags.
     pub retagged: InstanceSet,
 }
 
 impl UnreportedChanges {
+    /// Parses the values of [`Self::into_tags`].
+    pub fn from_tags(values: [Option<&str>; 2]) -> Self {
+        let [failed, retagged] = values.map(Option::unwrap_or_default);
+        let (unusable, doubtful) = failed.split_once(DIVIDER).unwrap_or((failed, ""));
+        let parse = |items: &str| InstanceSet(items.to_owned());
+        Self { unusable: parse(unusable), doubtful: parse(doubtful), retagged: parse(retagged) }
+    }
+
+    /// The values of the tags for failed and for retagged instances.
+    pub fn into_tags(self) -> [Option<String>; 2] {
+        let failed = match self.doubtful.into_tag() {
+            Some(doubtful) => Some([self.unusable.0, doubtful].join(DIVIDER)),
+            None => self.unusable.into_tag(),
+        };
+        [failed, self.retagged.into_tag()]
+    }
+
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
-        Self { unusable: self.unusable.union(&other.unusable), retagged: self.retagged.union(&other.retagged) }
+        Self {
+            unusable: self.unusable.union(&other.unusable),
+            doubtful: self.doubtful.union(&other.doubtful),
+            retagged: self.retagged.union(&other.retagged),
+        }
     }
 }
 
 fn checksum(service_id: &str) -> String {
     format!("{:08x}", crc32fast::hash(fold_case(service_id).as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_previous_release_takes_doubtful_instances_for_unusable() {
+        for unusable in [InstanceSet::default(), InstanceSet::of(["a"].into_iter())] {
+            let doubtful = InstanceSet::of(["b", "c"].into_iter());
+            let changes = UnreportedChanges { unusable, doubtful, ..UnreportedChanges::default() };
+            let [failed, retagged] = changes.clone().into_tags();
+            assert_eq!(UnreportedChanges::from_tags([failed.as_deref(), retagged.as_deref()]), changes);
+            let undivided = InstanceSet(failed.unwrap());
+            assert_eq!(["b", "c", "d"].map(|id| undivided.contains(id)), [true, true, false]);
+        }
+    }
 }

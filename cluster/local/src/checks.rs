@@ -9,7 +9,7 @@ use usher_model::{Check, CheckId, HealthStatus, NODE_MAINTENANCE_ID, Node, Servi
 
 use super::{
     CheckSpecs, LocalError, LocalRegistry, LocalState, RegistrationTable, ResultTicket,
-    registrations::{RegistrationOperation, SyncTarget},
+    registrations::{CheckResult, RegistrationOperation, SyncTarget},
 };
 
 impl LocalRegistry {
@@ -89,16 +89,16 @@ impl LocalRegistry {
         self.registrations.load().specs().get(key).cloned()
     }
 
-    /// Submits the result of a run with the definition `spec`. It is published soon, and the catalog follows. `None` if
-    /// it changes nothing. Never blocks.
-    pub(crate) fn submit(
-        &self,
-        key: &CheckId,
-        spec: &Arc<CheckSpec>,
-        status: HealthStatus,
-        output: String,
-    ) -> Option<ResultTicket> {
-        self.results.submit(key, spec, status, output)
+    /// Submits a result. It is published soon, and the catalog follows. `None` if it changes nothing. Never blocks.
+    pub(crate) fn submit(&self, key: &CheckId, result: CheckResult) -> Option<ResultTicket> {
+        self.results.submit(key, result)
+    }
+
+    /// Whether this agent's copy of the catalog has the check, and does not count it as critical.
+    pub(crate) fn is_healthy_in_catalog(&self, key: &CheckId) -> bool {
+        let state = self.catalog.load();
+        let copied = state.node_entry(&self.sync.node().name).found().and_then(|entry| entry.check(key));
+        copied.is_some_and(|check| !check.counts_as_critical())
     }
 
     /// Newest result of a check, published or not.

@@ -82,13 +82,15 @@ pub struct CheckOutcome {
     /// Whether SIGTERM has ended the program. A supervisor that stops the agent may send that to all its processes.
     pub was_terminated: bool,
     /// Whether nothing listens at the target.
-    was_refused: bool,
+    pub was_refused: bool,
+    /// See [`usher_model::Check::failed_in_outage`]. Probes never set it.
+    pub failed_in_outage: bool,
 }
 
 impl CheckOutcome {
     /// The outcome of a run that says something about the service.
     pub fn new(status: HealthStatus, output: String) -> Self {
-        Self { status, output, inconclusive: false, was_terminated: false, was_refused: false }
+        Self { status, output, inconclusive: false, was_terminated: false, was_refused: false, failed_in_outage: false }
     }
 }
 

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use usher_model::check::HealthStatus;
 use usher_net::dial::TimeLimit;
 
-use super::{CheckOutcome, Probe, ProbeRunner, critical};
+use super::{CheckOutcome, Probe, ProbeRunner};
 
 /// First line of the output if only localhost accepts connections.
 const LOCALHOST_ONLY: &str = "The service answers on localhost, but not on the address that clients get. Make it listen on that address or on 0.0.0.0.";
@@ -34,7 +34,9 @@ impl ProbeRunner for NodeProbe {
         }
         // The service may have started between the two runs.
         match self.decide(limit).await {
-            again if again.was_refused => critical(format!("{LOCALHOST_ONLY}\n{}", again.output)),
+            again if again.was_refused => {
+                CheckOutcome { output: format!("{LOCALHOST_ONLY}\n{}", again.output), ..again }
+            }
             again => again,
         }
     }

@@ -187,10 +187,16 @@ fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry) -> Vec
     let mut commands = Vec::new();
     let changes = record::unreported_changes(member);
     for service in &entry.services {
-        let is_listed = changes.unusable.contains(&service.id) || changes.retagged.contains(&service.id);
+        let is_out = changes.unusable.contains(&service.id) || changes.retagged.contains(&service.id);
+        let is_listed = is_out || changes.doubtful.contains(&service.id);
         let check_id = format!("{UNREPORTED_PREFIX}{}", service.id);
         match (is_listed, entry.check(&check_id)) {
-            (true, None) => checks.push(unreported_check(&node.name, &service.id)),
+            (true, known) => {
+                let check = unreported_check(&node.name, &service.id).with_outage_mark(!is_out);
+                if known.is_none_or(|known| known.notes != check.notes) {
+                    checks.push(check);
+                }
+            }
             (false, Some(_)) if member.phase() == MemberPhase::Up => {
                 let removal =
                     Deregistration { node: node.name.clone(), check_id: check_id.into(), ..Deregistration::default() };

@@ -1,7 +1,7 @@
 //! The gossip tags of a member's record, besides its address and its phase. Gossip may still work where the server
 //! port does not. Pure.
 
-use usher_catalog::unreported::{InstanceSet, UnreportedChanges};
+use usher_catalog::unreported::UnreportedChanges;
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
 
 /// Tag with the id of the host's current boot.
@@ -26,8 +26,7 @@ pub(crate) fn is_held_back(members: &MemberList) -> bool {
 
 /// The changes that a member lists. They stay valid after its process has ended.
 pub(crate) fn unreported_changes(member: &Member) -> UnreportedChanges {
-    let listed = |tag| InstanceSet::from_tag(member.tags.get(tag));
-    UnreportedChanges { unusable: listed(UNREPORTED), retagged: listed(RETAGGED) }
+    UnreportedChanges::from_tags([UNREPORTED, RETAGGED].map(|tag| member.tags.get(tag)))
 }
 
 #[cfg(test)]

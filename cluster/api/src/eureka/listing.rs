@@ -3,7 +3,9 @@
 use std::{collections::HashSet, ptr, sync::Arc};
 
 use serde_json::{Value, json};
-use usher_catalog::{CatalogState, ServiceEntry, ServiceInstance, service_verdict::ServiceVerdict};
+use usher_catalog::{
+    CatalogState, ServiceEntry, ServiceInstance, in_service::InstanceReadiness, service_verdict::ServiceVerdict,
+};
 use usher_model::permission::{Permission, Resource};
 
 use super::{
@@ -141,7 +143,7 @@ fn app_changes<'a>(
     let has_shares = [old_verdict.rule, new_verdict.rule].iter().flatten().any(|rule| !rule.shares.is_empty());
     let mut changes: Vec<_> = new.instances.changes_since(&old.instances).map(|it| (it.before(), it.after())).collect();
     let changed: HashSet<_> = changes.iter().filter_map(|(_, after)| after.map(Arc::as_ptr)).collect();
-    let dependent = new.instances.iter().filter(|it| has_shares || it.service.draining);
+    let dependent = new.instances.iter().filter(|it| has_shares || InstanceReadiness::of(it).is_last_resort());
     changes.extend(dependent.filter(|it| !changed.contains(&Arc::as_ptr(it))).map(|it| (Some(it), Some(it))));
     changes.retain(|(before, after)| after.or(*before).is_some_and(|instance| may_read(may, instance)));
     let listed = |instance: Option<&'a Arc<ServiceInstance>>, verdict| instance.map(|it| AppInstance::new(it, verdict));

@@ -58,12 +58,13 @@ impl InstanceFault {
         if let Some(record) = timeline.flapping(instance, now) {
             return Some(Self::Flapping(FlapRecord { cause: shortened(&record.cause, MAX_NOTE_CHARS), ..record }));
         }
-        let is_worst = |check: &&Arc<Check>| check.status == instance.status && is_failing(check);
+        let is_worst = |check: &&Arc<Check>| *check.counted_status() == instance.status && is_failing(check);
         if let Some(check) = instance.checks.iter().find(is_worst) {
             return Some(Self::Check(CheckCause::of(check, &instance.node, &instance.service.address)));
         }
         // Only the leader's checks about a host that cannot report are left.
-        (host == Some(HostState::CutOff) || instance.status != HealthStatus::Passing).then_some(Self::HostCutOff)
+        (host == Some(HostState::CutOff) || *effective_status(instance) != HealthStatus::Passing)
+            .then_some(Self::HostCutOff)
     }
 
     /// One line.
@@ -78,9 +79,14 @@ impl InstanceFault {
     }
 }
 
-/// The status of an instance's checks, or critical if no client of DNS can use its address.
+/// The status of an instance's checks, or critical if no client of DNS can use its address. A failure in an outage is a
+/// warning.
 pub(crate) fn effective_status(instance: &ServiceInstance) -> &HealthStatus {
-    if instance.has_usable_address() { &instance.status } else { &HealthStatus::Critical }
+    match &instance.status {
+        _ if !instance.has_usable_address() => &HealthStatus::Critical,
+        HealthStatus::Passing if instance.is_doubtful => &HealthStatus::Warning,
+        status => status,
+    }
 }
 
 /// Whether a check does not pass, and is not one that Usher writes about hosts or maintenance.

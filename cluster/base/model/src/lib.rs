@@ -65,6 +65,9 @@ pub const LAN_IPV4: &str = "lan_ipv4";
 /// The tag of its IPv6 address.
 pub const LAN_IPV6: &str = "lan_ipv6";
 
+/// First line of the notes of a check that has failed in an outage.
+const OUTAGE_NOTE: &str = "This check began to fail during an outage of the servers.\n";
+
 /// Whether the check with this id puts its node or service into maintenance mode.
 pub fn is_maintenance(check_id: &str) -> bool {
     check_id == NODE_MAINTENANCE_ID || check_id.starts_with(SERVICE_MAINTENANCE_PREFIX)
@@ -119,6 +122,10 @@ pub struct Check {
     pub status: HealthStatus,
     pub notes: String,
     pub output: String,
+    /// Whether it became critical during an outage of the servers, which may be the only cause. Its instance then ranks
+    /// below the others, and stays in service without them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub failed_in_outage: bool,
     /// Id of the instance checked; empty for a check of the whole node.
     pub service_id: ServiceId,
     /// The name of the service checked, filled in from the instance.
@@ -134,6 +141,27 @@ pub struct Check {
     pub modify_index: u64,
 }
 
+impl Check {
+    /// The status with which it counts towards the health of its instance.
+    pub fn counted_status(&self) -> &HealthStatus {
+        if self.failed_in_outage { &HealthStatus::Passing } else { &self.status }
+    }
+
+    /// Whether it takes its instance out of service.
+    pub fn counts_as_critical(&self) -> bool {
+        *self.counted_status() == HealthStatus::Critical
+    }
+
+    /// Sets [`Self::failed_in_outage`], and the line of the notes that explains it. Servers up to 0.4.0 drop the field. By
+    /// the notes they see a change whenever the others do, and so keep the same indexes.
+    #[must_use]
+    pub fn with_outage_mark(self, failed_in_outage: bool) -> Self {
+        let own = self.notes.strip_prefix(OUTAGE_NOTE).unwrap_or(&self.notes);
+        let notes = [if failed_in_outage { OUTAGE_NOTE } else { "" }, own].concat();
+        Self { notes, failed_in_outage, ..self }
+    }
+}
+
 /// Compares names with their case.
 impl PartialEq for Check {
     fn eq(&self, other: &Self) -> bool {
@@ -146,6 +174,7 @@ impl PartialEq for Check {
             status,
             notes,
             output,
+            failed_in_outage,
             service_tags,
             kind,
             definition,
@@ -160,6 +189,7 @@ impl PartialEq for Check {
             && *status == other.status
             && *notes == other.notes
             && *output == other.output
+            && *failed_in_outage == other.failed_in_outage
             && *service_tags == other.service_tags
             && *kind == other.kind
             && *definition == other.definition

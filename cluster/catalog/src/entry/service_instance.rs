@@ -16,8 +16,10 @@ pub struct ServiceInstance {
     pub service: Arc<Service>,
     /// The node's checks, then its own, each ordered by id.
     pub checks: Arc<[Arc<Check>]>,
-    /// The worst status of its checks: critical, then any custom text, then warning. Passing without checks.
+    /// The worst counted status of its checks: critical, then any custom text, then warning. Passing without checks.
     pub status: HealthStatus,
+    /// Whether one of its checks has [failed in an outage](Check::failed_in_outage).
+    pub is_doubtful: bool,
     /// Its own address, or its node's if it has none.
     pub address: HostAddress,
     pub node_address: HostAddress,
@@ -38,6 +40,7 @@ impl ServiceInstance {
             node: entry.node.clone(),
             service: service.clone(),
             status: worst_status(&checks),
+            is_doubtful: checks.iter().any(|check| check.failed_in_outage),
             checks,
             address,
             node_address: entry.address.clone(),
@@ -51,7 +54,8 @@ impl ServiceInstance {
             "" => node_address.clone(),
             own => HostAddress::parse(own),
         };
-        Self { status: worst_status(&checks), checks: checks.into(), node, service, address, node_address }
+        let is_doubtful = checks.iter().any(|check| check.failed_in_outage);
+        Self { status: worst_status(&checks), is_doubtful, checks: checks.into(), node, service, address, node_address }
     }
 
     /// Its own checks, without those of its node.
@@ -112,8 +116,8 @@ fn worst_status(checks: &[Arc<Check>]) -> HealthStatus {
     };
     let mut worst = &HealthStatus::Passing;
     for check in checks {
-        if rank(&check.status) > rank(worst) {
-            worst = &check.status;
+        if rank(check.counted_status()) > rank(worst) {
+            worst = check.counted_status();
         }
     }
     worst.clone()

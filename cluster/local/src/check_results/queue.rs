@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use usher_model::{CheckId, HealthStatus, check::CheckSpec};
+use usher_model::{CheckId, HealthStatus};
 
 use crate::registrations::{CheckResult, RegistrationTable};
 
@@ -46,30 +46,19 @@ impl CheckResultQueue {
     }
 
     /// Queues a result of the check with this id; `None` if it changes nothing.
-    pub(crate) fn submit(
-        &self,
-        key: &CheckId,
-        spec: &Arc<CheckSpec>,
-        status: HealthStatus,
-        output: String,
-    ) -> Option<ResultTicket> {
+    pub(crate) fn submit(&self, key: &CheckId, result: CheckResult) -> Option<ResultTicket> {
         let mut state = self.state.lock();
-        let same =
-            |known: &CheckResult| Arc::ptr_eq(&known.spec, spec) && known.status == status && known.output == output;
         // Waiting results are newer than taken ones, and those are newer than published ones.
         let known = match state.waiting.get(key).or_else(|| state.taken.get(key)) {
-            Some(newest) => same(newest),
-            None => {
-                let records = self.records.load();
-                records.check(key).is_some_and(|check| check.status == status && check.output == output)
-            }
+            Some(newest) => result.repeats(newest),
+            None => self.records.load().check(key).is_some_and(|check| result.is_shown_by(check)),
         };
         if known {
             return None;
         }
         state.last += 1;
         let ticket = ResultTicket(state.last);
-        state.waiting.insert(key.clone(), CheckResult { spec: spec.clone(), status, output });
+        state.waiting.insert(key.clone(), result);
         drop(state);
         self.arrived.notify_one();
         Some(ticket)
@@ -112,6 +101,8 @@ impl ResultTicket {
 
 #[cfg(test)]
 mod tests {
+    use usher_model::check::CheckSpec;
+
     use std::time::Duration;
 
     use usher_model::AnyCase;
@@ -141,8 +132,9 @@ mod tests {
     fn unchanged_results_are_dropped() {
         let (records, spec) = table();
         let queue = CheckResultQueue::new(records.clone());
-        let submit =
-            |status: HealthStatus, output: &str| queue.submit(&"c".into(), &spec, status, output.to_owned()).is_some();
+        let submit = |status: HealthStatus, output: &str| {
+            queue.submit(&"c".into(), CheckResult::new(&spec, status, output.to_owned())).is_some()
+        };
         assert!(!submit(HealthStatus::Critical, ""), "what it began with");
         assert!(submit(HealthStatus::Passing, ""));
         assert!(!submit(HealthStatus::Passing, ""), "while it waits");
@@ -164,14 +156,14 @@ mod tests {
     fn the_newest_result_of_the_current_definition_counts() {
         let (records, spec) = table();
         let queue = CheckResultQueue::new(records.clone());
-        queue.submit(&"c".into(), &spec, HealthStatus::Passing, "a".to_owned());
-        queue.submit(&"c".into(), &spec, HealthStatus::Warning, "b".to_owned());
+        queue.submit(&"c".into(), CheckResult::new(&spec, HealthStatus::Passing, "a".to_owned()));
+        queue.submit(&"c".into(), CheckResult::new(&spec, HealthStatus::Warning, "b".to_owned()));
         let mut next = RegistrationTable::clone(&records.load());
         next.set_results(queue.take().0);
         let check = next.check(&"c".into()).unwrap();
         assert_eq!((check.status.clone(), check.output.as_str()), (HealthStatus::Warning, "b"));
         let other = Arc::new(CheckSpec { notes: "other".to_owned(), ..CheckSpec::clone(&spec) });
-        queue.submit(&"c".into(), &other, HealthStatus::Passing, "c".to_owned());
+        queue.submit(&"c".into(), CheckResult::new(&other, HealthStatus::Passing, "c".to_owned()));
         assert_eq!(next.set_results(queue.take().0), []);
     }
 }

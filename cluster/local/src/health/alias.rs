@@ -80,6 +80,7 @@ impl AliasWalk<'_> {
         }
         if self.table.service(id).is_none() {
             let CheckOutcome { status, output, .. } = missing(id, self.own);
+            self.worst.is_beyond_doubt = true;
             return self.worst.take(status, output);
         }
         let checks: Vec<Arc<Check>> = self.table.checks_of(id).cloned().collect();
@@ -104,11 +105,14 @@ impl AliasWalk<'_> {
 struct WorstStatus {
     any: bool,
     found: Option<(HealthStatus, String)>,
+    /// Whether a failure is not one that an outage may have caused.
+    is_beyond_doubt: bool,
 }
 
 impl WorstStatus {
     fn add(&mut self, check: &Check) {
         self.any = true;
+        self.is_beyond_doubt |= check.counts_as_critical();
         if matches!(check.status, HealthStatus::Critical | HealthStatus::Warning) {
             // The output of an alias check names the check behind it already.
             let output = if check.kind == CheckKind::Alias.name() {
@@ -133,7 +137,10 @@ impl WorstStatus {
 
     fn outcome(self) -> CheckOutcome {
         match self.found {
-            Some((status, output)) => CheckOutcome::new(status, output),
+            Some((status, output)) => CheckOutcome {
+                failed_in_outage: status == HealthStatus::Critical && !self.is_beyond_doubt,
+                ..CheckOutcome::new(status, output)
+            },
             None if self.any => CheckOutcome::new(HealthStatus::Passing, "All checks passing.".to_owned()),
             None => CheckOutcome::new(HealthStatus::Passing, "No checks found.".to_owned()),
         }
@@ -196,7 +203,7 @@ mod tests {
 
     fn set(records: &mut RegistrationTable, key: &str, status: HealthStatus, output: &str) {
         let spec = records.specs().get(&AnyCase(key)).unwrap().clone();
-        records.set_results([(key.into(), CheckResult { spec, status, output: output.to_owned() })]);
+        records.set_results([(key.into(), CheckResult::new(&spec, status, output.to_owned()))]);
     }
 
     fn shown(records: &RegistrationTable, key: &str) -> String {

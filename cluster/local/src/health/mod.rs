@@ -18,6 +18,7 @@ mod alias;
 mod alias_runner;
 mod inheritance;
 mod options;
+mod outage_failures;
 mod output;
 mod reaper;
 mod result_file;
@@ -45,12 +46,13 @@ use usher_probe::{CheckOutcome, CompletedCheck};
 
 use self::{
     inheritance::Downtime,
+    outage_failures::OutageFailures,
     reaper::Reaper,
     result_file::{ResultSaver, SavedResult},
     ttl_deadlines::TtlDeadlines,
 };
 pub use self::{inheritance::ResultStorage, options::Options};
-use crate::{LocalRegistry, ResultTicket, lease_check_id};
+use crate::{LocalRegistry, ResultTicket, lease_check_id, registrations::CheckResult};
 
 /// Reason why the report of a TTL check was refused. Clients match the texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -86,6 +88,7 @@ struct HealthShared {
 struct CheckTimers {
     deadlines: TtlDeadlines,
     reaper: Reaper,
+    outage: OutageFailures,
     /// The deadlines of the results from before the start that nothing has confirmed since.
     inherited: HashMap<CheckId, SystemTime>,
 }
@@ -135,6 +138,14 @@ impl HealthChecks {
         self.shared.timers_changed.notify_one();
     }
 
+    /// Sets whether the agent lacks a working leader. Returns once the results that this changes are published.
+    pub async fn set_outage(&self, is_outage: bool) {
+        if let Some(ticket) = self.shared.set_outage(is_outage) {
+            // This fails only if the agent is stopping.
+            let _stopped = self.shared.local.wait_published(ticket).await;
+        }
+    }
+
     /// Applies a reload: whether output is discarded from now on (known output stays), and the contents of certificate
     /// files.
     pub fn reload(&self, discard_output: bool) {
@@ -159,7 +170,7 @@ impl HealthChecks {
             if is_new {
                 log_status(&shared.local, &spec, &status, &output);
             }
-            (shared.submit(&mut timers, &key, &spec, CheckOutcome::new(status, output)), is_new)
+            (shared.submit_run(&mut timers, &key, &spec, CheckOutcome::new(status, output), Instant::now()), is_new)
         };
         let Some(ticket) = ticket else { return Ok(()) };
         shared.local.wait_published(ticket).await.map_err(|_| ReportError::Stopped)?;
@@ -185,6 +196,45 @@ impl HealthChecks {
 }
 
 impl HealthShared {
+    fn set_outage(&self, is_outage: bool) -> Option<ResultTicket> {
+        let mut timers = self.timers.lock();
+        if timers.outage.is_in_outage() == is_outage {
+            return None;
+        }
+        if !is_outage {
+            timers.outage.end(Instant::now(), |key| self.local.spec(key)?.ttl);
+            self.timers_changed.notify_one();
+            return None;
+        }
+        let early = timers.outage.begin(Instant::now(), |key| self.local.is_healthy_in_catalog(key));
+        early.iter().fold(None, |last, key| self.submit_again(&mut timers, key).or(last))
+    }
+
+    /// Submits the last result of a check, as if a run had just returned it.
+    fn submit_again(&self, timers: &mut CheckTimers, key: &CheckId) -> Option<ResultTicket> {
+        let (status, output) = self.local.latest(key)?;
+        self.submit_run(timers, key, &self.local.spec(key)?, CheckOutcome::new(status, output), Instant::now())
+    }
+
+    /// Submits the result of a run that began at `since`, or of a report. Marks a failure that an outage may have caused.
+    fn submit_run(
+        &self,
+        timers: &mut CheckTimers,
+        key: &CheckId,
+        spec: &Arc<CheckSpec>,
+        mut outcome: CheckOutcome,
+        since: Instant,
+    ) -> Option<ResultTicket> {
+        // The renewal of a lease needs no server.
+        if outcome.status != HealthStatus::Critical || outcome.was_refused || *key == lease_check_id(&spec.service_id) {
+            timers.outage.forget(key);
+        } else {
+            let was_critical = self.local.latest(key).is_none_or(|(known, _)| known == HealthStatus::Critical);
+            outcome.failed_in_outage = timers.outage.record_failure(key, was_critical, since);
+        }
+        self.submit(timers, key, spec, outcome)
+    }
+
     /// Records and submits the result of a check.
     fn submit(
         &self,
@@ -193,11 +243,11 @@ impl HealthShared {
         spec: &Arc<CheckSpec>,
         outcome: CheckOutcome,
     ) -> Option<ResultTicket> {
-        let CheckOutcome { status, output, .. } = outcome;
-        self.track_critical(timers, key, spec, &status);
+        let CheckOutcome { status, output, failed_in_outage, .. } = outcome;
+        self.track_critical(timers, key, spec, if failed_in_outage { &HealthStatus::Passing } else { &status });
         let output = if self.discard_output.load(Ordering::Relaxed) { String::new() } else { output };
         let has_failed = status == HealthStatus::Critical && self.local.latest(key).is_some_and(|(it, _)| it != status);
-        let ticket = self.local.submit(key, spec, status, output)?;
+        let ticket = self.local.submit(key, CheckResult { spec: spec.clone(), status, output, failed_in_outage })?;
         self.result_saver.mark_changed(key);
         if has_failed {
             // A crash must not bring back the former status.
@@ -234,9 +284,10 @@ impl HealthShared {
         for (key, result) in saved.results {
             let Some(spec) = specs.get(&key) else { continue };
             let time_left = downtime.time_left(spec, result.deadline());
-            let SavedResult { mut status, mut output, .. } = result;
+            let SavedResult { mut status, mut output, mut failed_in_outage, .. } = result;
             if time_left == Some(Duration::ZERO) {
                 status = HealthStatus::Critical;
+                failed_in_outage = false;
                 output = if spec.ttl.is_some() { output::expired(&output) } else { String::new() };
             } else {
                 restored.insert(key.clone());
@@ -248,7 +299,11 @@ impl HealthShared {
                     timers.deadlines.set(&key, spec, Instant::now() + time_left);
                 }
             }
-            last = self.local.submit(&key, spec, status, output).or(last);
+            if failed_in_outage {
+                self.timers.lock().outage.restore(&key, spec.ttl, Instant::now());
+            }
+            last =
+                self.local.submit(&key, CheckResult { spec: spec.clone(), status, output, failed_in_outage }).or(last);
         }
         if let Some(last) = last {
             // This fails only if the agent is stopping already.

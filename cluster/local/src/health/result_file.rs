@@ -68,6 +68,8 @@ pub(super) struct SavedResult {
     pub(super) status: HealthStatus,
     #[serde(default)]
     pub(super) output: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) failed_in_outage: bool,
     /// The deadline of a result from an earlier process, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     until: Option<u64>,
@@ -79,8 +81,8 @@ impl SavedResult {
     }
 
     /// The parts whose changes are written at once.
-    fn essence(&self) -> (HealthStatus, Option<u64>) {
-        (self.status.clone(), self.until)
+    fn essence(&self) -> (HealthStatus, bool, Option<u64>) {
+        (self.status.clone(), self.failed_in_outage, self.until)
     }
 }
 
@@ -274,7 +276,7 @@ struct ResultFile {
     path: PathBuf,
     boot_id: String,
     /// Last status and deadline written for each check, by id.
-    statuses: HashMap<CheckId, (HealthStatus, Option<u64>)>,
+    statuses: HashMap<CheckId, (HealthStatus, bool, Option<u64>)>,
     /// Checks of which only the output has changed since.
     output_changed: BTreeSet<CheckId>,
     file: Option<OpenResultFile>,
@@ -301,8 +303,9 @@ impl ResultFile {
 
     fn current(&self, check: &CheckId) -> Option<SavedResult> {
         let (status, output) = self.shared.local.latest(check)?;
-        let until = self.shared.timers.lock().inherited.get(check).copied().map(milliseconds);
-        Some(SavedResult { status, output, until })
+        let timers = self.shared.timers.lock();
+        let until = timers.inherited.get(check).copied().map(milliseconds);
+        Some(SavedResult { status, output, failed_in_outage: timers.outage.is_marked(check), until })
     }
 
     /// Stops writing for a while.
@@ -404,6 +407,7 @@ pub(super) mod tests {
         let saved = |status: &str| SavedResult {
             status: HealthStatus::from(status),
             output: format!("{check}\n is {status}"),
+            failed_in_outage: false,
             until: None,
         };
         ResultLine::Result { check: check.into(), result: status.map(saved) }
@@ -427,7 +431,12 @@ pub(super) mod tests {
         ]);
         let restored = decode(&bytes);
         assert_eq!(restored.heard, Some(UNIX_EPOCH + Duration::from_secs(2)));
-        let saved = SavedResult { status: HealthStatus::Warning, output: "a\n is warning".to_owned(), until: None };
+        let saved = SavedResult {
+            status: HealthStatus::Warning,
+            output: "a\n is warning".to_owned(),
+            failed_in_outage: false,
+            until: None,
+        };
         assert_eq!(restored.results, HashMap::from([("a".into(), saved)]));
     }
 

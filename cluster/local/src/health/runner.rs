@@ -130,6 +130,7 @@ impl CheckRunner {
             self.apply_spec_changes();
             self.expire();
             self.reap();
+            self.review_outage_failures();
             self.queue_due();
             self.reclassify_slow_runs();
             self.start_waiting();
@@ -164,6 +165,7 @@ impl CheckRunner {
             self.due.next_due().filter(|_| self.may_run()),
             timers.deadlines.next_due(),
             timers.reaper.next_due(),
+            timers.outage.next_due(),
             network.next_due(),
             process.next_due(),
         ];
@@ -206,6 +208,7 @@ impl CheckRunner {
                 }
                 DiffItem::Remove(key, spec) => {
                     self.remove(key, spec);
+                    self.shared.timers.lock().outage.forget(key);
                     self.shared.result_saver.mark_changed(key);
                 }
                 DiffItem::Update { old: (key, old), new: (_, new) } => {
@@ -291,7 +294,24 @@ impl CheckRunner {
             let (_, last_output) = self.shared.local.latest(&key).unwrap_or_default();
             tracing::warn!(target: "agent", "Check missed TTL, is now critical: check={}", spec.id);
             let outcome = CheckOutcome::new(HealthStatus::Critical, output::expired(&last_output));
-            self.shared.submit(&mut timers, &key, &spec, outcome);
+            self.shared.submit_run(&mut timers, &key, &spec, outcome, now);
+        }
+    }
+
+    /// After an outage, runs the checks again that have failed in it. For a TTL check without a heartbeat, the failure counts.
+    fn review_outage_failures(&mut self) {
+        let now = Instant::now();
+        let may_run = self.may_run();
+        let mut timers = self.shared.timers.lock();
+        while let Some(key) = timers.outage.take_due(now) {
+            match self.checks.get_mut(&key) {
+                Some(active) if may_run && active.run.is_none() => {
+                    active.run = Some(ActiveRun::Waiting { since: now });
+                    queue_of(&mut self.queues, &active.spec).enqueue(key, active.speed);
+                }
+                Some(_) => {}
+                None => _ = self.shared.submit_again(&mut timers, &key),
+            }
         }
     }
 
@@ -454,8 +474,8 @@ impl CheckRunner {
             if status != known || (is_first && status != HealthStatus::Passing) {
                 log_status(&self.shared.local, &spec, &status, &outcome.output);
             }
-            let outcome = CheckOutcome::new(status, outcome.output);
-            self.shared.submit(&mut self.shared.timers.lock(), &key, &spec, outcome);
+            let outcome = CheckOutcome { status, ..outcome };
+            self.shared.submit_run(&mut self.shared.timers.lock(), &key, &spec, outcome, began);
         }
         if is_given_up {
             self.deregister_service_of(key);

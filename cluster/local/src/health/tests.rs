@@ -580,3 +580,24 @@ async fn hanging_checks_do_not_hold_up_others() {
     holding.abort();
     host.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_heartbeat_that_stops_in_an_outage_has_its_ttl_again_afterwards() {
+    let host = Host::new().await;
+    let check = CheckSpec { deregister_critical_service_after: Some(Duration::from_secs(5)), ..ttl("beat", 10) };
+    let alias = CheckSpec { id: "alias".into(), alias_service: "a".into(), ..CheckSpec::default() };
+    host.register("a", vec![check]).await;
+    host.register("b", vec![alias]).await;
+    host.report("beat", HealthStatus::Passing, "").await;
+    let in_service = || host.consensus.catalog().state().service_entry("web").found().unwrap().non_critical().len();
+    until(|| in_service() == 2).await;
+
+    host.health.set_outage(true).await;
+    after(100).await;
+    host.health.set_outage(false).await;
+    after(9).await;
+    assert!(["beat", "alias"].iter().all(|id| host.in_catalog(id).starts_with("critical")));
+    assert_eq!(in_service(), 2);
+    until(|| in_service() == 0).await;
+    host.until_in_catalog("beat", "gone").await;
+}

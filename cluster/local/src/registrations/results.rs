@@ -1,4 +1,4 @@
-//! Check results in the table. They replace status and output, and nothing else. Pure.
+//! Check results in the table. Pure.
 //!
 //! A result is discarded if the check's definition has changed since the run.
 
@@ -14,6 +14,25 @@ pub(crate) struct CheckResult {
     pub(crate) spec: Arc<CheckSpec>,
     pub(crate) status: HealthStatus,
     pub(crate) output: String,
+    pub(crate) failed_in_outage: bool,
+}
+
+impl CheckResult {
+    #[cfg(test)]
+    pub(crate) fn new(spec: &Arc<CheckSpec>, status: HealthStatus, output: String) -> Self {
+        Self { spec: spec.clone(), status, output, failed_in_outage: false }
+    }
+
+    /// Whether the check has this result.
+    pub(crate) fn is_shown_by(&self, check: &Check) -> bool {
+        check.status == self.status && check.output == self.output && check.failed_in_outage == self.failed_in_outage
+    }
+
+    pub(crate) fn repeats(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.spec, &other.spec)
+            && (&self.status, &self.output, self.failed_in_outage)
+                == (&other.status, &other.output, other.failed_in_outage)
+    }
 }
 
 /// A check whose result changed.
@@ -33,15 +52,17 @@ impl RegistrationTable {
         results: impl IntoIterator<Item = (CheckId, CheckResult)>,
     ) -> Vec<ResultChange> {
         let mut changes = Vec::new();
-        for (key, CheckResult { spec, status, output }) in results {
+        for (key, result) in results {
             let Some(entry) = self.checks.get(&AnyCase(&key)) else { continue };
-            if !same(&entry.spec, &spec) || (entry.check.status == status && entry.check.output == output) {
+            if !same(&entry.spec, &result.spec) || result.is_shown_by(&entry.check) {
                 continue;
             }
-            let has_new_output = entry.check.status == status && entry.has_result;
+            let CheckResult { status, output, failed_in_outage, .. } = result;
+            let has_same_health = entry.check.status == status && entry.check.failed_in_outage == failed_in_outage;
+            let has_new_output = has_same_health && entry.has_result;
             let is_second_reason = status != HealthStatus::Passing && !entry.has_new_output;
             let is_urgent = !has_new_output || is_second_reason;
-            let check = Arc::new(Check { status, output, ..(*entry.check).clone() });
+            let check = Arc::new(Check { status, output, ..(*entry.check).clone() }.with_outage_mark(failed_in_outage));
             let entry = super::LocalCheck { check: check.clone(), has_result: true, has_new_output, ..entry.clone() };
             Arc::make_mut(&mut self.state).checks.insert(check.id.to_string(), check);
             self.checks.insert(key.clone(), entry);
@@ -53,7 +74,7 @@ impl RegistrationTable {
     /// Deregisters the service of a critical check; `false` if the check is not critical any more.
     pub(super) fn reap(&mut self, key: &CheckId, spec: &Arc<CheckSpec>, effect: &mut OperationEffect) -> bool {
         let Some(entry) = self.checks.get(key).filter(|entry| same(&entry.spec, spec)) else { return false };
-        if entry.check.status != HealthStatus::Critical || entry.check.service_id.is_empty() {
+        if !entry.check.counts_as_critical() || entry.check.service_id.is_empty() {
             return false;
         }
         let service = entry.check.service_id.clone();

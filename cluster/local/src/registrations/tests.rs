@@ -323,7 +323,7 @@ fn maintenance_goes_with_its_service_and_is_restored() {
 
 fn result(records: &RegistrationTable, key: &str, status: HealthStatus, output: &str) -> (CheckId, CheckResult) {
     let spec = records.specs().get(&AnyCase(key)).unwrap().clone();
-    (key.into(), CheckResult { spec, status, output: output.to_owned() })
+    (key.into(), CheckResult::new(&spec, status, output.to_owned()))
 }
 
 #[test]

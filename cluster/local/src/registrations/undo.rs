@@ -151,7 +151,7 @@ mod tests {
         register(&mut records, 1, &["a"], false);
         let before = register(&mut records, 2, &["a"], false);
         let spec = records.specs().get(&AnyCase("a")).unwrap().clone();
-        let result = CheckResult { spec, status: HealthStatus::Passing, output: "up".to_owned() };
+        let result = CheckResult::new(&spec, HealthStatus::Passing, "up".to_owned());
         records.set_results([("a".into(), result)]);
         records.apply(RegistrationOperation::Undo(Box::new(before))).unwrap();
         assert_eq!(records.check(&"a".into()).unwrap().output, "up");

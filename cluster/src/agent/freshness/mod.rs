@@ -73,6 +73,12 @@ struct LeaderContact {
     is_old_file: bool,
 }
 
+impl LeaderContact {
+    fn is_outage(self) -> bool {
+        self.age.is_some() || self.has_stalled_writes
+    }
+}
+
 /// The way in which an agent follows its leader.
 enum ContactSource {
     Client(Box<ClientContact>),
@@ -120,11 +126,12 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             FreshnessTracker { records, agent: &agent, outage: None, own_node: None, joined: None, is_up: false };
         loop {
             let current = members.borrow_and_update().clone();
-            let local = agent.local.state();
             let contact = match &mut source {
                 ContactSource::Client(client) => client.look(&agent),
                 ContactSource::Server(server) => server.look(),
             };
+            agent.health.set_outage(contact.is_outage()).await;
+            let local = agent.local.state();
             let dead = dead_nodes.borrow_and_update().clone();
             agent.node.catalog.set_staleness(tracker.staleness(contact, &current, &local, &dead));
             let reported = match &source {
@@ -221,8 +228,9 @@ impl FreshnessTracker<'_> {
             }
             changes = unreported::find_changes(&self.own_node(local), copied.as_deref(), &written);
         }
-        self.agent.lan.set_tag(record::UNREPORTED, changes.unusable.into_tag());
-        self.agent.lan.set_tag(record::RETAGGED, changes.retagged.into_tag());
+        let [failed, retagged] = changes.into_tags();
+        self.agent.lan.set_tag(record::UNREPORTED, failed);
+        self.agent.lan.set_tag(record::RETAGGED, retagged);
     }
 
     /// Ends the phase `Starting` once the agent has reported on its host: to the leader, or without servers in gossip.
@@ -244,7 +252,7 @@ impl FreshnessTracker<'_> {
     }
 
     fn follow_outage(&mut self, contact: LeaderContact, dead_nodes: &DeadHosts, now: Instant) {
-        if contact.age.is_none() && !contact.has_stalled_writes {
+        if !contact.is_outage() {
             let outage = self.outage.take();
             self.outage = outage.filter(|outage| now < outage.last_seen + self.aftermath(outage, dead_nodes));
             self.own_node = self.own_node.take().filter(|_| self.outage.is_some());

@@ -6,7 +6,7 @@ use usher_catalog::{
     NodeEntry, SubscriptionKey,
     unreported::{InstanceSet, UnreportedChanges},
 };
-use usher_model::{CONSUL_SERVICE, Check, HealthStatus, Service, UNREPORTED_PREFIX};
+use usher_model::{CONSUL_SERVICE, Check, Service, UNREPORTED_PREFIX};
 
 use crate::{agent::Inner, role::AgentRole};
 
@@ -41,8 +41,7 @@ impl ReportedNode {
 /// The instances that others may return wrongly. `copied` is the catalog's entry of the `own` node, as far as it is known.
 /// `written` are the services that the catalog has accepted since.
 pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>, written: &[Arc<Service>]) -> UnreportedChanges {
-    let is_critical =
-        |check: &Arc<Check>| check.status == HealthStatus::Critical && !check.id.starts_with(UNREPORTED_PREFIX);
+    let is_critical = |check: &Arc<Check>| check.counts_as_critical() && !check.id.starts_with(UNREPORTED_PREFIX);
     if own.checks_of("").any(is_critical) {
         return UnreportedChanges { unusable: InstanceSet::all(), ..UnreportedChanges::default() };
     }
@@ -66,10 +65,22 @@ pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>, written:
     let written: BTreeSet<&str> = written.iter().map(|service| service.id.as_str()).collect();
     let is_news = |id: &&str| written.contains(id) || !copied.is_some_and(|entry| entry.checks_of(id).any(is_critical));
     let unusable: Vec<&str> = unusable.into_iter().filter(is_news).take(MAX_LISTED).collect();
+    let room = MAX_LISTED - unusable.len();
+    let retagged: Vec<&str> = retagged.into_iter().filter(is_news).take(room).collect();
     UnreportedChanges {
-        retagged: InstanceSet::of(retagged.into_iter().filter(is_news).take(MAX_LISTED - unusable.len())),
+        doubtful: find_doubtful(own, room - retagged.len()),
+        retagged: InstanceSet::of(retagged.into_iter()),
         unusable: InstanceSet::of(unusable.into_iter()),
     }
+}
+
+/// Up to `max` instances with a check that has failed in the outage.
+fn find_doubtful(own: &NodeEntry, max: usize) -> InstanceSet {
+    let is_doubtful = |id: &str| own.checks_of(id).any(|check| check.failed_in_outage);
+    if is_doubtful("") {
+        return InstanceSet::all();
+    }
+    InstanceSet::of(own.services.iter().map(|service| service.id.as_str()).filter(|id| is_doubtful(id)).take(max))
 }
 
 fn has_endpoint_of(service: &Service, other: &Service) -> bool {

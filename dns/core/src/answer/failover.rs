@@ -51,7 +51,7 @@ pub(super) fn search<'a, 'q>(
             continue;
         }
         let Some(found) = found else {
-            let can_answer = best.as_ref().unwrap_or(named).readiness() == Some(InstanceReadiness::Draining);
+            let can_answer = best.as_ref().unwrap_or(named).readiness().is_some_and(InstanceReadiness::is_last_resort);
             out.missing_data.iter_mut().for_each(|it| it.is_optional = can_answer && it.datacenter.is_some());
             return None;
         };

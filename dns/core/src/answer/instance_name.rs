@@ -224,7 +224,7 @@ impl<'a> FoundService<'a, '_> {
             out.set_ede(info_code::OTHER, message);
         }
         // All records of an RRset have the same TTL (RFC 2181 5.2).
-        let is_shifting = rendered.draining || selection.rules.verdict.has_several_groups;
+        let is_shifting = rendered.has_last_resort || selection.rules.verdict.has_several_groups;
         let ttl = if is_shifting { ttl.min(SHIFTING_TTL) } else { ttl };
         let is_limited = self.context.is_for_client && matches!(query.qtype, rtype::A | rtype::AAAA | rtype::ANY);
         let max_addresses = traffic_rule.map(|rule| rule.addresses).filter(|max| is_limited && *max > 0);

@@ -13,7 +13,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use usher_catalog::{Lookup, NodeEntry, ServiceInstance};
-use usher_model::{HealthStatus, Service};
+use usher_model::Service;
 
 use super::{
     InstancePicker,
@@ -178,7 +178,7 @@ pub(super) fn answer_below_node<'a>(
             return true;
         }
     };
-    let is_critical = |id: &str| entry.checks_of(id).any(|check| check.status == HealthStatus::Critical);
+    let is_critical = |id: &str| entry.checks_of(id).any(|check| check.counts_as_critical());
     let is_at_node = |service: &&Arc<Service>| {
         service.address.is_empty()
             && prefix.port.is_none_or(|port| listens_on(service, port))

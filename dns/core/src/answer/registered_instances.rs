@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use usher_catalog::{ServiceInstance, in_service::InstanceReadiness};
+use usher_catalog::ServiceInstance;
 use usher_model::{
     Check, HealthStatus,
     api::{ListedInstance, UnlistedReason},
@@ -60,8 +60,7 @@ pub(crate) fn registered_instances(
         let rules = &service.selection.rules;
         let traffic_group = group.map(|it| it.traffic_group).filter(|_| rules.traffic_groups.len() > 1);
         let reachable = group.filter(|it| it.facts().is_reachable() && port != 0);
-        let is_passed_over =
-            reachable.is_some_and(|it| it.readiness == InstanceReadiness::Draining || rules.judge(&it).is_err());
+        let is_passed_over = reachable.is_some_and(|it| it.readiness.is_last_resort() || rules.judge(&it).is_err());
         let last_resort = is_passed_over.then(|| ListedInstance {
             addresses: rendered.ip_addresses().collect(),
             host: host.unwrap_or(instance.dns_address()).to_owned(),
@@ -86,9 +85,10 @@ pub(crate) fn registered_instances(
 /// `health` is whether the instance is healthy for this name, or `None` if the name does not select it.
 fn reason(health: Option<bool>, instance: &ServiceInstance, ignored_checks: &[String]) -> UnlistedReason {
     let critical = || {
-        instance.checks.iter().filter(|check| {
-            check.status == HealthStatus::Critical && !ignored_checks.iter().any(|id| check.id.is_spelled(id))
-        })
+        instance
+            .checks
+            .iter()
+            .filter(|check| check.counts_as_critical() && !ignored_checks.iter().any(|id| check.id.is_spelled(id)))
     };
     match health {
         None => UnlistedReason::Left,

@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use usher_catalog::{InstanceChunk, ServiceEntry, in_service::InstanceReadiness};
+use usher_catalog::{InstanceChunk, ServiceEntry};
 
 use super::{
     instance_labels::InstanceLabels,
@@ -78,7 +78,7 @@ pub(super) struct RenderedChunk {
     pub(super) answerable: u64,
     pub(super) passing: u64,
     pub(super) usable: u64,
-    draining: bool,
+    has_last_resort: bool,
     has_only_ips: bool,
     /// Built on first use.
     tags: OnceLock<TagIndex>,
@@ -120,7 +120,7 @@ impl RenderedChunk {
             answerable: set_of(|it| !it.is_critical),
             passing: set_of(|it| it.passing),
             usable: set_of(|it| it.has_usable_address),
-            draining: answerable().any(|it| it.traits.readiness == InstanceReadiness::Draining),
+            has_last_resort: answerable().any(|it| it.traits.readiness.is_last_resort()),
             has_only_ips: answerable().all(InstanceRendering::has_only_ips),
             tags: OnceLock::new(),
             instances,
@@ -220,7 +220,7 @@ pub(crate) struct RenderedService {
     /// Whether a record occurs more than once, for each of the `record_keys`, found on first use. This and the next two
     /// fields describe only the instances that are not critical.
     has_duplicates: [OnceLock<bool>; 4],
-    pub(super) draining: bool,
+    pub(super) has_last_resort: bool,
     pub(super) has_only_ips: bool,
     pub(super) is_mongodb: bool,
     /// DNS-SD labels of the instances, built on first use.
@@ -247,7 +247,7 @@ impl RenderedService {
             version: next_id(),
             len,
             has_duplicates: Default::default(),
-            draining: chunks.iter().any(|(_, chunk)| chunk.draining),
+            has_last_resort: chunks.iter().any(|(_, chunk)| chunk.has_last_resort),
             has_only_ips: chunks.iter().all(|(_, chunk)| chunk.has_only_ips),
             is_mongodb: entry.tags().any(txt::is_mongodb_tag),
             // Clone the `Arc`s last, once they are in the CPU cache: an atomic increment stalls later loads.

@@ -2,6 +2,7 @@
 //!
 //! A frozen process is a silent host. A killed one refuses connections.
 
+mod applications;
 mod conditions;
 mod fail_open;
 mod grey_failures;

@@ -93,7 +93,7 @@ pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
         let mut instances = instances(cx, entry.as_deref(), &filter);
         let tags: Vec<&str> = cx.params.all("tag").collect();
         if passing {
-            instances.retain(|instance| instance.checks.iter().all(|check| check.status == HealthStatus::Passing));
+            instances.retain(|instance| instance.status == HealthStatus::Passing);
         }
         let verdict = state.list_verdict(&cx.path_param, &tags, instances.iter().map(|instance| &***instance));
         if passing {

@@ -1,12 +1,15 @@
-//! The critical check by which clients that know only Consul's fields see that others replace an instance, which drains or has
-//! no share. The catalog does not store it, because it depends on the other instances.
+//! The critical check by which clients that know only Consul's fields see that others replace an instance, which drains, has
+//! failed in an outage or has no share.
+//!
+//! The catalog does not store it, because it depends on the other instances.
 
 use std::{borrow::Cow, sync::Arc};
 
 use usher_catalog::{CatalogState, ServiceInstance, in_service::ExclusionReason, service_verdict::ServiceVerdict};
 use usher_model::{Check, HealthStatus};
 
-/// The instances of a response, of which those that are replaced have the check.
+/// The instances of a response, of which those that are replaced have the check. For the others, a check that has
+/// failed in an outage passes, because many clients select instances by their checks.
 pub(super) fn add_to_instances<'i>(
     instances: &[&'i Arc<ServiceInstance>],
     verdict: &ServiceVerdict<'_>,
@@ -16,6 +19,11 @@ pub(super) fn add_to_instances<'i>(
         Some(check) => {
             let checks = instance.checks.iter().cloned().chain([check]).collect();
             Cow::Owned(ServiceInstance { checks, status: HealthStatus::Critical, ..instance.clone() })
+        }
+        None if instance.is_doubtful => {
+            let counted = |check: &Arc<Check>| Check { status: check.counted_status().clone(), ..Check::clone(check) };
+            let checks = instance.checks.iter().map(counted).map(Arc::new).collect();
+            Cow::Owned(ServiceInstance { checks, ..instance.clone() })
         }
         None => Cow::Borrowed(instance),
     };
@@ -33,6 +41,7 @@ pub(super) fn all(state: &CatalogState) -> impl Iterator<Item = Arc<Check>> {
 fn replacement_check(instance: &ServiceInstance, verdict: &ServiceVerdict<'_>) -> Option<Arc<Check>> {
     let (kind, name, notes) = match verdict.replacement_reason(instance)? {
         ExclusionReason::NoShare => ("traffic", "Service Traffic", "The traffic rule gives this instance no share."),
+        ExclusionReason::Doubtful => ("outage", "Service Failing", "A check has failed in an outage, and others pass."),
         _ => ("draining", "Service Draining", "This instance is draining, and others take its clients."),
     };
     let service = &instance.service;
