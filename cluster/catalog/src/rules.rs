@@ -179,7 +179,7 @@ impl CompiledRules {
     }
 
     /// The class of the tokens that read the same nodes and services at this agent.
-    pub(crate) fn read_class(&self) -> ReadClass {
+    pub fn read_class(&self) -> ReadClass {
         if self.may_read_all_nodes && self.may_read_all_services {
             return ReadClass::Everything;
         }

@@ -144,6 +144,12 @@ impl RequestContext {
         Ok(has_changed)
     }
 
+    /// Returns a token that ends the waits of this request alone.
+    pub(crate) fn new_interruption(&mut self) -> CancellationToken {
+        self.shutdown = self.shutdown.child_token();
+        self.shutdown.clone()
+    }
+
     /// Removes the items that the caller may not read.
     pub(crate) fn retain_readable<T>(&self, items: &mut Vec<T>, needs: impl for<'a> Fn(&'a T) -> ItemPermission<'a>) {
         items.retain(|item| self.may_read_item(&needs(item)));

@@ -3,6 +3,7 @@
 //! ```text
 //!   client agent:  lists, Raft state, data of servers ─► any server
 //!                  one service or node, if staleness is allowed ─► the agent's subscription
+//!                  the same with the caller's own token or `?near=` ─► any server; without one, the subscription
 //!   server:        data that only the leader has ─► the leader
 //!   both:          another datacenter (`?dc=`) ─► a server there; a client agent goes through its own servers
 //!   receiver:      ApiRequest ─► dispatch, as if a client had sent it ─► ApiResponse
@@ -23,11 +24,12 @@ use usher_cluster::{
 use usher_model::api::WARNING_HEADER;
 
 use super::{
+    cache_coverage,
     context::RequestContext,
     params::QueryParams,
     pinned_subscription::PinnedSubscription,
     query::QueryOptions,
-    reply::{ApiError, Consistency, Reply, ReplyBody, SNAPSHOT},
+    reply::{ApiError, Reply, ReplyBody, SNAPSHOT},
     route::{AnsweredBy, Route, RouteHandler, UI_PATH},
     state::ApiState,
     wan_addresses,
@@ -58,6 +60,8 @@ pub(crate) enum ForwardDecision {
     /// This agent, from a subscription.
     AnswerFromSubscription(PinnedSubscription),
     ForwardTo(Destination),
+    /// Any server, or this agent from a subscription once it reaches none.
+    ForwardUntilCutOff(PinnedSubscription),
 }
 
 /// Whether this agent may have to forward requests for the route.
@@ -171,10 +175,8 @@ pub(crate) async fn decide(route: &Route, agent: &Agent, cx: &RequestContext) ->
             Ok(ForwardDecision::ForwardTo(Destination::Leader))
         }
         _ if agent.is_server() => Ok(ForwardDecision::AnswerLocally),
-        AnsweredBy::Subscription(subscription_key)
-            if !cx.path_param.is_empty() && agent.acl_resolver().is_agent_token(&cx.authorizer.secret().into()) =>
-        {
-            subscribe_for_read(subscription_key(&cx.path_param), cx).await
+        AnsweredBy::Subscription(subscription_key) if !cx.path_param.is_empty() => {
+            subscribe_for_read(subscription_key(&cx.path_param), agent, cx).await
         }
         AnsweredBy::Subscription(_) | AnsweredBy::Server | AnsweredBy::Leader | AnsweredBy::LeaderUnlessStale => {
             Ok(ForwardDecision::ForwardTo(Destination::Any))
@@ -185,14 +187,13 @@ pub(crate) async fn decide(route: &Route, agent: &Agent, cx: &RequestContext) ->
 /// Subscribes a client agent to the requested data, if the request allows stale results; otherwise chooses a server.
 async fn subscribe_for_read(
     subscription_key: SubscriptionKey,
+    agent: &Agent,
     cx: &RequestContext,
 ) -> Result<ForwardDecision, ApiError> {
     let any_server = Ok(ForwardDecision::ForwardTo(Destination::Any));
-    let query = QueryOptions::parse(&cx.params, &cx.cache_control, &cx.options)?;
+    let query = QueryOptions::of(cx)?;
     let datacenter = cx.datacenter().map_err(|error| ApiError::from(error).with_read_headers())?;
-    // Only servers can answer consistently, and only they have the coordinates that `?near=` needs.
-    let is_current = query.consistency != Consistency::Stale && !query.cached;
-    if is_current || !cx.params.value("near").is_empty() {
+    if !query.consistency.allows_stale() {
         return any_server;
     }
     let Some(source) = datacenter.subscription_source() else { return any_server };
@@ -200,13 +201,17 @@ async fn subscribe_for_read(
     if age.is_some_and(|age| query.max_stale.is_some_and(|max| age > max)) {
         return any_server;
     }
-    match source.subscribe(subscription_key.clone()).await {
-        Ok(lease) => Ok(ForwardDecision::AnswerFromSubscription(PinnedSubscription::new(
-            lease,
-            subscription_key,
-            source,
-            age.is_some(),
-        ))),
+    let is_agent_token = agent.acl_resolver().is_agent_token(&cx.authorizer.secret().into());
+    if !is_agent_token && !cache_coverage::covers_read(agent, cx.authorizer.secret(), &subscription_key).await {
+        return any_server;
+    }
+    // The agent's tokens may lose permissions that the caller keeps, and only servers have the coordinates for `?near=`.
+    let prefers_server = !is_agent_token || !cx.params.value("near").is_empty();
+    let pin = source.subscribe(subscription_key.clone()).await;
+    match pin.map(|pin| PinnedSubscription::new(pin, subscription_key, source, age.is_some())) {
+        Ok(subscription) if prefers_server => Ok(ForwardDecision::ForwardUntilCutOff(subscription)),
+        Ok(subscription) => Ok(ForwardDecision::AnswerFromSubscription(subscription)),
+        Err(_) if prefers_server => any_server,
         Err(error) => Err(ApiError::internal(error.to_string()).with_read_headers()),
     }
 }
@@ -214,7 +219,7 @@ async fn subscribe_for_read(
 /// Forwards a request to another agent of this datacenter. Dropping the future cancels the request there, too.
 pub(crate) async fn forward_to_agent(
     api: &ApiState,
-    cx: RequestContext,
+    cx: &RequestContext,
     forwarded: ForwardedRequest,
     destination: Destination,
 ) -> Result<Reply, ApiError> {
@@ -229,10 +234,10 @@ pub(crate) async fn forward_to_agent(
     let request = ApiRequest {
         method: forwarded.method.to_owned(),
         uri,
-        node: cx.source_node,
+        node: cx.source_node.clone(),
         client: cx.client_ip.map_or_else(String::new, |client| client.to_string()),
         token: cx.authorizer.secret().to_owned(),
-        cache_control: cx.cache_control,
+        cache_control: cx.cache_control.clone(),
         body: cx.body.to_vec(),
     };
     let result = tokio::select! {

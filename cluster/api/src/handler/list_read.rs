@@ -9,7 +9,7 @@ use usher_model::permission::Resource;
 use super::{
     context::RequestContext,
     query,
-    reply::{ApiError, Consistency, QueryMeta, Reply},
+    reply::{ApiError, QueryMeta, Reply},
     response_memory::MIN_LARGE_BYTES,
     shared_replies::{DataVersion, RenderedData, ReplyKey},
 };
@@ -33,7 +33,7 @@ pub(crate) async fn read(
     let seen = version_of(&cx, &state, &topic);
     drop(state);
     // Stale reads of a service have the corrections that DNS makes to an old catalog.
-    let is_corrected = meta.consistency == Consistency::Stale
+    let is_corrected = meta.consistency.allows_stale()
         && matches!(topic, Topic::Service(_))
         && cx.datacenter()?.catalog().staleness().is_some();
     let request = format!("{is_corrected} {}", describe(&cx));

@@ -8,6 +8,7 @@ pub(crate) mod access;
 pub(crate) mod body;
 pub(crate) mod body_encoding;
 pub(crate) mod body_limit;
+mod cache_coverage;
 pub(crate) mod context;
 pub(crate) mod eureka_deltas;
 pub(crate) mod eureka_index;

@@ -26,6 +26,10 @@ use super::{
     reply::{ApiError, CacheStatus, Consistency, QueryMeta},
 };
 
+/// The routes on which `?cached` allows a stale result. Consul ignores it for keys, sessions and access control, whose
+/// readers rely on their consistency.
+const DISCOVERY_ROUTES: [&str; 3] = ["/v1/catalog/", "/v1/health/", "/v1/query/"];
+
 /// Options of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct QueryOptions {
@@ -41,8 +45,20 @@ pub(crate) struct QueryOptions {
 }
 
 impl QueryOptions {
+    /// The options of a request on its route.
+    pub(crate) fn of(cx: &RequestContext) -> Result<Self, ApiError> {
+        let mut query = Self::parse(&cx.params, &cx.cache_control, &cx.options)?;
+        if query.cached
+            && query.consistency == Consistency::Leader
+            && DISCOVERY_ROUTES.iter().any(|prefix| cx.shape.route.starts_with(prefix))
+        {
+            query.consistency = Consistency::Cached;
+        }
+        Ok(query)
+    }
+
     /// Parses the parameters common to all reads. The error texts are Consul's.
-    pub(crate) fn parse(params: &QueryParams, cache_control: &str, options: &Options) -> Result<Self, ApiError> {
+    fn parse(params: &QueryParams, cache_control: &str, options: &Options) -> Result<Self, ApiError> {
         let (index, wait) = blocking(params, options)?;
         let (consistency, max_stale) = consistency(params, options)?;
         check_cache_control(cache_control)?;
@@ -116,7 +132,7 @@ pub(crate) async fn read<T>(
     topic: Topic,
     read: impl Fn(&CatalogState) -> Indexed<T>,
 ) -> Result<(T, QueryMeta), ApiError> {
-    let query = QueryOptions::parse(&cx.params, &cx.cache_control, &cx.options)?;
+    let query = QueryOptions::of(cx)?;
     let datacenter = cx.datacenter().map_err(|error| ApiError::from(error).with_read_headers())?;
     if cx.subscription.is_none() {
         ensure_consistency(datacenter, query.consistency).await.map_err(ApiError::with_read_headers)?;
@@ -184,8 +200,8 @@ fn as_dns_knows_it<T>(
     read: impl Fn(&CatalogState) -> Indexed<T>,
 ) -> Indexed<T> {
     let catalog = datacenter.catalog();
-    match (consistency, topic, catalog.staleness()) {
-        (Consistency::Stale, Topic::Service(_), Some(staleness)) if !staleness.is_outdated => {
+    match (consistency.allows_stale(), topic, catalog.staleness()) {
+        (true, Topic::Service(_), Some(staleness)) if !staleness.is_outdated => {
             Indexed { value: read(&catalog.known(Duration::MAX)).value, ..found }
         }
         _ => found,
@@ -197,7 +213,7 @@ pub(crate) async fn read_nonblocking<T>(
     cx: &RequestContext,
     read: impl Fn(&CatalogState) -> T,
 ) -> Result<(T, QueryMeta), ApiError> {
-    let query = QueryOptions::parse(&cx.params, &cx.cache_control, &cx.options)?;
+    let query = QueryOptions::of(cx)?;
     let datacenter = cx.datacenter().map_err(|error| ApiError::from(error).with_read_headers())?;
     ensure_consistency(datacenter, query.consistency).await.map_err(ApiError::with_read_headers)?;
     let read = |state: &CatalogState| Indexed { index: 1, value: read(state) };
@@ -219,7 +235,7 @@ pub(crate) async fn ensure_consistency(datacenter: &Datacenter, consistency: Con
         ready.await.map_err(|_| ClusterError::NoLeader)?;
     }
     match consistency {
-        Consistency::Stale => Ok(()),
+        Consistency::Stale | Consistency::Cached => Ok(()),
         Consistency::Leader if is_confirmed_leader(datacenter.leadership()) => Ok(()),
         // Boxed: the rare path must not enlarge the future of every blocking query.
         Consistency::Leader | Consistency::Consistent => Ok(Box::pin(datacenter.linearize()).await?),
@@ -242,7 +258,7 @@ async fn refresh_if_too_old<T>(
 ) -> Result<(T, QueryMeta), ApiError> {
     let freshness = ReadFreshness::of(cx, datacenter, query.consistency);
     let too_old = query.max_stale.is_some_and(|max| freshness.is_older_than(max));
-    if query.consistency == Consistency::Stale && cx.subscription.is_none() && too_old {
+    if query.consistency.allows_stale() && cx.subscription.is_none() && too_old {
         drop(found);
         Box::pin(ensure_consistency(datacenter, Consistency::Leader)).await.map_err(ApiError::with_read_headers)?;
         let freshness = ReadFreshness::of(cx, datacenter, Consistency::Leader);
@@ -295,7 +311,7 @@ impl ReadFreshness {
             return Self { known_leader: age.is_zero(), last_contact: Some(age) };
         }
         let leadership = datacenter.leadership();
-        let confirmed = is_confirmed_leader(leadership) || consistency != Consistency::Stale;
+        let confirmed = is_confirmed_leader(leadership) || !consistency.allows_stale();
         let last_contact = if confirmed { Some(Duration::ZERO) } else { leadership.last_contact };
         Self { known_leader: leadership.is_known, last_contact }
     }

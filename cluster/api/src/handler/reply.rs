@@ -49,6 +49,8 @@ impl QueryMeta {
 pub(crate) enum Consistency {
     /// The data of this agent, however old.
     Stale,
+    /// The same by `?cached`, for which Consul reports the mode in which its cache was filled.
+    Cached,
     /// The leader's data, or data confirmed by it.
     Leader,
     /// Confirmed by a quorum.
@@ -56,11 +58,15 @@ pub(crate) enum Consistency {
 }
 
 impl Consistency {
+    pub(crate) fn allows_stale(self) -> bool {
+        matches!(self, Self::Stale | Self::Cached)
+    }
+
     /// The value of `X-Consul-Effective-Consistency`.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Stale => "stale",
-            Self::Leader => "leader",
+            Self::Leader | Self::Cached => "leader",
             Self::Consistent => "consistent",
         }
     }

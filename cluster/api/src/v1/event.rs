@@ -72,7 +72,7 @@ pub(crate) async fn fire(cx: RequestContext) -> Result<Reply, ApiError> {
 /// `GET /v1/event/list`: the newest events of this agent; `?name=` selects those of one name. The index identifies the
 /// last event, and is no counter: a blocking query returns as soon as another event is the last.
 pub(crate) async fn list(cx: AgentContext) -> Result<Reply, ApiError> {
-    let query = QueryOptions::parse(&cx.params, &cx.cache_control, &cx.options)?;
+    let query = QueryOptions::of(&cx)?;
     let deadline = Instant::now() + query::with_jitter(query.wait);
     let mut changes = cx.api.events.subscribe();
     loop {

@@ -16,7 +16,7 @@ const TEXT: &str = "text/plain; charset=utf-8";
 
 /// `GET /v1/snapshot`: the leader's catalog, or with `?stale` that of the agent that answers.
 pub(crate) async fn save(cx: RequestContext) -> Result<Reply, ApiError> {
-    let query = QueryOptions::parse(&cx.params, &cx.cache_control, &cx.options)?;
+    let query = QueryOptions::of(&cx)?;
     let saved = cx.datacenter()?.save_snapshot(query.consistency == Consistency::Stale).await?;
     let meta = QueryMeta {
         index: saved.freshness.index,

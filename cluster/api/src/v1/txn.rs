@@ -99,7 +99,7 @@ async fn read(
     datacenter: &Datacenter,
     operations: Vec<TxnOp>,
 ) -> Result<CommandOutcome, ApiError> {
-    let options = QueryOptions::parse(&cx.params, &cx.cache_control, &cx.options)?;
+    let options = QueryOptions::of(cx)?;
     if datacenter.has_full_catalog() {
         query::ensure_consistency(datacenter, options.consistency).await?;
         let state = datacenter.catalog().load();

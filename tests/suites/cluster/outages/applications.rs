@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use usher_tests::{
     backends::http::HttpBackend,
     cluster::{ClusterHost, TestCluster},
+    http::Request,
     poll::eventually,
     process::Signal,
 };
@@ -68,4 +69,43 @@ fn a_failure_in_an_outage_keeps_its_rank_through_a_restart() {
     client.start();
     wait_for_reply(client, WEB, (NoError, 1), OLD);
     assert_eq!(client.json("/v1/agent/checks")["service:web"]["Status"], "critical");
+}
+
+#[test]
+fn a_callers_own_token_reads_the_cache_within_its_permissions() {
+    let root = "11111111-1111-4111-8111-111111111111";
+    let tokens = json!({"initial_management": root, "default": root});
+    let settings = json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}});
+    let mut cluster = with_web(TestCluster::loopback().with(settings).servers(1).clients(2));
+    let create_token = |node: &str| {
+        let rules = format!(r#"service "web" {{ policy = "read" }} node_prefix "{node}" {{ policy = "read" }}"#);
+        cluster["s1"].put("/v1/acl/policy", &json!({"Name": node, "Rules": rules}));
+        let token = cluster["s1"].send("PUT", "/v1/acl/token", &json!({"Policies": [{"Name": node}]}));
+        token["SecretID"].as_str().unwrap().to_owned()
+    };
+    let [wide, narrow] = ["c", "c2"].map(create_token);
+    let read = |mode: &str, token: &str| format!("/v1/health/service/web?{mode}&token={token}");
+    cluster["c2"].put("/v1/agent/token/default", &json!({"Token": narrow}));
+    wait_for_nodes(&cluster["c2"], "/v1/health/service/web?stale", &["c2"]);
+    wait_for_nodes(&cluster["c2"], &read("cached", &wide), &["c1", "c2"]);
+    wait_for_nodes(&cluster["c1"], &read("cached", &narrow), &["c2"]);
+
+    cluster["s1"].kill();
+    for mode in ["cached", "stale", "stale&near=_agent"] {
+        wait_for_nodes(&cluster["c1"], &read(mode, &narrow), &["c2"]);
+    }
+    // A default read, a token that the agent has never seen, and a cache that has only a part of the result.
+    let refused = [("c1", read("passing", &narrow)), ("c1", read("cached", &wide)), ("c2", read("cached", &wide))];
+    let requests = refused.map(|(name, target)| cluster[name].http().open(&Request::new("GET", &target)).unwrap());
+    assert_eq!(requests.map(|request| request.response().unwrap().status), [500; 3]);
+}
+
+#[test]
+fn cached_reads_of_services_need_no_leader() {
+    let mut cluster = with_web(TestCluster::loopback().servers(2).clients(1));
+    cluster["s2"].kill();
+    let server = &cluster["s1"];
+    wait_for_reply(server, WEB, (NoError, 1), OLD);
+    wait_for_nodes(server, "/v1/health/service/web?cached", &["c1"]);
+    assert_eq!(server.http().get("/v1/kv/key?cached").unwrap().status, 500);
 }

@@ -32,6 +32,7 @@ use http::{
 use hyper::body::Incoming;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{acl::AclToken, authz::EntryPoint, command::Command};
+use usher_cluster::agent::Destination;
 use usher_model::permission::{Permission, Resource};
 use usher_platform::tasks;
 
@@ -379,9 +380,22 @@ async fn forward_or_run(
             let is_cut_off = || api.agent.server_outage().is_some();
             return match own_page {
                 Some(page) if is_cut_off() => Ok(page),
-                Some(page) => forward::forward_to_agent(api, cx, forwarded, destination).await.or(Ok(page)),
-                None => forward::forward_to_agent(api, cx, forwarded, destination).await,
+                Some(page) => forward::forward_to_agent(api, &cx, forwarded, destination).await.or(Ok(page)),
+                None => forward::forward_to_agent(api, &cx, forwarded, destination).await,
             };
+        }
+        ForwardDecision::ForwardUntilCutOff(subscription) => {
+            if api.agent.server_outage().is_none() {
+                tokio::select! {
+                    reply = forward::forward_to_agent(api, &cx, forwarded, Destination::Any) => return reply,
+                    () = api.agent.catalog().wait_until_cut_off() => {}
+                }
+                // A second wait could outlast the client's timeout.
+                cx.new_interruption().cancel();
+            }
+            // Resolves the caller's token, which was left to the server.
+            cx.access.verify().await?;
+            cx.subscription = Some(subscription);
         }
         ForwardDecision::AnswerFromSubscription(subscription) => cx.subscription = Some(subscription),
         ForwardDecision::AnswerLocally => {}

@@ -47,7 +47,7 @@ pub(crate) async fn checks(cx: AgentContext) -> Result<Reply, ApiError> {
 
 /// `GET /v1/agent/service/:id`. With `?hash=`, blocks until the service's hash differs from it.
 pub(crate) async fn service(cx: AgentContext) -> Result<Reply, ApiError> {
-    let query = QueryOptions::parse(&cx.params, &cx.cache_control, &cx.options)?;
+    let query = QueryOptions::of(&cx)?;
     let known = cx.params.value("hash");
     let deadline = Instant::now() + query::with_jitter(query.wait);
     loop {

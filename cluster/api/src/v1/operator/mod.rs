@@ -68,7 +68,7 @@ pub(crate) async fn accept_renamed(cx: RequestContext) -> Result<Reply, ApiError
 
 /// `GET /v1/operator/autopilot/configuration`.
 pub(crate) async fn autopilot(cx: RequestContext) -> Result<Reply, ApiError> {
-    let options = QueryOptions::parse(&cx.params, &cx.cache_control, &cx.options)?;
+    let options = QueryOptions::of(&cx)?;
     let datacenter = cx.datacenter()?;
     query::ensure_consistency(datacenter, options.consistency).await?;
     Reply::json(&autopilot_view(datacenter.catalog().load().autopilot()))

@@ -29,7 +29,7 @@ pub(crate) async fn peers(cx: RequestContext) -> Result<Reply, ApiError> {
 
 /// `GET /v1/operator/raft/configuration`: the servers and their roles.
 pub(crate) async fn raft_configuration(cx: RequestContext) -> Result<Reply, ApiError> {
-    let options = QueryOptions::parse(&cx.params, &cx.cache_control, &cx.options)?;
+    let options = QueryOptions::of(&cx)?;
     let datacenter = cx.datacenter()?;
     query::ensure_consistency(datacenter, options.consistency).await?;
     let status = datacenter.status();
