@@ -194,3 +194,17 @@ fn lists_of_services_and_checks_wake_when_an_instance_comes_moves_or_goes() {
     assert_eq!(indexes(), before, "nothing has changed");
     wakes(&all, &|| agent.put_ok("/v1/catalog/deregister", &json!({"Node": "n1", "ServiceID": "web2"})));
 }
+
+/// After a restart of `agent -dev`, or on a rebuilt cluster, the change may come before the client does.
+#[test]
+fn an_index_from_another_history_ends_the_wait() {
+    let agent = AgentBuilder::dev().start();
+    register(&agent, "a", service("web"));
+    let current = agent.get("/v1/health/service/web").index().unwrap();
+    register(&agent, "b", service("db"));
+    let queries = [format!("index={}", current + 1), "index=5000&stale".to_owned()].map(|query| {
+        let request = Request::new("GET", &format!("/v1/health/service/web?{query}&{WAIT}"));
+        agent.http().open(&request.timeout(SILENCE)).unwrap()
+    });
+    assert_eq!(queries.map(|query| answer(query).index()), [Some(current); 2]);
+}

@@ -140,9 +140,8 @@ pub(crate) async fn read<T>(
 
     let read = |state: &CatalogState| after_restore(state, read(state));
     let is_outdated = query.index > 0 && datacenter.catalog().staleness().is_some_and(|it| it.is_outdated);
-    let deadline =
-        Instant::now() + with_jitter(if is_outdated { query.wait.min(usher_model::STALL_TIME) } else { query.wait });
-    let mut first_index = None;
+    let began = Instant::now();
+    let wait = with_jitter(query.wait);
     let mut is_over = false;
     loop {
         let mut watch = (query.index > 0 && !is_over).then(|| datacenter.catalog().watch(topic.clone()));
@@ -154,14 +153,13 @@ pub(crate) async fn read<T>(
             read(&state)
         };
         let index = found.index.max(1);
-        // A lower index means that the history was replaced by a restored snapshot. The client must start over.
-        let went_back = first_index.is_some_and(|first| index < first);
-        first_index.get_or_insert(index);
         if let Some(watch) = watch.as_mut()
             && index <= query.index
-            && !went_back
         {
             drop(found);
+            // Unless this agent catches up soon, a higher index is from another history, and its client must start over.
+            let is_behind = is_outdated || index < query.index;
+            let deadline = began + if is_behind { wait.min(usher_model::STALL_TIME) } else { wait };
             is_over = tokio::select! {
                 has_changed = cx.wait(deadline, watch.changed()) => !has_changed?,
                 // The change would not arrive here. The next request may go to another server.

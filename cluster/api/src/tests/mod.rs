@@ -241,7 +241,7 @@ async fn a_blocking_query_on_a_local_service_ends_when_it_changes() {
 async fn stopping_ends_blocking_queries() {
     let server = start_default_server().await;
     let mut stream = server.connect().await;
-    let request = b"GET /v1/catalog/nodes?index=1000000&wait=10m HTTP/1.1\r\nHost: x\r\n\r\n";
+    let request = b"GET /v1/catalog/service/nosuch?index=1&wait=10m HTTP/1.1\r\nHost: x\r\n\r\n";
     stream.write_all(request).await.unwrap();
     // The server has accepted the connection once it answers a later one.
     server.ask("GET", "/v1/status/leader", "").await;

@@ -31,7 +31,7 @@ fn wait_until_clients_work(cluster: &TestCluster) {
 fn a_follower_that_gets_only_heartbeats_says_so_and_loses_its_agents() {
     let cluster = with_web(TestCluster::namespaces().servers(3).clients(3));
     let follower = &cluster[&cluster.wait_for_roles().1];
-    let request = Request::new("GET", "/v1/health/service/web?stale&index=1000000&wait=10m");
+    let request = Request::new("GET", "/v1/health/service/none?stale&index=1&wait=10m");
     let watch = follower.http().open(&request).unwrap();
     cluster.network().drop_large_packets(&other_servers(&cluster, &follower.name), follower.address);
     wait_until_clients_work(&cluster);

@@ -154,7 +154,7 @@ mod tests {
         let server = start_server(Options::default(), None).await;
         let stop = CancellationToken::new();
         let handler = ForwardedRequestHandler::new(&server.api, &stop);
-        let waiting = receive(&handler, "GET", "/v1/catalog/service/nosuch?index=1000000&wait=10m");
+        let waiting = receive(&handler, "GET", "/v1/catalog/service/nosuch?index=1&wait=10m");
         let (response, ()) = tokio::join!(waiting, async { stop.cancel() });
         assert_eq!(response.0, 200);
     }
