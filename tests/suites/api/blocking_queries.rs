@@ -208,3 +208,25 @@ fn an_index_from_another_history_ends_the_wait() {
     });
     assert_eq!(queries.map(|query| answer(query).index()), [Some(current); 2]);
 }
+
+/// Spring Cloud Consul watches prefixes in turn, and keeps the first index of an empty one.
+#[test]
+fn an_empty_prefix_follows_its_folder() {
+    let agent = AgentBuilder::dev().start();
+    let write = |key: &str, value: u8| {
+        agent.put_ok(&format!("/v1/kv/{key}"), &json!(value));
+        agent.get(&format!("/v1/kv/{key}")).index()
+    };
+    write("config/stock/pool", 1);
+    let (first, empty) = watch(&agent, "/v1/kv/config/application/?recurse");
+    let unrelated =
+        ["config/stock/", "jobs/", "other/orders/"].map(|it| (it, watch(&agent, &format!("/v1/kv/{it}?recurse")).1));
+    let changed = write("config/orders/pool", 1);
+    let response = empty.response().unwrap();
+    assert_eq!((response.status, response.index()), (404, changed));
+    assert_eq!(agent.get(&format!("/v1/kv/config/application/?recurse&index={first}&{WAIT}")).index(), changed);
+    for (prefix, query) in unrelated {
+        let changed = write(&format!("{prefix}pool"), 2);
+        assert_eq!(answer(query).index(), changed, "{prefix}");
+    }
+}

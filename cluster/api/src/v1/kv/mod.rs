@@ -1,6 +1,8 @@
 //! `/v1/kv/…`: the key/value store.
 //!
-//! A read uses a single version of the store, and blocks on its key or prefix alone. A write is a single command.
+//! A read uses a single version of the store, and blocks on its key or prefix. A write is a single command.
+
+mod empty_prefix;
 
 use std::sync::Arc;
 
@@ -15,6 +17,7 @@ use usher_catalog::{
 use usher_model::permission::{AccessLevel, Permission, Resource};
 use uuid::Uuid;
 
+use self::empty_prefix::EmptyPrefix;
 use crate::handler::{
     context::RequestContext,
     list_read::{self, json_size},
@@ -29,6 +32,12 @@ pub(crate) async fn get(cx: RequestContext) -> Result<Reply, ApiError> {
         return read_key(cx).await;
     }
     authorize_listing(&cx, &cx.path_param)?;
+    if !cx.params.has("keys")
+        && let Some(empty) = EmptyPrefix::of(&cx)
+    {
+        // Boxed: the future of a waiting query must stay small.
+        return Ok(Box::pin(empty.read(cx, render_pairs)).await?.without_cache());
+    }
     let render = if cx.params.has("keys") { render_keys } else { render_pairs };
     let prefix: Arc<str> = cx.path_param.as_str().into();
     let topic = Topic::KeyPrefix(Arc::clone(&prefix));
