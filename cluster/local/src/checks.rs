@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use futures_util::{FutureExt, future::BoxFuture};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use usher_catalog::Catalog;
-use usher_model::{Check, CheckId, HealthStatus, NODE_MAINTENANCE_ID, Node, ServiceId, check::CheckSpec};
+use usher_model::{Check, CheckId, HealthStatus, NODE_MAINTENANCE_ID, Node, Service, ServiceId, check::CheckSpec};
 
 use super::{
     CheckSpecs, LocalError, LocalRegistry, LocalState, RegistrationTable, ResultTicket,
@@ -63,15 +63,46 @@ impl LocalRegistry {
     }
 
     /// Deregisters the service of a check that has been critical for too long, if it still is. Returns whether it did
-    /// so.
-    pub(crate) async fn reap(&self, check: &CheckId, spec: &Arc<CheckSpec>) -> Result<bool, LocalError> {
+    /// so. The service may return before `kept_until`.
+    pub(crate) async fn reap(
+        &self,
+        check: &CheckId,
+        spec: &Arc<CheckSpec>,
+        kept_until: Option<Instant>,
+    ) -> Result<bool, LocalError> {
         let Some(target) = self.registrations.load().target_of_check(check) else {
             return Ok(false);
         };
         let _lock = self.sync.lock(&target).await;
-        let effect = self.sync.change(RegistrationOperation::Reap { check: check.clone(), spec: spec.clone() }).await?;
+        let effect = self
+            .sync
+            .change(RegistrationOperation::Reap { check: check.clone(), spec: spec.clone(), kept_until })
+            .await?;
         self.sync.push_or_log(&effect).await;
         Ok(effect.existed)
+    }
+
+    /// The service with this id, if it was deregistered for a critical check and may return.
+    pub fn reaped_service(&self, id: &ServiceId) -> Option<Arc<Service>> {
+        self.registrations.load().reaped_service(id).cloned()
+    }
+
+    /// The same by the id of that check.
+    pub fn service_reaped_by(&self, check: &CheckId) -> Option<Arc<Service>> {
+        self.registrations.load().service_reaped_by(check).cloned()
+    }
+
+    /// Registers a reaped service again, whose check has this result. Returns whether it did so.
+    pub(crate) async fn revive(&self, result: CheckResult) -> Result<bool, LocalError> {
+        let _lock = self.sync.lock(&SyncTarget::Service(result.spec.service_id.clone())).await;
+        let effect = self.sync.change(RegistrationOperation::Revive(result)).await?;
+        self.sync.push_or_log(&effect).await;
+        Ok(effect.existed)
+    }
+
+    /// Forgets a reaped service, if its time is over.
+    pub(crate) async fn expire_reaped(&self, id: &ServiceId) -> Result<(), LocalError> {
+        self.sync.change(RegistrationOperation::ExpireReaped { id: id.clone(), now: Instant::now() }).await.map(drop)
     }
 
     /// Subscribes to the check definitions, by id. Results do not change them.
@@ -80,8 +111,9 @@ impl LocalRegistry {
     }
 
     /// The service that a check belongs to.
-    pub(crate) fn service_of_check(&self, spec: &CheckSpec) -> Option<Arc<usher_model::Service>> {
-        self.registrations.load().service(&spec.service_id).cloned()
+    pub(crate) fn service_of_check(&self, spec: &CheckSpec) -> Option<Arc<Service>> {
+        let registrations = self.registrations.load();
+        registrations.service(&spec.service_id).or_else(|| registrations.reaped_service(&spec.service_id)).cloned()
     }
 
     /// Definition of a check, by its id.

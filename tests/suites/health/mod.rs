@@ -14,6 +14,7 @@ mod like_curl;
 mod maintenance;
 #[cfg(target_os = "linux")]
 mod open_file_limit;
+mod reaped;
 mod reload;
 mod restarts;
 #[cfg(unix)]

@@ -21,6 +21,7 @@ mod options;
 mod outage_failures;
 mod output;
 mod reaper;
+mod reaping;
 mod result_file;
 mod run_queue;
 mod runner;
@@ -29,7 +30,7 @@ mod status_thresholds;
 mod ttl_deadlines;
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -89,6 +90,8 @@ struct CheckTimers {
     deadlines: TtlDeadlines,
     reaper: Reaper,
     outage: OutageFailures,
+    /// Results that bring back a deregistered service.
+    recovered: BTreeMap<CheckId, CheckResult>,
     /// The deadlines of the results from before the start that nothing has confirmed since.
     inherited: HashMap<CheckId, SystemTime>,
 }
@@ -244,8 +247,15 @@ impl HealthShared {
         outcome: CheckOutcome,
     ) -> Option<ResultTicket> {
         let CheckOutcome { status, output, failed_in_outage, .. } = outcome;
-        self.track_critical(timers, key, spec, if failed_in_outage { &HealthStatus::Passing } else { &status });
         let output = if self.discard_output.load(Ordering::Relaxed) { String::new() } else { output };
+        if self.local.service_reaped_by(key).is_some() {
+            if status != HealthStatus::Critical {
+                timers.recovered.insert(key.clone(), CheckResult::new(spec, status, output));
+                self.timers_changed.notify_one();
+            }
+            return None;
+        }
+        self.track_critical(timers, key, spec, if failed_in_outage { &HealthStatus::Passing } else { &status });
         let has_failed = status == HealthStatus::Critical && self.local.latest(key).is_some_and(|(it, _)| it != status);
         let ticket = self.local.submit(key, CheckResult { spec: spec.clone(), status, output, failed_in_outage })?;
         self.result_saver.mark_changed(key);

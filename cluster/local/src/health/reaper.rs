@@ -8,6 +8,8 @@ use usher_platform::deadline_queue::DeadlineQueue;
 
 /// Shortest time in critical status before a service is deregistered.
 const MIN_REAP_AFTER: Duration = Duration::from_secs(1);
+/// Time in critical status within which a deregistered service can return. It is Consul's minimum.
+const RETURN_TIME: Duration = Duration::from_secs(60);
 
 /// Critical checks that will have their service deregistered. There are at most as many as checks.
 #[derive(Debug, Default)]
@@ -64,6 +66,11 @@ impl Reaper {
     pub(super) fn next_due(&self) -> Option<Instant> {
         self.due.next_due()
     }
+}
+
+/// Time after its deregistration in which the service of this check can return, if there is any.
+pub(super) fn time_to_return(spec: &CheckSpec, minimum: Duration) -> Option<Duration> {
+    RETURN_TIME.checked_sub(reap_after(spec, minimum)?).filter(|time| !time.is_zero())
 }
 
 /// Time for which a check may be critical, if it is limited. Node checks deregister nothing.

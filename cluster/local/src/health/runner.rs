@@ -26,7 +26,7 @@ use usher_platform::deadline_queue::DeadlineQueue;
 use usher_probe::{CheckOutcome, CompletedCheck, Probe};
 
 use super::{
-    HealthShared, STALL, log_status, output,
+    HealthShared, STALL, log_status, output, reaping,
     run_queue::{CheckSpeed, RunQueue},
     schedule::{CheckSchedule, LATE},
     status_thresholds::StatusThresholds,
@@ -42,8 +42,6 @@ const MAX_NETWORK_RUNS: usize = 2048;
 const MAX_PROCESS_RUNS: usize = 256;
 /// Pauses of the process from this length on are logged.
 const LONG: Duration = Duration::from_secs(1);
-/// Pause before a failed deregistration is repeated.
-const REAP_AGAIN: Duration = Duration::from_secs(1);
 
 /// Runs until `stop`. Checks in `restored` have results from before the start.
 pub(crate) async fn run(shared: Arc<HealthShared>, restored: HashSet<CheckId>, stop: CancellationToken) {
@@ -130,6 +128,7 @@ impl CheckRunner {
             self.apply_spec_changes();
             self.expire();
             self.reap();
+            self.revive();
             self.review_outage_failures();
             self.queue_due();
             self.reclassify_slow_runs();
@@ -327,33 +326,16 @@ impl CheckRunner {
         }
     }
 
+    /// Brings back the deregistered services whose checks have recovered.
+    fn revive(&mut self) {
+        for result in std::mem::take(&mut self.shared.timers.lock().recovered).into_values() {
+            self.reaping.spawn(reaping::revive(self.shared.clone(), result));
+        }
+    }
+
     fn deregister_service_of(&mut self, key: CheckId) {
         let Some(spec) = self.seen.get(&key).cloned() else { return };
-        let shared = self.shared.clone();
-        self.reaping.spawn(async move {
-            if shared.local.may_be_failing_open(&spec.service_id).await {
-                shared.timers.lock().reaper.start_again(&key, &spec, Instant::now());
-                return shared.timers_changed.notify_one();
-            }
-            match shared.local.reap(&key, &spec).await {
-                Ok(true) => tracing::info!(
-                    target: "agent",
-                    "Check for service has been critical for too long; deregistered service: service={} check={}",
-                    spec.service_id,
-                    spec.id
-                ),
-                Ok(false) => {}
-                Err(error) => {
-                    tracing::warn!(
-                        target: "agent",
-                        "Cannot remove service: service={} error={error}",
-                        spec.service_id
-                    );
-                    shared.timers.lock().reaper.again(&key, Instant::now() + REAP_AGAIN);
-                    shared.timers_changed.notify_one();
-                }
-            }
-        });
+        self.reaping.spawn(reaping::deregister(self.shared.clone(), key, spec));
     }
 
     /// Queues the checks that are due.

@@ -601,3 +601,20 @@ async fn a_heartbeat_that_stops_in_an_outage_has_its_ttl_again_afterwards() {
     until(|| in_service() == 0).await;
     host.until_in_catalog("beat", "gone").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reaped_service_returns_only_within_a_minute() {
+    let host = Host::new().await;
+    let check = CheckSpec { deregister_critical_service_after: Some(Duration::from_secs(10)), ..ttl("beat", 3600) };
+    host.register("a", vec![check]).await;
+    for seconds in [15, 59] {
+        after(seconds).await;
+        assert_eq!([host.shown("beat"), host.in_catalog("beat")], ["gone"; 2]);
+        host.report("beat", HealthStatus::Passing, "").await;
+        host.until_in_catalog("beat", "passing").await;
+        host.report("beat", HealthStatus::Critical, "").await;
+    }
+    after(61).await;
+    let late = host.health.report("beat", HealthStatus::Passing, String::new()).await;
+    assert_eq!(late, Err(ReportError::NoTtl("beat".to_owned())));
+}

@@ -8,6 +8,7 @@
 
 mod draining;
 mod maintenance;
+mod reaped;
 mod reload;
 mod results;
 mod undo;
@@ -16,11 +17,12 @@ use std::{collections::HashSet, sync::Arc};
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use usher_model::{
     Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, check::CheckSpec,
 };
 
-use self::draining::DrainingMarks;
+use self::{draining::DrainingMarks, reaped::ReapedService};
 pub(crate) use self::{
     draining::StoredDraining,
     results::{CheckResult, ResultChange},
@@ -112,6 +114,14 @@ pub(crate) enum RegistrationOperation {
     Reap {
         check: CheckId,
         spec: Arc<CheckSpec>,
+        kept_until: Option<Instant>,
+    },
+    /// Registers a reaped service again, with this result of its check.
+    Revive(CheckResult),
+    /// Forgets a reaped service whose time is over.
+    ExpireReaped {
+        id: ServiceId,
+        now: Instant,
     },
     /// Restores the state before a registration that the catalog refused.
     Undo(Box<UndoRecord>),
@@ -168,9 +178,10 @@ pub struct RegistrationTable {
     node: Arc<OwnNode>,
     services: OrdMap<ServiceId, LocalService>,
     checks: OrdMap<CheckId, LocalCheck>,
-    /// Definitions of `checks`. Kept separately, so that the runner can skip result-only updates with a pointer
-    /// comparison.
+    /// Definitions of `checks`, and of one check for each of the `reaped`. Kept separately, so that the runner can skip
+    /// result-only updates with a pointer comparison.
     specs: CheckSpecs,
+    reaped: OrdMap<ServiceId, ReapedService>,
     /// Saved checks whose services are not registered yet. Empty after the configuration files were read.
     orphaned_checks: Vec<OrphanedCheck>,
     /// Checks of configuration files whose services are not registered.
@@ -196,6 +207,7 @@ impl RegistrationTable {
             services: OrdMap::new(),
             checks: OrdMap::new(),
             specs: OrdMap::new(),
+            reaped: OrdMap::new(),
             orphaned_checks: Vec::new(),
             waiting_checks: Vec::new(),
             draining: DrainingMarks::default(),
@@ -263,7 +275,11 @@ impl RegistrationTable {
             RegistrationOperation::SetDraining { id, enable, until } => {
                 self.set_draining(&id, enable, until, &mut effect)?
             }
-            RegistrationOperation::Reap { check, spec } => effect.existed = self.reap(&check, &spec, &mut effect),
+            RegistrationOperation::Reap { check, spec, kept_until } => {
+                effect.existed = self.reap(&check, &spec, kept_until, &mut effect);
+            }
+            RegistrationOperation::Revive(result) => effect.existed = self.revive(result, &mut effect)?,
+            RegistrationOperation::ExpireReaped { id, now } => self.expire_reaped(&id, now),
             RegistrationOperation::Undo(before) => self.undo(*before, &mut effect),
             RegistrationOperation::Reload { services, checks, keep_api } => {
                 self.reload(&services, checks, keep_api, &mut effect);
@@ -402,6 +418,7 @@ impl RegistrationTable {
         let mut service = from_definition::service(definition);
         self.node.locate(&mut service);
         let key = service.id.clone();
+        self.take_reaped(&key);
         let declares_draining = service.draining;
         service.draining |= self.draining.marked.contains_key(&key);
         self.draining.allow_return(&key);
@@ -460,6 +477,7 @@ impl RegistrationTable {
         if let Some(service) = &service {
             spec.service_id.clone_from(&service.id);
         }
+        self.forget_reaped_by(&key);
         let old = self.checks.get(&key).cloned();
         // Consul shows no type for a node check of a configuration file.
         let kind = match spec.kind() {
@@ -515,6 +533,7 @@ impl RegistrationTable {
     }
 
     fn remove_service(&mut self, key: &ServiceId, effect: &mut OperationEffect) -> bool {
+        self.take_reaped(key);
         let Some(entry) = self.services.get(key).cloned() else {
             return false;
         };
@@ -541,6 +560,7 @@ impl RegistrationTable {
     }
 
     fn remove_check(&mut self, key: &CheckId, effect: &mut OperationEffect) -> bool {
+        self.forget_reaped_by(key);
         let Some(entry) = self.checks.get(key).cloned() else {
             return false;
         };

@@ -30,6 +30,7 @@ impl RegistrationTable {
             .map(|spec| spec.effective_id())
             .collect();
         let is_replaced = |source: RegistrationSource| source == RegistrationSource::Config || !keep_api;
+        self.forget_reaped_from(is_replaced);
         let removed: Vec<_> = self
             .services
             .iter()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use usher_model::{AnyCase, Check, CheckId, HealthStatus, check::CheckSpec};
 
-use super::{OperationEffect, RegistrationTable};
+use super::RegistrationTable;
 
 /// Latest result of a check.
 #[derive(Clone, Debug)]
@@ -18,7 +18,6 @@ pub(crate) struct CheckResult {
 }
 
 impl CheckResult {
-    #[cfg(test)]
     pub(crate) fn new(spec: &Arc<CheckSpec>, status: HealthStatus, output: String) -> Self {
         Self { spec: spec.clone(), status, output, failed_in_outage: false }
     }
@@ -70,20 +69,9 @@ impl RegistrationTable {
         }
         changes
     }
-
-    /// Deregisters the service of a critical check; `false` if the check is not critical any more.
-    pub(super) fn reap(&mut self, key: &CheckId, spec: &Arc<CheckSpec>, effect: &mut OperationEffect) -> bool {
-        let Some(entry) = self.checks.get(key).filter(|entry| same(&entry.spec, spec)) else { return false };
-        if !entry.check.counts_as_critical() || entry.check.service_id.is_empty() {
-            return false;
-        }
-        let service = entry.check.service_id.clone();
-        self.draining.allow_return(&service);
-        self.remove_service(&service, effect)
-    }
 }
 
 /// Whether two definitions are equal. A check that was removed and registered again unchanged counts as the same.
-fn same(left: &Arc<CheckSpec>, right: &Arc<CheckSpec>) -> bool {
+pub(super) fn same(left: &Arc<CheckSpec>, right: &Arc<CheckSpec>) -> bool {
     Arc::ptr_eq(left, right) || left == right
 }

@@ -15,6 +15,13 @@ pub(crate) struct UndoRecord {
     checks: Vec<(CheckId, Option<LocalCheck>)>,
 }
 
+impl UndoRecord {
+    /// Keeps the existing checks that pass a test of their id and source.
+    pub(super) fn retain_checks(&mut self, keeps: impl Fn(&CheckId, RegistrationSource) -> bool) {
+        self.checks.retain(|(key, previous)| previous.as_ref().is_some_and(|check| keeps(key, check.source)));
+    }
+}
+
 impl RegistrationTable {
     /// State that the registration of this service with these checks replaces.
     pub(crate) fn undo_record_of_service(&self, key: &ServiceId, checks: &[CheckId]) -> UndoRecord {

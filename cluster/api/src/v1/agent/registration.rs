@@ -59,7 +59,8 @@ pub(crate) async fn deregister_service(cx: AgentContext) -> Result<Reply, ApiErr
         return Err(ApiError::internal("ServiceID missing"));
     }
     let local = cx.api.agent.local();
-    match find_service(&local.state(), &cx.path_param) {
+    let registered = find_service(&local.state(), &cx.path_param).cloned();
+    match registered.or_else(|| local.reaped_service(&cx.path_param.as_str().into())) {
         Some(service) => cx.authorize(&Permission::write(Resource::Service, &service.name))?,
         None => reject_unknown_id(&cx, StatusCode::INTERNAL_SERVER_ERROR, "service")?,
     }
@@ -84,12 +85,10 @@ pub(crate) async fn deregister_check(cx: AgentContext) -> Result<Reply, ApiError
     if cx.path_param.is_empty() {
         return Err(ApiError::internal("CheckID missing"));
     }
-    let local = cx.api.agent.local();
-    match find_check(&local.state(), &cx.path_param) {
-        Some(check) => authorize_check(&cx, &check.service_id)?,
-        None => reject_unknown_id(&cx, StatusCode::NOT_FOUND, "check")?,
+    if !authorize_known_check(&cx)? {
+        reject_unknown_id(&cx, StatusCode::NOT_FOUND, "check")?;
     }
-    local.deregister_check(&cx.path_param).await?;
+    cx.api.agent.local().deregister_check(&cx.path_param).await?;
     Ok(warnings::report_unsent(&cx.api.agent))
 }
 
@@ -104,8 +103,21 @@ fn reject_unknown_id(cx: &AgentContext, status: StatusCode, kind: &str) -> Resul
     }
 }
 
+/// Requires write permission for the check in the path, which may be that of a reaped service. Returns `false` if there is none.
+pub(super) fn authorize_known_check(cx: &AgentContext) -> Result<bool, ApiError> {
+    let local = cx.api.agent.local();
+    if let Some(check) = find_check(&local.state(), &cx.path_param) {
+        authorize_check(cx, &check.service_id)?;
+    } else if let Some(service) = local.service_reaped_by(&cx.path_param.as_str().into()) {
+        cx.authorize(&Permission::write(Resource::Service, &service.name))?;
+    } else {
+        return Ok(false);
+    }
+    Ok(true)
+}
+
 /// Requires write permission for the check's service, or for the node if it has none.
-pub(super) fn authorize_check(cx: &AgentContext, service_id: &str) -> Result<(), ApiError> {
+fn authorize_check(cx: &AgentContext, service_id: &str) -> Result<(), ApiError> {
     let on_node = || cx.authorize(&Permission::write(Resource::Node, &cx.api.agent.options().node_name));
     if service_id.is_empty() {
         return on_node();

@@ -8,7 +8,7 @@ use usher_model::{
     permission::{Permission, Resource},
 };
 
-use super::{find_check, registration::authorize_check, require_service};
+use super::{registration::authorize_known_check, require_service};
 use crate::handler::{
     body::{self, BodyError, BodyFields},
     context::AgentContext,
@@ -59,8 +59,8 @@ pub(crate) async fn renew(cx: AgentContext) -> Result<Reply, ApiError> {
 }
 
 async fn report(cx: AgentContext, status: HealthStatus, output: String) -> Result<Reply, ApiError> {
-    if let Some(check) = find_check(&cx.api.agent.local().state(), &cx.path_param) {
-        authorize_check(&cx, &check.service_id)?;
+    if !authorize_known_check(&cx)? {
+        return Err(ReportError::NoTtl(cx.path_param.clone()).into());
     }
     cx.api.agent.report_check(&cx.path_param, status, output).await?;
     Ok(Reply::empty())
