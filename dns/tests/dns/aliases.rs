@@ -200,3 +200,25 @@ fn minimal_any_returns_the_alias() {
         ResponderOutcome::NeedsLookup(AsyncLookup::ResolveNames(_))
     ));
 }
+
+#[test]
+fn the_name_of_a_node_stands_for_its_address() {
+    let with_instances = |compat| {
+        let mut fixture = DnsFixture::new(DnsPolicy { compat, ..DnsPolicy::default() });
+        fixture.add("app1", "10.0.0.1", service("one", "app1", 80));
+        for (number, address) in [(1, "APP1.corp."), (2, "app2"), (3, "10.0.0.3"), (4, "app4.elsewhere")] {
+            fixture.add(&format!("app{number}.corp"), &format!("10.0.0.{number}"), service("web", address, 80));
+        }
+        fixture
+    };
+    let fixture = with_instances(CompatMode::Rfc);
+    let (_, reply) = fixture.message("web.service.consul A edns=1232");
+    let mut addresses: Vec<_> = reply.answers.iter().map(|record| record.data.to_string()).collect();
+    addresses.sort();
+    assert_eq!(addresses, ["10.0.0.1", "10.0.0.2", "10.0.0.3"]);
+    let reply = fixture.ask("one.service.consul SRV");
+    assert!(reply.contains("SRV 1 1 80 app1.\n") && reply.contains("app1. 0 A 10.0.0.1"), "{reply}");
+    assert!(!fixture.ask("one.service.consul AAAA").contains("CNAME"));
+    let reply = with_instances(CompatMode::Consul).ask("one.service.consul A");
+    assert!(reply.contains("CNAME app1.") && !reply.contains("10.0.0.1"), "{reply}");
+}

@@ -191,7 +191,7 @@ fn add_server<'a>(
         Lookup::Absent => return,
         Lookup::NotLoaded(key) => return out.need_subscription(context, key),
     };
-    let Some(rendered) = RenderedNode::of(entry, context.uses_wan_addresses()) else { return };
+    let Some(rendered) = RenderedNode::of(entry, context.address_style()) else { return };
     let address_types: &[u16] =
         if context.config.policy.is_rfc_mode() { &[rtype::A, rtype::AAAA] } else { &[rtype::ANY] };
     for qtype in address_types {

@@ -7,6 +7,7 @@ use usher_catalog::{KnownCatalog, SubscriptionKey, authz::AclResolver, prepared_
 use super::{
     external_names::ExternalNames,
     read_scope::{DnsAuthorizer, ReadScope},
+    rendered::AddressStyle,
     response::Answer,
 };
 use crate::{
@@ -117,9 +118,12 @@ impl<'a> AnswerContext<'a> {
         self.remote.is_remote.then_some(self.config.policy.datacenter.as_str())
     }
 
-    /// Whether instances are returned with their WAN addresses.
-    pub(super) fn uses_wan_addresses(&self) -> bool {
-        self.remote.is_remote && self.config.policy.translate_wan_addrs
+    pub(super) fn address_style(&self) -> AddressStyle {
+        let policy = &self.config.policy;
+        AddressStyle {
+            uses_wan: self.remote.is_remote && policy.translate_wan_addrs,
+            resolves_node_names: policy.is_rfc_mode(),
+        }
     }
 
     /// The context of the agent's own datacenter.

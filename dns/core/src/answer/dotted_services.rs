@@ -107,7 +107,7 @@ fn has_service(name: &str, tags: TagFilter<'_>, context: &AnswerContext<'_>) -> 
     }
     Ok(match tags {
         TagFilter::One(tag) if entry.instances.has_tag(tag) => true,
-        TagFilter::One(tag) => RenderedService::of(entry, context.uses_wan_addresses())
+        TagFilter::One(tag) => RenderedService::of(entry, context.address_style())
             .is_some_and(|service| service.tagged(tags).next().is_some() || service.has_tag_below(tag)),
         TagFilter::Any | TagFilter::All(_) => true,
     })

@@ -150,7 +150,7 @@ impl<'q> ServiceRequest<'q, '_> {
             return None;
         }
         let Some(entry) = source.entry else { return Some(found) };
-        let Some(rendered) = RenderedService::of(entry, context.uses_wan_addresses()) else {
+        let Some(rendered) = RenderedService::of(entry, context.address_style()) else {
             // Another type is in the entry's cache: a bug.
             out.rcode = rcode::SERVFAIL;
             return None;

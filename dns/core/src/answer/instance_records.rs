@@ -8,7 +8,9 @@ use super::{
     chase::{self, ChaseResult},
     context::AnswerContext,
     record_query::{MAX_CHASES, RecordQuery, matches_qtype},
-    rendered::{AddressFamily, RenderedAddress, SRV_KEY, SrvRank, low_word, node_ip, node_ips, record_key},
+    rendered::{
+        AddressFamily, RenderedAddress, SRV_KEY, SrvRank, low_word, named_node_ip, node_ip, node_ips, record_key,
+    },
     rendered_service::{RenderedInstance, RenderedService},
     response::{Answer, DeadHost},
     selection::{InstanceSelection, SelectedInstance},
@@ -122,7 +124,8 @@ impl<'a> ServiceLookup<'a, '_> {
                 RenderedAddress::Node(address) | RenderedAddress::Other(address) => address,
                 RenderedAddress::Invalid => continue,
                 RenderedAddress::HostName(host) => {
-                    match self.address_at_own_name(rendered.rendering.bytes(host), rendered, family) {
+                    let at_own_name = self.address_at_own_name(rendered.rendering.bytes(host), rendered, family);
+                    match at_own_name.or_else(|| self.loopback_of_named_node(rendered)) {
                         Some(address) => address,
                         None => {
                             alias = alias.or(Some(rendered.rendering.bytes(host)));
@@ -309,7 +312,8 @@ impl<'a> ServiceLookup<'a, '_> {
                     .rfc_target()
                     .filter(|_| is_rfc_mode)
                     .and_then(|head| RecordName::joined(head, dc_domain));
-                if let Some(target) = rfc_target {
+                let host_target = rendered.rendering.host_target().map(|host| RecordName::lent(host, &[]));
+                if let Some(target) = host_target.or(rfc_target) {
                     self.add_srv_with(rendered, target, with_other(address, rendered.ip_addresses()), out);
                 } else {
                     let srv_target =
@@ -327,8 +331,9 @@ impl<'a> ServiceLookup<'a, '_> {
                     self.add_srv_with(rendered, node, with_other(address, node_addresses), out);
                     return false;
                 }
-                out.answers.push(self.srv(rendered, RecordName::lent(host, &[])));
-                if out.chased_names < MAX_CHASED {
+                let loopback = self.loopback_of_named_node(*rendered);
+                self.add_srv_with(rendered, RecordName::lent(host, &[]), [loopback, None], out);
+                if loopback.is_none() && out.chased_names < MAX_CHASED {
                     out.chased_names += 1;
                     let chased = chase::chase(host, self.query, self.context, picker, out);
                     // After a mere failure the client's own resolver may find the target.
@@ -392,6 +397,13 @@ impl<'a> ServiceLookup<'a, '_> {
             return None;
         }
         node_ip(&rendered.instance.node, family)
+    }
+
+    /// The loopback address of the node whose name the instance has registered, for a client on this host. Any other address
+    /// of that node is in the rendering.
+    fn loopback_of_named_node(&self, rendered: RenderedInstance<'_>) -> Option<IpAddr> {
+        let applies = self.context.config.policy.is_rfc_mode() && self.query.is_from_this_host();
+        named_node_ip(&rendered.instance).filter(|address| applies && address.is_loopback())
     }
 
     /// The records that a name leads to, with this service's TTL. In Consul mode clients without EDNS get only a few.

@@ -60,7 +60,7 @@ pub(super) fn answer<'a>(
         out.set_ede(info_code::OTHER, format_args!("no node {name:?}"));
         return answer_nxdomain(query, context, out);
     };
-    let Some(rendered) = RenderedNode::of(entry, context.uses_wan_addresses()) else {
+    let Some(rendered) = RenderedNode::of(entry, context.address_style()) else {
         // Another type is in the entry's cache: a bug.
         out.rcode = rcode::SERVFAIL;
         return;

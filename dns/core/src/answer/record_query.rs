@@ -44,6 +44,11 @@ impl<'a> RecordQuery<'a> {
         Self { domain: context.config.domain_of(self.domain.wire()).unwrap_or(self.domain), ..*self }
     }
 
+    /// Whether the client is on the agent's host, so that a loopback address means the same to both.
+    pub(super) fn is_from_this_host(&self) -> bool {
+        self.client_ip.is_some_and(|address| address.to_canonical().is_loopback())
+    }
+
     /// Maximum number of records collected for a list that must be complete or have TC: a few more than fit.
     pub(super) fn list_max(&self) -> usize {
         self.answers_max.max(LIST_MIN)

@@ -1,6 +1,6 @@
 //! Instances and nodes rendered for answers, once, and cached in their catalog entries: addresses by family, SRV
-//! targets and metadata in wire format. The variant with WAN addresses is rendered separately, on first use. Nothing
-//! here depends on the settings, so a reload invalidates nothing.
+//! targets and metadata in wire format. Each [`AddressStyle`] is rendered separately, on first use. Nothing else
+//! depends on the settings, so a reload invalidates nothing.
 
 use std::{
     any::Any,
@@ -158,6 +158,8 @@ pub(crate) struct InstanceRendering {
     /// The head of its SRV target in RFC mode, if that is another: one with its addresses of both families, or one that is a
     /// host name although the name of its node is not.
     rfc_target: Option<ByteRange>,
+    /// The whole SRV target, if it has registered the name of its node. Clients may check certificates for that name.
+    host_target: Option<ByteRange>,
     /// `<node>.node`, if that is a valid name.
     node_name: Option<ByteRange>,
     /// The TXT records of its node's metadata, which neighbours on one node share.
@@ -176,25 +178,32 @@ pub(crate) struct InstanceRendering {
     pub(super) is_critical: bool,
 }
 
-/// A rendered entry with LAN addresses, and with WAN addresses. Most entries have only one of the two.
-pub(super) struct RenderCache<T> {
-    lan: OnceLock<T>,
-    wan: OnceLock<T>,
+/// The settings that a rendering depends on.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct AddressStyle {
+    pub(super) uses_wan: bool,
+    /// Whether an instance that has registered the name of its node has the node's addresses.
+    pub(super) resolves_node_names: bool,
 }
+
+/// A rendered entry in each [`AddressStyle`]. Most entries have only one.
+pub(super) struct RenderCache<T>([[OnceLock<T>; 2]; 2]);
 
 impl<T> Default for RenderCache<T> {
     fn default() -> Self {
-        Self { lan: OnceLock::new(), wan: OnceLock::new() }
+        Self(Default::default())
     }
 }
 
 impl<T> RenderCache<T> {
-    pub(super) fn get(&self, translated: bool, make: impl FnOnce() -> T) -> Option<&T> {
-        get_or_set(self.cell(translated), make)
+    pub(super) fn get(&self, style: AddressStyle, make: impl FnOnce() -> T) -> Option<&T> {
+        get_or_set(self.cell(style), make)
     }
 
-    pub(super) fn cell(&self, translated: bool) -> &OnceLock<T> {
-        if translated { &self.wan } else { &self.lan }
+    pub(super) fn cell(&self, style: AddressStyle) -> &OnceLock<T> {
+        let [lan, wan] = &self.0;
+        let [resolved, literal] = if style.uses_wan { wan } else { lan };
+        if style.resolves_node_names { resolved } else { literal }
     }
 }
 
@@ -222,11 +231,21 @@ impl InstanceRendering {
         }
     }
 
-    /// `translated` selects WAN addresses. `neighbour` is the instance before it in the service.
-    pub(super) fn new(instance: &Arc<ServiceInstance>, translated: bool, neighbour: Option<&Self>) -> Self {
-        let at_wan = translated.then(|| wan_addresses::service_at_wan(&instance.service, &instance.node));
-        let service = at_wan.as_ref().unwrap_or(&instance.service);
+    /// `neighbour` is the instance before it in the service.
+    pub(super) fn new(instance: &Arc<ServiceInstance>, style: AddressStyle, neighbour: Option<&Self>) -> Self {
         let bytes = &mut Vec::with_capacity(128);
+        let has_wan_address = style.uses_wan && wan_addresses::has_own(&instance.service);
+        let is_at_node = style.resolves_node_names
+            && !has_wan_address
+            && named_node_ip(instance).is_some_and(|address| !address.is_loopback());
+        let host_target = match is_at_node.then(|| render_host_name(&instance.service.address, bytes)) {
+            Some(RenderedAddress::HostName(host)) => Some(host),
+            _ => None,
+        };
+        let at_node = is_at_node.then(|| Service { address: String::new(), ..Service::clone(&instance.service) });
+        let service = at_node.as_ref().unwrap_or(&instance.service);
+        let at_wan = style.uses_wan.then(|| wan_addresses::service_at_wan(service, &instance.node));
+        let service = at_wan.as_ref().unwrap_or(service);
         let addresses = if service.tagged_addresses.is_empty() && instance.node.tagged_addresses.is_empty() {
             [render_address(&instance.node, Some(service), AddressFamily::Any, bytes); 3]
         } else {
@@ -284,6 +303,7 @@ impl InstanceRendering {
             addresses,
             srv_target,
             rfc_target,
+            host_target,
             node_name,
             node_txt,
             txt,
@@ -312,6 +332,11 @@ impl InstanceRendering {
     /// The head of its SRV target in RFC mode, if that is another.
     pub(super) fn rfc_target(&self) -> Option<&[u8]> {
         Some(self.bytes(self.rfc_target?))
+    }
+
+    /// Its SRV target, if that is the name of its node as it has registered it.
+    pub(super) fn host_target(&self) -> Option<&[u8]> {
+        Some(self.bytes(self.host_target?))
     }
 
     /// The head of its node's name.
@@ -374,11 +399,11 @@ pub(super) struct RenderedNode {
 }
 
 impl RenderedNode {
-    /// The rendered entry, created on first use. `translated` selects the WAN address.
-    pub(super) fn of(entry: &NodeEntry, translated: bool) -> Option<&Self> {
+    /// The rendered entry, created on first use.
+    pub(super) fn of(entry: &NodeEntry, style: AddressStyle) -> Option<&Self> {
         let cache: &RenderCache<Self> = get_or_cache(&entry.reader_cache, RenderCache::default)?;
-        cache.get(translated, || {
-            if translated { Self::new(&wan_addresses::node_at_wan(&entry.node)) } else { Self::new(&entry.node) }
+        cache.get(AddressStyle { resolves_node_names: true, ..style }, || {
+            if style.uses_wan { Self::new(&wan_addresses::node_at_wan(&entry.node)) } else { Self::new(&entry.node) }
         })
     }
 
@@ -414,6 +439,15 @@ impl RenderedNode {
 /// The node's own IP address of a family. It replaces a service address that is the query's name itself.
 pub(super) fn node_ip(node: &Node, family: AddressFamily) -> Option<IpAddr> {
     parse_ip(node_address(node, family))
+}
+
+/// The node's address, if the instance has registered the node's name, or the first label of that.
+pub(super) fn named_node_ip(ServiceInstance { node, service, .. }: &ServiceInstance) -> Option<IpAddr> {
+    let address = service_address(service, AddressFamily::Any);
+    let name = address.strip_suffix('.').unwrap_or(address);
+    let short_name = node.name.split('.').next().unwrap_or_default();
+    let is_named = name.eq_ignore_ascii_case(&node.name) || name.eq_ignore_ascii_case(short_name);
+    if is_named && address == service.address && parse_ip(name).is_none() { parse_ip(&node.address) } else { None }
 }
 
 /// The node's own IP addresses, at most one of each family.

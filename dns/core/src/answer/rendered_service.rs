@@ -16,7 +16,8 @@ use super::{
     instance_labels::InstanceLabels,
     metadata::MetadataRecordCache,
     rendered::{
-        AddressFamily, InstanceRendering, InstanceTraits, RenderCache, RenderedAddress, get_or_cache, get_or_set,
+        AddressFamily, AddressStyle, InstanceRendering, InstanceTraits, RenderCache, RenderedAddress, get_or_cache,
+        get_or_set,
     },
     tag_index::TagIndex,
     txt,
@@ -87,14 +88,14 @@ pub(super) struct RenderedChunk {
 const _: () = assert!(InstanceChunk::CAPACITY <= u64::BITS as usize);
 
 impl RenderedChunk {
-    fn of(chunk: &InstanceChunk, translated: bool) -> Option<&Arc<Self>> {
+    fn of(chunk: &InstanceChunk, style: AddressStyle) -> Option<&Arc<Self>> {
         let cache: &RenderCache<Arc<Self>> = get_or_cache(&chunk.reader_cache, RenderCache::default)?;
-        cache.get(translated, || Arc::new(Self::new(chunk, translated)))
+        cache.get(style, || Arc::new(Self::new(chunk, style)))
     }
 
-    fn new(chunk: &InstanceChunk, translated: bool) -> Self {
+    fn new(chunk: &InstanceChunk, style: AddressStyle) -> Self {
         let former = chunk.former_cache.as_deref().and_then(|it| it.downcast_ref::<RenderCache<Arc<Self>>>());
-        let mut former = former.and_then(|cache| cache.cell(translated).get()).map_or(&[][..], |it| &it.instances);
+        let mut former = former.and_then(|cache| cache.cell(style).get()).map_or(&[][..], |it| &it.instances);
         if former.is_empty() {
             InstanceRendering::preload(&chunk.instances);
         }
@@ -107,7 +108,7 @@ impl RenderedChunk {
                     instances.push(rendering.clone());
                     former = rest;
                 }
-                None => instances.push(InstanceRendering::new(instance, translated, instances.last())),
+                None => instances.push(InstanceRendering::new(instance, style, instances.last())),
             }
         }
         let instances = instances.into_boxed_slice();
@@ -231,15 +232,14 @@ pub(crate) struct RenderedService {
 
 impl RenderedService {
     /// The rendered entry, created on first use. Concurrent readers may render it twice; one result is kept.
-    /// `translated` selects WAN addresses.
-    pub(super) fn of(entry: &ServiceEntry, translated: bool) -> Option<&Self> {
-        get_or_cache(&entry.reader_cache, RenderCache::default)?.get(translated, || Self::new(entry, translated))
+    pub(super) fn of(entry: &ServiceEntry, style: AddressStyle) -> Option<&Self> {
+        get_or_cache(&entry.reader_cache, RenderCache::default)?.get(style, || Self::new(entry, style))
     }
 
-    fn new(entry: &ServiceEntry, translated: bool) -> Self {
+    fn new(entry: &ServiceEntry, style: AddressStyle) -> Self {
         let mut chunks = Vec::with_capacity(entry.instances.chunks().len());
         let mut len = 0;
-        for chunk in entry.instances.chunks().iter().filter_map(|chunk| RenderedChunk::of(chunk, translated)) {
+        for chunk in entry.instances.chunks().iter().filter_map(|chunk| RenderedChunk::of(chunk, style)) {
             chunks.push((u32::try_from(len).unwrap_or(u32::MAX), chunk));
             len += chunk.instances.len();
         }

@@ -146,7 +146,7 @@ fn target<'a>(address: IpAddr, context: &AnswerContext<'a>, bytes: &mut Vec<u8>)
         .node_by_address(address)
         .found()
         .filter(|entry| context.read_scope.may_read_node(&entry.node.name));
-    if let Some(head) = node.and_then(|entry| RenderedNode::of(entry, false)?.name()) {
+    if let Some(head) = node.and_then(|entry| RenderedNode::of(entry, context.address_style())?.name()) {
         return Some((RecordName::joined(head, dc_domain)?, context.config.node_ttl()));
     }
     let instance = context.catalog.instance_by_address(address).found()?;

@@ -22,6 +22,11 @@ pub(super) fn node_at_wan(node: &Node) -> Node {
     translated
 }
 
+/// Whether an instance has a WAN address of its own.
+pub(super) fn has_own(service: &Service) -> bool {
+    service.tagged_addresses.contains_key(WAN)
+}
+
 /// The instance with its WAN address and port, if it has one. An instance without an address of its own, or at its
 /// node's address, has its node's.
 pub(super) fn service_at_wan(service: &Service, node: &Node) -> Service {
