@@ -56,7 +56,7 @@ impl AgentBuilder {
     fn with_flags(flags: &[&str]) -> Self {
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let launcher = AgentLauncher { flags, ..AgentLauncher::default() };
-        Self { launcher, config: json!({"bind_addr": "127.0.0.1"}), ports: None }
+        Self { launcher, config: json!({"bind_addr": "127.0.0.1", "dns_config": {"host_resolvers": []}}), ports: None }
     }
 
     /// Adds a flag.

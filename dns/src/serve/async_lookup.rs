@@ -286,12 +286,13 @@ impl<'q> LookupRounds<'q> {
     async fn resolve_names(&mut self, mut names: Vec<(Vec<u8>, u16)>) {
         self.name_rounds += 1;
         let wants_recursion = read_u16(self.query.packet, 2).is_some_and(|flags| flags & flag::RD != 0);
-        // A client that follows aliases itself can do with the alias.
-        let time_max = if wants_recursion { MAX_TIME } else { MAX_OPTIONAL_WAIT };
         names.retain(|name| self.resolved_names.len() < MAX_NAMES && self.resolved_names.insert(name.clone()));
         let mut lookups = JoinSet::new();
         for (name, qtype) in names {
-            let resolvers = self.query.state.resolvers_of_host(&name);
+            let recursors = self.query.state.recursors_of_host(&name);
+            // Without recursion the alias alone is an answer.
+            let time_max = if wants_recursion && recursors.is_some() { MAX_TIME } else { MAX_OPTIONAL_WAIT };
+            let resolvers = recursors.unwrap_or_else(|| self.query.state.host_resolvers());
             lookups.spawn(async move {
                 // After a timeout the upstream query continues, and its reply is cached for the next client.
                 let found = timeout(time_max, resolvers.resolve_host(&name, qtype)).await;

@@ -12,7 +12,7 @@ use std::time::Instant;
 use tokio::sync::OwnedSemaphorePermit;
 use usher_catalog::KnownCatalog;
 use usher_dns_core::{
-    answer::AnswerContext,
+    answer::{AnswerContext, ExternalNames},
     client::{DnsClient, DnsTransport},
     lookup::{AsyncLookup, LookupFailure},
     query_target::has_own_names_below,
@@ -56,6 +56,14 @@ impl ClientQuery<'_> {
             Some(source) => source,
             None => match self.state.permit_for(&lookup) {
                 Some(permit) => return Some(PendingLookup { lookup, permit }),
+                // The host's resolvers only add to an answer.
+                None if matches!(lookup, AsyncLookup::ResolveNames(_)) && !context.config.has_recursors() => {
+                    let mut external_names = ExternalNames::default();
+                    external_names.set_complete();
+                    let context = AnswerContext { external_names: &external_names, ..*context };
+                    self.respond(ResponseSource::Context, responder, &context, reply)?;
+                    ResponseSource::Failure(LookupFailure::TOO_MANY_LOOKUPS)
+                }
                 None => ResponseSource::Failure(LookupFailure::TOO_MANY_LOOKUPS),
             },
         };

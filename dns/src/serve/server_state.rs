@@ -377,10 +377,14 @@ impl DnsServerState {
         self.recursors.load_full()
     }
 
-    /// The recursors for a host name in the catalog (labels), or this host's own resolvers if it has none.
-    pub(crate) fn resolvers_of_host(&self, labels: &[u8]) -> Arc<Recursors> {
-        let has_recursors = self.config.load().has_recursors_for(labels);
-        if has_recursors { self.recursors() } else { self.host_resolvers.load_full() }
+    /// The recursors for a host name in the catalog (labels), if it has any.
+    pub(crate) fn recursors_of_host(&self, labels: &[u8]) -> Option<Arc<Recursors>> {
+        self.config.load().has_recursors_for(labels).then(|| self.recursors())
+    }
+
+    /// This host's own resolvers, for the other host names in the catalog.
+    pub(crate) fn host_resolvers(&self) -> Arc<Recursors> {
+        self.host_resolvers.load_full()
     }
 }
 

@@ -107,7 +107,7 @@ fn resolvers_that_follow_aliases_get_addresses() {
     let needed = ResponderOutcome::NeedsLookup(AsyncLookup::ResolveNames(unresolved));
     assert_eq!(fixture.packet(1, &packet, transport).0, needed);
     let (packet, transport) = query("db.service.consul A");
-    assert_eq!(fixture.packet(1, &packet, transport).0, ResponderOutcome::Replied, "others get the alias");
+    assert_eq!(fixture.packet(1, &packet, transport).0, needed);
 }
 
 /// Resolvers that ask for an address first would follow it, and never see the SRV records (RFC 9156).

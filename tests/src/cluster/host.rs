@@ -91,7 +91,7 @@ impl ClusterHost {
     fn write_config(&self) {
         let mut config = json!({
             "node_name": self.name, "bind_addr": self.address.to_string(), "client_addr": self.address.to_string(),
-            "data_dir": self.data_dir(),
+            "data_dir": self.data_dir(), "dns_config": {"host_resolvers": []},
         });
         if let HostRole::Server { bootstrap_expect } = self.role {
             merge(&mut config, json!({"server": true}));

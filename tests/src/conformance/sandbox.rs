@@ -386,6 +386,7 @@ fn base_config(ports: &HashMap<String, u16>, omit: &[String]) -> Map<String, Val
             config.insert("ports".to_owned(), Value::Object(std::mem::take(listeners)));
         }
     }
+    config.insert("dns_config".to_owned(), json!({"host_resolvers": []}));
     config.retain(|key, _| !omit.contains(key));
     config
 }
@@ -410,7 +411,7 @@ mod tests {
         let mut config = base_config(&ports, &["client_addr".to_owned(), "grpc".to_owned()]);
         merge(&mut config, json!({"ports": {"dns": -1}, "domain": "d."}).as_object().unwrap().clone());
         let wanted = json!({
-            "node_name": "n1", "bind_addr": "127.0.0.1", "domain": "d.",
+            "node_name": "n1", "bind_addr": "127.0.0.1", "domain": "d.", "dns_config": {"host_resolvers": []},
             "ports": {"dns": -1, "http": 1, "serf_lan": 1, "serf_wan": 1, "server": 1, "https": -1},
         });
         assert_eq!(Value::Object(config), wanted);

@@ -12,6 +12,7 @@ pub(crate) mod encrypted_clients;
 mod explain;
 #[cfg(target_os = "linux")]
 mod failover;
+mod host_names;
 mod kdig;
 #[cfg(target_os = "linux")]
 mod metadata_permissions;

@@ -1,5 +1,5 @@
 //! Follows host names that answers refer to. Names of our own are resolved like a client's, in any datacenter.
-//! External ones are looked up in the answers of recursors.
+//! External ones are looked up in the answers of recursors, or of this host's resolvers.
 //!
 //! Ends after three of our own names, so loops are harmless. This is the only part of the answer path that allocates,
 //! and it is rarely used.
@@ -164,8 +164,9 @@ fn chase_every_type<'a>(
     }
     // A query for CNAME ends at the alias.
     let ends_here = query.qtype == rtype::CNAME && context.config.policy.is_rfc_mode();
-    let may_resolve = (query.may_recurse && context.config.has_recursors_for(host))
-        || (query.replaces_aliases && context.config.can_resolve_host(host));
+    let has_recursors = context.config.has_recursors_for(host);
+    let may_resolve = (query.may_recurse && has_recursors)
+        || ((query.replaces_aliases || query.may_ask_host_resolvers) && context.config.can_resolve_host(host));
     if !may_resolve || ends_here {
         return ChaseResult::default();
     }
@@ -177,11 +178,22 @@ fn chase_every_type<'a>(
             }
             continue;
         };
+        if !has_recursors && !is_valid_for_client(records, rcode, query) {
+            continue;
+        }
         let ttl = records.iter().map(|record| record.ttl).min();
         chased.merge(ChaseResult::new(records.iter().map(ExternalRecord::record).collect(), rcode, ttl));
     }
     out.external_ttl = min_ttl(out.external_ttl, chased.external_ttl);
     chased
+}
+
+/// Whether an answer of this host's resolvers holds for the client. They may have a loopback address for the host's own name,
+/// and even a local client may forward for other hosts.
+///
+/// A name that they lack may be in the client's hosts file or search domains, unless the client is a resolver.
+fn is_valid_for_client(records: &[ExternalRecord], rcode: u8, query: &RecordQuery<'_>) -> bool {
+    (rcode == rcode::NOERROR || query.replaces_aliases) && !records.iter().any(ExternalRecord::is_loopback)
 }
 
 /// Whether a host name is looked up in the catalog. In Consul mode the domain itself is not.

@@ -132,7 +132,8 @@ impl<'a> ServiceLookup<'a, '_> {
         picker: &mut InstancePicker,
         out: &mut Answer<'a>,
     ) {
-        let query = RecordQuery { owner, qtype: rtype::SRV, may_recurse: false, ..*self.query };
+        let query =
+            RecordQuery { owner, qtype: rtype::SRV, may_recurse: false, may_ask_host_resolvers: false, ..*self.query };
         let instance_lookup = ServiceLookup { query: &query, ..*self };
         let answers = out.answers.len();
         let additional = out.additional.len();

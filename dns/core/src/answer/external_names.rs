@@ -134,6 +134,14 @@ impl ExternalNames {
 }
 
 impl ExternalRecord {
+    pub(super) fn is_loopback(&self) -> bool {
+        match self.data {
+            ExternalData::A(address) => address.is_loopback(),
+            ExternalData::Aaaa(address) => address.to_canonical().is_loopback(),
+            ExternalData::Cname(_) => false,
+        }
+    }
+
     pub(super) fn record(&self) -> ResourceRecord<'_> {
         let data = match &self.data {
             ExternalData::A(address) => RecordData::A(*address),

@@ -98,7 +98,7 @@ impl<'a> ServiceLookup<'a, '_> {
     /// Adds SVCB or HTTPS records (RFC 9460).
     fn add_service_bindings(&self, cache: &'a MetadataRecordCache, picker: &mut InstancePicker, out: &mut Answer<'a>) {
         // Targets and addresses are those of SRV records. External names are not resolved for them.
-        let query = RecordQuery { qtype: rtype::SRV, may_recurse: false, ..*self.query };
+        let query = RecordQuery { qtype: rtype::SRV, may_recurse: false, may_ask_host_resolvers: false, ..*self.query };
         let srv_lookup = ServiceLookup { query: &query, ..*self };
         picker.seen.clear();
         for at in 0.. {

@@ -135,6 +135,7 @@ pub fn answer<'a>(
         domain: config.answer_domain(config.match_domain(&request.qname)),
         chases_left: MAX_CHASES,
         may_recurse: config.has_recursors() && (request.flags & flag::RD != 0 || !is_rfc_mode),
+        may_ask_host_resolvers: is_rfc_mode && request.flags & flag::RD != 0 && config.policy.recursors.is_empty(),
         replaces_aliases: is_rfc_mode
             && request.flags & flag::RD == 0
             && matches!(request.qtype, rtype::A | rtype::AAAA),

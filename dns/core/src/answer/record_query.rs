@@ -22,6 +22,8 @@ pub(crate) struct RecordQuery<'a> {
     pub(crate) chases_left: u8,
     /// Whether external names may be resolved by recursors.
     pub(crate) may_recurse: bool,
+    /// Whether this host's resolvers may add the addresses of registered host names, for lack of recursors.
+    pub(crate) may_ask_host_resolvers: bool,
     /// Whether the addresses of an external host are returned in place of an alias to it: for a resolver that follows
     /// aliases itself. It may ask for an address first, to keep the type private (RFC 9156), and would then never see
     /// the SRV and TXT records of the name.
