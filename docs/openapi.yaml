@@ -2666,6 +2666,9 @@ components:
         Locality: {$ref: '#/components/schemas/Locality'}
         SocketPath: {type: string}
         PrivateMeta: {type: array, items: {type: string}, description: Keys that TXT records omit.}
+        Proxy: {type: object, description: 'Empty, and only from the catalog.'}
+        Connect: {type: object, description: 'Empty, and only from the catalog.'}
+        Datacenter: {type: string, description: Only from the agent.}
         ContentHash: {type: string, description: Only for a single instance of the agent.}
         CreateIndex: {type: integer, description: Only from the catalog.}
         ModifyIndex: {type: integer, description: Only from the catalog.}
@@ -2766,6 +2769,8 @@ components:
         ServiceTaggedAddresses: {type: object, additionalProperties: {$ref: '#/components/schemas/TaggedAddress'}}
         ServiceWeights: {$ref: '#/components/schemas/Weights'}
         ServiceEnableTagOverride: {type: boolean}
+        ServiceProxy: {type: object, description: Empty.}
+        ServiceConnect: {type: object, description: Empty.}
         ServicePorts: {type: array, items: {$ref: '#/components/schemas/NamedPort'}}
         ServicePriority: {type: integer}
         ServiceDraining: {type: boolean}

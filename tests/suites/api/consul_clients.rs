@@ -279,3 +279,27 @@ fn who_has_said_everything_is_still_answered() {
     let told = read(waiting);
     assert!(told.contains("\"Key\":\"a\"") || told.contains("\"Key\": \"a\""), "{told}");
 }
+
+#[test]
+fn services_have_the_fields_and_selectors_of_later_versions() {
+    let agent = AgentBuilder::dev().start();
+    let check = json!({"TCP": "127.0.0.1:1", "Interval": "30s"});
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Datacenter": "dc1", "Check": check}));
+    assert_eq!(agent.get("/v1/agent/service/web").json()["Datacenter"], "dc1");
+    let service = &agent.get("/v1/health/service/web").json()[0]["Service"];
+    let flat = &agent.get("/v1/catalog/service/web").json()[0];
+    assert_eq!(
+        [&service["Proxy"], &service["Connect"], &flat["ServiceProxy"], &flat["ServiceConnect"]],
+        [&json!({}); 4]
+    );
+    for (filter, count) in [
+        ("Service.PeerName!=x", 1),
+        ("Service.SocketPath==x", 0),
+        ("Checks.Interval==%2230s%22", 1),
+        ("Checks.Interval==%2231s%22", 0),
+    ] {
+        let found = agent.get(&format!("/v1/health/service/web?filter={filter}")).json();
+        assert_eq!(found.as_array().unwrap().len(), count, "{filter}");
+    }
+    agent.put_ok("/v1/catalog/register", &json!({"Node": "other", "Address": "10.0.0.1", "Service": service}));
+}

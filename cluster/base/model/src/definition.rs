@@ -17,7 +17,7 @@ use usher_syntax::{
     duration,
     schema::{
         SchemaError,
-        key::{DurationNs, KeyTable, SettingGroup, SettingKey, ValueType, enterprise, mesh, used},
+        key::{DurationNs, KeyTable, SettingGroup, SettingKey, ValueType, enterprise, ignored, mesh, used},
         normalise,
     },
 };
@@ -96,6 +96,8 @@ impl SettingGroup for RawService {
         ineffective: &[
             enterprise("namespace", ValueType::String),
             enterprise("partition", ValueType::String),
+            // Scripts send back what they have read from the agent.
+            ignored("datacenter", ValueType::String),
             mesh("kind", ValueType::String),
             mesh("proxy", ValueType::Any),
             mesh("connect", ValueType::Any),

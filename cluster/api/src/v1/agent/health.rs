@@ -77,7 +77,7 @@ pub(crate) async fn by_id(cx: AgentContext) -> Result<Reply, ApiError> {
     };
     cx.authorize(&Permission::read(Resource::Service, &service.name))?;
     let checks = ChecksByService::of(&state);
-    let (health, view) = aggregate_health(&checks, service);
+    let (health, view) = aggregate_health(&checks, service, cx.api.agent.own_datacenter());
     health_reply(&cx, health.http_status(), health.as_str().to_owned(), &view)
 }
 
@@ -93,7 +93,7 @@ pub(crate) async fn by_name(cx: AgentContext) -> Result<Reply, ApiError> {
         .services
         .values()
         .filter(|service| service.name == cx.path_param)
-        .map(|service| aggregate_health(&checks, service))
+        .map(|service| aggregate_health(&checks, service, cx.api.agent.own_datacenter()))
         .collect();
     let Some(worst) = found.iter().map(|(health, _)| *health).max() else {
         let reason = format!("ServiceName {} Not Found", cx.path_param);
@@ -140,13 +140,14 @@ impl<'a> ChecksByService<'a> {
 fn aggregate_health<'a>(
     checks: &ChecksByService<'a>,
     service: &'a Service,
+    datacenter: &'a str,
 ) -> (AggregatedStatus, ServiceHealthView<'a>) {
     let own = checks.service_checks.get(service.id.as_str()).into_iter().flatten();
     let checks: Vec<&Check> = checks.node_checks.iter().chain(own).copied().collect();
     let health = checks.iter().map(|check| AggregatedStatus::of(check)).max().unwrap_or(AggregatedStatus::Passing);
     let view = ServiceHealthView {
         aggregated_status: health.as_str(),
-        service: Some(AgentServiceView::from(service)),
+        service: Some(AgentServiceView::new(service, datacenter)),
         checks: Some(
             checks.into_iter().map(|check| CheckView::untyped(check, EmptyDefinitionView::default())).collect(),
         ),
@@ -176,7 +177,7 @@ mod tests {
         });
         let services = [("w1".to_owned(), Arc::clone(&service))].into_iter().collect();
         let state = LocalState { services, checks: checks.collect() };
-        aggregate_health(&ChecksByService::of(&state), &service).0
+        aggregate_health(&ChecksByService::of(&state), &service, "dc1").0
     }
 
     #[test]

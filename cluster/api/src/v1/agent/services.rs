@@ -24,8 +24,9 @@ pub(crate) async fn services(cx: AgentContext) -> Result<Reply, ApiError> {
     let mut services: Vec<_> = state.services.iter().collect();
     cx.retain_readable(&mut services, |(_, service)| ItemPermission::service(&service.name));
     filter.retain(&mut services, |(_, service)| service);
+    let datacenter = cx.api.agent.own_datacenter();
     let views: BTreeMap<&str, AgentServiceView<'_>> =
-        services.into_iter().map(|(id, service)| (id.as_str(), AgentServiceView::from(&**service))).collect();
+        services.into_iter().map(|(id, service)| (id.as_str(), AgentServiceView::new(service, datacenter))).collect();
     Reply::json(&views)
 }
 
@@ -70,8 +71,6 @@ fn service_reply(cx: &AgentContext, state: &Arc<LocalState>) -> Result<(Reply, S
     let service = state.services.get(id).ok_or_else(unknown)?;
     cx.authorize(&Permission::read(Resource::Service, &service.name))?;
     let hash = content_hash::service_hash(service);
-    Ok((
-        Reply::json(&AgentServiceView::hashed(service, &hash))?.with_header("x-consul-contenthash", hash.clone()),
-        hash,
-    ))
+    let view = AgentServiceView::new(service, cx.api.agent.own_datacenter()).with_hash(&hash);
+    Ok((Reply::json(&view)?.with_header("x-consul-contenthash", hash.clone()), hash))
 }

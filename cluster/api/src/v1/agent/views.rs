@@ -43,12 +43,13 @@ pub(super) struct AgentServiceView<'a> {
     #[serde(flatten)]
     optional: OptionalFields<'a>,
     enable_tag_override: bool,
+    datacenter: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     content_hash: Option<&'a str>,
 }
 
-impl<'a> From<&'a Service> for AgentServiceView<'a> {
-    fn from(service: &'a Service) -> Self {
+impl<'a> AgentServiceView<'a> {
+    pub(super) fn new(service: &'a Service, datacenter: &'a str) -> Self {
         Self {
             id: &service.id,
             service: &service.name,
@@ -60,15 +61,14 @@ impl<'a> From<&'a Service> for AgentServiceView<'a> {
             weights: service.weights.into(),
             optional: OptionalFields("", service),
             enable_tag_override: service.enable_tag_override,
+            datacenter,
             content_hash: None,
         }
     }
-}
 
-impl<'a> AgentServiceView<'a> {
     /// The view with its content hash, on whose change a client can block.
-    pub(super) fn hashed(service: &'a Service, hash: &'a str) -> Self {
-        Self { content_hash: Some(hash), ..Self::from(service) }
+    pub(super) fn with_hash(self, hash: &'a str) -> Self {
+        Self { content_hash: Some(hash), ..self }
     }
 }
 
@@ -169,8 +169,8 @@ mod tests {
     fn a_service() {
         let service = Service { id: "web".into(), name: "web".into(), port: 80, ..Service::default() };
         assert_eq!(
-            serde_json::to_string(&AgentServiceView::from(&service)).unwrap(),
-            r#"{"ID":"web","Service":"web","Tags":[],"Meta":{},"Port":80,"Address":"","Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false}"#
+            serde_json::to_string(&AgentServiceView::new(&service, "dc1")).unwrap(),
+            r#"{"ID":"web","Service":"web","Tags":[],"Meta":{},"Port":80,"Address":"","Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false,"Datacenter":"dc1"}"#
         );
     }
 

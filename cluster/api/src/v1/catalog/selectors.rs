@@ -2,7 +2,7 @@
 //!
 //! Pure. [`super::views`] converts the same objects to JSON; a test compares the names.
 //!
-//! Usher has no service mesh, so the mesh fields are constant: no kind, no proxy, not native. Clients that exclude
+//! Usher has no service mesh, so the mesh fields are constant: no kind, no proxy, no peer. Clients that exclude
 //! proxies (`Service.Kind != "connect-proxy"`) get every service.
 
 use usher_catalog::ServiceInstance;
@@ -19,6 +19,7 @@ pub(crate) const NODE: FieldTable<Node> = &[
     ("Datacenter", FieldGetter::String(|node| &node.datacenter)),
     ("TaggedAddresses", FieldGetter::StringMap(|node| &node.tagged_addresses)),
     ("Meta", FieldGetter::StringMap(|node| &node.meta)),
+    ("PeerName", FieldGetter::String(|_| "")),
 ];
 
 /// A service of a node or an agent (`/v1/catalog/node/:node`, `/v1/agent/services`).
@@ -36,6 +37,8 @@ pub(crate) const SERVICE: FieldTable<Service> = &[
     ("Port", FieldGetter::Int(|service| service.port)),
     ("Weights", FieldGetter::Nested(&NestedStruct { get: |service: &Service| &service.weights, fields: WEIGHTS })),
     ("EnableTagOverride", FieldGetter::Bool(|service| service.enable_tag_override)),
+    ("SocketPath", FieldGetter::String(socket_path)),
+    ("PeerName", FieldGetter::String(|_| "")),
     ("Proxy", FieldGetter::Nested(&NestedStruct { get: |service: &Service| service, fields: PROXY })),
     ("Connect", FieldGetter::Nested(&NestedStruct { get: |service: &Service| service, fields: CONNECT })),
 ];
@@ -52,6 +55,10 @@ pub(crate) const CHECK: FieldTable<Check> = &[
     ("ServiceName", FieldGetter::String(|check| &check.service_name)),
     ("ServiceTags", FieldGetter::StringList(|check| &check.service_tags)),
     ("Type", FieldGetter::String(|check| &check.kind)),
+    ("Interval", FieldGetter::Formatted(|check| views::format_ns(check.definition.interval_ns))),
+    ("Timeout", FieldGetter::Formatted(|check| views::format_ns(check.definition.timeout_ns))),
+    ("ExposedPort", FieldGetter::Int(|_| 0)),
+    ("PeerName", FieldGetter::String(|_| "")),
 ];
 
 /// An instance with its node as a flat object (`/v1/catalog/service/:service`).
@@ -83,6 +90,8 @@ pub(crate) const SERVICE_NODE: FieldTable<ServiceInstance> = &[
     ),
     ("ServiceMeta", FieldGetter::StringMap(|instance| &instance.service.meta)),
     ("ServicePort", FieldGetter::Int(|instance| instance.service.port)),
+    ("ServiceSocketPath", FieldGetter::String(|instance| socket_path(&instance.service))),
+    ("PeerName", FieldGetter::String(|_| "")),
     ("ServiceEnableTagOverride", FieldGetter::Bool(|instance| instance.service.enable_tag_override)),
     (
         "ServiceProxy",
@@ -121,3 +130,7 @@ const PROXY: FieldTable<Service> = &[
 ];
 
 const CONNECT: FieldTable<Service> = &[("Native", FieldGetter::Bool(|_| false))];
+
+fn socket_path(service: &Service) -> &str {
+    service.locality.as_ref().map_or("", |locality| &locality.socket_path)
+}

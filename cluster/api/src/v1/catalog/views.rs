@@ -108,6 +108,10 @@ impl Serialize for OptionalFields<'_> {
     }
 }
 
+/// An empty object for settings of the service mesh. Go programs dereference these without a check.
+#[derive(Serialize)]
+struct NoMesh {}
+
 /// A service as part of its node (`/v1/catalog/node/:node`, `/v1/health/service/:service`).
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -125,6 +129,8 @@ pub(crate) struct NodeServiceView<'a> {
     #[serde(flatten)]
     optional: OptionalFields<'a>,
     enable_tag_override: bool,
+    proxy: NoMesh,
+    connect: NoMesh,
     create_index: u64,
     modify_index: u64,
 }
@@ -142,6 +148,8 @@ impl<'a> From<&'a Service> for NodeServiceView<'a> {
             weights: service.weights.into(),
             optional: OptionalFields("", service),
             enable_tag_override: service.enable_tag_override,
+            proxy: NoMesh {},
+            connect: NoMesh {},
             create_index: service.create_index,
             modify_index: service.modify_index,
         }
@@ -179,6 +187,8 @@ pub(crate) struct ServiceNodeView<'a> {
     #[serde(flatten)]
     optional: OptionalFields<'a>,
     service_enable_tag_override: bool,
+    service_proxy: NoMesh,
+    service_connect: NoMesh,
     create_index: u64,
     modify_index: u64,
 }
@@ -204,6 +214,8 @@ impl<'a> From<&'a ServiceInstance> for ServiceNodeView<'a> {
             service_port: service.port,
             optional: OptionalFields("Service", service),
             service_enable_tag_override: service.enable_tag_override,
+            service_proxy: NoMesh {},
+            service_connect: NoMesh {},
             create_index: service.create_index,
             modify_index: service.modify_index,
         }
@@ -450,7 +462,7 @@ mod tests {
         let instance = entry.instances.first().unwrap();
         assert_eq!(
             text(&ServiceNodeView::from(&**instance)),
-            r#"{"ID":"","Node":"n","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":null,"NodeMeta":null,"ServiceID":"w1","ServiceName":"web","ServiceTags":[],"ServiceAddress":"","ServiceWeights":{"Passing":1,"Warning":1},"ServiceMeta":{},"ServicePort":80,"ServiceEnableTagOverride":false,"CreateIndex":7,"ModifyIndex":7}"#
+            r#"{"ID":"","Node":"n","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":null,"NodeMeta":null,"ServiceID":"w1","ServiceName":"web","ServiceTags":[],"ServiceAddress":"","ServiceWeights":{"Passing":1,"Warning":1},"ServiceMeta":{},"ServicePort":80,"ServiceEnableTagOverride":false,"ServiceProxy":{},"ServiceConnect":{},"CreateIndex":7,"ModifyIndex":7}"#
         );
         assert!(text(&HealthView::from(&**instance)).ends_with(r#""Checks":[],"AggregatedStatus":"passing"}"#));
     }
@@ -462,7 +474,8 @@ mod tests {
         let expected = json!({
             "ID": "w1", "Service": "web", "Tags": [], "Address": "",
             "TaggedAddresses": {"wan": {"Address": "1.2.3.4", "Port": 9}}, "Meta": null, "Port": 80,
-            "Weights": {"Passing": 1, "Warning": 1}, "EnableTagOverride": false, "CreateIndex": 7, "ModifyIndex": 7
+            "Weights": {"Passing": 1, "Warning": 1}, "EnableTagOverride": false, "CreateIndex": 7, "ModifyIndex": 7,
+            "Proxy": {}, "Connect": {}
         });
         let services: Vec<_> = entry.services.iter().cloned().collect();
         let by_id = serde_json::to_value(NodeServicesView::new(&entry, &services)).unwrap();

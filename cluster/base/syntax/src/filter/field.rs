@@ -24,6 +24,8 @@ pub type FieldTable<T> = &'static [(&'static str, FieldGetter<T>)];
 /// Reads a field of an item.
 pub enum FieldGetter<T: 'static> {
     String(fn(&T) -> &str),
+    /// A string that the item does not store as one.
+    Formatted(fn(&T) -> String),
     Int(fn(&T) -> i64),
     Bool(fn(&T) -> bool),
     StringList(fn(&T) -> &[String]),
@@ -142,6 +144,11 @@ impl<T: 'static> FieldGetter<T> {
                 let get = *get;
                 let test = cursor.string_test()?;
                 Box::new(move |item| test.holds(get(item)))
+            }
+            Self::Formatted(get) => {
+                let get = *get;
+                let test = cursor.string_test()?;
+                Box::new(move |item| test.holds(&get(item)))
             }
             Self::Int(get) => {
                 let (get, (value, equal)) = (*get, cursor.equality(go_literal, "==, !=")?);
