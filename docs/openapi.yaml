@@ -3466,7 +3466,7 @@ components:
         Targets:
           type: array
           items: {$ref: '#/components/schemas/FailoverTarget'}
-          description: Responses have them in `Datacenters`.
+          description: They are tried after `Datacenters`.
 
     FailoverTarget:
       type: object

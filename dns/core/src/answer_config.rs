@@ -202,9 +202,10 @@ impl AnswerConfig {
             name_servers.push(encoded_name(server).map_err(|_| AnswerConfigError::NameServer(server.clone()))?);
         }
         let ttls = ServicePatterns::new(policy.service_ttl.iter().map(|(name, ttl)| (name.clone(), seconds(*ttl))));
-        let failovers = ServicePatterns::new(policy.failover.iter().map(|(name, datacenters)| {
-            (name.to_lowercase(), QueryFailover { nearest: 0, datacenters: datacenters.clone() })
-        }));
+        let failovers =
+            ServicePatterns::new(policy.failover.iter().map(|(name, datacenters)| {
+                (name.to_lowercase(), QueryFailover::new(0, datacenters.clone(), Vec::new()))
+            }));
         let own_zone = LocalityId::new(&policy.region, &policy.zone);
         let zone_patterns = policy.prefer_zone.iter().filter(|_| !policy.zone.is_empty());
         let preferred_zones = ServicePatterns::new(zone_patterns.map(|name| (name.to_lowercase(), own_zone)));

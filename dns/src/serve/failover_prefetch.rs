@@ -108,7 +108,11 @@ mod tests {
             name: "q".to_owned(),
             service: ServiceQuery {
                 name: "Far".to_owned(),
-                failover: QueryFailover { nearest: 1, datacenters: vec!["dc3".to_owned(), "none".to_owned()] },
+                failover: QueryFailover {
+                    nearest: 1,
+                    first_target: None,
+                    datacenters: vec!["dc3".to_owned(), "none".to_owned()],
+                },
                 ..ServiceQuery::default()
             },
             ..PreparedQuery::default()

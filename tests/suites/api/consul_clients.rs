@@ -303,3 +303,19 @@ fn services_have_the_fields_and_selectors_of_later_versions() {
     }
     agent.put_ok("/v1/catalog/register", &json!({"Node": "other", "Address": "10.0.0.1", "Service": service}));
 }
+
+/// Terraform compares what it reads with what it has written, and creates what it finds missing.
+#[test]
+fn terraform_recognises_unchanged_and_deleted_objects() {
+    let root = "11111111-1111-4111-8111-111111111111";
+    let acl = json!({"enabled": true, "tokens": {"initial_management": root, "default": root}});
+    let agent = AgentBuilder::dev().config(json!({"acl": acl})).start();
+    let failover = json!({"NearestN": 0, "Datacenters": null, "Targets": [{"Datacenter": "dc2"}]});
+    let query = json!({"Name": "q", "Service": {"Service": "web", "Failover": failover}});
+    assert_eq!(agent.http().send(&Request::new("POST", "/v1/query").body(query.to_string())).unwrap().status, 200);
+    assert_eq!(agent.get("/v1/query").json()[0]["Service"]["Failover"], failover);
+    for kind in ["token", "policy"] {
+        let missing = agent.get(&format!("/v1/acl/{kind}/22222222-2222-4222-8222-222222222222"));
+        assert_eq!((missing.status, missing.text().contains("ACL not found")), (404, true));
+    }
+}

@@ -414,7 +414,7 @@ async fn deleting_an_unknown_object_is_an_error() {
         ("/v1/acl/auth-method/corp".to_owned(), "There is no auth method \"corp\"".to_owned()),
     ] {
         let response = acl_server.server.ask("DELETE", &with(&path, KEY), "").await;
-        assert_eq!((response.status, response.body), (404, expected));
+        assert_eq!((response.status, response.body), (404, format!("{expected}: ACL not found")));
     }
     let response = acl_server.server.ask("PUT", &with("/v1/agent/check/deregister/x", KEY), "").await;
     let expected = "Unknown check ID \"x\". Ensure that the check ID is passed, not the check name.";

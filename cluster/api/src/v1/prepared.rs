@@ -363,18 +363,19 @@ fn template(mut fields: BodyFields) -> Result<QueryTemplate, BodyError> {
 fn service(mut fields: BodyFields) -> Result<(i64, ServiceQuery), BodyError> {
     let mut nearest = 0;
     let mut datacenters = Vec::new();
+    let mut targets = Vec::new();
     if let Some(mut failover) = fields.object("Failover")? {
         (nearest, datacenters) = (failover.integer("NearestN")?, failover.strings("Datacenters")?);
         for target in failover.list("Targets")? {
             let mut target = BodyFields::of(target, "PreparedQuery.Service.Failover.Targets")?;
-            datacenters.push(target.string("Datacenter")?);
+            targets.push(target.string("Datacenter")?);
             target.finish()?;
         }
         failover.finish()?;
     }
     let service = ServiceQuery {
         name: fields.string("Service")?,
-        failover: QueryFailover { nearest: 0, datacenters },
+        failover: QueryFailover::new(0, datacenters, targets),
         only_passing: fields.bool("OnlyPassing")?,
         ignore_checks: fields.strings("IgnoreCheckIDs")?,
         near: fields.string("Near")?,
@@ -443,6 +444,14 @@ struct FailoverView<'a> {
     nearest: u32,
     #[serde(rename = "Datacenters")]
     datacenters: Option<&'a [String]>,
+    #[serde(rename = "Targets", skip_serializing_if = "Vec::is_empty")]
+    targets: Vec<TargetView<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct TargetView<'a> {
+    datacenter: &'a str,
 }
 
 #[derive(Serialize)]
@@ -455,6 +464,7 @@ impl<'a> QueryView<'a> {
     /// `with_token` shows the token; otherwise it is hidden.
     fn of(query: &'a PreparedQuery, with_token: bool) -> Self {
         let PreparedQuery { template, service, .. } = query;
+        let (datacenters, targets) = service.failover.datacenters_and_targets();
         let list = |list: &'a [String]| Some(list).filter(|list| !list.is_empty());
         let map = |map: &'a BTreeMap<String, String>| Some(map).filter(|map| !map.is_empty());
         Self {
@@ -471,7 +481,8 @@ impl<'a> QueryView<'a> {
                 service: &service.name,
                 failover: FailoverView {
                     nearest: service.failover.nearest,
-                    datacenters: list(&service.failover.datacenters),
+                    datacenters: list(datacenters),
+                    targets: targets.iter().map(|datacenter| TargetView { datacenter }).collect(),
                 },
                 only_passing: service.only_passing,
                 ignore_check_ids: list(&service.ignore_checks),
@@ -548,7 +559,7 @@ mod tests {
         let targets = br#"{"Name": "n", "Service": {"Service": "w", "Failover": {"Targets": [{"Peer": "", "Datacenter": "dc2"}]}}}"#;
         assert_eq!(parse_body(targets).unwrap().1.service.failover.datacenters, ["dc2"]);
         assert_eq!((id.as_str(), query.name.as_str(), query.ttl_time.as_secs()), ("x", "n", 10));
-        assert_eq!(query.service.failover, QueryFailover { nearest: 2, datacenters: vec!["dc2".into()] });
+        assert_eq!(query.service.failover, QueryFailover::new(2, vec!["dc2".into()], Vec::new()));
         assert_eq!((query.service.limit, query.service.only_passing, query.template.is_set()), (3, true, true));
         let json = serde_json::to_string(&QueryView::of(&query, true)).unwrap();
         assert_eq!(parse_body(json.as_bytes()).unwrap().1, query, "what is told can be sent back");

@@ -102,9 +102,23 @@ pub struct QueryFailover {
     pub nearest: u32,
     /// Datacenters to try after them, in order.
     pub datacenters: Vec<String>,
+    /// Position in `datacenters` from which on the client has given them as `Targets`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_target: Option<usize>,
 }
 
 impl QueryFailover {
+    /// A failover to the datacenters of both lists of the API.
+    pub fn new(nearest: u32, datacenters: Vec<String>, targets: Vec<String>) -> Self {
+        let first_target = (!targets.is_empty()).then_some(datacenters.len());
+        Self { nearest, datacenters: [datacenters, targets].concat(), first_target }
+    }
+
+    /// The two lists that [`Self::new`] got.
+    pub fn datacenters_and_targets(&self) -> (&[String], &[String]) {
+        self.first_target.and_then(|at| self.datacenters.split_at_checked(at)).unwrap_or((&self.datacenters, &[]))
+    }
+
     pub fn is_set(&self) -> bool {
         self.nearest > 0 || !self.datacenters.is_empty()
     }

@@ -181,6 +181,7 @@ fn failover_tries_datacenters_in_order() {
     let others = ["near", "mid", "far"].map(String::from);
     let failover = |nearest, datacenters: &[&str]| QueryFailover {
         nearest,
+        first_target: None,
         datacenters: datacenters.iter().map(ToString::to_string).collect(),
     };
     for (failover, expected) in [

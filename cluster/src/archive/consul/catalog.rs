@@ -156,10 +156,11 @@ pub(super) fn query(fields: &RecordFields<'_>) -> Result<PreparedQuery, String> 
         },
         service: ServiceQuery {
             name: service.text("Service"),
-            failover: QueryFailover {
-                nearest: u32::try_from(failover.number("NearestN")).unwrap_or(u32::MAX),
-                datacenters: failover.texts("Datacenters").into_iter().chain(targets).collect(),
-            },
+            failover: QueryFailover::new(
+                u32::try_from(failover.number("NearestN")).unwrap_or(u32::MAX),
+                failover.texts("Datacenters"),
+                targets.collect(),
+            ),
             only_passing: service.flag("OnlyPassing"),
             ignore_checks: service.texts("IgnoreCheckIDs"),
             near: service.text("Near"),

@@ -24,13 +24,11 @@ use super::{
     document::{OpenApiDocument, SchemaFields, entries, json_schema},
 };
 
-/// Fields that only requests have, or that only a broken or overloaded cluster returns.
-const UNSEEN_FIELDS: [&str; 10] = [
+/// Fields that only a broken or overloaded cluster returns.
+const UNSEEN_FIELDS: [&str; 8] = [
     "AnsweredQuery.Dropped",
-    "FailoverTarget.Datacenter",
     "Keyring.Messages",
     "NameHistory.ChangesError",
-    "QueryFailover.Targets",
     "SecurityDifference.Advice",
     "SecurityDifference.Problem",
     "SecurityDifference.Subject",

@@ -110,8 +110,9 @@ fn check_name(name: &str, kind: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Terraform creates an object again only if the text has Consul's words.
 fn not_found(kind: &str, name: &str) -> ApiError {
-    ApiError::new(StatusCode::NOT_FOUND, format!("There is no {kind} {name:?}"))
+    ApiError::new(StatusCode::NOT_FOUND, format!("There is no {kind} {name:?}: ACL not found"))
 }
 
 /// The current time in milliseconds since 1970.
