@@ -6,6 +6,7 @@ mod client_programs;
 mod conditional_writes;
 mod consul_clients;
 mod diagnostic_pages;
+mod eureka_schema;
 mod limits;
 mod openapi;
 mod web_page;

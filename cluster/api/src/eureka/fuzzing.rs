@@ -5,14 +5,14 @@ use std::time::UNIX_EPOCH;
 use usher_catalog::{CatalogState, command::Command};
 
 use super::{
-    instance,
+    leased_instance::LeasedInstance,
     listing::{self, EurekaFormat},
 };
 
 /// The command for a body of `POST apps/WEB`, if that is accepted.
 pub fn registration(body: &[u8], state: &CatalogState) -> Option<Command> {
-    let registered = instance::parse_registration("WEB", super::parse_body(body).ok()?, |_| None, UNIX_EPOCH).ok()?;
-    Some(super::registration("dc1", registered, state))
+    let registered = LeasedInstance::parse("WEB", &super::parse_body(body).ok()?, UNIX_EPOCH).ok()?;
+    Some(registered.into_command("dc1", state))
 }
 
 /// The responses to `GET apps`: in JSON, and in XML.

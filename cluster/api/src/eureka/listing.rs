@@ -8,10 +8,7 @@ use usher_catalog::{
 };
 use usher_model::permission::{Permission, Resource};
 
-use super::{
-    instance::{self, AppInstance},
-    xml,
-};
+use super::{app_instance::AppInstance, xml};
 use crate::handler::eureka_deltas::StatusCounts;
 
 /// The service of the Usher servers themselves, which is not listed: nobody balances load over them.
@@ -30,6 +27,18 @@ impl EurekaFormat {
             Self::Json => "application/json",
             Self::Xml => "application/xml",
         }
+    }
+
+    /// The fields of an instance in this format.
+    pub(super) fn instance_fields(self, (instance, action): InstanceChange<'_>) -> Value {
+        let shown = instance.to_eureka();
+        let mut fields = shown.to_fields();
+        if self == Self::Json {
+            // Eureka's server has changed the spelling, and each client reads one of the two.
+            fields.insert("overriddenStatus".to_owned(), shown.overridden_status.as_str().into());
+        }
+        fields.insert("actionType".to_owned(), action.into());
+        fields.into()
     }
 
     /// Serialises a value as the element `name`.
@@ -186,11 +195,11 @@ pub(super) fn count_statuses(
 ) -> StatusCounts {
     let mut by_status = earlier.by_status;
     for (before, after) in item_changes(&earlier.state, state, may) {
-        if let Some(count) = before.and_then(|old| by_status.get_mut(&instance::shown_status(old))) {
+        if let Some(count) = before.and_then(|old| by_status.get_mut(old.status().as_str())) {
             *count = count.saturating_sub(1);
         }
         if let Some(new) = after {
-            *by_status.entry(instance::shown_status(new)).or_default() += 1;
+            *by_status.entry(new.status().as_str()).or_default() += 1;
         }
     }
     by_status.retain(|_, count| *count > 0);
@@ -213,11 +222,9 @@ pub(super) fn write_applications<'a>(
     let mut app = None::<String>;
     let is_json = format == EurekaFormat::Json;
     text.push_str(if is_json { "{\"applications\":{\"application\":[" } else { "<applications>" });
-    for (instance, action) in instances {
-        let mut fields = instance::from_catalog(instance);
-        fields.insert("actionType".to_owned(), action.into());
+    for change in instances {
+        let fields = format.instance_fields(change);
         let name = fields.get("app").and_then(Value::as_str).unwrap_or_default().to_owned();
-        let fields = Value::Object(fields);
         let is_new = app.as_ref() != Some(&name);
         if is_new {
             if app.is_some() {
@@ -245,15 +252,13 @@ pub(super) fn write_applications<'a>(
     if app.is_some() {
         text.push_str(if is_json { "]}" } else { "</application>" });
     }
-    // The hash has the statuses, which are any text that a client has sent.
     match format {
         EurekaFormat::Json => {
             text.push_str(&format!("],\"versions__delta\":\"1\",\"apps__hashcode\":{}}}}}", Value::from(hash)));
         }
         EurekaFormat::Xml => {
-            text.push_str("<versions__delta>1</versions__delta><apps__hashcode>");
-            xml::escape(hash, &mut text);
-            text.push_str("</apps__hashcode></applications>");
+            text.push_str("<versions__delta>1</versions__delta>");
+            text.push_str(&format!("<apps__hashcode>{hash}</apps__hashcode></applications>"));
         }
     }
     text.into_bytes()
@@ -302,8 +307,7 @@ mod tests {
         let alone = Arc::new(with(&CatalogState::default(), 1, "draining", 1));
         let replaced = Arc::new(with(&alone, 2, "new", 2));
         let changes = changes_between(&alone, &replaced, &|_| true);
-        let found: Vec<_> =
-            changes.iter().map(|(it, action)| format!("{action} {}", instance::shown_status(*it))).collect();
+        let found: Vec<_> = changes.iter().map(|(it, action)| format!("{action} {}", it.status().as_str())).collect();
         assert_eq!(found, ["ADDED UP", "MODIFIED OUT_OF_SERVICE"]);
         let mut alone_again = CatalogState::clone(&replaced);
         let gone = Deregistration { node: "n".into(), service_id: "new".into(), ..Deregistration::default() };

@@ -9,10 +9,13 @@
 //! Instances are ordinary services on a virtual node. No agent looks after them: the lease of an instance ends unless
 //! it is renewed ([`usher_catalog::lease`]).
 
+mod app_instance;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod instance;
+mod leased_instance;
 mod listing;
+mod values;
 mod xml;
 
 use std::{
@@ -27,18 +30,18 @@ use http::{
 use serde_json::Value;
 use usher_catalog::{
     CatalogState, ServiceInstance, Topic,
-    command::{Command, CommandRefusal, Deregistration, Registration},
-    transaction::TxnOp,
+    command::{Command, CommandRefusal, Deregistration},
     virtual_node::VirtualNode,
 };
 use usher_model::{
-    Check, CheckId,
+    CheckId,
     permission::{Permission, Resource},
 };
 use usher_platform::blocking;
 
 use self::{
-    instance::{AppInstance, EurekaInstance, LeasedInstance},
+    instance::EurekaStatus,
+    leased_instance::{LeasedInstance, service_id},
     listing::EurekaFormat,
 };
 use crate::handler::{
@@ -123,20 +126,26 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
         EurekaPath::App(app) => {
             let may = |permission: &Permission<'_>| cx.may_see(permission);
             let entry = state.service_entry(app).found().ok_or_else(ApiError::not_found)?;
-            let instances: Vec<Value> = listing::app_instances(&state, entry, &may).map(instance_json).collect();
+            let instances: Vec<Value> =
+                listing::app_instances(&state, entry, &may).map(|it| format.instance_fields((it, "ADDED"))).collect();
             if instances.is_empty() {
                 return missing();
             }
             one("application", serde_json::json!({"name": app.to_uppercase(), "instance": instances}))
         }
-        EurekaPath::Instance(app, id) => one("instance", read_instance(&cx, Some(app), id).await?),
-        EurekaPath::InstanceOfAnyApp(id) => one("instance", read_instance(&cx, None, id).await?),
+        EurekaPath::Instance(app, id) => one("instance", read_instance(&cx, format, Some(app), id).await?),
+        EurekaPath::InstanceOfAnyApp(id) => one("instance", read_instance(&cx, format, None, id).await?),
         EurekaPath::Status(..) | EurekaPath::Metadata(..) => missing(),
     }
 }
 
 /// The instance with that ID, in one application or in any.
-async fn read_instance(cx: &AgentContext, app: Option<&str>, id: &str) -> Result<Value, ApiError> {
+async fn read_instance(
+    cx: &AgentContext,
+    format: EurekaFormat,
+    app: Option<&str>,
+    id: &str,
+) -> Result<Value, ApiError> {
     let api = cx.api.clone();
     let key = ("instanceId", id.to_owned());
     let found = blocking::run(move || look_up(&api, &key)).await;
@@ -147,13 +156,13 @@ async fn read_instance(cx: &AgentContext, app: Option<&str>, id: &str) -> Result
         None => listing::is_listed(instance),
     });
     let listed = listing::selected_instances(&state, &found, &|permission| cx.may_see(permission));
-    listed.first().map(|(instance, _)| instance_json(*instance)).ok_or_else(ApiError::not_found)
+    listed.first().map(|instance| format.instance_fields(*instance)).ok_or_else(ApiError::not_found)
 }
 
 /// The current catalog, and its instances with that key. The first call reads all instances.
 fn look_up(api: &ApiState, key: &LookupKey) -> (Arc<CatalogState>, Vec<Arc<ServiceInstance>>) {
     let mut index = api.eureka_deltas.index.lock();
-    index.update(api.agent.catalog().state(), instance::lookup_keys);
+    index.update(api.agent.catalog().state(), app_instance::lookup_keys);
     (index.state.clone(), index.find(key))
 }
 
@@ -203,10 +212,6 @@ async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Re
     Ok(reply)
 }
 
-fn instance_json(instance: AppInstance<'_>) -> Value {
-    instance::from_catalog(instance).into()
-}
-
 /// Parses a body in XML or JSON.
 fn parse_body(bytes: &[u8]) -> Result<Value, ApiError> {
     let text = String::from_utf8_lossy(bytes);
@@ -224,69 +229,77 @@ pub(crate) async fn register(cx: RequestContext) -> Result<Reply, ApiError> {
     authorize_write(&cx, app)?;
     let value = parse_body(&cx.body)?;
     let datacenter = cx.datacenter()?;
-    let parse = |state: &CatalogState| {
-        let known = |id: &str| lease_of(state, id).map(|lease| instance::extra_fields(lease));
-        instance::parse_registration(app, value.clone(), known, SystemTime::now()).map_err(ApiError::bad_request)
-    };
-    // A bad registration creates nothing.
-    parse(&datacenter.catalog().state())?;
+    let parsed = LeasedInstance::parse(app, &value, SystemTime::now()).map_err(ApiError::bad_request)?;
     datacenter.ensure_node(VirtualNode::EUREKA.name(), VirtualNode::ADDRESS).await?;
+    let id = &parsed.service.id;
     for may_renew in [true, false] {
         let mut renewed = None;
         let written = datacenter.write_derived(|state| {
-            let registered = parse(state)?;
-            let id = &registered.service.id;
-            let changed = instance::changed_at(&registered.lease);
-            let known = lease_of(state, id).and_then(|lease| instance::changed_at(lease));
-            // A registration that was sent before the known one, and arrives after it, only renews that.
-            let is_outdated = may_renew && changed.zip(known).is_some_and(|(changed, known)| changed < known);
-            renewed = is_outdated.then(|| (VirtualNode::EUREKA.node_of(id, state), id.clone()));
-            Ok::<_, ApiError>((!is_outdated).then(|| registration(datacenter.name(), registered, state)))
+            let mut registered = parsed.clone();
+            renewed = None;
+            if let Some(known) = LeasedInstance::find(state, id) {
+                // A registration that was sent before the known one, and arrives after it, only renews that.
+                if may_renew && is_earlier(parsed.changed_at(), known.changed_at()) {
+                    renewed = Some(VirtualNode::EUREKA.node_of(id, state));
+                    return Ok(None);
+                }
+                registered.inherit(&known);
+            }
+            Ok::<_, ApiError>(Some(registered.into_command(datacenter.name(), state)))
         });
         written.await??;
-        let Some((node, id)) = renewed else { break };
+        let Some(node) = renewed else { break };
         // Otherwise its lease has just run out, so that this registration is the newest.
-        if datacenter.renew_lease(node, &id).await?.is_some() {
+        if datacenter.renew_lease(node, id).await?.is_some() {
             break;
         }
     }
     Ok(Reply::empty().with_status(StatusCode::NO_CONTENT))
 }
 
+/// Whether both times are known, and `one` is before `other`.
+fn is_earlier(one: Option<i64>, other: Option<i64>) -> bool {
+    one.is_some() && one < other
+}
+
 /// Handles `PUT`: renews an instance, or changes its status or metadata.
 pub(crate) async fn change(cx: RequestContext) -> Result<Reply, ApiError> {
     match parse_path(&cx.path_param)? {
-        EurekaPath::Instance(app, id) => {
-            authorize_write(&cx, app)?;
-            let datacenter = cx.datacenter()?;
-            let service_id = instance::service_id(app, id);
-            let state = datacenter.catalog().state();
-            let known = lease_of(&state, &service_id).and_then(|lease| instance::changed_at(lease));
-            let changed = instance::parse_changed_at(cx.params.value("lastDirtyTimestamp"));
-            // Eureka's clients register again on 404. That is also needed if what is known of the instance is older than
-            // its last change, as after the restore of a snapshot.
-            if changed.is_some_and(|changed| known.is_some_and(|known| known < changed)) {
-                return Err(ApiError::not_found());
-            }
-            let node = VirtualNode::EUREKA.node_of(&service_id, &state);
-            datacenter.renew_lease(node, &service_id).await?.map(|_| Reply::empty()).ok_or_else(ApiError::not_found)
-        }
+        EurekaPath::Instance(app, id) => renew(&cx, app, id).await,
         EurekaPath::Status(app, id) => {
-            let status = cx.params.value("value");
-            if status.is_empty() {
-                return Err(ApiError::plain_bad_request("Missing ?value=: UP, OUT_OF_SERVICE or DOWN"));
-            }
-            edit_instance(&cx, app, id, |_, fields| instance::override_status(fields, Some(status))).await
+            let value = cx.params.value("value");
+            let status = EurekaStatus::parse(value).ok_or_else(|| {
+                let valid = EurekaStatus::ALL.map(EurekaStatus::as_str).join(", ");
+                ApiError::plain_bad_request(format!("Invalid status {value:?}: set ?value= to one of {valid}"))
+            })?;
+            edit_instance(&cx, app, id, |instance| instance.override_status(Some(status))).await
         }
         EurekaPath::Metadata(app, id) => {
-            edit_instance(&cx, app, id, |registered, fields| {
-                let pairs = cx.params.pairs().filter(|(name, _)| !matches!(name.as_str(), "token" | FORMAT_PARAM));
-                instance::put_metadata(&mut registered.service, fields, pairs.cloned());
-            })
-            .await
+            let pairs = || cx.params.pairs().filter(|(name, _)| !matches!(name.as_str(), "token" | FORMAT_PARAM));
+            edit_instance(&cx, app, id, |instance| instance.put_metadata(pairs().cloned())).await
         }
         _ => Err(ApiError::plain_bad_request("PUT is only supported at /eureka/apps/APP/ID")),
     }
+}
+
+/// Handles a heartbeat. Eureka's clients register again on 404.
+async fn renew(cx: &RequestContext, app: &str, id: &str) -> Result<Reply, ApiError> {
+    authorize_write(cx, app)?;
+    let datacenter = cx.datacenter()?;
+    let service_id = service_id(app, id);
+    let state = datacenter.catalog().state();
+    let known = LeasedInstance::find(&state, &service_id);
+    let changed_at = cx.params.value("lastDirtyTimestamp").trim().parse().ok();
+    // As after the restore of a snapshot.
+    if is_earlier(known.as_ref().and_then(LeasedInstance::changed_at), changed_at) {
+        return Err(ApiError::not_found());
+    }
+    let node = VirtualNode::EUREKA.node_of(&service_id, &state);
+    datacenter.renew_lease(node, &service_id).await?.ok_or_else(ApiError::not_found)?;
+    if known.is_some_and(|known| !known.is_stored_in(&state)) {
+        return edit_instance(cx, app, id, |_| {}).await;
+    }
+    Ok(Reply::empty())
 }
 
 /// Handles `DELETE`: removes an instance, or its operator's status.
@@ -294,15 +307,15 @@ pub(crate) async fn remove(cx: RequestContext) -> Result<Reply, ApiError> {
     let (app, id) = match parse_path(&cx.path_param)? {
         EurekaPath::Instance(app, id) => (app, id),
         EurekaPath::Status(app, id) => {
-            return edit_instance(&cx, app, id, |_, fields| instance::override_status(fields, None)).await;
+            return edit_instance(&cx, app, id, |instance| instance.override_status(None)).await;
         }
         _ => return Err(ApiError::plain_bad_request("DELETE is only supported at /eureka/apps/APP/ID")),
     };
     authorize_write(&cx, app)?;
     let datacenter = cx.datacenter()?;
-    let service_id = instance::service_id(app, id);
+    let service_id = service_id(app, id);
     let state = datacenter.catalog().state();
-    if lease_of(&state, &service_id).is_none() {
+    if LeasedInstance::find(&state, &service_id).is_none() {
         return Err(ApiError::not_found());
     }
     let node = VirtualNode::EUREKA.node_of(&service_id, &state).to_owned();
@@ -320,44 +333,20 @@ fn authorize_write(cx: &RequestContext, app: &str) -> Result<(), ApiError> {
     cx.authorize(&Permission::write(Resource::Service, &app.to_ascii_lowercase()))
 }
 
-/// The lease of an instance.
-fn lease_of<'a>(state: &'a CatalogState, service_id: &str) -> Option<&'a Arc<Check>> {
-    state.lease_of(VirtualNode::EUREKA.node_of(service_id, state), service_id)
-}
-
-/// The command that registers an instance, unless it has changed since `state`.
-fn registration(datacenter: &str, LeasedInstance { service, lease }: LeasedInstance, state: &CatalogState) -> Command {
-    let registration = Registration {
-        node: VirtualNode::EUREKA.node_of(&service.id, state).into(),
-        datacenter: datacenter.to_owned(),
-        skip_node_update: true,
-        service: Some(service),
-        checks: vec![lease],
-        ..Registration::default()
-    };
-    state.conditional(vec![TxnOp::Register(Box::new(registration))], &[])
-}
-
-/// Changes the service, lease or extra fields of a registered instance. `change` is repeated if others change it, too.
+/// Changes a registered instance. `change` is repeated if others change it, too.
 async fn edit_instance(
     cx: &RequestContext,
     app: &str,
     id: &str,
-    change: impl Fn(&mut LeasedInstance, &mut EurekaInstance) + Send + Sync,
+    change: impl Fn(&mut LeasedInstance) + Send + Sync,
 ) -> Result<Reply, ApiError> {
     authorize_write(cx, app)?;
     let datacenter = cx.datacenter()?;
-    let service_id = instance::service_id(app, id);
+    let service_id = service_id(app, id);
     let written = datacenter.write_derived(|state| {
-        let node = state.node_entry(VirtualNode::EUREKA.node_of(&service_id, state)).found();
-        let service = node.and_then(|node| node.service(&service_id));
-        let (service, lease) = service.zip(lease_of(state, &service_id)).ok_or_else(ApiError::not_found)?;
-        let mut registered = LeasedInstance { service: service.as_ref().clone(), lease: lease.as_ref().clone() };
-        let mut fields = instance::extra_fields(lease);
-        change(&mut registered, &mut fields);
-        let lease = instance::build_lease(registered.lease, &registered.service, fields);
-        let edited = LeasedInstance { service: registered.service, lease };
-        Ok::<_, ApiError>(Some(registration(datacenter.name(), edited, state)))
+        let mut instance = LeasedInstance::find(state, &service_id).ok_or_else(ApiError::not_found)?;
+        change(&mut instance);
+        Ok::<_, ApiError>(Some(instance.into_command(datacenter.name(), state)))
     });
     written.await??;
     Ok(Reply::empty())

@@ -3,16 +3,12 @@
 //! An attribute becomes a member whose name begins with `@`, the text beside attributes becomes `$`, and repeated
 //! elements become a list.
 
-use std::collections::HashSet;
-
 use serde_json::{Map, Value};
 
 /// Limit of nested elements. An instance has five.
 const MAX_DEPTH: usize = 16;
 /// Limit of attributes in a document. An instance has four. The parser compares each with all before it.
 const MAX_ATTRIBUTES: usize = 1000;
-/// Bytes of a list's name that are written. Each of its items repeats them.
-const MAX_LIST_NAME_BYTES: usize = 32;
 
 /// Parses a document and returns the content of its root element.
 pub(super) fn read(text: &str) -> Result<Value, String> {
@@ -55,7 +51,6 @@ fn value(element: roxmltree::Node<'_, '_>, depth: usize) -> Result<Value, String
 /// Appends an element with its content. A list becomes repeated elements.
 pub(super) fn write(name: &str, value: &Value, output: &mut String) {
     if let Value::Array(all) = value {
-        let name = name.get(..name.floor_char_boundary(MAX_LIST_NAME_BYTES)).unwrap_or(name);
         return all.iter().for_each(|value| write(name, value, output));
     }
     let name = element_name(name);
@@ -64,11 +59,8 @@ pub(super) fn write(name: &str, value: &Value, output: &mut String) {
     let mut content = String::new();
     match value {
         Value::Object(members) => {
-            let mut attributes = HashSet::new();
             for (member, value) in members {
                 match member.strip_prefix('@').map(element_name) {
-                    // XML reserves the first, and refuses a name twice, as different ones may be written.
-                    Some(attribute) if attribute == "xmlns" || !attributes.insert(attribute.clone()) => {}
                     Some(attribute) => {
                         output.push_str(&format!(" {attribute}=\""));
                         escape(&text(value), output);
@@ -98,15 +90,18 @@ fn text(value: &Value) -> String {
 
 /// Replaces characters that XML does not allow in names: keys of metadata can be any text.
 fn element_name(name: &str) -> String {
-    // Of the letters and digits of Unicode, XML 1.0 (section 2.3) lacks some below `À`, and those of these blocks.
-    let is_excluded = |c: char| matches!(c, '\u{80}'..='\u{BF}' | '\u{300}'..='\u{36F}' | '\u{2190}'..='\u{2BFF}');
-    let is_valid = |c: char| (c.is_alphanumeric() && !is_excluded(c)) || matches!(c, '_' | '-' | '.');
+    // The parsers of Java and Go know only the letters of XML 1.0's fourth edition. These are its common ones.
+    let is_letter = |c: char| {
+        matches!(c, 'À'..='Ö' | 'Ø'..='ö' | 'ø'..='ı' | 'Ł'..='ň' | 'Ŋ'..='ž' | 'Ύ'..='Ρ' | 'Σ'..='ώ' | 'Ў'..='я' | 'ё'..='ќ')
+            || matches!(c, 'ぁ'..='ゔ' | 'ァ'..='ヺ' | '一'..='龥' | '가'..='힣')
+    };
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.') || is_letter(c);
     let valid: String = name.chars().map(|c| if is_valid(c) { c } else { '_' }).collect();
     if valid.starts_with(|c: char| c.is_alphabetic() || c == '_') { valid } else { format!("_{valid}") }
 }
 
 /// Escapes text for content and attributes. Characters that XML cannot represent are dropped.
-pub(super) fn escape(text: &str, output: &mut String) {
+fn escape(text: &str, output: &mut String) {
     for c in text.chars() {
         match c {
             '&' => output.push_str("&amp;"),

@@ -30,7 +30,7 @@ pub struct EurekaDeltas {
 #[derive(Clone, Default)]
 pub(crate) struct StatusCounts {
     pub(crate) state: Arc<CatalogState>,
-    pub(crate) by_status: BTreeMap<String, usize>,
+    pub(crate) by_status: BTreeMap<&'static str, usize>,
 }
 
 struct PastStates {
