@@ -12,6 +12,7 @@
 mod app_instance;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
+pub(crate) mod heartbeat;
 mod instance;
 mod leased_instance;
 mod listing;

@@ -109,3 +109,18 @@ fn cached_reads_of_services_need_no_leader() {
     wait_for_nodes(server, "/v1/health/service/web?cached", &["c1"]);
     assert_eq!(server.http().get("/v1/kv/key?cached").unwrap().status, 500);
 }
+
+#[test]
+fn a_heartbeat_of_eureka_does_not_wait_for_a_leader() {
+    let settings = json!({"performance": {"rpc_hold_timeout": "10m"}});
+    let mut cluster = with_web(TestCluster::loopback().with(settings).servers(2).clients(1));
+    cluster["s2"].kill();
+    for host in [&cluster["s1"], &cluster["c1"]] {
+        eventually("the heartbeat is refused", || {
+            match host.http().put("/eureka/apps/WEB/one", &Value::Null).unwrap() {
+                response if response.status == 503 => Ok(()),
+                response => Err(response),
+            }
+        });
+    }
+}

@@ -46,7 +46,7 @@ use self::{
 pub(crate) use self::{cache_miss::CacheMissTracker, forwarded::ForwardedRequestHandler};
 use super::origin_check;
 use crate::{
-    eureka,
+    eureka::{self, heartbeat},
     handler::{
         access::GrantedAccess,
         body_limit::BodyLimit,
@@ -331,6 +331,11 @@ async fn handle<B: RequestBody>(
     // Boxed: the rare paths must not enlarge the future of every blocking query.
     let result = match forwarded {
         Some(forwarded) if new_token::may_create_token(route) => Box::pin(change_acl(api, route, forwarded, cx)).await,
+        Some(forwarded) if heartbeat::is_heartbeat(route, &cx.path_param) => {
+            let owned = api.clone();
+            let renewal = Box::pin(async move { forward_or_run(&owned, route, forwarded, cx).await });
+            heartbeat::respond_in_time(api.agent.catalog(), renewal).boxed().await
+        }
         Some(forwarded) => Box::pin(forward_or_run(api, route, forwarded, cx)).await,
         None => run_handler(api, route, cx).await,
     };
