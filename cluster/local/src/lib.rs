@@ -62,7 +62,7 @@ pub use self::{
     check_results::{push_task::run as run_check_sync, queue::ResultTicket},
     draining::run as run_draining_timer,
     from_definition::{checks as declared_checks, lease_check_id},
-    registrations::{CheckSpecs, RegistrationTable},
+    registrations::{CheckSpecs, RegistrationTable, maintenance_check},
     repair::run as run_repair,
     validate::{service_warnings, validate_declared_check, validate_declared_service},
 };

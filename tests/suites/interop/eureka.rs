@@ -226,6 +226,35 @@ fn the_password_in_the_address_is_the_token() {
         other => Err(format!("{other:?}")),
     });
     assert_eq!(ask(&agent, "POST", "apps/ORDERS", &instance(90)).status, 403);
+    for action in ["drain", "maintenance"] {
+        assert_eq!(agent.put(&format!("/v1/agent/service/{action}/orders/one?enable=true"), &Value::Null).status, 403);
+    }
     let seen: Value = agent.get("/v1/catalog/service/orders").json();
     assert_eq!(seen, json!([]), "nobody reads it without a token");
+}
+
+#[test]
+fn draining_and_maintenance_work_at_any_agent_and_outlast_registrations() {
+    let cluster = TestCluster::loopback().servers(1).clients(1);
+    cluster.wait_until_formed();
+    let client = &cluster["c1"];
+    let register = || {
+        let request = Request::new("POST", "/eureka/apps/ORDERS").body(instance(3600));
+        assert_eq!(client.http().send(&request).unwrap().status, 204);
+    };
+    register();
+    client.register("orders", 80);
+    for (command, status, records) in [
+        ("services drain -id=orders/one", "OUT_OF_SERVICE", 1),
+        ("services drain -id=orders/one -node=_eureka -off", "UP", 2),
+        ("maint -enable -id=orders/one -node=_eureka", "OUT_OF_SERVICE", 1),
+        ("maint -disable -service=ORDERS/one", "UP", 2),
+    ] {
+        client.cli_ok(&command.split(' ').collect::<Vec<_>>());
+        register();
+        let shown = client.try_get("/eureka/apps/ORDERS/one").unwrap().text();
+        assert!(shown.contains(&format!("<status>{status}</status>")), "{command}: {shown}");
+        assert_eq!(cluster["s1"].answers("orders.service.consul SRV").unwrap().len(), records, "{command}");
+    }
+    assert_eq!(client.http().put("/v1/agent/service/drain/orders/two?enable=true", &Value::Null).unwrap().status, 404);
 }

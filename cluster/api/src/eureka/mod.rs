@@ -9,6 +9,7 @@
 //! Instances are ordinary services on a virtual node. No agent looks after them: the lease of an instance ends unless
 //! it is renewed ([`usher_catalog::lease`]).
 
+pub(crate) mod action;
 mod app_instance;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;

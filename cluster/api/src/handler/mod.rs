@@ -22,7 +22,6 @@ pub(crate) mod options;
 pub(crate) mod params;
 pub(crate) mod pinned_subscription;
 pub(crate) mod query;
-pub(crate) mod remote_action;
 pub(crate) mod render_queue;
 pub(crate) mod reply;
 pub(crate) mod request_limiter;

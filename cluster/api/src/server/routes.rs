@@ -16,7 +16,7 @@ use crate::{
     eureka,
     handler::{
         body_limit::BodyLimit,
-        params, remote_action,
+        params,
         route::{AnsweredBy, Auth, Route, RouteHandler, delete, get, post, put},
     },
     ui,
@@ -25,7 +25,7 @@ use crate::{
         catalog::{self, fail_open, health, history, internal, traffic, write as catalog_write},
         coordinate, event, kv,
         operator::{self, secrets, security, usage},
-        prepared, session, snapshot, status, txn,
+        prepared, remote_action, session, snapshot, status, txn,
     },
 };
 
@@ -191,7 +191,8 @@ pub(crate) static ROUTES: &[Route] = &[
     get("/v1/internal/ui/followers/", Auth::Filtered, Agent(|cx| Box::pin(remote_action::list_subscribers(cx))))
         .by(AnsweredBy::Server),
     get("/v1/internal/ui/answering", Auth::InHandler, Agent(|cx| Box::pin(remote_action::answering_agents(cx)))),
-    put("/v1/internal/ui/order", Auth::InHandler, Agent(|cx| Box::pin(remote_action::submit_action(cx)))),
+    put("/v1/internal/ui/order", Auth::InHandler, Agent(|cx| Box::pin(remote_action::submit_action(cx))))
+        .by(AnsweredBy::AnyAgent),
     get("/ui/", Auth::Filtered, Datacenter(|cx| Box::pin(ui::view(cx)))).by(AnsweredBy::Server),
     get("/ui/live", Auth::Public, Agent(|cx| Box::pin(ui::stream_changes(cx)))),
     get("/ui/login", Auth::Public, Agent(|cx| Box::pin(ui::login(cx)))),

@@ -17,11 +17,11 @@ use usher_model::{
 use usher_platform::tasks;
 use uuid::Uuid;
 
+use super::remote_action;
 use crate::handler::{
     context::{AgentContext, RequestContext},
     event_buffer::{Audience, SharedEvent},
     query::{self, QueryOptions},
-    remote_action,
     reply::{ApiError, Reply},
     state::ApiState,
 };

@@ -8,6 +8,7 @@ pub(crate) mod event;
 pub(crate) mod kv;
 pub(crate) mod operator;
 pub(crate) mod prepared;
+pub(crate) mod remote_action;
 pub(crate) mod session;
 pub(crate) mod snapshot;
 pub(crate) mod status;

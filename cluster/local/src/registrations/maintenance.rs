@@ -2,10 +2,11 @@
 //! a registered check, and survives reloads and registrations of its service. Pure.
 
 use usher_model::{
-    CheckId, HealthStatus, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, ServiceId, check::CheckSpec,
+    Check, CheckId, HealthStatus, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, Service, ServiceId, check::CheckSpec,
 };
 
 use super::{LocalError, OperationEffect, RegistrationSource, RegistrationTable};
+use crate::from_definition;
 
 /// Kind as shown in the catalog.
 pub(super) const KIND: &str = "maintenance";
@@ -31,7 +32,7 @@ impl RegistrationTable {
             Some(service_id) => {
                 let service = self.service(service_id);
                 let service = service.ok_or_else(|| LocalError::NoSuchService(service_id.to_string()))?;
-                format!("{SERVICE_MAINTENANCE_PREFIX}{}", service.id).into()
+                check_id(service)
             }
         };
         if !enable {
@@ -43,6 +44,15 @@ impl RegistrationTable {
         }
         Ok(())
     }
+}
+
+/// The check that puts an instance into maintenance mode, as the catalog has it.
+pub fn maintenance_check(node: &str, service: &Service, reason: &str) -> Check {
+    from_definition::check(node, &spec(check_id(service), Some(&service.id), reason, ""), KIND, Some(service), None)
+}
+
+fn check_id(service: &Service) -> CheckId {
+    format!("{SERVICE_MAINTENANCE_PREFIX}{}", service.id).into()
 }
 
 fn spec(id: CheckId, service_id: Option<&ServiceId>, reason: &str, token: &str) -> CheckSpec {

@@ -22,6 +22,7 @@ use usher_model::{
     Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, check::CheckSpec,
 };
 
+pub use self::maintenance::maintenance_check;
 use self::{draining::DrainingMarks, reaped::ReapedService};
 pub(crate) use self::{
     draining::StoredDraining,

@@ -1,20 +1,30 @@
 //! Maintenance mode and draining: take a service of this agent, or the whole node, out of service, and back.
 
+use usher_catalog::virtual_node::VirtualNode;
 use usher_local::LocalError;
-use usher_model::permission::{Permission, Resource};
+use usher_model::{
+    api::{ActionKind, RemoteAction},
+    permission::{Permission, Resource},
+};
 use usher_syntax::values::{go_bool, go_duration};
 
 use super::{require_service, unknown_service};
-use crate::handler::{
-    context::AgentContext,
-    reply::{ApiError, Reply},
-    warnings,
+use crate::{
+    eureka,
+    handler::{
+        context::AgentContext,
+        reply::{ApiError, Reply},
+        warnings,
+    },
 };
 
 /// `PUT /v1/agent/service/maintenance/:id?enable=&reason=`.
 pub(crate) async fn service(cx: AgentContext) -> Result<Reply, ApiError> {
     let id = cx.require_path_param("Missing service ID")?;
     let enable = enable(&cx)?;
+    if let Some(action) = eureka_action(&cx, if enable { ActionKind::Maintain } else { ActionKind::Resume }) {
+        return eureka::action::perform(&cx, &action).await;
+    }
     let service = require_service(&cx, id)?;
     cx.authorize(&Permission::write(Resource::Service, &service.name))?;
     set(&cx, Some(&service.id), enable).await
@@ -24,6 +34,9 @@ pub(crate) async fn service(cx: AgentContext) -> Result<Reply, ApiError> {
 pub(crate) async fn drain(cx: AgentContext) -> Result<Reply, ApiError> {
     let id = cx.require_path_param("Missing service ID")?;
     let enable = enable(&cx)?;
+    if let Some(action) = eureka_action(&cx, if enable { ActionKind::Drain } else { ActionKind::Undrain }) {
+        return eureka::action::perform(&cx, &action).await;
+    }
     let service = require_service(&cx, id)?;
     cx.authorize(&Permission::write(Resource::Service, &service.name))?;
     let time = cx.params.has("ttl").then(|| go_duration(cx.params.value("ttl"))).transpose();
@@ -41,6 +54,15 @@ pub(crate) async fn node(cx: AgentContext) -> Result<Reply, ApiError> {
     let enable = enable(&cx)?;
     cx.authorize(&Permission::write(Resource::Node, &cx.api.agent.options().node_name))?;
     set(&cx, None, enable).await
+}
+
+/// The action for an ID that this agent lacks, if it may be that of a Eureka instance. Those belong to every agent.
+fn eureka_action(cx: &AgentContext, kind: ActionKind) -> Option<RemoteAction> {
+    if cx.api.agent.local().has_service(&cx.path_param) || cx.params.has("ttl") {
+        return None;
+    }
+    let action = RemoteAction::new(kind, VirtualNode::EUREKA.name(), &cx.path_param);
+    Some(RemoteAction { reason: cx.params.value("reason").to_owned(), ..action }).filter(eureka::action::applies)
 }
 
 /// Parses `?enable=`, which is required.

@@ -33,11 +33,14 @@ use usher_model::{
     permission::{Permission, Resource},
 };
 
-use super::{
-    context::{AgentContext, ItemPermission},
-    forward,
-    reply::{ApiError, Reply},
-    warnings,
+use crate::{
+    eureka,
+    handler::{
+        context::{AgentContext, ItemPermission},
+        forward,
+        reply::{ApiError, Reply},
+        warnings,
+    },
 };
 
 /// Stands for the agents whose names the caller may not read.
@@ -46,6 +49,9 @@ const UNNAMED_AGENT: &str = "another agent";
 /// `PUT /v1/internal/ui/order`.
 pub(crate) async fn submit_action(cx: AgentContext) -> Result<Reply, ApiError> {
     let action: RemoteAction = serde_json::from_slice(&cx.body).map_err(ApiError::decode_failed)?;
+    if eureka::action::applies(&action) && cx.datacenter.is_ok() {
+        return eureka::action::perform(&cx, &action).await;
+    }
     cx.authorize(&Permission::write(Resource::Node, &action.node))?;
     if action.kind == ActionKind::Remove && action.service_id.is_empty() {
         return Err(ApiError::bad_request("Missing ServiceID: use `usher force-leave` to remove a whole node"));
