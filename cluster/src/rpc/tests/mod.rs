@@ -32,7 +32,7 @@ use usher_net::transport::{
     AgentStream, AgentTransport,
     frame::{self, RpcFrame, write_frame},
     handshake::{self, Handshake, RpcType},
-    link::CANCEL,
+    link::{CANCEL, PONG},
 };
 use usher_platform::{
     net::{TcpListener, TcpStream},
@@ -326,6 +326,16 @@ async fn a_chunked_response_arrives_as_it_is_read() {
     served.stop().await;
 }
 
+/// Skips the signs of life that a server sends while a request arrives slowly.
+async fn next_reply(frames: &mut frame::FrameReader<impl AsyncRead + Unpin>) -> RpcFrame {
+    loop {
+        let frame = frames.next().await.unwrap().unwrap().frame;
+        if frame.kind != PONG {
+            return frame;
+        }
+    }
+}
+
 /// Like agents that do not know chunks.
 #[tokio::test(flavor = "multi_thread")]
 async fn callers_without_chunks_get_the_whole_response() {
@@ -337,7 +347,7 @@ async fn callers_without_chunks_get_the_whole_response() {
         write_frame(&mut stream, &RpcFrame::new(wire::CALL, id, call)).await.unwrap();
         let budget = frame::MemoryBudget::of_kib(1 << 20);
         let mut frames = frame::FrameReader::new(&mut stream, wire::ANSWER_LIMIT, budget, DEADLINE);
-        let answer = frames.next().await.unwrap().unwrap().frame;
+        let answer = next_reply(&mut frames).await;
         assert_eq!((answer.kind, answer.id), (wire::ANSWER, id));
         let RpcResponse::Api(answer) = wire::decode(&answer.body).unwrap() else { panic!("another answer") };
         assert_eq!((answer.body.len(), answer.follows), (if id == 1 { 3_000_000 } else { PIECES * 50_000 }, false));
@@ -476,11 +486,11 @@ async fn unknown_requests_fail_and_the_connection_stays_open() {
     let budget = frame::MemoryBudget::of_kib(10);
     let mut frames = frame::FrameReader::new(&mut stream, 1000, budget, DEADLINE);
     for id in 1..=4 {
-        let frame = frames.next().await.unwrap().unwrap().frame;
+        let frame = next_reply(&mut frames).await;
         assert_eq!((frame.kind, frame.id), (wire::FAILURE, id));
         assert_eq!(wire::decode_error(&frame.body).unwrap(), ClusterError::UnknownRequest);
     }
-    assert_eq!(frames.next().await.unwrap().unwrap().frame.kind, wire::ANSWER);
+    assert_eq!(next_reply(&mut frames).await.kind, wire::ANSWER);
     served.stop().await;
 }
 
@@ -499,16 +509,10 @@ async fn too_many_subscriptions_on_a_connection_are_refused_until_one_ends() {
         write_frame(&mut stream, &frame).await.unwrap();
     }
     let mut frames = frame::FrameReader::new(&mut stream, 10_000, frame::MemoryBudget::of_kib(10), DEADLINE);
-    let mut next_reply = async || loop {
-        let frame = frames.next().await.unwrap().unwrap().frame;
-        if frame.kind != usher_net::transport::link::PONG {
-            break frame;
-        }
-    };
-    let refusal = next_reply().await;
+    let refusal = next_reply(&mut frames).await;
     assert_eq!((refusal.kind, refusal.id), (wire::FAILURE, limit + 1));
     assert_eq!(wire::decode_error(&refusal.body).unwrap(), ClusterError::Busy);
-    let update = next_reply().await;
+    let update = next_reply(&mut frames).await;
     assert_eq!((update.kind, update.id), (wire::UPDATE, limit + 2));
     served.stop().await;
 }
