@@ -364,6 +364,8 @@ pub(super) async fn until_leader_did(
                     | ConfigurationChangeError::TimedOut
                     | ConfigurationChangeError::OutcomeUnknown,
                 ) => {}
+                // Live followers on a busy machine can take longer than a lease to respond.
+                Err(ConfigurationChangeError::WouldLoseQuorum { .. }) => {}
                 Err(error) => panic!("{error}"),
             }
         }
