@@ -43,7 +43,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/usher
-          key: usher-${{ inputs.tier || 'gate' }}-${{ hashFiles('Cargo.*', '.ci/*', 'testdata/released/before', 'tests/engines/systemd') }}
+          key: usher-${{ inputs.tier || 'gate' }}-${{ hashFiles('Cargo.*', '.ci/*', 'testdata/released/before', 'tests/engines/systemd', 'tests/clients/**') }}
       - uses: mamba-org/setup-micromamba@v2 # for the programs of tests that Debian lacks
         if: inputs.tier
         with:
