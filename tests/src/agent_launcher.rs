@@ -61,9 +61,13 @@ impl AgentLauncher {
     }
 
     fn command(&self, directory: &Path) -> Command {
-        let binary = self.binary.as_deref().unwrap_or_else(|| binary::usher());
-        let mut words = self.wrapper.iter().map(Path::new).chain([binary]);
-        let mut command = clean_command(words.next().unwrap_or(binary));
+        self.wrapped_command(self.binary.as_deref().unwrap_or_else(|| binary::usher()), directory)
+    }
+
+    /// Any program, with the agent's wrapper and environment.
+    pub(crate) fn wrapped_command(&self, program: &Path, directory: &Path) -> Command {
+        let mut words = self.wrapper.iter().map(Path::new).chain([program]);
+        let mut command = clean_command(words.next().unwrap_or(program));
         run_in(&mut command, directory).args(words).envs(self.variables.iter().cloned());
         command
     }

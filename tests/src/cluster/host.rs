@@ -4,7 +4,7 @@ use std::{
     fs,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
-    process::ExitStatus,
+    process::{Command, ExitStatus},
     time::Duration,
 };
 
@@ -72,6 +72,24 @@ impl ClusterHost {
         // `ip netns exec` would copy the mounts of all namespaces for each process.
         let enter = |name| ["nsenter".to_owned(), format!("--net=/run/netns/{name}")];
         self.launcher.wrapper = namespace.into_iter().flat_map(enter).collect();
+    }
+
+    /// Gives the processes that it starts later the node's name as their host name, this text as `/etc/hosts`, and none
+    /// of this machine's resolvers. For a host in a network namespace.
+    pub fn use_own_names(&mut self, hosts: &str) {
+        const SCRIPT: &str =
+            r#"hostname "$0"; for file in hosts resolv.conf; do mount --bind $file /etc/$file; done; exec "$@""#;
+        for (file, text) in [("hosts", hosts), ("resolv.conf", "nameserver 127.0.0.1\n")] {
+            fs::write(self.directory.join(file), text).expect("a file can be written");
+        }
+        self.launcher
+            .wrapper
+            .extend(["unshare", "--uts", "--mount", "sh", "-ec", SCRIPT, &self.name].map(str::to_owned));
+    }
+
+    /// A command that runs a program on this host, in its directory.
+    pub fn command(&self, program: &Path) -> Command {
+        self.launcher.wrapped_command(program, &self.directory)
     }
 
     /// Uses this binary instead of the one under test from the next start on.
