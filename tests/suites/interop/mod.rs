@@ -1,5 +1,6 @@
 //! Programs of other projects with Usher: resolvers, secondaries, monitoring, containers, and Consul itself.
 
+mod applications;
 mod dashboards;
 mod deploys;
 mod eureka;
