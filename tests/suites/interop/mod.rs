@@ -9,5 +9,6 @@ mod migration;
 mod nomad;
 mod podman;
 mod prometheus;
+mod recorded_clients;
 pub(crate) mod resolvers;
 mod zone_files;
