@@ -32,7 +32,7 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use usher_model::check::{CheckKind, CheckSpec, HealthStatus};
 use usher_net::dial::{
-    TimeLimit,
+    SilentHost, TimeLimit,
     tls_client::{Alpn, ClientTlsOptions, TlsClient, TlsFilesError},
 };
 use usher_platform::{error_codes::is_exhausted, net::is_out_of_ports};
@@ -83,6 +83,8 @@ pub struct CheckOutcome {
     pub was_terminated: bool,
     /// Whether nothing listens at the target.
     pub was_refused: bool,
+    /// Whether that is so, or the host of the target is down.
+    pub is_unreachable: bool,
     /// See [`usher_model::Check::failed_in_outage`]. Probes never set it.
     pub failed_in_outage: bool,
 }
@@ -90,7 +92,15 @@ pub struct CheckOutcome {
 impl CheckOutcome {
     /// The outcome of a run that says something about the service.
     pub fn new(status: HealthStatus, output: String) -> Self {
-        Self { status, output, inconclusive: false, was_terminated: false, was_refused: false, failed_in_outage: false }
+        Self {
+            status,
+            output,
+            inconclusive: false,
+            was_terminated: false,
+            was_refused: false,
+            is_unreachable: false,
+            failed_in_outage: false,
+        }
     }
 }
 
@@ -189,11 +199,16 @@ fn critical(output: String) -> CheckOutcome {
 /// read its certificates.
 fn error_outcome(output: String, error: &(dyn Error + 'static)) -> CheckOutcome {
     let mut chain = std::iter::successors(Some(error), |error| Error::source(*error));
-    let was_refused = chain.clone().filter_map(system_error).any(|it| it.kind() == io::ErrorKind::ConnectionRefused);
+    let has_kind = |kind| chain.clone().filter_map(system_error).any(|it| it.kind() == kind);
+    let was_refused = has_kind(io::ErrorKind::ConnectionRefused);
+    let is_unreachable = was_refused
+        || has_kind(io::ErrorKind::HostUnreachable)
+        || has_kind(io::ErrorKind::NetworkUnreachable)
+        || chain.clone().any(|error| error.is::<SilentHost>());
     let inconclusive = chain.any(|error| {
         error.is::<TlsFilesError>() || system_error(error).is_some_and(|it| is_exhausted(it) || is_out_of_ports(it))
     });
-    CheckOutcome { inconclusive, was_refused, ..critical(output) }
+    CheckOutcome { inconclusive, was_refused, is_unreachable, ..critical(output) }
 }
 
 fn system_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {

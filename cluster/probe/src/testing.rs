@@ -43,7 +43,8 @@ pub(super) async fn run_with(spec: CheckSpec, options: &ProbeOptions) -> CheckOu
 
 /// The outcome for an error with this text.
 pub(super) fn failure(output: String) -> CheckOutcome {
-    CheckOutcome { was_refused: output.contains("connection refused"), ..crate::critical(output) }
+    let was_refused = output.contains("connection refused");
+    CheckOutcome { was_refused, is_unreachable: was_refused, ..crate::critical(output) }
 }
 
 /// The probe of an active check.

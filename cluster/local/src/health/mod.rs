@@ -229,7 +229,10 @@ impl HealthShared {
         since: Instant,
     ) -> Option<ResultTicket> {
         // The renewal of a lease needs no server.
-        if outcome.status != HealthStatus::Critical || outcome.was_refused || *key == lease_check_id(&spec.service_id) {
+        if outcome.status != HealthStatus::Critical
+            || outcome.is_unreachable
+            || *key == lease_check_id(&spec.service_id)
+        {
             timers.outage.forget(key);
         } else {
             let was_critical = self.local.latest(key).is_none_or(|(known, _)| known == HealthStatus::Critical);

@@ -1,8 +1,8 @@
 //! Finds the failures of checks that an outage of the servers may have caused, since many health endpoints ask the agent.
 //! Pure.
 //!
-//! A check that becomes critical during an outage is marked. The mark stays until a run that began after the outage, or a
-//! refused connection, confirms the failure.
+//! A check that becomes critical during an outage is marked. The mark stays until a run that began after the outage, or an
+//! unreachable target, confirms the failure.
 
 use std::{collections::BTreeSet, time::Duration};
 

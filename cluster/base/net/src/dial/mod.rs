@@ -68,8 +68,13 @@ pub enum DialError {
     #[error("dial {network} {address}: connect: {}", error_text::io_error(source))]
     Connect { network: &'static str, address: SocketAddr, source: io::Error },
     #[error("dial {network} {address}: i/o timeout")]
-    Timeout { network: &'static str, address: SocketAddr },
+    Timeout { network: &'static str, address: SocketAddr, source: SilentHost },
 }
+
+/// Tells a timeout while connecting from a later one, among the sources of an error.
+#[derive(Debug, thiserror::Error)]
+#[error("the host does not respond")]
+pub struct SilentHost;
 
 impl HostPort {
     pub fn new(host: &str, port: u16) -> Self {
@@ -118,7 +123,7 @@ impl HostPort {
             (Ok(Err(ConnectFailure::Failed { address, source })), _) => {
                 Err(DialError::Connect { network, address, source })
             }
-            (Err(_), Some(&address)) => Err(DialError::Timeout { network, address }),
+            (Err(_), Some(&address)) => Err(DialError::Timeout { network, address, source: SilentHost }),
             _ => Err(DialError::Lookup { network, host: self.host.to_string(), source: ResolveError::Unknown }),
         }
     }
