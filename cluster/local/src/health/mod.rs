@@ -209,8 +209,13 @@ impl HealthShared {
             self.timers_changed.notify_one();
             return None;
         }
-        let early = timers.outage.begin(Instant::now(), |key| self.local.is_healthy_in_catalog(key));
+        let healthy = self.local.check_keys().into_iter().filter(|key| !self.is_critical(key));
+        let early = timers.outage.begin(Instant::now(), healthy, |key| self.local.is_healthy_in_catalog(key));
         early.iter().fold(None, |last, key| self.submit_again(&mut timers, key).or(last))
+    }
+
+    fn is_critical(&self, key: &CheckId) -> bool {
+        self.local.latest(key).is_none_or(|(known, _)| known == HealthStatus::Critical)
     }
 
     /// Submits the last result of a check, as if a run had just returned it.
@@ -235,8 +240,7 @@ impl HealthShared {
         {
             timers.outage.forget(key);
         } else {
-            let was_critical = self.local.latest(key).is_none_or(|(known, _)| known == HealthStatus::Critical);
-            outcome.failed_in_outage = timers.outage.record_failure(key, was_critical, since);
+            outcome.failed_in_outage = timers.outage.record_failure(key, self.is_critical(key), since);
         }
         self.submit(timers, key, spec, outcome)
     }

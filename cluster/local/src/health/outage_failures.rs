@@ -22,6 +22,8 @@ pub(super) struct OutageFailures {
     /// The end of the last one.
     ended: Option<Instant>,
     marked: BTreeSet<CheckId>,
+    /// The checks that counted as healthy when the present outage began. Their applications may restart in it.
+    healthy_before: BTreeSet<CheckId>,
     /// Failures since the last outage. An application may notice the next one before the agent does.
     unmarked: BTreeSet<CheckId>,
     reviews: DeadlineQueue<CheckId>,
@@ -37,11 +39,17 @@ impl OutageFailures {
     }
 
     /// Begins an outage, and marks the earlier failures that are unreported. Returns those.
-    pub(super) fn begin(&mut self, now: Instant, is_unreported: impl Fn(&CheckId) -> bool) -> Vec<CheckId> {
+    pub(super) fn begin(
+        &mut self,
+        now: Instant,
+        healthy: impl Iterator<Item = CheckId>,
+        is_unreported: impl Fn(&CheckId) -> bool,
+    ) -> Vec<CheckId> {
         self.began = Some(now);
         self.reviews = DeadlineQueue::default();
         let early: Vec<CheckId> = std::mem::take(&mut self.unmarked).into_iter().filter(is_unreported).collect();
         self.marked.extend(early.iter().cloned());
+        self.healthy_before = healthy.chain(self.marked.iter().cloned()).collect();
         early
     }
 
@@ -49,6 +57,7 @@ impl OutageFailures {
     pub(super) fn end(&mut self, now: Instant, ttl_of: impl Fn(&CheckId) -> Option<Duration>) {
         let was_brief = self.began.take().is_some_and(|began| now - began < MIN_DISRUPTION);
         self.ended = Some(now);
+        self.healthy_before.clear();
         for key in &self.marked {
             let ttl = if was_brief { None } else { ttl_of(key) };
             self.reviews.set(key.clone(), review_time(now, ttl));
@@ -65,7 +74,7 @@ impl OutageFailures {
     /// Records a failure of a run that began at `since`. Returns whether the check is marked.
     pub(super) fn record_failure(&mut self, key: &CheckId, was_critical: bool, since: Instant) -> bool {
         let was_marked = self.is_marked(key);
-        if was_critical && !was_marked {
+        if was_critical && !was_marked && !self.healthy_before.contains(key) {
             return false;
         }
         // An application needs a moment to notice the end.
@@ -113,9 +122,14 @@ mod tests {
         let mut failures = OutageFailures::default();
         assert!(!failures.record_failure(&reported, false, at(0)));
         assert!(!failures.record_failure(&early, false, at(1)));
-        assert_eq!(failures.begin(at(2), |key| *key == early), std::slice::from_ref(&early));
+        assert_eq!(
+            failures.begin(at(2), [during.clone()].into_iter(), |key| *key == early),
+            std::slice::from_ref(&early)
+        );
         assert!(!failures.record_failure(&reported, true, at(3)));
         assert!(failures.record_failure(&during, false, at(3)));
+        failures.forget(&during);
+        assert!(failures.record_failure(&during, true, at(4)));
 
         failures.end(at(10), |key| (*key == early).then_some(Duration::from_secs(3600)));
         assert!(failures.record_failure(&slow, false, at(9)));

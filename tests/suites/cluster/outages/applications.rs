@@ -53,6 +53,8 @@ fn checks_that_fail_in_an_outage_do_not_remove_the_last_instances() {
     assert_eq!(cluster["c1"].json("/v1/agent/checks")["service:web"]["Status"], "critical");
     second.down();
     wait_for_instances(&cluster, &["c1"], OLD);
+    second.up();
+    wait_for_instances(&cluster, &clients, OLD);
 
     cluster["s1"].start();
     cluster.hosts().iter().for_each(|host| wait_for_reply(host, WEB, (NXDomain, 0), ""));
