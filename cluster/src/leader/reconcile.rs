@@ -75,7 +75,7 @@ impl ReconciliationPlanner<'_> {
             commands.extend(self.record_stop(host, verdict, entry));
             // Any other agent is about to report by itself.
             if host.evidence.sighting == Sighting::CutOff || matches!(member.phase(), MemberPhase::Restarting(_)) {
-                commands.extend(mark_unreported(self.own, member, entry));
+                commands.extend(mark_unreported(self.own, member, entry, verdict));
             }
         }
         commands
@@ -181,7 +181,7 @@ fn register_alive(
 
 /// The commands for the instances of an agent that cannot report: a critical check for each that it lists in gossip as
 /// failed, changed or gone. The agent removes these checks when it has reported the real ones.
-fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry) -> Vec<Command> {
+fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry, verdict: Verdict) -> Vec<Command> {
     let node = &entry.node;
     let mut checks = Vec::new();
     let mut commands = Vec::new();
@@ -192,7 +192,9 @@ fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry) -> Vec
         let check_id = format!("{UNREPORTED_PREFIX}{}", service.id);
         match (is_listed, entry.check(&check_id)) {
             (true, known) => {
-                let check = unreported_check(&node.name, &service.id).with_outage_mark(!is_out);
+                // One host that is cut off is no outage of the servers.
+                let is_doubtful = !is_out && verdict != Verdict::CutOff;
+                let check = unreported_check(&node.name, &service.id).with_outage_mark(is_doubtful);
                 if known.is_none_or(|known| known.notes != check.notes) {
                     checks.push(check);
                 }
@@ -536,6 +538,8 @@ mod tests {
         let service = Some(Service { id: "web".into(), name: "web".into(), ..Service::default() });
         fixture.apply(Command::Register(Registration { service, ..registration(&own(), "n2", "id-n2", "10.0.0.1") }));
         let stopping = with_tag(&alive, "stopping", "20s");
+        fixture.reconcile(&with_tag(&stopping, record::UNREPORTED, ",?,*"));
+        assert!(fixture.state.service_entry("web").found().unwrap().non_critical().iter().any(|it| it.is_doubtful));
         for member in [with_tag(&stopping, record::UNREPORTED, "*"), with_tag(&stopping, "starting", "20s")] {
             fixture.reconcile(&member);
             assert!(fixture.state.service_entry("web").found().unwrap().non_critical().is_empty(), "{member:?}");

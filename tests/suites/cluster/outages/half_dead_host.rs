@@ -13,6 +13,7 @@ fn the_servers_stop_vouching_for_what_it_cannot_report() {
     let (server, client) = (&cluster["s1"], &cluster["c1"]);
     let database = "database.service.consul A";
     register_checked(client, "database");
+    register_checked(client, "single");
     wait_for_reply(server, database, (NoError, 1), "");
     cluster.network().close_port(cluster.address("c1"), cluster.address("s1"), 8300);
     client.wait_for_output("This agent reaches no server, although gossip does");
@@ -20,6 +21,8 @@ fn the_servers_stop_vouching_for_what_it_cannot_report() {
     wait_for_gauge(server, "usher.members.cut_off", 1.0);
     wait_for_reply(server, WEB, (NoError, 2), "");
 
+    fail_check(client, "single");
+    wait_for_reply(server, "single.service.consul A", (NXDomain, 0), "");
     fail_check(client, "web");
     cluster["c2"].wait_for_answer(WEB, &[&cluster.address("c2").to_string()]);
     let refusal = client.cli(&["catalog", "services"]).err();
