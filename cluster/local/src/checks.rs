@@ -87,9 +87,9 @@ impl LocalRegistry {
         self.registrations.load().reaped_service(id).cloned()
     }
 
-    /// The same by the id of that check.
-    pub fn service_reaped_by(&self, check: &CheckId) -> Option<Arc<Service>> {
-        self.registrations.load().service_reaped_by(check).cloned()
+    /// The same by the id of one of its checks.
+    pub fn reaped_service_with(&self, check: &CheckId) -> Option<Arc<Service>> {
+        self.registrations.load().reaped_service_with(check).cloned()
     }
 
     /// Registers a reaped service again, whose check has this result. Returns whether it did so.

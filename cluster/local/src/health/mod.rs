@@ -255,9 +255,11 @@ impl HealthShared {
     ) -> Option<ResultTicket> {
         let CheckOutcome { status, output, failed_in_outage, .. } = outcome;
         let output = if self.discard_output.load(Ordering::Relaxed) { String::new() } else { output };
-        if self.local.service_reaped_by(key).is_some() {
-            if status != HealthStatus::Critical {
-                timers.recovered.insert(key.clone(), CheckResult::new(spec, status, output));
+        if self.local.registrations().has_reaped(spec) {
+            if status != HealthStatus::Critical || failed_in_outage {
+                timers
+                    .recovered
+                    .insert(key.clone(), CheckResult { spec: spec.clone(), status, output, failed_in_outage });
                 self.timers_changed.notify_one();
             }
             return None;

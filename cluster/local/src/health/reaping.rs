@@ -31,6 +31,11 @@ async fn deregister_and_expire(shared: &HealthShared, key: &CheckId, spec: &Arc<
             spec.id
         );
         sleep_until(kept_until.unwrap_or_else(Instant::now)).await;
+        // Maintenance mode and draining bring back a service whose check may stay critical without a further result.
+        let mut timers = shared.timers.lock();
+        if let Some((spec, (status, _))) = shared.local.spec(key).zip(shared.local.latest(key)) {
+            shared.track_critical(&mut timers, key, &spec, &status);
+        }
     }
     shared.local.expire_reaped(&spec.service_id).await
 }

@@ -618,3 +618,32 @@ async fn a_reaped_service_returns_only_within_a_minute() {
     let late = host.health.report("beat", HealthStatus::Passing, String::new()).await;
     assert_eq!(late, Err(ReportError::NoTtl("beat".to_owned())));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reaped_service_returns_with_its_latest_results_and_maintenance() {
+    let host = Host::new().await;
+    let check = CheckSpec { deregister_critical_service_after: Some(Duration::from_secs(10)), ..ttl("beat", 3600) };
+    host.register("a", vec![check, ttl("other", 3600)]).await;
+    host.until_in_catalog("beat", "gone").await;
+    host.local.set_maintenance(Some("a"), true, "", "").await.unwrap();
+    assert_eq!(host.shown("beat"), "critical");
+    after(30).await;
+    host.until_in_catalog("beat", "gone").await;
+    host.report("other", HealthStatus::Warning, "").await;
+    after(1).await;
+    assert_eq!(host.shown("other"), "gone");
+    host.report("beat", HealthStatus::Passing, "").await;
+    host.until_in_catalog("beat", "passing").await;
+    assert_eq!(["other", "_service_maintenance:a"].map(|id| host.in_catalog(id)), ["warning", "critical"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reaped_service_that_a_reload_has_dropped_stays_away() {
+    let host = Host::new().await;
+    let check = CheckSpec { deregister_critical_service_after: Some(Duration::from_secs(10)), ..ttl("beat", 3600) };
+    let service = ServiceDefinition { name: "web".into(), checks: vec![check], ..ServiceDefinition::default() };
+    host.local.reload(vec![service], Vec::new()).await.unwrap();
+    until(|| host.shown("beat") == "gone").await;
+    host.local.reload(Vec::new(), Vec::new()).await.unwrap();
+    assert!(host.health.report("beat", HealthStatus::Passing, String::new()).await.is_err());
+}

@@ -85,6 +85,8 @@ impl RegistrationTable {
         until: Option<u64>,
         effect: &mut OperationEffect,
     ) -> Result<(), LocalError> {
+        // The mark must hold if a reaped service recovers.
+        self.revive(id, effect)?;
         if !self.services.contains_key(id) {
             return Err(LocalError::NoSuchService(id.to_string()));
         }

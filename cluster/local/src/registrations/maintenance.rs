@@ -30,6 +30,8 @@ impl RegistrationTable {
         let id: CheckId = match service_id {
             None => NODE_MAINTENANCE_ID.into(),
             Some(service_id) => {
+                // The mode must hold if a reaped service recovers.
+                self.revive(service_id, effect)?;
                 let service = self.service(service_id);
                 let service = service.ok_or_else(|| LocalError::NoSuchService(service_id.to_string()))?;
                 check_id(service)

@@ -179,7 +179,7 @@ pub struct RegistrationTable {
     node: Arc<OwnNode>,
     services: OrdMap<ServiceId, LocalService>,
     checks: OrdMap<CheckId, LocalCheck>,
-    /// Definitions of `checks`, and of one check for each of the `reaped`. Kept separately, so that the runner can skip
+    /// Definitions of `checks`, and of those of the `reaped`. Kept separately, so that the runner can skip
     /// result-only updates with a pointer comparison.
     specs: CheckSpecs,
     reaped: OrdMap<ServiceId, ReapedService>,
@@ -279,7 +279,11 @@ impl RegistrationTable {
             RegistrationOperation::Reap { check, spec, kept_until } => {
                 effect.existed = self.reap(&check, &spec, kept_until, &mut effect);
             }
-            RegistrationOperation::Revive(result) => effect.existed = self.revive(result, &mut effect)?,
+            RegistrationOperation::Revive(result) => {
+                let id = result.spec.service_id.clone();
+                self.keep_for_return(result);
+                effect.existed = self.revive(&id, &mut effect)?;
+            }
             RegistrationOperation::ExpireReaped { id, now } => self.expire_reaped(&id, now),
             RegistrationOperation::Undo(before) => self.undo(*before, &mut effect),
             RegistrationOperation::Reload { services, checks, keep_api } => {
@@ -478,7 +482,7 @@ impl RegistrationTable {
         if let Some(service) = &service {
             spec.service_id.clone_from(&service.id);
         }
-        self.forget_reaped_by(&key);
+        self.forget_reaped_with(&key);
         let old = self.checks.get(&key).cloned();
         // Consul shows no type for a node check of a configuration file.
         let kind = match spec.kind() {
@@ -561,7 +565,7 @@ impl RegistrationTable {
     }
 
     fn remove_check(&mut self, key: &CheckId, effect: &mut OperationEffect) -> bool {
-        self.forget_reaped_by(key);
+        self.forget_reaped_with(key);
         let Some(entry) = self.checks.get(key).cloned() else {
             return false;
         };

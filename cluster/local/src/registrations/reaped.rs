@@ -1,9 +1,9 @@
 //! Services that were deregistered because a check was critical for too long. Pure.
 //!
 //! Programs ask for a few seconds, and rely on Consul's minimum of a minute. So such a service leaves on time, but is kept
-//! in memory for the rest of that minute. The definition of that one check stays in the table, so that it goes on running.
+//! in memory for the rest of that minute. The definitions of its checks stay in the table, so that they go on running.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use tokio::time::Instant;
 use usher_model::{CheckId, Service, ServiceId, check::CheckSpec};
@@ -18,7 +18,10 @@ use crate::lease_check_id;
 pub(super) struct ReapedService {
     service: Arc<Service>,
     source: RegistrationSource,
-    check: CheckId,
+    /// The check that has removed it.
+    cause: CheckId,
+    /// All its checks, with their results since then.
+    results: BTreeMap<CheckId, Option<CheckResult>>,
     until: Instant,
     registration: UndoRecord,
     /// Its mark for draining, with the end of that.
@@ -31,8 +34,21 @@ impl RegistrationTable {
         self.reaped.get(id).map(|reaped| &reaped.service)
     }
 
-    /// The service that returns if this check recovers.
-    pub(crate) fn service_reaped_by(&self, check: &CheckId) -> Option<&Arc<Service>> {
+    /// Whether a service returns if this check recovers.
+    pub(crate) fn has_reaped(&self, spec: &CheckSpec) -> bool {
+        self.reaped.get(&spec.service_id).is_some_and(|reaped| reaped.cause == spec.id)
+    }
+
+    /// Keeps a result for the return of its service, if that is reaped.
+    pub(super) fn keep_for_return(&mut self, result: CheckResult) {
+        let reaped = self.reaped.get_mut(&result.spec.service_id);
+        if let Some(kept) = reaped.and_then(|reaped| reaped.results.get_mut(&result.spec.id)) {
+            *kept = Some(result);
+        }
+    }
+
+    /// The reaped service that has this check.
+    pub(crate) fn reaped_service_with(&self, check: &CheckId) -> Option<&Arc<Service>> {
         if self.reaped.is_empty() { None } else { self.reaped_service(&self.specs.get(check)?.service_id) }
     }
 
@@ -46,57 +62,61 @@ impl RegistrationTable {
         effect: &mut OperationEffect,
     ) -> bool {
         let id = &spec.service_id;
-        let failing = self.checks.get(key).filter(|entry| same(&entry.spec, spec) && entry.check.counts_as_critical());
-        let Some((failing, entry)) = failing.zip(self.services.get(id)) else { return false };
-        let running_spec = failing.spec.clone();
+        if !self.checks.get(key).is_some_and(|entry| same(&entry.spec, spec) && entry.check.counts_as_critical()) {
+            return false;
+        }
+        let Some(entry) = self.services.get(id) else { return false };
+        // A script that is not allowed has no definition here, and must not get one by a return.
+        let specs: Option<Vec<_>> = entry.checks.iter().map(|key| self.specs.get(key).cloned()).collect();
         let has_lease = entry.checks.contains(&lease_check_id(id).into());
         let reaped = kept_until.map(|until| ReapedService {
             service: entry.service.clone(),
             source: entry.source,
-            check: key.clone(),
+            cause: key.clone(),
+            results: entry.checks.iter().map(|key| (key.clone(), None)).collect(),
             until,
             registration: self.undo_record_of_service(id, &[]),
             draining: self.draining.marked.get(id).copied(),
         });
         self.draining.allow_return(id);
         self.remove_service(id, effect);
-        if let (Some(reaped), false) = (reaped, has_lease) {
-            self.specs.insert(key.clone(), running_spec);
+        if let (Some(reaped), Some(specs), false) = (reaped, specs, has_lease) {
+            self.specs.extend(specs.into_iter().map(|spec| (spec.id.clone(), spec)));
             self.reaped.insert(id.clone(), reaped);
         }
         true
     }
 
     /// Registers a reaped service again, as it was; `false` if it is gone for good.
-    pub(super) fn revive(&mut self, result: CheckResult, effect: &mut OperationEffect) -> Result<bool, LocalError> {
-        let id = &result.spec.service_id.clone();
-        let Some(ReapedService { mut registration, source, check, draining, .. }) = self.take_reaped(id) else {
+    pub(super) fn revive(&mut self, id: &ServiceId, effect: &mut OperationEffect) -> Result<bool, LocalError> {
+        let Some(ReapedService { mut registration, source, results, draining, .. }) = self.take_reaped(id) else {
             return Ok(false);
         };
-        // Others may have taken the ids of its checks. Those that files declare for a service of the API wait for it.
-        registration.retain_checks(|key, of_check| {
-            let is_waiting = source == RegistrationSource::Api && of_check == RegistrationSource::Config;
-            !is_waiting && !self.checks.contains_key(key)
-        });
+        if source == RegistrationSource::Api {
+            // They wait for the service, and a reload may have changed them.
+            registration.forget_checks_of_files();
+        }
         self.undo(registration, effect);
         self.adopt_waiting_checks(id, effect);
-        self.set_results([(check, result)]);
+        self.set_results(results.into_iter().filter_map(|(key, result)| Some((key, result?))));
         if let Some(until) = draining {
             self.set_draining(id, true, until, effect)?;
         }
         Ok(true)
     }
 
-    /// Makes the removal of a service final, and stops its check.
+    /// Makes the removal of a service final, and stops its checks.
     pub(super) fn take_reaped(&mut self, id: &ServiceId) -> Option<ReapedService> {
         let reaped = self.reaped.remove(id)?;
-        self.specs.remove(&reaped.check);
+        for key in reaped.results.keys() {
+            self.specs.remove(key);
+        }
         Some(reaped)
     }
 
-    /// The same by the id of the check.
-    pub(super) fn forget_reaped_by(&mut self, check: &CheckId) {
-        if let Some(service) = self.service_reaped_by(check).cloned() {
+    /// The same by the id of one of them.
+    pub(super) fn forget_reaped_with(&mut self, check: &CheckId) {
+        if let Some(service) = self.reaped_service_with(check).cloned() {
             self.take_reaped(&service.id);
         }
     }

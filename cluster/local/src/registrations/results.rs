@@ -18,6 +18,7 @@ pub(crate) struct CheckResult {
 }
 
 impl CheckResult {
+    #[cfg(test)]
     pub(crate) fn new(spec: &Arc<CheckSpec>, status: HealthStatus, output: String) -> Self {
         Self { spec: spec.clone(), status, output, failed_in_outage: false }
     }
@@ -52,7 +53,10 @@ impl RegistrationTable {
     ) -> Vec<ResultChange> {
         let mut changes = Vec::new();
         for (key, result) in results {
-            let Some(entry) = self.checks.get(&AnyCase(&key)) else { continue };
+            let Some(entry) = self.checks.get(&AnyCase(&key)) else {
+                self.keep_for_return(result);
+                continue;
+            };
             if !same(&entry.spec, &result.spec) || result.is_shown_by(&entry.check) {
                 continue;
             }

@@ -16,9 +16,9 @@ pub(crate) struct UndoRecord {
 }
 
 impl UndoRecord {
-    /// Keeps the existing checks that pass a test of their id and source.
-    pub(super) fn retain_checks(&mut self, keeps: impl Fn(&CheckId, RegistrationSource) -> bool) {
-        self.checks.retain(|(key, previous)| previous.as_ref().is_some_and(|check| keeps(key, check.source)));
+    pub(super) fn forget_checks_of_files(&mut self) {
+        self.checks
+            .retain(|(_, previous)| previous.as_ref().is_none_or(|check| check.source == RegistrationSource::Api));
     }
 }
 

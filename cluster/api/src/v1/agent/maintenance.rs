@@ -58,7 +58,7 @@ pub(crate) async fn node(cx: AgentContext) -> Result<Reply, ApiError> {
 
 /// The action for an ID that this agent lacks, if it may be that of a Eureka instance. Those belong to every agent.
 fn eureka_action(cx: &AgentContext, kind: ActionKind) -> Option<RemoteAction> {
-    if cx.api.agent.local().has_service(&cx.path_param) || cx.params.has("ttl") {
+    if require_service(cx, &cx.path_param).is_ok() || cx.params.has("ttl") {
         return None;
     }
     let action = RemoteAction::new(kind, VirtualNode::EUREKA.name(), &cx.path_param);

@@ -59,10 +59,9 @@ pub(crate) async fn deregister_service(cx: AgentContext) -> Result<Reply, ApiErr
         return Err(ApiError::internal("ServiceID missing"));
     }
     let local = cx.api.agent.local();
-    let registered = find_service(&local.state(), &cx.path_param).cloned();
-    match registered.or_else(|| local.reaped_service(&cx.path_param.as_str().into())) {
-        Some(service) => cx.authorize(&Permission::write(Resource::Service, &service.name))?,
-        None => reject_unknown_id(&cx, StatusCode::INTERNAL_SERVER_ERROR, "service")?,
+    match super::require_service(&cx, &cx.path_param) {
+        Ok(service) => cx.authorize(&Permission::write(Resource::Service, &service.name))?,
+        Err(_) => reject_unknown_id(&cx, StatusCode::INTERNAL_SERVER_ERROR, "service")?,
     }
     local.deregister_service(&cx.path_param).await?;
     Ok(warnings::report_unsent(&cx.api.agent))
@@ -108,7 +107,7 @@ pub(super) fn authorize_known_check(cx: &AgentContext) -> Result<bool, ApiError>
     let local = cx.api.agent.local();
     if let Some(check) = find_check(&local.state(), &cx.path_param) {
         authorize_check(cx, &check.service_id)?;
-    } else if let Some(service) = local.service_reaped_by(&cx.path_param.as_str().into()) {
+    } else if let Some(service) = local.reaped_service_with(&cx.path_param.as_str().into()) {
         cx.authorize(&Permission::write(Resource::Service, &service.name))?;
     } else {
         return Ok(false);
