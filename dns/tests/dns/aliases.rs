@@ -222,3 +222,16 @@ fn the_name_of_a_node_stands_for_its_address() {
     let reply = with_instances(CompatMode::Consul).ask("one.service.consul A");
     assert!(reply.contains("CNAME app1.") && !reply.contains("10.0.0.1"), "{reply}");
 }
+
+#[test]
+fn instances_at_their_nodes_names_share_the_answers_with_other_names() {
+    let mut fixture = fixture(CompatMode::Rfc);
+    fixture.add("app1", "10.0.0.7", service("web", "app1", 80));
+    fixture.add("app2", "10.0.0.8", service("web", "good.example.com", 80));
+    let (packet, transport) = query("web.service.consul A");
+    let replies = (0..200).map(|seed| Message::from_vec(&fixture.packet(seed, &packet, transport).1).unwrap());
+    let first: Vec<String> = replies.map(|reply| reply.answers[0].data.to_string()).collect();
+    for address in ["10.0.0.7", "192.0.2.80"] {
+        assert!(first.iter().filter(|it| *it == address).count() > 70, "{address}");
+    }
+}

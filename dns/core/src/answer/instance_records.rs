@@ -114,6 +114,8 @@ impl<'a> ServiceLookup<'a, '_> {
         }
         let is_rfc_mode = self.context.config.policy.is_rfc_mode();
         let mut first_priority = None;
+        // Whether a host name is drawn first, and all further instances have registered names, too.
+        let mut is_turn_of_alias = false;
         for at in 0.. {
             let Some(DrawnInstance { rendered, rank }) = self.pick(at, picker) else { break };
             // Selections for other types have all priorities.
@@ -128,6 +130,7 @@ impl<'a> ServiceLookup<'a, '_> {
                     match at_own_name.or_else(|| self.loopback_of_named_node(rendered)) {
                         Some(address) => address,
                         None => {
+                            is_turn_of_alias |= at == 0;
                             alias = alias.or(Some(rendered.rendering.bytes(host)));
                             continue;
                         }
@@ -135,6 +138,7 @@ impl<'a> ServiceLookup<'a, '_> {
                 }
             };
             has_address = true;
+            is_turn_of_alias = is_turn_of_alias && named_node_ip(&rendered.instance).is_some();
             if !matches_qtype(address, self.query.qtype, self.context.config) {
                 continue;
             }
@@ -156,11 +160,25 @@ impl<'a> ServiceLookup<'a, '_> {
             }
         }
         match alias {
+            Some(host) if is_turn_of_alias && is_rfc_mode && self.context.is_for_client && !out.answers.is_empty() => {
+                self.replace_addresses(host, picker, out);
+            }
             // A name with an address of either family cannot be an alias for the other (RFC 2181 10.1).
             Some(_) if has_address && is_rfc_mode => {}
             Some(_) if self.query.answers_max == 0 => out.is_incomplete = true,
             Some(host) if out.answers.is_empty() && !out.is_incomplete => self.add_alias(host, picker, out),
             _ => {}
+        }
+    }
+
+    /// Answers with the addresses of a host name instead, if it has any. Instances at the names of their nodes thus share the
+    /// traffic with those at other names.
+    fn replace_addresses(&self, host: &'a [u8], picker: &mut InstancePicker, out: &mut Answer<'a>) {
+        let chased = chase::chase(host, self.query, self.context, picker, out);
+        if chased.has_address {
+            out.answers.clear();
+            out.is_incomplete = false;
+            self.add_addresses_of_host(host, &chased, picker, out);
         }
     }
 
