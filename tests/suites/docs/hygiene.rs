@@ -244,7 +244,7 @@ fn the_layers_point_downwards() {
             // The simulation has a command line, the fuzz targets call parsers, emulated agents send the real messages,
             // and the log has a name for each crate.
             let is_exempt = asks
-                || ["cluster/simulation", "tests/fuzz", "tests/emulation"]
+                || ["tests/simulation", "tests/fuzz", "tests/emulation"]
                     .iter()
                     .any(|directory| source.path.starts_with(directory))
                 || ["hygiene.rs", "logging/record.rs"].iter().any(|file| source.path.ends_with(file));

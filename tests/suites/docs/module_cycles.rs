@@ -210,7 +210,7 @@ fn find_cycle(uses: &Uses) -> Option<Vec<String>> {
 fn no_two_modules_beside_each_other_need_each_other() {
     let mut cycles = Vec::new();
     // The simulation and the tests are no part of the program.
-    let is_product = |name: &String| !matches!(name.as_str(), "cluster/simulation" | "tests");
+    let is_product = |name: &String| !matches!(name.as_str(), "tests/simulation" | "tests");
     for name in super::workspace_members().into_iter().filter(is_product) {
         let modules = Modules::read(&workspace().join(&name).join("src"));
         assert!(modules.sources.len() > 2, "{name} has modules");

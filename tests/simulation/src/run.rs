@@ -52,7 +52,7 @@ pub struct SimulationRun {
     /// Decides the setup, the faults and all randomness.
     #[arg(long, default_value_t = 0)]
     pub seed: u64,
-    /// Uses only the faults that bring out this bug of cluster/simulation/bugs.
+    /// Uses only the faults that bring out this bug of tests/simulation/bugs.
     #[arg(long, value_parser = |name: &str| Bug::named(name).ok_or("no bug has this name"))]
     pub bug: Option<Bug>,
     /// Has fewer faults, in the scenarios outages, datacenters and secrets.
