@@ -5,7 +5,8 @@ use std::{io, net::SocketAddr};
 use socket2::{Socket, Type};
 use usher_config::SocketPermissions;
 use usher_dns::serve::expand_wildcard;
-use usher_forward::{ForwardListener, ListenAddress};
+use usher_forward::ForwardListener;
+use usher_model::forward::ListenAddress;
 use usher_platform::net::{bind_tcp, bind_udp, check_tcp_port, check_udp_port, local};
 
 use super::{

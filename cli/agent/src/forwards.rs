@@ -12,14 +12,16 @@ use tracing::{debug, error, info, warn};
 use usher_config::Config;
 use usher_dns::serve::DnsHandle;
 use usher_forward::{
-    ClientStatus, ForwardOptions, ForwardSpec, ForwardStatus, Forwarder, Instance, InstanceFeed, InstanceOrigin,
-    InstanceSet, InstanceStatus, ListenAddress, UnlistedState,
+    ClientStatus, ForwardStatus, Forwarder, Instance, InstanceFeed, InstanceOrigin, InstanceSet, InstanceStatus,
+    UnlistedState,
 };
-use usher_model::api::{ForwardClient, ForwardReport, ForwardedInstance, InstanceList, ListedInstance, UnlistedReason};
-use usher_platform::tasks;
+use usher_model::{
+    api::{ForwardClient, ForwardReport, ForwardedInstance, InstanceList, ListedInstance, UnlistedReason},
+    forward::{ForwardOptions, ForwardSpec, ListenAddress},
+};
 use usher_platform::{
     conditions::{ConditionKind, ConditionRegistry},
-    supervisor,
+    supervisor, tasks,
 };
 
 use super::{

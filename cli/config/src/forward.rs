@@ -1,7 +1,7 @@
 //! Forwards: the ports that the agent listens on for applications that know no SRV records. Pure.
 
 use usher_dns_core::{answer_config::AnswerConfig, instance_query::InstanceQuery, policy::DnsPolicy};
-use usher_forward::{ForwardOptions, ForwardSpec};
+use usher_model::forward::{ForwardOptions, ForwardSpec};
 
 use super::{ConfigError, invalid, keys::Settings};
 
@@ -63,7 +63,7 @@ mod tests {
         assert_eq!(forwards.collect::<Vec<_>>(), expected);
         let options = config.forward.options;
         assert_eq!((options.idle_timeout, options.close_failed), (Some(Duration::from_secs(3600)), false));
-        assert_eq!(load_valid("").forward.options, usher_forward::ForwardOptions::default());
+        assert_eq!(load_valid("").forward.options, usher_model::forward::ForwardOptions::default());
     }
 
     #[test]

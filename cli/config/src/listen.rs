@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
-use usher_forward::ListenAddress;
+use usher_model::forward::ListenAddress;
 use usher_platform::net::own_address::AddressChoice;
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use usher_forward::ListenAddress;
+use usher_model::forward::ListenAddress;
 use usher_platform::{
     net::{ReplyingSocket, local},
     service::SyslogSocket,

@@ -9,8 +9,11 @@ use usher_agent::{
 };
 use usher_client::{ApiClient, flags::HttpFlags, subprocess::listen_for_signals};
 use usher_config::SocketPermissions;
-use usher_forward::{ForwardOptions, ForwardSpec, Forwarder, InstanceFeed, ListenAddress};
-use usher_model::api::{ForwardClient, ForwardReport, InstanceList};
+use usher_forward::{Forwarder, InstanceFeed};
+use usher_model::{
+    api::{ForwardClient, ForwardReport, InstanceList},
+    forward::{ForwardOptions, ForwardSpec, ListenAddress},
+};
 
 use super::{
     error::{CommandError, ErrorContext},

@@ -1,6 +1,6 @@
 //! Settings in `forward_config { … }`: limits and times of forwarded connections.
 
-use usher_forward::ForwardOptions;
+use usher_model::forward::ForwardOptions;
 
 use super::super::key::{DurationNs, Reload::Now, settings};
 

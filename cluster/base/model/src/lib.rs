@@ -13,6 +13,7 @@ pub mod check;
 pub mod coordinate;
 pub mod definition;
 pub mod discoverability;
+pub mod forward;
 pub mod limits;
 pub mod msgpack;
 pub mod name;

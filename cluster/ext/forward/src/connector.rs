@@ -9,9 +9,10 @@ use std::{
 
 use socket2::SockRef;
 use tokio::time::timeout;
+use usher_model::forward::destination;
 use usher_platform::net::{allow_large_datagrams, connect_tcp, explain_connect_error, resolver};
 
-use crate::{Instance, listen_address::destination, relay::RelaySocket};
+use crate::{Instance, relay::RelaySocket};
 
 /// Connects to the first address of the instance that passes `check` and accepts. The addresses share `time` equally.
 pub(crate) async fn connect(

@@ -11,6 +11,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use usher_model::forward::{ForwardOptions, ForwardSpec, ListenAddress};
+
 use super::*;
 
 /// Maximum wait for something that happens soon.

@@ -27,18 +27,18 @@ pub struct InvalidListenAddress(String);
 
 impl ListenAddress {
     /// Whether its clients send datagrams.
-    pub(crate) fn is_udp(&self) -> bool {
+    pub fn is_udp(&self) -> bool {
         matches!(self, Self::Udp(_))
     }
 
     /// Its port; `None` for a unix socket.
-    pub(crate) fn port(&self) -> Option<u16> {
+    pub fn port(&self) -> Option<u16> {
         let (Self::Tcp(listen) | Self::Udp(listen)) = self else { return None };
         Some(listen.port())
     }
 
     /// Whether traffic to `address` arrives here. `is_own` tells whether an address is one of this host.
-    pub(crate) fn receives(&self, address: SocketAddr, is_own: impl Fn(SocketAddr) -> bool) -> bool {
+    pub fn receives(&self, address: SocketAddr, is_own: impl Fn(SocketAddr) -> bool) -> bool {
         let (Self::Tcp(listen) | Self::Udp(listen)) = self else { return false };
         let address = destination(address);
         let is_wildcard = listen.ip().is_unspecified() && (listen.is_ipv6() || address.is_ipv4());
@@ -48,7 +48,7 @@ impl ListenAddress {
 }
 
 /// The place where traffic to `address` arrives: mapped addresses are those of IPv4, and unspecified ones stand for loopback.
-pub(crate) fn destination(mut address: SocketAddr) -> SocketAddr {
+pub fn destination(mut address: SocketAddr) -> SocketAddr {
     address.set_ip(match address.ip().to_canonical() {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),

@@ -4,6 +4,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use usher_model::forward::ProxyVersion;
+
 const V2_SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 /// Version and command.
 const V2_LOCAL: u8 = 0x20;
@@ -12,15 +14,6 @@ const V2_PROXY: u8 = 0x21;
 const V2_INET: u8 = 0x10;
 const V2_INET6: u8 = 0x20;
 
-/// A version of the PROXY protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProxyVersion {
-    /// A line of text, for streams only.
-    V1,
-    /// Binary.
-    V2,
-}
-
 /// The transport protocol of a client, with its number in version 2.
 #[derive(Clone, Copy)]
 pub(crate) enum ClientTransport {
@@ -28,36 +21,26 @@ pub(crate) enum ClientTransport {
     Datagram = 2,
 }
 
-impl ProxyVersion {
-    /// The option that asks for it, as in HAProxy.
-    pub fn option(self) -> &'static str {
-        match self {
-            Self::V1 => "send-proxy",
-            Self::V2 => "send-proxy-v2",
+/// The header for the address of a client and the one that it connected to; `None` for a client without addresses.
+pub(crate) fn header(version: ProxyVersion, transport: ClientTransport, addresses: Option<[SocketAddr; 2]>) -> Vec<u8> {
+    match (version, addresses.map(in_one_family)) {
+        (ProxyVersion::V1, None) => b"PROXY UNKNOWN\r\n".to_vec(),
+        (ProxyVersion::V1, Some([from, to])) => {
+            let protocol = if from.is_ipv4() { "TCP4" } else { "TCP6" };
+            format!("PROXY {protocol} {} {} {} {}\r\n", from.ip(), to.ip(), from.port(), to.port()).into_bytes()
         }
-    }
-
-    /// The header for the address of a client and the one that it connected to; `None` for a client without addresses.
-    pub(crate) fn header(self, transport: ClientTransport, addresses: Option<[SocketAddr; 2]>) -> Vec<u8> {
-        match (self, addresses.map(in_one_family)) {
-            (Self::V1, None) => b"PROXY UNKNOWN\r\n".to_vec(),
-            (Self::V1, Some([from, to])) => {
-                let protocol = if from.is_ipv4() { "TCP4" } else { "TCP6" };
-                format!("PROXY {protocol} {} {} {} {}\r\n", from.ip(), to.ip(), from.port(), to.port()).into_bytes()
-            }
-            (Self::V2, None) => [V2_SIGNATURE, &[V2_LOCAL, 0, 0, 0]].concat(),
-            (Self::V2, Some([from, to])) => {
-                let (family, length) = if from.is_ipv4() { (V2_INET, 12) } else { (V2_INET6, 36) };
-                let mut header = [V2_SIGNATURE, &[V2_PROXY, family | transport as u8, 0, length]].concat();
-                for address in [from.ip(), to.ip()] {
-                    match address {
-                        IpAddr::V4(address) => header.extend(address.octets()),
-                        IpAddr::V6(address) => header.extend(address.octets()),
-                    }
+        (ProxyVersion::V2, None) => [V2_SIGNATURE, &[V2_LOCAL, 0, 0, 0]].concat(),
+        (ProxyVersion::V2, Some([from, to])) => {
+            let (family, length) = if from.is_ipv4() { (V2_INET, 12) } else { (V2_INET6, 36) };
+            let mut header = [V2_SIGNATURE, &[V2_PROXY, family | transport as u8, 0, length]].concat();
+            for address in [from.ip(), to.ip()] {
+                match address {
+                    IpAddr::V4(address) => header.extend(address.octets()),
+                    IpAddr::V6(address) => header.extend(address.octets()),
                 }
-                header.extend([from.port(), to.port()].into_iter().flat_map(u16::to_be_bytes));
-                header
             }
+            header.extend([from.port(), to.port()].into_iter().flat_map(u16::to_be_bytes));
+            header
         }
     }
 }
@@ -78,7 +61,7 @@ mod tests {
     #[test]
     fn headers_have_both_addresses_in_one_family() {
         let header = |version: ProxyVersion, addresses: Option<[&str; 2]>| {
-            version.header(ClientTransport::Stream, addresses.map(|both| both.map(|it| it.parse().unwrap())))
+            header(version, ClientTransport::Stream, addresses.map(|both| both.map(|it| it.parse().unwrap())))
         };
         for (addresses, expected) in [
             (Some(["10.0.0.1:5", "[::ffff:10.0.0.2]:80"]), "PROXY TCP4 10.0.0.1 10.0.0.2 5 80\r\n"),

@@ -17,14 +17,17 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
+use usher_model::forward::{ForwardOptions, ForwardSpec, ListenAddress};
 use usher_platform::supervisor;
 
 use crate::{
-    ForwardOptions, ForwardSpec, ForwardStatus, InstanceSet, ListenAddress,
+    ForwardStatus, InstanceSet,
     connections::Connection,
     connector::connect,
-    datagrams::{self, DatagramListener},
+    datagrams,
+    datagrams::DatagramListener,
     forward::{ConnectionPermit, Forward, InstanceSearch, InstanceUsage, SharedState},
+    proxy_protocol,
     proxy_protocol::ClientTransport,
     relay::{ClientListener, RelaySocket, relay, set_max_pipes},
 };
@@ -260,7 +263,11 @@ fn serve(admission: ConnectionPermit, mut client: RelaySocket) -> impl Future<Ou
             Err(reason) => return forward.refuse(&reason),
         };
         let header = forward.proxy_protocol().map_or_else(Vec::new, |version| {
-            version.header(ClientTransport::Stream, connection.client.zip(client.local_address()).map(Into::into))
+            proxy_protocol::header(
+                version,
+                ClientTransport::Stream,
+                connection.client.zip(client.local_address()).map(Into::into),
+            )
         });
         if let Err(error) = relay(&mut client, &mut instance, header, &connection.traffic, &connection.keepalive).await
         {

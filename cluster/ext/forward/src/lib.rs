@@ -19,12 +19,9 @@ mod datagrams;
 mod forward;
 mod forwarder;
 mod instances;
-mod listen_address;
 mod loops;
-mod options;
 mod proxy_protocol;
 mod relay;
-mod spec;
 mod standing;
 mod status;
 #[cfg(test)]
@@ -33,9 +30,5 @@ mod tests;
 pub use self::{
     forwarder::{ForwardListener, Forwarder, InstanceFeed},
     instances::{Instance, InstanceOrigin, InstanceSet, UnlistedState},
-    listen_address::{InvalidListenAddress, ListenAddress},
-    options::ForwardOptions,
-    proxy_protocol::ProxyVersion,
-    spec::{ForwardSpec, InvalidForward},
     status::{ClientStatus, ForwardStatus, InstanceStatus, Traffic},
 };

@@ -17,10 +17,10 @@ use metrics::{Counter, Gauge, counter, gauge};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
+use usher_model::forward::{ForwardOptions, ForwardSpec, ListenAddress, ProxyVersion};
 
 use crate::{
-    ClientStatus, ForwardOptions, ForwardSpec, ForwardStatus, Instance, InstanceSet, ListenAddress, ProxyVersion,
-    Traffic,
+    ClientStatus, ForwardStatus, Instance, InstanceSet, Traffic,
     balancer::Balancer,
     connections::{Connection, ConnectionTable},
     connector::{is_own_address, is_own_error},

@@ -9,7 +9,9 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use crate::{Instance, ListenAddress};
+use usher_model::forward::ListenAddress;
+
+use crate::Instance;
 
 /// The addresses that each forward of the process connects to. They never form a cycle.
 #[derive(Default)]

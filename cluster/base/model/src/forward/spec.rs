@@ -1,6 +1,6 @@
 //! A forward as it stands in the configuration and on the command line. Pure.
 
-use crate::{InvalidListenAddress, ListenAddress, ProxyVersion};
+use crate::forward::{InvalidListenAddress, ListenAddress};
 
 /// A forward as it is configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,5 +36,24 @@ impl ForwardSpec {
             return Err(InvalidForward::ProxyV1WithUdp(listen));
         }
         Ok(Self { listen, target: name.trim().to_owned(), proxy_protocol: Some(version) })
+    }
+}
+
+/// A version of the PROXY protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProxyVersion {
+    /// A line of text, for streams only.
+    V1,
+    /// Binary.
+    V2,
+}
+
+impl ProxyVersion {
+    /// The option that asks for it, as in HAProxy.
+    pub fn option(self) -> &'static str {
+        match self {
+            Self::V1 => "send-proxy",
+            Self::V2 => "send-proxy-v2",
+        }
     }
 }

@@ -31,6 +31,7 @@ use crate::{
     connections::Connection,
     connector::{check_distinct_ends, connect_udp, no_address, resolve},
     forward::{Forward, InstanceSearch, InstanceUsage},
+    proxy_protocol,
     proxy_protocol::ClientTransport,
 };
 
@@ -67,7 +68,9 @@ impl<'f> UdpSession<'f> {
         queue: DatagramReceiver,
     ) -> Self {
         let addresses = Some([endpoints.client, endpoints.local]);
-        let header = forward.proxy_protocol().map(|version| version.header(ClientTransport::Datagram, addresses));
+        let header = forward
+            .proxy_protocol()
+            .map(|version| proxy_protocol::header(version, ClientTransport::Datagram, addresses));
         let header = header.unwrap_or_default();
         let refused = VecDeque::new();
         Self { forward, connection, listener, endpoints, queue, header, unanswered: None, refused }
