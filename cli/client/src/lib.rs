@@ -26,7 +26,6 @@ mod json_list;
 pub mod kv_pair;
 pub mod lock;
 pub mod long_wait;
-pub mod mirror;
 pub mod registrar;
 pub mod request_target;
 mod result_version;

@@ -7,10 +7,10 @@ use tokio::time::{Instant, sleep_until};
 use usher_client::{
     ApiClient, ClientError,
     flags::{ClusterFlags, HttpFlags},
-    mirror::{self, Options, sync_status::SyncStatus},
     settings::ClientSettings,
     subprocess::listen_for_signals,
 };
+use usher_mirror::{Options, sync_status::SyncStatus};
 use usher_model::api::AgentSelf;
 
 use crate::{
@@ -94,7 +94,7 @@ pub async fn run(args: &Args, usher: &ApiClient, out: &mut Output) -> Result<Exi
     let sync_status = SyncStatus::default();
     let mut signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     tokio::select! {
-        () = mirror::run(&consul, usher, &options, &sync_status) => {}
+        () = usher_mirror::run(&consul, usher, &options, &sync_status) => {}
         () = wait_until_in_sync(&sync_status), if args.once => {}
         () = report(&sync_status, usher, out), if !args.once => {}
         _ = signals.next() => {}

@@ -180,7 +180,7 @@ mod tests {
     use usher_tests::backends::http::{HttpBackend, HttpBehavior};
 
     use super::*;
-    use crate::{ApiAddress, ClientSettings};
+    use crate::{address::ApiAddress, settings::ClientSettings};
 
     /// The checks of a dead engine's containers have to expire.
     #[test]

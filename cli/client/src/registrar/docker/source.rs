@@ -24,7 +24,8 @@ use super::{
     stopping::StopTracker,
 };
 use crate::{
-    ApiAddress, ApiClient, ClientError,
+    ApiClient, ClientError,
+    address::ApiAddress,
     registrar::{
         instance::InstanceGroup,
         sync_loop::{InstanceSource, SourceFeed},

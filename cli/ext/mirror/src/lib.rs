@@ -14,6 +14,8 @@
 //!
 //! Both sides have the same API, so both directions use the same code.
 
+#![forbid(unsafe_code)]
+
 pub mod catalog;
 pub mod keys;
 pub mod sync_status;
@@ -27,13 +29,13 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until, timeout},
 };
+use usher_client::{ApiClient, ClientError, ResultVersion, kv_pair::ApiKvPair, request_target::RequestTarget};
 
 use self::{
     catalog::{KnownCopies, MirroredNode},
     sync_status::{PartReporter, SyncStatus},
     transactions::RefusedOperations,
 };
-use crate::{ApiClient, ClientError, ResultVersion, kv_pair::ApiKvPair, request_target::RequestTarget};
 
 /// Maximum wait until the other side's data shows what was written.
 const ECHO: Duration = Duration::from_secs(2);

@@ -5,9 +5,9 @@ use std::{collections::BTreeMap, time::Duration};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
+use usher_client::{ApiClient, ClientError};
 
 use super::catalog::MirroredNode;
-use crate::{ApiClient, ClientError};
 
 /// Maximum number of operations in a transaction.
 const MAX_OPERATIONS: usize = 64;

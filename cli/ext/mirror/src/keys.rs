@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::json;
+use usher_client::kv_pair::ApiKvPair;
 
 use super::MirrorPlan;
-use crate::kv_pair::ApiKvPair;
 
 /// Plans the operations that make `to` equal to `from`.
 pub fn plan(from: &[ApiKvPair], to: &[ApiKvPair]) -> MirrorPlan {
