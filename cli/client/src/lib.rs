@@ -18,7 +18,7 @@
 
 pub mod address;
 pub mod auto_join;
-mod cloud;
+pub mod cloud;
 pub mod connect;
 pub mod error;
 pub mod flags;
@@ -26,7 +26,6 @@ mod json_list;
 pub mod kv_pair;
 pub mod lock;
 pub mod long_wait;
-pub mod registrar;
 pub mod request_target;
 mod result_version;
 pub mod settings;

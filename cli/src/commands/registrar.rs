@@ -13,15 +13,15 @@ use usher_client::{
     ApiClient, ClientError,
     address::ApiAddress,
     flags::HttpFlags,
-    registrar::{
-        self, RegistrarReport,
-        docker::ContainerOptions,
-        kubernetes::{KubernetesOptions, ServiceSelection},
-    },
     settings::{ClientSettings, EnvLookup, TlsSettings, process_environment},
     subprocess::listen_for_signals,
 };
 use usher_platform::user::{NeededFiles, ProcessUser};
+use usher_registrar::{
+    RegistrarReport,
+    docker::ContainerOptions,
+    kubernetes::{KubernetesOptions, ServiceSelection},
+};
 use usher_syntax::values::go_duration;
 
 use super::{CommandError, agent_client, block_on};
@@ -194,7 +194,7 @@ fn docker(args: &DockerArgs, out: &mut Output) -> Result<ExitCode, CommandError>
         tags: args.tag.clone(),
         published_keys: args.publish_meta.clone(),
     };
-    run_until_signal(out, async |report| Ok(registrar::docker::run(&docker, &usher, &options, report).await))
+    run_until_signal(out, async |report| Ok(usher_registrar::docker::run(&docker, &usher, &options, report).await))
 }
 
 fn kubernetes(args: KubernetesArgs, out: &mut Output) -> Result<ExitCode, CommandError> {
@@ -215,7 +215,7 @@ fn kubernetes(args: KubernetesArgs, out: &mut Output) -> Result<ExitCode, Comman
         expire_after: args.expire_after.filter(|time| !time.is_zero()),
     };
     run_until_signal(out, async |report| {
-        registrar::kubernetes::run(&usher, &options, report)
+        usher_registrar::kubernetes::run(&usher, &options, report)
             .await
             .map_err(|error| CommandError::Other(error.to_string()))
     })

@@ -34,7 +34,7 @@ pub(crate) struct AccessToken {
 }
 
 /// Address of an API, and the way to it.
-pub(crate) struct CloudApi {
+pub struct CloudApi {
     address: ApiAddress,
     client: HttpClient,
     timeout: Duration,
@@ -75,7 +75,7 @@ impl CloudApi {
     }
 
     /// Value of the `Host` header, without the default port.
-    pub(crate) fn host(&self) -> String {
+    pub fn host(&self) -> String {
         let host = self.address.host_header();
         let default_port = if matches!(self.address, ApiAddress::Tcp { tls: true, .. }) { ":443" } else { ":80" };
         host.strip_suffix(default_port).map_or(host.clone(), str::to_owned)
@@ -87,18 +87,14 @@ impl CloudApi {
     }
 
     /// Sends a GET request with a bearer token, unless that is empty, and parses the JSON response.
-    pub(crate) async fn get<T: DeserializeOwned>(&self, token: &str, request: RequestTarget) -> Result<T, LookupError> {
+    pub async fn get<T: DeserializeOwned>(&self, token: &str, request: RequestTarget) -> Result<T, LookupError> {
         let bearer = format!("Bearer {token}");
         let authorization = (!token.is_empty()).then_some(("authorization", bearer.as_str()));
         parse(&self.get_text(&request.target(), authorization.as_slice()).await?)
     }
 
     /// Like [`Self::get`], but returns as soon as the head of the response has arrived, whatever its status.
-    pub(crate) async fn open(
-        &self,
-        token: &str,
-        request: &RequestTarget,
-    ) -> Result<Response<ResponseBody>, LookupError> {
+    pub async fn open(&self, token: &str, request: &RequestTarget) -> Result<Response<ResponseBody>, LookupError> {
         let bearer = format!("Bearer {token}");
         let authorization = (!token.is_empty()).then_some(("authorization", bearer.as_str()));
         let url = format!("{}{}", self.address, request.target());
@@ -118,7 +114,7 @@ impl CloudApi {
     }
 
     /// Sends a request and returns the response as text. `target` is appended to the API's URL.
-    pub(crate) async fn send(
+    pub async fn send(
         &self,
         method: Method,
         target: &str,

@@ -6,7 +6,7 @@
 
 use std::{env, path::PathBuf};
 
-pub(crate) use super::kubeconfig::{ClusterLogin, CredentialOrigin};
+pub use super::kubeconfig::{ClusterLogin, CredentialOrigin};
 use super::{
     cloud_api::{CloudApi, trusting_file},
     kubeconfig::KubeContext,
@@ -20,14 +20,14 @@ const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// What the user has named. Everything else has a default.
 #[derive(Default)]
-pub(crate) struct AccessOptions {
-    pub(crate) url: Option<String>,
-    pub(crate) token_file: Option<String>,
-    pub(crate) ca_file: Option<String>,
-    pub(crate) kubeconfig: Option<PathBuf>,
+pub struct AccessOptions {
+    pub url: Option<String>,
+    pub token_file: Option<String>,
+    pub ca_file: Option<String>,
+    pub kubeconfig: Option<PathBuf>,
 }
 
-pub(crate) enum ClusterAccess {
+pub enum ClusterAccess {
     Token {
         url: String,
         ca_file: PathBuf,
@@ -39,7 +39,7 @@ pub(crate) enum ClusterAccess {
 }
 
 impl ClusterAccess {
-    pub(crate) fn new(options: AccessOptions, environment: EnvLookup<'_>) -> Result<Self, String> {
+    pub fn new(options: AccessOptions, environment: EnvLookup<'_>) -> Result<Self, String> {
         let AccessOptions { url, token_file, ca_file, kubeconfig } = options;
         let files = match (kubeconfig, url.is_some() || token_file.is_some() || ca_file.is_some()) {
             (Some(_), true) => return Err("kubeconfig cannot be combined with url, token_file or ca_file".to_owned()),
@@ -60,7 +60,7 @@ impl ClusterAccess {
     }
 
     /// Keeps all later logins to one context: that with the name, or else the current one.
-    pub(crate) async fn pin_context(self, name: Option<&str>) -> Result<Self, LookupError> {
+    pub async fn pin_context(self, name: Option<&str>) -> Result<Self, LookupError> {
         match (self, name) {
             (Self::Kubeconfig(files), _) => {
                 KubeContext::read(&files, name).await.map(Self::Context).map_err(in_kubeconfig)
@@ -70,7 +70,7 @@ impl ClusterAccess {
         }
     }
 
-    pub(crate) async fn log_in(&self) -> Result<ClusterLogin, LookupError> {
+    pub async fn log_in(&self) -> Result<ClusterLogin, LookupError> {
         let context = match self {
             Self::Token { url, ca_file, token_file } => {
                 let api =

@@ -40,24 +40,24 @@ struct UserCredentials {
 }
 
 /// The API of a cluster, with credentials.
-pub(crate) struct ClusterLogin {
-    pub(crate) api: CloudApi,
+pub struct ClusterLogin {
+    pub api: CloudApi,
     /// A bearer token; empty if the client has none.
-    pub(crate) token: String,
-    pub(crate) origin: CredentialOrigin,
+    pub token: String,
+    pub origin: CredentialOrigin,
     /// The server's URL and its authorities in PEM, which tell one cluster from another.
-    pub(crate) server: [String; 2],
+    pub server: [String; 2],
 }
 
 #[derive(Clone, Copy)]
-pub(crate) enum CredentialOrigin {
+pub enum CredentialOrigin {
     Files,
     Plugin { expires_at: Option<SystemTime> },
 }
 
 /// A context in the content of some files. Of these, the first that has a setting or a name decides.
 #[derive(Clone)]
-pub(crate) struct KubeContext {
+pub struct KubeContext {
     documents: Vec<(PathBuf, Value)>,
     name: String,
 }

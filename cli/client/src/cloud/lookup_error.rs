@@ -10,7 +10,7 @@ use usher_syntax::one_line;
 
 /// A failed lookup. No message contains a secret.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum LookupError {
+pub enum LookupError {
     /// The entry, the environment or a file of credentials is incomplete, or asks for something that is not supported.
     #[error("{0}")]
     Settings(String),
@@ -48,7 +48,7 @@ pub(crate) enum LookupError {
 }
 
 impl LookupError {
-    pub(crate) fn settings(problem: impl Into<String>) -> Self {
+    pub fn settings(problem: impl Into<String>) -> Self {
         Self::Settings(problem.into())
     }
 

@@ -1,7 +1,7 @@
 //! Clients for the APIs of cloud providers and Kubernetes, with their credentials. Auto-join and the registrar use them.
 
 pub(crate) mod cloud_api;
-pub(crate) mod cluster_access;
+pub mod cluster_access;
 mod kubeconfig;
 pub(crate) mod local;
-pub(crate) mod lookup_error;
+pub mod lookup_error;

@@ -3,11 +3,11 @@
 use std::cell::RefCell;
 
 use serde_json::json;
+use usher_client::{ApiClient, ClientError};
 use usher_model::{api::CreatedSession, registrar::SESSION_TTL};
 use usher_syntax::duration;
 
 use super::sync_loop::HeartbeatResult;
-use crate::{ApiClient, ClientError};
 
 /// The ID and the name of the session.
 #[derive(Default)]

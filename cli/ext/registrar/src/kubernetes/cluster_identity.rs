@@ -6,12 +6,12 @@
 
 use serde::{Deserialize, de::DeserializeOwned};
 use sha2::{Digest as _, Sha256};
+use usher_client::request_target::RequestTarget;
 
 use super::{
     api::{KubernetesApi, KubernetesError, ListPage},
     objects::ObjectMeta,
 };
-use crate::request_target::RequestTarget;
 
 pub(super) struct ClusterIdentity {
     of_server: String,

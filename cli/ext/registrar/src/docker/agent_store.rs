@@ -9,16 +9,14 @@ use std::{
 
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;
+use usher_client::{ApiClient, ClientError};
 use usher_model::{api::or_empty, registrar::RegistrarState};
 
 use super::container::{ContainerOptions, ContainerService, OWNER_META_KEY, OWNER_PREFIX};
 use crate::{
-    ApiClient, ClientError,
-    registrar::{
-        instance::InstanceChange,
-        state_session::StateSession,
-        sync_loop::{HeartbeatResult, InstanceStore, RegistrarReport},
-    },
+    instance::InstanceChange,
+    state_session::StateSession,
+    sync_loop::{HeartbeatResult, InstanceStore, RegistrarReport},
 };
 
 /// A service as the agent lists it.
@@ -177,10 +175,10 @@ impl InstanceStore for AgentStore<'_> {
 
 #[cfg(test)]
 mod tests {
+    use usher_client::{address::ApiAddress, settings::ClientSettings};
     use usher_tests::backends::http::{HttpBackend, HttpBehavior};
 
     use super::*;
-    use crate::{address::ApiAddress, settings::ClientSettings};
 
     /// The checks of a dead engine's containers have to expire.
     #[test]

@@ -1,6 +1,8 @@
 //! Errors of requests to Docker's engine.
 
-use crate::{ClientError, registrar::line_buffer::LineTooLong};
+use usher_client::ClientError;
+
+use crate::line_buffer::LineTooLong;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum EngineError {

@@ -10,6 +10,8 @@
 //! single event, and a restart of the engine, the agent or the registrar needs no special handling. Instances stay when
 //! the registrar exits, and the next run takes them over.
 
+#![forbid(unsafe_code)]
+
 pub mod docker;
 mod instance;
 pub mod kubernetes;

@@ -11,6 +11,7 @@ use futures_util::{
 };
 use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::time::{Instant, sleep_until};
+use usher_client::request_target::RequestTarget;
 use usher_model::registrar::{EXPIRY_KEY, SOURCE_KEY};
 use usher_syntax::duration;
 
@@ -24,11 +25,8 @@ use super::{
     options::KubernetesOptions,
 };
 use crate::{
-    registrar::{
-        instance::InstanceGroup,
-        sync_loop::{InstanceSource, SourceFeed},
-    },
-    request_target::RequestTarget,
+    instance::InstanceGroup,
+    sync_loop::{InstanceSource, SourceFeed},
 };
 
 /// Maximum number of events that are applied before their instances are computed.

@@ -12,8 +12,7 @@ use futures_util::{
     future::{LocalBoxFuture, Shared},
 };
 use tokio::time::Instant;
-
-use crate::cloud::{
+use usher_client::cloud::{
     cluster_access::{ClusterAccess, ClusterLogin, CredentialOrigin},
     lookup_error::LookupError,
 };

@@ -14,6 +14,7 @@ use tokio::{
     sync::Notify,
     time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
+use usher_client::ClientError;
 use usher_model::registrar::RegistrarState;
 use usher_platform::backoff::Backoff;
 use usher_syntax::one_line;
@@ -22,7 +23,6 @@ use super::{
     instance::{InstanceChange, InstanceGroup, RegistrarInstance},
     reconciler::Reconciler,
 };
-use crate::ClientError;
 
 /// Interval at which the store is read back.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(30);

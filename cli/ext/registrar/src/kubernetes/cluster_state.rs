@@ -14,7 +14,7 @@ use super::{
     objects::{EndpointSlice, KubeNode, KubeService, ObjectMeta, SERVICE_LABEL},
     service_instances::{id_prefix, instances_of, needs_nodes},
 };
-use crate::registrar::instance::InstanceGroup;
+use crate::instance::InstanceGroup;
 
 /// The namespace and the name of an object.
 type ObjectKey = (String, String);

@@ -2,9 +2,10 @@
 
 use serde::Deserialize;
 use serde_json::json;
+use usher_client::{ApiClient, ResponseStream, request_target::RequestTarget};
 
 use super::engine_error::EngineError;
-use crate::{ApiClient, ResponseStream, registrar::line_buffer::LineBuffer, request_target::RequestTarget};
+use crate::line_buffer::LineBuffer;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

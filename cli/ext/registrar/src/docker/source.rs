@@ -12,6 +12,7 @@ use tokio::{
     sync::Semaphore,
     time::{Instant, sleep_until, timeout, timeout_at},
 };
+use usher_client::{ApiClient, ClientError, address::ApiAddress, request_target::RequestTarget};
 use usher_model::api::or_empty;
 use usher_platform::net::resolver::resolve;
 
@@ -24,13 +25,8 @@ use super::{
     stopping::StopTracker,
 };
 use crate::{
-    ApiClient, ClientError,
-    address::ApiAddress,
-    registrar::{
-        instance::InstanceGroup,
-        sync_loop::{InstanceSource, SourceFeed},
-    },
-    request_target::RequestTarget,
+    instance::InstanceGroup,
+    sync_loop::{InstanceSource, SourceFeed},
 };
 
 /// Interval at which all containers are inspected, because not every change is an event.

@@ -1,9 +1,9 @@
 //! The ID of an engine.
 
 use serde::Deserialize;
+use usher_client::{ApiClient, ClientError, request_target::RequestTarget};
 
 use super::engine_error::EngineError;
-use crate::{ApiClient, ClientError, request_target::RequestTarget};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]

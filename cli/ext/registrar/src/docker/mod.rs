@@ -14,10 +14,11 @@ mod stopping;
 
 use std::convert::Infallible;
 
+use usher_client::ApiClient;
+
 pub use self::container::ContainerOptions;
 use self::{agent_store::AgentStore, source::DockerSource};
 use super::sync_loop::{self, RegistrarReport};
-use crate::ApiClient;
 
 /// Keeps the services of containers registered until the future is dropped.
 pub async fn run(

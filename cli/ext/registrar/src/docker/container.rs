@@ -16,7 +16,7 @@ use usher_model::{
 };
 
 use super::networks::addresses_in;
-use crate::registrar::instance::{RegistrarInstance, split_tags};
+use crate::instance::{RegistrarInstance, split_tags};
 
 /// Metadata key that marks the services of a registrar. Its value is the prefix and the ID of their engine.
 pub(super) const OWNER_META_KEY: &str = "registrar";

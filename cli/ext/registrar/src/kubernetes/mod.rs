@@ -28,17 +28,18 @@ mod tests;
 
 use std::convert::Infallible;
 
+use usher_client::{
+    ApiClient,
+    cloud::cluster_access::{AccessOptions, ClusterAccess},
+    settings::process_environment,
+};
+
 pub use self::{annotations::ServiceSelection, options::KubernetesOptions};
 use self::{
     api::KubernetesApi, catalog_store::CatalogStore, cluster_identity::ClusterIdentity, credentials::CredentialCache,
     lost_namespaces::ForbiddenNamespaces, source::KubernetesSource,
 };
 use super::sync_loop::{self, RegistrarReport};
-use crate::{
-    ApiClient,
-    cloud::cluster_access::{AccessOptions, ClusterAccess},
-    settings::process_environment,
-};
 
 /// The registrar has no address or no credentials for the API server.
 #[derive(Debug, thiserror::Error)]

@@ -11,7 +11,7 @@ use super::{
     cluster_state::RegisteredInstances,
     service_instances::{id_prefix, service_of},
 };
-use crate::registrar::instance::InstanceGroup;
+use crate::instance::InstanceGroup;
 
 /// The forbidden namespaces, each with the time of its first refusal and the last reason.
 #[derive(Default)]

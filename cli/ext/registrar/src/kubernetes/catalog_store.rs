@@ -4,6 +4,7 @@ use std::{collections::HashMap, time::Duration};
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use usher_client::{ApiClient, ClientError};
 use usher_model::{
     Service, ServiceDefinition,
     api::or_empty,
@@ -12,12 +13,9 @@ use usher_model::{
 
 use super::catalog_instance::CatalogInstance;
 use crate::{
-    ApiClient, ClientError,
-    registrar::{
-        instance::InstanceChange,
-        state_session::StateSession,
-        sync_loop::{HeartbeatResult, InstanceStore},
-    },
+    instance::InstanceChange,
+    state_session::StateSession,
+    sync_loop::{HeartbeatResult, InstanceStore},
 };
 
 /// The address of virtual nodes, from the discard prefix (RFC 6666).

@@ -11,7 +11,7 @@ use usher_model::{
 use usher_syntax::values::go_bool;
 
 use super::objects::KubeService;
-use crate::registrar::instance::split_tags;
+use crate::instance::split_tags;
 
 const PREFIX: &str = "consul.hashicorp.com/service-";
 /// Name of a default port that an annotation gives by number, and that the Service does not have.

@@ -2,7 +2,7 @@
 
 use usher_model::{Service, registrar::SOURCE_KEY};
 
-use crate::registrar::instance::RegistrarInstance;
+use crate::instance::RegistrarInstance;
 
 #[derive(Debug, PartialEq)]
 pub(super) struct CatalogInstance {

@@ -10,15 +10,12 @@ use futures_util::{
 use http::{Response, StatusCode, header::RETRY_AFTER};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::time::{Instant, error::Elapsed, sleep, sleep_until, timeout, timeout_at};
+use usher_client::{cloud::lookup_error::LookupError, request_target::RequestTarget};
 use usher_model::api::or_empty;
 use usher_net::http::ResponseBody;
 
 use super::credentials::CredentialCache;
-use crate::{
-    cloud::lookup_error::LookupError,
-    registrar::line_buffer::{LineBuffer, LineTooLong},
-    request_target::RequestTarget,
-};
+use crate::line_buffer::{LineBuffer, LineTooLong};
 
 /// Objects in a page. One slice can have 1,000 endpoints.
 const PAGE_SIZE: &str = "100";
