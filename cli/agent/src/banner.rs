@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn the_banner_of_an_agent_for_development() {
         let flags = AgentFlags { dev: true, hcl: vec!["node_name = \"n1\"".into()], ..AgentFlags::default() };
-        let banner = lines(&config::load(&flags).unwrap(), "an-id").join("\n");
+        let banner = lines(&config::load(&flags, usher_cloud::auto_join::parse_entry).unwrap(), "an-id").join("\n");
         let expected = format!(
             "           Version: '{VERSION}' (API of Consul {API_VERSION})
            Node ID: 'an-id'

@@ -35,6 +35,7 @@ mod startup_hints;
 use std::{io::Write as _, net::IpAddr, process::ExitCode, sync::Arc};
 
 use usher_client::settings::process_environment;
+use usher_cloud::auto_join;
 use usher_config::{self as config, AddressSettings, AgentFlags, AgentVariables, Config, ConfigError, ConfigFiles};
 use usher_net::tls::TlsError;
 use usher_platform::{
@@ -169,7 +170,7 @@ fn run_to_end(mut flags: AgentFlags) -> Result<u8, AgentError> {
             return Ok(manager.exit_code_after_signal(0));
         }
         flags.addresses = addresses.own();
-        config = config::load(&flags)?;
+        config = config::load(&flags, auto_join::parse_entry)?;
     }
     let user = change_user(&config)?;
     close_unused(&mut sockets, &config);
@@ -232,7 +233,7 @@ fn load_config(flags: &mut AgentFlags) -> Result<(Config, Option<SecuredAgent>, 
     }
     let addresses = HostAddresses::recall(AddressSettings::of(&merged, flags.dev)?);
     flags.addresses = addresses.own();
-    Ok((config::build(merged, flags)?, secured_by, addresses))
+    Ok((config::build(merged, flags, auto_join::parse_entry)?, secured_by, addresses))
 }
 
 /// Changes to the user that the environment asks for, and returns it. A container that forbids this keeps working as root.

@@ -5,6 +5,7 @@
 use std::{fs, path::PathBuf};
 
 use usher_catalog::acl::Secret;
+use usher_cloud::auto_join;
 use usher_cluster::{
     agent::{FirstStart, SecureOptions},
     secure::{JOIN_VARIABLE, SecureDirectory, SecureError},
@@ -39,7 +40,7 @@ pub(crate) struct SecuredAgent {
 /// Creates the files of a secured agent at its first start. An agent is secured if `secure` says so, or if its data directory
 /// is that of a secured agent.
 pub(crate) fn prepare(merged: &MergedConfig, dev: bool) -> Result<Option<SecuredAgent>, SetupError> {
-    let settings = config::secure_settings(merged)?;
+    let settings = config::secure_settings(merged, auto_join::parse_entry)?;
     // For development nothing of the data directory is used.
     if settings.secure != Some(true) && (dev || settings.data_dir.is_none()) {
         return Ok(None);

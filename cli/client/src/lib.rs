@@ -9,7 +9,7 @@
 //! - [`address`]: address of the agent.
 //! - [`tls`], [`connect`]: connections.
 //! - [`request_target`]: paths and queries. [`ResultVersion`]: blocking queries.
-//! - [`json_list`]: streamed lists. [`yaml`]: the syntax of kubeconfig files.
+//! - [`json_list`]: streamed lists.
 //! - [`kv_pair`]: keys. The other types of responses are in `usher_model::api`.
 //!
 //! Does not depend on the commands. Each request opens its own connection, because commands send only a few.
@@ -17,8 +17,6 @@
 #![forbid(unsafe_code)]
 
 pub mod address;
-pub mod auto_join;
-pub mod cloud;
 pub mod connect;
 pub mod error;
 pub mod flags;
@@ -32,7 +30,6 @@ pub mod settings;
 pub mod subprocess;
 pub mod tls;
 pub mod watch;
-pub mod yaml;
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},

@@ -7,6 +7,7 @@ use std::{fs, path::PathBuf, time::Duration};
 use serde_json::{Map, Value};
 use usher_catalog::service_verdict::DnsCriteria;
 use usher_cluster::agent::Options;
+use usher_net::JoinParser;
 use usher_telemetry::logging::{self, LogRotation, SyslogTarget, level_by_name};
 
 use super::{
@@ -24,7 +25,12 @@ const COORDINATE_PERIOD: Duration = Duration::from_secs(5);
 const COORDINATE_PERIOD_DEV: Duration = Duration::from_millis(100);
 
 /// Builds the configuration from the merged settings.
-pub(crate) fn build(merged: MergedConfig, flags: &AgentFlags, host: &[HostInterface]) -> Result<Config, ConfigError> {
+pub(crate) fn build(
+    merged: MergedConfig,
+    flags: &AgentFlags,
+    host: &[HostInterface],
+    parse_join: JoinParser,
+) -> Result<Config, ConfigError> {
     let dev = flags.dev;
     let MergedConfig { mut value, services, checks, mut warnings, refused_definitions, contents, .. } = merged;
     let mut settings = parse_settings(&mut value, host)?;
@@ -50,7 +56,7 @@ pub(crate) fn build(merged: MergedConfig, flags: &AgentFlags, host: &[HostInterf
         bootstrap_expect,
         tagged_addresses: listen::tagged_addresses(&settings, host, &mut warnings)?,
         coordinate_period: if dev { COORDINATE_PERIOD_DEV } else { COORDINATE_PERIOD },
-        ..agent_options(parsed, &settings, &addresses, &mut warnings)?
+        ..agent_options(parsed, &settings, &addresses, parse_join, &mut warnings)?
     };
     agent.checks.extend(definitions::report_of_invalid(&refused_definitions));
     warnings.extend(definitions::warnings(&agent.services, &contents, dns::dotted_names(&settings)?));
@@ -100,6 +106,7 @@ pub(crate) fn build(merged: MergedConfig, flags: &AgentFlags, host: &[HostInterf
         agent,
         values: value,
         interfaces: host.to_vec(),
+        parse_join,
     };
     listen::check_distinct(&config)?;
     system::check_listeners(&config)?;
@@ -124,6 +131,7 @@ fn agent_options(
     parsed: Options,
     settings: &Settings,
     addresses: &ListenAddresses,
+    parse_join: JoinParser,
     warnings: &mut Vec<Warning>,
 ) -> Result<Options, ConfigError> {
     let allow_remote_scripts = settings.enable_script_checks;
@@ -155,7 +163,7 @@ fn agent_options(
         version: VERSION.to_owned(),
         acl: acl::acl_options(settings, warnings)?,
         dnssec: dns::signing(settings)?,
-        ..cluster::cluster_options(parsed, settings, warnings)?
+        ..cluster::cluster_options(parsed, settings, parse_join, warnings)?
     })
 }
 

@@ -5,9 +5,9 @@
 use std::{num::NonZeroU8, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use usher_client::auto_join::{self, JoinEntry};
 use usher_cluster::agent::{Options, PoolOptions, RetryJoinOptions};
 use usher_gossip::GossipTuning;
+use usher_net::{JoinEntry, JoinParser};
 
 use super::{
     ConfigError, Warning,
@@ -29,6 +29,7 @@ const RAFT_PROTOCOLS: std::ops::RangeInclusive<i64> = 1..=3;
 pub(crate) fn cluster_options(
     mut options: Options,
     settings: &Settings,
+    parse_join: JoinParser,
     warnings: &mut Vec<Warning>,
 ) -> Result<Options, ConfigError> {
     check_protocols(settings)?;
@@ -36,11 +37,18 @@ pub(crate) fn cluster_options(
         return Err(invalid("restart_grace cannot be longer than 30m"));
     }
     let Options { lan, wan, .. } = &mut options;
-    add_join_entries(&mut lan.retry_join, "retry_join", [&settings.start_join, &settings.retry_join], warnings)?;
+    add_join_entries(
+        &mut lan.retry_join,
+        "retry_join",
+        [&settings.start_join, &settings.retry_join],
+        parse_join,
+        warnings,
+    )?;
     add_join_entries(
         &mut wan.retry_join,
         "retry_join_wan",
         [&settings.start_join_wan, &settings.retry_join_wan],
+        parse_join,
         warnings,
     )?;
     lan.gossip.tuning = gossip_tuning("gossip_lan", &settings.gossip_lan)?;
@@ -94,6 +102,7 @@ pub(crate) fn add_join_entries(
     join: &mut RetryJoinOptions,
     key: &str,
     given: [&Vec<String>; 2],
+    parse_join: JoinParser,
     warnings: &mut Vec<Warning>,
 ) -> Result<(), ConfigError> {
     for entry in given.into_iter().flatten().map(|entry| entry.trim()) {
@@ -101,7 +110,7 @@ pub(crate) fn add_join_entries(
             warnings.push(Warning(format!("{key}: an empty entry has no effect")));
             continue;
         }
-        match auto_join::parse_entry(entry).map_err(|problem| invalid(format!("{key}: {problem}")))? {
+        match parse_join(entry).map_err(|problem| invalid(format!("{key}: {problem}")))? {
             JoinEntry::Address => join.addresses.push(entry.to_owned()),
             JoinEntry::Provider(provider) => {
                 join.providers.push(provider);

@@ -54,6 +54,7 @@ use serde_json::{Map, Value};
 pub use usher_client::address::HttpListenAddr;
 use usher_client::watch::agent::ConfiguredWatch;
 use usher_dns_core::policy::DnsPolicy;
+use usher_net::JoinParser;
 use usher_syntax::{
     TextDecodeError,
     schema::{self, key},
@@ -180,6 +181,7 @@ pub struct Config {
     values: Map<String, Value>,
     /// The host's interfaces, from which addresses were resolved.
     interfaces: Vec<address::HostInterface>,
+    parse_join: JoinParser,
 }
 
 /// Settings of the DNS server.
@@ -247,37 +249,37 @@ impl fmt::Debug for Config {
 
 /// Loads the configuration that `flags` name. An agent can start with it. Invalid services and checks are left out, so
 /// that they do not take the others along.
-pub fn load(flags: &AgentFlags) -> Result<Config, ConfigError> {
-    build(merge(flags, &ConfigFiles::of(flags)?)?, flags)
+pub fn load(flags: &AgentFlags, parse_join: JoinParser) -> Result<Config, ConfigError> {
+    build(merge(flags, &ConfigFiles::of(flags)?)?, flags, parse_join)
 }
 
 /// Validates merged settings as a whole.
-pub fn build(merged: MergedConfig, flags: &AgentFlags) -> Result<Config, ConfigError> {
-    build::build(merged, flags, &usher_platform::net::interfaces())
+pub fn build(merged: MergedConfig, flags: &AgentFlags, parse_join: JoinParser) -> Result<Config, ConfigError> {
+    build::build(merged, flags, &usher_platform::net::interfaces(), parse_join)
 }
 
 /// Like [`load`], for files that need not be the whole configuration of an agent. If they have only services and checks,
 /// as those for `usher services register`, these are validated for an agent with `-dev` that allows scripts, and an
 /// invalid one is an error.
-pub fn load_for_validation(flags: &AgentFlags) -> Result<Config, ConfigError> {
+pub fn load_for_validation(flags: &AgentFlags, parse_join: JoinParser) -> Result<Config, ConfigError> {
     let files = ConfigFiles::of(flags)?;
     let merged = merge(flags, &files)?;
     let has_definitions = merged.contents.iter().any(|it| !it.services.is_empty() || !it.checks.is_empty());
     let has_settings = merged.contents.iter().any(|it| !it.settings.is_empty());
     if has_settings || (!has_definitions && merged.refused_definitions.is_empty()) {
-        return build(merged, flags);
+        return build(merged, flags, parse_join);
     }
     if !merged.refused_definitions.is_empty() {
         return Err(ConfigError::Refused(merged.refused_definitions));
     }
     let mut flags = AgentFlags { dev: true, ..flags.clone() };
     flags.values.insert("enable_local_script_checks".to_owned(), true.into());
-    build(merge(&flags, &files)?, &flags)
+    build(merge(&flags, &files)?, &flags, parse_join)
 }
 
 /// Like [`load`], but an invalid service or check is an error. A running agent then keeps what it has.
-fn load_strict(flags: &AgentFlags) -> Result<Config, ConfigError> {
-    let config = load(flags)?;
+fn load_strict(flags: &AgentFlags, parse_join: JoinParser) -> Result<Config, ConfigError> {
+    let config = load(flags, parse_join)?;
     if config.refused_definitions.is_empty() {
         Ok(config)
     } else {
@@ -288,5 +290,5 @@ fn load_strict(flags: &AgentFlags) -> Result<Config, ConfigError> {
 /// Loads the configuration for a host with the interfaces `host`.
 #[cfg(test)]
 fn load_with_interfaces(flags: &AgentFlags, host: &[address::HostInterface]) -> Result<Config, ConfigError> {
-    build::build(merge(flags, &ConfigFiles::of(flags)?)?, flags, host)
+    build::build(merge(flags, &ConfigFiles::of(flags)?)?, flags, host, tests::parse_entry)
 }

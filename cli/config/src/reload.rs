@@ -41,12 +41,13 @@ impl SettingChange {
 impl Config {
     /// Reads everything that `flags` name again. Returns the configuration that is in force from then on, and the changes.
     pub fn reload(&self, flags: &AgentFlags) -> Result<(Self, Vec<SettingChange>), ConfigError> {
-        let wanted = load_strict(flags)?;
+        let wanted = load_strict(flags, self.parse_join)?;
         let value = merge_reloadable(AGENT_TABLE, &self.values, &wanted.values);
         let services = wanted.agent.services.to_vec();
         let checks = wanted.agent.checks;
         let merged = MergedConfig { value, services, checks, ..MergedConfig::default() };
-        let next = Self { warnings: wanted.warnings, ..build::build(merged, flags, &self.interfaces)? };
+        let next =
+            Self { warnings: wanted.warnings, ..build::build(merged, flags, &self.interfaces, self.parse_join)? };
         dns::check_emptied_zones(&self.dns.policy.zones, &next.dns.policy.zones)?;
         let mut changes = Vec::new();
         collect_changes(AGENT_TABLE, "", [&self.values, &next.values, &wanted.values], &mut changes);

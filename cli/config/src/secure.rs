@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use usher_cluster::agent::{PoolOptions, RetryJoinOptions};
+use usher_net::JoinParser;
 
 use super::{ConfigError, MergedConfig, cluster::add_join_entries, identity, sources};
 
@@ -26,11 +27,17 @@ pub struct SecureSettings {
 }
 
 /// Finds these settings among all.
-pub fn secure_settings(merged: &MergedConfig) -> Result<SecureSettings, ConfigError> {
+pub fn secure_settings(merged: &MergedConfig, parse_join: JoinParser) -> Result<SecureSettings, ConfigError> {
     let settings = sources::parse_settings(&merged.value)?;
     let path = |text: &String| (!text.is_empty()).then(|| PathBuf::from(text));
     let mut retry_join = PoolOptions::default().retry_join;
-    add_join_entries(&mut retry_join, "retry_join", [&settings.start_join, &settings.retry_join], &mut Vec::new())?;
+    add_join_entries(
+        &mut retry_join,
+        "retry_join",
+        [&settings.start_join, &settings.retry_join],
+        parse_join,
+        &mut Vec::new(),
+    )?;
     Ok(SecureSettings {
         retry_join,
         secure: settings.secure,

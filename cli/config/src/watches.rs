@@ -88,7 +88,7 @@ mod tests {
         // A fixed address makes the test independent of the host's interfaces.
         let rest = "data_dir = \"/d\" bind_addr = \"127.0.0.1\"";
         let flags = crate::AgentFlags { hcl: vec![text.into(), rest.into()], ..Default::default() };
-        let config = crate::load(&flags).unwrap();
+        let config = crate::load(&flags, crate::tests::parse_entry).unwrap();
         let requests: Vec<String> = config.watches.iter().map(|one| one.watch.request().target()).collect();
         let expected = ["/v1/health/service/web?tag=a", "/v1/health/service/web?tag=a&tag=b&passing=1&stale"];
         assert_eq!(requests, expected);

@@ -4,6 +4,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use serde_json::json;
 use usher_agent as agent;
+use usher_cloud::auto_join;
 use usher_config::{self as config, AgentFlags, SourceContent};
 
 use super::{CommandError, format::FormatFlags};
@@ -50,7 +51,7 @@ pub fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
         ..AgentFlags::default()
     };
     let failed = |problem: &dyn std::fmt::Display| CommandError::Other(format!("Config validation failed: {problem}"));
-    let config = config::load_for_validation(&flags).map_err(|error| failed(&error))?;
+    let config = config::load_for_validation(&flags, auto_join::parse_entry).map_err(|error| failed(&error))?;
     let files = agent::check_files(&config).map_err(|error| failed(&error))?;
     if args.quiet {
         return match config.refused_definitions.as_slice() {

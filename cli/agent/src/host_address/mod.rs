@@ -11,6 +11,7 @@ use std::{net::IpAddr, time::Duration};
 
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
+use usher_cloud::auto_join;
 use usher_cluster::agent::Agent;
 use usher_config::{AddressRole, AddressSettings, AgentFlags, OwnAddresses};
 use usher_platform::{
@@ -162,7 +163,7 @@ enum AddressProblem {
 
 /// Checks that a restart would succeed: the files may have changed since the start.
 async fn validate(flags: AgentFlags) -> Result<(), ReloadError> {
-    tokio::task::spawn_blocking(move || usher_config::load(&flags)).await??;
+    tokio::task::spawn_blocking(move || usher_config::load(&flags, auto_join::parse_entry)).await??;
     Ok(())
 }
 

@@ -13,6 +13,7 @@ use std::{
 
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
+pub(crate) use usher_cloud::auto_join::parse_entry;
 use usher_dns_core::policy::{CompatMode, TcPolicy};
 use usher_gossip::GossipTuning;
 

@@ -12,6 +12,8 @@ pub mod http;
 pub mod tls;
 pub mod transport;
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
 
 /// The error of an [`AddressProvider`], whose type its crate defines.
@@ -25,3 +27,13 @@ pub trait AddressProvider: Send + Sync {
     /// The current addresses, each with or without a port.
     fn addresses(&self) -> BoxFuture<'_, Result<Vec<String>, ProviderError>>;
 }
+
+/// Kind of an entry in `retry_join`.
+pub enum JoinEntry {
+    Address,
+    Provider(Arc<dyn AddressProvider>),
+    UnknownProvider(String),
+}
+
+/// Parses an entry of `retry_join`. The error is a sentence for the operator.
+pub type JoinParser = fn(&str) -> Result<JoinEntry, String>;

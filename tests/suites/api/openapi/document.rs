@@ -35,7 +35,7 @@ pub(super) fn json_schema(message: &Value) -> Option<&Value> {
 impl OpenApiDocument {
     pub(super) fn read() -> Self {
         let text = fs::read_to_string(workspace().join("docs/openapi.yaml")).unwrap();
-        Self(usher_client::yaml::parse(&text).unwrap())
+        Self(usher_cloud::yaml::parse(&text).unwrap())
     }
 
     pub(super) fn operations(&self) -> impl Iterator<Item = ApiOperation<'_>> {

@@ -10,7 +10,8 @@ use futures_util::{
 use http::{Response, StatusCode, header::RETRY_AFTER};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::time::{Instant, error::Elapsed, sleep, sleep_until, timeout, timeout_at};
-use usher_client::{cloud::lookup_error::LookupError, request_target::RequestTarget};
+use usher_client::request_target::RequestTarget;
+use usher_cloud::lookup_error::LookupError;
 use usher_model::api::or_empty;
 use usher_net::http::ResponseBody;
 

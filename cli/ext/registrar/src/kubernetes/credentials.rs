@@ -12,7 +12,7 @@ use futures_util::{
     future::{LocalBoxFuture, Shared},
 };
 use tokio::time::Instant;
-use usher_client::cloud::{
+use usher_cloud::{
     cluster_access::{ClusterAccess, ClusterLogin, CredentialOrigin},
     lookup_error::LookupError,
 };

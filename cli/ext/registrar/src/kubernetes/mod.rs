@@ -28,11 +28,8 @@ mod tests;
 
 use std::convert::Infallible;
 
-use usher_client::{
-    ApiClient,
-    cloud::cluster_access::{AccessOptions, ClusterAccess},
-    settings::process_environment,
-};
+use usher_client::{ApiClient, settings::process_environment};
+use usher_cloud::cluster_access::{AccessOptions, ClusterAccess};
 
 pub use self::{annotations::ServiceSelection, options::KubernetesOptions};
 use self::{

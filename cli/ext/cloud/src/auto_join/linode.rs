@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 
 use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
 use serde::Deserialize;
+use usher_client::{request_target::RequestTarget, settings::EnvLookup};
 use usher_net::{AddressProvider, ProviderError};
 
 use super::{
@@ -11,7 +12,6 @@ use super::{
     cloud_api::{CloudApi, read_pages},
     lookup_error::LookupError,
 };
-use crate::{request_target::RequestTarget, settings::EnvLookup};
 
 const PER_PAGE: usize = 500;
 

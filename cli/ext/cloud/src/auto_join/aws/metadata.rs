@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::Method;
 use serde::Deserialize;
+use usher_client::settings::EnvLookup;
 
 use super::{
     super::{
@@ -13,7 +14,6 @@ use super::{
     },
     signature::AccessKey,
 };
-use crate::settings::EnvLookup;
 
 /// Metadata server of an instance (IMDS).
 const INSTANCE_SERVER: &str = "http://169.254.169.254";

@@ -10,13 +10,13 @@ use jiff::Timestamp;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use usher_client::settings::EnvLookup;
 
 use super::super::{
     cloud_api::{CloudApi, parse},
     local::{home_directory, read_text},
     lookup_error::LookupError,
 };
-use crate::settings::EnvLookup;
 
 const TOKEN_URL: &str = "https://oauth2.googleapis.com/token";
 /// The permission to list instances.

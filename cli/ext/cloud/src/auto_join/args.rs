@@ -4,10 +4,9 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use crate::{
-    cloud::cloud_api::{CloudApi, trusting_file},
-    settings::EnvLookup,
-};
+use usher_client::settings::EnvLookup;
+
+use crate::cloud_api::{CloudApi, trusting_file};
 
 /// Type of the addresses at which agents listen.
 #[derive(Clone, Copy)]

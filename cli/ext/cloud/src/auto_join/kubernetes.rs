@@ -4,15 +4,12 @@ use std::collections::BTreeMap;
 
 use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
 use serde::Deserialize;
+use usher_client::{request_target::RequestTarget, settings::EnvLookup};
 use usher_net::{AddressProvider, ProviderError};
 use usher_syntax::values::go_bool;
 
 use super::{args::ProviderArgs, lookup_error::LookupError};
-use crate::{
-    cloud::cluster_access::{AccessOptions, ClusterAccess},
-    request_target::RequestTarget,
-    settings::EnvLookup,
-};
+use crate::cluster_access::{AccessOptions, ClusterAccess};
 
 /// Annotation with the port to join, by its number or its name in the pod.
 const PORT: &str = "consul.hashicorp.com/auto-join-port";

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use http::Method;
 use jiff::Timestamp;
 use roxmltree::{Document, Node};
+use usher_client::settings::EnvLookup;
 
 use super::{
     super::{
@@ -14,7 +15,6 @@ use super::{
     profile::ProfileSettings,
     signature::{AccessKey, SignedRequest},
 };
-use crate::settings::EnvLookup;
 
 /// The provider's name in the log.
 pub(super) const PROVIDER: &str = "provider=aws";

@@ -13,6 +13,7 @@ use jiff::Timestamp;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use rustls::pki_types::PrivateKeyDer;
 use serde_json::json;
+use usher_client::settings::EnvLookup;
 use usher_net::tls::pem;
 
 use super::super::{
@@ -21,7 +22,6 @@ use super::super::{
     local::read_text,
     lookup_error::LookupError,
 };
-use crate::settings::EnvLookup;
 
 /// Server that gives an instance the tokens of its identity.
 const METADATA: &str = "http://169.254.169.254";

@@ -6,6 +6,8 @@
 
 use std::{env, path::PathBuf};
 
+use usher_client::settings::EnvLookup;
+
 pub use super::kubeconfig::{ClusterLogin, CredentialOrigin};
 use super::{
     cloud_api::{CloudApi, trusting_file},
@@ -13,7 +15,6 @@ use super::{
     local::{home_directory, read_text},
     lookup_error::LookupError,
 };
-use crate::settings::EnvLookup;
 
 /// Directory with the credentials of a pod.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
 use regex::Regex;
 use serde::Deserialize;
+use usher_client::{request_target::RequestTarget, settings::EnvLookup};
 use usher_net::{AddressProvider, ProviderError};
 
 use super::{
@@ -14,7 +15,6 @@ use super::{
     cloud_api::{AccessToken, CloudApi, parse, read_pages},
     lookup_error::LookupError,
 };
-use crate::{request_target::RequestTarget, settings::EnvLookup};
 
 /// The parts of a page that the API is to send. A whole instance has several kilobytes.
 const FIELDS: &str = "nextPageToken,items/*/instances(status,tags/items,labels,networkInterfaces/networkIP)";

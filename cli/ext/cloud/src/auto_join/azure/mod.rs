@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
 use serde::Deserialize;
+use usher_client::{request_target::RequestTarget, settings::EnvLookup};
 use usher_net::{AddressProvider, ProviderError};
 
 use self::login::AzureLogin;
@@ -15,7 +16,6 @@ use super::{
     cloud_api::{CloudApi, read_pages},
     lookup_error::LookupError,
 };
-use crate::{request_target::RequestTarget, settings::EnvLookup};
 
 /// Version of the API of network interfaces, and of those of scale sets.
 const INTERFACES_VERSION: &str = "2023-09-01";

@@ -7,9 +7,9 @@ use std::{
 };
 
 use tokio::process::Command;
+use usher_client::settings::EnvLookup;
 
 use super::lookup_error::LookupError;
-use crate::settings::EnvLookup;
 
 const MAX_RUN_TIME: Duration = Duration::from_secs(30);
 

@@ -17,20 +17,11 @@ mod tests;
 
 use std::sync::Arc;
 
-use usher_net::AddressProvider;
+use usher_client::settings::{EnvLookup, process_environment};
+use usher_net::{AddressProvider, JoinEntry};
 
 use self::args::ProviderArgs;
-use crate::{
-    cloud::{cloud_api, local, lookup_error},
-    settings::{EnvLookup, process_environment},
-};
-
-/// Kind of an entry in `retry_join`.
-pub enum JoinEntry {
-    Address,
-    Provider(Arc<dyn AddressProvider>),
-    UnknownProvider(String),
-}
+use crate::{cloud_api, local, lookup_error};
 
 /// Parses an entry. Errors do not contain its values, because they may be secrets.
 pub fn parse_entry(entry: &str) -> Result<JoinEntry, String> {

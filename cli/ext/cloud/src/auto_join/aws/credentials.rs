@@ -5,6 +5,8 @@
 //!   entry ─► key in the environment ─► web identity ─► profile ─► the container's role ─► the instance's role
 //! ```
 
+use usher_client::settings::EnvLookup;
+
 use super::{
     super::{
         args::ProviderArgs,
@@ -18,7 +20,6 @@ use super::{
     signature::AccessKey,
     sts::IamRole,
 };
-use crate::settings::EnvLookup;
 
 /// The sources of credentials that the entry and the environment name.
 pub(super) struct CredentialFinder {

@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, io, path::PathBuf};
 
+use usher_client::settings::EnvLookup;
+
 use super::super::{local::home_directory, lookup_error::LookupError};
-use crate::settings::EnvLookup;
 
 /// Settings of a profile by their names. None is empty.
 pub(super) type ProfileSettings = BTreeMap<String, String>;

@@ -2,6 +2,7 @@
 
 use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
 use serde::Deserialize;
+use usher_client::request_target::RequestTarget;
 use usher_net::{AddressProvider, ProviderError};
 
 use super::{
@@ -9,7 +10,6 @@ use super::{
     cloud_api::{CloudApi, read_pages},
     lookup_error::LookupError,
 };
-use crate::request_target::RequestTarget;
 
 const PER_PAGE: usize = 200;
 

@@ -17,6 +17,7 @@ mod sts;
 use std::path::PathBuf;
 
 use futures_util::{FutureExt, TryFutureExt as _, future::BoxFuture};
+use usher_client::settings::EnvLookup;
 use usher_net::{AddressProvider, ProviderError};
 
 use self::{
@@ -31,7 +32,6 @@ use super::{
     cloud_api::CloudApi,
     lookup_error::LookupError,
 };
-use crate::settings::EnvLookup;
 
 pub(super) struct Aws {
     service: AwsService,

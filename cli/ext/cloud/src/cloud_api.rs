@@ -4,6 +4,10 @@ use std::{path::PathBuf, time::Duration};
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
 use serde::{Deserialize, de::DeserializeOwned};
+use usher_client::{
+    address::{ApiAddress, ApiAddressError},
+    request_target::RequestTarget,
+};
 use usher_net::{
     dial::{
         TimeLimit,
@@ -14,10 +18,6 @@ use usher_net::{
 };
 
 use super::lookup_error::LookupError;
-use crate::{
-    address::{ApiAddress, ApiAddressError},
-    request_target::RequestTarget,
-};
 
 /// Pages that are read of a list. An agent does not need the addresses of more hosts; the log says that there are more.
 const MAX_PAGES: usize = 50;
