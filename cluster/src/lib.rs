@@ -14,14 +14,13 @@
 //! - [`history`]: changes of service instances in the last hour. [`query_reports`]: the DNS queries of all nodes.
 //! - `leader`: duties of the leader, such as members in the catalog and servers in the Raft configuration.
 //! - [`liveness`]: whether a host counts as alive. `deposed_leader`: tells client agents of an election.
-//! - [`archive`]: snapshots as files. [`datacenter`]: routes to datacenters. [`acl_rules`]: parser for ACL policies.
+//! - [`archive`]: snapshots as files. [`datacenter`]: routes to datacenters.
 //! - [`secure`]: the secrets of an agent that was started with `-secure`.
 //!
 //! This crate serves neither DNS nor HTTP and has no command line.
 
 #![forbid(unsafe_code)]
 
-pub mod acl_rules;
 pub mod agent;
 pub mod archive;
 mod context;

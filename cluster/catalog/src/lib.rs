@@ -38,6 +38,7 @@
 #![forbid(unsafe_code)]
 
 pub mod acl;
+pub mod acl_rules;
 mod apply;
 pub mod authz;
 pub mod autopilot;

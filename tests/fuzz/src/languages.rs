@@ -24,7 +24,7 @@ pub(crate) fn hcl(input: &[u8]) {
 
 /// The rules of a policy. One that denies a name has the last word on it.
 pub(crate) fn acl_rules(input: &[u8]) {
-    let Ok(rules) = usher_cluster::acl_rules::parse(&String::from_utf8_lossy(input)) else { return };
+    let Ok(rules) = usher_catalog::acl_rules::parse(&String::from_utf8_lossy(input)) else { return };
     let sourced =
         rules.iter().cloned().map(|rule| SourcedRule { rule, source: String::new(), datacenters: Vec::new() });
     let token_rules = TokenRules { rules: sourced.collect(), ..TokenRules::default() };

@@ -7,6 +7,7 @@ use usher_catalog::{
         AclPolicy, AclRecord, AclRole, AclTemplatedPolicy, AclToken, AuthMethod, BindType, BindingRule, NodeIdentity,
         Secret, ServiceIdentity,
     },
+    acl_rules,
 };
 use usher_model::permission::{AccessLevel, AclRule, Resource};
 use usher_syntax::hcl;
@@ -16,7 +17,6 @@ use super::{
     catalog::{duration, id},
     fields::{RecordFields, text},
 };
-use crate::acl_rules;
 
 /// A converted record, and what is different about a policy after the import.
 pub(super) type ImportedAcl = (Vec<AclRecord>, Option<String>);

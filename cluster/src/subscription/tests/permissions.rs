@@ -19,7 +19,7 @@ fn set_rules(server: &Server, rules: &[&str]) {
         let (subject, level) = rule.rsplit_once(' ').unwrap();
         format!("{subject} {{ policy = \"{level}\" }}\n")
     };
-    let rules = crate::acl_rules::parse(&rules.iter().map(in_hcl).collect::<String>()).unwrap();
+    let rules = usher_catalog::acl_rules::parse(&rules.iter().map(in_hcl).collect::<String>()).unwrap();
     let policy = AclPolicy { id: POLICY, name: "subscriber".to_owned(), rules, ..AclPolicy::default() };
     server.apply(Command::Access(AclChange::PutPolicy(Box::new(policy))));
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use usher_catalog::{
     CatalogState, Indexed,
     acl::{AclChange, AclPolicy},
+    acl_rules,
 };
-use usher_cluster::acl_rules;
 use usher_model::limits;
 use uuid::Uuid;
 
