@@ -14,7 +14,7 @@
 //! - [`history`]: changes of service instances in the last hour. [`query_reports`]: the DNS queries of all nodes.
 //! - `leader`: duties of the leader, such as members in the catalog and servers in the Raft configuration.
 //! - [`liveness`]: whether a host counts as alive. `deposed_leader`: tells client agents of an election.
-//! - [`archive`]: snapshots as files. [`datacenter`]: routes to datacenters.
+//! - [`datacenter`]: routes to datacenters.
 //! - [`secure`]: the secrets of an agent that was started with `-secure`.
 //!
 //! This crate serves neither DNS nor HTTP and has no command line.
@@ -22,7 +22,6 @@
 #![forbid(unsafe_code)]
 
 pub mod agent;
-pub mod archive;
 mod context;
 pub mod datacenter;
 mod deposed_leader;

@@ -26,12 +26,14 @@ use super::{
     snapshot_service,
 };
 use crate::{
-    archive::SnapshotStream,
     history::History,
     liveness::record,
     query_reports::QueryReportTable,
     role::{AgentRole, LeaderForwarder},
-    rpc::message::{ApiRequest, ApiResponse},
+    rpc::{
+        SnapshotStream,
+        message::{ApiRequest, ApiResponse},
+    },
     server_member::command_generation,
     subscription::SubscriberAcl,
 };

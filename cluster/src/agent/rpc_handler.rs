@@ -22,16 +22,17 @@ use super::{
     ApiHandler, Inner, freshness, identity, secrets::host_admission::ServerAdmission, snapshot_service::SnapshotError,
 };
 use crate::{
-    archive::SnapshotStream,
     context::NodeContext,
     role::{AgentRole, CommandCaller, ServerRole},
+    rpc,
     rpc::{
-        self, RpcHandler,
+        RpcHandler, SnapshotStream,
         admission::HostAdmission,
         message::{ApiRequest, Identity, RpcRequest, RpcResponse},
         released,
     },
-    subscription::{self, SharedFilters, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
+    subscription,
+    subscription::{SharedFilters, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
 };
 
 /// Minimum leader silence reported while no leader is known: 0 means that there is one.

@@ -19,6 +19,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use usher_archive::{Archive, ArchiveError, SkippedRecords};
 use usher_catalog::{
     SnapshotRecord,
     command::{Command, CommandRefusal, OperationResult},
@@ -35,8 +36,8 @@ use usher_platform::{
 use uuid::Uuid;
 
 use crate::{
-    archive::{self, Archive, ArchiveError, SkippedRecords, SnapshotFreshness, SnapshotStream},
     role::{LeaderForwarder, ServerRole},
+    rpc::{SnapshotFreshness, SnapshotStream},
 };
 
 /// Snapshots a server writes at the same time; more are refused.
@@ -181,7 +182,7 @@ pub(super) async fn restore(
     let file = Arc::new(file);
     let checked = file.clone();
     let read = |error: io::Error| ArchiveError::File(error);
-    let (info, skipped) = usher_platform::blocking::run(move || archive::check(&mut FileFromStart::of(&checked)))
+    let (info, skipped) = usher_platform::blocking::run(move || usher_archive::check(&mut FileFromStart::of(&checked)))
         .await
         .map_err(read)??;
     let restore = Uuid::new_v4();
@@ -208,7 +209,9 @@ async fn replace(
     let reading = tasks::spawn(usher_platform::blocking::run(move || {
         let closed = |_| io::Error::from(io::ErrorKind::BrokenPipe);
         let adapt = |record: &mut SnapshotRecord| node_ids.remap_node_id(record);
-        archive::read_pieces(&mut FileFromStart::of(&file), adapt, |piece| sender.blocking_send(piece).map_err(closed))
+        usher_archive::read_pieces(&mut FileFromStart::of(&file), adapt, |piece| {
+            sender.blocking_send(piece).map_err(closed)
+        })
     }));
     let mut number = 0;
     let mut checksum = 0;

@@ -23,11 +23,11 @@ use super::{
     },
 };
 use crate::{
-    archive::SnapshotStream,
     context::NodeContext,
     liveness::times::ELECTION_TIME,
+    rpc,
     rpc::{
-        self,
+        SnapshotStream,
         message::{RpcRequest, RpcResponse},
     },
     server_member::check_servers_know,

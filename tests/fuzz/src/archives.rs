@@ -1,10 +1,10 @@
 //! The target for Consul's snapshots and data directories, and for the archives that Usher's snapshots share with them.
 
-use std::fs;
+use std::{fs, sync::Arc};
 
 use sha2::{Digest as _, Sha256};
 use tar::{Builder, Header};
-use usher_cluster::{archive, fuzzing as product};
+use usher_catalog::restore::SnapshotPiece;
 
 use crate::{catalog, input::first_parts};
 
@@ -32,7 +32,7 @@ fn import([service, check, state]: [&[u8]; 3]) {
         fs::create_dir(&directory).unwrap();
         fs::write(directory.join("one"), content).unwrap();
     }
-    let _ = product::import_data_dir(data_dir.path());
+    let _ = usher_archive::resolve_data_dir(data_dir.path(), false).map_err(|error| error.to_string());
 }
 
 fn with_header_checksums(file: &[u8]) -> Vec<u8> {
@@ -61,10 +61,21 @@ pub(crate) fn archive(state: &[u8]) -> Vec<u8> {
 
 /// Decodes an archive as `usher snapshot decode` does, and restores it.
 pub(crate) fn restore(file: &[u8]) {
-    let dumped = archive::dump(&mut &*file, &mut |record| {
+    let dumped = usher_archive::dump(&mut &*file, &mut |record| {
         let _ = (record.kind(), record.key(), record.json());
         Ok(())
     });
     let Ok(info) = dumped else { return };
-    catalog::restore(product::archive_pieces(file).expect("what can be decoded can be packed"), info.index);
+    catalog::restore(archive_pieces(file).expect("what can be decoded can be packed"), info.index);
+}
+
+/// The pieces in which an archive is restored.
+fn archive_pieces(mut file: &[u8]) -> Option<Vec<Arc<SnapshotPiece>>> {
+    let mut pieces = Vec::new();
+    let each = |piece| {
+        pieces.push(piece);
+        Ok(())
+    };
+    usher_archive::read_pieces(&mut file, |_| (), each).ok()?;
+    Some(pieces)
 }

@@ -3,7 +3,7 @@
 use std::{io, process::ExitCode};
 
 use serde_json::json;
-use usher_cluster::archive::{self, ArchiveInfo};
+use usher_archive::ArchiveInfo;
 
 use crate::{commands::CommandError, output::Output};
 
@@ -27,11 +27,12 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandErro
     let path = super::file(&args.files)?;
     let failed = |error| CommandError::Other(format!("Error reading snapshot: {error}"));
     // An incomplete file is detected before anything is printed.
-    let ArchiveInfo { id, size, index, term, version } = archive::inspect(&mut super::open(path)?).map_err(failed)?;
+    let ArchiveInfo { id, size, index, term, version } =
+        usher_archive::inspect(&mut super::open(path)?).map_err(failed)?;
     let header = json!({"ID": id, "Size": size, "Index": index, "Term": term, "Version": version});
     out.line(json!({"Type": "SnapshotHeader", "Data": header}).to_string())?;
     let mut write_error = None;
-    let result = archive::dump(&mut super::open(path)?, &mut |record| {
+    let result = usher_archive::dump(&mut super::open(path)?, &mut |record| {
         let line = json!({"Type": record.kind(), "Data": record.json()}).to_string();
         out.line(line).inspect_err(|error| write_error = Some(error.kind()))
     });

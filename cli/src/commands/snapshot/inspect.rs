@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, process::ExitCode};
 
 use serde_json::{Value, json};
-use usher_cluster::archive::{self, ArchiveInfo};
+use usher_archive::ArchiveInfo;
 
 use crate::{
     commands::{CommandError, format::FormatFlags},
@@ -40,7 +40,7 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandErro
     let mut file = super::open(super::file(&args.files)?)?;
     let mut kinds = RecordSizes::default();
     let mut keys = RecordSizes::default();
-    let info = archive::dump(&mut file, &mut |record| {
+    let info = usher_archive::dump(&mut file, &mut |record| {
         kinds.add(record.kind().into_owned(), record.length);
         if args.key_details
             && let Some(key) = record.key().filter(|key| key.starts_with(&args.key_filter))

@@ -9,7 +9,6 @@ use std::{
 };
 
 use usher_client::{ApiClient, flags::ClusterFlags};
-use usher_cluster::archive;
 use usher_model::api::AgentSelf;
 use usher_platform::{
     datadir::{create_file, sync_directory},
@@ -100,7 +99,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     progress.finish();
     sync_all(&unverified.file).map_err(failed)?;
     let mut written = File::open(&unverified.path).map_err(failed)?;
-    let info = archive::inspect(&mut written)
+    let info = usher_archive::inspect(&mut written)
         .map_err(|error| CommandError::Other(format!("Error verifying snapshot file: {error}")))?;
     rename(&unverified.path, path).map_err(failed)?;
     // The new name is durable once the directory is synced.

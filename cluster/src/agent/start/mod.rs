@@ -38,7 +38,6 @@ use super::{
     snapshot_service::SnapshotService,
 };
 use crate::{
-    archive,
     context::NodeContext,
     history::History,
     leader::{AclReplicationReport, HealthReport, RenewalService, RotationReport},
@@ -121,7 +120,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
 /// Imports a data directory of Consul's, and uses the directory with the imported data instead.
 fn take_over_consul_dir(options: &mut Options) -> Result<(), DataDirError> {
     if let Some(path) = &options.data_dir {
-        let resolved = archive::resolve_data_dir(path, options.server)?;
+        let resolved = usher_archive::resolve_data_dir(path, options.server)?;
         let tokens_dir = &mut options.acl.tokens_dir;
         if tokens_dir.as_ref() == Some(path) {
             *tokens_dir = Some(resolved.clone());

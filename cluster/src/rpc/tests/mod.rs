@@ -47,7 +47,7 @@ use super::{
     *,
 };
 use crate::{
-    archive::{SnapshotFreshness, SnapshotStream},
+    rpc::{SnapshotFreshness, SnapshotStream},
     subscription::SubscriptionSnapshot,
 };
 

@@ -69,7 +69,7 @@ pub fn check(file: &mut dyn Read) -> Result<(ArchiveInfo, SkippedRecords), Archi
 
 /// Reads the records of a verified archive, as pieces of about [`PIECE_BYTES`]. Each record passes through `adapt`
 /// first. An error of `each` ends it.
-pub(crate) fn read_pieces(
+pub fn read_pieces(
     file: &mut dyn Read,
     adapt: impl Fn(&mut SnapshotRecord),
     mut each: impl FnMut(Arc<SnapshotPiece>) -> io::Result<()>,

@@ -65,7 +65,7 @@ impl<'a> From<&'a RaftPeer> for MetaServer<'a> {
 
 impl Archive {
     /// An archive of `state`. `servers` and `term` are written, but not used in a restore.
-    pub(crate) fn new(state: &CatalogState, servers: Vec<RaftPeer>, term: u64, taken: SystemTime) -> Self {
+    pub fn new(state: &CatalogState, servers: Vec<RaftPeer>, term: u64, taken: SystemTime) -> Self {
         Self { state: state.clone(), servers, term, taken }
     }
 

@@ -33,7 +33,7 @@ const LOGS: [&str; 2] = ["raft/raft.db", "raft/wal"];
 
 /// The directory in which an agent with data directory `path` keeps its data: `path` itself, or, if that is Consul's,
 /// the directory with the imported data.
-pub(crate) fn resolve_data_dir(path: &Path, is_server: bool) -> Result<PathBuf, DataDirError> {
+pub fn resolve_data_dir(path: &Path, is_server: bool) -> Result<PathBuf, DataDirError> {
     let own = path.join(IMPORTED_DIRECTORY);
     if own.is_dir() {
         return Ok(own);

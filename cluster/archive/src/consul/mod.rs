@@ -30,7 +30,7 @@ use rmpv::Value;
 use usher_raft::MAX_SNAPSHOT_RECORD_BYTES;
 
 pub(super) use self::convert::read;
-pub(crate) use self::data_dir::resolve_data_dir;
+pub use self::data_dir::resolve_data_dir;
 use self::fields::RecordFields;
 
 /// First bytes of a state: a map with one entry, `LastIndex`.

@@ -11,6 +11,8 @@
 //!
 //! `meta.json` has a version that Consul's servers refuse: they would crash on a state that they cannot read.
 
+#![forbid(unsafe_code)]
+
 mod consul;
 mod read;
 #[cfg(test)]
@@ -20,12 +22,10 @@ mod write;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    consul::SkippedRecords,
-    read::{ArchiveError, DumpedRecord, check, dump, inspect},
+    consul::{SkippedRecords, resolve_data_dir},
+    read::{ArchiveError, DumpedRecord, check, dump, inspect, read_pieces},
     write::Archive,
 };
-pub(crate) use self::{consul::resolve_data_dir, read::read_pieces};
-pub use crate::rpc::{SnapshotFreshness, SnapshotStream};
 
 const META: &str = "meta.json";
 const STATE: &str = "state.bin";

@@ -21,7 +21,7 @@ use super::{
 };
 
 /// Reads a state and passes every record with its length in bytes to `each`. An error of `each` ends it.
-pub(in super::super) fn read(
+pub(crate) fn read(
     input: impl Read,
     mut each: impl FnMut(SnapshotRecord, u64) -> io::Result<()>,
 ) -> io::Result<SkippedRecords> {
