@@ -10,11 +10,11 @@ use usher_gossip::membership::MemberList;
 use usher_model::NodeId;
 use usher_net::transport::AgentTransport;
 use usher_platform::{conditions::ConditionRegistry, tasks::TaskSet};
+use usher_rpc::{ServerConnections, admission::AgentIdentity};
 
 use crate::{
     datacenter::{KnownServers, Router},
     options::Options,
-    rpc::{ServerConnections, admission::AgentIdentity},
 };
 
 /// Everything that a node has before it has its role.

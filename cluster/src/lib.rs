@@ -9,9 +9,7 @@
 //!
 //! - [`agent`]: the handle of a running agent. `context` and `options`: what all its parts share.
 //! - `role`: the way of a server and of a client agent to the leader. `peer_probes`: tests it between servers.
-//! - [`rpc`]: RPCs between agents, on one port.
-//! - [`subscription`]: the parts of the catalog that a client agent keeps.
-//! - [`history`]: changes of service instances in the last hour. [`query_reports`]: the DNS queries of all nodes.
+//! - [`history`]: changes of service instances in the last hour.
 //! - `leader`: duties of the leader, such as members in the catalog and servers in the Raft configuration.
 //! - [`liveness`]: whether a host counts as alive. `deposed_leader`: tells client agents of an election.
 //! - [`datacenter`]: routes to datacenters.
@@ -25,16 +23,11 @@ pub mod agent;
 mod context;
 pub mod datacenter;
 mod deposed_leader;
-#[cfg(feature = "fuzzing")]
-pub mod fuzzing;
 pub mod history;
 mod leader;
 pub mod liveness;
 mod options;
 mod peer_probes;
-pub mod query_reports;
 mod role;
-pub mod rpc;
 pub mod secure;
 mod server_member;
-pub mod subscription;

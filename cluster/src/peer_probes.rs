@@ -9,8 +9,7 @@ use usher_model::STALL_TIME;
 use usher_net::transport::AgentTransport;
 use usher_platform::ticks::sleep_to_tick;
 use usher_raft::{Consensus, ProgressReport};
-
-use crate::rpc::{
+use usher_rpc::{
     ServerConnections,
     message::{RpcRequest, RpcResponse},
 };

@@ -20,8 +20,9 @@ use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::time::{Instant, sleep};
 use usher_catalog::{SubscriptionKey, proposal::ClusterError};
 use usher_local::LocalRegistry;
+use usher_rpc::subscription::server_selector::ServerSelector as _;
 
-use crate::{role::ClientRole, subscription::server_selector::ServerSelector as _};
+use crate::role::ClientRole;
 
 /// Shortest pause between requests.
 const MIN_PAUSE: Duration = Duration::from_millis(500);

@@ -25,15 +25,13 @@ use usher_catalog::proposal::ClusterError;
 use usher_gossip::membership::{MemberList, MemberStatus};
 use usher_platform::backoff::Backoff;
 use usher_raft::{Consensus, ServerIdentity};
+use usher_rpc::{
+    ServerConnections,
+    message::{Identity, RpcRequest, RpcResponse},
+};
 
 use super::auto_join::JoinTargets;
-use crate::{
-    rpc::{
-        ServerConnections,
-        message::{Identity, RpcRequest, RpcResponse},
-    },
-    server_member::ServerMember,
-};
+use crate::server_member::ServerMember;
 
 /// How long a server with `bootstrap_expect` 1 waits for its join targets before it bootstraps alone. It does not wait
 /// if they refuse the connection.

@@ -19,6 +19,12 @@ use usher_gossip::{
 use usher_model::Check;
 use usher_platform::conditions::AgentCondition;
 use usher_raft::{Leadership, RaftPeer, RaftStatus, RenamedServer};
+use usher_rpc::{
+    SnapshotStream,
+    message::{ApiRequest, ApiResponse},
+    query_reports::QueryReportTable,
+    subscription::SubscriberAcl,
+};
 use uuid::Uuid;
 
 use super::{
@@ -28,14 +34,8 @@ use super::{
 use crate::{
     history::History,
     liveness::record,
-    query_reports::QueryReportTable,
     role::{AgentRole, LeaderForwarder},
-    rpc::{
-        SnapshotStream,
-        message::{ApiRequest, ApiResponse},
-    },
     server_member::command_generation,
-    subscription::SubscriberAcl,
 };
 
 /// The reason why a server was not removed or accepted, or why leadership was not transferred.

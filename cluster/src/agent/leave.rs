@@ -11,12 +11,10 @@ use usher_catalog::{
 use usher_local::Proposer as _;
 use usher_platform::backoff::{Backoff, Retries};
 use usher_raft::Consensus;
+use usher_rpc::{ServerConnections, message::RpcRequest};
 
 use super::Inner;
-use crate::{
-    rpc::{ServerConnections, message::RpcRequest},
-    server_member::all_know,
-};
+use crate::server_member::all_know;
 
 /// Time limit for the leader to record a stop, or to transfer its leadership.
 const LEADER_TIME: Duration = Duration::from_secs(2);

@@ -69,6 +69,10 @@ use usher_platform::{
 };
 pub use usher_raft::RaftTuning;
 use usher_raft::{Consensus, Leadership, RaftStatus};
+use usher_rpc::{
+    SubscriberRegistry,
+    message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
+};
 
 use self::{
     coordinate_updates::CoordinateBatch, events::EventService, query_reporting::QueryReporting, rollout::RolloutGate,
@@ -88,10 +92,6 @@ use crate::{
     history::History,
     leader::{AclReplicationReport, HealthReport, RenewalService, RotationReport},
     role::AgentRole,
-    rpc::{
-        self, SubscriberRegistry,
-        message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
-    },
     secure::SecureError,
     server_member::ServerMember,
 };
@@ -385,7 +385,7 @@ impl Agent {
         let members = self.members_lan();
         let member_of = |caller| {
             let clients = members.iter().filter(|member| ServerMember::of(member).is_none());
-            clients.into_iter().find(|member| rpc::caller_id(member.id()) == caller)
+            clients.into_iter().find(|member| usher_rpc::caller_id(member.id()) == caller)
         };
         let subscribers = self.inner.subscribers.list(&key, index.max(checks_index));
         subscribers

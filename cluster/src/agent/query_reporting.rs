@@ -19,13 +19,13 @@ use tokio::{sync::Semaphore, time::Instant};
 use usher_catalog::proposal::ClusterError;
 use usher_model::api::{DnsInspector, QueryStats};
 use usher_platform::{clock, supervisor};
-
-use super::{Agent, Inner};
-use crate::{
+use usher_rpc::{
+    message::{QueryReportRequest, RpcRequest},
     query_reports::{NodeReport, QueryReport, QueryReportTable, limits},
-    rpc::message::{QueryReportRequest, RpcRequest},
     subscription::server_selector::ServerSelector as _,
 };
+
+use super::{Agent, Inner};
 
 /// Time limit for a server's response to a report.
 const CALL_TIME: Duration = Duration::from_secs(2);

@@ -17,6 +17,13 @@ use usher_catalog::{
 use usher_gossip::event::EventError;
 use usher_model::permission::{Permission, Resource};
 use usher_platform::net::TcpListener;
+use usher_rpc::{
+    RpcHandler, SnapshotStream,
+    admission::HostAdmission,
+    message::{ApiRequest, Identity, RpcRequest, RpcResponse},
+    released, subscription,
+    subscription::{SharedFilters, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
+};
 
 use super::{
     ApiHandler, Inner, freshness, identity, secrets::host_admission::ServerAdmission, snapshot_service::SnapshotError,
@@ -24,15 +31,6 @@ use super::{
 use crate::{
     context::NodeContext,
     role::{AgentRole, CommandCaller, ServerRole},
-    rpc,
-    rpc::{
-        RpcHandler, SnapshotStream,
-        admission::HostAdmission,
-        message::{ApiRequest, Identity, RpcRequest, RpcResponse},
-        released,
-    },
-    subscription,
-    subscription::{SharedFilters, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
 };
 
 /// Minimum leader silence reported while no leader is known: 0 means that there is one.
@@ -65,7 +63,15 @@ impl ServerPort {
         let admitting = tokio::sync::Mutex::default();
         let admission = ServerAdmission { server: server.clone(), keyring, api: api.clone(), admitting };
         let handler = Arc::new(ServerRpcHandler { agent, server, feed, filters: Arc::default(), api, admission });
-        rpc::serve(listener, node.transport.clone(), handler, consensus, subscribers, &node.tasks, node.stop.clone());
+        usher_rpc::serve(
+            listener,
+            node.transport.clone(),
+            handler,
+            consensus,
+            subscribers,
+            &node.tasks,
+            node.stop.clone(),
+        );
     }
 }
 

@@ -20,11 +20,11 @@ use usher_catalog::rotation::RotationTable;
 use usher_gossip::{KeyringGuard, LeaveGuard, ServerKey, ServerSigner, event::ServerSignature, membership::MemberList};
 use usher_platform::clock;
 use usher_raft::Consensus;
+use usher_rpc::message::RpcRequest;
 
 use crate::{
     context::NodeContext,
     role::{AgentRole, ClientRole},
-    rpc::message::RpcRequest,
     server_member::ServerMember,
 };
 

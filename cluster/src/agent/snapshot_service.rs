@@ -33,12 +33,10 @@ use usher_platform::{
     backoff::{Backoff, Retries},
     tasks::{self},
 };
+use usher_rpc::{SnapshotFreshness, SnapshotStream};
 use uuid::Uuid;
 
-use crate::{
-    role::{LeaderForwarder, ServerRole},
-    rpc::{SnapshotFreshness, SnapshotStream},
-};
+use crate::role::{LeaderForwarder, ServerRole};
 
 /// Snapshots a server writes at the same time; more are refused.
 const AT_ONCE: usize = 4;

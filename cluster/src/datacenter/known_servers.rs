@@ -15,8 +15,9 @@ use rand::seq::IteratorRandom as _;
 use tokio::{sync::watch, time::Instant};
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
 use usher_model::{NodeId, NodeName};
+use usher_rpc::subscription::server_selector::ServerSelector;
 
-use crate::{deposed_leader::is_deposed, server_member::ServerMember, subscription::server_selector::ServerSelector};
+use crate::{deposed_leader::is_deposed, server_member::ServerMember};
 
 /// How long an agent stays with one server, at least.
 const KEEP: Duration = Duration::from_secs(120);

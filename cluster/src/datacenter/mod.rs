@@ -37,17 +37,15 @@ use usher_gossip::{
 };
 use usher_net::transport::AgentTransport;
 use usher_platform::tasks::TaskSet;
+use usher_rpc::{
+    ServerConnections,
+    message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
+    subscription::{SubscriberAcl, SubscriberTokens, server_selector::ServerSelector as _},
+};
 
 pub(crate) use self::known_servers::KnownServers;
 use self::remote_datacenter::{RemoteCatalogContext, RemoteDatacenter};
-use crate::{
-    rpc::{
-        ServerConnections,
-        message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
-    },
-    server_member::ServerMember,
-    subscription::{SubscriberAcl, SubscriberTokens, server_selector::ServerSelector as _},
-};
+use crate::server_member::ServerMember;
 
 /// Interval at which distances are updated.
 const DISTANCE_INTERVAL: Duration = Duration::from_secs(10);

@@ -14,19 +14,17 @@ use usher_platform::{
     backoff::{Backoff, Retries},
     tasks::TaskSet,
 };
+use usher_rpc::{
+    ServerConnections,
+    message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
+    subscription::{
+        RemoteCacheOptions, SubscriberAcl, SubscriberTokens, SubscriptionCache, server_selector::ServerSelector as _,
+    },
+};
 
 use super::{
     KnownServers,
     shared_copies::{CopyContext, SharedCopies},
-};
-use crate::{
-    rpc::{
-        ServerConnections,
-        message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
-    },
-    subscription::{
-        RemoteCacheOptions, SubscriberAcl, SubscriberTokens, SubscriptionCache, server_selector::ServerSelector as _,
-    },
 };
 
 /// Time limit for a request of the HTTP API: the longest wait of a blocking query, and a little more.

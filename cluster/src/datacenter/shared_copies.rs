@@ -12,8 +12,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{Catalog, RemoteCatalog, acl::Secret, authz::AclResolver};
 use usher_platform::{supervisor, tasks::TaskSet};
-
-use crate::subscription::{ReadRules, SubscriberAcl, SubscriberTokens, SubscriptionCache};
+use usher_rpc::subscription::{ReadRules, SubscriberAcl, SubscriberTokens, SubscriptionCache};
 
 /// Maximum number of callers whose tokens a copy subscribes with.
 const MAX_SPONSORS: usize = 3;

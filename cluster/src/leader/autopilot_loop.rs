@@ -6,17 +6,15 @@ use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use usher_gossip::membership::MemberStatus;
 use usher_raft::{RaftPeer, ServerIdentity};
+use usher_rpc::message::{Identity, RpcRequest, RpcResponse};
 
-use super::duty_error::DutyError;
 use super::{
     LeaderContext,
     autopilot::{AutopilotInput, AutopilotStep, HealthTracker},
+    duty_error::DutyError,
     health_report::ClusterHealth,
 };
-use crate::{
-    rpc::message::{Identity, RpcRequest, RpcResponse},
-    server_member::ServerMember,
-};
+use crate::server_member::ServerMember;
 
 /// Interval between two evaluations.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

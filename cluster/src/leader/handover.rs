@@ -8,14 +8,14 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 use usher_raft::Consensus;
+use usher_rpc::{
+    ServerConnections,
+    message::{Identity, RpcRequest, RpcResponse},
+};
 
 use super::{
     LeaderContext,
     succession::{VoterHealth, VoterSurvey},
-};
-use crate::rpc::{
-    ServerConnections,
-    message::{Identity, RpcRequest, RpcResponse},
 };
 
 const SURVEY_INTERVAL: Duration = Duration::from_millis(500);

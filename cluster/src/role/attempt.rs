@@ -6,14 +6,12 @@ use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 use usher_catalog::proposal::{AppliedCommand, ClusterError};
 use usher_platform::backoff::{Backoff, Retries};
-
-use crate::{
-    context::NodeContext,
-    rpc::{
-        message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
-        released,
-    },
+use usher_rpc::{
+    message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
+    released,
 };
+
+use crate::context::NodeContext;
 
 /// Time limit for the commit of a write that reached the leader (Consul's enqueue limit).
 pub(super) const COMMIT_TIME: Duration = Duration::from_secs(30);

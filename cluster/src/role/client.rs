@@ -15,6 +15,11 @@ use usher_gossip::{
     ServerKey,
     event::{NewEvent, ServerSignature, UserEvent},
 };
+use usher_rpc::{
+    SnapshotStream,
+    message::{RpcRequest, RpcResponse},
+    subscription::{SubscriptionCache, server_selector::ServerSelector as _},
+};
 
 use super::{
     CommandCaller,
@@ -22,17 +27,7 @@ use super::{
         NO_SERVER, RepetitionSafety, RequestAttempts, RequestRoute, call_until_answered, propose_at, unexpected,
     },
 };
-use crate::{
-    context::NodeContext,
-    liveness::times::ELECTION_TIME,
-    rpc,
-    rpc::{
-        SnapshotStream,
-        message::{RpcRequest, RpcResponse},
-    },
-    server_member::check_servers_know,
-    subscription::{SubscriptionCache, server_selector::ServerSelector as _},
-};
+use crate::{context::NodeContext, liveness::times::ELECTION_TIME, server_member::check_servers_know};
 
 /// The client role, which forwards writes and consistent reads to servers.
 pub(crate) struct ClientRole {
@@ -217,7 +212,7 @@ impl ClientRole {
                 attempts.after(NO_SERVER, self).await?;
                 continue;
             };
-            let error = match rpc::snapshot_rpc::fetch(&self.node.transport, server, token, stale).await {
+            let error = match usher_rpc::snapshot_rpc::fetch(&self.node.transport, server, token, stale).await {
                 Ok(snapshot) => return Ok(snapshot),
                 Err(error) => error,
             };

@@ -24,15 +24,13 @@ use usher_catalog::{
 };
 use usher_local::Proposer;
 use usher_raft::Consensus;
+use usher_rpc::message::{ApiRequest, ApiResponse};
 
 pub(crate) use self::{
     client::{ClientRole, PendingWrites},
     server::ServerRole,
 };
-use crate::{
-    context::NodeContext,
-    rpc::message::{ApiRequest, ApiResponse},
-};
+use crate::context::NodeContext;
 
 /// Role of an agent in its cluster, with the parts that only this role has.
 #[derive(Clone)]

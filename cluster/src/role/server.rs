@@ -12,6 +12,7 @@ use usher_catalog::{
     session::{Session, SessionChange},
 };
 use usher_raft::Consensus;
+use usher_rpc::message::{RpcRequest, RpcResponse};
 
 use super::{
     CommandCaller,
@@ -20,7 +21,6 @@ use super::{
 use crate::{
     context::NodeContext,
     leader::node_takeover,
-    rpc::message::{RpcRequest, RpcResponse},
     server_member::{all_know, check_servers_know},
 };
 

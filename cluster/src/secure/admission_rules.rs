@@ -9,9 +9,8 @@ use usher_catalog::{
 };
 use usher_gossip::membership::MemberStatus;
 use usher_model::AnyCase;
+use usher_rpc::admission::JoinRequest;
 use uuid::Uuid;
-
-use crate::rpc::admission::JoinRequest;
 
 /// Longest node name, in bytes.
 const MAX_NAME_BYTES: usize = 512;

@@ -16,6 +16,10 @@ use usher_net::{
     transport::AgentTransport,
 };
 use usher_platform::clock;
+use usher_rpc::{
+    admission::{AgentIdentity, JoinReply, JoinRequest},
+    certificate_rpc,
+};
 
 use super::{
     authority_rules::{is_current_or_later, is_other, is_renewed},
@@ -24,13 +28,7 @@ use super::{
     join_string::{JoinString, JoinTicket},
     own_secrets::OwnSecrets,
 };
-use crate::{
-    context::NodeContext,
-    rpc::{
-        admission::{AgentIdentity, JoinReply, JoinRequest},
-        certificate_rpc,
-    },
-};
+use crate::context::NodeContext;
 
 /// An agent's standing with its servers.
 pub(crate) struct HostSecrets {

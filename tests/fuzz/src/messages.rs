@@ -9,15 +9,15 @@ use serde::{
 };
 use tokio::runtime::{Builder, Runtime};
 use usher_catalog::{CatalogState, ChangeSet, command::Command};
-use usher_cluster::{
-    fuzzing::{RpcEffect, rpc_message},
-    rpc::message::SubscriptionUpdate,
-    secure::{JoinString, SecureDirectory},
-};
+use usher_cluster::secure::{JoinString, SecureDirectory};
 use usher_model::msgpack::decode;
 use usher_net::transport::{
     frame::{FrameReader, MemoryBudget, RpcFrame, write_frame},
     handshake,
+};
+use usher_rpc::{
+    fuzzing::{RpcEffect, message as rpc_message},
+    message::SubscriptionUpdate,
 };
 
 use crate::{

@@ -23,14 +23,11 @@ use usher_catalog::{
     proposal::ClusterError,
     restore::{RestoreStep, SnapshotPiece},
 };
-use usher_cluster::agent::PoolOptions;
-use usher_cluster::{
-    agent::{Agent, ApiHandler, Options, acl},
-    rpc::message::{ApiRequest, ApiResponse},
-};
+use usher_cluster::agent::{Agent, ApiHandler, Options, PoolOptions, acl};
 use usher_model::Service;
 use usher_platform::simulation::packet_loss;
 use usher_raft::simulated::SimulatedDisk;
+use usher_rpc::message::{ApiRequest, ApiResponse};
 use uuid::Uuid;
 
 use super::{

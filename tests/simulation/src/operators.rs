@@ -14,13 +14,10 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use tempfile::TempDir;
-use usher_cluster::agent::PoolOptions;
-use usher_cluster::{
-    agent::{Agent, ApiHandler, Options},
-    rpc::message::{ApiRequest, ApiResponse},
-};
+use usher_cluster::agent::{Agent, ApiHandler, Options, PoolOptions};
 use usher_net::tls::TlsConfigurator;
 use usher_raft::simulated::SimulatedDisk;
+use usher_rpc::message::{ApiRequest, ApiResponse};
 
 use super::{
     Software,

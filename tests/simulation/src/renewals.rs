@@ -9,11 +9,9 @@ use usher_catalog::{
     proposal::AppliedCommand,
     session::{Session, SessionChange},
 };
-use usher_cluster::{
-    agent::{Agent, Destination},
-    rpc::message::ApiRequest,
-};
+use usher_cluster::agent::{Agent, Destination};
 use usher_model::Service;
+use usher_rpc::message::ApiRequest;
 use uuid::Uuid;
 
 use super::board::SimulationBoard;

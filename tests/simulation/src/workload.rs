@@ -13,11 +13,9 @@ use usher_catalog::{
     proposal::{AppliedCommand, ClusterError},
     session::{Session, SessionChange},
 };
-use usher_cluster::{
-    agent::{Agent, AgentStartError, ApiHandler, Destination, Options},
-    rpc::message::{ApiRequest, ApiResponse},
-};
+use usher_cluster::agent::{Agent, AgentStartError, ApiHandler, Destination, Options};
 use usher_model::Service;
+use usher_rpc::message::{ApiRequest, ApiResponse};
 use usher_tests::linearizability::{CallResult, RegisterKey, RegisterOperation, RegisterValue};
 use uuid::Uuid;
 

@@ -6,11 +6,12 @@ use usher_catalog::{
     command::{Command, Deregistration, Registration},
     virtual_node::VirtualNode,
 };
-use usher_cluster::{agent::Destination, rpc::message::ApiRequest};
+use usher_cluster::agent::Destination;
 use usher_model::{
     Service,
     api::{ActionKind, RemoteAction},
 };
+use usher_rpc::message::ApiRequest;
 
 use super::{authorize_write, leased_instance::LeasedInstance};
 use crate::handler::{

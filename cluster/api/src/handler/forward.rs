@@ -17,11 +17,9 @@ use std::{borrow::Cow, io::Read as _};
 use http::{StatusCode, header::HeaderName};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use usher_catalog::{SubscriptionKey, proposal::ClusterError};
-use usher_cluster::{
-    agent::{Agent, Datacenter, Destination},
-    rpc::message::{ApiRequest, ApiResponse},
-};
+use usher_cluster::agent::{Agent, Datacenter, Destination};
 use usher_model::api::WARNING_HEADER;
+use usher_rpc::message::{ApiRequest, ApiResponse};
 
 use super::{
     cache_coverage,

@@ -14,8 +14,8 @@ use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::Frame;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-use usher_cluster::rpc::message::ApiResponse;
 use usher_platform::blocking;
+use usher_rpc::message::ApiResponse;
 
 use super::{
     body_encoding::{self, BodyEncoder, compress, pretty_print},

@@ -15,7 +15,6 @@ use usher_catalog::{
 use usher_cluster::{
     agent::{Datacenter, ServerHealth},
     history::InstanceTransition,
-    query_reports::failed_names,
 };
 use usher_gossip::membership::Member;
 use usher_model::{
@@ -24,6 +23,7 @@ use usher_model::{
 };
 use usher_platform::{clock, conditions::AgentCondition};
 use usher_raft::RaftPeer;
+use usher_rpc::query_reports::failed_names;
 
 use crate::handler::context::{ItemPermission, RequestContext};
 

@@ -44,7 +44,7 @@ use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
-use usher_cluster::{agent::ServerPort, rpc::message::is_blocking_query};
+use usher_cluster::agent::ServerPort;
 use usher_net::tls::TlsConfigurator;
 use usher_platform::{
     net::local::{LocalListener, LocalStream},
@@ -53,6 +53,7 @@ use usher_platform::{
     supervisor,
     tasks::TaskSet,
 };
+use usher_rpc::message::is_blocking_query;
 use usher_telemetry::{
     audit::AuditEvent,
     metrics::{SEND_INTERVAL, UPKEEP_INTERVAL},

@@ -11,12 +11,12 @@ use usher_catalog::{
 use usher_cluster::{
     agent::Datacenter,
     history::{History, InstanceTransition},
-    query_reports::QuerySubject,
 };
 use usher_model::{
     HealthStatus,
     api::{InstanceStatus, format_time, parse_time},
 };
+use usher_rpc::query_reports::QuerySubject;
 
 use super::{
     changes,

@@ -19,10 +19,7 @@ use usher_catalog::{
     authz::{Authorizer, EntryPoint},
     command::{Command, Deregistration},
 };
-use usher_cluster::{
-    agent::Agent,
-    rpc::message::{ApiRequest, ApiResponse},
-};
+use usher_cluster::agent::Agent;
 use usher_gossip::{
     event::{ACTION_EVENT, NewEvent},
     membership::MemberStatus,
@@ -32,6 +29,7 @@ use usher_model::{
     api::{ActionKind, RemoteAction},
     permission::{Permission, Resource},
 };
+use usher_rpc::message::{ApiRequest, ApiResponse};
 
 use crate::{
     eureka,

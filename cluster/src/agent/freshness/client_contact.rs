@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use usher_catalog::knowledge::{CatalogStaleness, HostKnowledge};
 use usher_model::Service;
 use usher_platform::backoff::Backoff;
+use usher_rpc::subscription::{CopyFile, server_selector::ServerSelector as _};
 
 use super::{LeaderContact, unreported::ReportedNode};
 use crate::{
@@ -16,7 +17,6 @@ use crate::{
         times::{ELECTION_TIME, RECONNECT_TIME, SPREADING_TIME},
     },
     role::ClientRole,
-    subscription::{CopyFile, server_selector::ServerSelector as _},
 };
 
 /// A copy on disk that is older at the start proves no absence.

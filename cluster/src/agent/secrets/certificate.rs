@@ -10,12 +10,9 @@ use tokio::{
 use usher_gossip::event::{RENEWAL_EVENT, UserEvent};
 use usher_net::tls::renewal;
 use usher_platform::{backoff::Backoff, clock};
+use usher_rpc::{certificate_rpc, subscription::server_selector::ServerSelector as _};
 
-use crate::{
-    rpc::certificate_rpc,
-    secure::{SecureError, host_secrets::HostSecrets},
-    subscription::server_selector::ServerSelector as _,
-};
+use crate::secure::{SecureError, host_secrets::HostSecrets};
 
 /// Pause while no server is known, and the first one after a failed request.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);

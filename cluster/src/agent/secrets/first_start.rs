@@ -16,11 +16,11 @@ use futures_util::{StreamExt as _, future::BoxFuture, stream};
 use tokio::time::{Instant, timeout};
 use usher_net::transport::AgentTransport;
 use usher_platform::backoff::Backoff;
+use usher_rpc::admission::{JoinReply, JoinRequest};
 
 use crate::{
     agent::auto_join::JoinTargets,
     options::{Options, RetryJoinOptions},
-    rpc::admission::{JoinReply, JoinRequest},
     secure::{JoinBundle, JoinString, JoinTicket, SecureDirectory, SecureError, host_secrets},
 };
 

@@ -13,11 +13,11 @@ use usher_gossip::{
     membership::{Member, MemberList, MemberStatus},
 };
 use usher_platform::backoff::Backoff;
+use usher_rpc::admission::JoinReply;
 
 use crate::{
     agent::auto_join::JoinTargets,
     context::NodeContext,
-    rpc::admission::JoinReply,
     secure::{SecureError, host_secrets::HostSecrets, own_secrets::OwnSecrets},
 };
 

@@ -24,13 +24,16 @@ use usher_gossip::{Keyring, membership::Member};
 use usher_model::permission::{Permission, Resource};
 use usher_net::tls::pem;
 use usher_platform::clock;
+use usher_rpc::admission::{AgentIdentity, HostAdmission, JoinReply, JoinRequest};
 use uuid::Uuid;
 
 use crate::{
     agent::{ApiHandler, HostJoin},
     role::{CommandCaller, ServerRole},
-    rpc::admission::{AgentIdentity, HostAdmission, JoinReply, JoinRequest},
-    secure::admission_rules::{self, AdmissionDecision, TokenExchange, UNKNOWN_TICKET},
+    secure::{
+        admission_rules,
+        admission_rules::{AdmissionDecision, TokenExchange, UNKNOWN_TICKET},
+    },
     server_member::{ServerMember, check_servers_know},
 };
 

@@ -29,6 +29,7 @@ use usher_platform::{
     datadir::{DataDir, DataDirError},
     supervisor,
 };
+use usher_rpc::SubscriberRegistry;
 use uuid::Uuid;
 
 use self::pools::PoolKeyrings;
@@ -42,7 +43,6 @@ use crate::{
     history::History,
     leader::{AclReplicationReport, HealthReport, RenewalService, RotationReport},
     role::AgentRole,
-    rpc::SubscriberRegistry,
     secure::{SecureDirectory, own_secrets::OwnSecrets},
 };
 

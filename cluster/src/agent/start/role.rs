@@ -3,13 +3,13 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use usher_raft::Consensus;
+use usher_rpc::subscription::{LocalCacheOptions, SubscriptionCache};
 
 use super::{acl_agreement::AclAgreement, catalog_readiness};
 use crate::{
     agent::AgentStartError,
     context::NodeContext,
     role::{AgentRole, ClientRole, PendingWrites, ServerRole},
-    subscription::{LocalCacheOptions, SubscriptionCache},
 };
 
 /// Starts Raft on a server, and the subscriptions of a client agent.

@@ -23,15 +23,14 @@ use usher_catalog::{
     command::{Command, Registration},
     transaction::TxnOp,
 };
-use usher_cluster::{
-    rpc::{
-        message::{RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
-        wire::{self, ANSWER, CHANGES, CREDIT, FAILURE, UPDATE},
-    },
-    subscription::{MOVE_TIME_EACH, registered_texts},
-};
 use usher_model::{Check, HealthStatus, Service};
 use usher_net::transport::frame::RpcFrame;
+use usher_rpc::{
+    message::{RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
+    subscription::{MOVE_TIME_EACH, registered_texts},
+    wire,
+    wire::{ANSWER, CHANGES, CREDIT, FAILURE, UPDATE},
+};
 
 use super::{
     periodic_requests::{COORDINATE, PROGRESS, PeriodicRequests},

@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use anyhow::{Result, bail};
 use tokio::time::sleep_until;
 use usher_catalog::SubscriptionKey;
-use usher_cluster::rpc::{
+use usher_rpc::{
     message::RpcResponse,
-    wire::{self, ANSWER, FAILURE},
+    wire,
+    wire::{ANSWER, FAILURE},
 };
 
 use super::{periodic_requests::PeriodicRequests, rpc_connection::RpcConnection};

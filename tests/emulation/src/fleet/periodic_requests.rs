@@ -5,9 +5,9 @@ use std::{net::Ipv4Addr, time::Duration};
 use anyhow::Result;
 use tokio::time::Instant;
 use usher_catalog::{CoordinateEntry, SubscriptionKey};
-use usher_cluster::rpc::message::RpcRequest;
 use usher_model::coordinate::Coordinate;
 use usher_net::transport::{frame::RpcFrame, link::PING};
+use usher_rpc::message::RpcRequest;
 
 use super::rpc_connection::RpcConnection;
 

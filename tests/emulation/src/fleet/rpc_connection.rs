@@ -13,13 +13,14 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::either::Either;
-use usher_cluster::rpc::{
-    message::{RpcRequest, SubscribeRequest},
-    wire::{self, ANSWER_LIMIT, CALL, REQUEST_LIMIT, SUBSCRIBE},
-};
 use usher_net::transport::{
     frame::{FrameReader, MemoryBudget, RpcFrame, write_frame},
     handshake::{Handshake, read_answer},
+};
+use usher_rpc::{
+    message::{RpcRequest, SubscribeRequest},
+    wire,
+    wire::{ANSWER_LIMIT, CALL, REQUEST_LIMIT, SUBSCRIBE},
 };
 use usher_tests::poll::MAX_WAIT;
 

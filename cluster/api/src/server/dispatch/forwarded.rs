@@ -10,10 +10,8 @@ use futures_util::{FutureExt, future::BoxFuture};
 use http::{Request, header::CACHE_CONTROL};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::acl::AclToken;
-use usher_cluster::{
-    agent::{ApiHandler, HostJoin},
-    rpc::message::{ApiRequest, ApiResponse},
-};
+use usher_cluster::agent::{ApiHandler, HostJoin};
+use usher_rpc::message::{ApiRequest, ApiResponse};
 use usher_telemetry::audit::{AuditCaller, AuditEvent, AuditInterface};
 
 use super::answer_agent;

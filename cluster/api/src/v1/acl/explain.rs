@@ -6,9 +6,11 @@ use usher_catalog::{
     acl::AclToken,
     authz::{EntryPoint, LoggedDenial},
 };
-use usher_cluster::rpc::message::ApiRequest;
-use usher_model::api::{DenialView, PermissionExplanation, TokenSummary};
-use usher_model::permission::{AccessLevel, Permission, Resource};
+use usher_model::{
+    api::{DenialView, PermissionExplanation, TokenSummary},
+    permission::{AccessLevel, Permission, Resource},
+};
+use usher_rpc::message::ApiRequest;
 
 use super::{not_found, parse_id};
 use crate::handler::{

@@ -26,10 +26,11 @@ use std::sync::Arc;
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::oneshot;
-use usher_cluster::{agent::Destination, rpc::message::ApiRequest};
+use usher_cluster::agent::Destination;
 use usher_gossip::membership::Member;
 use usher_local::LocalState;
 use usher_model::{Check, Service};
+use usher_rpc::message::ApiRequest;
 
 use self::views::{MEMBER, member_view};
 use crate::handler::{

@@ -11,12 +11,12 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use strsim::osa_distance;
 use usher_catalog::proposal::ClusterError;
-use usher_cluster::query_reports::{NodeReport, QuerySubject, QuerySummary};
 use usher_model::{
     api::{CatalogNode, ClientsView, NameHistoryView, QueryCoverage, QueryStats, ServiceHistoryView, TopNamesView},
     permission::{Permission, Resource},
 };
 use usher_platform::clock;
+use usher_rpc::query_reports::{NodeReport, QuerySubject, QuerySummary};
 
 use super::dns::own_dns;
 use crate::{

@@ -7,7 +7,6 @@
 use std::{collections::HashMap, sync::Arc};
 
 use http::StatusCode;
-use usher_cluster::query_reports::{NodeReport, QuerySubject, QuerySummary};
 use usher_gossip::membership::MemberStatus;
 use usher_model::{
     AnyCase, ServiceName,
@@ -15,6 +14,7 @@ use usher_model::{
     permission::{Permission, Resource},
 };
 use usher_platform::clock;
+use usher_rpc::query_reports::{NodeReport, QuerySubject, QuerySummary};
 
 use crate::handler::{
     context::{ItemPermission, RequestContext},

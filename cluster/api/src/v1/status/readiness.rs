@@ -6,8 +6,9 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use usher_cluster::{agent::Agent, subscription::registered_texts};
+use usher_cluster::agent::Agent;
 use usher_model::api::ReadinessView;
+use usher_rpc::subscription::registered_texts;
 
 use crate::handler::{
     context::AgentContext,

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde::Serialize;
-use usher_cluster::{agent::Destination, rpc::message::ApiRequest};
+use usher_cluster::agent::Destination;
 use usher_model::api::StatusReport;
+use usher_rpc::message::ApiRequest;
 
 use crate::{
     handler::{
