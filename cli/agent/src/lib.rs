@@ -10,6 +10,7 @@
 
 #![forbid(unsafe_code)]
 
+mod api;
 mod auto_reload;
 mod banner;
 mod certificates;

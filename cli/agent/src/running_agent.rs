@@ -9,18 +9,15 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::{error, info, warn};
-use usher_api::{
-    self as http, ApiState, Control, EurekaDeltas, EventBuffer, LivePages, ReloadedSettings, RequestLimiter,
-    SharedReplies,
-};
+use usher_api::{ApiState, Control, ReloadedSettings, RequestLimiter, SharedReplies};
 use usher_client::{settings::process_environment, watch::agent::RunningWatches};
 use usher_cluster::agent::{Agent, Options, ReloadableConfig, SecureOptions};
 use usher_config::{AgentFlags, Config, EncryptedDns, HttpListenAddr, config_files, reload::SettingChange};
 use usher_dns::serve::{DnsListeners, DnsServer, DnsSources, EncryptedListeners, InheritedSockets, TlsIdentity};
 use usher_gossip::membership::MemberStatus;
-use usher_platform::net::resolver;
 use usher_platform::{
     conditions::ConditionKind,
+    net::resolver,
     process::{Signal, SignalListener},
     service::OwnState,
     supervisor::{essential, restarting},
@@ -49,6 +46,7 @@ use super::{
     socket_handover::{self, HandedSockets},
     startup_hints,
 };
+use crate::api::ApiExtensions;
 
 /// Maximum number of queued control requests from the HTTP API. Further senders wait.
 const CONTROL_QUEUE: usize = 8;
@@ -144,15 +142,15 @@ impl RunningAgent {
         forwards.replace(&config, forward_sockets, dns.as_ref().map(DnsServer::handle).as_ref(), conditions)?;
         let (control_sender, control) = mpsc::channel(CONTROL_QUEUE);
         let stop_http = CancellationToken::new();
+        let extensions = ApiExtensions::default();
         let api = Arc::new(ApiState {
             agent: agent.clone(),
             dns: dns.as_ref().map(|dns| Arc::new(dns.handle()) as _),
             forwards: forwards.reporter(),
             log: log.clone(),
-            events: EventBuffer::default(),
             options: ArcSwap::from_pointee(config.http.options.clone()),
-            live_pages: LivePages::default(),
-            eureka_deltas: EurekaDeltas::default(),
+            router: extensions.router(),
+            web_pages: Some(extensions.logins.clone()),
             shared_replies: SharedReplies::default(),
             request_limiter: RequestLimiter::default(),
             metrics,
@@ -160,10 +158,11 @@ impl RunningAgent {
             debug_config: config.debug_config(agent.node_id()),
             stopping: stop_http.clone(),
         });
+        extensions.start_tasks(&api);
         if let Some(dns) = &api.dns {
             agent.start_query_reports(dns.clone());
         }
-        let serving = http::serve(http_sockets.listeners, server_port, api.clone(), stop_http.clone());
+        let serving = usher_api::serve(http_sockets.listeners, server_port, api.clone(), stop_http.clone());
         let http = tasks::spawn(essential("http-server", serving));
         certificates.watch_files(conditions.clone(), stop_http.clone());
         let observed = (conditions.clone(), dns.as_ref().map(DnsServer::handle), audit_gaps.clone());

@@ -11,32 +11,34 @@
 
 #![forbid(unsafe_code)]
 
-mod eureka;
+pub mod consul;
+pub mod eureka;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
-mod handler;
+pub mod handler;
 mod jwt;
 mod problems;
-mod server;
-#[cfg(test)]
-mod tests;
-mod ui;
+mod routes;
+pub mod server;
+pub mod ui;
 mod v1;
 
 #[cfg(feature = "simulation")]
 pub use self::server::serve_stream;
 pub use self::{
     handler::{
-        eureka_deltas::EurekaDeltas,
-        event_buffer::EventBuffer,
         limits::MAX_VALUE_LIMIT,
-        live_pages::LivePages,
-        options::{Options, UiOptions},
+        options::{Options, UiOptions, is_ui_path},
         request_limiter::{RateLimits, RequestLimiter},
+        router::Router,
         shared_replies::SharedReplies,
         state::{ApiState, Control, ReloadedSettings},
     },
+    routes::routes,
     server::{HttpListener, ListenSocket, TLS_PROTOCOLS, serve},
-    ui::is_ui_path,
-    v1::status::readiness::readiness,
+    v1::{
+        agent::metrics::export_metrics,
+        remote_action::{AgentlessNode, perform_remote_actions},
+        status::readiness::readiness,
+    },
 };

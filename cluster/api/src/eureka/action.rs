@@ -14,19 +14,27 @@ use usher_model::{
 use usher_rpc::message::ApiRequest;
 
 use super::{authorize_write, leased_instance::LeasedInstance};
-use crate::handler::{
-    context::AgentContext,
-    forward,
-    reply::{ApiError, Reply},
+use crate::{
+    AgentlessNode,
+    handler::{
+        context::AgentContext,
+        forward,
+        reply::{ApiError, Reply},
+    },
 };
 
+/// Eureka's node, for the routes of draining and maintenance mode.
+pub fn agentless_node() -> AgentlessNode {
+    AgentlessNode { name: VirtualNode::EUREKA.name(), applies, perform: |cx, action| Box::pin(perform(cx, action)) }
+}
+
 /// Whether an action is for an ID of the form `APP/ID` on Eureka's node, and is no removal.
-pub(crate) fn applies(action: &RemoteAction) -> bool {
+fn applies(action: &RemoteAction) -> bool {
     action.kind != ActionKind::Remove && action.node == VirtualNode::EUREKA.name() && action.service_id.contains('/')
 }
 
 /// Performs an action for which [`applies`] holds. A draining has no time limit.
-pub(crate) async fn perform(cx: &AgentContext, action: &RemoteAction) -> Result<Reply, ApiError> {
+async fn perform(cx: &AgentContext, action: &RemoteAction) -> Result<Reply, ApiError> {
     if !cx.api.agent.is_server() {
         return ask_server(cx, action).await;
     }

@@ -9,14 +9,16 @@
 //! Instances are ordinary services on a virtual node. No agent looks after them: the lease of an instance ends unless
 //! it is renewed ([`usher_catalog::lease`]).
 
-pub(crate) mod action;
+mod action;
 mod app_instance;
+pub(crate) mod deltas;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
-pub(crate) mod heartbeat;
+pub(crate) mod index;
 mod instance;
 mod leased_instance;
 mod listing;
+mod protocol;
 mod values;
 mod xml;
 
@@ -25,13 +27,10 @@ use std::{
     time::{Instant, SystemTime},
 };
 
-use http::{
-    HeaderMap, StatusCode, Uri,
-    header::{ACCEPT, AUTHORIZATION},
-};
+use http::{HeaderMap, StatusCode, header::AUTHORIZATION};
 use serde_json::Value;
 use usher_catalog::{
-    CatalogState, ServiceInstance, Topic,
+    Catalog, CatalogState, ServiceInstance, Topic,
     command::{Command, CommandRefusal, Deregistration},
     virtual_node::VirtualNode,
 };
@@ -40,30 +39,57 @@ use usher_model::{
     permission::{Permission, Resource},
 };
 use usher_platform::blocking;
+use usher_telemetry::metrics::UPKEEP_INTERVAL;
 
+pub use self::{action::agentless_node, deltas::EurekaDeltas};
 use self::{
+    deltas::DeltaBase,
+    index::LookupKey,
     instance::EurekaStatus,
     leased_instance::{LeasedInstance, service_id},
     listing::EurekaFormat,
+    protocol::EurekaProtocol,
 };
 use crate::handler::{
     body,
     context::{AgentContext, RequestContext},
-    eureka_deltas::DeltaBase,
-    eureka_index::LookupKey,
     list_read, query,
     reply::{ApiError, Consistency, Reply},
+    route::{
+        AnsweredBy::{Leader, Server},
+        Auth, Route, delete, get, post, put,
+    },
     shared_replies::{DataVersion, RenderedData},
     state::ApiState,
 };
 
 /// Prefix of all Eureka routes.
-pub(crate) const PATH: &str = "/eureka/";
+const PATH: &str = "/eureka/";
 /// Query parameter for the response format on forwarded requests.
 const FORMAT_PARAM: &str = "usher-form";
 /// A list with more instances, or from a catalog with more services, may be some seconds old, as those of Eureka's own
 /// server are.
 const MAX_ALWAYS_CURRENT: usize = 1000;
+
+/// All routes. On a server, [`keep_deltas`] has to run.
+pub fn routes(deltas: Arc<EurekaDeltas>) -> Vec<Route> {
+    let routes = [
+        get(PATH, Auth::Filtered, move |cx: AgentContext| read(cx, deltas.clone())).by(Server),
+        post(PATH, Auth::InHandler, register).by(Leader),
+        put(PATH, Auth::InHandler, change).by(Leader).unlimited(),
+        delete(PATH, Auth::InHandler, remove).by(Leader),
+    ];
+    routes.map(|route| route.with_protocol(&EurekaProtocol)).into()
+}
+
+/// Keeps past versions of a server's catalog, until it is dropped.
+pub async fn keep_deltas(catalog: Arc<Catalog>, deltas: Arc<EurekaDeltas>) {
+    let mut ticks = tokio::time::interval(UPKEEP_INTERVAL);
+    loop {
+        ticks.tick().await;
+        deltas.observe(&catalog.state(), Instant::now());
+    }
+}
 
 /// The target of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +130,7 @@ fn parse_path(tail: &str) -> Result<EurekaPath<'_>, ApiError> {
 }
 
 /// Handles `GET`.
-pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
+async fn read(cx: AgentContext, deltas: Arc<EurekaDeltas>) -> Result<Reply, ApiError> {
     let datacenter = cx.datacenter()?;
     query::ensure_consistency(datacenter, Consistency::Stale).await?;
     let state = datacenter.catalog().state();
@@ -116,14 +142,14 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
     let one = |name: &str, value: Value| Ok(Reply::bytes(format.content_type(), format.write_element(name, &value)));
     let missing = || Err(ApiError::not_found());
     match parse_path(&cx.path_param)? {
-        EurekaPath::Apps => read_list(cx, format, ListKind::All).await,
+        EurekaPath::Apps => read_list(cx, deltas, format, ListKind::All).await,
         EurekaPath::Vip(field, name) => {
             let kind = ListKind::Vip((field, name.to_ascii_lowercase()));
-            read_list(cx, format, kind).await
+            read_list(cx, deltas, format, kind).await
         }
         EurekaPath::Delta => {
-            let base = cx.api.eureka_deltas.base(&state, Instant::now());
-            read_list(cx, format, ListKind::Delta(base)).await
+            let base = deltas.base(&state, Instant::now());
+            read_list(cx, deltas, format, ListKind::Delta(base)).await
         }
         EurekaPath::App(app) => {
             let may = |permission: &Permission<'_>| cx.may_see(permission);
@@ -135,8 +161,8 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
             }
             one("application", serde_json::json!({"name": app.to_uppercase(), "instance": instances}))
         }
-        EurekaPath::Instance(app, id) => one("instance", read_instance(&cx, format, Some(app), id).await?),
-        EurekaPath::InstanceOfAnyApp(id) => one("instance", read_instance(&cx, format, None, id).await?),
+        EurekaPath::Instance(app, id) => one("instance", read_instance(&cx, deltas, format, Some(app), id).await?),
+        EurekaPath::InstanceOfAnyApp(id) => one("instance", read_instance(&cx, deltas, format, None, id).await?),
         EurekaPath::Status(..) | EurekaPath::Metadata(..) => missing(),
     }
 }
@@ -144,13 +170,14 @@ pub(crate) async fn read(cx: AgentContext) -> Result<Reply, ApiError> {
 /// The instance with that ID, in one application or in any.
 async fn read_instance(
     cx: &AgentContext,
+    deltas: Arc<EurekaDeltas>,
     format: EurekaFormat,
     app: Option<&str>,
     id: &str,
 ) -> Result<Value, ApiError> {
     let api = cx.api.clone();
     let key = ("instanceId", id.to_owned());
-    let found = blocking::run(move || look_up(&api, &key)).await;
+    let found = blocking::run(move || look_up(&api, &deltas, &key)).await;
     let (state, mut found) =
         found.map_err(|error| ApiError::internal(format!("cannot look up the instance: {error}")))?;
     found.retain(|instance| match app {
@@ -162,8 +189,8 @@ async fn read_instance(
 }
 
 /// The current catalog, and its instances with that key. The first call reads all instances.
-fn look_up(api: &ApiState, key: &LookupKey) -> (Arc<CatalogState>, Vec<Arc<ServiceInstance>>) {
-    let mut index = api.eureka_deltas.index.lock();
+fn look_up(api: &ApiState, deltas: &EurekaDeltas, key: &LookupKey) -> (Arc<CatalogState>, Vec<Arc<ServiceInstance>>) {
+    let mut index = deltas.index.lock();
     index.update(api.agent.catalog().state(), app_instance::lookup_keys);
     (index.state.clone(), index.find(key))
 }
@@ -177,7 +204,12 @@ enum ListKind {
 }
 
 /// Replies with a list of applications, which all clients with the same permissions share.
-async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Result<Reply, ApiError> {
+async fn read_list(
+    cx: AgentContext,
+    deltas: Arc<EurekaDeltas>,
+    format: EurekaFormat,
+    kind: ListKind,
+) -> Result<Reply, ApiError> {
     let AgentContext { cx, api, .. } = cx;
     let request = match &kind {
         ListKind::All => format!("{format:?}"),
@@ -189,15 +221,15 @@ async fn read_list(cx: AgentContext, format: EurekaFormat, kind: ListKind) -> Re
     let seen = DataVersion::Catalog(cx.datacenter()?.catalog().load().applied_index());
     let render = move |cx: &RequestContext| {
         let (state, mut selected) = match &kind {
-            ListKind::Vip(key) => look_up(&api, key),
+            ListKind::Vip(key) => look_up(&api, &deltas, key),
             ListKind::All | ListKind::Delta(_) => (cx.datacenter()?.catalog().state(), Vec::new()),
         };
         selected.retain(|instance| listing::is_listed(instance));
         let may = |permission: &Permission<'_>| cx.may_see(permission);
         let class = cx.authorizer.read_class();
-        let counts = listing::count_statuses(api.eureka_deltas.last_counts(class), &state, &may);
+        let counts = listing::count_statuses(deltas.last_counts(class), &state, &may);
         let hash = listing::apps_hashcode(&counts);
-        api.eureka_deltas.keep_counts(class, counts);
+        deltas.keep_counts(class, counts);
         let instances = match &kind {
             ListKind::Delta(base) if base.covers_window => listing::changes_between(&base.state, &state, &may),
             ListKind::Delta(base) => listing::changes_and_all_others(&base.state, &state, &may),
@@ -224,7 +256,7 @@ fn parse_body(bytes: &[u8]) -> Result<Value, ApiError> {
 }
 
 /// Handles `POST apps/APP`.
-pub(crate) async fn register(cx: RequestContext) -> Result<Reply, ApiError> {
+async fn register(cx: RequestContext) -> Result<Reply, ApiError> {
     let EurekaPath::App(app) = parse_path(&cx.path_param)? else {
         return Err(ApiError::plain_bad_request("POST is only supported at /eureka/apps/APP"));
     };
@@ -265,7 +297,7 @@ fn is_earlier(one: Option<i64>, other: Option<i64>) -> bool {
 }
 
 /// Handles `PUT`: renews an instance, or changes its status or metadata.
-pub(crate) async fn change(cx: RequestContext) -> Result<Reply, ApiError> {
+async fn change(cx: RequestContext) -> Result<Reply, ApiError> {
     match parse_path(&cx.path_param)? {
         EurekaPath::Instance(app, id) => renew(&cx, app, id).await,
         EurekaPath::Status(app, id) => {
@@ -305,7 +337,7 @@ async fn renew(cx: &RequestContext, app: &str, id: &str) -> Result<Reply, ApiErr
 }
 
 /// Handles `DELETE`: removes an instance, or its operator's status.
-pub(crate) async fn remove(cx: RequestContext) -> Result<Reply, ApiError> {
+async fn remove(cx: RequestContext) -> Result<Reply, ApiError> {
     let (app, id) = match parse_path(&cx.path_param)? {
         EurekaPath::Instance(app, id) => (app, id),
         EurekaPath::Status(app, id) => {
@@ -356,25 +388,13 @@ async fn edit_instance(
 
 /// The ACL token of a Eureka client, which can only send it as the password in its server URL
 /// (`http://usher:TOKEN@HOST:8500/eureka/`).
-pub(crate) fn password(headers: &HeaderMap) -> String {
+fn password(headers: &HeaderMap) -> String {
     let header = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let encoded = header.trim().split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
     let decoded =
         encoded.and_then(|(_, encoded)| base64::Engine::decode(&base64::prelude::BASE64_STANDARD, encoded.trim()).ok());
     let text = decoded.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
     text.split_once(':').map(|(_, password)| password.to_owned()).unwrap_or_default()
-}
-
-/// Whether the client accepts JSON. Eureka's server writes XML to all others.
-pub(crate) fn wants_json(headers: &HeaderMap) -> bool {
-    headers.get(ACCEPT).and_then(|value| value.to_str().ok()).is_some_and(|accepted| accepted.contains("json"))
-}
-
-/// The URI of a forwarded request. Headers are not forwarded, so the format becomes a parameter.
-pub(crate) fn forwarded_uri(uri: &Uri, headers: &HeaderMap) -> String {
-    let format = if wants_json(headers) { "json" } else { "xml" };
-    let query = uri.query().map(|query| format!("{query}&")).unwrap_or_default();
-    format!("{}?{query}{FORMAT_PARAM}={format}", uri.path())
 }
 
 #[cfg(test)]

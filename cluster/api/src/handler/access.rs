@@ -25,7 +25,7 @@ const MAX_OBJECTS: usize = 128;
 const MAX_OBJECT_CHARS: usize = 512;
 
 /// The permissions that a request needed so far.
-pub(crate) struct GrantedAccess {
+pub struct GrantedAccess {
     agent: Agent,
     authorizer: Authorizer,
     entry_point: EntryPoint,
@@ -51,13 +51,13 @@ impl GrantedPermission {
 
 impl GrantedAccess {
     /// Access of a caller that was resolved for this entry point. No permission is granted yet.
-    pub(crate) fn new(agent: Agent, authorizer: Authorizer, entry_point: EntryPoint) -> Arc<Self> {
+    pub fn new(agent: Agent, authorizer: Authorizer, entry_point: EntryPoint) -> Arc<Self> {
         let (permissions, objects) = Default::default();
         Arc::new(Self { agent, authorizer, entry_point, permissions, login: OnceLock::new(), objects })
     }
 
     /// Passes if the caller has the permission, which is then checked again after each wait.
-    pub(crate) fn require(&self, permission: &Permission<'_>) -> Result<(), PermissionDenied> {
+    pub fn require(&self, permission: &Permission<'_>) -> Result<(), PermissionDenied> {
         self.authorizer.require(permission)?;
         let Permission { resource, access, name, .. } = *permission;
         self.permissions.lock().push(GrantedPermission { resource, access, name: name.into() });
@@ -66,7 +66,7 @@ impl GrantedAccess {
 
     /// Resolves the token again, and passes if it still has every permission granted so far. Afterwards results are
     /// filtered by the new permissions.
-    pub(crate) async fn verify(&self) -> Result<(), PermissionDenied> {
+    pub async fn verify(&self) -> Result<(), PermissionDenied> {
         // A client agent may have dropped the token's permissions meanwhile; this subscribes to them again.
         let current = self.agent.resolve_token(self.authorizer.secret(), self.entry_point).await;
         self.authorizer.refresh(&self.agent.catalog().load());
@@ -74,7 +74,7 @@ impl GrantedAccess {
     }
 
     /// Like [`Self::verify`], by the version of the catalog that the response is read from.
-    pub(crate) fn verify_in(&self, state: &CatalogState) -> Result<(), PermissionDenied> {
+    pub fn verify_in(&self, state: &CatalogState) -> Result<(), PermissionDenied> {
         self.authorizer.refresh(state);
         self.require_all(&self.authorizer)
     }
@@ -121,7 +121,7 @@ impl GrantedAccess {
     }
 
     /// The permissions granted so far, for the audit log.
-    pub(crate) fn permissions(&self) -> Vec<String> {
+    pub fn permissions(&self) -> Vec<String> {
         self.permissions.lock().iter().map(|granted| granted.as_permission().to_string()).collect()
     }
 

@@ -4,7 +4,7 @@ use super::{limits::MAX_FILE, options::Options};
 
 /// The limit that applies to a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BodyLimit {
+pub enum BodyLimit {
     /// `limits.http_max_request_body_size`.
     Plain,
     /// `limits.kv_max_value_size`.

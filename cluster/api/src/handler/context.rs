@@ -38,14 +38,16 @@ use super::{
     pinned_subscription::PinnedSubscription,
     reply::{ApiError, Reply, RequestSource},
     response_sizes::RequestShape,
+    route::Route,
     shared_replies::SharedReplies,
     state::ApiState,
 };
 
 /// A request being handled.
-pub(crate) struct RequestContext {
+pub struct RequestContext {
     /// The API's options when the request arrived.
-    pub(crate) options: Arc<Options>,
+    pub options: Arc<Options>,
+    pub route: Arc<Route>,
     pub(crate) params: QueryParams,
     /// The decoded path after the route's prefix; empty on exact routes.
     pub(crate) path_param: String,
@@ -54,15 +56,15 @@ pub(crate) struct RequestContext {
     pub(crate) source_node: String,
     /// The client's address, if known.
     pub(crate) client_ip: Option<IpAddr>,
-    pub(crate) authorizer: Authorizer,
+    pub authorizer: Authorizer,
     /// The permissions granted to the request so far.
-    pub(crate) access: Arc<GrantedAccess>,
+    pub access: Arc<GrantedAccess>,
     /// Whether results were left out because the caller may not read them.
     pub(crate) filtered_by_acls: Arc<AtomicBool>,
     /// The datacenter of `?dc=`, or the agent's own.
-    pub(crate) datacenter: Result<Datacenter, ClusterError>,
+    pub datacenter: Result<Datacenter, ClusterError>,
     /// The DNS of this agent, for its statistics; `None` if it does not serve DNS.
-    pub(crate) dns: Option<Arc<dyn DnsInspector>>,
+    pub dns: Option<Arc<dyn DnsInspector>>,
     /// Whether the caller prefers text to JSON.
     pub(crate) wants_text: bool,
     /// Whether `Accept` names JSON.
@@ -74,20 +76,20 @@ pub(crate) struct RequestContext {
     /// The `Cache-Control` header, or empty.
     pub(crate) cache_control: String,
     /// The body; empty if it is in `body_file`.
-    pub(crate) body: Bytes,
+    pub body: Bytes,
     /// The body as a file, for routes with [`BodyLimit::File`](super::body_limit::BodyLimit::File).
     pub(crate) body_file: Option<File>,
     /// The subscription that a client agent answers from.
     pub(crate) subscription: Option<PinnedSubscription>,
-    pub(crate) shared_replies: SharedReplies,
+    pub shared_replies: SharedReplies,
     /// Ends blocking queries when the agent stops.
-    pub(crate) shutdown: CancellationToken,
+    pub shutdown: CancellationToken,
 }
 
 /// Context of a request about this agent, whatever datacenter it names.
-pub(crate) struct AgentContext {
+pub struct AgentContext {
     pub(crate) cx: RequestContext,
-    pub(crate) api: Arc<ApiState>,
+    pub api: Arc<ApiState>,
     /// Runs a GET request with the caller's token, as if it came from this source.
     pub(crate) internal_get: InternalGet,
 }
@@ -174,7 +176,7 @@ impl RequestContext {
     }
 
     /// The datacenter of the request, for reading its catalog and writing to it.
-    pub(crate) fn datacenter(&self) -> Result<&Datacenter, ClusterError> {
+    pub fn datacenter(&self) -> Result<&Datacenter, ClusterError> {
         self.datacenter.as_ref().map_err(Clone::clone)
     }
 

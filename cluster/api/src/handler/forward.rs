@@ -28,7 +28,7 @@ use super::{
     pinned_subscription::PinnedSubscription,
     query::QueryOptions,
     reply::{ApiError, Reply, ReplyBody, SNAPSHOT},
-    route::{AnsweredBy, Route, RouteHandler, UI_PATH},
+    route::{AnsweredBy, Route, RouteHandler},
     state::ApiState,
     wan_addresses,
 };
@@ -81,12 +81,11 @@ pub(crate) fn is_authorized_here(route: &Route, agent: &Agent, token: &str) -> b
     }
 }
 
-/// The datacenter that a request names; empty if none. The UI has it in its path.
+/// The datacenter that a request names; empty if none.
 pub(crate) fn requested_datacenter<'a>(route: &Route, params: &'a QueryParams, tail: &'a str) -> &'a str {
     match route.handler {
         RouteHandler::Agent(_) => "",
-        RouteHandler::Datacenter(_) if route.pattern == UI_PATH => tail.split('/').next().unwrap_or_default(),
-        RouteHandler::Datacenter(_) => params.datacenter(),
+        RouteHandler::Datacenter(_) => route.protocol.datacenter(params, tail),
     }
 }
 

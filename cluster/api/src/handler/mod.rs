@@ -4,34 +4,31 @@
 //! input, [`reply`] results and errors. [`forward`] passes a request on to another agent. [`list_read`] reads lists
 //! that may be large.
 
-pub(crate) mod access;
+pub mod access;
 pub(crate) mod body;
 pub(crate) mod body_encoding;
 pub(crate) mod body_limit;
 mod cache_coverage;
-pub(crate) mod context;
-pub(crate) mod eureka_deltas;
-pub(crate) mod eureka_index;
-pub(crate) mod event_buffer;
+pub mod context;
 pub(crate) mod forward;
 pub(crate) mod limits;
 pub(crate) mod list_read;
-pub(crate) mod live_pages;
-pub(crate) mod logins;
 pub(crate) mod options;
 pub(crate) mod params;
 pub(crate) mod pinned_subscription;
 pub(crate) mod query;
 pub(crate) mod render_queue;
-pub(crate) mod reply;
+pub mod reply;
 pub(crate) mod request_limiter;
 pub(crate) mod response;
-pub(crate) mod response_memory;
-pub(crate) mod response_sizes;
-pub(crate) mod route;
+pub mod response_memory;
+pub mod response_sizes;
+pub mod route;
+pub mod router;
 pub(crate) mod shared_body;
 pub(crate) mod shared_replies;
 pub(crate) mod state;
 pub(crate) mod upload;
 pub(crate) mod wan_addresses;
 pub(crate) mod warnings;
+pub(crate) mod web_pages;

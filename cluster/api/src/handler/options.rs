@@ -109,3 +109,13 @@ impl Default for UiOptions {
         Self { path: None, dns_port: None, domain: "consul".to_owned(), dashboard: None }
     }
 }
+
+/// Whether a path is a valid location of the UI. Anybody can set the query parameter, so it must not be able to lead
+/// to another site.
+pub fn is_ui_path(path: &str) -> bool {
+    path.len() > 1
+        && path.starts_with('/')
+        && path.ends_with('/')
+        && !path.contains("//")
+        && path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_/".contains(&byte))
+}

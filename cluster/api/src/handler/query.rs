@@ -26,10 +26,6 @@ use super::{
     reply::{ApiError, CacheStatus, Consistency, QueryMeta},
 };
 
-/// The routes on which `?cached` allows a stale result. Consul ignores it for keys, sessions and access control, whose
-/// readers rely on their consistency.
-const DISCOVERY_ROUTES: [&str; 3] = ["/v1/catalog/", "/v1/health/", "/v1/query/"];
-
 /// Options of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct QueryOptions {
@@ -48,10 +44,7 @@ impl QueryOptions {
     /// The options of a request on its route.
     pub(crate) fn of(cx: &RequestContext) -> Result<Self, ApiError> {
         let mut query = Self::parse(&cx.params, &cx.cache_control, &cx.options)?;
-        if query.cached
-            && query.consistency == Consistency::Leader
-            && DISCOVERY_ROUTES.iter().any(|prefix| cx.shape.route.starts_with(prefix))
-        {
+        if query.cached && query.consistency == Consistency::Leader && cx.route.is_cacheable {
             query.consistency = Consistency::Cached;
         }
         Ok(query)

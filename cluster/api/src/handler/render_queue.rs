@@ -36,7 +36,7 @@ pub(super) const MAX_WAIT: Duration = Duration::from_secs(20);
 
 /// Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct RenderQueue(Arc<QueueState>);
+pub struct RenderQueue(Arc<QueueState>);
 
 #[derive(Default)]
 struct QueueState {
@@ -151,7 +151,7 @@ impl RenderQueue {
         }
     }
 
-    pub(crate) fn permits(&self, size: ExpectedSize) -> Arc<Semaphore> {
+    pub fn permits(&self, size: ExpectedSize) -> Arc<Semaphore> {
         self.lane(size).permits.clone()
     }
 

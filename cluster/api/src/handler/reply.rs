@@ -73,7 +73,7 @@ impl Consistency {
 }
 
 /// The body of a reply.
-pub(crate) enum ReplyBody {
+pub enum ReplyBody {
     /// No body, and no content type.
     Empty,
     /// Compact JSON, indented later if the request asks for that.
@@ -93,7 +93,7 @@ pub(crate) enum ReplyBody {
 
 impl ReplyBody {
     /// Reads the body to its end. `None` if it has none, or if the sender fails.
-    pub(crate) async fn collect(self) -> Option<Vec<u8>> {
+    pub async fn collect(self) -> Option<Vec<u8>> {
         match self {
             Self::Empty | Self::Endless(_) => None,
             Self::Json(bytes) | Self::Text(_, bytes) => Some(bytes),
@@ -110,12 +110,12 @@ impl ReplyBody {
 }
 
 /// A response that is not an [`ApiError`].
-pub(crate) struct Reply {
-    pub(crate) status: StatusCode,
-    pub(crate) body: ReplyBody,
+pub struct Reply {
+    pub status: StatusCode,
+    pub body: ReplyBody,
     /// Metadata of a catalog read.
     pub(crate) meta: Option<QueryMeta>,
-    pub(crate) headers: Vec<(Cow<'static, str>, String)>,
+    pub headers: Vec<(Cow<'static, str>, String)>,
     /// Whether the request has changed nothing, whatever its method, so that the reply may be refused.
     pub(crate) is_of_read: bool,
 }
@@ -127,7 +127,7 @@ impl Reply {
     }
 
     /// Status 200 with JSON.
-    pub(crate) fn json(value: &impl Serialize) -> Result<Self, ApiError> {
+    pub fn json(value: &impl Serialize) -> Result<Self, ApiError> {
         let mut json = Vec::with_capacity(1024);
         serde_json::to_writer(&mut json, value).map_err(json_write_error)?;
         Ok(Self { body: ReplyBody::Json(json), ..Self::empty() })
@@ -135,7 +135,7 @@ impl Reply {
 
     /// Status 200 with a JSON list. `size` estimates the bytes of an item; above [`MAX_BUFFERED_LIST`] in total the
     /// list is streamed.
-    pub(crate) fn list<T: Send + 'static>(
+    pub fn list<T: Send + 'static>(
         items: Vec<T>,
         size: impl Fn(&T) -> usize,
         write: fn(&T, &mut Vec<u8>) -> serde_json::Result<()>,
@@ -160,7 +160,7 @@ impl Reply {
     }
 
     /// Status 200 with any bytes.
-    pub(crate) fn bytes(content_type: &'static str, bytes: Vec<u8>) -> Self {
+    pub fn bytes(content_type: &'static str, bytes: Vec<u8>) -> Self {
         Self { body: ReplyBody::Text(Cow::Borrowed(content_type), bytes), ..Self::empty() }
     }
 
@@ -192,9 +192,9 @@ fn json_write_error(error: serde_json::Error) -> ApiError {
 
 /// An error response: a status and a line of text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ApiError {
-    pub(crate) status: StatusCode,
-    pub(crate) message: String,
+pub struct ApiError {
+    pub status: StatusCode,
+    pub message: String,
     /// Whether to add the headers of a catalog read that no leader answered.
     pub(crate) has_read_headers: bool,
     /// The allowed methods, for status 405.
@@ -230,7 +230,7 @@ impl ApiError {
     }
 
     /// Status 500 with the text of an error.
-    pub(crate) fn failed(error: impl fmt::Display) -> Self {
+    pub fn failed(error: impl fmt::Display) -> Self {
         Self::internal(error.to_string())
     }
 
@@ -286,7 +286,7 @@ impl From<ReportError> for ApiError {
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequestSource {
+pub enum RequestSource {
     Tcp(SocketAddr),
     Unix,
     /// Another agent that forwards a request.

@@ -52,7 +52,7 @@ struct SharedRate {
 impl RequestLimiter {
     /// Counts a request of `client`. Returns an error if it exceeds an enforced limit: 503 if `leader_only`, when no other
     /// server could answer it, else 429.
-    pub(crate) fn take(
+    pub fn take(
         &self,
         rates: &RateLimits,
         client: impl Display,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream, stream::BoxStream};
 use http::{
     HeaderMap, HeaderName, HeaderValue, Response, StatusCode,
-    header::{ACCEPT_ENCODING, AGE, CONTENT_ENCODING, CONTENT_TYPE, VARY},
+    header::{ACCEPT, ACCEPT_ENCODING, AGE, CONTENT_ENCODING, CONTENT_TYPE, VARY},
 };
 use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::Frame;
@@ -290,6 +290,11 @@ pub(crate) fn redirect(location: &str, get: bool) -> Reply {
 /// The reply to an `OPTIONS` request.
 pub(crate) fn options_reply(methods: &str) -> Reply {
     Reply::empty().with_header("allow", methods)
+}
+
+/// Whether the client accepts JSON.
+pub(crate) fn accepts_json(headers: &HeaderMap) -> bool {
+    headers.get(ACCEPT).and_then(|value| value.to_str().ok()).is_some_and(|accepted| accepted.contains("json"))
 }
 
 #[cfg(test)]

@@ -15,13 +15,13 @@ use parking_lot::Mutex;
 use super::shared_body::SharedBody;
 
 /// Memory of all large responses. Above it, readers of further ones get status 429.
-pub(crate) const MAX_BYTES: usize = 256 << 20;
+pub const MAX_BYTES: usize = 256 << 20;
 /// A smaller body is neither shared nor counted, and never refused.
-pub(crate) const MIN_LARGE_BYTES: usize = 64 << 10;
+pub const MIN_LARGE_BYTES: usize = 64 << 10;
 
 /// A party to which responses are charged.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum MemoryHolder {
+pub enum MemoryHolder {
     Everybody,
     /// `None` for Unix sockets.
     Address(Option<IpAddr>),
@@ -60,7 +60,7 @@ struct MemoryAccount {
 }
 
 /// Counts a body for its holders until it is dropped.
-pub(crate) struct MemoryCharge {
+pub struct MemoryCharge {
     memory: ResponseMemory,
     holders: Vec<MemoryHolder>,
     body: Arc<SharedBody>,

@@ -13,8 +13,8 @@ const MAX_ENTRIES: usize = 1 << 16;
 
 /// The parts of a request that decide the size of its response.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct RequestShape {
-    pub(crate) route: &'static str,
+pub struct RequestShape {
+    pub route: &'static str,
     /// Hash of the path.
     path: u64,
     /// Hash of the path, the token and the parameters that select items.
@@ -22,7 +22,7 @@ pub(crate) struct RequestShape {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum ExpectedSize {
+pub enum ExpectedSize {
     Small,
     /// The path has had no large response.
     Unknown,

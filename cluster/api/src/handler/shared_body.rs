@@ -48,7 +48,7 @@ impl Drop for CountedBuffer {
     }
 }
 
-pub(crate) struct SharedBody {
+pub struct SharedBody {
     pub(crate) content_type: Cow<'static, str>,
     /// Whether it is compact JSON, which a request may ask to have indented.
     pub(crate) may_indent: bool,

@@ -38,15 +38,15 @@ const MAX_REUSE: Duration = Duration::from_secs(20);
 
 /// Everything that decides a response, apart from the data.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct ReplyKey {
-    pub(crate) route: &'static str,
+pub struct ReplyKey {
+    pub route: &'static str,
     pub(crate) request: String,
     pub(crate) read_class: ReadClass,
 }
 
 /// Identifies the data that a response is rendered from.
 #[derive(Clone, Debug)]
-pub(crate) enum DataVersion {
+pub enum DataVersion {
     Service(Weak<ServiceEntry>),
     /// The applied index of a complete catalog.
     Catalog(u64),
@@ -69,12 +69,12 @@ impl DataVersion {
 
 /// Facts about the data in a rendering.
 #[derive(Clone, Debug)]
-pub(crate) struct RenderedData {
+pub struct RenderedData {
     pub(crate) version: DataVersion,
     /// The index for blocking queries.
     pub(crate) index: u64,
     /// Whether items were left out because the readers may not read them.
-    pub(crate) is_filtered: bool,
+    pub is_filtered: bool,
     /// Whether readers may get it for a while after the data has changed.
     pub(crate) may_age: bool,
 }
@@ -94,7 +94,7 @@ type RenderSlot = Arc<tokio::sync::Mutex<Option<SharedRendering>>>;
 pub struct SharedReplies {
     /// Each slot with the arrival of its last reader.
     slots: Arc<Mutex<HashMap<ReplyKey, (RenderSlot, Instant)>>>,
-    pub(crate) queue: RenderQueue,
+    pub queue: RenderQueue,
     held: HeldBytes,
     sending: ResponseMemory,
 }
@@ -102,7 +102,7 @@ pub struct SharedReplies {
 impl SharedReplies {
     /// A reply for `key` with the data of version `seen` or newer. `render` renders the data that is current when it runs.
     /// Only its status and its body count.
-    pub(crate) async fn get(
+    pub async fn get(
         &self,
         shape: RequestShape,
         key: ReplyKey,
@@ -135,7 +135,7 @@ impl SharedReplies {
 
     /// Charges a large reply of any handler to the `holders` of its client. Only that of a read may be refused, since a
     /// change has taken effect. Above the limit any other is sent uncharged, so that it cannot displace other clients.
-    pub(crate) fn admit(
+    pub fn admit(
         &self,
         reply: Reply,
         holders: impl FnOnce() -> Vec<MemoryHolder>,

@@ -7,10 +7,8 @@ use tokio::sync::{mpsc, oneshot};
 use usher_model::api::{DnsInspector, ForwardReport};
 use usher_telemetry::{logging::LogHub, metrics::AgentMetrics};
 
-use super::{
-    eureka_deltas::EurekaDeltas, event_buffer::EventBuffer, live_pages::LivePages, options::Options,
-    request_limiter::RequestLimiter, shared_replies::SharedReplies,
-};
+use super::{options::Options, request_limiter::RequestLimiter, shared_replies::SharedReplies, web_pages::WebPages};
+use crate::handler::router::Router;
 
 /// State shared by all requests.
 pub struct ApiState {
@@ -19,13 +17,9 @@ pub struct ApiState {
     pub dns: Option<Arc<dyn DnsInspector>>,
     pub forwards: Box<dyn Fn() -> Vec<ForwardReport> + Send + Sync>,
     pub log: LogHub,
-    /// User events that this agent received.
-    pub events: EventBuffer,
     pub options: ArcSwap<Options>,
-    /// Web pages that are open in browsers.
-    pub live_pages: LivePages,
-    /// Past versions of the catalog, for Eureka's deltas.
-    pub eureka_deltas: EurekaDeltas,
+    pub router: Router,
+    pub web_pages: Option<Arc<dyn WebPages>>,
     pub shared_replies: SharedReplies,
     pub request_limiter: RequestLimiter,
     pub metrics: AgentMetrics,

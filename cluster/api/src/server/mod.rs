@@ -5,12 +5,11 @@
 //! read its response, is closed. `tls` does the handshake before HTTP. `http2` and `idle_tracker` serve connections with
 //! concurrent requests.
 
-pub(crate) mod dispatch;
+pub mod dispatch;
 mod http2;
 mod idle_tracker;
 pub(crate) mod origin_check;
 pub(crate) mod request_line_repair;
-pub(crate) mod routes;
 mod socket;
 mod tls;
 mod unread_body;
@@ -22,7 +21,7 @@ use std::{
     net::IpAddr,
     pin::pin,
     sync::{Arc, Weak},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use futures_util::{StreamExt as _, future::BoxFuture};
@@ -54,10 +53,7 @@ use usher_platform::{
     tasks::TaskSet,
 };
 use usher_rpc::message::is_blocking_query;
-use usher_telemetry::{
-    audit::AuditEvent,
-    metrics::{SEND_INTERVAL, UPKEEP_INTERVAL},
-};
+use usher_telemetry::{audit::AuditEvent, metrics::UPKEEP_INTERVAL};
 
 pub use self::tls::PROTOCOLS as TLS_PROTOCOLS;
 use self::{
@@ -66,14 +62,12 @@ use self::{
     socket::{ClientSocket, HalfCloseSignal, NoHalfClose, SharedSocket},
     write_timeout::WriteTimeoutStream,
 };
-use crate::{
-    handler::{
-        limits::{GRACE, MAX_CONNECTIONS_PER_CLIENT, MAX_FIELDS, MAX_LOCAL_CONNECTIONS, TCP_KEEPALIVE},
-        reply::{ApiError, RequestSource},
-        response::{self, ResponseBody, ResponseFormat},
-        state::ApiState,
-    },
-    v1::{agent::metrics::current_metrics, event},
+use crate::handler::{
+    limits::{GRACE, MAX_CONNECTIONS_PER_CLIENT, MAX_FIELDS, MAX_LOCAL_CONNECTIONS, TCP_KEEPALIVE},
+    reply::{ApiError, RequestSource},
+    response,
+    response::{ResponseBody, ResponseFormat},
+    state::ApiState,
 };
 
 /// A listening socket.
@@ -127,8 +121,6 @@ pub fn serve(
             accepting.spawn(supervisor::essential("http", accept(Arc::clone(&server), listener, connections.clone())));
         }
         accepting.spawn(supervisor::restarting("http-upkeep", Arc::clone(&server), run_upkeep));
-        accepting.spawn(supervisor::restarting("metrics-export", Arc::clone(&server), send_metrics));
-        accepting.spawn(supervisor::restarting("event-buffer", Arc::clone(&server), collect_events));
         shutdown.cancelled().await;
         accepting.close();
         accepting.wait().await;
@@ -162,26 +154,7 @@ async fn run_upkeep(server: Arc<HttpServer>) {
     while server.shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
         server.api.metrics.upkeep();
         server.api.shared_replies.sweep();
-        if server.api.agent.is_server() {
-            server.api.eureka_deltas.observe(&server.api.agent.catalog().state(), Instant::now());
-        }
     }
-}
-
-/// Sends metrics at each interval, if destinations are configured.
-async fn send_metrics(server: Arc<HttpServer>) {
-    let mut ticks = tokio::time::interval(SEND_INTERVAL);
-    while server.shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
-        let sinks = &server.api.options.load().metrics_sinks;
-        if !sinks.is_empty() {
-            sinks.send_summary(&current_metrics(&server.api).summary()).await;
-        }
-    }
-}
-
-async fn collect_events(server: Arc<HttpServer>) {
-    let collecting = event::collect(&server.api);
-    server.shutdown.run_until_cancelled(collecting).await;
 }
 
 async fn accept(server: Arc<HttpServer>, http_listener: HttpListener, connections: TaskSet) {

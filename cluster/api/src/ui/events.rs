@@ -1,21 +1,26 @@
 //! Page with the newest user events that this agent received.
 
+use std::sync::Arc;
+
 use maud::html;
 use usher_model::permission::{Permission, Resource};
 
 use super::{frame::UiSection, site_for, widgets};
-use crate::handler::{
-    context::AgentContext,
-    reply::{ApiError, Reply},
+use crate::{
+    consul::EventBuffer,
+    handler::{
+        context::AgentContext,
+        reply::{ApiError, Reply},
+    },
 };
 
 /// Characters of a payload that are shown.
 const MAX_CHARACTERS: usize = 200;
 
 /// `GET /ui/events`.
-pub(crate) async fn events(cx: AgentContext) -> Result<Reply, ApiError> {
+pub(crate) async fn events(cx: AgentContext, buffer: Arc<EventBuffer>) -> Result<Reply, ApiError> {
     let site = site_for(&cx, cx.api.agent.own_datacenter());
-    let events = cx.api.events.snapshot();
+    let events = buffer.snapshot();
     let shown: Vec<_> =
         events.iter().rev().filter(|it| cx.may_see(&Permission::read(Resource::Event, &it.event.name))).collect();
     let head = widgets::columns(&["Event", "Payload", "Sent to"]);

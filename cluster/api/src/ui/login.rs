@@ -1,8 +1,8 @@
 //! Login to the UI: the user enters a token, and the browser gets a cookie with the ID of the login
-//! ([`crate::handler::logins`]) until it is closed. Scripts cannot read the cookie, other sites cannot cause it to be sent,
+//! ([`crate::ui::logins`]) until it is closed. Scripts cannot read the cookie, other sites cannot cause it to be sent,
 //! and it is sent to the paths of this page alone.
 
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 
 use http::StatusCode;
 use maud::{Markup, html};
@@ -12,7 +12,7 @@ use usher_catalog::{
 };
 use usher_telemetry::audit::AuditCaller;
 
-use super::{PATH, frame::UiSection, is_ui_view, link_root, site_for};
+use super::{Logins, PATH, frame::UiSection, is_ui_view, link_root, site_for};
 use crate::handler::{
     context::AgentContext,
     options::Options,
@@ -45,7 +45,7 @@ pub(crate) async fn login(cx: AgentContext) -> Result<Reply, ApiError> {
 }
 
 /// `POST /ui/login` with `token=SECRET`. An empty token logs out.
-pub(crate) async fn submit_login(cx: AgentContext) -> Result<Reply, ApiError> {
+pub(crate) async fn submit_login(cx: AgentContext, logins: Arc<Logins>) -> Result<Reply, ApiError> {
     let form = QueryParams::parse(&String::from_utf8_lossy(&cx.body)).map_err(ApiError::bad_request)?;
     let secret = form.value("token").trim();
     if !secret.is_empty() {
@@ -62,7 +62,6 @@ pub(crate) async fn submit_login(cx: AgentContext) -> Result<Reply, ApiError> {
             });
         }
     }
-    let logins = &cx.api.live_pages.logins;
     logins.close(&cx.login);
     let (id, end) = match secret {
         "" => (String::new(), "; Max-Age=0"),

@@ -18,10 +18,13 @@ mod events;
 mod forwards;
 mod frame;
 mod health;
+mod hooks;
 mod kv;
 mod listing;
 mod live;
+pub(crate) mod live_pages;
 mod login;
+pub(crate) mod logins;
 mod names;
 mod node_list;
 mod node_page;
@@ -37,39 +40,61 @@ mod time;
 mod traffic_form;
 mod widgets;
 
-use std::{borrow::Cow, time::Duration};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
-use self::frame::Site;
-pub(crate) use self::{
+pub use self::logins::Logins;
+use self::{
     events::events,
     forwards::forwards,
+    frame::Site,
+    hooks::PageProtocol,
     live::stream_changes,
+    live_pages::LivePages,
     login::{explain_refusal, login, submit_login},
     names::names,
-    this_agent::{redirect_to_agent_page, this_agent},
+    this_agent::this_agent,
 };
-use crate::handler::{
-    context::{AgentContext, ItemPermission, RequestContext},
-    options::Options,
-    query,
-    reply::{ApiError, Consistency, Reply, RequestSource},
-    response,
-    route::UI_PATH,
+use crate::{
+    consul::EventBuffer,
+    handler::{
+        context::{AgentContext, ItemPermission, RequestContext},
+        options::{Options, is_ui_path},
+        query,
+        reply::{ApiError, Consistency, Reply, RequestSource},
+        response,
+        route::{AnsweredBy::Server, Auth, Route, get, post},
+    },
 };
 
 /// Path of the page in the routing table.
-const PATH: &str = UI_PATH;
+const PATH: &str = "/ui/";
 /// The API, below the page's path. No datacenter has this name.
 const API: &str = "~/v1/";
 /// Query parameter of a forwarded request: the path of the page on the agent that forwards it.
 const ROOT_PARAM: &str = "at";
 
 /// The response to a browser at an agent whose page is off.
-pub(crate) const DISABLED_NOTICE: &str =
+const DISABLED_NOTICE: &str =
     "The UI is disabled on this agent. Start it with -ui, or set ui = true in its configuration and run usher reload.";
 
+/// All routes. The server needs the same `logins` as its [`WebPages`](crate::handler::web_pages::WebPages).
+pub fn routes(logins: Arc<Logins>, buffer: Arc<EventBuffer>) -> Vec<Route> {
+    let pages = Arc::<LivePages>::default();
+    vec![
+        get("/ui/", Auth::Filtered, view).by(Server).with_protocol(&PageProtocol),
+        get("/ui/live", Auth::Public, move |cx: AgentContext| stream_changes(cx, pages.clone())),
+        get("/ui/login", Auth::Public, login),
+        post("/ui/login", Auth::Public, move |cx: AgentContext| submit_login(cx, logins.clone())),
+        get("/ui/names", Auth::AgentRead, names),
+        get("/ui/agent", Auth::Public, this_agent),
+        get("/ui/events", Auth::Filtered, move |cx: AgentContext| events(cx, buffer.clone())),
+        get("/ui/forwards", Auth::AgentRead, forwards),
+        get("/ui/assets/", Auth::Public, asset),
+    ]
+}
+
 /// The target of a request that may be for the page.
-pub(crate) enum UiRoute<'p> {
+enum UiRoute<'p> {
     Path(Cow<'p, str>),
     Redirect(String),
     /// A path of the page, which is off.
@@ -79,7 +104,7 @@ pub(crate) enum UiRoute<'p> {
 
 /// Maps a path from the configured location of the page to [`PATH`]. Below it at `~/v1/` is the API, for the page's
 /// script: the browser sends the cookie of the login to the page's paths alone.
-pub(crate) fn resolve_path<'p>(options: &Options, peer: RequestSource, path: &'p str) -> UiRoute<'p> {
+fn resolve_path<'p>(options: &Options, peer: RequestSource, path: &'p str) -> UiRoute<'p> {
     let is_within = path.starts_with(PATH) || path == PATH.trim_end_matches('/');
     let Some(own) = options.ui.path.as_deref().filter(|_| peer != RequestSource::Agent) else {
         // The agent that received the request from the client has checked whether the page is enabled.
@@ -122,24 +147,14 @@ fn is_ui_view(options: &Options, path: &str) -> bool {
     path.strip_prefix(own).is_some_and(|rest| !["live", "assets", "~"].iter().any(|other| rest.starts_with(other)))
 }
 
-/// Whether a path is a valid location of the page. Anybody can set the query parameter, so it must not be able to lead
-/// to another site.
-pub fn is_ui_path(path: &str) -> bool {
-    path.len() > 1
-        && path.starts_with('/')
-        && path.ends_with('/')
-        && !path.contains("//")
-        && path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_/".contains(&byte))
-}
-
 /// The URI of a forwarded request.
-pub(crate) fn forwarded_uri(options: &Options, path: &str, query: Option<&str>) -> String {
+fn forwarded_uri(options: &Options, path: &str, query: Option<&str>) -> String {
     let query = query.map(|query| format!("{query}&")).unwrap_or_default();
     format!("{path}?{query}{ROOT_PARAM}={}", options.ui.path.as_deref().unwrap_or(PATH))
 }
 
 /// `GET /ui/…`, for a page about a datacenter.
-pub(crate) async fn view(cx: RequestContext) -> Result<Reply, ApiError> {
+async fn view(cx: RequestContext) -> Result<Reply, ApiError> {
     let (name, rest) = cx.path_param.split_once('/').unwrap_or((&cx.path_param, ""));
     let datacenter = match cx.datacenter() {
         Ok(datacenter) => datacenter,
@@ -176,7 +191,7 @@ pub(crate) async fn view(cx: RequestContext) -> Result<Reply, ApiError> {
 }
 
 /// `GET /ui/assets/…`: the style sheet and the script.
-pub(crate) async fn asset(cx: AgentContext) -> Result<Reply, ApiError> {
+async fn asset(cx: AgentContext) -> Result<Reply, ApiError> {
     match cx.path_param.as_str() {
         "style.css" => Ok(cacheable("text/css; charset=utf-8", frame::STYLE)),
         "page.js" => Ok(cacheable("text/javascript; charset=utf-8", frame::SCRIPT)),

@@ -9,38 +9,35 @@ use std::sync::Arc;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::StatusCode;
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
+use usher_cluster::agent::Agent;
 use usher_gossip::event::{ACTION_EVENT, EVENT_VERSION, EventError, NewEvent, RENEWAL_EVENT, UserEvent};
 use usher_model::{
     api::ApiEvent,
     permission::{Permission, Resource},
 };
-use usher_platform::tasks;
 use uuid::Uuid;
 
-use super::remote_action;
-use crate::handler::{
-    context::{AgentContext, RequestContext},
-    event_buffer::{Audience, SharedEvent},
-    query::{self, QueryOptions},
-    reply::{ApiError, Reply},
-    state::ApiState,
+use crate::{
+    handler::{
+        context::{AgentContext, RequestContext},
+        query,
+        query::QueryOptions,
+        reply::{ApiError, Reply},
+    },
+    v1::event_buffer::{Audience, EventBuffer, SharedEvent},
 };
 
-/// Stores the events that `agent` receives from now on, and performs the actions that other agents send as events. Ends
-/// when the agent does.
-pub(crate) fn collect(api: &Arc<ApiState>) -> impl Future<Output = ()> {
-    let agent = &api.agent;
+/// The events that agents send to each other.
+const RESERVED_NAMES: [&str; 2] = [ACTION_EVENT, RENEWAL_EVENT];
+
+/// Stores the events that `agent` receives from this call on. Ends when the agent does.
+pub fn collect_events(agent: Agent, buffer: Arc<EventBuffer>) -> impl Future<Output = ()> {
     let mut events = agent.events();
     async move {
         loop {
             match events.recv().await {
-                Ok(event) if event.event.name == ACTION_EVENT => {
-                    let agent = agent.clone();
-                    tasks::spawn(async move { remote_action::handle_event(&agent, &event.event.payload).await });
-                }
-                // The agent itself acts on it.
-                Ok(event) if event.event.name == RENEWAL_EVENT => {}
-                Ok(event) => api.events.ingest(event, &agent.options().node_name, &agent.local().state()),
+                Ok(event) if RESERVED_NAMES.contains(&event.event.name.as_str()) => {}
+                Ok(event) => buffer.ingest(event, &agent.options().node_name, &agent.local().state()),
                 Err(RecvError::Lagged(missed)) => {
                     tracing::warn!(target: "agent", missed, "too many events at once: some were dropped");
                 }
@@ -61,7 +58,7 @@ pub(crate) async fn fire(cx: RequestContext) -> Result<Reply, ApiError> {
         tag_filter: cx.params.value("tag").to_owned(),
     };
     cx.authorize(&Permission::write(Resource::Event, &event.name))?;
-    if [ACTION_EVENT, RENEWAL_EVENT].contains(&event.name.as_str()) {
+    if RESERVED_NAMES.contains(&event.name.as_str()) {
         return Err(ApiError::new(StatusCode::FORBIDDEN, "events with this name are reserved for agents"));
     }
     Audience::of(&event).map_err(ApiError::internal)?;
@@ -71,30 +68,30 @@ pub(crate) async fn fire(cx: RequestContext) -> Result<Reply, ApiError> {
 
 /// `GET /v1/event/list`: the newest events of this agent; `?name=` selects those of one name. The index identifies the
 /// last event, and is no counter: a blocking query returns as soon as another event is the last.
-pub(crate) async fn list(cx: AgentContext) -> Result<Reply, ApiError> {
+pub(crate) async fn list(cx: AgentContext, buffer: Arc<EventBuffer>) -> Result<Reply, ApiError> {
     let query = QueryOptions::of(&cx)?;
     let deadline = Instant::now() + query::with_jitter(query.wait);
-    let mut changes = cx.api.events.subscribe();
+    let mut changes = buffer.subscribe();
     loop {
         changes.mark_unchanged();
-        let is_known = last_event_index(&visible_events(&cx)) == query.index;
+        let is_known = last_event_index(&visible_events(&cx, &buffer)) == query.index;
         if !is_known || !cx.wait(deadline, changes.changed()).await? {
             break;
         }
     }
-    let shown = visible_events(&cx);
+    let shown = visible_events(&cx, &buffer);
     let views: Vec<_> = shown.iter().map(|event| event_view(event)).collect();
     Ok(Reply::json(&views)?.with_header("x-consul-index", last_event_index(&shown).to_string()))
 }
 
 /// The events that match the request and that the caller may read.
-fn visible_events(cx: &AgentContext) -> Vec<SharedEvent> {
+fn visible_events(cx: &AgentContext, buffer: &EventBuffer) -> Vec<SharedEvent> {
     let name = cx.params.value("name");
     let is_shown = |event: &UserEvent| {
         let own = &event.event.name;
         (name.is_empty() || own == name) && cx.may_see(&Permission::read(Resource::Event, own))
     };
-    cx.api.events.snapshot().iter().filter(|event| is_shown(event)).cloned().collect()
+    buffer.snapshot().iter().filter(|event| is_shown(event)).cloned().collect()
 }
 
 fn last_event_index(events: &[SharedEvent]) -> u64 {

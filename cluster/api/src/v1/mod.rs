@@ -5,6 +5,7 @@ pub(crate) mod agent;
 pub(crate) mod catalog;
 pub(crate) mod coordinate;
 pub(crate) mod event;
+pub(crate) mod event_buffer;
 pub(crate) mod kv;
 pub(crate) mod operator;
 pub(crate) mod prepared;

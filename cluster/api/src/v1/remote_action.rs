@@ -11,10 +11,12 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use futures_util::future::BoxFuture;
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tokio::sync::broadcast::error::RecvError;
 use usher_catalog::{
     authz::{Authorizer, EntryPoint},
     command::{Command, Deregistration},
@@ -29,26 +31,38 @@ use usher_model::{
     api::{ActionKind, RemoteAction},
     permission::{Permission, Resource},
 };
+use usher_platform::tasks;
 use usher_rpc::message::{ApiRequest, ApiResponse};
 
-use crate::{
-    eureka,
-    handler::{
-        context::{AgentContext, ItemPermission},
-        forward,
-        reply::{ApiError, Reply},
-        warnings,
-    },
+use crate::handler::{
+    context::{AgentContext, ItemPermission},
+    forward,
+    reply::{ApiError, Reply},
+    warnings,
 };
 
 /// Stands for the agents whose names the caller may not read.
 const UNNAMED_AGENT: &str = "another agent";
 
+/// A virtual node whose instances any agent can drain, or put into maintenance mode.
+#[derive(Clone, Copy)]
+pub struct AgentlessNode {
+    pub name: &'static str,
+    /// Whether `perform` handles an action.
+    pub applies: fn(&RemoteAction) -> bool,
+    pub perform: ActionHandler,
+}
+
+type ActionHandler = for<'a> fn(&'a AgentContext, &'a RemoteAction) -> BoxFuture<'a, Result<Reply, ApiError>>;
+
 /// `PUT /v1/internal/ui/order`.
-pub(crate) async fn submit_action(cx: AgentContext) -> Result<Reply, ApiError> {
+pub(crate) async fn submit_action(cx: AgentContext, agentless: Option<AgentlessNode>) -> Result<Reply, ApiError> {
     let action: RemoteAction = serde_json::from_slice(&cx.body).map_err(ApiError::decode_failed)?;
-    if eureka::action::applies(&action) && cx.datacenter.is_ok() {
-        return eureka::action::perform(&cx, &action).await;
+    if let Some(node) = agentless
+        && (node.applies)(&action)
+        && cx.datacenter.is_ok()
+    {
+        return (node.perform)(&cx, &action).await;
     }
     cx.authorize(&Permission::write(Resource::Node, &action.node))?;
     if action.kind == ActionKind::Remove && action.service_id.is_empty() {
@@ -199,8 +213,28 @@ impl AnsweringAgentsView {
     }
 }
 
+/// Performs the actions that other agents send as events. Ends when the agent does.
+pub fn perform_remote_actions(agent: Agent) -> BoxFuture<'static, ()> {
+    let mut events = agent.events();
+    Box::pin(async move {
+        loop {
+            match events.recv().await {
+                Ok(event) if event.event.name == ACTION_EVENT => {
+                    let agent = agent.clone();
+                    tasks::spawn(async move { handle_event(&agent, &event.event.payload).await });
+                }
+                Ok(_) => {}
+                Err(RecvError::Lagged(missed)) => {
+                    tracing::warn!(target: "agent", missed, "too many events at once: requests of other agents may be lost");
+                }
+                Err(RecvError::Closed) => return,
+            }
+        }
+    })
+}
+
 /// Performs an action from another agent, if it is for this one.
-pub(crate) async fn handle_event(agent: &Agent, payload: &[u8]) {
+async fn handle_event(agent: &Agent, payload: &[u8]) {
     let action: RemoteAction = match serde_json::from_slice(payload) {
         Ok(action) => action,
         Err(error) => return tracing::warn!(target: "agent", %error, "ignoring an invalid request of another agent"),

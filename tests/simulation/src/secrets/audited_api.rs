@@ -11,7 +11,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
-use usher_api::ApiState;
+use usher_api::{ApiState, Router};
 use usher_cluster::agent::{Agent, ServerPort};
 use usher_telemetry::{
     audit::{AuditGaps, AuditLog, AuditOptions, AuditSink},
@@ -65,10 +65,9 @@ impl AuditedApi {
             dns: None,
             forwards: Box::new(Vec::new),
             log,
-            events: Default::default(),
             options: ArcSwap::default(),
-            live_pages: Default::default(),
-            eureka_deltas: Default::default(),
+            router: Router::new(usher_api::consul::routes(Arc::default())),
+            web_pages: None,
             shared_replies: Default::default(),
             request_limiter: Default::default(),
             metrics: Default::default(),

@@ -1,7 +1,7 @@
 //! Every way to an operation needs the permissions in `table`, at the leader, a follower and a client agent. The outcome
 //! decides: what the response shows, and whether the data has changed.
 //!
-//! The routes that have only one way are in the table of `cluster/api/src/tests/permissions.rs`.
+//! The routes that have only one way are in the table of `cli/agent/src/api/tests/permissions.rs`.
 
 mod access_path;
 mod acl_cluster;

@@ -14,10 +14,11 @@ use usher_tests::workspace;
 
 use self::document::{OpenApiDocument, entries, json_schema};
 
-/// Methods and patterns of the public routes. The table is private to its crate, so its source is read.
+/// Methods and patterns of the public routes. These tests link no crate of the product, so the sources are read.
 fn public_routes() -> BTreeSet<(String, String)> {
-    let source = fs::read_to_string(workspace().join("cluster/api/src/server/routes.rs")).unwrap();
-    let row = Regex::new(r#"(?m)^    (get|put|post|delete)\(\s*"(/v1/[^"]*)""#).unwrap();
+    let tables = ["cluster/api/src/routes.rs", "cluster/api/src/consul.rs"];
+    let source = tables.map(|file| fs::read_to_string(workspace().join(file)).unwrap()).concat();
+    let row = Regex::new(r#"(?m)^ +(get|put|post|delete)\(\s*"(/v1/[^"]*)""#).unwrap();
     let routes = row.captures_iter(&source).map(|row| (row[1].to_uppercase(), row[2].to_owned()));
     // `/v1/acl/` only refuses the API of old versions of Consul.
     routes.filter(|(_, pattern)| !pattern.starts_with("/v1/internal/") && pattern != "/v1/acl/").collect()

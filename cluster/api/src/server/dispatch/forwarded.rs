@@ -26,7 +26,7 @@ use crate::handler::{
 const MAX_NAME_CHARS: usize = 512;
 
 /// Answers requests that other agents forward to this server.
-pub(crate) struct ForwardedRequestHandler {
+pub struct ForwardedRequestHandler {
     /// Weak, since the agent owns this handler.
     api: Weak<ApiState>,
     shutdown: CancellationToken,
@@ -34,7 +34,7 @@ pub(crate) struct ForwardedRequestHandler {
 
 impl ForwardedRequestHandler {
     /// Answers requests until `shutdown`.
-    pub(crate) fn new(api: &Arc<ApiState>, shutdown: &CancellationToken) -> Self {
+    pub fn new(api: &Arc<ApiState>, shutdown: &CancellationToken) -> Self {
         Self { api: Arc::downgrade(api), shutdown: shutdown.clone() }
     }
 }
@@ -105,57 +105,6 @@ fn head(request: &ApiRequest) -> Option<Request<()>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Options, tests::start_server};
-
-    async fn receive(
-        handler: &ForwardedRequestHandler,
-        method: &str,
-        uri: &str,
-    ) -> (u16, String, Vec<(String, String)>) {
-        let request = ApiRequest { method: method.to_owned(), uri: uri.to_owned(), ..ApiRequest::default() };
-        let response = handler.handle(request).await;
-        (response.status, String::from_utf8(response.body).unwrap(), response.headers)
-    }
-
-    #[tokio::test]
-    async fn forwarded_requests_are_answered_like_direct_ones() {
-        let response_headers = vec![("x-extra".to_owned(), "of this agent".to_owned())];
-        let options = Options { response_headers, pretty: true, ..Options::default() };
-        let server = start_server(options, None).await;
-        let handler = ForwardedRequestHandler::new(&server.api, &CancellationToken::new());
-        let (status, body, headers) = receive(&handler, "GET", "/v1/catalog/service/nosuch?stale").await;
-        assert_eq!((status, body.as_str()), (200, "[]"));
-        let header = |name: &str| headers.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
-        assert_eq!(header("content-type"), Some("application/json"));
-        assert_eq!(header("x-consul-effective-consistency"), Some("stale"));
-        assert!(header("x-consul-index").is_some());
-        assert_eq!(header("x-extra"), None, "what the agent puts on its own answers stays there");
-        let (status, body, _) = receive(&handler, "GET", "/v1/catalog/nodes?index=x").await;
-        assert_eq!((status, body.as_str()), (400, "Invalid index"));
-        let (status, ..) = receive(&handler, "PUT", "/v1/catalog/nodes").await;
-        assert_eq!(status, 405);
-    }
-
-    #[tokio::test]
-    async fn agent_routes_are_not_answered_for_other_agents() {
-        let server = start_server(Options::default(), None).await;
-        let handler = ForwardedRequestHandler::new(&server.api, &CancellationToken::new());
-        for (method, uri) in [("GET", "/v1/agent/self"), ("PUT", "/v1/agent/leave"), ("PUT", "/v1/catalog/register")] {
-            assert_eq!(receive(&handler, method, uri).await.0, 403, "{uri}");
-        }
-        let stopped = ForwardedRequestHandler { api: Weak::new(), shutdown: CancellationToken::new() };
-        assert_eq!(receive(&stopped, "GET", "/v1/catalog/nodes").await.0, 500);
-    }
-
-    #[tokio::test]
-    async fn blocking_queries_end_when_the_server_stops() {
-        let server = start_server(Options::default(), None).await;
-        let stop = CancellationToken::new();
-        let handler = ForwardedRequestHandler::new(&server.api, &stop);
-        let waiting = receive(&handler, "GET", "/v1/catalog/service/nosuch?index=1&wait=10m");
-        let (response, ()) = tokio::join!(waiting, async { stop.cancel() });
-        assert_eq!(response.0, 200);
-    }
 
     #[test]
     fn invalid_requests_have_no_head() {
@@ -169,5 +118,11 @@ mod tests {
         assert_eq!((good.uri().query(), &good.headers()[TOKEN_HEADER]), (Some("dc=dc1"), &"secret".parse().unwrap()));
         assert!(head(&request("/a b", "")).is_none());
         assert!(head(&request("/", "line\nbreak")).is_none());
+    }
+
+    #[tokio::test]
+    async fn a_stopped_api_answers_with_an_error() {
+        let stopped = ForwardedRequestHandler { api: Weak::new(), shutdown: CancellationToken::new() };
+        assert_eq!(stopped.handle(ApiRequest::default()).await.status, 500);
     }
 }

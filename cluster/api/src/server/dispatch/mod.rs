@@ -9,6 +9,7 @@
 mod audit;
 mod cache_miss;
 mod forwarded;
+pub(crate) mod heartbeat;
 mod new_token;
 mod request_body;
 mod request_head;
@@ -27,7 +28,6 @@ use futures_util::{FutureExt, StreamExt as _, future::BoxFuture};
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode,
     header::{ACCEPT, CACHE_CONTROL, ORIGIN},
-    request::Parts,
 };
 use hyper::body::Incoming;
 use tokio_util::sync::CancellationToken;
@@ -36,6 +36,8 @@ use usher_cluster::agent::Destination;
 use usher_model::permission::{Permission, Resource};
 use usher_platform::tasks;
 
+pub(crate) use self::cache_miss::CacheMissTracker;
+pub use self::forwarded::ForwardedRequestHandler;
 use self::{
     audit::{AuditedRequest, CallerSlot, add_report, take_report},
     request_body::{IncomingBody, RequestBody},
@@ -43,25 +45,22 @@ use self::{
     request_log::{RequestLog, warn_about_token_param},
     route_lookup::{RequestedRoute, RouteLookup},
 };
-pub(crate) use self::{cache_miss::CacheMissTracker, forwarded::ForwardedRequestHandler};
 use super::origin_check;
-use crate::{
-    eureka::{self, heartbeat},
-    handler::{
-        access::GrantedAccess,
-        body_limit::BodyLimit,
-        context::{AgentContext, RequestContext},
-        forward::{self, ForwardDecision, ForwardedRequest},
-        options::Options,
-        params::QueryParams,
-        reply::{ApiError, Reply, ReplyBody, RequestSource},
-        response::{self, ResponseBody, ResponseFormat},
-        response_memory::MemoryHolder,
-        response_sizes::RequestShape,
-        route::{AnsweredBy, Auth, Route, RouteHandler, UI_PATH},
-        state::ApiState,
-    },
-    ui,
+use crate::handler::{
+    access::GrantedAccess,
+    body_limit::BodyLimit,
+    context::{AgentContext, RequestContext},
+    forward,
+    forward::{ForwardDecision, ForwardedRequest},
+    options::Options,
+    params::QueryParams,
+    reply::{ApiError, Reply, ReplyBody, RequestSource},
+    response,
+    response::{ResponseBody, ResponseFormat, accepts_json},
+    response_memory::MemoryHolder,
+    response_sizes::RequestShape,
+    route::{AnsweredBy, Auth, Route, RouteHandler},
+    state::ApiState,
 };
 
 /// Response header: the caller may not read all of the results.
@@ -103,7 +102,10 @@ pub(crate) async fn answer_client(
     };
     let outcome = outcome.map(|reply| cache_misses.report_first_miss(&log.url, reply));
     log.log(&outcome, started.elapsed());
-    let outcome = ui::explain_refusal(&options, api.agent.own_datacenter(), log.path(), outcome);
+    let outcome = match &api.web_pages {
+        Some(pages) => pages.explain_refusal(&options, api.agent.own_datacenter(), log.path(), outcome),
+        None => outcome,
+    };
     let mut response = response::build(outcome, format, &options, shutdown).await;
     let acl_settings = api.agent.acl_resolver().settings();
     if acl_settings.enabled {
@@ -182,7 +184,7 @@ async fn process_request<B: RequestBody>(
     caller: &CallerSlot,
 ) -> Result<Reply, ApiError> {
     match prepare(api, options, peer, shutdown, request, caller).await? {
-        PreparedRequest::Handler(route, forwarded, cx, body) => handle(api, route, forwarded, cx, body).await,
+        PreparedRequest::Handler(forwarded, cx, body) => handle(api, forwarded, cx, body).await,
         PreparedRequest::Reply(reply) => Ok(reply),
     }
 }
@@ -191,7 +193,7 @@ async fn process_request<B: RequestBody>(
 #[allow(clippy::large_enum_variant, reason = "it is taken apart at once")]
 enum PreparedRequest<B> {
     /// A handler to run, here or on another agent. The body of a write is not read yet.
-    Handler(&'static Route, Option<ForwardedRequest>, RequestContext, Option<B>),
+    Handler(Option<ForwardedRequest>, RequestContext, Option<B>),
     Reply(Reply),
 }
 
@@ -205,13 +207,14 @@ async fn prepare<B>(
     caller: &CallerSlot,
 ) -> Result<PreparedRequest<B>, ApiError> {
     let (head, body) = request.into_parts();
-    let RequestedRoute { route, path, tail } = match route_lookup::find_route(options, peer, &head)? {
+    let RequestedRoute { route, path, tail } = match route_lookup::find_route(api, options, peer, &head)? {
         RouteLookup::Route(requested) => requested,
         RouteLookup::Reply(reply) => return Ok(PreparedRequest::Reply(reply)),
     };
+    let route = &route;
     let params = QueryParams::parse(head.uri.query().unwrap_or_default()).map_err(ApiError::bad_request)?;
     reject_enterprise_params(route, &params, &head.headers)?;
-    if !api.agent.acl_resolver().settings().enabled && route.is_acl_route() {
+    if !api.agent.acl_resolver().settings().enabled && route.is_acl_route {
         return Err(ApiError::new(StatusCode::UNAUTHORIZED, "ACL support disabled"));
     }
     if peer != RequestSource::Agent && params.has("token") {
@@ -242,6 +245,7 @@ async fn prepare<B>(
     }
     let cx = RequestContext {
         options: Arc::clone(options),
+        route: Arc::clone(route),
         source_node: match peer {
             RequestSource::Agent => header(&head.headers, forward::SOURCE_NODE_HEADER).to_owned(),
             RequestSource::Tcp(_) | RequestSource::Unix => api.agent.options().node_name.clone(),
@@ -253,7 +257,7 @@ async fn prepare<B>(
         authorizer,
         filtered_by_acls: Arc::default(),
         wants_text: wants_text(header(&head.headers, ACCEPT)),
-        wants_json: eureka::wants_json(&head.headers),
+        wants_json: accepts_json(&head.headers),
         login,
         has_https_origin: header(&head.headers, ORIGIN).starts_with("https://"),
         cache_control: header(&head.headers, CACHE_CONTROL).to_owned(),
@@ -273,9 +277,9 @@ async fn prepare<B>(
     let is_remote = api.agent.is_remote_datacenter(forward::requested_datacenter(route, &cx.params, &cx.path_param));
     let may_forward = is_remote || forward::may_need_forwarding(route, api.agent.is_server());
     let forwarded = may_forward
-        .then(|| ForwardedRequest { method: route.method, uri: forwarded_uri(options, route, &path, &head) });
+        .then(|| ForwardedRequest { method: route.method, uri: route.protocol.forwarded_uri(options, &path, &head) });
     let has_body = route.method != "GET";
-    Ok(PreparedRequest::Handler(route, forwarded, cx, has_body.then_some(body)))
+    Ok(PreparedRequest::Handler(forwarded, cx, has_body.then_some(body)))
 }
 
 /// The caller's token, and the ID of its login on the UI. Both may be empty.
@@ -286,35 +290,24 @@ fn caller_secret(
     params: &QueryParams,
     headers: &HeaderMap,
 ) -> (String, String) {
-    let logins = &api.live_pages.logins;
     let is_page = peer != RequestSource::Agent && origin_check::is_same_origin(headers);
-    let login = if is_page { logins.id_in(headers) } else { String::new() };
+    let pages = if is_page { api.web_pages.as_deref() } else { None };
+    let login = pages.map(|pages| pages.login(headers)).unwrap_or_default();
     let secret = match request_token(params, headers) {
-        "" if route.pattern == eureka::PATH => eureka::password(headers),
-        "" => logins.token(&login, Instant::now()),
+        "" => route.protocol.token(headers).or_else(|| Some(pages?.token(&login))).unwrap_or_default(),
         secret => secret.to_owned(),
     };
     (secret, login)
 }
 
-/// Path and query for the agent that a request is forwarded to.
-fn forwarded_uri(options: &Options, route: &Route, path: &str, head: &Parts) -> String {
-    match (route.pattern, head.uri.query()) {
-        (eureka::PATH, _) => eureka::forwarded_uri(&head.uri, &head.headers),
-        (pattern, Some(query)) if pattern.starts_with("/v1/") => format!("{path}?{query}"),
-        (pattern, None) if pattern.starts_with("/v1/") => path.to_owned(),
-        (_, query) => ui::forwarded_uri(options, path, query),
-    }
-}
-
 /// Reads the body if there is one, and runs the handler here or on another agent.
 async fn handle<B: RequestBody>(
     api: &Arc<ApiState>,
-    route: &'static Route,
     forwarded: Option<ForwardedRequest>,
     mut cx: RequestContext,
     body: Option<B>,
 ) -> Result<Reply, ApiError> {
+    let route = &Arc::clone(&cx.route);
     let max_bytes = max_body_size(route.body, &cx.options);
     if route.body == BodyLimit::File {
         let agent = api.agent.options();
@@ -331,9 +324,10 @@ async fn handle<B: RequestBody>(
     // Boxed: the rare paths must not enlarge the future of every blocking query.
     let result = match forwarded {
         Some(forwarded) if new_token::may_create_token(route) => Box::pin(change_acl(api, route, forwarded, cx)).await,
-        Some(forwarded) if heartbeat::is_heartbeat(route, &cx.path_param) => {
+        Some(forwarded) if route.protocol.is_heartbeat(route.method, &cx.path_param) => {
             let owned = api.clone();
-            let renewal = Box::pin(async move { forward_or_run(&owned, route, forwarded, cx).await });
+            let route = route.clone();
+            let renewal = Box::pin(async move { forward_or_run(&owned, &route, forwarded, cx).await });
             heartbeat::respond_in_time(api.agent.catalog(), renewal).boxed().await
         }
         Some(forwarded) => Box::pin(forward_or_run(api, route, forwarded, cx)).await,
@@ -352,7 +346,7 @@ fn max_body_size(limit: BodyLimit, options: &Options) -> usize {
 /// Runs a request that changes access control. If it creates a token, that works here once the caller has it.
 async fn change_acl(
     api: &Arc<ApiState>,
-    route: &'static Route,
+    route: &Route,
     forwarded: ForwardedRequest,
     cx: RequestContext,
 ) -> Result<Reply, ApiError> {
@@ -367,7 +361,7 @@ async fn change_acl(
 /// Runs the request on the agent that can answer it.
 async fn forward_or_run(
     api: &Arc<ApiState>,
-    route: &'static Route,
+    route: &Route,
     forwarded: ForwardedRequest,
     mut cx: RequestContext,
 ) -> Result<Reply, ApiError> {
@@ -381,7 +375,7 @@ async fn forward_or_run(
     }
     match forward::decide(route, &api.agent, &cx).await? {
         ForwardDecision::ForwardTo(destination) => {
-            let own_page = (route.pattern == UI_PATH).then(|| ui::redirect_to_agent_page(&cx));
+            let own_page = route.protocol.reply_without_server(&cx);
             let is_cut_off = || api.agent.server_outage().is_some();
             return match own_page {
                 Some(page) if is_cut_off() => Ok(page),
@@ -408,7 +402,7 @@ async fn forward_or_run(
     run_handler(api, route, cx).await
 }
 
-async fn run_handler(api: &Arc<ApiState>, route: &'static Route, mut cx: RequestContext) -> Result<Reply, ApiError> {
+async fn run_handler(api: &Arc<ApiState>, route: &Route, mut cx: RequestContext) -> Result<Reply, ApiError> {
     if api.agent.is_server() && is_limited(route) {
         let reads = route.method == "GET";
         let leader_only = matches!(route.answered_by, AnsweredBy::Leader);
@@ -422,7 +416,7 @@ async fn run_handler(api: &Arc<ApiState>, route: &'static Route, mut cx: Request
     let authorizer = cx.authorizer.clone();
     let access = cx.access.clone();
     let shape = cx.shape;
-    let handler = match route.handler {
+    let handler = match &route.handler {
         RouteHandler::Agent(handler) => handler(AgentContext { cx, api: Arc::clone(api), internal_get }),
         RouteHandler::Datacenter(handler) => handler(cx),
     };
@@ -455,14 +449,11 @@ fn end_when_revoked(reply: Reply, access: Arc<GrantedAccess>) -> Reply {
     Reply { body, ..reply }
 }
 
-/// Whether requests to the route count towards `limits.request_limits`: those for catalog data, except for endpoints
-/// that operators need in an emergency, and for renewals, whose refusal would end sessions and leases.
+/// Whether requests to the route count towards `limits.request_limits`: those for catalog data.
 fn is_limited(route: &Route) -> bool {
     let is_operators =
         matches!(route.auth, Auth::Public | Auth::OperatorRead | Auth::OperatorWrite | Auth::AclRead | Auth::AclWrite);
-    let is_renewal = route.method == "PUT" && [eureka::PATH, "/v1/session/renew/"].contains(&route.pattern);
-    let is_emergency = ["/v1/catalog/fail-open", "/v1/catalog/traffic"].iter().any(|it| route.pattern.starts_with(it));
-    matches!(route.handler, RouteHandler::Datacenter(_)) && !is_operators && !is_renewal && !is_emergency
+    matches!(route.handler, RouteHandler::Datacenter(_)) && !is_operators && !route.is_unlimited
 }
 
 /// The client as rate limits tell it from others: its address, at the agent that it uses.
@@ -490,23 +481,6 @@ fn authorize_route(cx: &RequestContext, required: Auth, node: &str) -> Result<()
     cx.authorize(&permission)
 }
 
-/// Paths to data that Consul Enterprise divides by namespace, partition and peer.
-const NAMESPACED_PATHS: [&str; 11] = [
-    "/v1/agent/check",
-    "/v1/agent/health/",
-    "/v1/agent/service",
-    "/v1/catalog/deregister",
-    "/v1/catalog/node-services/",
-    "/v1/catalog/node/",
-    "/v1/catalog/register",
-    "/v1/catalog/service",
-    "/v1/health/",
-    "/v1/kv/",
-    "/v1/session/",
-];
-/// Path to data that is divided by partition and peer, but not by namespace.
-const PARTITIONED_PATH: &str = "/v1/catalog/nodes";
-
 /// Parameters for features that Usher lacks, with the error text.
 const ENTERPRISE_PARAMS: [(&[&str], &str); 4] = [
     (&["ns", "namespace"], NO_NAMESPACES),
@@ -520,77 +494,17 @@ const NO_NAMESPACES: &str = "Namespaces are a Consul Enterprise feature";
 /// local data for. `default` is accepted.
 fn reject_enterprise_params(route: &Route, params: &QueryParams, headers: &HeaderMap) -> Result<(), ApiError> {
     const HEADER: &str = "X-Consul-Namespace";
-    let is_divided = NAMESPACED_PATHS.iter().any(|prefix| route.pattern.starts_with(prefix));
     for (names, reason) in ENTERPRISE_PARAMS {
-        if !is_divided && (reason == NO_NAMESPACES || route.pattern != PARTITIONED_PATH) {
+        let is_divided = if names.contains(&"ns") { route.is_namespaced } else { route.is_partitioned };
+        if !is_divided {
             continue;
         }
         if let Some(name) = names.iter().find(|name| !matches!(params.value(name), "" | "default")) {
             return Err(ApiError::bad_request(format!("Invalid query parameter: {name:?} - {reason}")));
         }
     }
-    if is_divided && !matches!(header(headers, HEADER), "" | "default") && params.value("ns").is_empty() {
+    if route.is_namespaced && !matches!(header(headers, HEADER), "" | "default") && params.value("ns").is_empty() {
         return Err(ApiError::bad_request(format!("Invalid header: {HEADER:?} - {NO_NAMESPACES}")));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use bytes::Bytes;
-    use tokio_util::sync::CancellationToken;
-    use usher_catalog::authz::{Authorizer, EntryPoint};
-
-    use super::handle;
-    use crate::{
-        Options,
-        handler::{
-            access::GrantedAccess,
-            body_limit::BodyLimit,
-            context::RequestContext,
-            params::QueryParams,
-            route::{AnsweredBy, Auth, Route, RouteHandler},
-        },
-        tests::start_server,
-    };
-
-    #[tokio::test]
-    async fn a_handler_that_panics_costs_its_own_request() {
-        static ROUTE: Route = Route {
-            pattern: "/v1/broken",
-            method: "GET",
-            auth: Auth::Public,
-            answered_by: AnsweredBy::ThisAgent,
-            body: BodyLimit::Plain,
-            handler: RouteHandler::Datacenter(|_| Box::pin(async { panic!("on purpose") })),
-        };
-        let server = start_server(Options::default(), None).await;
-        let cx = RequestContext {
-            options: server.api.options.load_full(),
-            params: QueryParams::default(),
-            path_param: String::new(),
-            shape: Default::default(),
-            source_node: String::new(),
-            client_ip: None,
-            datacenter: server.api.agent.datacenter("", &Authorizer::allow_all()),
-            dns: None,
-            access: GrantedAccess::new(server.api.agent.clone(), Authorizer::allow_all(), EntryPoint::Http),
-            authorizer: Authorizer::allow_all(),
-            filtered_by_acls: Arc::default(),
-            wants_text: false,
-            wants_json: false,
-            login: String::new(),
-            has_https_origin: false,
-            cache_control: String::new(),
-            body: Bytes::new(),
-            body_file: None,
-            subscription: None,
-            shared_replies: Default::default(),
-            shutdown: CancellationToken::new(),
-        };
-        let failure = handle::<Bytes>(&server.api, &ROUTE, None, cx, None).await.err().unwrap();
-        assert_eq!(failure.status.as_u16(), 500);
-    }
 }

@@ -23,7 +23,7 @@ struct ReturnedToken {
 
 /// Whether the route's response may have a token that is new.
 pub(super) fn may_create_token(route: &Route) -> bool {
-    route.method != "GET" && route.is_acl_route()
+    route.method != "GET" && route.is_acl_route
 }
 
 /// The secret of the token in a reply, if that token is going to reach this agent. `is_remote`: the request was for

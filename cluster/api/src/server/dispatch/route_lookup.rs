@@ -1,9 +1,9 @@
 //! Finds the route of a request, and checks what does not depend on the caller's token: blocked paths, requests from other
 //! web sites, methods, and networks that may write. Pure.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
-use http::{Method, StatusCode, header::ACCEPT, request::Parts};
+use http::{Method, StatusCode, request::Parts};
 
 use crate::{
     handler::{
@@ -12,12 +12,11 @@ use crate::{
         reply::{ApiError, Reply, RequestSource},
         response,
         route::{AnsweredBy, Route, RouteHandler},
+        router::{RouteMatch, Router},
+        state::ApiState,
+        web_pages::PathTarget,
     },
-    server::{
-        origin_check,
-        routes::{self, RouteMatch},
-    },
-    ui,
+    server::origin_check,
 };
 
 /// Result of the lookup.
@@ -29,7 +28,7 @@ pub(super) enum RouteLookup<'p> {
 
 /// The route of a request.
 pub(super) struct RequestedRoute<'p> {
-    pub(super) route: &'static Route,
+    pub(super) route: Arc<Route>,
     /// The encoded path. For the UI, its path in the table of routes.
     pub(super) path: Cow<'p, str>,
     /// The decoded part of the path after the route's pattern.
@@ -38,6 +37,7 @@ pub(super) struct RequestedRoute<'p> {
 
 /// Finds the route of a request.
 pub(super) fn find_route<'p>(
+    api: &ApiState,
     options: &Options,
     peer: RequestSource,
     head: &'p Parts,
@@ -47,32 +47,28 @@ pub(super) fn find_route<'p>(
     if matches!(peer, RequestSource::Tcp(_)) {
         origin_check::reject_cross_site(&head.method, &head.headers, options)?;
     }
-    let path = match ui::resolve_path(options, peer, head.uri.path()) {
-        ui::UiRoute::Path(path) => path,
-        ui::UiRoute::Redirect(path) => {
-            return Ok(RouteLookup::Reply(response::redirect(&path, head.method == Method::GET)));
-        }
-        ui::UiRoute::Disabled => return Err(ApiError::new(StatusCode::NOT_FOUND, ui::DISABLED_NOTICE)),
-        ui::UiRoute::NotFound => return Err(ApiError::not_found()),
+    let target = api.web_pages.as_ref().map(|pages| pages.resolve(options, peer, head)).transpose()?;
+    let path = match target {
+        Some(PathTarget::Path(path)) => path,
+        Some(PathTarget::Reply(reply)) => return Ok(RouteLookup::Reply(reply)),
+        None => head.uri.path().into(),
     };
+    let router = &api.router;
     // The page has its own paths to the API.
     reject_blocked(options, peer, &params::decode_path(&path).unwrap_or_default())?;
-    let (path_route, tail) = match routes::find(&path, head.method.as_str()) {
+    let (path_route, tail) = match router.find(&path, head.method.as_str()) {
         RouteMatch::Route(route, tail) => (route, tail.into_owned()),
         RouteMatch::Redirect(path) => return Ok(RouteLookup::Reply(redirect_to(&path, head))),
-        // Programs get Consul's reply where the UI is disabled.
         RouteMatch::NotFound if decoded == "/" => {
-            let is_browser = head.headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"));
-            let text = if is_browser { ui::DISABLED_NOTICE } else { "Consul Agent" };
-            return Ok(RouteLookup::Reply(Reply::text("text/plain; charset=utf-8", text.to_owned())));
+            return Ok(RouteLookup::Reply(Reply::text("text/plain; charset=utf-8", "Consul Agent".to_owned())));
         }
-        RouteMatch::NotFound => return Err(unknown_path(&path, &head.method)),
+        RouteMatch::NotFound => return Err(unknown_path(router, &path, &head.method)),
     };
     if head.method == Method::OPTIONS {
-        return Ok(RouteLookup::Reply(response::options_reply(&allow(path_route))));
+        return Ok(RouteLookup::Reply(response::options_reply(&allow(router, path_route))));
     }
-    let Some(route) = routes::for_method(path_route, head.method.as_str()) else {
-        return Err(method_not_allowed(&head.method, path_route));
+    let Some(route) = router.for_method(path_route, head.method.as_str()) else {
+        return Err(method_not_allowed(router, &head.method, path_route));
     };
     if peer == RequestSource::Agent
         && matches!(route.answered_by, AnsweredBy::ThisAgent)
@@ -86,13 +82,13 @@ pub(super) fn find_route<'p>(
     if route.method != "GET" && !may_write(options, peer) {
         return Err(ApiError::new(StatusCode::FORBIDDEN, "Access is restricted"));
     }
-    Ok(RouteLookup::Route(RequestedRoute { route, path, tail }))
+    Ok(RouteLookup::Route(RequestedRoute { route: route.clone(), path, tail }))
 }
 
 /// The error for a path without a route. It names the path below `/v1` if there is one.
-fn unknown_path(path: &str, method: &Method) -> ApiError {
+fn unknown_path(router: &Router, path: &str, method: &Method) -> ApiError {
     let below = format!("/v1{path}");
-    match routes::find(&below, method.as_str()) {
+    match router.find(&below, method.as_str()) {
         RouteMatch::Route(..) => {
             ApiError::new(StatusCode::NOT_FOUND, format!("There is no {path}: did you mean {below}?"))
         }
@@ -126,16 +122,13 @@ fn redirect_to(path: &str, head: &Parts) -> Reply {
 }
 
 /// The value of the `Allow` header.
-fn allow(route: &Route) -> String {
-    format!("OPTIONS,{}", routes::methods(route).join(","))
+fn allow(router: &Router, route: &Route) -> String {
+    format!("OPTIONS,{}", router.methods(route).join(","))
 }
 
-/// Route whose 405 replies leave `OPTIONS` out of `Allow` in Consul, too.
-const OMITS_OPTIONS: &str = "/v1/query/";
-
-fn method_not_allowed(method: &Method, route: &Route) -> ApiError {
+fn method_not_allowed(router: &Router, method: &Method, route: &Route) -> ApiError {
     let text = format!("method {method} not allowed");
-    let allow = if route.pattern == OMITS_OPTIONS { routes::methods(route).join(",") } else { allow(route) };
+    let allow = if route.lists_options { allow(router, route) } else { router.methods(route).join(",") };
     ApiError { allowed_methods: Some(allow), ..ApiError::new(StatusCode::METHOD_NOT_ALLOWED, text) }
 }
 

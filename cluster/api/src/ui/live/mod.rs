@@ -20,10 +20,12 @@ use usher_platform::tasks;
 
 use self::page_diff::{diff, split_html};
 use super::{explain_refusal, is_ui_view};
-use crate::handler::{
-    context::AgentContext,
-    live_pages::{PageKey, RenderedPage},
-    reply::{ApiError, Reply, ReplyBody},
+use crate::{
+    handler::{
+        context::AgentContext,
+        reply::{ApiError, Reply, ReplyBody},
+    },
+    ui::live_pages::{LivePages, PageKey, RenderedPage},
 };
 
 /// Minimum time between two versions of a page.
@@ -41,12 +43,12 @@ const MAX_PAGES: usize = 500;
 const EVENT_QUEUE_SIZE: usize = 4;
 
 /// `GET /ui/live?path=PATH`.
-pub(crate) async fn stream_changes(cx: AgentContext) -> Result<Reply, ApiError> {
+pub(crate) async fn stream_changes(cx: AgentContext, live: Arc<LivePages>) -> Result<Reply, ApiError> {
     let path = cx.params.value("path").to_owned();
     if !is_ui_view(&cx.options, &path) {
         return Err(ApiError::bad_request("path is not that of a page"));
     }
-    let page = subscribe(cx, path)?;
+    let page = subscribe(cx, live, path)?;
     let (sender, content) = mpsc::channel(EVENT_QUEUE_SIZE);
     tasks::spawn(send_changes(page, sender));
     let stream = ReplyBody::Stream("text/event-stream".into(), content);
@@ -54,10 +56,9 @@ pub(crate) async fn stream_changes(cx: AgentContext) -> Result<Reply, ApiError> 
 }
 
 /// Subscribes to the page at `path`, which is rendered as long as it has subscribers.
-fn subscribe(cx: AgentContext, path: String) -> Result<watch::Receiver<RenderedPage>, ApiError> {
+fn subscribe(cx: AgentContext, live: Arc<LivePages>, path: String) -> Result<watch::Receiver<RenderedPage>, ApiError> {
     let key = (path, cx.authorizer.secret().to_owned());
-    let api = Arc::clone(&cx.api);
-    let mut pages = api.live_pages.followed.lock();
+    let mut pages = live.followed.lock();
     if let Some(sender) = pages.get(&key) {
         return Ok(sender.subscribe());
     }
@@ -67,18 +68,23 @@ fn subscribe(cx: AgentContext, path: String) -> Result<watch::Receiver<RenderedP
     let (sender, page) = watch::channel(RenderedPage::default());
     let sender = Arc::new(sender);
     pages.insert(key.clone(), sender.clone());
-    tasks::spawn(keep_rendering(cx, key, sender));
+    tasks::spawn(keep_rendering(cx, live.clone(), key, sender));
     Ok(page)
 }
 
 /// Renders the page again when its data may have changed, until it has no subscribers.
-async fn keep_rendering(cx: AgentContext, key: PageKey, sender: Arc<watch::Sender<RenderedPage>>) {
+async fn keep_rendering(
+    cx: AgentContext,
+    live: Arc<LivePages>,
+    key: PageKey,
+    sender: Arc<watch::Sender<RenderedPage>>,
+) {
     let catalog = Arc::clone(cx.api.agent.catalog());
     loop {
         let applied_index = catalog.load().applied_index();
         let started = Instant::now();
         let rendered = render_main(&cx, &key.0).await;
-        let pages = u32::try_from(cx.api.live_pages.followed.lock().len()).unwrap_or(u32::MAX);
+        let pages = u32::try_from(live.followed.lock().len()).unwrap_or(u32::MAX);
         let pause = MIN_RENDER_INTERVAL.max(started.elapsed().saturating_mul(CPU_SHARE).saturating_mul(pages));
         sender.send_if_modified(|page| {
             let next = match rendered {
@@ -100,7 +106,7 @@ async fn keep_rendering(cx: AgentContext, key: PageKey, sender: Arc<watch::Sende
             () = cx.shutdown.cancelled() => break,
             () = sender.closed() => {
                 // With the lock held, nobody can subscribe.
-                let mut pages = cx.api.live_pages.followed.lock();
+                let mut pages = live.followed.lock();
                 if sender.receiver_count() == 0 {
                     pages.remove(&key);
                     return;
@@ -108,7 +114,7 @@ async fn keep_rendering(cx: AgentContext, key: PageKey, sender: Arc<watch::Sende
             }
         }
     }
-    cx.api.live_pages.followed.lock().remove(&key);
+    live.followed.lock().remove(&key);
 }
 
 /// Renders the page and returns the content of `<main>`.

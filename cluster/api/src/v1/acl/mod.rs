@@ -44,13 +44,13 @@ pub(crate) use self::{
     },
 };
 use crate::handler::{
-    context::RequestContext,
+    context::{AgentContext, RequestContext},
     forward, list_read, query,
     reply::{ApiError, QueryMeta, Reply},
 };
 
 /// Replies 404 to requests for the older API, which had no policies.
-pub(crate) async fn legacy_api() -> Result<Reply, ApiError> {
+pub(crate) async fn legacy_api(_: AgentContext) -> Result<Reply, ApiError> {
     let text = "There is no such ACL endpoint. The legacy API (create, update, info, list, clone, destroy, rules) is \
                 not supported: use /v1/acl/token, /v1/acl/policy and /v1/acl/role";
     Err(ApiError::new(StatusCode::NOT_FOUND, text))

@@ -1,6 +1,5 @@
 //! Maintenance mode and draining: take a service of this agent, or the whole node, out of service, and back.
 
-use usher_catalog::virtual_node::VirtualNode;
 use usher_local::LocalError;
 use usher_model::{
     api::{ActionKind, RemoteAction},
@@ -10,20 +9,23 @@ use usher_syntax::values::{go_bool, go_duration};
 
 use super::{require_service, unknown_service};
 use crate::{
-    eureka,
     handler::{
         context::AgentContext,
         reply::{ApiError, Reply},
         warnings,
     },
+    v1::remote_action::AgentlessNode,
 };
 
 /// `PUT /v1/agent/service/maintenance/:id?enable=&reason=`.
-pub(crate) async fn service(cx: AgentContext) -> Result<Reply, ApiError> {
+pub(crate) async fn service(cx: AgentContext, agentless: Option<AgentlessNode>) -> Result<Reply, ApiError> {
     let id = cx.require_path_param("Missing service ID")?;
     let enable = enable(&cx)?;
-    if let Some(action) = eureka_action(&cx, if enable { ActionKind::Maintain } else { ActionKind::Resume }) {
-        return eureka::action::perform(&cx, &action).await;
+    let kind = if enable { ActionKind::Maintain } else { ActionKind::Resume };
+    if let Some(node) = agentless
+        && let Some(action) = agentless_action(&cx, node, kind)
+    {
+        return (node.perform)(&cx, &action).await;
     }
     let service = require_service(&cx, id)?;
     cx.authorize(&Permission::write(Resource::Service, &service.name))?;
@@ -31,11 +33,14 @@ pub(crate) async fn service(cx: AgentContext) -> Result<Reply, ApiError> {
 }
 
 /// `PUT /v1/agent/service/drain/:id?enable=&ttl=`. Consul has no such endpoint.
-pub(crate) async fn drain(cx: AgentContext) -> Result<Reply, ApiError> {
+pub(crate) async fn drain(cx: AgentContext, agentless: Option<AgentlessNode>) -> Result<Reply, ApiError> {
     let id = cx.require_path_param("Missing service ID")?;
     let enable = enable(&cx)?;
-    if let Some(action) = eureka_action(&cx, if enable { ActionKind::Drain } else { ActionKind::Undrain }) {
-        return eureka::action::perform(&cx, &action).await;
+    let kind = if enable { ActionKind::Drain } else { ActionKind::Undrain };
+    if let Some(node) = agentless
+        && let Some(action) = agentless_action(&cx, node, kind)
+    {
+        return (node.perform)(&cx, &action).await;
     }
     let service = require_service(&cx, id)?;
     cx.authorize(&Permission::write(Resource::Service, &service.name))?;
@@ -56,13 +61,13 @@ pub(crate) async fn node(cx: AgentContext) -> Result<Reply, ApiError> {
     set(&cx, None, enable).await
 }
 
-/// The action for an ID that this agent lacks, if it may be that of a Eureka instance. Those belong to every agent.
-fn eureka_action(cx: &AgentContext, kind: ActionKind) -> Option<RemoteAction> {
+/// The action for an ID that this agent lacks, if it may be that of an instance on `node`.
+fn agentless_action(cx: &AgentContext, node: AgentlessNode, kind: ActionKind) -> Option<RemoteAction> {
     if require_service(cx, &cx.path_param).is_ok() || cx.params.has("ttl") {
         return None;
     }
-    let action = RemoteAction::new(kind, VirtualNode::EUREKA.name(), &cx.path_param);
-    Some(RemoteAction { reason: cx.params.value("reason").to_owned(), ..action }).filter(eureka::action::applies)
+    let action = RemoteAction::new(kind, node.name, &cx.path_param);
+    Some(RemoteAction { reason: cx.params.value("reason").to_owned(), ..action }).filter(node.applies)
 }
 
 /// Parses `?enable=`, which is required.

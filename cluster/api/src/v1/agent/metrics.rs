@@ -10,7 +10,7 @@ use usher_cluster::agent::{ClusterHealth, Datacenter};
 use usher_gossip::membership::API_VERSION;
 use usher_model::HealthStatus;
 use usher_platform::blocking;
-use usher_telemetry::metrics::{AgentMetrics, wait_for_interval_end};
+use usher_telemetry::metrics::{AgentMetrics, SEND_INTERVAL, wait_for_interval_end};
 
 use crate::{
     handler::{
@@ -112,4 +112,16 @@ pub(crate) fn current_metrics(api: &ApiState) -> &AgentMetrics {
     set("agent.checks.warning", in_state(&HealthStatus::Warning));
     set("agent.checks.critical", in_state(&HealthStatus::Critical));
     metrics
+}
+
+/// Sends metrics at each interval if destinations are configured, until it is dropped.
+pub async fn export_metrics(api: Arc<ApiState>) {
+    let mut ticks = tokio::time::interval(SEND_INTERVAL);
+    loop {
+        ticks.tick().await;
+        let sinks = &api.options.load().metrics_sinks;
+        if !sinks.is_empty() {
+            sinks.send_summary(&current_metrics(&api).summary()).await;
+        }
+    }
 }

@@ -48,7 +48,7 @@ pub(crate) async fn read_self(cx: AgentContext) -> Result<Reply, ApiError> {
 }
 
 /// `GET /v1/agent/version`: the version of Consul whose API this is, since clients of Consul compare it.
-pub(crate) async fn version() -> Result<Reply, ApiError> {
+pub(crate) async fn version(_: AgentContext) -> Result<Reply, ApiError> {
     Reply::json(&json!({"SHA": "", "BuildDate": BUILD_DATE, "HumanVersion": API_VERSION, "FIPS": ""}))
 }
 

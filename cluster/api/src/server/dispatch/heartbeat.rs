@@ -6,18 +6,10 @@ use std::time::Duration;
 use http::StatusCode;
 use usher_catalog::Catalog;
 
-use super::{EurekaPath, PATH, parse_path};
-use crate::handler::{
-    reply::{ApiError, Reply},
-    route::Route,
-};
+use crate::handler::reply::{ApiError, Reply};
 
 /// Clients give a heartbeat as long as their interval, which is at least a second.
 const MAX_WAIT: Duration = Duration::from_millis(400);
-
-pub(crate) fn is_heartbeat(route: &Route, tail: &str) -> bool {
-    route.pattern == PATH && route.method == "PUT" && matches!(parse_path(tail), Ok(EurekaPath::Instance(..)))
-}
 
 /// Waits for a renewal while the agent has a leader. Afterwards the renewal goes on without its client.
 pub(crate) async fn respond_in_time(

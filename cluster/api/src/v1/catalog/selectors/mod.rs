@@ -134,3 +134,6 @@ const CONNECT: FieldTable<Service> = &[("Native", FieldGetter::Bool(|_| false))]
 fn socket_path(service: &Service) -> &str {
     service.locality.as_ref().map_or("", |locality| &locality.socket_path)
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,12 +8,12 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::mpsc,
 };
+use usher_api::{Control, Options, UiOptions, handler::access::GrantedAccess};
 use usher_catalog::authz::{AclSettings, EntryPoint};
 use usher_cluster::agent::{self, Agent};
 use usher_model::permission::{Permission, Resource};
 
-use super::{TestServer, agent_options, serve_agent};
-use crate::{Control, Options, UiOptions, handler::access::GrantedAccess, server::routes::ROUTES};
+use super::{TestServer, agent_options, routing::ROUTER, serve_agent};
 
 /// Secret of a token with all permissions.
 pub(super) const KEY: &str = "5ec2e7a0-1111-4222-8333-444455556666";
@@ -437,7 +437,7 @@ async fn a_policys_name_may_have_one_slash() {
 
 #[test]
 fn every_route_has_its_sample() {
-    let mut routes: Vec<String> = ROUTES.iter().map(|route| format!("{} {}", route.method, route.pattern)).collect();
+    let mut routes: Vec<String> = ROUTER.routes().map(|route| format!("{} {}", route.method, route.pattern)).collect();
     let mut samples: Vec<String> = SAMPLES.iter().map(|(rule, ..)| (*rule).to_owned()).collect();
     routes.sort();
     samples.sort();

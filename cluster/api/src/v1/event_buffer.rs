@@ -13,7 +13,7 @@ const MAX_EVENTS: usize = 256;
 const REMOTE_EXECUTION: &str = "_rexec";
 
 /// A received event.
-pub(crate) type SharedEvent = Arc<UserEvent>;
+pub type SharedEvent = Arc<UserEvent>;
 
 /// The events kept. Readers can wait for new ones.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl EventBuffer {
     }
 
     /// A receiver that is notified of new events.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<VecDeque<SharedEvent>>> {
+    pub fn subscribe(&self) -> watch::Receiver<Arc<VecDeque<SharedEvent>>> {
         self.events.subscribe()
     }
 

@@ -17,7 +17,7 @@ const MAX_LOGINS: usize = 10_000;
 const MAX_IDLE: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The logins at this agent.
-pub(crate) struct Logins {
+pub struct Logins {
     /// The cookie's name. Agents on one host share the browser's cookies, so each has its own.
     cookie: String,
     open: Mutex<HashMap<String, Login>>,
@@ -50,7 +50,7 @@ impl Logins {
     }
 
     /// Opens a login with this token, and returns its ID.
-    pub(crate) fn open(&self, token: &str, now: Instant) -> String {
+    pub fn open(&self, token: &str, now: Instant) -> String {
         let mut open = self.open.lock();
         open.retain(|_, login| !login.has_ended(now));
         if open.len() >= MAX_LOGINS
@@ -64,7 +64,7 @@ impl Logins {
     }
 
     /// The secret of the token that a login was opened with; empty if there is no such login.
-    pub(crate) fn token(&self, id: &str, now: Instant) -> String {
+    pub(crate) fn token_at(&self, id: &str, now: Instant) -> String {
         if id.is_empty() {
             return String::new();
         }
@@ -75,7 +75,7 @@ impl Logins {
     }
 
     /// Ends a login.
-    pub(crate) fn close(&self, id: &str) {
+    pub fn close(&self, id: &str) {
         self.open.lock().remove(id);
     }
 }
@@ -99,12 +99,12 @@ mod tests {
         assert_eq!(logins.id_in(&sent), id);
         assert_eq!(logins.id_in(&headers(format!("x{}={id}", logins.cookie()))), "");
         assert_eq!(Logins::default().id_in(&sent), "", "another agent on the host has its own");
-        assert_eq!(logins.token(&id, now + MAX_IDLE / 2), "s3cret");
-        assert_eq!(logins.token(&id, now + MAX_IDLE), "s3cret", "it was used since");
-        assert_eq!(logins.token(&id, now + MAX_IDLE * 2), "");
+        assert_eq!(logins.token_at(&id, now + MAX_IDLE / 2), "s3cret");
+        assert_eq!(logins.token_at(&id, now + MAX_IDLE), "s3cret", "it was used since");
+        assert_eq!(logins.token_at(&id, now + MAX_IDLE * 2), "");
         let other = logins.open("other", now);
         logins.close(&other);
-        assert_eq!((logins.token(&other, now), logins.token("", now)), (String::new(), String::new()));
+        assert_eq!((logins.token_at(&other, now), logins.token_at("", now)), (String::new(), String::new()));
     }
 
     #[test]
@@ -116,6 +116,6 @@ mod tests {
             logins.open("more", now + Duration::from_secs(2));
         }
         let later = now + Duration::from_secs(3);
-        assert_eq!((logins.token(&first, later).as_str(), logins.token(&second, later).as_str()), ("", "second"));
+        assert_eq!((logins.token_at(&first, later).as_str(), logins.token_at(&second, later).as_str()), ("", "second"));
     }
 }

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use serde_json::json;
-use usher_cluster::agent::PoolOptions;
-use usher_cluster::agent::{self, Agent};
+use usher_api::Options;
+use usher_cluster::agent::{self, Agent, PoolOptions};
 
 use super::{TestResponse, TestServer, agent_options, serve_agent, start_server};
-use crate::Options;
 
 /// Timeout of each step; no step should come near it.
 const TIMEOUT: Duration = Duration::from_secs(30);

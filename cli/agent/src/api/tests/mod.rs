@@ -1,9 +1,11 @@
 //! Tests the API over a socket, with a whole agent in this process.
 
+mod audit;
 mod client_agent;
-mod filters;
+mod forwarded;
 mod large_responses;
 mod permissions;
+mod routing;
 
 use std::{net::Ipv4Addr, path::Path, sync::Arc, time::Duration};
 
@@ -16,6 +18,7 @@ use tokio::{
     task::JoinHandle,
 };
 use tokio_util::sync::CancellationToken;
+use usher_api::{ApiState, Control, ListenSocket, Options, RequestLimiter, Router, SharedReplies};
 use usher_cluster::agent::{Agent, ServerPort};
 use usher_platform::net::{ClientTcpStream, connect_tcp, local};
 use usher_telemetry::{
@@ -23,9 +26,7 @@ use usher_telemetry::{
     metrics::AgentMetrics,
 };
 
-use super::{
-    ApiState, Control, EurekaDeltas, EventBuffer, ListenSocket, LivePages, Options, RequestLimiter, SharedReplies,
-};
+use crate::api::ApiExtensions;
 
 /// Timeout of each step; no step should come near it.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,23 +46,28 @@ pub(crate) async fn start_server(options: Options, socket: Option<&Path>) -> Tes
     serve_agent(agent, options, socket).await
 }
 
-pub(crate) async fn serve_agent(
+pub(crate) async fn serve_agent(agent: (Agent, ServerPort), options: Options, socket: Option<&Path>) -> TestServer {
+    serve_routes(agent, options, socket, ApiExtensions::router).await
+}
+
+async fn serve_routes(
     (agent, server_port): (Agent, ServerPort),
     options: Options,
     socket: Option<&Path>,
+    router: fn(&ApiExtensions) -> Router,
 ) -> TestServer {
     let (control, commands) = mpsc::channel(1);
     let shutdown = CancellationToken::new();
+    let extensions = ApiExtensions::default();
     let api = Arc::new(ApiState {
         agent,
         dns: None,
         forwards: Box::new(Vec::new),
         log: LogHub::open(logging::Options { level: tracing::Level::ERROR, json: false, file: None, syslog: None })
             .unwrap(),
-        events: EventBuffer::default(),
         options: ArcSwap::from_pointee(options),
-        live_pages: LivePages::default(),
-        eureka_deltas: EurekaDeltas::default(),
+        router: router(&extensions),
+        web_pages: Some(extensions.logins.clone()),
         shared_replies: SharedReplies::default(),
         request_limiter: RequestLimiter::default(),
         metrics: AgentMetrics::default(),
@@ -69,12 +75,13 @@ pub(crate) async fn serve_agent(
         debug_config: json!({}),
         stopping: shutdown.clone(),
     });
+    extensions.start_tasks(&api);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let mut listeners = vec![ListenSocket::Tcp(listener).into()];
     listeners
         .extend(socket.map(|path| ListenSocket::Unix(local::bind(path).and_then(local::listener).unwrap()).into()));
-    let serving = tokio::spawn(crate::serve(listeners, server_port, Arc::clone(&api), shutdown.clone()));
+    let serving = tokio::spawn(usher_api::serve(listeners, server_port, Arc::clone(&api), shutdown.clone()));
     TestServer { api, port, shutdown, serving, control: commands }
 }
 

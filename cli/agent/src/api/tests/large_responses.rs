@@ -1,13 +1,13 @@
 //! Tests that the large responses of all routes are queued, charged and shared, and that small ones pass them.
 
 use serde_json::{Value, json};
-
-use super::permissions::{AclServer, KEY, SAMPLES};
-use crate::handler::{
+use usher_api::handler::{
     reply::Reply,
     response_memory::{MAX_BYTES, MIN_LARGE_BYTES},
     response_sizes::ExpectedSize,
 };
+
+use super::permissions::{AclServer, KEY, SAMPLES};
 
 /// A server with so much data that most lists are large.
 async fn start_full_server() -> AclServer {

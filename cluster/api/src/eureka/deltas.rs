@@ -9,7 +9,7 @@ use std::{
 use parking_lot::Mutex;
 use usher_catalog::{CatalogState, authz::ReadClass, virtual_node::VirtualNode};
 
-use super::eureka_index::EurekaIndex;
+use crate::eureka::index::EurekaIndex;
 
 /// Minimum time a change stays in the delta. Clients poll every 30 seconds, and read the full list if they missed a
 /// change.
@@ -49,7 +49,7 @@ pub(crate) struct DeltaBase {
 
 impl EurekaDeltas {
     /// Keeps the base current on a server that no client asks, since clients may fail over to it.
-    pub(crate) fn observe(&self, state: &Arc<CatalogState>, now: Instant) {
+    pub fn observe(&self, state: &Arc<CatalogState>, now: Instant) {
         let has_index = self.index.try_lock().is_none_or(|index| index.state.applied_index() > 0);
         let is_used =
             has_index || self.past.lock().is_some() || state.node_entry(VirtualNode::EUREKA.name()).is_found();

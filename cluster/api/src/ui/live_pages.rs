@@ -1,19 +1,15 @@
-//! The UI in browsers: the pages that windows follow, and the logins.
+//! The pages that browsers follow.
 
 use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::logins::Logins;
-
 /// Web pages that are open in browsers.
 #[derive(Default)]
-pub struct LivePages {
+pub(crate) struct LivePages {
     /// The pages that windows follow.
     pub(crate) followed: Mutex<HashMap<PageKey, Arc<watch::Sender<RenderedPage>>>>,
-    /// The logins of their users.
-    pub(crate) logins: Logins,
 }
 
 /// The path of a page, and the token that it is rendered with.

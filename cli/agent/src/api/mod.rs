@@ -1,0 +1,43 @@
+//! Puts the HTTP API together: the routes of the core and of the extensions, with their state and their tasks.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use usher_api::{ApiState, Router, consul::EventBuffer, eureka::EurekaDeltas, ui::Logins};
+use usher_platform::{supervisor::restarting, tasks};
+
+/// The state of the extensions.
+#[derive(Default)]
+pub(crate) struct ApiExtensions {
+    events: Arc<EventBuffer>,
+    eureka_deltas: Arc<EurekaDeltas>,
+    pub(crate) logins: Arc<Logins>,
+}
+
+impl ApiExtensions {
+    pub(crate) fn router(&self) -> Router {
+        let routes = [
+            usher_api::routes(Some(usher_api::eureka::agentless_node())),
+            usher_api::consul::routes(self.events.clone()),
+            usher_api::eureka::routes(self.eureka_deltas.clone()),
+            usher_api::ui::routes(self.logins.clone(), self.events.clone()),
+        ];
+        Router::new(routes.into_iter().flatten())
+    }
+
+    /// Starts the tasks that the routes rely on. They end with the API.
+    pub(crate) fn start_tasks(self, api: &Arc<ApiState>) {
+        let Self { events, eureka_deltas, .. } = self;
+        let spawn = |task| tasks::spawn(api.stopping.clone().run_until_cancelled_owned(task));
+        spawn(restarting("metrics-export", api.clone(), usher_api::export_metrics));
+        spawn(restarting("remote-actions", api.agent.clone(), usher_api::perform_remote_actions));
+        let collect_events = move |agent| usher_api::consul::collect_events(agent, events.clone());
+        spawn(restarting("event-buffer", api.agent.clone(), collect_events));
+        if api.agent.is_server() {
+            let keep_deltas = move |catalog| usher_api::eureka::keep_deltas(catalog, eureka_deltas.clone());
+            spawn(restarting("eureka-deltas", api.agent.catalog().clone(), keep_deltas));
+        }
+    }
+}
