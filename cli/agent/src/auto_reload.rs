@@ -5,8 +5,8 @@ use std::{mem, time::Duration};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
-use usher_api::Control;
 use usher_config::{AgentFlags, config_files};
+use usher_http::Control;
 
 use super::file_stamps::FileStamps;
 

@@ -9,9 +9,9 @@ use std::{
 };
 
 use socket2::{Socket, Type};
-use usher_api::{HttpListener, ListenSocket};
 use usher_config::{Config, EncryptedDns, HttpListenAddr, SocketPermissions};
 use usher_dns::serve::{InheritedSockets, expand_wildcard};
+use usher_http::{HttpListener, ListenSocket};
 use usher_net::tls::TlsConfigurator;
 use usher_platform::{
     fs::{set_mode, set_owner},

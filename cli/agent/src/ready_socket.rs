@@ -10,8 +10,8 @@ use std::{
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tracing::{debug, warn};
-use usher_api::ApiState;
 use usher_config::SocketPermissions;
+use usher_http::ApiState;
 use usher_model::api::ReadinessView;
 use usher_platform::net::local;
 

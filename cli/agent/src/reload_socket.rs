@@ -11,8 +11,8 @@ use tokio::{
     sync::{mpsc, oneshot},
 };
 use tracing::{debug, warn};
-use usher_api::Control;
 use usher_config::SocketPermissions;
+use usher_http::Control;
 use usher_platform::net::local::{self, LocalStream};
 
 use super::listeners::bind_unix;

@@ -9,12 +9,12 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::{error, info, warn};
-use usher_api::{ApiState, Control, ReloadedSettings, RequestLimiter, SharedReplies};
 use usher_client::{settings::process_environment, watch::agent::RunningWatches};
 use usher_cluster::agent::{Agent, Options, ReloadableConfig, SecureOptions};
 use usher_config::{AgentFlags, Config, EncryptedDns, HttpListenAddr, config_files, reload::SettingChange};
 use usher_dns::serve::{DnsListeners, DnsServer, DnsSources, EncryptedListeners, InheritedSockets, TlsIdentity};
 use usher_gossip::membership::MemberStatus;
+use usher_http::{ApiState, Control, ReloadedSettings, RequestLimiter, SharedReplies};
 use usher_platform::{
     conditions::ConditionKind,
     net::resolver,
@@ -162,7 +162,7 @@ impl RunningAgent {
         if let Some(dns) = &api.dns {
             agent.start_query_reports(dns.clone());
         }
-        let serving = usher_api::serve(http_sockets.listeners, server_port, api.clone(), stop_http.clone());
+        let serving = usher_http::serve(http_sockets.listeners, server_port, api.clone(), stop_http.clone());
         let http = tasks::spawn(essential("http-server", serving));
         certificates.watch_files(conditions.clone(), stop_http.clone());
         let observed = (conditions.clone(), dns.as_ref().map(DnsServer::handle), audit_gaps.clone());

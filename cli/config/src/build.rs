@@ -69,7 +69,7 @@ pub(crate) fn build(
     };
     let dns_criteria =
         DnsCriteria { only_passing: dns.policy.only_passing, ignores_priorities: !dns.policy.is_rfc_mode() };
-    let api_options = usher_api::Options {
+    let api_options = usher_http::Options {
         dns_max_stale: dns.policy.max_stale,
         dns_criteria,
         ..part_options(&value, Default::default())?

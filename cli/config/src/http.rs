@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use usher_api::{Options, RateLimits, UiOptions, is_ui_path};
+use usher_http::{Options, RateLimits, UiOptions, is_ui_path};
 use usher_net::tls::renewal::is_usable_name;
 
 use super::{

@@ -206,7 +206,7 @@ impl DnsSettings {
 /// Settings of the HTTP API.
 #[derive(Clone, Debug)]
 pub struct HttpSettings {
-    pub options: usher_api::Options,
+    pub options: usher_http::Options,
     /// Port of plain HTTP, if it is enabled.
     pub port: Option<u16>,
     /// IP addresses in `client_addr`.

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use usher_api::TLS_PROTOCOLS;
+use usher_http::TLS_PROTOCOLS;
 use usher_net::tls::{CertificateAuthorities, Options, certificate::CertificateFiles};
 
 use super::{ConfigError, Warning, invalid, keys::Settings, listen::enabled_port};

@@ -4,19 +4,17 @@
 use std::sync::Arc;
 
 use usher_catalog::acl::{AclPolicy, AclRole, AclToken, AuthMethod, BindingRule};
-
-pub use crate::v1::{event::collect_events, event_buffer::EventBuffer};
-use crate::{
-    handler::{
-        body_limit::BodyLimit,
-        context::AgentContext,
-        route::{
-            AnsweredBy::{AnyAgent, Leader, Server},
-            Auth, Route, delete, get, post, put,
-        },
+use usher_http::{
+    body_limit::BodyLimit,
+    context::AgentContext,
+    route::{
+        AnsweredBy::{AnyAgent, Leader, Server},
+        Auth, Route, delete, get, post, put,
     },
-    v1::{acl, coordinate, event, kv, prepared, session, snapshot, txn},
 };
+
+use crate::v1::{acl, coordinate, event, kv, prepared, session, snapshot, txn};
+pub use crate::v1::{event::collect_events, event_buffer::EventBuffer};
 
 /// All routes. [`collect_events`] fills `events`.
 pub fn routes(events: Arc<EventBuffer>) -> Vec<Route> {

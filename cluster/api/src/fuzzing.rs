@@ -2,31 +2,18 @@
 
 use std::time::{Duration, SystemTime};
 
-use serde_json::Value;
-use tokio::io::AsyncRead;
 use usher_catalog::{CatalogState, command::Command, prepared_query::QueryChange, session::SessionChange};
 use usher_syntax::filter::Filter;
 
 pub use crate::eureka::fuzzing::{listings as eureka_listings, registration as eureka_registration};
 use crate::{
-    handler::{
-        body, body_encoding,
-        params::{self, QueryParams},
-    },
-    jwt::{self, JwtConfig, KeySet},
-    server::request_line_repair::RequestLineRepair,
+    jwt,
+    jwt::{JwtConfig, KeySet},
     v1::{
         catalog::{selectors, write},
         prepared, session, txn,
     },
 };
-
-/// The value of a body, and its text as `?pretty` writes it.
-pub fn json_body(bytes: &[u8]) -> Option<(Value, Vec<u8>)> {
-    let value = body::parse(bytes).ok()?;
-    let pretty = body_encoding::pretty_print(value.to_string().as_bytes());
-    Some((value, pretty))
-}
 
 /// The commands of the routes that accept this body.
 pub fn commands_of_body(bytes: &[u8]) -> Vec<Command> {
@@ -74,15 +61,4 @@ impl JwtLogin<'_> {
         assert!(applies.is_ok() && name.is_ok(), "a rule that was accepted can be used: {applies:?}, {name:?}");
         name.ok().filter(|_| applies == Ok(true))
     }
-}
-
-/// A connection's stream as the HTTP parser gets it.
-pub fn repair_request_line(stream: impl AsyncRead + Unpin) -> impl AsyncRead + Unpin {
-    RequestLineRepair::new(stream)
-}
-
-/// The decoded path and parameters of a request's target.
-pub fn decode_target(target: &str) -> Option<(String, Vec<(String, String)>)> {
-    let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    Some((params::decode_path(path)?.into_owned(), QueryParams::parse(query).ok()?.pairs().cloned().collect()))
 }

@@ -1,22 +1,22 @@
 //! The routes of the core: for each path and method its permission, its handler, and the agents that can answer.
 
 use usher_catalog::SubscriptionKey;
+use usher_http::{
+    context::AgentContext,
+    route::{
+        AnsweredBy::{AnyAgent, Leader, LeaderUnlessStale, Server, Subscription},
+        Auth, Route, delete, get, post, put,
+    },
+};
 
-use crate::{
-    handler::{
-        context::AgentContext,
-        route::{
-            AnsweredBy::{AnyAgent, Leader, LeaderUnlessStale, Server, Subscription},
-            Auth, Route, delete, get, post, put,
-        },
-    },
-    v1::{
-        agent,
-        catalog::{self, fail_open, health, history, internal, traffic, write as catalog_write},
-        operator::{self, secrets, security, usage},
-        remote_action::{self, AgentlessNode},
-        status,
-    },
+use crate::v1::{
+    agent, catalog,
+    catalog::{fail_open, health, history, internal, traffic, write as catalog_write},
+    operator,
+    operator::{secrets, security, usage},
+    remote_action,
+    remote_action::AgentlessNode,
+    status,
 };
 
 /// All routes. Draining and maintenance mode also reach the instances of `agentless`.

@@ -14,6 +14,7 @@ use futures_util::FutureExt as _;
 use serde::de::IgnoredAny;
 use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 use usher_api::fuzzing::{self as api, JwtLogin};
+use usher_http::fuzzing::{decode_target, json_body, repair_request_line};
 use usher_model::definition;
 use usher_syntax::schema::InputSource;
 
@@ -27,7 +28,7 @@ pub(crate) fn json(input: &[u8]) {
     match input {
         [b'c', file @ ..] => usher_config::fuzzing::json_file(&String::from_utf8_lossy(file)),
         [b'd', body @ ..] => {
-            let Some((value, pretty)) = api::json_body(body) else { return };
+            let Some((value, pretty)) = json_body(body) else { return };
             serde_json::from_slice::<IgnoredAny>(&pretty).expect("`?pretty` writes JSON");
             if let Ok(service) = definition::service_from_json(&value, InputSource::Api) {
                 let _ = usher_local::validate_declared_service(&service, true);
@@ -92,7 +93,7 @@ impl AsyncRead for ChunkedStream<'_> {
 }
 
 fn repaired(stream: &[u8], chunk_size: usize) -> Vec<u8> {
-    let (mut reader, mut read) = (api::repair_request_line(ChunkedStream { rest: stream, chunk_size }), Vec::new());
+    let (mut reader, mut read) = (repair_request_line(ChunkedStream { rest: stream, chunk_size }), Vec::new());
     reader.read_to_end(&mut read).now_or_never().unwrap().unwrap();
     read
 }
@@ -109,7 +110,7 @@ pub(crate) fn request_line(input: &[u8]) {
     assert_eq!(read, repaired(&read, usize::MAX), "there is nothing left to repair");
     let ((line, rest), (repaired_line, repaired_rest)) = (split_line(stream), split_line(&read));
     assert_eq!(rest, repaired_rest);
-    let meaning = |line| api::decode_target(str::from_utf8(line).ok()?);
+    let meaning = |line| decode_target(str::from_utf8(line).ok()?);
     if let Some(meant) = meaning(line) {
         assert_eq!(Some(meant), meaning(repaired_line));
     }

@@ -5,7 +5,8 @@ mod tests;
 
 use std::sync::Arc;
 
-use usher_api::{ApiState, Router, consul::EventBuffer, eureka::EurekaDeltas, ui::Logins};
+use usher_api::{consul::EventBuffer, eureka::EurekaDeltas, ui::Logins};
+use usher_http::{ApiState, Router};
 use usher_platform::{supervisor::restarting, tasks};
 
 /// The state of the extensions.

@@ -11,9 +11,9 @@ mod watch;
 use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::{Map, Value};
-use usher_api::{MAX_VALUE_LIMIT, Options as ApiOptions};
 use usher_cluster::agent::Options as AgentOptions;
 use usher_dns_core::policy::{DnsPolicy, MAX_UDP_PAYLOAD, UDP_PAYLOAD_MIN};
+use usher_http::{MAX_VALUE_LIMIT, Options as ApiOptions};
 use usher_model::{
     check::MAX_OUTPUT_BYTES,
     definition::{RawCheck, RawService},
@@ -26,12 +26,14 @@ pub(crate) use self::{
     forward::ForwardConfig,
     watch::WatchConfig,
 };
-use super::key::{
-    DurationNs, KeyTable,
-    Reload::{NotForChecks, Now, Replaced},
-    SettingGroup, settings,
+use super::{
+    ConfigError, invalid,
+    key::{
+        DurationNs, KeyTable,
+        Reload::{NotForChecks, Now, Replaced},
+        SettingGroup, settings,
+    },
 };
-use super::{ConfigError, invalid};
 
 /// Rotation age of log files, also if the configured one is not positive.
 pub(crate) const LOG_ROTATE_AGE: Duration = Duration::from_secs(24 * 3600);

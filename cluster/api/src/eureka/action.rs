@@ -7,6 +7,11 @@ use usher_catalog::{
     virtual_node::VirtualNode,
 };
 use usher_cluster::agent::Destination;
+use usher_http::{
+    context::AgentContext,
+    forward,
+    reply::{ApiError, Reply},
+};
 use usher_model::{
     Service,
     api::{ActionKind, RemoteAction},
@@ -14,14 +19,7 @@ use usher_model::{
 use usher_rpc::message::ApiRequest;
 
 use super::{authorize_write, leased_instance::LeasedInstance};
-use crate::{
-    AgentlessNode,
-    handler::{
-        context::AgentContext,
-        forward,
-        reply::{ApiError, Reply},
-    },
-};
+use crate::AgentlessNode;
 
 /// Eureka's node, for the routes of draining and maintenance mode.
 pub fn agentless_node() -> AgentlessNode {

@@ -34,6 +34,18 @@ use usher_catalog::{
     command::{Command, CommandRefusal, Deregistration},
     virtual_node::VirtualNode,
 };
+use usher_http::{
+    body,
+    context::{AgentContext, RequestContext},
+    list_read, query,
+    reply::{ApiError, Consistency, Reply},
+    route::{
+        AnsweredBy::{Leader, Server},
+        Auth, Route, delete, get, post, put,
+    },
+    shared_replies::{DataVersion, RenderedData},
+    state::ApiState,
+};
 use usher_model::{
     CheckId,
     permission::{Permission, Resource},
@@ -49,18 +61,6 @@ use self::{
     leased_instance::{LeasedInstance, service_id},
     listing::EurekaFormat,
     protocol::EurekaProtocol,
-};
-use crate::handler::{
-    body,
-    context::{AgentContext, RequestContext},
-    list_read, query,
-    reply::{ApiError, Consistency, Reply},
-    route::{
-        AnsweredBy::{Leader, Server},
-        Auth, Route, delete, get, post, put,
-    },
-    shared_replies::{DataVersion, RenderedData},
-    state::ApiState,
 };
 
 /// Prefix of all Eureka routes.

@@ -1,9 +1,9 @@
 //! The points in which Eureka's clients differ from those of Consul's API.
 
 use http::{HeaderMap, request::Parts};
+use usher_http::{options::Options, response::accepts_json, route::RouteProtocol};
 
 use super::{EurekaPath, FORMAT_PARAM, parse_path, password};
-use crate::handler::{options::Options, response::accepts_json, route::RouteProtocol};
 
 pub(super) struct EurekaProtocol;
 

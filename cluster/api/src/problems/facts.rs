@@ -17,6 +17,7 @@ use usher_cluster::{
     history::InstanceTransition,
 };
 use usher_gossip::membership::Member;
+use usher_http::context::{ItemPermission, RequestContext};
 use usher_model::{
     api::{StatusSource, format_time},
     permission::{Permission, Resource},
@@ -24,8 +25,6 @@ use usher_model::{
 use usher_platform::{clock, conditions::AgentCondition};
 use usher_raft::RaftPeer;
 use usher_rpc::query_reports::failed_names;
-
-use crate::handler::context::{ItemPermission, RequestContext};
 
 /// Time for which servers keep the changes of instances.
 const HISTORY_SPAN: Duration = Duration::from_secs(3600);

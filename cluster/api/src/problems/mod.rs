@@ -26,6 +26,7 @@ mod wording;
 use std::collections::{BTreeMap, BTreeSet};
 
 use usher_cluster::agent::Datacenter;
+use usher_http::context::RequestContext;
 use usher_model::api::{ProblemKind, ProblemSeverity, StatusReport};
 
 pub(crate) use self::{
@@ -35,7 +36,6 @@ pub(crate) use self::{
     instances::{InstanceFilter, list_instances},
     report::find_problems,
 };
-use crate::handler::context::RequestContext;
 
 /// The report from this agent's own catalog, as the caller may see it.
 pub(crate) fn status_report(cx: &RequestContext, datacenter: &Datacenter) -> StatusReport {

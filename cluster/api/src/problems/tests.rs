@@ -7,6 +7,7 @@ use usher_catalog::{
     command::{Command, Registration},
 };
 use usher_cluster::history::InstanceTransition;
+use usher_http::context::ItemPermission;
 use usher_model::{
     Check, NODE_MAINTENANCE_ID, SERF_HEALTH, Service,
     api::{StatusReport, parse_time},
@@ -17,7 +18,6 @@ use super::{
     facts::{CallerView, ClusterFacts, HistoryFacts},
     find_problems, list_instances,
 };
-use crate::handler::context::ItemPermission;
 
 /// A caller who may read all but the node or service with this name.
 struct CallerWithout(&'static str);

@@ -7,6 +7,10 @@ use usher_catalog::{
     CatalogState,
     acl::{AclTemplatedPolicy, NodeIdentity, ServiceIdentity},
 };
+use usher_http::{
+    context::RequestContext,
+    reply::{ApiError, Reply},
+};
 use usher_model::{
     api::format_time,
     permission::{Permission, Resource},
@@ -17,10 +21,6 @@ use super::{
     frame::{Site, UiSection},
     listing::ListQuery,
     time, widgets,
-};
-use crate::handler::{
-    context::RequestContext,
-    reply::{ApiError, Reply},
 };
 
 /// Tokens on a page; also the roles and policies that are shown.

@@ -2,13 +2,13 @@
 
 use maud::{Markup, html};
 use usher_cluster::agent::Datacenter;
+use usher_http::context::RequestContext;
 use usher_model::{
     api::ClientsView,
     permission::{Permission, Resource},
 };
 
 use super::{chart::ChartWindow, frame::Site, time, widgets};
-use crate::handler::context::RequestContext;
 
 /// Clients that are shown.
 const MAX_CLIENTS: usize = 100;

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use maud::html;
+use usher_http::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
+};
 use usher_model::permission::{Permission, Resource};
 
 use super::{frame::UiSection, site_for, widgets};
-use crate::{
-    consul::EventBuffer,
-    handler::{
-        context::AgentContext,
-        reply::{ApiError, Reply},
-    },
-};
+use crate::consul::EventBuffer;
 
 /// Characters of a payload that are shown.
 const MAX_CHARACTERS: usize = 200;

@@ -1,15 +1,15 @@
 //! Page with the forwarded ports of this agent: their instances, traffic and clients.
 
 use maud::{Markup, html};
+use usher_http::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
+};
 use usher_model::api::ForwardReport;
 
 use super::{
     frame::{Site, UiSection},
     site_for, widgets,
-};
-use crate::handler::{
-    context::AgentContext,
-    reply::{ApiError, Reply},
 };
 
 /// `GET /ui/forwards`.

@@ -6,10 +6,10 @@ use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use usher_gossip::membership::Member;
+use usher_http::reply::Reply;
 use usher_raft::Leadership;
 
 use super::time;
-use crate::handler::reply::Reply;
 
 /// Content security policy: only resources of this agent, no inline scripts, and no embedding in other sites.
 const POLICY: &str = "default-src 'none'; script-src 'self'; connect-src 'self'; style-src 'self'; img-src data:; \

@@ -2,14 +2,11 @@
 
 use maud::{Markup, html};
 use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, service_verdict::ServiceVerdict};
+use usher_http::context::{ItemPermission, RequestContext};
 use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, SERF_HEALTH, is_maintenance};
 
 use super::widgets;
-use crate::{
-    handler::context::{ItemPermission, RequestContext},
-    problems::effective_status,
-    v1::catalog::views::aggregated_status,
-};
+use crate::{problems::effective_status, v1::catalog::views::aggregated_status};
 
 /// Marks in a row of instances. With more instances, each stands for a share.
 const MAX_MARKS: usize = 10;

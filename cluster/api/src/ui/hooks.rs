@@ -3,9 +3,7 @@
 use std::time::Instant;
 
 use http::{HeaderMap, Method, StatusCode, header::ACCEPT, request::Parts};
-
-use super::{DISABLED_NOTICE, Logins, UiRoute, login, resolve_path, this_agent::redirect_to_agent_page};
-use crate::handler::{
+use usher_http::{
     context::RequestContext,
     options::Options,
     params::QueryParams,
@@ -14,6 +12,8 @@ use crate::handler::{
     route::RouteProtocol,
     web_pages::{PathTarget, WebPages},
 };
+
+use super::{DISABLED_NOTICE, Logins, UiRoute, login, resolve_path, this_agent::redirect_to_agent_page};
 
 impl WebPages for Logins {
     fn resolve<'p>(&self, options: &Options, peer: RequestSource, head: &'p Parts) -> Result<PathTarget<'p>, ApiError> {

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use usher_catalog::CatalogState;
+use usher_http::{context::RequestContext, reply::Reply};
 use usher_model::permission::{Permission, Resource};
 use uuid::Uuid;
 
@@ -10,10 +11,7 @@ use super::{
     listing::ListQuery,
     widgets,
 };
-use crate::{
-    handler::{context::RequestContext, reply::Reply},
-    v1::kv::authorize_listing,
-};
+use crate::v1::kv::authorize_listing;
 
 /// Keys on a page.
 const MAX_KEYS: usize = 1_000;

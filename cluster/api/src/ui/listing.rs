@@ -1,8 +1,7 @@
 //! The parameters of a long list (`?filter=`, `?status=`, `?sort=`, `?page=`), and the links that change them.
 
 use maud::{Markup, html};
-
-use crate::handler::context::RequestContext;
+use usher_http::context::RequestContext;
 
 /// The part of a list that a request asks for.
 pub(super) struct ListQuery<'a> {

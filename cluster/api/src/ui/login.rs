@@ -10,15 +10,15 @@ use usher_catalog::{
     acl::AclToken,
     authz::{Authorizer, EntryPoint},
 };
-use usher_telemetry::audit::AuditCaller;
-
-use super::{Logins, PATH, frame::UiSection, is_ui_view, link_root, site_for};
-use crate::handler::{
+use usher_http::{
     context::AgentContext,
     options::Options,
     params::QueryParams,
     reply::{ApiError, Reply, ReplyBody},
 };
+use usher_telemetry::audit::AuditCaller;
+
+use super::{Logins, PATH, frame::UiSection, is_ui_view, link_root, site_for};
 
 /// Label of the link to the login: the token's description or ID, or an invitation. `None` if ACLs are disabled.
 pub(super) fn user_label(authorizer: &Authorizer) -> Option<String> {

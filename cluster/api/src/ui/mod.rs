@@ -42,6 +42,15 @@ mod widgets;
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
+use usher_http::{
+    context::{AgentContext, ItemPermission, RequestContext},
+    options::{Options, is_ui_path},
+    query,
+    reply::{ApiError, Consistency, Reply, RequestSource},
+    response,
+    route::{AnsweredBy::Server, Auth, Route, get, post},
+};
+
 pub use self::logins::Logins;
 use self::{
     events::events,
@@ -54,17 +63,7 @@ use self::{
     names::names,
     this_agent::this_agent,
 };
-use crate::{
-    consul::EventBuffer,
-    handler::{
-        context::{AgentContext, ItemPermission, RequestContext},
-        options::{Options, is_ui_path},
-        query,
-        reply::{ApiError, Consistency, Reply, RequestSource},
-        response,
-        route::{AnsweredBy::Server, Auth, Route, get, post},
-    },
-};
+use crate::consul::EventBuffer;
 
 /// Path of the page in the routing table.
 const PATH: &str = "/ui/";
@@ -77,7 +76,7 @@ const ROOT_PARAM: &str = "at";
 const DISABLED_NOTICE: &str =
     "The UI is disabled on this agent. Start it with -ui, or set ui = true in its configuration and run usher reload.";
 
-/// All routes. The server needs the same `logins` as its [`WebPages`](crate::handler::web_pages::WebPages).
+/// All routes. The server needs the same `logins` as its [`WebPages`](usher_http::web_pages::WebPages).
 pub fn routes(logins: Arc<Logins>, buffer: Arc<EventBuffer>) -> Vec<Route> {
     let pages = Arc::<LivePages>::default();
     vec![
@@ -206,8 +205,9 @@ fn cacheable(kind: &'static str, text: &str) -> Reply {
 
 #[cfg(test)]
 mod tests {
+    use usher_http::options::UiOptions;
+
     use super::*;
-    use crate::handler::options::UiOptions;
 
     fn options(path: Option<&str>) -> Options {
         Options { ui: UiOptions { path: path.map(str::to_owned), ..UiOptions::default() }, ..Options::default() }

@@ -4,6 +4,10 @@
 use std::time::SystemTime;
 
 use maud::{Markup, html};
+use usher_http::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
+};
 use usher_model::api::{
     ChangeView, ClientsView, Explanation, NameHistoryView, NameStatsView, SecondaryStatus, parse_time, plain_head,
     plain_reason, plain_step,
@@ -16,15 +20,9 @@ use super::{
     frame::{Site, UiSection},
     site_for, time, widgets,
 };
-use crate::{
-    handler::{
-        context::AgentContext,
-        reply::{ApiError, Reply},
-    },
-    v1::agent::{
-        dns::explain_to_caller,
-        query_stats::{name_history, top_names},
-    },
+use crate::v1::agent::{
+    dns::explain_to_caller,
+    query_stats::{name_history, top_names},
 };
 
 /// Record types offered in the form.

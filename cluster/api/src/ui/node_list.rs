@@ -5,16 +5,16 @@ use std::collections::HashMap;
 use maud::html;
 use usher_catalog::{KnownCatalog, NodeEntry};
 use usher_cluster::agent::Datacenter;
+use usher_http::{
+    context::{ItemPermission, RequestContext},
+    reply::Reply,
+};
 
 use super::{
     frame::{self, Site, UiSection},
     health::{InstanceCounts, NodeState},
     listing::ListQuery,
     widgets,
-};
-use crate::handler::{
-    context::{ItemPermission, RequestContext},
-    reply::Reply,
 };
 
 const ROWS_PER_PAGE: usize = 200;

@@ -3,6 +3,10 @@
 use maud::{Markup, html};
 use usher_catalog::{KnownCatalog, NodeEntry};
 use usher_cluster::agent::Datacenter;
+use usher_http::{
+    context::{ItemPermission, RequestContext},
+    reply::Reply,
+};
 use usher_model::{
     NODE_MAINTENANCE_ID,
     discoverability::describe_unusable,
@@ -13,10 +17,6 @@ use super::{
     frame::{self, Site, UiSection},
     health::{NodeState, instance_state, instances_on},
     widgets,
-};
-use crate::handler::{
-    context::{ItemPermission, RequestContext},
-    reply::Reply,
 };
 
 /// Other nodes whose round-trip time is shown.

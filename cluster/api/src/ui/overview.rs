@@ -4,15 +4,15 @@ use maud::{Markup, html};
 use usher_catalog::KnownCatalog;
 use usher_cluster::agent::Datacenter;
 use usher_gossip::membership::{Member, MemberStatus};
+use usher_http::{
+    context::{ItemPermission, RequestContext},
+    reply::{ApiError, Reply},
+};
 use usher_model::permission::{Permission, Resource};
 
 use super::{
     frame::{self, Site, UiSection},
     widgets,
-};
-use crate::handler::{
-    context::{ItemPermission, RequestContext},
-    reply::{ApiError, Reply},
 };
 
 /// Agents shown.

@@ -2,15 +2,13 @@
 
 use maud::html;
 use usher_catalog::CatalogState;
+use usher_http::{context::RequestContext, reply::Reply};
 
 use super::{
     frame::{Site, UiSection},
     widgets,
 };
-use crate::{
-    handler::{context::RequestContext, reply::Reply},
-    v1::prepared,
-};
+use crate::v1::prepared;
 
 /// Queries shown.
 const MAX_ROWS: usize = 1_000;

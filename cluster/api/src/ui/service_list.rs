@@ -5,6 +5,10 @@ use std::{cmp::Reverse, time::SystemTime};
 use maud::{Markup, html};
 use usher_catalog::KnownCatalog;
 use usher_cluster::{agent::Datacenter, history::History};
+use usher_http::{
+    context::{ItemPermission, RequestContext},
+    reply::Reply,
+};
 use usher_model::{
     ServiceName,
     api::{MINUTES, ProblemKind},
@@ -21,10 +25,6 @@ use super::{
     summary, widgets,
 };
 use crate::{
-    handler::{
-        context::{ItemPermission, RequestContext},
-        reply::Reply,
-    },
     problems::status_report,
     v1::catalog::{query_reports::minutes_by_service, service_rules::judge_service},
 };

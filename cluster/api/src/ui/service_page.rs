@@ -12,6 +12,10 @@ use usher_cluster::{
     agent::Datacenter,
     history::{History, InstanceTransition},
 };
+use usher_http::{
+    context::{ItemPermission, RequestContext},
+    reply::Reply,
+};
 use usher_model::{
     HealthStatus,
     api::{InstanceStatus, format_time, parse_time},
@@ -28,10 +32,6 @@ use super::{
     time, traffic_form, widgets,
 };
 use crate::{
-    handler::{
-        context::{ItemPermission, RequestContext},
-        reply::Reply,
-    },
     problems::{ClusterFacts, InstanceFilter, list_instances},
     v1::catalog::{history::change_view, query_reports::clients_of, service_rules::judge_service},
 };

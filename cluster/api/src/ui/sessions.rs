@@ -2,6 +2,7 @@
 
 use maud::html;
 use usher_catalog::{CatalogState, session::SessionBehavior};
+use usher_http::{context::RequestContext, reply::Reply};
 use usher_model::{
     CheckId,
     permission::{Permission, Resource},
@@ -11,7 +12,6 @@ use super::{
     frame::{Site, UiSection},
     widgets,
 };
-use crate::handler::{context::RequestContext, reply::Reply};
 
 /// Sessions shown.
 const MAX_ROWS: usize = 1_000;

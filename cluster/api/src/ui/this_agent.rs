@@ -5,6 +5,11 @@ use std::time::Duration;
 use http::StatusCode;
 use maud::{Markup, html};
 use usher_catalog::{KnownCatalog, ServiceEntry, authz::EntryPoint};
+use usher_http::{
+    context::{AgentContext, ItemPermission, RequestContext},
+    reply::{ApiError, Reply},
+    response,
+};
 use usher_model::Check;
 
 use super::{
@@ -13,11 +18,6 @@ use super::{
     link_root, site_for, time, widgets,
 };
 use crate::{
-    handler::{
-        context::{AgentContext, ItemPermission, RequestContext},
-        reply::{ApiError, Reply},
-        response,
-    },
     problems::{ClusterFacts, own_conditions},
     v1::catalog::service_rules::judge_service,
 };

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use usher_catalog::{CatalogState, CoordinateEntry, Topic};
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    context::{AgentContext, ItemPermission, RequestContext},
+    list_read, query,
+    reply::{ApiError, Reply},
+};
 use usher_model::{
     api::{DatacenterCoordinates, NodeCoordinate},
     coordinate::{Coordinate, DIMENSIONS},
     permission::{Permission, Resource},
-};
-
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
-    context::{AgentContext, ItemPermission, RequestContext},
-    list_read, query,
-    reply::{ApiError, Reply},
 };
 
 /// `GET /v1/coordinate/nodes`.

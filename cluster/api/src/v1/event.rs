@@ -10,22 +10,20 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::StatusCode;
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
 use usher_cluster::agent::Agent;
-use usher_gossip::event::{ACTION_EVENT, EVENT_VERSION, EventError, NewEvent, RENEWAL_EVENT, UserEvent};
+use usher_gossip::event::{ACTION_EVENT, EVENT_VERSION, NewEvent, RENEWAL_EVENT, UserEvent};
+use usher_http::{
+    context::{AgentContext, RequestContext},
+    query,
+    query::QueryOptions,
+    reply::{ApiError, Reply},
+};
 use usher_model::{
     api::ApiEvent,
     permission::{Permission, Resource},
 };
 use uuid::Uuid;
 
-use crate::{
-    handler::{
-        context::{AgentContext, RequestContext},
-        query,
-        query::QueryOptions,
-        reply::{ApiError, Reply},
-    },
-    v1::event_buffer::{Audience, EventBuffer, SharedEvent},
-};
+use crate::v1::event_buffer::{Audience, EventBuffer, SharedEvent};
 
 /// The events that agents send to each other.
 const RESERVED_NAMES: [&str; 2] = [ACTION_EVENT, RENEWAL_EVENT];
@@ -104,15 +102,6 @@ fn event_index(id: Uuid) -> u64 {
     high ^ low
 }
 
-impl From<EventError> for ApiError {
-    fn from(error: EventError) -> Self {
-        match error {
-            EventError::Denied(denied) => denied.into(),
-            error => Self::internal(error.to_string()),
-        }
-    }
-}
-
 fn event_view(UserEvent { id, time, event }: &UserEvent) -> ApiEvent {
     let NewEvent { name, payload, node_filter, service_filter, tag_filter } = event.clone();
     let payload = (!payload.is_empty()).then(|| STANDARD.encode(payload));
@@ -130,6 +119,7 @@ fn event_view(UserEvent { id, time, event }: &UserEvent) -> ApiEvent {
 
 #[cfg(test)]
 mod tests {
+    use usher_gossip::event::EventError;
     use usher_model::permission::PermissionDenied;
 
     use super::*;

@@ -17,6 +17,13 @@ use usher_catalog::{
     in_service::{InstanceReadiness, MAX_OPTIONAL_WAIT},
     prepared_query::{PreparedQuery, QueryChange, QueryFailover, QueryTemplate, ServiceQuery},
 };
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    context::{ItemPermission, RequestContext},
+    list_read, query,
+    reply::{ApiError, QueryMeta, Reply},
+};
 use usher_model::{
     limits::NAME_BYTES,
     permission::{Permission, Resource},
@@ -25,12 +32,6 @@ use usher_syntax::duration;
 use uuid::Uuid;
 
 use super::catalog::views::HealthView;
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
-    context::{ItemPermission, RequestContext},
-    list_read, query,
-    reply::{ApiError, QueryMeta, Reply},
-};
 
 /// `GET /v1/query`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {

@@ -26,6 +26,12 @@ use usher_gossip::{
     event::{ACTION_EVENT, NewEvent},
     membership::MemberStatus,
 };
+use usher_http::{
+    context::{AgentContext, ItemPermission},
+    forward,
+    reply::{ApiError, Reply},
+    warnings,
+};
 use usher_model::{
     CONSUL_SERVICE, NodeName,
     api::{ActionKind, RemoteAction},
@@ -33,13 +39,6 @@ use usher_model::{
 };
 use usher_platform::tasks;
 use usher_rpc::message::{ApiRequest, ApiResponse};
-
-use crate::handler::{
-    context::{AgentContext, ItemPermission},
-    forward,
-    reply::{ApiError, Reply},
-    warnings,
-};
 
 /// Stands for the agents whose names the caller may not read.
 const UNNAMED_AGENT: &str = "another agent";

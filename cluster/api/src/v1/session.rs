@@ -11,6 +11,13 @@ use usher_catalog::{
     command::Command,
     session::{Session, SessionBehavior, SessionChange},
 };
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    context::RequestContext,
+    list_read, query,
+    reply::{ApiError, Consistency, Reply},
+};
 use usher_model::{
     CheckId, FoldedName, SERF_HEALTH,
     api::CreatedSession,
@@ -18,13 +25,6 @@ use usher_model::{
 };
 use usher_syntax::duration;
 use uuid::Uuid;
-
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
-    context::RequestContext,
-    list_read, query,
-    reply::{ApiError, Consistency, Reply},
-};
 
 const NO_SESSION: &str = "Missing session";
 /// Consul's default lock delay.

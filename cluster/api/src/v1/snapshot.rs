@@ -2,10 +2,8 @@
 
 use std::borrow::Cow;
 
-use http::StatusCode;
-use usher_cluster::agent::{RestoreReport, SnapshotError, SnapshotRestoreError};
-
-use crate::handler::{
+use usher_cluster::agent::RestoreReport;
+use usher_http::{
     context::RequestContext,
     query::QueryOptions,
     reply::{ApiError, Consistency, QueryMeta, Reply, ReplyBody, SNAPSHOT},
@@ -37,20 +35,4 @@ pub(crate) async fn restore(cx: RequestContext) -> Result<Reply, ApiError> {
     let RestoreReport { skipped, mut notes } = datacenter.restore_snapshot(file).await?;
     notes.extend((!skipped.is_empty()).then(|| format!("Not restored, because it is not supported: {skipped}")));
     Ok(if notes.is_empty() { Reply::empty() } else { Reply::text(TEXT, notes.join("\n") + "\n") })
-}
-
-impl From<SnapshotError> for ApiError {
-    fn from(error: SnapshotError) -> Self {
-        let status = match error {
-            SnapshotError::Busy => StatusCode::TOO_MANY_REQUESTS,
-            _ => StatusCode::INTERNAL_SERVER_ERROR,
-        };
-        Self::new(status, error.to_string())
-    }
-}
-
-impl From<SnapshotRestoreError> for ApiError {
-    fn from(error: SnapshotRestoreError) -> Self {
-        Self::internal(error.to_string())
-    }
 }

@@ -15,6 +15,18 @@ use usher_catalog::{
     transaction::{CatalogVerb, TxnOp},
 };
 use usher_cluster::agent::Datacenter;
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    body_encoding::stream_json_list,
+    context::RequestContext,
+    list_read::json_size,
+    query,
+    query::QueryOptions,
+    reply::{ApiError, Consistency, Reply, ReplyBody},
+    response_memory::MIN_LARGE_BYTES,
+    warnings,
+};
 use usher_model::{
     Node,
     discoverability::{node_warnings, service_warnings},
@@ -27,16 +39,6 @@ use super::{
     },
     kv::{KvPairView, authorize_listing},
     session,
-};
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
-    body_encoding::stream_json_list,
-    context::RequestContext,
-    list_read::json_size,
-    query::{self, QueryOptions},
-    reply::{ApiError, Consistency, Reply, ReplyBody},
-    response_memory::MIN_LARGE_BYTES,
-    warnings,
 };
 
 /// Limit of operations in a transaction, as in Consul since 1.14.

@@ -11,8 +11,8 @@ use tokio::{
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
-use usher_api::{ApiState, Router};
 use usher_cluster::agent::{Agent, ServerPort};
+use usher_http::{ApiState, Router};
 use usher_telemetry::{
     audit::{AuditGaps, AuditLog, AuditOptions, AuditSink},
     logging::{self, LogHub, LogRotation},
@@ -75,7 +75,7 @@ impl AuditedApi {
             debug_config: Value::Null,
             stopping: CancellationToken::new(),
         });
-        let serving = tokio::spawn(usher_api::serve(Vec::new(), server_port, state.clone(), state.stopping.clone()));
+        let serving = tokio::spawn(usher_http::serve(Vec::new(), server_port, state.clone(), state.stopping.clone()));
         Self { host, process, writes: 0, state, gaps, serving }
     }
 
@@ -91,7 +91,7 @@ impl AuditedApi {
         );
         let time_limit = Duration::from_millis(if rand::random() { rand::random_range(1..60) } else { 10_000 });
         let (mut client, server) = tokio::io::duplex(4096);
-        tokio::spawn(usher_api::serve_stream(self.state.clone(), server));
+        tokio::spawn(usher_http::serve_stream(self.state.clone(), server));
         tokio::spawn(timeout(time_limit, async move {
             client.write_all(request.as_bytes()).await?;
             client.read_u8().await

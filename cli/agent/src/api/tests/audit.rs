@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use serde_json::Value;
-use usher_api::Options;
+use usher_http::Options;
 use usher_telemetry::{
     audit::{AuditLog, AuditOptions, AuditSink},
     logging::LogRotation,

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::json;
-use usher_api::Options;
 use usher_cluster::agent::{self, Agent, PoolOptions};
+use usher_http::Options;
 
 use super::{TestResponse, TestServer, agent_options, serve_agent, start_server};
 

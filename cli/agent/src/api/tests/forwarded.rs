@@ -1,8 +1,8 @@
 //! Tests the requests that other agents forward.
 
 use tokio_util::sync::CancellationToken;
-use usher_api::{Options, server::dispatch::ForwardedRequestHandler};
 use usher_cluster::agent::ApiHandler;
+use usher_http::{Options, server::dispatch::ForwardedRequestHandler};
 use usher_rpc::message::ApiRequest;
 
 use super::start_server;

@@ -1,7 +1,7 @@
 //! Tests that the large responses of all routes are queued, charged and shared, and that small ones pass them.
 
 use serde_json::{Value, json};
-use usher_api::handler::{
+use usher_http::{
     reply::Reply,
     response_memory::{MAX_BYTES, MIN_LARGE_BYTES},
     response_sizes::ExpectedSize,

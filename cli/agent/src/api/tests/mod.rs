@@ -18,8 +18,8 @@ use tokio::{
     task::JoinHandle,
 };
 use tokio_util::sync::CancellationToken;
-use usher_api::{ApiState, Control, ListenSocket, Options, RequestLimiter, Router, SharedReplies};
 use usher_cluster::agent::{Agent, ServerPort};
+use usher_http::{ApiState, Control, ListenSocket, Options, RequestLimiter, Router, SharedReplies};
 use usher_platform::net::{ClientTcpStream, connect_tcp, local};
 use usher_telemetry::{
     logging::{self, LogHub},
@@ -81,7 +81,7 @@ async fn serve_routes(
     let mut listeners = vec![ListenSocket::Tcp(listener).into()];
     listeners
         .extend(socket.map(|path| ListenSocket::Unix(local::bind(path).and_then(local::listener).unwrap()).into()));
-    let serving = tokio::spawn(usher_api::serve(listeners, server_port, Arc::clone(&api), shutdown.clone()));
+    let serving = tokio::spawn(usher_http::serve(listeners, server_port, Arc::clone(&api), shutdown.clone()));
     TestServer { api, port, shutdown, serving, control: commands }
 }
 

@@ -8,9 +8,9 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::mpsc,
 };
-use usher_api::{Control, Options, UiOptions, handler::access::GrantedAccess};
 use usher_catalog::authz::{AclSettings, EntryPoint};
 use usher_cluster::agent::{self, Agent};
+use usher_http::{Control, Options, UiOptions, access::GrantedAccess};
 use usher_model::permission::{Permission, Resource};
 
 use super::{TestServer, agent_options, routing::ROUTER, serve_agent};

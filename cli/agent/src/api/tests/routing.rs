@@ -2,15 +2,13 @@
 
 use std::{collections::HashSet, sync::LazyLock};
 
-use usher_api::{
-    Options, Router,
-    handler::{
-        context::RequestContext,
-        route::{AnsweredBy, Auth, RouteHandler, get},
-        router::RouteMatch,
-    },
-};
 use usher_cluster::agent::Agent;
+use usher_http::{
+    Options, Router,
+    context::RequestContext,
+    route::{AnsweredBy, Auth, RouteHandler, get},
+    router::RouteMatch,
+};
 
 use super::{agent_options, serve_routes};
 use crate::api::ApiExtensions;

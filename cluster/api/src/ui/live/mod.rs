@@ -16,17 +16,15 @@ use tokio::{
     sync::{mpsc, watch},
     time::Instant,
 };
+use usher_http::{
+    context::AgentContext,
+    reply::{ApiError, Reply, ReplyBody},
+};
 use usher_platform::tasks;
 
 use self::page_diff::{diff, split_html};
 use super::{explain_refusal, is_ui_view};
-use crate::{
-    handler::{
-        context::AgentContext,
-        reply::{ApiError, Reply, ReplyBody},
-    },
-    ui::live_pages::{LivePages, PageKey, RenderedPage},
-};
+use crate::ui::live_pages::{LivePages, PageKey, RenderedPage};
 
 /// Minimum time between two versions of a page.
 const MIN_RENDER_INTERVAL: Duration = Duration::from_millis(500);
@@ -163,8 +161,9 @@ async fn send_changes(mut page: watch::Receiver<RenderedPage>, window: mpsc::Sen
 
 #[cfg(test)]
 mod tests {
+    use usher_http::{Options, UiOptions};
+
     use super::*;
-    use crate::{Options, UiOptions};
 
     #[test]
     fn only_pages_are_followed() {

@@ -8,6 +8,12 @@ use usher_catalog::{
     CatalogState, Indexed,
     acl::{AclChange, AuthMethod, BindType, BindingRule},
 };
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    context::RequestContext,
+    reply::{ApiError, Reply},
+};
 use usher_syntax::duration;
 use uuid::Uuid;
 
@@ -16,14 +22,7 @@ use super::{
     object::{self, AclObject},
     views,
 };
-use crate::{
-    handler::{
-        body::{self, BodyError, BodyFields},
-        context::RequestContext,
-        reply::{ApiError, Reply},
-    },
-    jwt::{self, JwtConfig},
-};
+use crate::{jwt, jwt::JwtConfig};
 
 /// The limit of `MaxTokenTTL`.
 const MAX_TOKEN_TTL: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);

@@ -6,6 +6,10 @@ use usher_catalog::{
     acl::AclToken,
     authz::{EntryPoint, LoggedDenial},
 };
+use usher_http::{
+    context::{AgentContext, RequestContext},
+    reply::{ApiError, Reply},
+};
 use usher_model::{
     api::{DenialView, PermissionExplanation, TokenSummary},
     permission::{AccessLevel, Permission, Resource},
@@ -13,10 +17,6 @@ use usher_model::{
 use usher_rpc::message::ApiRequest;
 
 use super::{not_found, parse_id};
-use crate::handler::{
-    context::{AgentContext, RequestContext},
-    reply::{ApiError, Reply},
-};
 
 /// Query parameter: return only this agent's denials.
 const OWN: &str = "own";

@@ -5,13 +5,13 @@ use usher_catalog::{
     CatalogState,
     acl::{AclTemplatedPolicy, NodeIdentity, ServiceIdentity, template_rules},
 };
-use uuid::Uuid;
-
-use super::builtin_templates::takes_name;
-use crate::handler::{
+use usher_http::{
     body::{BodyError, BodyFields},
     reply::ApiError,
 };
+use uuid::Uuid;
+
+use super::builtin_templates::takes_name;
 
 /// A policy or role named by its ID, or else by its name.
 struct AclLink {

@@ -10,18 +10,20 @@ use usher_catalog::{
         ServiceIdentity,
     },
 };
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    context::RequestContext,
+    reply::{ApiError, Reply},
+};
 use usher_model::permission::PermissionDenied;
 use usher_telemetry::audit::AuditCaller;
 use uuid::Uuid;
 
 use super::{auth_methods::parse_config, bound_names, issuer_keys, links, not_found, now, views};
 use crate::{
-    handler::{
-        body::{self, BodyError, BodyFields},
-        context::RequestContext,
-        reply::{ApiError, Reply},
-    },
-    jwt::{self, Claims, JwtConfig, JwtError},
+    jwt,
+    jwt::{Claims, JwtConfig, JwtError},
 };
 
 /// `POST /v1/acl/login`.

@@ -26,6 +26,11 @@ use std::time::Duration;
 use http::StatusCode;
 use usher_catalog::{CatalogState, Indexed, Topic, acl::AclChange, command::Command};
 use usher_cluster::agent::Datacenter;
+use usher_http::{
+    context::{AgentContext, RequestContext},
+    forward, list_read, query,
+    reply::{ApiError, QueryMeta, Reply},
+};
 use usher_platform::clock;
 use uuid::Uuid;
 
@@ -42,11 +47,6 @@ pub(crate) use self::{
         bootstrap, create as create_token, list as list_tokens, read as read_token, read_own as own_token,
         update as update_token,
     },
-};
-use crate::handler::{
-    context::{AgentContext, RequestContext},
-    forward, list_read, query,
-    reply::{ApiError, QueryMeta, Reply},
 };
 
 /// Replies 404 to requests for the older API, which had no policies.

@@ -3,14 +3,14 @@
 use std::{fmt::Display, sync::Arc};
 
 use usher_catalog::{CatalogState, Indexed, acl::AclChange};
-use uuid::Uuid;
-
-use super::{forward_to_primary, not_found, parse_id, write};
-use crate::handler::{
+use usher_http::{
     body::BodyError,
     context::RequestContext,
     reply::{ApiError, Reply},
 };
+use uuid::Uuid;
+
+use super::{forward_to_primary, not_found, parse_id, write};
 
 /// A kind of object of access control.
 pub(crate) trait AclObject: Send + Sync + Sized + 'static {

@@ -7,6 +7,12 @@ use usher_catalog::{
     acl::{AclChange, AclPolicy},
     acl_rules,
 };
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    context::RequestContext,
+    reply::{ApiError, Reply},
+};
 use usher_model::limits;
 use uuid::Uuid;
 
@@ -14,11 +20,6 @@ use super::{
     check_name,
     object::{self, AclObject, FindNamed},
     views,
-};
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
-    context::RequestContext,
-    reply::{ApiError, Reply},
 };
 
 /// Namespace of built-in policies, the part of the name before the slash.

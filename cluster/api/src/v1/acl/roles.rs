@@ -6,6 +6,12 @@ use usher_catalog::{
     CatalogState, Indexed,
     acl::{AclChange, AclRole},
 };
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    context::RequestContext,
+    reply::{ApiError, Reply},
+};
 use uuid::Uuid;
 
 use super::{
@@ -13,11 +19,6 @@ use super::{
     links::{AclLinks, ResolvedLinks},
     object::{self, AclObject, FindNamed},
     parse_id, views,
-};
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
-    context::RequestContext,
-    reply::{ApiError, Reply},
 };
 
 /// `GET /v1/acl/roles`. `?policy=` selects the roles with that policy.

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use serde::Serialize;
 use usher_catalog::acl::{AclTemplatedPolicy, template_rules};
-use usher_model::api::PolicyTemplateView;
-
-use super::{builtin_templates::TEMPLATES, links::validate_templated_policy};
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
     context::RequestContext,
     reply::{ApiError, Reply},
 };
+use usher_model::api::PolicyTemplateView;
+
+use super::{builtin_templates::TEMPLATES, links::validate_templated_policy};
 
 /// Placeholder for the name in the rules that the API shows.
 const NAME_PLACEHOLDER: &str = "${name}";

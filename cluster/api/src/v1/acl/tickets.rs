@@ -4,16 +4,17 @@ use std::{sync::Arc, time::Duration};
 
 use usher_catalog::acl::{AclChange, AclToken, Secret, ServiceIdentity, Ticket};
 use usher_cluster::secure::JoinString;
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    context::{AgentContext, RequestContext},
+    reply::{ApiError, Reply},
+};
 use usher_model::api::{TicketEntry, TicketView};
 use usher_syntax::duration;
 use uuid::Uuid;
 
 use super::{links, milliseconds, now, views};
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
-    context::{AgentContext, RequestContext},
-    reply::{ApiError, Reply},
-};
 
 /// Lifetime of a ticket without one of its own.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(60 * 60);

@@ -8,6 +8,12 @@ use usher_catalog::{
     acl::{AclChange, AclToken, Secret},
     command::CommandRefusal,
 };
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    context::RequestContext,
+    reply::{ApiError, Reply},
+};
 use usher_model::{
     ServiceName,
     permission::{Permission, Resource},
@@ -21,11 +27,6 @@ use super::{
     milliseconds, not_found, now,
     object::{self, AclObject},
     parse_id, views,
-};
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
-    context::RequestContext,
-    reply::{ApiError, Reply},
 };
 
 /// The shortest lifetime of a token that expires.

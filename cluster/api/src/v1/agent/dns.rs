@@ -2,12 +2,11 @@
 //! it notifies. Consul has none of these routes.
 
 use http::StatusCode;
-use usher_model::api::{DnsInspector, Explanation, InspectionError};
-
-use crate::handler::{
+use usher_http::{
     context::{AgentContext, ItemPermission},
     reply::{ApiError, Reply},
 };
+use usher_model::api::{DnsInspector, Explanation};
 
 /// `GET /v1/agent/dns/secondaries`.
 pub(crate) async fn secondaries(cx: AgentContext) -> Result<Reply, ApiError> {
@@ -65,13 +64,4 @@ pub(crate) async fn instances(cx: AgentContext) -> Result<Reply, ApiError> {
 /// `GET /v1/agent/forwards`.
 pub(crate) async fn forwards(cx: AgentContext) -> Result<Reply, ApiError> {
     Reply::json(&(cx.api.forwards)())
-}
-
-impl From<InspectionError> for ApiError {
-    fn from(error: InspectionError) -> Self {
-        match error {
-            InspectionError::Invalid(text) => Self::new(StatusCode::BAD_REQUEST, text),
-            InspectionError::Failed(text) => Self::internal(text),
-        }
-    }
 }

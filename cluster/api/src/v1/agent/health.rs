@@ -3,6 +3,10 @@
 use std::collections::HashMap;
 
 use http::StatusCode;
+use usher_http::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
+};
 use usher_local::LocalState;
 use usher_model::{
     Check, HealthStatus, Service,
@@ -13,13 +17,7 @@ use super::{
     find_service,
     views::{AgentServiceView, EmptyDefinitionView, ServiceHealthView},
 };
-use crate::{
-    handler::{
-        context::AgentContext,
-        reply::{ApiError, Reply},
-    },
-    v1::catalog::{maintenance, views::CheckView},
-};
+use crate::v1::catalog::{maintenance, views::CheckView};
 
 /// The worst status of a service's checks; the order is from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

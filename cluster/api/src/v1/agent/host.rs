@@ -11,15 +11,14 @@ use std::{
 };
 
 use serde_json::{Map, Value, json};
+use usher_http::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
+};
 use usher_platform::{
     clock,
     fs::{DiskUsage, disk_usage},
     host::{self, kernel_report},
-};
-
-use crate::handler::{
-    context::AgentContext,
-    reply::{ApiError, Reply},
 };
 
 const OS_RELEASE: &str = "/etc/os-release";

@@ -1,5 +1,10 @@
 //! Maintenance mode and draining: take a service of this agent, or the whole node, out of service, and back.
 
+use usher_http::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
+    warnings,
+};
 use usher_local::LocalError;
 use usher_model::{
     api::{ActionKind, RemoteAction},
@@ -8,14 +13,7 @@ use usher_model::{
 use usher_syntax::values::{go_bool, go_duration};
 
 use super::{require_service, unknown_service};
-use crate::{
-    handler::{
-        context::AgentContext,
-        reply::{ApiError, Reply},
-        warnings,
-    },
-    v1::remote_action::AgentlessNode,
-};
+use crate::v1::remote_action::AgentlessNode;
 
 /// `PUT /v1/agent/service/maintenance/:id?enable=&reason=`.
 pub(crate) async fn service(cx: AgentContext, agentless: Option<AgentlessNode>) -> Result<Reply, ApiError> {

@@ -8,19 +8,17 @@ use metrics::Label;
 use usher_catalog::{CatalogState, ServiceEntry};
 use usher_cluster::agent::{ClusterHealth, Datacenter};
 use usher_gossip::membership::API_VERSION;
+use usher_http::{
+    context::{AgentContext, ItemPermission},
+    options::Options,
+    reply::{ApiError, Reply, ReplyBody},
+    state::ApiState,
+};
 use usher_model::HealthStatus;
 use usher_platform::blocking;
 use usher_telemetry::metrics::{AgentMetrics, SEND_INTERVAL, wait_for_interval_end};
 
-use crate::{
-    handler::{
-        context::{AgentContext, ItemPermission},
-        options::Options,
-        reply::{ApiError, Reply, ReplyBody},
-        state::ApiState,
-    },
-    problems,
-};
+use crate::problems;
 
 /// Services without a healthy instance that get a series of their own. The others are only counted.
 const MAX_NAMED_SERVICES: usize = 500;

@@ -28,16 +28,16 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::oneshot;
 use usher_cluster::agent::Destination;
 use usher_gossip::membership::Member;
+use usher_http::{
+    context::{AgentContext, ItemPermission},
+    reply::{ApiError, Reply},
+    state::Control,
+};
 use usher_local::LocalState;
 use usher_model::{Check, Service};
 use usher_rpc::message::ApiRequest;
 
 use self::views::{MEMBER, member_view};
-use crate::handler::{
-    context::{AgentContext, ItemPermission},
-    reply::{ApiError, Reply},
-    state::Control,
-};
 
 /// `GET /v1/agent/members`. Any value of `?wan=` selects the members of the WAN pool.
 pub(crate) async fn members(cx: AgentContext) -> Result<Reply, ApiError> {

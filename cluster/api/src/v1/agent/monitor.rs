@@ -3,12 +3,11 @@
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
-use usher_telemetry::logging;
-
-use crate::handler::{
+use usher_http::{
     context::AgentContext,
     reply::{ApiError, Reply, ReplyBody},
 };
+use usher_telemetry::logging;
 
 /// `?loglevel=` selects the level, `info` by default. With `?logjson` each line is a JSON object.
 pub(crate) async fn monitor(cx: AgentContext) -> Result<Reply, ApiError> {

@@ -8,12 +8,11 @@ use std::{collections::BTreeMap, fmt::Write as _, fs, io, time::Duration};
 use http::StatusCode;
 use tokio::time::Instant;
 use tracing::Level;
-use usher_platform::host::kernel_report;
-
-use crate::handler::{
+use usher_http::{
     context::AgentContext,
     reply::{ApiError, Reply},
 };
+use usher_platform::host::kernel_report;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 /// The longest duration of a profile or trace; below it, the defaults of each.

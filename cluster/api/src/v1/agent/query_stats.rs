@@ -11,6 +11,10 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use strsim::osa_distance;
 use usher_catalog::proposal::ClusterError;
+use usher_http::{
+    context::{AgentContext, ItemPermission},
+    reply::{ApiError, Reply},
+};
 use usher_model::{
     api::{CatalogNode, ClientsView, NameHistoryView, QueryCoverage, QueryStats, ServiceHistoryView, TopNamesView},
     permission::{Permission, Resource},
@@ -19,13 +23,7 @@ use usher_platform::clock;
 use usher_rpc::query_reports::{NodeReport, QuerySubject, QuerySummary};
 
 use super::dns::own_dns;
-use crate::{
-    handler::{
-        context::{AgentContext, ItemPermission},
-        reply::{ApiError, Reply},
-    },
-    v1::catalog::query_reports::{absolute_name, limit_param},
-};
+use crate::v1::catalog::query_reports::{absolute_name, limit_param};
 
 /// Time limit for a server's response. These routes are needed most during an outage.
 const SERVER_TIME: Duration = Duration::from_secs(3);

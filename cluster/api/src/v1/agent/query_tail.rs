@@ -4,16 +4,16 @@
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
+use usher_http::{
+    context::AgentContext,
+    reply::{ApiError, Reply, ReplyBody},
+};
 use usher_model::{
     api::{AnsweredQueryView, TailEvent, TailFilter},
     permission::{Permission, Resource},
 };
 
 use super::dns::own_dns;
-use crate::handler::{
-    context::AgentContext,
-    reply::{ApiError, Reply, ReplyBody},
-};
 
 /// `?name=TEXT` selects the names that contain it, and `?failed` the queries that get an error.
 pub(crate) async fn tail(cx: AgentContext) -> Result<Reply, ApiError> {

@@ -5,6 +5,12 @@
 
 use http::StatusCode;
 use serde_json::{Map, Value};
+use usher_http::{
+    body,
+    context::AgentContext,
+    reply::{ApiError, Reply},
+    warnings,
+};
 use usher_local::{LocalError, service_warnings};
 use usher_model::{
     definition::{self as definition, InputSource},
@@ -12,12 +18,6 @@ use usher_model::{
 };
 
 use super::{find_check, find_service, replacement};
-use crate::handler::{
-    body,
-    context::AgentContext,
-    reply::{ApiError, Reply},
-    warnings,
-};
 
 /// `PUT /v1/agent/service/register`. `?replace-existing-checks` removes checks that the new definition lacks. With
 /// `?keep-other` the status is 409 if an instance of another name, address or port has the ID.

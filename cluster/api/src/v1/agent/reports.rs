@@ -2,6 +2,12 @@
 
 use http::StatusCode;
 use serde_json::Value;
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    context::AgentContext,
+    reply::{ApiError, Reply},
+};
 use usher_local::health::ReportError;
 use usher_model::{
     HealthStatus,
@@ -9,11 +15,6 @@ use usher_model::{
 };
 
 use super::{registration::authorize_known_check, require_service};
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
-    context::AgentContext,
-    reply::{ApiError, Reply},
-};
 
 /// `PUT /v1/agent/check/pass/:id?note=`.
 pub(crate) async fn pass(cx: AgentContext) -> Result<Reply, ApiError> {

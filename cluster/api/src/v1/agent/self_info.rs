@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use usher_cluster::agent::{Agent, Options};
 use usher_gossip::membership::{API_VERSION, Member, MemberStatus};
+use usher_http::{
+    context::AgentContext,
+    reply::{ApiError, Reply},
+};
 use usher_local::LocalState;
 use usher_model::api::{AgentConfig, AgentSelf, ApiCoordinate};
 use usher_raft::RaftStatus;
 
 use super::views::member_view;
-use crate::handler::{
-    context::AgentContext,
-    reply::{ApiError, Reply},
-};
 
 /// Consul's value for a build without a date. Clients parse it as a time.
 const BUILD_DATE: &str = "1970-01-01T00:00:01Z";

@@ -4,18 +4,17 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use http::StatusCode;
 use tokio::time::Instant;
+use usher_http::{
+    context::{AgentContext, ItemPermission},
+    query,
+    query::QueryOptions,
+    reply::{ApiError, Reply},
+};
 use usher_local::LocalState;
 use usher_model::permission::{Permission, Resource};
 
 use super::{content_hash, views::AgentServiceView};
-use crate::{
-    handler::{
-        context::{AgentContext, ItemPermission},
-        query::{self, QueryOptions},
-        reply::{ApiError, Reply},
-    },
-    v1::catalog::{selectors, views::CheckView},
-};
+use crate::v1::catalog::{selectors, views::CheckView};
 
 /// `GET /v1/agent/services`: the services by ID.
 pub(crate) async fn services(cx: AgentContext) -> Result<Reply, ApiError> {

@@ -2,9 +2,9 @@
 
 use http::StatusCode;
 use usher_cluster::agent::acl::AgentTokenKind;
-
-use crate::handler::{
-    body::{self, BodyFields},
+use usher_http::{
+    body,
+    body::BodyFields,
     context::AgentContext,
     reply::{ApiError, Reply},
 };

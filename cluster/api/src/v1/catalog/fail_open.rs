@@ -1,15 +1,16 @@
 //! `/v1/catalog/fail-open`: the rules by which DNS returns failing instances. Consul has no such endpoint.
 
 use usher_catalog::{ServiceEntry, command::Command, fail_open::FailOpenRule, service_rules::ServiceRule as _};
-use usher_model::api::FailOpenView;
-
-use super::service_rules::{self, judge_service, unix_seconds};
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
     context::{ItemPermission, RequestContext},
     reply::{ApiError, Reply},
     warnings,
 };
+use usher_model::api::FailOpenView;
+
+use super::service_rules::{self, judge_service, unix_seconds};
 
 /// `GET /v1/catalog/fail-open`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {

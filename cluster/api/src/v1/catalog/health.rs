@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use usher_catalog::{CatalogState, Topic};
-use usher_model::{Check, FoldedName, HealthStatus};
-use usher_syntax::filter::Filter;
-
-use super::{has_meta, instances, replacement_check, selectors, views};
-use crate::handler::{
+use usher_http::{
     context::{ItemPermission, RequestContext},
     list_read, query,
     reply::{ApiError, Reply},
 };
+use usher_model::{Check, FoldedName, HealthStatus};
+use usher_syntax::filter::Filter;
+
+use super::{has_meta, instances, replacement_check, selectors, views};
 
 /// `GET /v1/health/node/:node`: the checks of a node and of its services.
 pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {

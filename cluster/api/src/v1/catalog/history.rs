@@ -3,12 +3,11 @@
 
 use http::StatusCode;
 use usher_cluster::history::InstanceTransition;
-use usher_model::api::{ChangeView, ServiceHistoryView, format_time};
-
-use crate::handler::{
+use usher_http::{
     context::{ItemPermission, RequestContext},
     reply::{ApiError, Reply},
 };
+use usher_model::api::{ChangeView, ServiceHistoryView, format_time};
 
 pub(crate) fn change_view(change: InstanceTransition) -> ChangeView {
     let time = format_time(change.at);

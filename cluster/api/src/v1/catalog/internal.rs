@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, Topic};
-use usher_model::{FoldedName, HealthStatus};
-
-use super::views::{CheckView, NodeServiceView, map_or_null, node_meta};
-use crate::handler::{
+use usher_http::{
     context::{ItemPermission, RequestContext},
     list_read,
     reply::{ApiError, Reply},
 };
+use usher_model::{FoldedName, HealthStatus};
+
+use super::views::{CheckView, NodeServiceView, map_or_null, node_meta};
 
 /// Service metadata key for the program that registered an instance.
 const SOURCE: &str = "external-source";

@@ -20,14 +20,13 @@ pub(crate) mod write;
 use std::sync::Arc;
 
 use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, Topic};
-use usher_model::{FoldedName, Node, Service};
-use usher_syntax::filter::Filter;
-
-use crate::handler::{
+use usher_http::{
     context::{AgentContext, ItemPermission, RequestContext},
     list_read,
     reply::{ApiError, Reply},
 };
+use usher_model::{FoldedName, Node, Service};
+use usher_syntax::filter::Filter;
 
 /// `GET /v1/catalog/datacenters`: all known datacenters, the nearest first.
 pub(crate) async fn datacenters(cx: AgentContext) -> Result<Reply, ApiError> {

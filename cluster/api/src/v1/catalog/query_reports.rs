@@ -8,6 +8,10 @@ use std::{collections::HashMap, sync::Arc};
 
 use http::StatusCode;
 use usher_gossip::membership::MemberStatus;
+use usher_http::{
+    context::{ItemPermission, RequestContext},
+    reply::{ApiError, Reply},
+};
 use usher_model::{
     AnyCase, ServiceName,
     api::{ClientsView, MINUTES},
@@ -15,11 +19,6 @@ use usher_model::{
 };
 use usher_platform::clock;
 use usher_rpc::query_reports::{NodeReport, QuerySubject, QuerySummary};
-
-use crate::handler::{
-    context::{ItemPermission, RequestContext},
-    reply::{ApiError, Reply},
-};
 
 /// Default of `?limit=`.
 const DEFAULT_LIMIT: usize = 20;

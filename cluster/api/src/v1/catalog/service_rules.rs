@@ -6,15 +6,14 @@ use usher_catalog::{
     service_rules::{RuleChange, ServiceRule, prefix_of},
     service_verdict::ServiceVerdict,
 };
-use usher_platform::clock;
-use usher_syntax::duration;
-
-use crate::handler::{
+use usher_http::{
     context::{ItemPermission, RequestContext},
     options::Options,
     query,
     reply::{ApiError, Consistency, Reply},
 };
+use usher_platform::clock;
+use usher_syntax::duration;
 
 /// Makes a list consistent, unless the request has `?stale`.
 pub(super) async fn ensure_consistency(cx: &RequestContext) -> Result<(), ApiError> {

@@ -6,14 +6,15 @@ use usher_catalog::{
     traffic::{TrafficRule, TrafficShare},
 };
 use usher_gossip::membership::Member;
-
-use super::service_rules;
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
     context::{ItemPermission, RequestContext},
     reply::{ApiError, Reply},
     warnings,
 };
+
+use super::service_rules;
 
 /// `GET /v1/catalog/traffic`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {

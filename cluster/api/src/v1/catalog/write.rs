@@ -7,19 +7,19 @@
 use serde_json::Value;
 use usher_catalog::command::{Command, Deregistration, Registration};
 use usher_cluster::agent::Datacenter;
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    context::RequestContext,
+    forward,
+    reply::{ApiError, Reply},
+    warnings,
+};
 use usher_model::{
     Check, HealthStatus, NamedPort, NodeName, Service, ServiceDefinition, Weights,
     check::{AppliesTo, CHECK_SETTINGS, CheckDefinition, CheckKind, CheckSpec},
     discoverability::{node_warnings, service_warnings},
     service::SERVICE_FIELDS,
-};
-
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
-    context::RequestContext,
-    forward,
-    reply::{ApiError, Reply},
-    warnings,
 };
 
 /// Keys of the service mesh and of Consul Enterprise, which are accepted without effect.

@@ -7,8 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use usher_catalog::{Catalog, CatalogState, Topic};
-
-use crate::handler::{
+use usher_http::{
     context::RequestContext,
     list_read,
     query::QueryOptions,

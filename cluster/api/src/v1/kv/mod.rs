@@ -14,15 +14,16 @@ use usher_catalog::{
     command::{Command, CommandRefusal},
     kv::{KvOperation, KvPair, KvVerb},
 };
+use usher_http::{
+    context::RequestContext,
+    list_read,
+    list_read::json_size,
+    reply::{ApiError, Reply},
+};
 use usher_model::permission::{AccessLevel, Permission, Resource};
 use uuid::Uuid;
 
 use self::empty_prefix::EmptyPrefix;
-use crate::handler::{
-    context::RequestContext,
-    list_read::{self, json_size},
-    reply::{ApiError, Reply},
-};
 
 const NO_KEY: &str = "Missing key name";
 

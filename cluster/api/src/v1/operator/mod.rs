@@ -18,17 +18,20 @@ use usher_catalog::{
 };
 use usher_cluster::agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth};
 use usher_gossip::KeyringOperation;
-use usher_model::api::{AcceptedServer, AutopilotConfiguration, AutopilotServer, AutopilotState};
-use usher_model::permission::{Permission, Resource};
-use usher_raft::RenamedServer;
-use usher_syntax::{duration, values::go_bool};
-
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
     context::{AgentContext, RequestContext},
-    query::{self, QueryOptions},
+    query,
+    query::QueryOptions,
     reply::{ApiError, Reply},
 };
+use usher_model::{
+    api::{AcceptedServer, AutopilotConfiguration, AutopilotServer, AutopilotState},
+    permission::{Permission, Resource},
+};
+use usher_raft::RenamedServer;
+use usher_syntax::{duration, values::go_bool};
 
 /// `DELETE /v1/operator/raft/peer?address=…` or `?id=…`: removes a server that can no longer leave by itself.
 pub(crate) async fn remove_peer(cx: RequestContext) -> Result<Reply, ApiError> {

@@ -8,7 +8,12 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use usher_catalog::rotation::ClusterSecrets;
-use usher_cluster::{agent::RotationError, secure::SecureError};
+use usher_http::{
+    body,
+    body::{BodyError, BodyFields},
+    context::AgentContext,
+    reply::{ApiError, Reply},
+};
 use usher_model::{
     api::WaitingAgents,
     permission::{Permission, Resource},
@@ -16,26 +21,10 @@ use usher_model::{
 use usher_platform::backoff::{Backoff, Retries};
 use usher_syntax::{duration, values::go_duration_or_zero};
 
-use crate::handler::{
-    body::{self, BodyError, BodyFields},
-    context::AgentContext,
-    reply::{ApiError, Reply},
-};
-
 /// Time in which hosts that are down may return, unless the request has another: as long as a failed host is a member.
 const DEFAULT_GRACE: Duration = Duration::from_secs(72 * 60 * 60);
 /// Time that `/v1/operator/secrets` waits for a rotation to get on.
 const PROGRESS_TIME: Duration = Duration::from_secs(5);
-
-impl From<RotationError> for ApiError {
-    fn from(error: RotationError) -> Self {
-        match error {
-            RotationError::Cluster(error) => error.into(),
-            RotationError::Blocked(_) | RotationError::Files(SecureError::NotSecured) => Self::bad_request(error),
-            RotationError::Files(_) => Self::internal(error.to_string()),
-        }
-    }
-}
 
 /// `GET /v1/operator/rotation`. The permission to begin a rotation includes this.
 pub(crate) async fn status(cx: AgentContext) -> Result<Reply, ApiError> {

@@ -9,16 +9,15 @@ use std::{
 
 use jiff::Timestamp;
 use usher_cluster::{agent::EXPIRY_NOTICE, secure::MemberSecurity};
+use usher_http::{
+    context::AgentContext,
+    reply::{ApiError, Reply, ReplyBody},
+};
 use usher_model::{
     AnyCase,
     api::{AgentSecurity, RotationStatus, SecurityDifference, SecuritySettings},
 };
 use usher_platform::clock;
-
-use crate::handler::{
-    context::AgentContext,
-    reply::{ApiError, Reply, ReplyBody},
-};
 
 /// Difference between clocks that is reported, in milliseconds.
 const MAX_CLOCK_DIFFERENCE: i64 = 1000;

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use usher_catalog::{CatalogState, Indexed, Topic};
-use usher_model::api::{DatacenterUsage, UsageResponse};
-
-use crate::handler::{
+use usher_http::{
     context::RequestContext,
     forward, query,
     reply::{ApiError, Reply, ReplyBody},
 };
+use usher_model::api::{DatacenterUsage, UsageResponse};
 
 const PATH: &str = "/v1/operator/usage";
 

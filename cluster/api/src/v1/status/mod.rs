@@ -3,14 +3,14 @@
 pub(crate) mod readiness;
 pub(crate) mod reports;
 
-use usher_model::api::{RaftConfiguration, RaftServer};
-use usher_raft::RaftPeer;
-
-use crate::handler::{
+use usher_http::{
     context::RequestContext,
-    query::{self, QueryOptions},
+    query,
+    query::QueryOptions,
     reply::{ApiError, Reply},
 };
+use usher_model::api::{RaftConfiguration, RaftServer};
+use usher_raft::RaftPeer;
 
 /// Consul's Raft protocol version in which servers identify each other by ID, as Usher's do.
 const PROTOCOL_VERSION: &str = "3";

@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use http::StatusCode;
 use usher_cluster::agent::Agent;
-use usher_model::api::ReadinessView;
-use usher_rpc::subscription::registered_texts;
-
-use crate::handler::{
+use usher_http::{
     context::AgentContext,
     reply::{ApiError, Reply},
 };
+use usher_model::api::ReadinessView;
+use usher_rpc::subscription::registered_texts;
 
 /// `GET /v1/status/ready`: status 200 or 503. With `?current` an old catalog is not enough, and with `?rollout` this
 /// process must have caught up with its cluster once.

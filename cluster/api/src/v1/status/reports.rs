@@ -11,16 +11,18 @@ use std::time::Duration;
 use http::StatusCode;
 use serde::Serialize;
 use usher_cluster::agent::Destination;
+use usher_http::{
+    context::AgentContext,
+    forward,
+    forward::ForwardedRequest,
+    reply::{ApiError, Reply},
+};
 use usher_model::api::StatusReport;
 use usher_rpc::message::ApiRequest;
 
 use crate::{
-    handler::{
-        context::AgentContext,
-        forward::{self, ForwardedRequest},
-        reply::{ApiError, Reply},
-    },
-    problems::{self, ClusterFacts, InstanceFilter},
+    problems,
+    problems::{ClusterFacts, InstanceFilter},
 };
 
 /// Time for which a follower waits for the leader.

@@ -1,0 +1,327 @@
+//! Decides which agent answers a request, and forwards it.
+//!
+//! ```text
+//!   client agent:  lists, Raft state, data of servers ─► any server
+//!                  one service or node, if staleness is allowed ─► the agent's subscription
+//!                  the same with the caller's own token or `?near=` ─► any server; without one, the subscription
+//!   server:        data that only the leader has ─► the leader
+//!   both:          another datacenter (`?dc=`) ─► a server there; a client agent goes through its own servers
+//!   receiver:      ApiRequest ─► dispatch, as if a client had sent it ─► ApiResponse
+//! ```
+//!
+//! The agent that received the request from the client applies its own limits, restrictions, response format and
+//! configured headers. ACL permissions are checked where the data is read.
+
+use std::{borrow::Cow, io::Read as _};
+
+use http::{StatusCode, header::HeaderName};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use usher_catalog::{SubscriptionKey, proposal::ClusterError};
+use usher_cluster::agent::{Agent, Datacenter, Destination};
+use usher_model::api::WARNING_HEADER;
+use usher_rpc::message::{ApiRequest, ApiResponse};
+
+use super::{
+    cache_coverage,
+    context::RequestContext,
+    params::QueryParams,
+    pinned_subscription::PinnedSubscription,
+    query::QueryOptions,
+    reply::{ApiError, Reply, ReplyBody, SNAPSHOT},
+    route::{AnsweredBy, Route, RouteHandler},
+    state::ApiState,
+    wan_addresses,
+};
+
+/// Header with the caller's token.
+pub(crate) const TOKEN_HEADER: HeaderName = HeaderName::from_static("x-consul-token");
+
+/// Header of a forwarded request: the node name of the agent that received it from the client.
+pub(crate) const SOURCE_NODE_HEADER: HeaderName = HeaderName::from_static("x-usher-asked");
+
+/// Header of a forwarded request: the client's address.
+pub(crate) const CLIENT_IP_HEADER: HeaderName = HeaderName::from_static("x-usher-client");
+
+/// Header of a response to another agent: the accessor ID and description of the caller's token, for the audit log.
+pub(crate) const CALLER_HEADER: &str = "x-usher-caller";
+
+/// Another one: the creation time of that token and the objects of the request, as percent-encoded JSON.
+pub(crate) const AUDIT_HEADER: &str = "x-usher-audit";
+
+/// Limit of a body sent to another datacenter, in bytes. Only a snapshot to restore can be larger.
+const MAX_CROSS_DATACENTER_BODY: u64 = 7 * 1024 * 1024;
+
+/// The agent that answers a request.
+pub(crate) enum ForwardDecision {
+    /// This agent.
+    AnswerLocally,
+    /// This agent, from a subscription.
+    AnswerFromSubscription(PinnedSubscription),
+    ForwardTo(Destination),
+    /// Any server, or this agent from a subscription once it reaches none.
+    ForwardUntilCutOff(PinnedSubscription),
+}
+
+/// Whether this agent may have to forward requests for the route.
+pub(crate) fn may_need_forwarding(route: &Route, server: bool) -> bool {
+    match route.answered_by {
+        AnsweredBy::ThisAgent | AnsweredBy::AnyAgent => false,
+        AnsweredBy::Leader | AnsweredBy::LeaderUnlessStale => true,
+        AnsweredBy::Server | AnsweredBy::Subscription(_) => !server,
+    }
+}
+
+/// Whether this agent checks the caller's permissions. A client agent leaves that to the servers, except on its own
+/// endpoints and for subscriptions read with one of its own tokens.
+pub(crate) fn is_authorized_here(route: &Route, agent: &Agent, token: &str) -> bool {
+    match route.answered_by {
+        AnsweredBy::ThisAgent | AnsweredBy::AnyAgent => true,
+        AnsweredBy::Server | AnsweredBy::Leader | AnsweredBy::LeaderUnlessStale => agent.is_server(),
+        AnsweredBy::Subscription(_) => agent.is_server() || agent.acl_resolver().is_agent_token(&token.into()),
+    }
+}
+
+/// The datacenter that a request names; empty if none.
+pub(crate) fn requested_datacenter<'a>(route: &Route, params: &'a QueryParams, tail: &'a str) -> &'a str {
+    match route.handler {
+        RouteHandler::Agent(_) => "",
+        RouteHandler::Datacenter(_) => route.protocol.datacenter(params, tail),
+    }
+}
+
+/// Forwards a request to another datacenter. Returns `None` if that is unreachable, and puts the reason into
+/// `cx.datacenter` for the handler.
+pub async fn forward_to_datacenter(
+    api: &ApiState,
+    cx: &mut RequestContext,
+    forwarded: ForwardedRequest,
+    datacenter: &str,
+) -> Result<Option<Reply>, ApiError> {
+    let body = match cx.body_file.take() {
+        None => std::mem::take(&mut cx.body).to_vec(),
+        Some(mut file) => {
+            let read = tokio::task::spawn_blocking(move || {
+                let mut bytes = Vec::new();
+                file.by_ref().take(MAX_CROSS_DATACENTER_BODY + 1).read_to_end(&mut bytes).map(|_| bytes)
+            });
+            let bytes =
+                read.await.map_err(|error| error.to_string()).and_then(|read| read.map_err(|it| it.to_string()));
+            bytes.map_err(ApiError::internal)?
+        }
+    };
+    if body.len() as u64 > MAX_CROSS_DATACENTER_BODY {
+        let text = format!(
+            "requests to another datacenter are limited to {MAX_CROSS_DATACENTER_BODY} bytes: send it to an agent there"
+        );
+        return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+    }
+    let request = ApiRequest {
+        method: forwarded.method.to_owned(),
+        uri: forwarded.uri,
+        node: cx.source_node.clone(),
+        client: cx.client_ip.map_or_else(String::new, |client| client.to_string()),
+        token: cx.authorizer.secret_for_remote_datacenter().to_owned(),
+        cache_control: cx.cache_control.clone(),
+        body,
+    };
+    let result = tokio::select! {
+        result = api.agent.forward_to_datacenter(datacenter, request) => result,
+        () = cx.shutdown.cancelled() => return Err(ended_early(api)),
+    };
+    match result {
+        Ok(response) if cx.options.translate_wan_addrs => {
+            wan_addresses::translate_reply(reply_from_agent(response)).await.map(Some)
+        }
+        Ok(response) => Ok(Some(reply_from_agent(response))),
+        Err(no_path) => {
+            cx.datacenter = Err(no_path);
+            Ok(None)
+        }
+    }
+}
+
+/// Sends the body of `cx` to another datacenter as a new request, with the caller's token.
+pub async fn ask_datacenter(
+    cx: &RequestContext,
+    datacenter: &Datacenter,
+    target: &str,
+    method: &str,
+    path: &str,
+) -> Result<Reply, ClusterError> {
+    let request = ApiRequest {
+        method: method.to_owned(),
+        uri: format!("{path}?dc={}", utf8_percent_encode(target, NON_ALPHANUMERIC)),
+        node: cx.source_node.clone(),
+        token: cx.authorizer.secret_for_remote_datacenter().to_owned(),
+        body: cx.body.to_vec(),
+        ..ApiRequest::default()
+    };
+    datacenter.forward_to_datacenter(target, request).await.map(reply_from_agent)
+}
+
+/// Decides which agent answers, and subscribes if that is this client agent.
+pub(crate) async fn decide(route: &Route, agent: &Agent, cx: &RequestContext) -> Result<ForwardDecision, ApiError> {
+    let by_leader = match route.answered_by {
+        AnsweredBy::Leader => true,
+        AnsweredBy::LeaderUnlessStale => !cx.params.has("stale"),
+        _ => false,
+    };
+    match route.answered_by {
+        AnsweredBy::ThisAgent | AnsweredBy::AnyAgent => Ok(ForwardDecision::AnswerLocally),
+        _ if by_leader && agent.is_server() && !agent.leadership().is_leader => {
+            Ok(ForwardDecision::ForwardTo(Destination::Leader))
+        }
+        _ if agent.is_server() => Ok(ForwardDecision::AnswerLocally),
+        AnsweredBy::Subscription(subscription_key) if !cx.path_param.is_empty() => {
+            subscribe_for_read(subscription_key(&cx.path_param), agent, cx).await
+        }
+        AnsweredBy::Subscription(_) | AnsweredBy::Server | AnsweredBy::Leader | AnsweredBy::LeaderUnlessStale => {
+            Ok(ForwardDecision::ForwardTo(Destination::Any))
+        }
+    }
+}
+
+/// Subscribes a client agent to the requested data, if the request allows stale results; otherwise chooses a server.
+async fn subscribe_for_read(
+    subscription_key: SubscriptionKey,
+    agent: &Agent,
+    cx: &RequestContext,
+) -> Result<ForwardDecision, ApiError> {
+    let any_server = Ok(ForwardDecision::ForwardTo(Destination::Any));
+    let query = QueryOptions::of(cx)?;
+    let datacenter = cx.datacenter().map_err(|error| ApiError::from(error).with_read_headers())?;
+    if !query.consistency.allows_stale() {
+        return any_server;
+    }
+    let Some(source) = datacenter.subscription_source() else { return any_server };
+    let age = source.age(&subscription_key);
+    if age.is_some_and(|age| query.max_stale.is_some_and(|max| age > max)) {
+        return any_server;
+    }
+    let is_agent_token = agent.acl_resolver().is_agent_token(&cx.authorizer.secret().into());
+    if !is_agent_token && !cache_coverage::covers_read(agent, cx.authorizer.secret(), &subscription_key).await {
+        return any_server;
+    }
+    // The agent's tokens may lose permissions that the caller keeps, and only servers have the coordinates for `?near=`.
+    let prefers_server = !is_agent_token || !cx.params.value("near").is_empty();
+    let pin = source.subscribe(subscription_key.clone()).await;
+    match pin.map(|pin| PinnedSubscription::new(pin, subscription_key, source, age.is_some())) {
+        Ok(subscription) if prefers_server => Ok(ForwardDecision::ForwardUntilCutOff(subscription)),
+        Ok(subscription) => Ok(ForwardDecision::AnswerFromSubscription(subscription)),
+        Err(_) if prefers_server => any_server,
+        Err(error) => Err(ApiError::internal(error.to_string()).with_read_headers()),
+    }
+}
+
+/// Forwards a request to another agent of this datacenter. Dropping the future cancels the request there, too.
+pub(crate) async fn forward_to_agent(
+    api: &ApiState,
+    cx: &RequestContext,
+    forwarded: ForwardedRequest,
+    destination: Destination,
+) -> Result<Reply, ApiError> {
+    let has_consistency = cx.params.has("stale") || cx.params.has("leader") || cx.params.has("consistent");
+    let mut uri = forwarded.uri;
+    // `discovery_max_stale` applies if the request does not choose a consistency.
+    if !has_consistency && !cx.params.has("max_stale") && !cx.options.discovery_max_stale.is_zero() {
+        let milliseconds = cx.options.discovery_max_stale.as_millis();
+        uri.push_str(if uri.contains('?') { "&" } else { "?" });
+        uri.push_str(&format!("max_stale={milliseconds}ms"));
+    }
+    let request = ApiRequest {
+        method: forwarded.method.to_owned(),
+        uri,
+        node: cx.source_node.clone(),
+        client: cx.client_ip.map_or_else(String::new, |client| client.to_string()),
+        token: cx.authorizer.secret().to_owned(),
+        cache_control: cx.cache_control.clone(),
+        body: cx.body.to_vec(),
+    };
+    let result = tokio::select! {
+        result = api.agent.forward(request, destination) => result,
+        () = cx.shutdown.cancelled() => return Err(ended_early(api)),
+    };
+    result.map(reply_from_agent).map_err(|error| ApiError::internal(error.to_string()).with_read_headers())
+}
+
+/// The error for a forwarded request that is given up: the agent stops, or the client has closed its connection.
+fn ended_early(api: &ApiState) -> ApiError {
+    match api.stopping.is_cancelled() {
+        true => ApiError::internal("the agent is stopping").with_read_headers(),
+        false => ApiError::new(StatusCode::REQUEST_TIMEOUT, "the client has closed its side of the connection"),
+    }
+}
+
+/// Method and URI of a request to forward.
+#[derive(Clone, Debug)]
+pub struct ForwardedRequest {
+    pub method: &'static str,
+    pub uri: String,
+}
+
+/// Converts another agent's response to a reply of this agent. Headers that the other agent's configuration adds are
+/// dropped.
+pub fn reply_from_agent(response: ApiResponse) -> Reply {
+    let status = StatusCode::from_u16(response.status).unwrap_or(StatusCode::BAD_GATEWAY);
+    let content_type = response.headers.iter().find(|(name, _)| name == "content-type").map(|(_, value)| value);
+    let body = match (content_type.map(String::as_str), response.rest) {
+        (Some(kind @ SNAPSHOT), Some(pieces)) => ReplyBody::Stream(Cow::Owned(kind.to_owned()), pieces),
+        (Some(kind), Some(pieces)) => ReplyBody::Pieces(Cow::Owned(kind.to_owned()), pieces),
+        (None, _) => ReplyBody::Empty,
+        (Some("application/json"), None) => ReplyBody::Json(response.body),
+        (Some(other), None) => ReplyBody::Text(Cow::Owned(other.to_owned()), response.body),
+    };
+    let belongs = |name: &str| {
+        name.starts_with("x-consul-")
+            || matches!(name, CALLER_HEADER | AUDIT_HEADER | WARNING_HEADER | "x-cache" | "age" | "location")
+    };
+    let headers = response.headers.into_iter().filter(|(name, _)| belongs(name));
+    let headers = headers.map(|(name, value)| (Cow::Owned(name), value)).collect();
+    Reply { status, body, headers, ..Reply::empty() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn forwarded_replies_keep_consuls_headers() {
+        let header = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let response = ApiResponse {
+            status: 200,
+            headers: vec![
+                header("content-type", "application/json"),
+                header("x-consul-index", "7"),
+                header("x-cache", "HIT"),
+                header("x-extra", "of the other agent"),
+            ],
+            body: b"[]".to_vec(),
+            ..ApiResponse::default()
+        };
+        let reply = reply_from_agent(response);
+        assert!(matches!(&reply.body, ReplyBody::Json(json) if json == b"[]"));
+        let names: Vec<&str> = reply.headers.iter().map(|(name, _)| name.as_ref()).collect();
+        assert_eq!(names, ["x-consul-index", "x-cache"]);
+    }
+
+    #[test]
+    fn text_and_empty_replies_are_kept() {
+        let text = ApiResponse {
+            status: 500,
+            headers: vec![("content-type".to_owned(), "text/plain; charset=utf-8".to_owned())],
+            body: b"No cluster leader".to_vec(),
+            ..ApiResponse::default()
+        };
+        let reply = reply_from_agent(text);
+        assert_eq!(reply.status, StatusCode::INTERNAL_SERVER_ERROR);
+        assert!(
+            matches!(&reply.body, ReplyBody::Text(kind, text) if kind.starts_with("text/") && text == b"No cluster leader")
+        );
+        let nothing = reply_from_agent(ApiResponse { status: 404, ..ApiResponse::default() });
+        assert!(matches!(nothing.body, ReplyBody::Empty));
+        assert_eq!(
+            reply_from_agent(ApiResponse { status: 7, ..ApiResponse::default() }).status,
+            StatusCode::BAD_GATEWAY
+        );
+    }
+}

@@ -1,0 +1,277 @@
+//! Renders large responses once for all readers with the same request and permissions.
+//!
+//! ```text
+//!   reader ─► the slot of its key, one at a time ─► is the last rendering new enough? ─ yes ─► shared
+//!                                                    └ no ─► the render queue ─► rendered from the current data
+//! ```
+//!
+//! A rendering is new enough if it has the version that the reader has seen, or began after the reader arrived. So however
+//! many readers wait, two renderings serve them all.
+
+use std::{
+    borrow::Cow,
+    collections::HashMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use http::StatusCode;
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout_at};
+use usher_catalog::{ServiceEntry, authz::ReadClass};
+
+use super::{
+    render_queue::{MAX_WAIT, RenderQueue, too_busy},
+    reply::{ApiError, Reply, ReplyBody},
+    response_memory::{MAX_BYTES, MIN_LARGE_BYTES, MemoryHolder, ResponseMemory},
+    response_sizes::RequestShape,
+    shared_body::{HeldBytes, SharedBody},
+};
+
+/// Slots that are kept without a reader.
+const MAX_IDLE_SLOTS: usize = 1024;
+/// Time that a rendering is kept without a reader.
+const KEEP: Duration = Duration::from_secs(30);
+/// A rendering that [may age](RenderedData::may_age) is reused for this multiple of the time that it took.
+const REUSE_FACTOR: u32 = 50;
+const MAX_REUSE: Duration = Duration::from_secs(20);
+
+/// Everything that decides a response, apart from the data.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ReplyKey {
+    pub route: &'static str,
+    pub(crate) request: String,
+    pub read_class: ReadClass,
+}
+
+/// Identifies the data that a response is rendered from.
+#[derive(Clone, Debug)]
+pub enum DataVersion {
+    Service(Weak<ServiceEntry>),
+    /// The applied index of a complete catalog.
+    Catalog(u64),
+    /// The index of a key or a prefix, and that of the last restore.
+    Keys(u64, u64),
+    /// Equal to no other version.
+    Unknown,
+}
+
+impl DataVersion {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Service(one), Self::Service(other)) => one.ptr_eq(other),
+            (Self::Catalog(one), Self::Catalog(other)) => one == other,
+            (Self::Keys(index, restore), Self::Keys(other, its_restore)) => (index, restore) == (other, its_restore),
+            _ => false,
+        }
+    }
+}
+
+/// Facts about the data in a rendering.
+#[derive(Clone, Debug)]
+pub struct RenderedData {
+    pub version: DataVersion,
+    /// The index for blocking queries.
+    pub index: u64,
+    /// Whether items were left out because the readers may not read them.
+    pub is_filtered: bool,
+    /// Whether readers may get it for a while after the data has changed.
+    pub may_age: bool,
+}
+
+struct SharedRendering {
+    data: RenderedData,
+    status: StatusCode,
+    body: Arc<SharedBody>,
+    /// It serves all readers that arrive before this time.
+    serves_until: Instant,
+}
+
+type RenderSlot = Arc<tokio::sync::Mutex<Option<SharedRendering>>>;
+
+/// The last rendering of each key. Clones share them.
+#[derive(Clone, Default)]
+pub struct SharedReplies {
+    /// Each slot with the arrival of its last reader.
+    slots: Arc<Mutex<HashMap<ReplyKey, (RenderSlot, Instant)>>>,
+    pub queue: RenderQueue,
+    held: HeldBytes,
+    sending: ResponseMemory,
+}
+
+impl SharedReplies {
+    /// A reply for `key` with the data of version `seen` or newer. `render` renders the data that is current when it runs.
+    /// Only its status and its body count.
+    pub async fn get(
+        &self,
+        shape: RequestShape,
+        key: ReplyKey,
+        seen: &DataVersion,
+        render: Box<dyn FnOnce() -> Result<(Reply, RenderedData), ApiError> + Send>,
+    ) -> Result<(Reply, RenderedData), ApiError> {
+        let arrived = Instant::now();
+        let deadline = arrived + MAX_WAIT;
+        let mut slot = timeout_at(deadline, self.slot_of(key).lock_owned()).await.map_err(|_| too_busy())?;
+        if let Some(last) = slot.as_ref().filter(|last| last.data.version.is_same(seen) || arrived < last.serves_until)
+        {
+            return Ok(last.share());
+        }
+        *slot = None;
+        let replies = self.clone();
+        // The slot goes along, so that the result is kept even if this reader disconnects.
+        let rendering = self.queue.run(shape, deadline, move || {
+            let began = Instant::now();
+            let (reply, data) = render()?;
+            // A stream has one reader.
+            if matches!(reply.body, ReplyBody::Empty | ReplyBody::Pieces(..)) {
+                return Ok((reply, data));
+            }
+            let reuse = if data.may_age { (began.elapsed() * REUSE_FACTOR).min(MAX_REUSE) } else { Duration::ZERO };
+            let body = Arc::new(replies.hold(reply.body)?);
+            Ok(slot.insert(SharedRendering { data, status: reply.status, body, serves_until: began + reuse }).share())
+        });
+        rendering.await?
+    }
+
+    /// Charges a large reply of any handler to the `holders` of its client. Only that of a read may be refused, since a
+    /// change has taken effect. Above the limit any other is sent uncharged, so that it cannot displace other clients.
+    pub fn admit(
+        &self,
+        reply: Reply,
+        holders: impl FnOnce() -> Vec<MemoryHolder>,
+        is_read: bool,
+    ) -> Result<Reply, ApiError> {
+        let body = match reply.body {
+            ReplyBody::Json(ref bytes) | ReplyBody::Text(_, ref bytes) if bytes.len() >= MIN_LARGE_BYTES => {
+                self.sending.share(self.hold(reply.body)?)
+            }
+            ReplyBody::Shared(body, None) => body,
+            _ => return Ok(reply),
+        };
+        let charge = self.sending.charge(&body, holders());
+        if charge.is_none() && (is_read || reply.is_of_read) {
+            return Err(too_busy());
+        }
+        Ok(Reply { body: ReplyBody::Shared(body, charge.map(Box::new)), ..reply })
+    }
+
+    /// Drops the renderings that have had no reader for a while.
+    pub(crate) fn sweep(&self) {
+        self.drop_idle(KEEP);
+    }
+
+    fn drop_idle(&self, idle: Duration) {
+        self.slots.lock().retain(|_, (slot, used)| Arc::strong_count(slot) > 1 || used.elapsed() < idle);
+    }
+
+    fn slot_of(&self, key: ReplyKey) -> RenderSlot {
+        if self.slots.lock().len() >= MAX_IDLE_SLOTS {
+            self.drop_idle(Duration::ZERO);
+        }
+        let now = Instant::now();
+        let mut slots = self.slots.lock();
+        let (slot, used) = slots.entry(key).or_insert_with(|| (RenderSlot::default(), now));
+        *used = now;
+        slot.clone()
+    }
+
+    /// Counts a body. Renderings without a reader make room for it.
+    fn hold(&self, body: ReplyBody) -> Result<SharedBody, ApiError> {
+        let (content_type, may_indent, bytes) = match body {
+            ReplyBody::Json(json) => (Cow::Borrowed("application/json"), true, json),
+            ReplyBody::Text(content_type, text) => (content_type, false, text),
+            _ => return Err(ApiError::internal("only a buffered body can be shared")),
+        };
+        if self.held.total() > MAX_BYTES {
+            self.drop_idle(Duration::ZERO);
+        }
+        Ok(SharedBody::new(content_type, may_indent, bytes, &self.held))
+    }
+}
+
+impl SharedRendering {
+    fn share(&self) -> (Reply, RenderedData) {
+        let SharedBody { content_type, may_indent, plain, .. } = &*self.body;
+        let body = match may_indent {
+            _ if plain.len() >= MIN_LARGE_BYTES => ReplyBody::Shared(self.body.clone(), None),
+            true => ReplyBody::Json(plain.to_vec()),
+            false => ReplyBody::Text(content_type.clone(), plain.to_vec()),
+        };
+        (Reply { status: self.status, body, ..Reply::empty() }, self.data.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use futures_util::future::join_all;
+
+    use super::*;
+    use crate::response_sizes::ExpectedSize;
+
+    /// Reads version `seen`. Each rendering gets the next number as its version.
+    async fn read(
+        replies: &SharedReplies,
+        renderings: &Arc<AtomicU64>,
+        (request, read_class): (&str, ReadClass),
+        seen: u64,
+        bytes: usize,
+    ) -> Result<(ReplyBody, u64), StatusCode> {
+        let renderings = renderings.clone();
+        let render = Box::new(move || {
+            let index = renderings.fetch_add(1, Ordering::SeqCst) + 1;
+            let data = RenderedData { version: DataVersion::Catalog(index), index, is_filtered: false, may_age: false };
+            Ok((Reply::bytes("text/plain", vec![0; bytes]), data))
+        });
+        let key = ReplyKey { route: "test", request: request.to_owned(), read_class };
+        let found = replies.get(RequestShape::default(), key, &DataVersion::Catalog(seen), render).await;
+        found.map(|(reply, data)| (reply.body, data.index)).map_err(|error| error.status)
+    }
+
+    #[tokio::test]
+    async fn readers_share_a_rendering_only_with_equal_requests_permissions_and_data() {
+        let replies = SharedReplies::default();
+        let renderings = Arc::default();
+        let index_of = async |key, seen| read(&replies, &renderings, key, seen, 10).await.unwrap().1;
+        let web = ("web", ReadClass::Everything);
+        assert_eq!(join_all((0..500).map(|_| index_of(web, 1))).await, [1; 500]);
+        assert_eq!(index_of(web, 2).await, 2);
+        assert_eq!(index_of(("web", ReadClass::UnknownToken), 2).await, 3);
+        assert_eq!(index_of(("db", ReadClass::Everything), 2).await, 4);
+        assert_eq!(index_of(web, 2).await, 2);
+    }
+
+    #[tokio::test]
+    async fn readers_of_different_versions_are_served_by_a_rendering_that_began_after_them() {
+        let replies = SharedReplies::default();
+        let renderings = Arc::default();
+        let lane = replies.queue.permits(ExpectedSize::Unknown);
+        let permits = lane.acquire_many(lane.available_permits().try_into().unwrap()).await;
+        let readers = (100..600).map(|seen| read(&replies, &renderings, ("web", ReadClass::Everything), seen, 10));
+        let mut readers: Vec<_> = readers.map(Box::pin).collect();
+        for reader in &mut readers {
+            assert!(futures_util::FutureExt::now_or_never(tokio::task::unconstrained(reader)).is_none());
+        }
+        drop(permits);
+        assert!(join_all(readers).await.iter().all(Result::is_ok));
+        assert_eq!(renderings.load(Ordering::SeqCst), 1);
+    }
+
+    #[tokio::test]
+    async fn large_responses_are_refused_while_slow_readers_hold_too_much_memory() {
+        let replies = SharedReplies::default();
+        let renderings = Arc::default();
+        let admit =
+            |body| replies.admit(Reply { body, ..Reply::empty() }, Vec::new, true).map_err(|error| error.status);
+        let get = async |request, bytes| {
+            admit(read(&replies, &renderings, (request, ReadClass::Everything), 0, bytes).await?.0)
+        };
+        let unread = get("a", MAX_BYTES).await;
+        assert_eq!(get("b", MIN_LARGE_BYTES).await.err(), Some(StatusCode::TOO_MANY_REQUESTS));
+        assert!(admit(ReplyBody::Json(vec![0; MIN_LARGE_BYTES])).is_err(), "its handler has rendered it");
+        assert!(get("c", 10).await.is_ok());
+        drop(unread);
+        assert!(get("b", MIN_LARGE_BYTES).await.is_ok());
+    }
+}
