@@ -9,10 +9,9 @@ pub mod eureka;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod jwt;
-mod problems;
+pub mod problems;
 mod routes;
-pub mod ui;
-mod v1;
+pub mod v1;
 
 pub use self::{
     routes::routes,

@@ -5,9 +5,10 @@ mod tests;
 
 use std::sync::Arc;
 
-use usher_api::{consul::EventBuffer, eureka::EurekaDeltas, ui::Logins};
+use usher_api::{consul::EventBuffer, eureka::EurekaDeltas};
 use usher_http::{ApiState, Router};
 use usher_platform::{supervisor::restarting, tasks};
+use usher_ui::Logins;
 
 /// The state of the extensions.
 #[derive(Default)]
@@ -23,7 +24,7 @@ impl ApiExtensions {
             usher_api::routes(Some(usher_api::eureka::agentless_node())),
             usher_api::consul::routes(self.events.clone()),
             usher_api::eureka::routes(self.eureka_deltas.clone()),
-            usher_api::ui::routes(self.logins.clone(), self.events.clone()),
+            usher_ui::routes(self.logins.clone(), self.events.clone()),
         ];
         Router::new(routes.into_iter().flatten())
     }

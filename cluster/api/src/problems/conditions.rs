@@ -26,7 +26,7 @@ pub(super) fn examine<'a>(facts: &'a ClusterFacts<'_>, groups: &mut ProblemGroup
 }
 
 /// The conditions of the agent that has gathered `facts`.
-pub(crate) fn own_conditions(facts: &ClusterFacts<'_>) -> Vec<ProblemView> {
+pub fn own_conditions(facts: &ClusterFacts<'_>) -> Vec<ProblemView> {
     let mut groups = ProblemGroups::default();
     add_own(facts, &mut groups);
     groups.into_problems(facts, usize::MAX).0

@@ -81,7 +81,7 @@ impl InstanceFault {
 
 /// The status of an instance's checks, or critical if no client of DNS can use its address. A failure in an outage is a
 /// warning.
-pub(crate) fn effective_status(instance: &ServiceInstance) -> &HealthStatus {
+pub fn effective_status(instance: &ServiceInstance) -> &HealthStatus {
     match &instance.status {
         _ if !instance.has_usable_address() => &HealthStatus::Critical,
         HealthStatus::Passing if instance.is_doubtful => &HealthStatus::Warning,

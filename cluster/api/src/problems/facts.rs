@@ -41,7 +41,7 @@ pub(crate) fn dns_criteria(cx: &RequestContext) -> DnsCriteria {
 }
 
 /// One agent's view of its datacenter.
-pub(crate) struct ClusterFacts<'a> {
+pub struct ClusterFacts<'a> {
     pub(super) now: SystemTime,
     pub(super) datacenter: String,
     pub(super) node: String,
@@ -164,7 +164,7 @@ impl CallerView for WholeView {
 
 impl<'a> ClusterFacts<'a> {
     /// Reads the facts from this agent. Asks no other one, and does not wait.
-    pub(crate) fn gather(cx: &'a RequestContext, datacenter: &'a Datacenter) -> Self {
+    pub fn gather(cx: &'a RequestContext, datacenter: &'a Datacenter) -> Self {
         let now = clock::now();
         let known = datacenter.catalog().known(Duration::MAX);
         let raft = datacenter.has_full_catalog().then(|| RaftFacts {

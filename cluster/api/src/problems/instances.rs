@@ -18,14 +18,14 @@ const MAX_INSTANCES: usize = 10_000;
 
 /// The instances that a request asks for. An empty text stands for all.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct InstanceFilter<'a> {
-    pub(crate) service: &'a str,
-    pub(crate) id: &'a str,
-    pub(crate) only_failing: bool,
+pub struct InstanceFilter<'a> {
+    pub service: &'a str,
+    pub id: &'a str,
+    pub only_failing: bool,
 }
 
 /// The matching instances that the caller may read.
-pub(crate) fn list_instances(facts: &ClusterFacts<'_>, filter: InstanceFilter<'_>) -> InstanceReport {
+pub fn list_instances(facts: &ClusterFacts<'_>, filter: InstanceFilter<'_>) -> InstanceReport {
     let InstanceFilter { service, id, only_failing } = filter;
     let entries: Vec<&ServiceEntry> = match service {
         "" => facts.state.service_entries().collect(),

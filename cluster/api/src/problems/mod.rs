@@ -30,15 +30,19 @@ use usher_http::context::RequestContext;
 use usher_model::api::{ProblemKind, ProblemSeverity, StatusReport};
 
 pub(crate) use self::{
-    conditions::{merge_conditions, own_conditions},
-    diagnosis::effective_status,
-    facts::{ClusterFacts, ONLY_PASSING_PARAM, dns_criteria},
-    instances::{InstanceFilter, list_instances},
+    conditions::merge_conditions,
+    facts::{ONLY_PASSING_PARAM, dns_criteria},
     report::find_problems,
+};
+pub use self::{
+    conditions::own_conditions,
+    diagnosis::effective_status,
+    facts::ClusterFacts,
+    instances::{InstanceFilter, list_instances},
 };
 
 /// The report from this agent's own catalog, as the caller may see it.
-pub(crate) fn status_report(cx: &RequestContext, datacenter: &Datacenter) -> StatusReport {
+pub fn status_report(cx: &RequestContext, datacenter: &Datacenter) -> StatusReport {
     find_problems(&ClusterFacts::gather(cx, datacenter))
 }
 

@@ -23,7 +23,7 @@ pub struct EventBuffer {
 
 impl EventBuffer {
     /// The current events.
-    pub(crate) fn snapshot(&self) -> Arc<VecDeque<SharedEvent>> {
+    pub fn snapshot(&self) -> Arc<VecDeque<SharedEvent>> {
         self.events.borrow().clone()
     }
 

@@ -1,14 +1,14 @@
 //! The handlers below `/v1`, a module for each area.
 
 pub(crate) mod acl;
-pub(crate) mod agent;
-pub(crate) mod catalog;
+pub mod agent;
+pub mod catalog;
 pub(crate) mod coordinate;
 pub(crate) mod event;
 pub(crate) mod event_buffer;
-pub(crate) mod kv;
+pub mod kv;
 pub(crate) mod operator;
-pub(crate) mod prepared;
+pub mod prepared;
 pub(crate) mod remote_action;
 pub(crate) mod session;
 pub(crate) mod snapshot;

@@ -50,7 +50,7 @@ fn may_see_all(cx: &RequestContext) -> bool {
 }
 
 /// Whether a list shows the query to the caller. An unnamed query is visible only to those who know its ID.
-pub(crate) fn is_listed(cx: &RequestContext, query: &PreparedQuery) -> bool {
+pub fn is_listed(cx: &RequestContext, query: &PreparedQuery) -> bool {
     may_see_all(cx) || query.is_named() && cx.may_see(&Permission::read(Resource::Query, &query.name))
 }
 

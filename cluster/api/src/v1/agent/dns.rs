@@ -34,7 +34,7 @@ pub(crate) async fn explain(cx: AgentContext) -> Result<Reply, ApiError> {
 
 /// Explains an answer without the instances that the caller may not read. Without permission to read the service there
 /// is only what any DNS client gets.
-pub(crate) async fn explain_to_caller(
+pub async fn explain_to_caller(
     cx: &AgentContext,
     dns: &dyn DnsInspector,
     name: &str,

@@ -4,14 +4,14 @@
 //! No endpoint here takes a datacenter.
 
 mod content_hash;
-pub(crate) mod dns;
+pub mod dns;
 pub(crate) mod health;
 pub(crate) mod host;
 pub(crate) mod maintenance;
 pub(crate) mod metrics;
 pub(crate) mod monitor;
 pub(crate) mod pprof;
-pub(crate) mod query_stats;
+pub mod query_stats;
 pub(crate) mod query_tail;
 pub(crate) mod registration;
 mod replacement;

@@ -55,13 +55,13 @@ pub(crate) async fn history(cx: AgentContext) -> Result<Reply, ApiError> {
 }
 
 /// Returns `limit` names of the datacenter that exist, and as many that do not, as far as the caller may read them.
-pub(crate) async fn top_names(cx: &AgentContext, limit: usize) -> Result<TopNamesView, ApiError> {
+pub async fn top_names(cx: &AgentContext, limit: usize) -> Result<TopNamesView, ApiError> {
     top_names_in(cx, QueryScope::Cluster, limit).await
 }
 
 /// Returns the last hour of a name in the datacenter. A name without a dot stands for all names of a service. Requires
 /// permission to read the service.
-pub(crate) async fn name_history(cx: &AgentContext, name: &str) -> Result<NameHistoryView, ApiError> {
+pub async fn name_history(cx: &AgentContext, name: &str) -> Result<NameHistoryView, ApiError> {
     name_history_in(cx, QueryScope::Cluster, name).await
 }
 

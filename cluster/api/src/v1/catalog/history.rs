@@ -9,7 +9,7 @@ use usher_http::{
 };
 use usher_model::api::{ChangeView, ServiceHistoryView, format_time};
 
-pub(crate) fn change_view(change: InstanceTransition) -> ChangeView {
+pub fn change_view(change: InstanceTransition) -> ChangeView {
     let time = format_time(change.at);
     let answered = change.is_answered();
     let InstanceTransition { node, id: service_id, address, port, before, after, cause: why, .. } = change;

@@ -6,15 +6,15 @@
 pub(crate) mod check_definition;
 pub(crate) mod fail_open;
 pub(crate) mod health;
-pub(crate) mod history;
+pub mod history;
 pub(crate) mod internal;
 pub(crate) mod maintenance;
-pub(crate) mod query_reports;
+pub mod query_reports;
 mod replacement_check;
 pub(crate) mod selectors;
-pub(crate) mod service_rules;
+pub mod service_rules;
 pub(crate) mod traffic;
-pub(crate) mod views;
+pub mod views;
 pub(crate) mod write;
 
 use std::sync::Arc;

@@ -42,7 +42,7 @@ pub(crate) async fn clients(cx: RequestContext) -> Result<Reply, ApiError> {
 }
 
 /// The clients of a name or a service in the whole datacenter. Only a server knows them.
-pub(crate) fn clients_of(cx: &RequestContext, subject: QuerySubject<'_>) -> Result<ClientsView, ApiError> {
+pub fn clients_of(cx: &RequestContext, subject: QuerySubject<'_>) -> Result<ClientsView, ApiError> {
     if let QuerySubject::Service(service) = subject {
         cx.authorize(&Permission::read(Resource::Service, service))?;
     }
@@ -50,7 +50,7 @@ pub(crate) fn clients_of(cx: &RequestContext, subject: QuerySubject<'_>) -> Resu
 }
 
 /// Queries per minute in the whole datacenter, by service. `None` if they are not recorded.
-pub(crate) fn minutes_by_service(cx: &RequestContext) -> Option<HashMap<ServiceName, [u32; MINUTES]>> {
+pub fn minutes_by_service(cx: &RequestContext) -> Option<HashMap<ServiceName, [u32; MINUTES]>> {
     Some(cluster_summary(cx, "").ok()?.minutes_by_service())
 }
 

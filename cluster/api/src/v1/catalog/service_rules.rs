@@ -71,11 +71,7 @@ pub(super) async fn remove<R>(cx: &RequestContext, command: fn(RuleChange<R>) ->
 }
 
 /// The verdict of DNS on the plain name of a service at this moment.
-pub(crate) fn judge_service<'s>(
-    options: &Options,
-    state: &'s CatalogState,
-    entry: &ServiceEntry,
-) -> ServiceVerdict<'s> {
+pub fn judge_service<'s>(options: &Options, state: &'s CatalogState, entry: &ServiceEntry) -> ServiceVerdict<'s> {
     state.dns_verdict(
         entry.name(),
         &[],

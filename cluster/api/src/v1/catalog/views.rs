@@ -327,7 +327,7 @@ impl<'a> HealthView<'a> {
 }
 
 /// `maintenance` if a check puts the instance into that mode, else the worst status of its checks.
-pub(crate) fn aggregated_status(instance: &ServiceInstance) -> &str {
+pub fn aggregated_status(instance: &ServiceInstance) -> &str {
     if instance.checks.iter().any(|check| maintenance::is_maintenance(&check.id)) {
         return maintenance::STATUS;
     }

@@ -84,7 +84,7 @@ fn render_keys(cx: &RequestContext, state: &CatalogState) -> Result<Reply, ApiEr
 
 /// Whoever lists the keys with a prefix needs the `list` permission where that is enforced
 /// (`acl.enable_key_list_policy`).
-pub(crate) fn authorize_listing(cx: &RequestContext, prefix: &str) -> Result<(), ApiError> {
+pub fn authorize_listing(cx: &RequestContext, prefix: &str) -> Result<(), ApiError> {
     match cx.authorizer.has_key_list_policy() {
         true => cx.authorize(&Permission::new(Resource::Key, AccessLevel::List, prefix)),
         false => Ok(()),

@@ -10,6 +10,8 @@
 //! The paths are those of Consul's page, so that bookmarks keep working. Registered data remains text: the templates
 //! escape it, and links encode it ([`frame::Site::link`]).
 
+#![forbid(unsafe_code)]
+
 mod acls;
 mod changes;
 mod chart;
@@ -42,6 +44,7 @@ mod widgets;
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
+use usher_api::consul::EventBuffer;
 use usher_http::{
     context::{AgentContext, ItemPermission, RequestContext},
     options::{Options, is_ui_path},
@@ -63,7 +66,6 @@ use self::{
     names::names,
     this_agent::this_agent,
 };
-use crate::consul::EventBuffer;
 
 /// Path of the page in the routing table.
 const PATH: &str = "/ui/";

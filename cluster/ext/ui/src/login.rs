@@ -1,5 +1,5 @@
 //! Login to the UI: the user enters a token, and the browser gets a cookie with the ID of the login
-//! ([`crate::ui::logins`]) until it is closed. Scripts cannot read the cookie, other sites cannot cause it to be sent,
+//! ([`crate::logins`]) until it is closed. Scripts cannot read the cookie, other sites cannot cause it to be sent,
 //! and it is sent to the paths of this page alone.
 
 use std::{sync::Arc, time::Instant};

@@ -24,7 +24,7 @@ use usher_platform::tasks;
 
 use self::page_diff::{diff, split_html};
 use super::{explain_refusal, is_ui_view};
-use crate::ui::live_pages::{LivePages, PageKey, RenderedPage};
+use crate::live_pages::{LivePages, PageKey, RenderedPage};
 
 /// Minimum time between two versions of a page.
 const MIN_RENDER_INTERVAL: Duration = Duration::from_millis(500);

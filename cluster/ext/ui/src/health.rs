@@ -1,12 +1,12 @@
 //! The state of a service and that of a host, each in one word, and the numbers of instances behind them.
 
 use maud::{Markup, html};
+use usher_api::{problems::effective_status, v1::catalog::views::aggregated_status};
 use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, service_verdict::ServiceVerdict};
 use usher_http::context::{ItemPermission, RequestContext};
 use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, SERF_HEALTH, is_maintenance};
 
 use super::widgets;
-use crate::{problems::effective_status, v1::catalog::views::aggregated_status};
 
 /// Marks in a row of instances. With more instances, each stands for a share.
 const MAX_MARKS: usize = 10;

@@ -1,6 +1,7 @@
 //! Page with the prepared queries.
 
 use maud::html;
+use usher_api::v1::prepared;
 use usher_catalog::CatalogState;
 use usher_http::{context::RequestContext, reply::Reply};
 
@@ -8,7 +9,6 @@ use super::{
     frame::{Site, UiSection},
     widgets,
 };
-use crate::v1::prepared;
 
 /// Queries shown.
 const MAX_ROWS: usize = 1_000;

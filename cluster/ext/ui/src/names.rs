@@ -4,6 +4,10 @@
 use std::time::SystemTime;
 
 use maud::{Markup, html};
+use usher_api::v1::agent::{
+    dns::explain_to_caller,
+    query_stats::{name_history, top_names},
+};
 use usher_http::{
     context::AgentContext,
     reply::{ApiError, Reply},
@@ -19,10 +23,6 @@ use super::{
     clients,
     frame::{Site, UiSection},
     site_for, time, widgets,
-};
-use crate::v1::agent::{
-    dns::explain_to_caller,
-    query_stats::{name_history, top_names},
 };
 
 /// Record types offered in the form.

@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use http::StatusCode;
 use maud::{Markup, html};
+use usher_api::{
+    problems::{ClusterFacts, own_conditions},
+    v1::catalog::service_rules::judge_service,
+};
 use usher_catalog::{KnownCatalog, ServiceEntry, authz::EntryPoint};
 use usher_http::{
     context::{AgentContext, ItemPermission, RequestContext},
@@ -16,10 +20,6 @@ use super::{
     frame::{Site, UiSection},
     health::{InstanceCounts, ServiceState, state_of},
     link_root, site_for, time, widgets,
-};
-use crate::{
-    problems::{ClusterFacts, own_conditions},
-    v1::catalog::service_rules::judge_service,
 };
 
 /// Services shown of each kind.

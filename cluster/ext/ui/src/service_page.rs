@@ -5,6 +5,10 @@ use std::{borrow::Cow, collections::HashMap, time::SystemTime};
 use maud::{Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use regex::{Captures, Regex};
+use usher_api::{
+    problems::{ClusterFacts, InstanceFilter, list_instances},
+    v1::catalog::{history::change_view, query_reports::clients_of, service_rules::judge_service},
+};
 use usher_catalog::{
     KnownCatalog, ServiceEntry, ServiceInstance, in_service::ExclusionReason, service_verdict::ServiceVerdict,
 };
@@ -30,10 +34,6 @@ use super::{
     health::{InstanceCounts, ServiceState, instance_state},
     listing::ListQuery,
     time, traffic_form, widgets,
-};
-use crate::{
-    problems::{ClusterFacts, InstanceFilter, list_instances},
-    v1::catalog::{history::change_view, query_reports::clients_of, service_rules::judge_service},
 };
 
 const INSTANCES_PER_PAGE: usize = 200;

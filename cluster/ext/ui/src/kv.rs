@@ -1,6 +1,7 @@
 //! Pages of the key/value store: folders, and single keys.
 
 use maud::{Markup, html};
+use usher_api::v1::kv::authorize_listing;
 use usher_catalog::CatalogState;
 use usher_http::{context::RequestContext, reply::Reply};
 use usher_model::permission::{Permission, Resource};
@@ -11,7 +12,6 @@ use super::{
     listing::ListQuery,
     widgets,
 };
-use crate::v1::kv::authorize_listing;
 
 /// Keys on a page.
 const MAX_KEYS: usize = 1_000;

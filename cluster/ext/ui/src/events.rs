@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use maud::html;
+use usher_api::consul::EventBuffer;
 use usher_http::{
     context::AgentContext,
     reply::{ApiError, Reply},
@@ -10,7 +11,6 @@ use usher_http::{
 use usher_model::permission::{Permission, Resource};
 
 use super::{frame::UiSection, site_for, widgets};
-use crate::consul::EventBuffer;
 
 /// Characters of a payload that are shown.
 const MAX_CHARACTERS: usize = 200;

@@ -3,6 +3,10 @@
 use std::{cmp::Reverse, time::SystemTime};
 
 use maud::{Markup, html};
+use usher_api::{
+    problems::status_report,
+    v1::catalog::{query_reports::minutes_by_service, service_rules::judge_service},
+};
 use usher_catalog::KnownCatalog;
 use usher_cluster::{agent::Datacenter, history::History};
 use usher_http::{
@@ -23,10 +27,6 @@ use super::{
     problems,
     service_page::{endpoint_of, readable_changes},
     summary, widgets,
-};
-use crate::{
-    problems::status_report,
-    v1::catalog::{query_reports::minutes_by_service, service_rules::judge_service},
 };
 
 const ROWS_PER_PAGE: usize = 100;
