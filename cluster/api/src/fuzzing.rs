@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime};
 use usher_catalog::{CatalogState, command::Command, prepared_query::QueryChange, session::SessionChange};
 use usher_syntax::filter::Filter;
 
-pub use crate::eureka::fuzzing::{listings as eureka_listings, registration as eureka_registration};
 use crate::{
     jwt,
     jwt::{JwtConfig, KeySet},

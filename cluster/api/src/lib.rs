@@ -5,7 +5,6 @@
 #![forbid(unsafe_code)]
 
 pub mod consul;
-pub mod eureka;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod jwt;

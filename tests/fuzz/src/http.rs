@@ -14,6 +14,7 @@ use futures_util::FutureExt as _;
 use serde::de::IgnoredAny;
 use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 use usher_api::fuzzing::{self as api, JwtLogin};
+use usher_eureka::fuzzing as eureka;
 use usher_http::fuzzing::{decode_target, json_body, repair_request_line};
 use usher_model::definition;
 use usher_syntax::schema::InputSource;
@@ -46,8 +47,8 @@ pub(crate) fn json(input: &[u8]) {
 
 /// A registration in XML or JSON. Whatever it says, all other clients can parse the list of applications.
 pub(crate) fn eureka(input: &[u8]) {
-    let Some(command) = api::eureka_registration(input, &SMALL_CATALOG) else { return };
-    let [json, xml] = api::eureka_listings(&catalog::apply([command])).map(|it| String::from_utf8(it).unwrap());
+    let Some(command) = eureka::registration(input, &SMALL_CATALOG) else { return };
+    let [json, xml] = eureka::listings(&catalog::apply([command])).map(|it| String::from_utf8(it).unwrap());
     serde_json::from_str::<IgnoredAny>(&json).unwrap_or_else(|error| panic!("{error}: {json}"));
     roxmltree::Document::parse(&xml).unwrap_or_else(|error| panic!("{error}: {xml}"));
 }

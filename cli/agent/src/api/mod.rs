@@ -5,7 +5,8 @@ mod tests;
 
 use std::sync::Arc;
 
-use usher_api::{consul::EventBuffer, eureka::EurekaDeltas};
+use usher_api::consul::EventBuffer;
+use usher_eureka::EurekaDeltas;
 use usher_http::{ApiState, Router};
 use usher_platform::{supervisor::restarting, tasks};
 use usher_ui::Logins;
@@ -21,9 +22,9 @@ pub(crate) struct ApiExtensions {
 impl ApiExtensions {
     pub(crate) fn router(&self) -> Router {
         let routes = [
-            usher_api::routes(Some(usher_api::eureka::agentless_node())),
+            usher_api::routes(Some(usher_eureka::agentless_node())),
             usher_api::consul::routes(self.events.clone()),
-            usher_api::eureka::routes(self.eureka_deltas.clone()),
+            usher_eureka::routes(self.eureka_deltas.clone()),
             usher_ui::routes(self.logins.clone(), self.events.clone()),
         ];
         Router::new(routes.into_iter().flatten())
@@ -38,7 +39,7 @@ impl ApiExtensions {
         let collect_events = move |agent| usher_api::consul::collect_events(agent, events.clone());
         spawn(restarting("event-buffer", api.agent.clone(), collect_events));
         if api.agent.is_server() {
-            let keep_deltas = move |catalog| usher_api::eureka::keep_deltas(catalog, eureka_deltas.clone());
+            let keep_deltas = move |catalog| usher_eureka::keep_deltas(catalog, eureka_deltas.clone());
             spawn(restarting("eureka-deltas", api.agent.catalog().clone(), keep_deltas));
         }
     }

@@ -143,7 +143,7 @@ fn every_operation_of_the_product_has_a_row() {
         ("Node", transactions, "CatalogVerb"),
         ("Service", transactions, "CatalogVerb"),
         ("Check", transactions, "CatalogVerb"),
-        ("Eureka", "cluster/api/src/eureka/mod.rs", "EurekaPath"),
+        ("Eureka", "cluster/ext/eureka/src/lib.rs", "EurekaPath"),
         ("DNS", "dns/core/src/update/plan.rs", "RecordChange"),
     ];
     let mut expected = BTreeSet::new();

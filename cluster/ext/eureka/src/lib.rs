@@ -9,11 +9,13 @@
 //! Instances are ordinary services on a virtual node. No agent looks after them: the lease of an instance ends unless
 //! it is renewed ([`usher_catalog::lease`]).
 
+#![forbid(unsafe_code)]
+
 mod action;
 mod app_instance;
 pub(crate) mod deltas;
 #[cfg(feature = "fuzzing")]
-pub(crate) mod fuzzing;
+pub mod fuzzing;
 pub(crate) mod index;
 mod instance;
 mod leased_instance;

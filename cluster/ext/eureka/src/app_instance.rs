@@ -7,7 +7,7 @@ use super::{
     instance::{EurekaInstance, EurekaStatus},
     leased_instance::{SECURE_KEY, ZONE_KEY, stored_fields},
 };
-use crate::eureka::index::LookupKey;
+use crate::index::LookupKey;
 
 /// An instance of the catalog as a part of its application.
 #[derive(Clone, Copy, Debug, PartialEq)]

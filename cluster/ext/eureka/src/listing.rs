@@ -9,7 +9,7 @@ use usher_catalog::{
 use usher_model::permission::{Permission, Resource};
 
 use super::{app_instance::AppInstance, xml};
-use crate::eureka::deltas::StatusCounts;
+use crate::deltas::StatusCounts;
 
 /// The service of the Usher servers themselves, which is not listed: nobody balances load over them.
 const SERVER_SERVICE: &str = "consul";

@@ -9,7 +9,7 @@ use std::{
 use parking_lot::Mutex;
 use usher_catalog::{CatalogState, authz::ReadClass, virtual_node::VirtualNode};
 
-use crate::eureka::index::EurekaIndex;
+use crate::index::EurekaIndex;
 
 /// Minimum time a change stays in the delta. Clients poll every 30 seconds, and read the full list if they missed a
 /// change.

@@ -1,6 +1,7 @@
 //! Draining and maintenance mode for Eureka's instances. No agent has them, so a server changes the catalog.
 
 use http::StatusCode;
+use usher_api::AgentlessNode;
 use usher_catalog::{
     CatalogState,
     command::{Command, Deregistration, Registration},
@@ -19,7 +20,6 @@ use usher_model::{
 use usher_rpc::message::ApiRequest;
 
 use super::{authorize_write, leased_instance::LeasedInstance};
-use crate::AgentlessNode;
 
 /// Eureka's node, for the routes of draining and maintenance mode.
 pub fn agentless_node() -> AgentlessNode {
