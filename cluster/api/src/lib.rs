@@ -4,10 +4,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod consul;
-#[cfg(feature = "fuzzing")]
-pub mod fuzzing;
-mod jwt;
 pub mod problems;
 mod routes;
 pub mod v1;

@@ -13,7 +13,7 @@ use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use futures_util::FutureExt as _;
 use serde::de::IgnoredAny;
 use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
-use usher_api::fuzzing::{self as api, JwtLogin};
+use usher_consul::{fuzzing as api, fuzzing::JwtLogin};
 use usher_eureka::fuzzing as eureka;
 use usher_http::fuzzing::{decode_target, json_body, repair_request_line};
 use usher_model::definition;

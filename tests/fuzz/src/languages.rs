@@ -2,8 +2,11 @@
 
 use std::{path::Path, sync::Arc};
 
-use usher_api::fuzzing::filter_instances;
-use usher_catalog::authz::{CompiledRules, SourcedRule, TokenRules};
+use usher_api::v1::catalog::selectors;
+use usher_catalog::{
+    CatalogState,
+    authz::{CompiledRules, SourcedRule, TokenRules},
+};
 use usher_dns_core::{
     answer_config::AnswerConfig,
     client::DnsTransport,
@@ -11,6 +14,7 @@ use usher_dns_core::{
     zone_file::{IncludeFiles, ZoneFile},
 };
 use usher_model::permission::{AccessLevel, Permission};
+use usher_syntax::filter::Filter;
 
 use crate::{catalog::SMALL_CATALOG, common::DnsFixture, input::first_parts};
 
@@ -98,4 +102,10 @@ fn generates_many(text: &str) -> bool {
     let has_long_number = |rest: &str| rest.bytes().take(3).filter(u8::is_ascii_digit).count() == 3;
     text.split_once("$GENERATE")
         .is_some_and(|(_, rest)| rest.split('-').map(|it| it.trim_start_matches('+')).any(has_long_number))
+}
+
+/// For each instance, whether it matches the filter of `/v1/health/service`.
+fn filter_instances(text: &str, state: &CatalogState) -> Result<Vec<bool>, String> {
+    let filter = Filter::compile(text, selectors::HEALTH).map_err(|error| error.to_string())?;
+    Ok(state.service_entries().flat_map(|entry| &entry.instances).map(|instance| filter.matches(instance)).collect())
 }

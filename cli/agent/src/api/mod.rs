@@ -5,7 +5,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use usher_api::consul::EventBuffer;
+use usher_consul::EventBuffer;
 use usher_eureka::EurekaDeltas;
 use usher_http::{ApiState, Router};
 use usher_platform::{supervisor::restarting, tasks};
@@ -23,7 +23,7 @@ impl ApiExtensions {
     pub(crate) fn router(&self) -> Router {
         let routes = [
             usher_api::routes(Some(usher_eureka::agentless_node())),
-            usher_api::consul::routes(self.events.clone()),
+            usher_consul::routes(self.events.clone()),
             usher_eureka::routes(self.eureka_deltas.clone()),
             usher_ui::routes(self.logins.clone(), self.events.clone()),
         ];
@@ -36,7 +36,7 @@ impl ApiExtensions {
         let spawn = |task| tasks::spawn(api.stopping.clone().run_until_cancelled_owned(task));
         spawn(restarting("metrics-export", api.clone(), usher_api::export_metrics));
         spawn(restarting("remote-actions", api.agent.clone(), usher_api::perform_remote_actions));
-        let collect_events = move |agent| usher_api::consul::collect_events(agent, events.clone());
+        let collect_events = move |agent| usher_consul::collect_events(agent, events.clone());
         spawn(restarting("event-buffer", api.agent.clone(), collect_events));
         if api.agent.is_server() {
             let keep_deltas = move |catalog| usher_eureka::keep_deltas(catalog, eureka_deltas.clone());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use maud::html;
-use usher_api::consul::EventBuffer;
+use usher_consul::EventBuffer;
 use usher_http::{
     context::AgentContext,
     reply::{ApiError, Reply},

@@ -1,8 +1,8 @@
 //! Pages of the key/value store: folders, and single keys.
 
 use maud::{Markup, html};
-use usher_api::v1::kv::authorize_listing;
 use usher_catalog::CatalogState;
+use usher_consul::kv::authorize_listing;
 use usher_http::{context::RequestContext, reply::Reply};
 use usher_model::permission::{Permission, Resource};
 use uuid::Uuid;

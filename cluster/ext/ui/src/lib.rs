@@ -44,7 +44,7 @@ mod widgets;
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
-use usher_api::consul::EventBuffer;
+use usher_consul::EventBuffer;
 use usher_http::{
     context::{AgentContext, ItemPermission, RequestContext},
     options::{Options, is_ui_path},

@@ -1,8 +1,8 @@
 //! Page with the prepared queries.
 
 use maud::html;
-use usher_api::v1::prepared;
 use usher_catalog::CatalogState;
+use usher_consul::prepared;
 use usher_http::{context::RequestContext, reply::Reply};
 
 use super::{

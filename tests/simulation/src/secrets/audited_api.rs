@@ -66,7 +66,7 @@ impl AuditedApi {
             forwards: Box::new(Vec::new),
             log,
             options: ArcSwap::default(),
-            router: Router::new(usher_api::consul::routes(Arc::default())),
+            router: Router::new(usher_consul::routes(Arc::default())),
             web_pages: None,
             shared_replies: Default::default(),
             request_limiter: Default::default(),

@@ -16,7 +16,7 @@ use self::document::{OpenApiDocument, entries, json_schema};
 
 /// Methods and patterns of the public routes. These tests link no crate of the product, so the sources are read.
 fn public_routes() -> BTreeSet<(String, String)> {
-    let tables = ["cluster/api/src/routes.rs", "cluster/api/src/consul.rs"];
+    let tables = ["cluster/api/src/routes.rs", "cluster/ext/consul/src/lib.rs"];
     let source = tables.map(|file| fs::read_to_string(workspace().join(file)).unwrap()).concat();
     let row = Regex::new(r#"(?m)^ +(get|put|post|delete)\(\s*"(/v1/[^"]*)""#).unwrap();
     let routes = row.captures_iter(&source).map(|row| (row[1].to_uppercase(), row[2].to_owned()));

@@ -5,7 +5,7 @@ use usher_model::{check::CheckDefinition, definition::check_to_json};
 use usher_syntax::duration;
 
 /// A check definition without its unset fields.
-pub(crate) struct CheckDefinitionView<'a>(pub(super) &'a CheckDefinition);
+pub struct CheckDefinitionView<'a>(pub(super) &'a CheckDefinition);
 
 impl Serialize for CheckDefinitionView<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -11,11 +11,11 @@ pub(crate) mod internal;
 pub(crate) mod maintenance;
 pub mod query_reports;
 mod replacement_check;
-pub(crate) mod selectors;
+pub mod selectors;
 pub mod service_rules;
 pub(crate) mod traffic;
 pub mod views;
-pub(crate) mod write;
+pub mod write;
 
 use std::sync::Arc;
 

@@ -31,7 +31,7 @@ pub(crate) fn node_meta(node: &Node) -> Option<&BTreeMap<String, String>> {
 /// A node (`/v1/catalog/nodes`, and within other responses).
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct NodeView<'a> {
+pub struct NodeView<'a> {
     #[serde(rename = "ID")]
     id: &'a str,
     node: &'a str,
@@ -115,7 +115,7 @@ struct NoMesh {}
 /// A service as part of its node (`/v1/catalog/node/:node`, `/v1/health/service/:service`).
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct NodeServiceView<'a> {
+pub struct NodeServiceView<'a> {
     #[serde(rename = "ID")]
     id: &'a str,
     service: &'a str,
@@ -158,7 +158,7 @@ impl<'a> From<&'a Service> for NodeServiceView<'a> {
 
 impl<'a> NodeServiceView<'a> {
     /// As in transactions, with `null` for an empty list of tags.
-    pub(crate) fn with_nulls(service: &'a Service) -> Self {
+    pub fn with_nulls(service: &'a Service) -> Self {
         Self { tags: list_or_null(&service.tags), ..Self::from(service) }
     }
 }
@@ -225,7 +225,7 @@ impl<'a> From<&'a ServiceInstance> for ServiceNodeView<'a> {
 /// A check with a definition of type `D`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct CheckView<'a, D = CheckDefinitionView<'a>> {
+pub struct CheckView<'a, D = CheckDefinitionView<'a>> {
     node: &'a str,
     #[serde(rename = "CheckID")]
     check_id: &'a str,
@@ -288,7 +288,7 @@ pub(crate) fn format_ns(nanos: i64) -> String {
 
 impl<'a> CheckView<'a> {
     /// As in transactions, with `null` for an empty list of tags.
-    pub(crate) fn with_nulls(check: &'a Check) -> Self {
+    pub fn with_nulls(check: &'a Check) -> Self {
         Self { service_tags: list_or_null(&check.service_tags), ..Self::from(check) }
     }
 }
@@ -296,7 +296,7 @@ impl<'a> CheckView<'a> {
 /// An instance with its node and health (`/v1/health/service/:service`).
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct HealthView<'a> {
+pub struct HealthView<'a> {
     node: NodeView<'a>,
     service: NodeServiceView<'a>,
     checks: Option<Vec<CheckView<'a>>>,
@@ -317,7 +317,7 @@ impl<'a> From<&'a ServiceInstance> for HealthView<'a> {
 
 impl<'a> HealthView<'a> {
     /// As in prepared queries, with `null` for empty lists of tags and checks.
-    pub(crate) fn with_nulls(instance: &'a ServiceInstance) -> Self {
+    pub fn with_nulls(instance: &'a ServiceInstance) -> Self {
         Self {
             service: NodeServiceView::with_nulls(&instance.service),
             checks: (!instance.checks.is_empty()).then(|| checks(&instance.checks)),

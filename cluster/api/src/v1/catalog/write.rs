@@ -57,7 +57,7 @@ async fn write(datacenter: &Datacenter, command: Command) -> Result<Reply, ApiEr
 }
 
 /// Parses a registration and adds defaults.
-pub(crate) fn parse_registration(bytes: &[u8]) -> Result<Registration, ApiError> {
+pub fn parse_registration(bytes: &[u8]) -> Result<Registration, ApiError> {
     let (mut registration, other_node) = decode_registration(bytes).map_err(ApiError::decode_failed)?;
     if registration.node.is_empty() {
         return Err(ApiError::internal("Must provide node"));
@@ -91,7 +91,7 @@ pub(crate) fn parse_registration(bytes: &[u8]) -> Result<Registration, ApiError>
 }
 
 /// Applies Consul's defaults and validation to a service.
-pub(crate) fn validate_service(service: &mut Service) -> Result<(), ApiError> {
+pub fn validate_service(service: &mut Service) -> Result<(), ApiError> {
     if service.name.is_empty() && !service.id.is_empty() {
         return Err(ApiError::internal("Must provide service name with ID"));
     }
@@ -112,7 +112,7 @@ pub(crate) fn validate_service(service: &mut Service) -> Result<(), ApiError> {
 }
 
 /// Parses a deregistration, and the datacenter it names.
-pub(crate) fn parse_deregistration(bytes: &[u8]) -> Result<(Deregistration, String), ApiError> {
+pub fn parse_deregistration(bytes: &[u8]) -> Result<(Deregistration, String), ApiError> {
     let (deregistration, datacenter) = decode_deregistration(bytes).map_err(ApiError::decode_failed)?;
     if deregistration.node.is_empty() {
         return Err(ApiError::internal("Must provide node"));
@@ -164,7 +164,7 @@ fn decode_registration(bytes: &[u8]) -> Result<(Registration, Option<String>), B
     Ok((registration, other_node))
 }
 
-pub(crate) fn decode_service(mut fields: BodyFields) -> Result<Service, BodyError> {
+pub fn decode_service(mut fields: BodyFields) -> Result<Service, BodyError> {
     let mut values = Vec::with_capacity(SERVICE_FIELDS.len());
     for field in SERVICE_FIELDS {
         values.push(fields.typed(field.api_name, field.key.value_type)?);
@@ -183,7 +183,7 @@ pub(crate) fn decode_service(mut fields: BodyFields) -> Result<Service, BodyErro
 }
 
 /// Returns a check, and the node it names.
-pub(crate) fn decode_check(value: Value) -> Result<(Check, String), BodyError> {
+pub fn decode_check(value: Value) -> Result<(Check, String), BodyError> {
     let mut fields = BodyFields::of(value, "HealthCheck")?;
     let status = fields.string("Status")?;
     let mut definition = fields.object("Definition")?.map(decode_definition).transpose()?.unwrap_or_default();
@@ -233,7 +233,7 @@ fn decode_definition(mut fields: BodyFields) -> Result<CheckDefinition, BodyErro
 }
 
 /// Checks the format of a node ID. The error texts are Consul's.
-pub(crate) fn validate_uuid(text: &str) -> Result<(), &'static str> {
+pub fn validate_uuid(text: &str) -> Result<(), &'static str> {
     if text.len() != 36 {
         return Err("uuid string is wrong length");
     }

@@ -139,7 +139,7 @@ impl Visit for LogRecord {
 /// The module shown for an event's target: the part of the agent that the Rust module or library belongs to. An
 /// explicit target (`agent.http`) stays as it is.
 pub(super) fn module(target: &str) -> &str {
-    const NAMES: [(&str, &str); 14] = [
+    const NAMES: [(&str, &str); 15] = [
         ("usher_raft", "agent.server.raft"),
         ("usher_cluster::leader", "agent.server"),
         ("usher_gossip::membership", "agent.server.serf.lan"),
@@ -150,6 +150,7 @@ pub(super) fn module(target: &str) -> &str {
         ("usher_http", "agent.http"),
         ("usher_ui", "agent.http"),
         ("usher_eureka", "agent.http"),
+        ("usher_consul", "agent.http"),
         ("usher", "agent"),
         ("openraft", "agent.server.raft"),
         ("hickory", "agent.dns"),

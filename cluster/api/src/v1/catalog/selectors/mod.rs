@@ -104,7 +104,7 @@ pub(crate) const SERVICE_NODE: FieldTable<ServiceInstance> = &[
 ];
 
 /// An instance with its node and health (`/v1/health/service/:service`).
-pub(crate) const HEALTH: FieldTable<ServiceInstance> = &[
+pub const HEALTH: FieldTable<ServiceInstance> = &[
     ("Node", FieldGetter::Nested(&NestedStruct { get: |instance: &ServiceInstance| &*instance.node, fields: NODE })),
     (
         "Service",

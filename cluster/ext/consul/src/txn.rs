@@ -8,6 +8,10 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use serde::Serialize;
 use serde_json::Value;
+use usher_api::v1::catalog::{
+    views::{CheckView, NodeServiceView, NodeView},
+    write::{decode_check, decode_service, validate_service, validate_uuid},
+};
 use usher_catalog::{
     authz::CommandRejection,
     command::{Command, CommandOutcome, CommandRefusal, FailedOperation, OperationResult},
@@ -33,10 +37,6 @@ use usher_model::{
 };
 
 use super::{
-    catalog::{
-        views::{CheckView, NodeServiceView, NodeView},
-        write::{decode_check, decode_service, validate_service, validate_uuid},
-    },
     kv::{KvPairView, authorize_listing},
     session,
 };

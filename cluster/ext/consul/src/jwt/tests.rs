@@ -20,7 +20,7 @@ fn check_config(config: &Map<String, Value>) -> Result<(), String> {
 }
 
 fn fixture() -> Value {
-    serde_json::from_str(include_str!("../../../../testdata/jwt/tokens.json")).unwrap()
+    serde_json::from_str(include_str!("../../../../../testdata/jwt/tokens.json")).unwrap()
 }
 
 fn known(kind: &str, name: &str) -> String {

@@ -23,7 +23,7 @@ use usher_model::{
 };
 use uuid::Uuid;
 
-use crate::v1::event_buffer::{Audience, EventBuffer, SharedEvent};
+use crate::event_buffer::{Audience, EventBuffer, SharedEvent};
 
 /// The events that agents send to each other.
 const RESERVED_NAMES: [&str; 2] = [ACTION_EVENT, RENEWAL_EVENT];

@@ -13,7 +13,7 @@ const MAX_EVENTS: usize = 256;
 const REMOTE_EXECUTION: &str = "_rexec";
 
 /// A received event.
-pub type SharedEvent = Arc<UserEvent>;
+pub(crate) type SharedEvent = Arc<UserEvent>;
 
 /// The events kept. Readers can wait for new ones.
 #[derive(Debug, Default)]

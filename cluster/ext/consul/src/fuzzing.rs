@@ -2,16 +2,13 @@
 
 use std::time::{Duration, SystemTime};
 
-use usher_catalog::{CatalogState, command::Command, prepared_query::QueryChange, session::SessionChange};
-use usher_syntax::filter::Filter;
+use usher_api::v1::catalog::write;
+use usher_catalog::{command::Command, prepared_query::QueryChange, session::SessionChange};
 
 use crate::{
     jwt,
     jwt::{JwtConfig, KeySet},
-    v1::{
-        catalog::{selectors, write},
-        prepared, session, txn,
-    },
+    prepared, session, txn,
 };
 
 /// The commands of the routes that accept this body.
@@ -24,12 +21,6 @@ pub fn commands_of_body(bytes: &[u8]) -> Vec<Command> {
         session::session(bytes, Duration::from_secs(10)).map(|it| Command::Session(SessionChange::Create(it))),
     ];
     commands.into_iter().flatten().collect()
-}
-
-/// For each instance, whether it matches the filter of `/v1/health/service`.
-pub fn filter_instances(text: &str, state: &CatalogState) -> Result<Vec<bool>, String> {
-    let filter = Filter::compile(text, selectors::HEALTH).map_err(|error| error.to_string())?;
-    Ok(state.service_entries().flat_map(|entry| &entry.instances).map(|instance| filter.matches(instance)).collect())
 }
 
 /// A login with a token, and the settings that judge it.

@@ -1,6 +1,21 @@
 //! Consul's APIs beyond discovery: keys, transactions, sessions, prepared queries, events, coordinates, snapshots, and the
 //! management of access control. Their data is in the catalog.
 
+#![forbid(unsafe_code)]
+
+mod acl;
+mod coordinate;
+mod event;
+mod event_buffer;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
+mod jwt;
+pub mod kv;
+pub mod prepared;
+mod session;
+mod snapshot;
+mod txn;
+
 use std::sync::Arc;
 
 use usher_catalog::acl::{AclPolicy, AclRole, AclToken, AuthMethod, BindingRule};
@@ -13,8 +28,7 @@ use usher_http::{
     },
 };
 
-use crate::v1::{acl, coordinate, event, kv, prepared, session, snapshot, txn};
-pub use crate::v1::{event::collect_events, event_buffer::EventBuffer};
+pub use self::{event::collect_events, event_buffer::EventBuffer};
 
 /// All routes. [`collect_events`] fills `events`.
 pub fn routes(events: Arc<EventBuffer>) -> Vec<Route> {

@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use http::StatusCode;
 use rand::seq::SliceRandom;
 use serde::Serialize;
+use usher_api::v1::catalog::views::HealthView;
 use usher_catalog::{
     CatalogState, Origin, ServiceInstance, Topic,
     acl::Secret,
@@ -30,8 +31,6 @@ use usher_model::{
 };
 use usher_syntax::duration;
 use uuid::Uuid;
-
-use super::catalog::views::HealthView;
 
 /// `GET /v1/query`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
