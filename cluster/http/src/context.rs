@@ -5,8 +5,8 @@
 //! runs. Handlers check permissions on names with [`RequestContext::authorize`], and filter lists with
 //! [`RequestContext::retain_readable`].
 //!
-//! The datacenter is chosen before the handler runs. A handler for data of a datacenter has no agent: its one way to a
-//! catalog is [`RequestContext::datacenter`]. Handlers for the agent's own state get an [`AgentContext`].
+//! The datacenter is chosen before the handler runs. A handler for data of a datacenter gets its catalog and its
+//! agent from [`RequestContext::datacenter`]. Handlers for the agent's own state get an [`AgentContext`].
 
 use std::{
     fs::File,

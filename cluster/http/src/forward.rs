@@ -156,7 +156,7 @@ pub async fn ask_datacenter(
         body: cx.body.to_vec(),
         ..ApiRequest::default()
     };
-    datacenter.forward_to_datacenter(target, request).await.map(reply_from_agent)
+    datacenter.agent().forward_to_datacenter(target, request).await.map(reply_from_agent)
 }
 
 /// Decides which agent answers, and subscribes if that is this client agent.
@@ -193,7 +193,7 @@ async fn subscribe_for_read(
     if !query.consistency.allows_stale() {
         return any_server;
     }
-    let Some(source) = datacenter.subscription_source() else { return any_server };
+    let Some(source) = datacenter.agent().subscription_source() else { return any_server };
     let age = source.age(&subscription_key);
     if age.is_some_and(|age| query.max_stale.is_some_and(|max| age > max)) {
         return any_server;

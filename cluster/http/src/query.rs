@@ -219,17 +219,19 @@ pub fn with_jitter(wait: Duration) -> Duration {
 
 /// Ensures that the next read has the requested consistency.
 pub async fn ensure_consistency(datacenter: &Datacenter, consistency: Consistency) -> Result<(), ApiError> {
-    if datacenter.has_full_catalog() && !datacenter.catalog().is_ready() {
+    if datacenter.agent().is_server() && !datacenter.catalog().is_ready() {
         // The state is not loaded yet. The leader has it at once, and the other servers soon after they find a leader.
-        let ready =
-            Box::pin(tokio::time::timeout(datacenter.options().rpc_hold, datacenter.catalog().wait_for_index(0)));
+        let ready = Box::pin(tokio::time::timeout(
+            datacenter.agent().options().rpc_hold,
+            datacenter.catalog().wait_for_index(0),
+        ));
         ready.await.map_err(|_| ClusterError::NoLeader)?;
     }
     match consistency {
         Consistency::Stale | Consistency::Cached => Ok(()),
-        Consistency::Leader if is_confirmed_leader(datacenter.leadership()) => Ok(()),
+        Consistency::Leader if is_confirmed_leader(datacenter.agent().leadership()) => Ok(()),
         // Boxed: the rare path must not enlarge the future of every blocking query.
-        Consistency::Leader | Consistency::Consistent => Ok(Box::pin(datacenter.linearize()).await?),
+        Consistency::Leader | Consistency::Consistent => Ok(Box::pin(datacenter.agent().linearize()).await?),
     }
 }
 
@@ -301,7 +303,7 @@ impl ReadFreshness {
             // A current subscription comes from a server in contact with the leader.
             return Self { known_leader: age.is_zero(), last_contact: Some(age) };
         }
-        let leadership = datacenter.leadership();
+        let leadership = datacenter.agent().leadership();
         let confirmed = is_confirmed_leader(leadership) || !consistency.allows_stale();
         let last_contact = if confirmed { Some(Duration::ZERO) } else { leadership.last_contact };
         Self { known_leader: leadership.is_known, last_contact }

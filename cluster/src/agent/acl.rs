@@ -259,27 +259,27 @@ impl Datacenter {
     /// Status of ACL replication from the primary datacenter; `None` in the primary itself and without a replication
     /// token.
     pub fn acl_replication(&self) -> Option<AclReplicationStatus> {
-        let primary = &self.inner.node.options.acl.primary_datacenter;
+        let primary = &self.agent.inner.node.options.acl.primary_datacenter;
         let is_other = !primary.is_empty() && !self.matches_name(primary);
-        let has_token = !self.inner.node.acl_resolver.agent_tokens().replication.is_empty();
-        (is_other && has_token).then(|| self.inner.acl_replication.get())
+        let has_token = !self.agent.inner.node.acl_resolver.agent_tokens().replication.is_empty();
+        (is_other && has_token).then(|| self.agent.inner.acl_replication.get())
     }
 
     /// Resolves a token to its permissions in this datacenter.
     pub async fn resolve_token(&self, token: &str) -> Authorizer {
-        self.inner.resolve_token(token, EntryPoint::Http).await
+        self.agent.inner.resolve_token(token, EntryPoint::Http).await
     }
 
     /// Commits an ACL change without a permission check: for logins, and for callers that are authorized already.
     pub fn change_acl(&self, change: AclChange) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         let command = Command::Access(change);
         self.observe(&command);
-        async move { self.inner.role.forwarder().propose(command).await }.boxed()
+        async move { self.agent.inner.role.forwarder().propose(command).await }.boxed()
     }
 
     /// The primary datacenter, where policies, roles and tokens are written; `None` if it is this one.
     pub fn remote_primary(&self) -> Option<&str> {
-        let primary = self.inner.node.options.acl.primary_datacenter.as_str();
+        let primary = self.agent.inner.node.options.acl.primary_datacenter.as_str();
         Some(primary).filter(|primary| !primary.is_empty() && !self.matches_name(primary))
     }
 
@@ -287,7 +287,7 @@ impl Datacenter {
     /// `acl-bootstrap-reset`.
     pub fn bootstrap_acl(&self, token: AclToken) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         Box::pin(async move {
-            let path = self.inner.node.options.acl.tokens_dir.as_ref().map(|path| path.join(RESET));
+            let path = self.agent.inner.node.options.acl.tokens_dir.as_ref().map(|path| path.join(RESET));
             let reset = path.as_ref().and_then(|path| read_optional(path));
             let change = AclChange::Bootstrap { token: Box::new(token), reset };
             let applied = self.change_acl(change).await?;

@@ -6,7 +6,7 @@ use std::{fs::File, sync::Arc};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::time::{Instant, timeout_at};
 use usher_catalog::{
-    Catalog, CatalogState, CoordinateEntry, PinnedState, RemoteDatacenters as _, SubscriptionKey, SubscriptionSource,
+    Catalog, CatalogState, CoordinateEntry, PinnedState, RemoteDatacenters as _, SubscriptionKey,
     authz::Authorizer,
     command::{Command, CommandOutcome, CommandRefusal, Registration},
     proposal::{AppliedCommand, ClusterError},
@@ -17,20 +17,11 @@ use usher_gossip::{
     membership::{Member, MemberStatus},
 };
 use usher_model::Check;
-use usher_platform::conditions::AgentCondition;
-use usher_raft::{Leadership, RaftPeer, RaftStatus, RenamedServer};
-use usher_rpc::{
-    SnapshotStream,
-    message::{ApiRequest, ApiResponse},
-    query_reports::QueryReportTable,
-    subscription::SubscriberAcl,
-};
+use usher_raft::{RaftPeer, RenamedServer};
+use usher_rpc::{SnapshotStream, query_reports::QueryReportTable, subscription::SubscriberAcl};
 use uuid::Uuid;
 
-use super::{
-    Agent, ClusterHealth, Inner, Options, PeerName, RestoreReport, SnapshotError, SnapshotRestoreError,
-    snapshot_service,
-};
+use super::{Agent, PeerName, RestoreReport, SnapshotError, SnapshotRestoreError, snapshot_service};
 use crate::{
     history::History,
     liveness::record,
@@ -61,7 +52,7 @@ pub enum PeerChangeError {
 /// A datacenter with the permissions of one caller.
 #[derive(Clone)]
 pub struct Datacenter {
-    pub(super) inner: Arc<Inner>,
+    pub(super) agent: Agent,
     authorizer: Authorizer,
     /// The program that calls, if rate limits apply to its writes.
     client: Option<Arc<str>>,
@@ -79,7 +70,7 @@ impl Agent {
         if !self.inner.node.router.is_local(name) {
             return Err(ClusterError::UnknownDatacenter);
         }
-        Ok(Datacenter { inner: Arc::clone(&self.inner), authorizer: authorizer.clone(), client: None, observer: None })
+        Ok(Datacenter { agent: self.clone(), authorizer: authorizer.clone(), client: None, observer: None })
     }
 
     /// Name of the agent's own datacenter.
@@ -124,16 +115,7 @@ impl Datacenter {
 
     /// Whether `name` is this datacenter, or empty.
     pub fn matches_name(&self, name: &str) -> bool {
-        self.inner.node.router.is_local(name)
-    }
-
-    /// Forwards a request of the HTTP API to another datacenter.
-    pub fn forward_to_datacenter<'a>(
-        &'a self,
-        name: &'a str,
-        request: ApiRequest,
-    ) -> BoxFuture<'a, Result<ApiResponse, ClusterError>> {
-        Box::pin(async move { self.agent().forward_to_datacenter(name, request).await })
+        self.agent.inner.node.router.is_local(name)
     }
 
     /// The current state of a service in another datacenter, with all that `reader` may see of it.
@@ -144,7 +126,7 @@ impl Datacenter {
         reader: &'a Authorizer,
     ) -> BoxFuture<'a, Result<PinnedState, ClusterError>> {
         Box::pin(async move {
-            let node = &self.inner.node;
+            let node = &self.agent.inner.node;
             let acl =
                 SubscriberAcl::in_datacenter(&node.acl_resolver, &node.catalog, &[reader.secret().into()], datacenter);
             let catalog =
@@ -155,60 +137,31 @@ impl Datacenter {
         })
     }
 
+    /// This agent, which belongs to it.
+    pub fn agent(&self) -> &Agent {
+        &self.agent
+    }
+
     /// Its name.
     pub fn name(&self) -> &str {
-        self.inner.node.router.local()
+        self.agent.inner.node.router.local()
     }
 
     /// Names of the other datacenters, nearest first.
     pub fn other_datacenters(&self) -> Vec<String> {
-        self.inner.node.router.names_by_distance()
+        self.agent.inner.node.router.names_by_distance()
     }
 
     /// Its catalog: complete on a server, only the subscribed parts on a client agent.
     pub fn catalog(&self) -> &Arc<Catalog> {
-        &self.inner.node.catalog
-    }
-
-    /// Fetches what [`Datacenter::catalog`] lacks; `None` on a server.
-    pub fn subscription_source(&self) -> Option<Arc<dyn SubscriptionSource>> {
-        self.inner.role.subscription_source()
-    }
-
-    /// Whether [`Datacenter::catalog`] is complete.
-    pub fn has_full_catalog(&self) -> bool {
-        self.inner.node.options.server
-    }
-
-    /// Start options of the agent.
-    pub fn options(&self) -> &Options {
-        &self.inner.node.options
-    }
-
-    fn agent(&self) -> Agent {
-        Agent { inner: Arc::clone(&self.inner) }
-    }
-
-    /// Raft status of this server; empty on a client agent.
-    pub fn status(&self) -> RaftStatus {
-        self.agent().status()
-    }
-
-    /// Leader contact, as far as reads need it; empty on a client agent.
-    pub fn leadership(&self) -> Leadership {
-        self.agent().leadership()
-    }
-
-    /// Waits until a read of [`Datacenter::catalog`] is linearizable.
-    pub fn linearize(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
-        self.inner.role.linearize().boxed()
+        &self.agent.inner.node.catalog
     }
 
     /// Commits a command with the caller's permissions, if it is within the limits. Waits up to `rpc_hold` for a leader.
     pub fn write(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         self.observe(&command);
         let forwarder = self.forwarder().for_client(self.client.clone());
-        async move { forwarder.propose_input(command, self.inner.node.options.rpc_hold).await }.boxed()
+        async move { forwarder.propose_input(command, self.agent.inner.node.options.rpc_hold).await }.boxed()
     }
 
     /// [`Datacenter::write`] on a server that reads the result from its own catalog: waits until that has it. The server
@@ -216,79 +169,65 @@ impl Datacenter {
     pub fn write_and_apply(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         Box::pin(async move {
             let applied = self.write(command).await?;
-            let visible = tokio::time::timeout(self.options().rpc_hold, self.catalog().wait_for_index(applied.index));
+            let visible =
+                tokio::time::timeout(self.agent.options().rpc_hold, self.catalog().wait_for_index(applied.index));
             visible.await.map(|()| applied).map_err(|_| ClusterError::OutcomeUnknown)
         })
     }
 
     /// Whether the leader leaves silent hosts unmarked, because nearly all have fallen silent at once.
     pub fn is_held_back(&self) -> bool {
-        record::is_held_back(&self.inner.lan.members())
-    }
-
-    /// The reason why this client agent reaches no server; `None` if it does, and on a server.
-    pub fn server_outage(&self) -> Option<String> {
-        self.agent().server_outage()
-    }
-
-    /// The active conditions of this agent.
-    pub fn conditions(&self) -> Vec<AgentCondition> {
-        self.inner.node.conditions.active()
+        record::is_held_back(&self.agent.inner.lan.members())
     }
 
     /// Names of the client agents that gossip, but reach no server.
     pub fn cut_off_agents(&self) -> Vec<String> {
-        let members = self.inner.lan.members();
+        let members = self.agent.inner.lan.members();
         members.iter().filter(|it| record::has_tag(it, record::CUT_OFF)).map(|it| it.name.clone()).collect()
     }
 
     /// Forwards commands with the caller's token.
     fn forwarder(&self) -> LeaderForwarder {
-        self.inner.role.forwarder().on_behalf(self.authorizer.secret())
-    }
-
-    /// Members of its gossip pool, ordered by name.
-    pub fn members(&self) -> Vec<Member> {
-        self.agent().members_lan()
+        self.agent.inner.role.forwarder().on_behalf(self.authorizer.secret())
     }
 
     /// The members that have not left, and do not know this generation of commands.
     pub fn members_before(&self, generation: u32) -> Vec<Member> {
-        let mut members = self.members();
+        let mut members = self.agent.members_lan();
         members.retain(|member| member.status != MemberStatus::Left && command_generation(member) < generation);
         members
     }
 
     /// Number of gossip keys this agent has; 0 without encryption.
     pub fn gossip_keys(&self) -> usize {
-        self.inner.lan.key_count()
+        self.agent.inner.lan.key_count()
     }
 
     /// Changes of its services in the last hour; `None` where they are not recorded, as on a client agent.
     pub fn history(&self) -> Option<&History> {
-        self.inner.history.as_ref()
+        self.agent.inner.history.as_ref()
     }
 
     /// The DNS queries that its nodes have reported; `None` where they are not recorded, as on a client agent.
     pub fn query_reports(&self) -> Option<&QueryReportTable> {
-        self.inner.query_reporting.table.as_ref()
+        self.agent.inner.query_reporting.table.as_ref()
     }
 
     /// Has the catalog updated with a node's coordinate within seconds.
     pub fn update_coordinate(&self, entry: CoordinateEntry) -> BoxFuture<'_, Result<(), ClusterError>> {
-        self.inner.update_coordinate(entry, 0.0, self.authorizer.secret()).boxed()
+        self.agent.inner.update_coordinate(entry, 0.0, self.authorizer.secret()).boxed()
     }
 
     /// Sends a user event to every agent of the datacenter.
     pub fn fire(&self, event: NewEvent) -> BoxFuture<'_, Result<UserEvent, EventError>> {
-        Box::pin(async move { self.inner.events.fire(event, self.authorizer.secret()).await })
+        Box::pin(async move { self.agent.inner.events.fire(event, self.authorizer.secret()).await })
     }
 
     /// Takes a snapshot of the whole catalog as an archive. With `stale` any server's state will do.
     pub fn save_snapshot(&self, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, SnapshotError>> {
         async move {
-            match &self.inner.role {
-                AgentRole::Server(server) => self.inner.snapshots.save(server, stale).await,
+            match &self.agent.inner.role {
+                AgentRole::Server(server) => self.agent.inner.snapshots.save(server, stale).await,
                 AgentRole::Client(servers) => Ok(servers.fetch_snapshot(self.authorizer.secret(), stale).await?),
             }
         }
@@ -301,11 +240,11 @@ impl Datacenter {
         async move {
             // On a server the request is authorized already, and the restore replaces the tokens, perhaps the caller's,
             // too.
-            let forwarder = if self.has_full_catalog() { self.inner.role.forwarder() } else { self.forwarder() };
-            let stop = self.inner.node.stop.clone();
-            let members = self.agent().members_lan();
+            let forwarder = if self.agent.is_server() { self.agent.inner.role.forwarder() } else { self.forwarder() };
+            let stop = self.agent.inner.node.stop.clone();
+            let members = self.agent.members_lan();
             let restoring = async move { snapshot_service::restore(&forwarder, &members, file).await };
-            match self.inner.node.tasks.spawn_until(&stop, restoring).await {
+            match self.agent.inner.node.tasks.spawn_until(&stop, restoring).await {
                 Ok(Some(restored)) => restored,
                 Ok(None) => {
                     Err(SnapshotRestoreError::Propose(ClusterError::Stopped("the agent is stopping".to_owned())))
@@ -319,7 +258,7 @@ impl Datacenter {
     /// Removes a server from the Raft configuration that can no longer leave by itself. Only the leader can.
     pub fn remove_peer<'a>(&'a self, peer: PeerName<'a>) -> BoxFuture<'a, Result<(), PeerChangeError>> {
         async move {
-            let consensus = self.inner.role.consensus().ok_or(ClusterError::NoLeader)?;
+            let consensus = self.agent.inner.role.consensus().ok_or(ClusterError::NoLeader)?;
             let peers = consensus.status().peers;
             let (found, description) = match peer {
                 PeerName::Address(address) => {
@@ -336,7 +275,7 @@ impl Datacenter {
     /// Transfers leadership to the server with node id `to`, or to the one with the newest log. Only the leader can.
     pub fn transfer_leadership<'a>(&'a self, to: Option<&'a str>) -> BoxFuture<'a, Result<(), PeerChangeError>> {
         async move {
-            let consensus = self.inner.role.consensus().ok_or(ClusterError::NoLeader)?;
+            let consensus = self.agent.inner.role.consensus().ok_or(ClusterError::NoLeader)?;
             let peers = consensus.status().peers;
             let may_lead =
                 |peer: &&RaftPeer| peer.voter && !peer.leader && to.is_none_or(|id| peer.node_id.is_spelled(id));
@@ -352,19 +291,15 @@ impl Datacenter {
 
     /// Lets the voters that have new names vote, although no quorum has accepted them. Any server can.
     pub fn accept_renamed_servers(&self) -> BoxFuture<'_, Result<Vec<RenamedServer>, PeerChangeError>> {
-        async move { Ok(self.inner.role.consensus().ok_or(ClusterError::NoLeader)?.accept_renamed().await?) }.boxed()
-    }
-
-    /// Autopilot's view of the servers; `None` except on the leader.
-    pub fn server_health(&self) -> Option<ClusterHealth> {
-        self.agent().server_health()
+        async move { Ok(self.agent.inner.role.consensus().ok_or(ClusterError::NoLeader)?.accept_renamed().await?) }
+            .boxed()
     }
 
     /// Creates a node for instances without an agent, if it is missing. Permission to write the instance is enough, as
     /// the node is merely its container.
     pub fn ensure_node<'a>(&'a self, name: &'a str, address: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
         async move {
-            if self.inner.node.catalog.load().node_entry(name).is_found() {
+            if self.agent.inner.node.catalog.load().node_entry(name).is_found() {
                 return Ok(());
             }
             let node = name.to_owned();
@@ -372,7 +307,13 @@ impl Datacenter {
             let datacenter = self.name().to_owned();
             let registration = Registration { node: node.into(), address, datacenter, ..Registration::default() };
             let command = Command::Register(registration);
-            self.inner.role.forwarder().propose_within(command, self.inner.node.options.rpc_hold).await.map(drop)
+            self.agent
+                .inner
+                .role
+                .forwarder()
+                .propose_within(command, self.agent.inner.node.options.rpc_hold)
+                .await
+                .map(drop)
         }
         .boxed()
     }
@@ -380,17 +321,20 @@ impl Datacenter {
     /// Renews the lease of an instance without an agent, and returns its lease check; `None` if there is none. Only the
     /// leader can.
     pub async fn renew_lease(&self, node: &str, service_id: &str) -> Result<Option<Arc<Check>>, ClusterError> {
-        let renewed = self.inner.renewals.renew_lease(node, service_id, &self.inner.node.catalog).await;
+        let renewed = self.agent.inner.renewals.renew_lease(node, service_id, &self.agent.inner.node.catalog).await;
         renewed.map_err(|_| ClusterError::NoLeader)
     }
 
     /// Restarts a session's TTL; `None` if there is no such session. Only the leader can.
     pub async fn renew_session(&self, id: &Uuid) -> Result<Option<Arc<Session>>, ClusterError> {
-        self.inner.renewals.renew_session(id, &self.inner.node.catalog).await.map_err(|_| ClusterError::NoLeader)
+        self.agent
+            .inner
+            .renewals
+            .renew_session(id, &self.agent.inner.node.catalog)
+            .await
+            .map_err(|_| ClusterError::NoLeader)
     }
-}
 
-impl Datacenter {
     /// Commits the command that `derive` makes from the catalog by [`CatalogState::conditional`], with the caller's
     /// permissions, and returns its outcome. If something that it rests on has changed before it is applied, it is derived
     /// again from the newer catalog, for up to `rpc_hold`. Servers only: the catalog has to be complete.
@@ -402,7 +346,7 @@ impl Datacenter {
         mut derive: impl FnMut(&CatalogState) -> Result<Option<Command>, E> + Send + 'a,
     ) -> BoxFuture<'a, Result<CommandOutcome, E>> {
         async move {
-            let deadline = Instant::now() + self.options().rpc_hold;
+            let deadline = Instant::now() + self.agent.options().rpc_hold;
             let mut is_current = false;
             loop {
                 let derived = derive(&self.catalog().state());
@@ -411,7 +355,7 @@ impl Datacenter {
                     Ok(None) if is_current => return Ok(Ok(Vec::new())),
                     Err(error) if is_current => return Err(error),
                     Ok(None) | Err(_) => {
-                        self.linearize().await?;
+                        self.agent.linearize().await?;
                         is_current = true;
                         continue;
                     }

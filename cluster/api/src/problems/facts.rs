@@ -167,10 +167,10 @@ impl<'a> ClusterFacts<'a> {
     pub fn gather(cx: &'a RequestContext, datacenter: &'a Datacenter) -> Self {
         let now = clock::now();
         let known = datacenter.catalog().known(Duration::MAX);
-        let raft = datacenter.has_full_catalog().then(|| RaftFacts {
-            peers: datacenter.status().peers,
-            has_leader: datacenter.leadership().has_leader(),
-            health: datacenter.server_health().map(|health| health.servers).unwrap_or_default(),
+        let raft = datacenter.agent().is_server().then(|| RaftFacts {
+            peers: datacenter.agent().status().peers,
+            has_leader: datacenter.agent().leadership().has_leader(),
+            health: datacenter.agent().server_health().map(|health| health.servers).unwrap_or_default(),
         });
         let history = datacenter.history().map(|history| HistoryFacts {
             start: history.since().max(now.checked_sub(HISTORY_SPAN).unwrap_or(now)),
@@ -179,16 +179,16 @@ impl<'a> ClusterFacts<'a> {
         Self {
             now,
             datacenter: datacenter.name().to_owned(),
-            node: datacenter.options().node_name.clone(),
+            node: datacenter.agent().options().node_name.clone(),
             age: known.age(),
             state: known,
             dns_criteria: dns_criteria(cx),
-            members: datacenter.members(),
+            members: datacenter.agent().members_lan(),
             cut_off: datacenter.cut_off_agents(),
             is_held_back: datacenter.is_held_back(),
-            conditions: datacenter.conditions(),
+            conditions: datacenter.agent().conditions().active(),
             raft,
-            server_error: datacenter.server_outage(),
+            server_error: datacenter.agent().server_outage(),
             history,
             failed_names: LazyCell::new(Box::new(move || {
                 let reports = datacenter.query_reports().map(|table| table.reports_at(now)).unwrap_or_default();

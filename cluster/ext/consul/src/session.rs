@@ -43,7 +43,7 @@ pub(crate) async fn create(cx: RequestContext) -> Result<Reply, ApiError> {
         session.node = cx.source_node.as_str().into();
     }
     session.id = Uuid::new_v4();
-    let options = cx.datacenter()?.options();
+    let options = cx.datacenter()?.agent().options();
     if session.node == options.node_name {
         session.boot.clone_from(&options.boot_id);
     }

@@ -102,7 +102,7 @@ async fn read(
     operations: Vec<TxnOp>,
 ) -> Result<CommandOutcome, ApiError> {
     let options = QueryOptions::of(cx)?;
-    if datacenter.has_full_catalog() {
+    if datacenter.agent().is_server() {
         query::ensure_consistency(datacenter, options.consistency).await?;
         let state = datacenter.catalog().load();
         let command = Command::Transaction(operations);

@@ -15,7 +15,7 @@ const MAX_CLIENTS: usize = 100;
 
 /// Whether the caller may read the queries at this server. Without that, a service in use would seem to have no client.
 pub(super) fn are_readable(cx: &RequestContext, datacenter: &Datacenter) -> bool {
-    cx.authorizer.may(&Permission::read(Resource::Agent, &datacenter.options().node_name))
+    cx.authorizer.may(&Permission::read(Resource::Agent, &datacenter.agent().options().node_name))
 }
 
 /// Renders a card. Clients whose queries failed come first.

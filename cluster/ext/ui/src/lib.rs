@@ -135,7 +135,8 @@ fn link_root(cx: &RequestContext) -> &str {
 /// The context of a page, with the login label of the caller, and the agents that it may know of.
 fn site_for<'a>(cx: &'a RequestContext, datacenter: &'a str) -> Site<'a> {
     let may_read = |node: &str| !node.is_empty() && ItemPermission::node(node).is_granted_to(&cx.authorizer);
-    let renderer = cx.datacenter().ok().map(|it| (it.options().node_name.as_str(), it.options().version.as_str()));
+    let renderer =
+        cx.datacenter().ok().map(|it| it.agent().options()).map(|it| (it.node_name.as_str(), it.version.as_str()));
     Site::new(link_root(cx), datacenter)
         .with_agents(Some(cx.source_node.as_str()).filter(|node| may_read(node)), renderer.filter(|it| may_read(it.0)))
         .with_user(login::user_label(&cx.authorizer))
@@ -172,7 +173,7 @@ async fn view(cx: RequestContext) -> Result<Reply, ApiError> {
     }
     query::ensure_consistency(datacenter, Consistency::Stale).await.map_err(ApiError::with_read_headers)?;
     let site = site_for(&cx, datacenter.name())
-        .with_leadership(datacenter.leadership())
+        .with_leadership(datacenter.agent().leadership())
         .with_hold_back(datacenter.is_held_back())
         .with_datacenters(datacenter.other_datacenters());
     let state = datacenter.catalog().known(Duration::MAX);

@@ -64,10 +64,10 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
         row.has_status(query.status) && query.matches(&[node.name.as_str(), &node.address].into_iter())
     });
     rows.sort_by_key(|row| (row.state.min(NodeState::Alive), row.counts.critical == 0, row.counts.warning == 0));
-    let peers = datacenter.status().peers;
-    let members = datacenter.members();
+    let peers = datacenter.agent().status().peers;
+    let members = datacenter.agent().members_lan();
     let versions: HashMap<&str, &str> = members.iter().map(|it| (it.name.as_str(), frame::version(it))).collect();
-    let has_leader = datacenter.leadership().has_leader();
+    let has_leader = datacenter.agent().leadership().has_leader();
     let head = html! {
         (widgets::columns(&["Host", "Node", "Healthy instances"]))
         @for title in ["Not passing", "Address", "Version"] { th.extra scope="col" { (title) } }

@@ -50,7 +50,7 @@ pub(super) fn view(
         dl {
             dt { "Address" } dd { code { (node.address) } }
             (widgets::pairs(node.tagged_addresses.iter().filter(|(_, address)| **address != node.address)))
-            @if let Some(member) = datacenter.members().iter().find(|it| node.name.is_spelled(&it.name)) {
+            @if let Some(member) = datacenter.agent().members_lan().iter().find(|it| node.name.is_spelled(&it.name)) {
                 dt { "Version" } dd { (frame::version(member)) }
             }
             @if !node.id.is_empty() { dt { "ID" } dd { code { (node.id) } } }

@@ -26,12 +26,12 @@ pub(super) fn view(
     datacenter: &Datacenter,
 ) -> Result<Reply, ApiError> {
     cx.authorize(&Permission::read(Resource::Operator, ""))?;
-    let status = datacenter.status();
+    let status = datacenter.agent().status();
     // Only the leader knows the health of servers, and one that has lost its majority knows what it was before.
-    let has_leader = datacenter.leadership().has_leader();
-    let health = datacenter.server_health().filter(|_| has_leader);
+    let has_leader = datacenter.agent().leadership().has_leader();
+    let health = datacenter.agent().server_health().filter(|_| has_leader);
     let server_health = |id: &str| health.as_ref().and_then(|all| all.servers.iter().find(|it| it.id == id));
-    let members = datacenter.members();
+    let members = datacenter.agent().members_lan();
     let head = html! {
         (widgets::columns(&["State", "Server", "Role", "Address"]))
         @if health.is_some() { (widgets::columns(&["Last contact", "Log index"])) }

@@ -75,7 +75,7 @@ fn cluster_summary<'a>(cx: &'a RequestContext, only_node: &str) -> Result<QueryS
         datacenter.query_reports().ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, off))?.reports_at(now);
     // The server's own statistics are newer than its last report, and complete.
     if let Some(stats) = cx.dns.as_ref().and_then(|dns| dns.query_stats()) {
-        let own = &datacenter.options().node_name;
+        let own = &datacenter.agent().options().node_name;
         reports.retain(|report| report.node() != own);
         reports.push(Arc::new(NodeReport::own(own, stats, now)));
     }
@@ -85,7 +85,7 @@ fn cluster_summary<'a>(cx: &'a RequestContext, only_node: &str) -> Result<QueryS
             && cx.may_see(&Permission::read(Resource::Agent, node))
     };
     reports.retain(|report| is_shown(report.node()));
-    let members = datacenter.members();
+    let members = datacenter.agent().members_lan();
     let expected = members.iter().filter(|member| member.status == MemberStatus::Alive && is_shown(&member.name));
     Ok(QuerySummary {
         reports,

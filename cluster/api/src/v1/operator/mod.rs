@@ -124,10 +124,10 @@ pub(crate) async fn health(cx: RequestContext) -> Result<Reply, ApiError> {
 
 fn cluster_health(cx: &RequestContext) -> Result<ClusterHealth, ApiError> {
     let datacenter = cx.datacenter()?;
-    match datacenter.server_health() {
+    match datacenter.agent().server_health() {
         Some(health) => Ok(health),
         // A new leader that has not checked the servers yet.
-        None if datacenter.leadership().is_leader => Ok(ClusterHealth::default()),
+        None if datacenter.agent().leadership().is_leader => Ok(ClusterHealth::default()),
         None => Err(ClusterError::NoLeader.into()),
     }
 }

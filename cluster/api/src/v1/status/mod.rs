@@ -17,12 +17,12 @@ const PROTOCOL_VERSION: &str = "3";
 
 /// `GET /v1/status/leader`: the leader's address, or an empty string.
 pub(crate) async fn leader(cx: RequestContext) -> Result<Reply, ApiError> {
-    Reply::json(&cx.datacenter()?.status().leader.unwrap_or_default())
+    Reply::json(&cx.datacenter()?.agent().status().leader.unwrap_or_default())
 }
 
 /// `GET /v1/status/peers`: the addresses of the servers.
 pub(crate) async fn peers(cx: RequestContext) -> Result<Reply, ApiError> {
-    let status = cx.datacenter()?.status();
+    let status = cx.datacenter()?.agent().status();
     let addresses: Vec<&str> = status.peers.iter().map(|peer| peer.address.as_str()).collect();
     Reply::json(&addresses)
 }
@@ -32,10 +32,10 @@ pub(crate) async fn raft_configuration(cx: RequestContext) -> Result<Reply, ApiE
     let options = QueryOptions::of(&cx)?;
     let datacenter = cx.datacenter()?;
     query::ensure_consistency(datacenter, options.consistency).await?;
-    let status = datacenter.status();
+    let status = datacenter.agent().status();
     // Without a current leader, the last one may have been replaced.
     let has_leader = status.leader.is_some();
-    let health = datacenter.server_health();
+    let health = datacenter.agent().server_health();
     let last_index = |peer: &RaftPeer| {
         let known = health.iter().flat_map(|health| &health.servers).find(|server| server.id == peer.node_id);
         known.map_or(0, |server| server.last_index)
