@@ -20,10 +20,13 @@
 #![forbid(unsafe_code)]
 
 pub mod agent;
+mod api_handler;
+mod auto_join;
 mod context;
 pub mod datacenter;
 mod deposed_leader;
 pub mod history;
+mod join;
 mod leader;
 pub mod liveness;
 mod options;

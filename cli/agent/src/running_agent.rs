@@ -126,7 +126,7 @@ impl RunningAgent {
         };
         let (agent, server_port) = Agent::start(options).await?;
         let conditions = agent.conditions();
-        let secrets_changed = agent.watch_secrets();
+        let secrets_changed = agent.secrets().watch_secrets();
         agent.start_expiry_task(certificates.lister(), certificates.api_name_lister());
         keep_audit_gaps(&log, &agent);
         // Written after the start, because if another agent holds the data directory, the file belongs to that one.

@@ -7,8 +7,8 @@ use std::{fs, path::PathBuf};
 use usher_catalog::acl::Secret;
 use usher_cloud::auto_join;
 use usher_cluster::{
-    agent::{FirstStart, SecureOptions},
-    secure::{JOIN_VARIABLE, SecureDirectory, SecureError},
+    agent::SecureOptions,
+    secure::{FirstStart, JOIN_VARIABLE, SecureDirectory, SecureError},
 };
 use usher_config::{self as config, ConfigError, MergedConfig, SecureSettings};
 

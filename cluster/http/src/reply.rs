@@ -1,12 +1,6 @@
 //! Results of handlers: a [`Reply`] or an [`ApiError`]. Both are values; [`super::response`] converts them to HTTP.
 
 use std::{borrow::Cow, fmt, io, net::SocketAddr, sync::Arc, time::Duration};
-use usher_cluster::{
-    agent::{RotationError, SnapshotError, SnapshotRestoreError},
-    secure::SecureError,
-};
-use usher_gossip::event::EventError;
-use usher_model::api::InspectionError;
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
@@ -14,8 +8,13 @@ use http::{Request, StatusCode};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use usher_catalog::{command::CommandRefusal, proposal::ClusterError};
+use usher_cluster::{
+    agent::{SnapshotError, SnapshotRestoreError},
+    secure::{RotationError, SecureError},
+};
+use usher_gossip::event::EventError;
 use usher_local::{LocalError, health::ReportError};
-use usher_model::permission::PermissionDenied;
+use usher_model::{api::InspectionError, permission::PermissionDenied};
 
 use super::{body_encoding, limits::MAX_BUFFERED_LIST, response_memory::MemoryCharge, shared_body::SharedBody};
 

@@ -30,8 +30,7 @@ use usher_rpc::{
     message::{Identity, RpcRequest, RpcResponse},
 };
 
-use super::auto_join::JoinTargets;
-use crate::server_member::ServerMember;
+use crate::{auto_join::JoinTargets, server_member::ServerMember};
 
 /// How long a server with `bootstrap_expect` 1 waits for its join targets before it bootstraps alone. It does not wait
 /// if they refuse the connection.

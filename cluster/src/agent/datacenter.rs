@@ -87,12 +87,7 @@ impl Agent {
 
     /// Names of all known datacenters: the agent's own first, then by distance.
     pub fn datacenters(&self) -> BoxFuture<'_, Vec<String>> {
-        Box::pin(async move {
-            if !self.inner.node.router.are_discovered() {
-                self.inner.node.router.discover().await;
-            }
-            self.inner.node.router.datacenters()
-        })
+        self.inner.node.router.discovered_datacenters().boxed()
     }
 }
 

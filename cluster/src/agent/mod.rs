@@ -7,14 +7,13 @@
 //! ```
 //!
 //! `start` puts the parts together, `rpc_handler` serves other agents. The other modules are the agent's own work: joining,
-//! leaving, events, snapshots, secrets, and the age of its data.
+//! leaving, events, snapshots, and the age of its data.
 //!
 //! Methods for other crates return boxed futures. An `async fn` is compiled again in every crate that awaits it,
 //! together with everything it awaits itself: here that is all of Raft.
 
 mod acceptance;
 pub mod acl;
-mod auto_join;
 mod bootstrap;
 mod cluster_id;
 mod coordinate_updates;
@@ -24,7 +23,6 @@ mod events;
 mod expiry;
 mod freshness;
 mod identity;
-mod join;
 mod leave;
 mod listen;
 mod pool_join;
@@ -32,7 +30,6 @@ mod query_reporting;
 mod revisions;
 mod rollout;
 mod rpc_handler;
-mod secrets;
 mod self_check;
 mod server_approval;
 mod snapshot_service;
@@ -40,7 +37,7 @@ mod start;
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -51,7 +48,7 @@ use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
     Catalog, CoordinateEntry, RemoteDatacenters, SubscriptionKey, SubscriptionSnapshot, SubscriptionSource,
-    acl::AclToken, proposal::ClusterError,
+    proposal::ClusterError,
 };
 use usher_gossip::{
     ForceLeaveError, Gossip, KeyringError, KeyringOperation, KeyringReport, event::UserEvent, membership::Member,
@@ -81,24 +78,25 @@ use self::{
 pub use self::{
     datacenter::{CommandObserver, Datacenter, PeerChangeError},
     expiry::{ApiNameLister, CertificateLister, EXPIRY_NOTICE},
-    join::{JoinFailure, TargetError},
     rpc_handler::ServerPort,
-    secrets::{FirstStart, RotationError, TicketsUnavailable},
     self_check::{CONDITIONS_TAG, published_conditions},
     snapshot_service::{RestoreReport, SnapshotError, SnapshotRestoreError},
+};
+pub use crate::{
+    api_handler::{ApiHandler, HostJoin},
+    join::{JoinFailure, TargetError},
+    leader::{AclReplicationStatus, ClusterHealth, ServerHealth, is_only_restored},
+    liveness::hold_back::HoldBackOptions,
+    options::{DnssecAlgorithm, DnssecOptions, Options, PoolOptions, RetryJoinOptions, SecureOptions},
 };
 use crate::{
     context::NodeContext,
     history::History,
-    leader::{AclReplicationReport, HealthReport, RenewalService, RotationReport},
+    join,
+    leader::{AclReplicationReport, HealthReport, RenewalService},
     role::AgentRole,
-    secure::SecureError,
+    secure::{AgentSecrets, SecureError},
     server_member::ServerMember,
-};
-pub use crate::{
-    leader::{AclReplicationStatus, ClusterHealth, ServerHealth, is_only_restored},
-    liveness::hold_back::HoldBackOptions,
-    options::{DnssecAlgorithm, DnssecOptions, Options, PoolOptions, RetryJoinOptions, SecureOptions},
 };
 
 /// How long a reload waits until the catalog has its changes.
@@ -150,34 +148,6 @@ pub enum Destination {
     Leader,
 }
 
-/// Handles requests of clients that other agents forwarded.
-pub trait ApiHandler: Send + Sync + 'static {
-    /// Responds as if the request had come to this agent, but never forwards it again.
-    fn handle(&self, request: ApiRequest) -> BoxFuture<'_, ApiResponse>;
-
-    /// Counts a write of the program `client` at a client agent. Returns whether the rate limits admit it.
-    fn admit_write(&self, _client: &str) -> bool {
-        true
-    }
-
-    /// Responds to a signed DNS update (RFC 2136) or query; `None` if this agent does not answer DNS.
-    fn answer_signed_dns(&self, _message: Vec<u8>, _is_stream: bool) -> BoxFuture<'_, Option<Vec<u8>>> {
-        std::future::ready(None).boxed()
-    }
-
-    /// Records in the audit log that a host has asked for a token.
-    fn record_join(&self, _join: HostJoin<'_>) {}
-}
-
-/// A host's request for a token, with its result.
-pub struct HostJoin<'a> {
-    pub node: &'a str,
-    pub caller: IpAddr,
-    /// The ticket or the token that it has shown, if that is valid.
-    pub proof: Option<Arc<AclToken>>,
-    pub error: Option<String>,
-}
-
 /// Result of a key operation in one gossip pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PoolKeyReport {
@@ -212,7 +182,7 @@ struct Inner {
     events: Arc<EventService>,
     health_report: HealthReport,
     renewals: RenewalService,
-    rotation_report: RotationReport,
+    secrets: AgentSecrets,
     acl_replication: AclReplicationReport,
     /// Coordinates reported to this server and not written yet.
     coordinates: Arc<CoordinateBatch>,
@@ -261,6 +231,11 @@ impl Agent {
 
     pub fn remote_datacenters(&self) -> Arc<dyn RemoteDatacenters> {
         Arc::new(self.inner.node.router.clone())
+    }
+
+    /// Tickets, revocations and rotations.
+    pub fn secrets(&self) -> &AgentSecrets {
+        &self.inner.secrets
     }
 
     /// The lasting faults of this agent.

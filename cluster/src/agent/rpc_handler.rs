@@ -25,12 +25,11 @@ use usher_rpc::{
     subscription::{SharedFilters, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
 };
 
-use super::{
-    ApiHandler, Inner, freshness, identity, secrets::host_admission::ServerAdmission, snapshot_service::SnapshotError,
-};
+use super::{ApiHandler, Inner, freshness, identity, snapshot_service::SnapshotError};
 use crate::{
     context::NodeContext,
     role::{AgentRole, CommandCaller, ServerRole},
+    secure::host_admission::ServerAdmission,
 };
 
 /// Minimum leader silence reported while no leader is known: 0 means that there is one.

@@ -199,6 +199,14 @@ impl Router {
         });
         futures_util::future::join_all(keys).await.into_iter().flatten().collect()
     }
+
+    /// The names of all datacenters, which are discovered first if necessary.
+    pub(crate) async fn discovered_datacenters(&self) -> Vec<String> {
+        if !self.are_discovered() {
+            self.discover().await;
+        }
+        self.datacenters()
+    }
 }
 
 /// Names of all datacenters among the members except `local`, by median distance of their servers. One whose servers

@@ -12,7 +12,7 @@ use usher_platform::clock;
 
 use super::{
     LeaderContext, acl, autopilot_loop, catalog_maintenance, departed_hosts, dnssec_keys, handover,
-    host_census::HELD_BACK_GAUGE, lost_sources, rotation, sessions,
+    host_census::HELD_BACK_GAUGE, lost_sources, sessions,
 };
 
 /// Runs the duties whenever this server is the leader, until `stop`.
@@ -52,7 +52,6 @@ async fn lead(context: &LeaderContext) {
         acl::maintain_acl(context),
         departed_hosts::end_their_tokens(context),
         lost_sources::drain_their_instances(context),
-        rotation::drive_rotations(context),
         dnssec_keys::roll_over_keys(context)
     );
 }

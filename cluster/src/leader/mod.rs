@@ -12,7 +12,6 @@
 //!   configuration, expired tokens, the primary datacenter ─► acl ─► commands ─► catalog
 //!   hosts that are gone ─► departed_hosts ─► commands ─► catalog
 //!   Kubernetes clusters without a registrar ─► lost_sources ─► commands ─► catalog
-//!   a rotation of secrets, what members say of theirs ─► rotation ─► gossip keys, commands ─► catalog
 //! ```
 //!
 //! Every duty only writes differences, so a new leader in a stable cluster writes nothing.
@@ -38,7 +37,6 @@ mod lost_sources;
 pub(crate) mod node_takeover;
 pub(crate) mod reconcile;
 mod review_scope;
-mod rotation;
 mod serf_health;
 mod sessions;
 mod succession;
@@ -52,8 +50,7 @@ use usher_platform::backoff::Backoff;
 use usher_raft::Consensus;
 
 pub(crate) use self::{
-    acl::AclReplicationReport, health_report::HealthReport, leader_loop::run, rotation::RotationReport,
-    sessions::RenewalService,
+    acl::AclReplicationReport, health_report::HealthReport, leader_loop::run, sessions::RenewalService,
 };
 pub use self::{
     acl::AclReplicationStatus,
@@ -63,7 +60,7 @@ pub use self::{
 use crate::context::NodeContext;
 
 /// Pauses of a duty between failed attempts.
-const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));
+pub(crate) const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));
 
 /// The node, and what only the leader's duties need.
 pub(crate) struct LeaderContext {
@@ -73,10 +70,7 @@ pub(crate) struct LeaderContext {
     pub(crate) proposer: Arc<dyn Proposer>,
     pub(crate) local: Arc<LocalRegistry>,
     pub(crate) gossip: Gossip,
-    /// The pool between datacenters.
-    pub(crate) wan: Option<Gossip>,
     pub(crate) absent_nodes: Mutex<absent_nodes::AbsentNodes>,
-    pub(crate) rotation_report: RotationReport,
     pub(crate) health_report: HealthReport,
     pub(crate) renewals: RenewalService,
     /// Status of the ACL replication from the primary datacenter.

@@ -5,22 +5,36 @@
 //!   member_security: what members say about their secrets ─► rotation_steps: whom a rotation waits for
 //! ```
 //!
-//! The leader drives a rotation (`leader::rotation`), servers follow it in the catalog (`agent::server_secrets`), and admit
-//! hosts by the rules in `admission_rules`.
+//! - `first_start` creates `secure/`. `certificate`, `gossip_key` and `join_addresses` keep an agent connected.
+//! - `operator` begins a rotation, the leader drives it (`rotation`), and servers follow it (`server_secrets`).
+//! - `host_admission` admits hosts by the `admission_rules`.
 
-pub(crate) mod admission_rules;
+mod admission_rules;
+mod agent_secrets;
 mod authority_rules;
+mod certificate;
 mod directory;
 mod error;
-pub(crate) mod host_secrets;
+mod first_start;
+mod gossip_key;
+pub(crate) mod host_admission;
+mod host_secrets;
+mod join_addresses;
 mod join_string;
 pub(crate) mod member_security;
+mod operator;
 pub(crate) mod own_secrets;
-pub(crate) mod rotation_steps;
+mod rotation;
+mod rotation_steps;
+mod server_secrets;
+mod tasks;
 
 pub use self::{
+    agent_secrets::AgentSecrets,
     directory::SecureDirectory,
     error::SecureError,
+    first_start::FirstStart,
     join_string::{JOIN_VARIABLE, JoinBundle, JoinString, JoinTicket, ServerSecrets},
     member_security::MemberSecurity,
+    operator::{RotationError, TicketsUnavailable},
 };

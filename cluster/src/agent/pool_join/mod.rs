@@ -27,8 +27,8 @@ use usher_gossip::{Gossip, GossipPool, JoinError, JoinReason, KnownPeers};
 use usher_platform::{backoff::Backoff, conditions::ConditionKind, ticks::sleep_to_tick};
 
 use self::missing::Missing;
-use super::{
-    Inner,
+use super::Inner;
+use crate::{
     auto_join::JoinTargets,
     join::{JoinFailure, JoinOutcome, TargetError},
 };

@@ -15,14 +15,14 @@ use usher_raft::{Consensus, RaftNode};
 use crate::{
     agent::{
         Inner,
-        auto_join::JoinTargets,
         bootstrap::{Bootstrap, JoinFirst},
         freshness, identity,
         pool_join::PoolJoin,
         revisions, self_check,
     },
-    deposed_leader,
-    leader::{self, LeaderContext, reconcile::LocalServer},
+    auto_join::JoinTargets,
+    deposed_leader, leader,
+    leader::{LeaderContext, reconcile::LocalServer},
     peer_probes,
     role::{AgentRole, ServerRole},
     server_member::ServerMember,
@@ -57,7 +57,7 @@ impl Inner {
         self.keep_running("draining", |agent| local::run_draining_timer(agent.local.clone(), agent.leaving.clone()));
         self.keep_running("freshness", |agent| freshness::run(agent.clone(), agent.node.members.clone()));
         self.node.spawn(restarting("self-check", self.clone(), self_check::run));
-        self.start_secrets_tasks();
+        self.secrets.start_tasks(self.local.clone(), self.events.subscribe(), self.join_targets());
     }
 
     /// Starts a task that ends by itself when the agent stops, and restarts after a panic.
@@ -116,9 +116,7 @@ impl Inner {
             proposer: Arc::new(self.role.forwarder()),
             local: self.local.clone(),
             gossip: self.lan.clone(),
-            wan: self.wan.clone(),
             absent_nodes: Default::default(),
-            rotation_report: self.rotation_report.clone(),
             health_report: self.health_report.clone(),
             renewals: self.renewals.clone(),
             acl_replication: self.acl_replication.clone(),
@@ -126,7 +124,7 @@ impl Inner {
     }
 
     /// Agents to join in the datacenter.
-    pub(in crate::agent) fn join_targets(&self) -> JoinTargets {
+    fn join_targets(&self) -> JoinTargets {
         let options = &self.node.options;
         JoinTargets { options: options.lan.retry_join.clone(), own: (options.advertise, options.serf_lan_port).into() }
     }

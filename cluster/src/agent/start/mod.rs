@@ -41,9 +41,9 @@ use super::{
 use crate::{
     context::NodeContext,
     history::History,
-    leader::{AclReplicationReport, HealthReport, RenewalService, RotationReport},
+    leader::{AclReplicationReport, HealthReport, RenewalService},
     role::AgentRole,
-    secure::{SecureDirectory, own_secrets::OwnSecrets},
+    secure::{AgentSecrets, SecureDirectory, own_secrets::OwnSecrets},
 };
 
 pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), AgentStartError> {
@@ -94,6 +94,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
         leaving: node.stop.child_token(),
         stop_promise: OnceLock::new(),
         rollout_gate: RolloutGate::new(&node.options),
+        secrets: AgentSecrets::new(role.clone(), lan.clone(), wan.clone()),
         node,
         data_dir: Mutex::new(data_dir),
         local,
@@ -106,7 +107,6 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
         events,
         health_report: HealthReport::default(),
         renewals: RenewalService::default(),
-        rotation_report: RotationReport::default(),
         acl_replication: AclReplicationReport::default(),
         coordinates: Arc::default(),
         subscribers: SubscriberRegistry::default(),

@@ -10,8 +10,8 @@ use usher_catalog::{
     authz::{AclSettings, AgentTokens},
 };
 use usher_cluster::{
-    agent::{Agent, FirstStart, Options, PoolOptions, RaftTuning, SecureOptions, acl},
-    secure::{SecureDirectory, SecureError},
+    agent::{Agent, Options, PoolOptions, RaftTuning, SecureOptions, acl},
+    secure::{FirstStart, SecureDirectory, SecureError},
 };
 use usher_model::ServiceDefinition;
 use usher_net::tls::{

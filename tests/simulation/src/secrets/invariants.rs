@@ -99,7 +99,7 @@ impl SecretsHistory {
             return Err(format!(
                 "a rotation is at {:?}: {:?}",
                 rotation.phase,
-                leader.map(|it| it.rotation_status().waiting)
+                leader.map(|it| it.secrets().rotation_status().waiting)
             ));
         }
         let authorities = |host: Host| -> Result<Vec<String>, String> {

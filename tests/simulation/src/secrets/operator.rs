@@ -9,8 +9,8 @@ use usher_catalog::{
     command::Command,
 };
 use usher_cluster::{
-    agent::{Agent, RotationError},
-    secure::JoinString,
+    agent::Agent,
+    secure::{JoinString, RotationError},
 };
 use usher_platform::clock;
 use uuid::Uuid;
@@ -73,7 +73,7 @@ pub(super) async fn act(server: Host, agent: Agent, action: OperatorAction) {
         OperatorAction::Rotate | OperatorAction::RotateAndLeave => {
             rotate(&agent, action == OperatorAction::Rotate).await
         }
-        OperatorAction::RotateGossip => agent.rotate_gossip_key().await.map(|()| true).map_err(Into::into),
+        OperatorAction::RotateGossip => agent.secrets().rotate_gossip_key().await.map(|()| true).map_err(Into::into),
         OperatorAction::Save => {
             let state = agent.catalog().state();
             board(|board| board.snapshots.extend(agent.catalog().is_ready().then(|| state.portable())));
@@ -125,7 +125,7 @@ async fn admit(server: Host, agent: &Agent) -> ActionResult {
         .extend(may_register.then(|| ServiceIdentity { name: own_service(&name(host)), datacenters: Vec::new() }));
     (ticket.accessor, ticket.secret) = (Uuid::new_v4(), Secret::new(Uuid::new_v4().to_string()));
     ticket.until = Some(clock::unix_millis() + u64::try_from(GRACE.as_millis())?);
-    let text = JoinString::Ticket(Box::new(agent.join_ticket(ticket.secret.clone())?)).to_text();
+    let text = JoinString::Ticket(Box::new(agent.secrets().join_ticket(ticket.secret.clone())?)).to_text();
     board(|board| {
         board.revoked.remove(&host);
         board.admissions += 1;
@@ -148,7 +148,7 @@ async fn revoke(agent: &Agent) -> ActionResult {
         board.suspects.insert(host);
         board.admissions
     });
-    agent.revoke_host(&name(host)).await?;
+    agent.secrets().revoke_host(&name(host)).await?;
     let index = agent.catalog().state().applied_index();
     board(|board| {
         if board.admissions == admissions {
@@ -163,10 +163,10 @@ async fn rotate(agent: &Agent, stays: bool) -> ActionResult {
         return Ok(false);
     }
     board(|board| board.rotations += 1);
-    let begun = agent.rotate_secrets(GRACE, true, false).await;
+    let begun = agent.secrets().rotate_secrets(GRACE, true, false).await;
     board(|board| board.rotations -= u32::from(matches!(begun, Err(RotationError::Blocked(_)))));
     begun?;
-    while stays && !agent.finish_rotation().await? {
+    while stays && !agent.secrets().finish_rotation().await? {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     Ok(true)

@@ -33,7 +33,7 @@ pub(crate) async fn status(cx: AgentContext) -> Result<Reply, ApiError> {
         cx.access.require(&Permission::read(Resource::Operator, ""))?;
     }
     cx.api.agent.linearize().await?;
-    Reply::json(&cx.api.agent.rotation_status())
+    Reply::json(&cx.api.agent.secrets().rotation_status())
 }
 
 /// `PUT /v1/operator/rotation`.
@@ -44,7 +44,7 @@ pub(crate) async fn rotate(cx: AgentContext) -> Result<Reply, ApiError> {
         "" => DEFAULT_GRACE,
         text => go_duration_or_zero(text).map_err(|error| invalid(&format_args!("Grace: {error}")))?,
     };
-    let plan = cx.api.agent.rotate_secrets(grace, true, is_dry_run).await?;
+    let plan = cx.api.agent.secrets().rotate_secrets(grace, true, is_dry_run).await?;
     if !is_dry_run {
         cx.access.name_object(format_args!("all secrets, with a grace of {}", duration::format(grace)));
     }
@@ -60,19 +60,19 @@ fn decode(bytes: &[u8]) -> Result<(String, bool), BodyError> {
 
 /// `PUT /v1/operator/rotation/gossip`.
 pub(crate) async fn rotate_gossip(cx: AgentContext) -> Result<Reply, ApiError> {
-    cx.api.agent.rotate_gossip_key().await?;
+    cx.api.agent.secrets().rotate_gossip_key().await?;
     Ok(Reply::empty())
 }
 
 /// `PUT /v1/operator/rotation/finish`: replies with the status afterwards.
 pub(crate) async fn finish(cx: AgentContext) -> Result<Reply, ApiError> {
-    cx.api.agent.finish_rotation().await?;
-    Reply::json(&cx.api.agent.rotation_status())
+    cx.api.agent.secrets().finish_rotation().await?;
+    Reply::json(&cx.api.agent.secrets().rotation_status())
 }
 
 /// `PUT /v1/operator/revoke/:name`.
 pub(crate) async fn revoke(cx: AgentContext) -> Result<Reply, ApiError> {
-    Reply::json(&cx.api.agent.revoke_host(cx.require_path_param("Missing node name")?).await?)
+    Reply::json(&cx.api.agent.secrets().revoke_host(cx.require_path_param("Missing node name")?).await?)
 }
 
 /// `PUT /v1/operator/secrets`, for the command of 0.1.0: it replaces the gossip key itself, and repeats `?finish` until
@@ -80,14 +80,14 @@ pub(crate) async fn revoke(cx: AgentContext) -> Result<Reply, ApiError> {
 pub(crate) async fn released_rotate(cx: AgentContext) -> Result<Reply, ApiError> {
     let agent = &cx.api.agent;
     let is_finish = cx.params.has("finish");
-    if is_finish && agent.rotation_status().phase.is_empty() {
+    if is_finish && agent.secrets().rotation_status().phase.is_empty() {
         return Err(ApiError::bad_request("no renewal is in progress on this server"));
     }
-    let plan = agent.rotate_secrets(DEFAULT_GRACE, false, is_finish).await?;
+    let plan = agent.secrets().rotate_secrets(DEFAULT_GRACE, false, is_finish).await?;
     let mut retries = Retries::within(PROGRESS_TIME, Backoff::constant(PROGRESS_TIME / 100));
     let waiting = loop {
-        let status = agent.rotation_status();
-        if if is_finish { agent.finish_rotation().await? } else { status.phase != "servers" } {
+        let status = agent.secrets().rotation_status();
+        if if is_finish { agent.secrets().finish_rotation().await? } else { status.phase != "servers" } {
             break if is_finish { Vec::new() } else { status.waiting.into_keys().collect() };
         }
         if !retries.wait().await {
@@ -112,6 +112,6 @@ pub(crate) async fn released_step(cx: AgentContext) -> Result<Reply, ApiError> {
         ReleasedStep::Use(secrets) => Some(*secrets),
         ReleasedStep::Finish => None,
     };
-    cx.api.agent.take_released_step(secrets).await.map_err(|error| ApiError::internal(error.to_string()))?;
+    cx.api.agent.secrets().take_released_step(secrets).await.map_err(|error| ApiError::internal(error.to_string()))?;
     Ok(Reply::empty())
 }

@@ -26,7 +26,7 @@ const SERVERS_SETTING: &str = "verify_incoming";
 
 /// `GET /v1/operator/security`.
 pub(crate) async fn security(cx: AgentContext) -> Result<Reply, ApiError> {
-    let (members, status) = tokio::join!(cx.api.agent.security_of_members(), rotation_status(&cx));
+    let (members, status) = tokio::join!(cx.api.agent.secrets().security_of_members(), rotation_status(&cx));
     let mut differences = differences(&members, SystemTime::now());
     add_membership(&members, &status, &cx.api.agent.options().node_name, &mut differences);
     let view = |(member, differences): (MemberSecurity, _)| AgentSecurity {
@@ -46,7 +46,7 @@ async fn rotation_status(cx: &AgentContext) -> RotationStatus {
         Ok(Reply { body: ReplyBody::Json(json), .. }) => serde_json::from_slice(&json).ok(),
         _ => None,
     };
-    of_leader.unwrap_or_else(|| cx.api.agent.rotation_status())
+    of_leader.unwrap_or_else(|| cx.api.agent.secrets().rotation_status())
 }
 
 /// Adds revocations, and a rotation that is in progress, which counts for the agent that was `asked`.

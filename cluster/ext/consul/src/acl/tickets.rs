@@ -36,7 +36,7 @@ pub(crate) async fn create(cx: AgentContext) -> Result<Reply, ApiError> {
     let services: Vec<_> = services.into_iter().map(|name| ServiceIdentity { name, datacenters: Vec::new() }).collect();
     services.iter().try_for_each(|service| links::validate_service_identity(service, "ticket"))?;
     let secret = Secret::new(Uuid::new_v4().to_string());
-    let ticket = cx.api.agent.join_ticket(secret.clone()).map_err(ApiError::bad_request)?;
+    let ticket = cx.api.agent.secrets().join_ticket(secret.clone()).map_err(ApiError::bad_request)?;
     let datacenter = cx.datacenter()?;
     let created = now();
     let until = created + milliseconds(lifetime);

@@ -13,32 +13,32 @@ const ANSWER_TIME: Duration = Duration::from_secs(60);
 
 /// The agents to join.
 #[derive(Clone)]
-pub(super) struct JoinTargets {
-    pub(super) options: RetryJoinOptions,
+pub(crate) struct JoinTargets {
+    pub(crate) options: RetryJoinOptions,
     /// This agent's gossip address, which a cloud's API lists, too. Other ports of its host belong to other agents.
-    pub(super) own: SocketAddr,
+    pub(crate) own: SocketAddr,
 }
 
 /// Addresses at which there may be servers.
-pub(super) struct ServerCandidates {
-    pub(super) addresses: Vec<SocketAddr>,
+pub(crate) struct ServerCandidates {
+    pub(crate) addresses: Vec<SocketAddr>,
     /// Names and providers that gave no address, each with its error.
-    pub(super) problems: Vec<String>,
+    pub(crate) problems: Vec<String>,
 }
 
 impl JoinTargets {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.options.is_empty()
     }
 
     /// The addresses and the providers' names, for the log.
-    pub(super) fn names(&self) -> String {
+    pub(crate) fn names(&self) -> String {
         let providers = self.options.providers.iter().map(|provider| provider.name());
         self.options.addresses.iter().map(String::as_str).chain(providers).collect::<Vec<_>>().join(", ")
     }
 
     /// Joins every address. Those without a port have this agent's.
-    pub(super) async fn join(&self, gossip: &Gossip) -> JoinOutcome {
+    pub(crate) async fn join(&self, gossip: &Gossip) -> JoinOutcome {
         let (found, problems) = self.discover().await;
         let addresses = self.options.addresses.iter().cloned().chain(found).collect();
         let mut outcome = join::join_each(gossip, JoinReason::Configured, self.own.port(), addresses).await;
@@ -48,7 +48,7 @@ impl JoinTargets {
 
     /// The RPC addresses `known`, and after them those of the targets, should they be servers: with the ports of the known
     /// ones, or else with `default_port`.
-    pub(super) async fn with_server_addresses(
+    pub(crate) async fn with_server_addresses(
         &self,
         mut known: Vec<SocketAddr>,
         default_port: u16,

@@ -16,7 +16,7 @@ use usher_platform::backoff::Backoff;
 use usher_rpc::admission::JoinReply;
 
 use crate::{
-    agent::auto_join::JoinTargets,
+    auto_join::JoinTargets,
     context::NodeContext,
     secure::{SecureError, host_secrets::HostSecrets, own_secrets::OwnSecrets},
 };

@@ -1,48 +1,36 @@
-//! An agent's work with the secrets of its cluster.
-//!
-//! | module | |
-//! |---|---|
-//! | `first_start` | creates `secure/`, for a new cluster or from a join string |
-//! | `certificate`, `gossip_key`, `join_addresses` | keep an agent connected |
-//! | `server_secrets`, `host_admission` | a server follows rotations, and admits hosts |
-//! | `operator` | tickets, revocations and rotations, as operators ask for them |
-
-mod certificate;
-mod first_start;
-mod gossip_key;
-pub(super) mod host_admission;
-mod join_addresses;
-mod operator;
-mod server_secrets;
+//! The tasks that keep an agent's secrets current.
 
 use std::sync::Arc;
 
+use tokio::sync::broadcast::Receiver;
+use usher_gossip::event::UserEvent;
+use usher_local::LocalRegistry;
 use usher_platform::supervisor;
 
-pub use self::{
-    first_start::FirstStart,
-    operator::{RotationError, TicketsUnavailable},
+use super::{
+    agent_secrets::AgentSecrets, certificate, gossip_key, host_secrets::HostSecrets, join_addresses,
+    own_secrets::OwnSecrets, rotation, server_secrets,
 };
-use super::Inner;
-use crate::{
-    role::AgentRole,
-    secure::{host_secrets::HostSecrets, own_secrets::OwnSecrets},
-};
+use crate::{auto_join::JoinTargets, role::AgentRole};
 
-impl Inner {
-    /// Starts the tasks that keep this agent's secrets current.
-    pub(super) fn start_secrets_tasks(&self) {
+impl AgentSecrets {
+    pub(crate) fn start_tasks(
+        &self,
+        local: Arc<LocalRegistry>,
+        events: Receiver<Arc<UserEvent>>,
+        targets: JoinTargets,
+    ) {
         let node = &self.node;
-        let secrets = Arc::new(HostSecrets::new(node, self.local.clone()));
+        let secrets = Arc::new(HostSecrets::new(node, local));
         if node.transport.uses_auto_encrypt() {
             node.spawn(supervisor::restarting("certificate", secrets.clone(), certificate::maintain));
         }
         if secrets.is_renewable() {
-            let renewing = certificate::renew_when_told(secrets.clone(), self.events.subscribe());
+            let renewing = certificate::renew_when_told(secrets.clone(), events);
             node.spawn(supervisor::essential("certificate-rotation", renewing));
         }
         if self.lan.keyring().is_encrypting() {
-            let recovering = gossip_key::recover(secrets, self.lan.clone(), self.join_targets());
+            let recovering = gossip_key::recover(secrets, self.lan.clone(), targets);
             node.spawn(supervisor::essential("gossip-key-recovery", recovering));
         }
         if let Some(wan) = self.wan.as_ref().filter(|wan| wan.keyring().is_encrypting()) {
@@ -50,6 +38,10 @@ impl Inner {
             node.spawn(supervisor::restarting("wan-key", state, |(node, lan, wan)| {
                 gossip_key::follow_wan_key(node, lan, wan)
             }));
+        }
+        if let Some(consensus) = self.role.consensus() {
+            let state = (self.clone(), consensus.clone());
+            node.spawn(supervisor::restarting("rotation", state, |(secrets, raft)| rotation::run(secrets, raft)));
         }
         let Some(own) = OwnSecrets::of(node) else { return };
         node.spawn(supervisor::restarting("join-addresses", own.clone(), join_addresses::keep_current));

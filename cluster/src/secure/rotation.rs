@@ -3,9 +3,8 @@
 //! The operator's command ends a rotation, and the leader only a minute later: the command's token ends with it, and
 //! could not read the result.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use usher_catalog::{
     Topic,
@@ -17,12 +16,18 @@ use usher_gossip::{
     event::{NewEvent, RENEWAL_EVENT},
     membership::{Member, MemberStatus},
 };
+use usher_local::Proposer as _;
 use usher_platform::{backoff::Backoff, clock};
+use usher_raft::Consensus;
 
-use super::{LeaderContext, RETRY_PAUSES, duty_error::DutyError};
-use crate::secure::{
-    member_security::{ask_members, authority_hash},
-    rotation_steps::{self, WaitingFor},
+use crate::{
+    leader::RETRY_PAUSES,
+    secure::{
+        agent_secrets::AgentSecrets,
+        member_security::{ask_members, authority_hash},
+        operator::RotationError,
+        rotation_steps::{self, WaitingFor},
+    },
 };
 
 /// Pauses between two looks at the agents that a phase waits for.
@@ -33,25 +38,18 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(15);
 /// not learn of an end that the leader makes.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(60);
 
-/// The agents that the current phase waits for, while this server leads. Clones share it.
-#[derive(Clone, Default)]
-pub(crate) struct RotationReport(Arc<Mutex<WaitingFor>>);
-
-impl RotationReport {
-    pub(crate) fn get(&self) -> WaitingFor {
-        self.0.lock().clone()
-    }
-
-    /// Returns whether nobody is waited for.
-    fn set(&self, waiting: WaitingFor) -> bool {
-        let is_done = waiting.is_empty();
-        *self.0.lock() = waiting;
-        is_done
+/// Drives rotations whenever this server leads, until it is dropped.
+pub(super) async fn run(context: AgentSecrets, consensus: Consensus) {
+    let mut leads = false;
+    loop {
+        tokio::select! {
+            is_leader = consensus.leadership_changed(leads) => leads = is_leader,
+            () = drive_rotations(&context), if leads => {}
+        }
     }
 }
 
-/// Runs until it is dropped.
-pub(super) async fn drive_rotations(context: &LeaderContext) {
+async fn drive_rotations(context: &AgentSecrets) {
     let mut changes = context.node.catalog.watch(Topic::Rotation);
     let mut pauses = RETRY_PAUSES;
     loop {
@@ -72,9 +70,9 @@ pub(super) async fn drive_rotations(context: &LeaderContext) {
     }
 }
 
-async fn complete_phase(context: &LeaderContext, rotation: &RunningRotation) -> Result<(), DutyError> {
+async fn complete_phase(context: &AgentSecrets, rotation: &RunningRotation) -> Result<(), RotationError> {
     let advance = |phase| RotationChange::Advance { id: rotation.id, phase };
-    let finish = || rotation_steps::finish(rotation, &context.gossip.members(), clock::unix_millis());
+    let finish = || rotation_steps::finish(rotation, &context.lan.members(), clock::unix_millis());
     let change = match rotation.phase {
         RotationPhase::Servers => {
             await_agents(context, rotation).await;
@@ -99,11 +97,11 @@ async fn complete_phase(context: &LeaderContext, rotation: &RunningRotation) -> 
         }
     };
     tracing::info!(target: "agent.server", phase = ?rotation.phase, "A phase of the rotation is complete");
-    Ok(context.proposer.propose(Command::Rotation(change)).await?.outcome.map(drop)?)
+    Ok(context.role.forwarder().propose(Command::Rotation(change)).await?.outcome.map(drop)?)
 }
 
 /// Waits until the servers, or the hosts, have the new secrets.
-async fn await_agents(context: &LeaderContext, rotation: &RunningRotation) {
+async fn await_agents(context: &AgentSecrets, rotation: &RunningRotation) {
     let authority = rotation.secrets.as_ref().map(|secrets| authority_hash(&secrets.ca)).unwrap_or_default();
     let mut ready = BTreeSet::new();
     let mut pauses = POLL_BACKOFF;
@@ -111,24 +109,24 @@ async fn await_agents(context: &LeaderContext, rotation: &RunningRotation) {
     loop {
         if rotation.phase == RotationPhase::Hosts && reminded.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) {
             let event = NewEvent { name: RENEWAL_EVENT.to_owned(), ..NewEvent::default() };
-            match context.gossip.fire(event, signer(context)).await {
+            match context.lan.fire(event, signer(context)).await {
                 Ok(_) => reminded = Some(Instant::now()),
                 Err(error) => tracing::warn!(target: "agent.server", %error, "Cannot announce the rotation, retrying"),
             }
         }
         let state = context.node.catalog.state();
-        let members = context.gossip.members();
+        let members = context.lan.members();
         let is_open =
             |it: &&Member| !ready.contains(&it.name) && rotation_steps::is_awaited(it, rotation.phase, &state);
         let mut waiting = WaitingFor::new();
-        for member in ask_members(&context.gossip, members.iter().filter(is_open).cloned().collect()).await {
+        for member in ask_members(&context.lan, members.iter().filter(is_open).cloned().collect()).await {
             match rotation_steps::lack_of(&member, &authority) {
                 Some(reason) => _ = waiting.insert(member.name, reason),
                 None => _ = ready.insert(member.name),
             }
         }
         // Raft may be ahead of gossip on a server that has just started.
-        let peers = context.consensus.status().peers.into_iter().filter(|_| rotation.phase == RotationPhase::Servers);
+        let peers = context.peers().into_iter().filter(|_| rotation.phase == RotationPhase::Servers);
         let unknown = peers.filter(|peer| members.named(&peer.node_name).is_none());
         waiting.extend(unknown.map(|peer| (peer.node_name, "it is not a member".to_owned())));
         if context.rotation_report.set(waiting) {
@@ -138,21 +136,21 @@ async fn await_agents(context: &LeaderContext, rotation: &RunningRotation) {
     }
 }
 
-fn signer(context: &LeaderContext) -> Option<ServerSigner> {
+fn signer(context: &AgentSecrets) -> Option<ServerSigner> {
     let signer = ServerSigner::from_secret(context.node.catalog.load().server_secret().reveal());
     signer.filter(|_| context.node.acl_resolver.settings().enabled)
 }
 
 /// Returns the members that do not have the new keys alone yet. Revoked hosts do not get them.
-async fn replace_gossip_keys(context: &LeaderContext, keys: &GossipKeys) -> WaitingFor {
+async fn replace_gossip_keys(context: &AgentSecrets, keys: &GossipKeys) -> WaitingFor {
     let state = context.node.catalog.state();
-    let members = context.gossip.members();
+    let members = context.lan.members();
     let is_admitted = |member: &Member| member.is_server() || state.revocation(&member.name).is_none();
-    let voters = context.consensus.status().peers.into_iter().filter(|peer| peer.voter);
+    let voters = context.peers().into_iter().filter(|peer| peer.voter);
     let voters: Vec<String> = voters.map(|peer| peer.node_name).collect();
-    let mut waiting = replace_key(context, &context.gossip, keys.lan.reveal(), &is_admitted, &voters).await;
+    let mut waiting = replace_key(context, &context.lan, keys.lan.reveal(), &is_admitted, &voters).await;
     // A server that was made to leave may seem alive in this pool for a while.
-    let suffix = format!(".{}", context.local_server.datacenter);
+    let suffix = format!(".{}", context.node.options.datacenter);
     let left = members.servers().iter().filter(|server| server.status == MemberStatus::Left);
     let left: BTreeSet<String> = left.map(|server| format!("{}{suffix}", server.name)).collect();
     if let Some(wan) = context.wan.as_ref().filter(|_| !keys.wan.is_empty()) {
@@ -167,7 +165,7 @@ async fn replace_gossip_keys(context: &LeaderContext, keys: &GossipKeys) -> Wait
 /// A member that has missed an earlier change cannot be told, and is left out: once its key is removed, it asks a server.
 /// The leader may be that member, so most of the `voters` must confirm the key.
 async fn replace_key(
-    context: &LeaderContext,
+    context: &AgentSecrets,
     pool: &Gossip,
     key: &str,
     includes: &(dyn Fn(&Member) -> bool + Sync),
@@ -183,7 +181,7 @@ async fn replace_key(
             let is_alive = |name: &str| pool.members().named(name).is_some_and(|it| it.status == MemberStatus::Alive);
             let mut waiting: WaitingFor = report.messages.into_iter().filter(|(name, _)| is_alive(name)).collect();
             if waiting.is_empty() {
-                waiting.insert(context.local_server.name.clone(), "a member has just failed".to_owned());
+                waiting.insert(context.node.options.node_name.clone(), "a member has just failed".to_owned());
             }
             return waiting;
         }

@@ -12,7 +12,7 @@ use usher_net::ProviderError;
 use usher_platform::net::resolver::{self, ResolveError};
 
 /// Addresses in one call; a longer list is refused.
-pub(super) const MAX_ADDRESSES: usize = 1024;
+pub(crate) const MAX_ADDRESSES: usize = 1024;
 /// Addresses used of one DNS name; the rest are ignored.
 const MAX_CANDIDATES: usize = 64;
 /// Addresses joined at the same time.
@@ -46,22 +46,22 @@ pub enum TargetError {
 
 impl TargetError {
     /// Whether there is an agent that does not admit this one, which needs an operator.
-    pub(super) fn is_refusal(&self) -> bool {
+    pub(crate) fn is_refusal(&self) -> bool {
         matches!(self, Self::Join(error) if error.is_refusal())
     }
 }
 
 /// Result of joining several addresses.
 #[derive(Debug, Default)]
-pub(super) struct JoinOutcome {
+pub(crate) struct JoinOutcome {
     /// Agents that were reached.
-    pub(super) joined: usize,
-    pub(super) errors: Vec<TargetError>,
+    pub(crate) joined: usize,
+    pub(crate) errors: Vec<TargetError>,
 }
 
 impl JoinOutcome {
     /// How many agents were reached, or why none was. Errors that need an operator are logged even if others were joined.
-    pub(super) fn into_result(self) -> Result<usize, JoinFailure> {
+    pub(crate) fn into_result(self) -> Result<usize, JoinFailure> {
         if self.joined == 0 && !self.errors.is_empty() {
             return Err(JoinFailure::NoneReached(self.errors));
         }
@@ -73,7 +73,7 @@ impl JoinOutcome {
 }
 
 /// Joins the agents at `addresses` (`host` or `host:port`) for an operator. Returns how many were reached, or why none was.
-pub(super) async fn join(gossip: &Gossip, port: u16, addresses: &[String]) -> Result<usize, JoinFailure> {
+pub(crate) async fn join(gossip: &Gossip, port: u16, addresses: &[String]) -> Result<usize, JoinFailure> {
     if addresses.len() > MAX_ADDRESSES {
         return Err(JoinFailure::TooManyAddresses(addresses.len()));
     }
@@ -81,7 +81,7 @@ pub(super) async fn join(gossip: &Gossip, port: u16, addresses: &[String]) -> Re
 }
 
 /// Joins concurrently, so that a silent address delays no other. Errors keep the order of `addresses`.
-pub(super) async fn join_each(gossip: &Gossip, reason: JoinReason, port: u16, addresses: Vec<String>) -> JoinOutcome {
+pub(crate) async fn join_each(gossip: &Gossip, reason: JoinReason, port: u16, addresses: Vec<String>) -> JoinOutcome {
     let join_one = |address: String| {
         let gossip = gossip.clone();
         async move { join_address(&gossip, reason, port, &address).await }
@@ -115,7 +115,7 @@ async fn join_address(gossip: &Gossip, reason: JoinReason, port: u16, address: &
     join_all(candidates.into_iter().map(join_one)).await
 }
 
-pub(super) async fn resolve(address: &str, default_port: u16) -> Result<Vec<SocketAddr>, TargetError> {
+pub(crate) async fn resolve(address: &str, default_port: u16) -> Result<Vec<SocketAddr>, TargetError> {
     let (host, port) = split_host_port(address, default_port)
         .map_err(|problem| TargetError::Syntax { address: address.to_owned(), problem })?;
     let found = tokio::time::timeout(RESOLVE_TIME, resolver::resolve(host, port)).await;
@@ -128,7 +128,7 @@ pub(super) async fn resolve(address: &str, default_port: u16) -> Result<Vec<Sock
 }
 
 /// Splits `host`, `host:port`, `[v6]`, `[v6]:port` or a bare IPv6 address into host and port.
-pub(super) fn split_host_port(address: &str, default_port: u16) -> Result<(&str, u16), String> {
+pub(crate) fn split_host_port(address: &str, default_port: u16) -> Result<(&str, u16), String> {
     if address.parse::<IpAddr>().is_ok() {
         return Ok((address, default_port));
     }

@@ -28,7 +28,7 @@ use usher_rpc::admission::{AgentIdentity, HostAdmission, JoinReply, JoinRequest}
 use uuid::Uuid;
 
 use crate::{
-    agent::{ApiHandler, HostJoin},
+    api_handler::{ApiHandler, HostJoin},
     role::{CommandCaller, ServerRole},
     secure::{
         admission_rules,
@@ -43,13 +43,13 @@ const CHANGE_TIME: Duration = Duration::from_secs(5);
 const MAX_REPLACED: usize = 32;
 
 /// Admits client agents.
-pub(in crate::agent) struct ServerAdmission {
-    pub(in crate::agent) server: Arc<ServerRole>,
-    pub(in crate::agent) keyring: Arc<Keyring>,
+pub(crate) struct ServerAdmission {
+    pub(crate) server: Arc<ServerRole>,
+    pub(crate) keyring: Arc<Keyring>,
     /// Has the audit log.
-    pub(in crate::agent) api: Arc<dyn ApiHandler>,
+    pub(crate) api: Arc<dyn ApiHandler>,
     /// One host at a time, so that two new ones cannot get the same name.
-    pub(in crate::agent) admitting: Mutex<()>,
+    pub(crate) admitting: Mutex<()>,
 }
 
 impl HostAdmission for ServerAdmission {

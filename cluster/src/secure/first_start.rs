@@ -19,7 +19,7 @@ use usher_platform::backoff::Backoff;
 use usher_rpc::admission::{JoinReply, JoinRequest};
 
 use crate::{
-    agent::auto_join::JoinTargets,
+    auto_join::JoinTargets,
     options::{Options, RetryJoinOptions},
     secure::{JoinBundle, JoinString, JoinTicket, SecureDirectory, SecureError, host_secrets},
 };

@@ -23,10 +23,10 @@ use usher_platform::{
 use uuid::Uuid;
 
 use crate::{
-    agent::Agent,
     role::{AgentRole, CommandCaller},
     secure::{
         JoinTicket, MemberSecurity, SecureDirectory, SecureError,
+        agent_secrets::AgentSecrets,
         member_security::{ask_members, authority_hash},
         own_secrets::OwnSecrets,
         rotation_steps,
@@ -73,10 +73,10 @@ fn time_text(millis: u64) -> String {
     format_time(UNIX_EPOCH + Duration::from_millis(millis))
 }
 
-impl Agent {
+impl AgentSecrets {
     /// Signals changes of the files in `secure/`.
     pub fn watch_secrets(&self) -> watch::Receiver<()> {
-        self.inner.node.secrets_changed.subscribe()
+        self.node.secrets_changed.subscribe()
     }
 
     /// Asks every member of this datacenter that has not left how it is secured. Ordered by name.
@@ -85,30 +85,31 @@ impl Agent {
     }
 
     async fn security_of(&self, includes: impl Fn(&Member) -> bool) -> Vec<MemberSecurity> {
-        let members = self.members_lan().into_iter().filter(|it| it.status != MemberStatus::Left && includes(it));
-        ask_members(&self.inner.lan, members.collect()).await
+        let members = self.lan.members();
+        let members = members.iter().filter(|it| it.status != MemberStatus::Left && includes(it));
+        ask_members(&self.lan, members.cloned().collect()).await
     }
 
     /// The ticket with that secret, for hosts of this datacenter.
     pub fn join_ticket(&self, ticket: Secret) -> Result<JoinTicket, TicketsUnavailable> {
-        let tls = self.inner.node.connections.transport().current();
+        let tls = self.node.connections.transport().current();
         if tls.signing_authority().is_none() {
             return Err(TicketsUnavailable);
         }
-        let members = self.members_lan();
+        let members = self.lan.members();
         let servers = members.iter().filter_map(ServerMember::of).filter(ServerMember::is_alive);
         Ok(JoinTicket {
             ticket,
             servers: servers.map(|server| server.address).collect(),
             ca: tls.authorities().iter().map(pem::to_text).collect(),
-            datacenter: self.options().datacenter.clone(),
+            datacenter: self.node.options.datacenter.clone(),
             domain: tls.options().domain.clone(),
         })
     }
 
     /// Where a rotation is. Only the leader knows whom it waits for.
     pub fn rotation_status(&self) -> RotationStatus {
-        let state = self.catalog().state();
+        let state = self.node.catalog.state();
         let table = state.rotations();
         let tokens = state.tokens().value;
         let away = tokens.iter().filter_map(|token| {
@@ -125,7 +126,7 @@ impl Agent {
             phase: phase.unwrap_or_default().to_owned(),
             gossip_only: table.current.as_ref().is_some_and(|rotation| rotation.secrets.is_none()),
             started: table.current.as_ref().map(|rotation| time_text(rotation.started)).unwrap_or_default(),
-            waiting: phase.map(|_| self.inner.rotation_report.get()).unwrap_or_default(),
+            waiting: phase.map(|_| self.rotation_report.get()).unwrap_or_default(),
             last_ended: table.last.as_ref().map(|last| time_text(last.ended)).unwrap_or_default(),
             away: away.collect(),
             revoked: tokens.iter().filter_map(|token| token.revoked_host()).map(str::to_owned).collect(),
@@ -142,8 +143,8 @@ impl Agent {
     ) -> BoxFuture<'_, Result<RotationPlan, RotationError>> {
         Box::pin(async move {
             let own = self.own_secrets()?;
-            self.linearize().await?;
-            let state = self.catalog().state();
+            self.role.linearize().await?;
+            let state = self.node.catalog.state();
             let under_way = state.rotations().current.as_ref().filter(|rotation| rotation.secrets.is_some());
             let grace_ms = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
             let grace_ms = under_way.map_or(grace_ms, |rotation| rotation.grace_ms.min(grace_ms));
@@ -151,7 +152,7 @@ impl Agent {
                 Some(secrets) => secrets,
                 None => {
                     let servers = self.security_of(|member| member.is_server()).await;
-                    let datacenters = self.datacenters().await;
+                    let datacenters = self.node.router.discovered_datacenters().await;
                     rotation_steps::require_all_servers(&servers, datacenters.len()).map_err(RotationError::Blocked)?;
                     own.with_directory(SecureDirectory::make_secrets).await?
                 }
@@ -159,11 +160,11 @@ impl Agent {
             let own_tokens = secrets.former_tokens.iter().chain([&secrets.management, &secrets.agents]);
             let own_tokens: BTreeSet<String> = own_tokens.map(Secret::fingerprint).collect();
             let other_tokens = rotation_steps::other_tokens(&state, &own_tokens);
-            let plan = RotationPlan { other_tokens, ..rotation_steps::plan(&state, &self.members_lan(), grace_ms > 0) };
+            let plan = RotationPlan { other_tokens, ..rotation_steps::plan(&state, &self.lan.members(), grace_ms > 0) };
             let gossip_keys = if replaces_gossip_keys { self.next_gossip_keys(true) } else { None };
             let rotation = RunningRotation { grace_ms, secrets: Some(secrets), gossip_keys, ..new_rotation() };
             let command = Command::Rotation(RotationChange::Begin(Box::new(rotation)));
-            check_servers_know(&command, || self.inner.node.servers.all())?;
+            check_servers_know(&command, || self.node.servers.all())?;
             if !is_dry_run {
                 self.commit(command).await?;
             }
@@ -187,12 +188,12 @@ impl Agent {
     /// Ends the former secrets if the rotation is ready for that. Returns whether no rotation is in progress then.
     pub fn finish_rotation(&self) -> BoxFuture<'_, Result<bool, RotationError>> {
         Box::pin(async move {
-            let table = self.catalog().state().rotations().clone();
+            let table = self.node.catalog.state().rotations().clone();
             let Some(rotation) = &table.current else { return Ok(true) };
             let (RotationPhase::Ready, Some(secrets)) = (rotation.phase, &rotation.secrets) else {
                 return Ok(false);
             };
-            let finish = rotation_steps::finish(rotation, &self.members_lan(), clock::unix_millis());
+            let finish = rotation_steps::finish(rotation, &self.lan.members(), clock::unix_millis());
             self.commit(Command::Rotation(finish)).await?;
             let authority = authority_hash(&secrets.ca);
             let has_former = |it: &MemberSecurity| it.settings.as_ref().is_ok_and(|it| it.authorities != authority);
@@ -205,9 +206,9 @@ impl Agent {
     /// Ends the tokens, tickets and certificates of a host, and begins to replace the gossip key.
     pub fn revoke_host<'a>(&'a self, node: &'a str) -> BoxFuture<'a, Result<RevokedHost, RotationError>> {
         Box::pin(async move {
-            self.linearize().await?;
-            let state = self.catalog().state();
-            let members = self.members_lan();
+            self.role.linearize().await?;
+            let state = self.node.catalog.state();
+            let members = self.lan.members();
             let known = state.tokens_about_host(node);
             match members.iter().find(|member| member.node_name() == node) {
                 Some(member) if member.is_server() => {
@@ -232,11 +233,11 @@ impl Agent {
                 secret: new_secret(),
                 created: now,
                 until: tickets_end.chain([now + MIN_REVOCATION_MS]).max(),
-                local: self.options().acl.is_secondary(self.own_datacenter()),
+                local: self.node.options.acl.is_secondary(self.node.router.local()),
                 ..AclToken::new_revocation(node)
             });
             let at_once = Command::Access(AclChange::RevokeHost(revocation.clone()));
-            if check_servers_know(&at_once, || self.inner.node.servers.all()).is_ok() {
+            if check_servers_know(&at_once, || self.node.servers.all()).is_ok() {
                 self.commit(at_once).await?;
             } else {
                 let ended = known.iter().map(|token| token.accessor).collect();
@@ -263,22 +264,22 @@ impl Agent {
     }
 
     fn own_secrets(&self) -> Result<OwnSecrets, SecureError> {
-        if !self.is_server() {
+        if !self.node.options.server {
             return Err(SecureError::NotSecured);
         }
-        OwnSecrets::of(&self.inner.node).ok_or(SecureError::NotSecured)
+        OwnSecrets::of(&self.node).ok_or(SecureError::NotSecured)
     }
 
     /// New keys; `None` if gossip is not encrypted. Pools that share a key go on sharing one. A key of its own between
     /// datacenters, which no host knows, is replaced only with all secrets.
     fn next_gossip_keys(&self, is_all: bool) -> Option<GossipKeys> {
-        let current = self.inner.lan.keyring().primary_key()?;
+        let current = self.lan.keyring().primary_key()?;
         let lan = Secret::new(usher_gossip::generate_key());
         // This server may have missed the last change in one of its pools.
-        let table = self.catalog().state().rotations().clone();
+        let table = self.node.catalog.state().rotations().clone();
         let under_way = table.current.as_ref().and_then(|it| it.gossip_keys.as_ref());
         let newest = under_way.or(Some(&table.gossip_keys).filter(|keys| keys.lan.reveal() == current));
-        let wan = match self.inner.wan.as_ref().and_then(|wan| wan.keyring().primary_key()) {
+        let wan = match self.wan.as_ref().and_then(|wan| wan.keyring().primary_key()) {
             Some(wan) if wan == current || newest.is_some_and(|keys| keys.lan == keys.wan) => lan.clone(),
             Some(_) if is_all => Secret::new(usher_gossip::generate_key()),
             _ => Secret::default(),
@@ -288,8 +289,8 @@ impl Agent {
 
     /// Commits a command, and waits until this server has it.
     async fn commit(&self, command: Command) -> Result<(), RotationError> {
-        let AgentRole::Server(server) = &self.inner.role else { return Err(ClusterError::NoLeader.into()) };
-        let applied = server.propose(&CommandCaller::Agent, command, self.options().rpc_hold).await?;
+        let AgentRole::Server(server) = &self.role else { return Err(ClusterError::NoLeader.into()) };
+        let applied = server.propose(&CommandCaller::Agent, command, self.node.options.rpc_hold).await?;
         applied.outcome?;
         Ok(server.wait_until_applied(applied.index).await?)
     }
