@@ -262,7 +262,8 @@ impl Datacenter {
         let primary = &self.agent.inner.node.options.acl.primary_datacenter;
         let is_other = !primary.is_empty() && !self.matches_name(primary);
         let has_token = !self.agent.inner.node.acl_resolver.agent_tokens().replication.is_empty();
-        (is_other && has_token).then(|| self.agent.inner.acl_replication.get())
+        let server = self.agent.server()?;
+        (is_other && has_token).then(|| server.acl_replication.get())
     }
 
     /// Resolves a token to its permissions in this datacenter.

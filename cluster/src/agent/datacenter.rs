@@ -18,14 +18,13 @@ use usher_gossip::{
 };
 use usher_model::Check;
 use usher_raft::{RaftPeer, RenamedServer};
-use usher_rpc::{SnapshotStream, query_reports::QueryReportTable, subscription::SubscriberAcl};
+use usher_rpc::{SnapshotStream, subscription::SubscriberAcl};
 use uuid::Uuid;
 
 use super::{Agent, PeerName, RestoreReport, SnapshotError, SnapshotRestoreError, snapshot_service};
 use crate::{
-    history::History,
     liveness::record,
-    role::{AgentRole, LeaderForwarder},
+    role::{AgentRole, LeaderForwarder, ServerRole},
     server_member::command_generation,
 };
 
@@ -181,6 +180,10 @@ impl Datacenter {
         members.iter().filter(|it| record::has_tag(it, record::CUT_OFF)).map(|it| it.name.clone()).collect()
     }
 
+    fn server(&self) -> Result<&ServerRole, ClusterError> {
+        self.agent.server().ok_or(ClusterError::NoLeader)
+    }
+
     /// Forwards commands with the caller's token.
     fn forwarder(&self) -> LeaderForwarder {
         self.agent.inner.role.forwarder().on_behalf(self.authorizer.secret())
@@ -198,16 +201,6 @@ impl Datacenter {
         self.agent.inner.lan.key_count()
     }
 
-    /// Changes of its services in the last hour; `None` where they are not recorded, as on a client agent.
-    pub fn history(&self) -> Option<&History> {
-        self.agent.inner.history.as_ref()
-    }
-
-    /// The DNS queries that its nodes have reported; `None` where they are not recorded, as on a client agent.
-    pub fn query_reports(&self) -> Option<&QueryReportTable> {
-        self.agent.inner.query_reporting.table.as_ref()
-    }
-
     /// Has the catalog updated with a node's coordinate within seconds.
     pub fn update_coordinate(&self, entry: CoordinateEntry) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.agent.inner.update_coordinate(entry, 0.0, self.authorizer.secret()).boxed()
@@ -222,7 +215,7 @@ impl Datacenter {
     pub fn save_snapshot(&self, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, SnapshotError>> {
         async move {
             match &self.agent.inner.role {
-                AgentRole::Server(server) => self.agent.inner.snapshots.save(server, stale).await,
+                AgentRole::Server(server) => snapshot_service::save(server, stale).await,
                 AgentRole::Client(servers) => Ok(servers.fetch_snapshot(self.authorizer.secret(), stale).await?),
             }
         }
@@ -253,7 +246,7 @@ impl Datacenter {
     /// Removes a server from the Raft configuration that can no longer leave by itself. Only the leader can.
     pub fn remove_peer<'a>(&'a self, peer: PeerName<'a>) -> BoxFuture<'a, Result<(), PeerChangeError>> {
         async move {
-            let consensus = self.agent.inner.role.consensus().ok_or(ClusterError::NoLeader)?;
+            let consensus = &self.server()?.consensus;
             let peers = consensus.status().peers;
             let (found, description) = match peer {
                 PeerName::Address(address) => {
@@ -270,7 +263,7 @@ impl Datacenter {
     /// Transfers leadership to the server with node id `to`, or to the one with the newest log. Only the leader can.
     pub fn transfer_leadership<'a>(&'a self, to: Option<&'a str>) -> BoxFuture<'a, Result<(), PeerChangeError>> {
         async move {
-            let consensus = self.agent.inner.role.consensus().ok_or(ClusterError::NoLeader)?;
+            let consensus = &self.server()?.consensus;
             let peers = consensus.status().peers;
             let may_lead =
                 |peer: &&RaftPeer| peer.voter && !peer.leader && to.is_none_or(|id| peer.node_id.is_spelled(id));
@@ -286,8 +279,7 @@ impl Datacenter {
 
     /// Lets the voters that have new names vote, although no quorum has accepted them. Any server can.
     pub fn accept_renamed_servers(&self) -> BoxFuture<'_, Result<Vec<RenamedServer>, PeerChangeError>> {
-        async move { Ok(self.agent.inner.role.consensus().ok_or(ClusterError::NoLeader)?.accept_renamed().await?) }
-            .boxed()
+        async move { Ok(self.server()?.consensus.accept_renamed().await?) }.boxed()
     }
 
     /// Creates a node for instances without an agent, if it is missing. Permission to write the instance is enough, as
@@ -316,14 +308,13 @@ impl Datacenter {
     /// Renews the lease of an instance without an agent, and returns its lease check; `None` if there is none. Only the
     /// leader can.
     pub async fn renew_lease(&self, node: &str, service_id: &str) -> Result<Option<Arc<Check>>, ClusterError> {
-        let renewed = self.agent.inner.renewals.renew_lease(node, service_id, &self.agent.inner.node.catalog).await;
+        let renewed = self.server()?.renewals.renew_lease(node, service_id, &self.agent.inner.node.catalog).await;
         renewed.map_err(|_| ClusterError::NoLeader)
     }
 
     /// Restarts a session's TTL; `None` if there is no such session. Only the leader can.
     pub async fn renew_session(&self, id: &Uuid) -> Result<Option<Arc<Session>>, ClusterError> {
-        self.agent
-            .inner
+        self.server()?
             .renewals
             .renew_session(id, &self.agent.inner.node.catalog)
             .await

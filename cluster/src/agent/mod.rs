@@ -46,10 +46,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{
-    Catalog, CoordinateEntry, RemoteDatacenters, SubscriptionKey, SubscriptionSnapshot, SubscriptionSource,
-    proposal::ClusterError,
-};
+use usher_catalog::{Catalog, CoordinateEntry, RemoteDatacenters, SubscriptionSource, proposal::ClusterError};
 use usher_gossip::{
     ForceLeaveError, Gossip, KeyringError, KeyringOperation, KeyringReport, event::UserEvent, membership::Member,
 };
@@ -66,15 +63,8 @@ use usher_platform::{
 };
 pub use usher_raft::RaftTuning;
 use usher_raft::{Consensus, Leadership, RaftStatus};
-use usher_rpc::{
-    SubscriberRegistry,
-    message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
-};
+use usher_rpc::message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse};
 
-use self::{
-    coordinate_updates::CoordinateBatch, events::EventService, query_reporting::QueryReporting, rollout::RolloutGate,
-    server_approval::ServerApproval, snapshot_service::SnapshotService,
-};
 pub use self::{
     datacenter::{CommandObserver, Datacenter, PeerChangeError},
     expiry::{ApiNameLister, CertificateLister, EXPIRY_NOTICE},
@@ -82,18 +72,20 @@ pub use self::{
     self_check::{CONDITIONS_TAG, published_conditions},
     snapshot_service::{RestoreReport, SnapshotError, SnapshotRestoreError},
 };
+use self::{
+    events::EventService, query_reporting::QueryReporting, rollout::RolloutGate, server_approval::ServerApproval,
+};
 pub use crate::{
     api_handler::{ApiHandler, HostJoin},
     join::{JoinFailure, TargetError},
     leader::{AclReplicationStatus, ClusterHealth, ServerHealth, is_only_restored},
     liveness::hold_back::HoldBackOptions,
     options::{DnssecAlgorithm, DnssecOptions, Options, PoolOptions, RetryJoinOptions, SecureOptions},
+    role::ServerRole,
 };
 use crate::{
     context::NodeContext,
-    history::History,
     join,
-    leader::{AclReplicationReport, HealthReport, RenewalService},
     role::AgentRole,
     secure::{AgentSecrets, SecureError},
     server_member::ServerMember,
@@ -175,21 +167,11 @@ struct Inner {
     local: Arc<LocalRegistry>,
     health: HealthChecks,
     role: AgentRole,
-    snapshots: SnapshotService,
     lan: Gossip,
     wan: Option<Gossip>,
     approval: Arc<ServerApproval>,
     events: Arc<EventService>,
-    health_report: HealthReport,
-    renewals: RenewalService,
     secrets: AgentSecrets,
-    acl_replication: AclReplicationReport,
-    /// Coordinates reported to this server and not written yet.
-    coordinates: Arc<CoordinateBatch>,
-    /// Agents that have subscriptions at this server.
-    subscribers: SubscriberRegistry,
-    /// Changes of services, on a server that records them.
-    history: Option<History>,
     query_reporting: QueryReporting,
     rollout_gate: RolloutGate,
     /// Held until the agent has stopped: its lock keeps other agents out.
@@ -248,9 +230,9 @@ impl Agent {
         &self.inner.local
     }
 
-    /// Health of the servers; `None` except on the leader.
-    pub fn server_health(&self) -> Option<ClusterHealth> {
-        self.inner.health_report.get()
+    /// The parts that only a server has.
+    pub fn server(&self) -> Option<&ServerRole> {
+        self.inner.role.server()
     }
 
     /// Whether this agent is a server.
@@ -346,27 +328,6 @@ impl Agent {
             }
         }
         .boxed()
-    }
-
-    /// Client agents that subscribe to a service at this server, and whether they have its newest state. Empty on a
-    /// client agent.
-    pub fn subscribers(&self, service: &str) -> Vec<(String, bool)> {
-        let key = SubscriptionKey::service(service);
-        let SubscriptionSnapshot::Service { index, checks_index, .. } =
-            self.inner.node.catalog.load().subscription_snapshot(&key)
-        else {
-            return Vec::new();
-        };
-        let members = self.members_lan();
-        let member_of = |caller| {
-            let clients = members.iter().filter(|member| ServerMember::of(member).is_none());
-            clients.into_iter().find(|member| usher_rpc::caller_id(member.id()) == caller)
-        };
-        let subscribers = self.inner.subscribers.list(&key, index.max(checks_index));
-        subscribers
-            .into_iter()
-            .filter_map(|(caller, is_current)| Some((member_of(caller)?.name.clone(), is_current)))
-            .collect()
     }
 
     /// Has a server respond to a signed DNS update (RFC 2136). `None` on a server, and if the servers' version does not

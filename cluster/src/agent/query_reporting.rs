@@ -15,28 +15,25 @@ use std::{
 
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::time::Instant;
 use usher_catalog::proposal::ClusterError;
 use usher_model::api::{DnsInspector, QueryStats};
 use usher_platform::{clock, supervisor};
 use usher_rpc::{
     message::{QueryReportRequest, RpcRequest},
-    query_reports::{NodeReport, QueryReport, QueryReportTable, limits},
+    query_reports::{NodeReport, QueryReport, limits},
     subscription::server_selector::ServerSelector as _,
 };
 
 use super::{Agent, Inner};
+use crate::role::{AgentRole, ServerRole};
 
 /// Time limit for a server's response to a report.
 const CALL_TIME: Duration = Duration::from_secs(2);
-/// Reports that a server passes on at a time. Further ones stay with this server.
-const MAX_RELAYS: usize = 256;
 
 /// The state of an agent's reporting.
+#[derive(Default)]
 pub(super) struct QueryReporting {
-    /// The reports of all nodes, on a server that records them.
-    pub(super) table: Option<QueryReportTable>,
-    relays: Arc<Semaphore>,
     last_sent: Mutex<Option<SentReport>>,
 }
 
@@ -47,13 +44,6 @@ struct SentReport {
     fingerprint: u64,
     bytes: usize,
     at: Instant,
-}
-
-impl QueryReporting {
-    pub(super) fn new(has_table: bool) -> Self {
-        let relays = Arc::new(Semaphore::new(MAX_RELAYS));
-        Self { table: has_table.then(QueryReportTable::default), relays, last_sent: Mutex::default() }
-    }
 }
 
 impl Agent {
@@ -105,8 +95,8 @@ impl Inner {
             token: node.acl_resolver.agent_tokens().agent_token().clone(),
             is_relayed: false,
         };
-        if node.options.server {
-            self.accept_query_report(request);
+        if let AgentRole::Server(server) = &self.role {
+            server.accept_query_report(request);
         } else {
             let no_server = || ClusterError::Unreachable("gossip knows no live server".to_owned());
             let server = node.servers.pick().ok_or_else(no_server)?;
@@ -115,22 +105,24 @@ impl Inner {
         *self.query_reporting.last_sent.lock() = Some(sent);
         Ok(())
     }
+}
 
+impl ServerRole {
     /// Keeps the report of a node that has proved who it is, and passes it on to the other servers.
     pub(super) fn accept_query_report(&self, mut request: QueryReportRequest) {
         let max_bytes = limits::report_bytes(self.node.servers.agent_count());
         request.report = request.report.without_invalid_names().limited_to(max_bytes);
-        if let Some(table) = &self.query_reporting.table {
+        if let Some(table) = &self.query_reports {
             table.insert(NodeReport::new(request.node.to_string(), &request.report, clock::now()));
         }
         if request.is_relayed {
             return;
         }
-        let Ok(permit) = self.query_reporting.relays.clone().try_acquire_owned() else { return };
+        let Ok(permit) = self.report_relays.clone().try_acquire_owned() else { return };
         // The servers' secret vouches for the report, so it goes only to those in the Raft configuration.
         let token = self.node.catalog.load().server_secret().clone();
         let relayed = RpcRequest::ReportQueries(QueryReportRequest { token, is_relayed: true, ..request });
-        let peers = self.role.consensus().map(|consensus| consensus.status().peers).unwrap_or_default();
+        let peers = self.consensus.status().peers;
         let node = self.node.clone();
         self.node.spawn(async move {
             let _permit = permit;

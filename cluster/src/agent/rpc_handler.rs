@@ -25,7 +25,7 @@ use usher_rpc::{
     subscription::{SharedFilters, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
 };
 
-use super::{ApiHandler, Inner, freshness, identity, snapshot_service::SnapshotError};
+use super::{ApiHandler, Inner, freshness, identity, snapshot_service, snapshot_service::SnapshotError};
 use crate::{
     context::NodeContext,
     role::{AgentRole, CommandCaller, ServerRole},
@@ -55,7 +55,7 @@ impl ServerPort {
         let (AgentRole::Server(server), Some(listener)) = (agent.role.clone(), listener) else { return };
         let node = server.node.clone();
         let consensus = server.consensus.clone();
-        let subscribers = agent.subscribers.clone();
+        let subscribers = server.subscribers.clone();
         let leader = consensus.clone();
         let feed = UpdateFeed::start(node.catalog.clone(), move || leader.leadership(), &node.tasks, &node.stop);
         let keyring = agent.lan.keyring().clone();
@@ -124,7 +124,7 @@ impl RpcHandler for ServerRpcHandler {
             RpcRequest::Api { request, leader_only: leader, .. } => self.api(request, leader).boxed(),
             RpcRequest::UpdateCoordinate { entry, min_change, token } => async move {
                 self.require(&token, &Permission::write(Resource::Node, &entry.node))?;
-                if self.agent.coordinates.add(entry, min_change) {
+                if self.server.coordinates.add(entry, min_change) {
                     Ok(RpcResponse::Done)
                 } else {
                     Err(ClusterError::Busy)
@@ -165,7 +165,7 @@ impl RpcHandler for ServerRpcHandler {
                     let node = &request.node;
                     return Err(ClusterError::Refused(format!("the server does not know {node:?} as a live member")));
                 }
-                self.agent.accept_query_report(request);
+                self.server.accept_query_report(request);
                 Ok(RpcResponse::Done)
             }
             .boxed(),
@@ -175,7 +175,7 @@ impl RpcHandler for ServerRpcHandler {
     fn save_snapshot(&self, token: String, stale: bool) -> BoxFuture<'_, Result<SnapshotStream, ClusterError>> {
         async move {
             self.require(&token, &Permission::write(Resource::Acl, ""))?;
-            self.agent.snapshots.save(&self.server, stale).await.map_err(|error| match error {
+            snapshot_service::save(&self.server, stale).await.map_err(|error| match error {
                 SnapshotError::NoLeader(error) => error,
                 error => ClusterError::Refused(error.to_string()),
             })

@@ -96,7 +96,8 @@ fn observe_parts(agent: &Inner, conditions: &ConditionRegistry) {
     conditions.set(ConditionKind::AddressUnreachable, "", unreachable);
     let problem = agent.node.secrets_problem.lock().clone();
     conditions.set(ConditionKind::SecretsOutdated, "", Some(problem).filter(|problem| !problem.is_empty()));
-    let replication = agent.acl_replication.get();
+    let Some(server) = agent.role.server() else { return };
+    let replication = server.acl_replication.get();
     let is_failing = replication.running && replication.failed > replication.succeeded;
     conditions.set(ConditionKind::ReplicationFailing, "", is_failing.then_some(replication.error));
 }

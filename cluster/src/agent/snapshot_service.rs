@@ -18,7 +18,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use usher_archive::{Archive, ArchiveError, SkippedRecords};
 use usher_catalog::{
     SnapshotRecord,
@@ -38,8 +38,6 @@ use uuid::Uuid;
 
 use crate::role::{LeaderForwarder, ServerRole};
 
-/// Snapshots a server writes at the same time; more are refused.
-const AT_ONCE: usize = 4;
 /// Bytes per chunk.
 const CHUNK: usize = 64 * 1024;
 /// Chunks, or pieces to be committed, that are queued.
@@ -85,36 +83,24 @@ pub struct RestoreReport {
     pub notes: Vec<String>,
 }
 
-/// Takes snapshots of a server's catalog. Clones share the limit.
-#[derive(Clone)]
-pub(super) struct SnapshotService {
-    permits: Arc<Semaphore>,
-}
-
-impl SnapshotService {
-    pub(super) fn new() -> Self {
-        Self { permits: Arc::new(Semaphore::new(AT_ONCE)) }
+/// Takes a snapshot of a server's catalog.
+pub(super) async fn save(server: &ServerRole, stale: bool) -> Result<SnapshotStream, SnapshotError> {
+    let permit = server.snapshot_permits.clone().try_acquire_owned().map_err(|_| SnapshotError::Busy)?;
+    if !stale {
+        server.linearize().await?;
+    } else if !server.node.catalog.is_ready() {
+        return Err(SnapshotError::NoLeader(ClusterError::NoLeader));
     }
-
-    pub(super) async fn save(&self, server: &ServerRole, stale: bool) -> Result<SnapshotStream, SnapshotError> {
-        let permit = self.permits.clone().try_acquire_owned().map_err(|_| SnapshotError::Busy)?;
-        if !stale {
-            server.linearize().await?;
-        } else if !server.node.catalog.is_ready() {
-            return Err(SnapshotError::NoLeader(ClusterError::NoLeader));
-        }
-        let status = server.consensus.status();
-        let archive =
-            Archive::new(&server.node.catalog.state(), status.peers, status.term, usher_platform::clock::now());
-        let freshness = SnapshotFreshness {
-            index: archive.index().max(1),
-            known_leader: status.leader.is_some(),
-            last_contact: if stale { status.last_contact.unwrap_or_default() } else { Duration::ZERO },
-        };
-        let (sender, content) = mpsc::channel(WAITING);
-        server.node.tasks.spawn(write(archive, sender, permit));
-        Ok(SnapshotStream { freshness, content })
-    }
+    let status = server.consensus.status();
+    let archive = Archive::new(&server.node.catalog.state(), status.peers, status.term, usher_platform::clock::now());
+    let freshness = SnapshotFreshness {
+        index: archive.index().max(1),
+        known_leader: status.leader.is_some(),
+        last_contact: if stale { status.last_contact.unwrap_or_default() } else { Duration::ZERO },
+    };
+    let (sender, content) = mpsc::channel(WAITING);
+    server.node.tasks.spawn(write(archive, sender, permit));
+    Ok(SnapshotStream { freshness, content })
 }
 
 async fn write(archive: Archive, to: mpsc::Sender<io::Result<Bytes>>, _permit: OwnedSemaphorePermit) {

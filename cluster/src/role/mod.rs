@@ -12,6 +12,7 @@
 
 mod attempt;
 mod client;
+mod coordinate_batch;
 mod server;
 
 use std::{sync::Arc, time::Duration};
@@ -26,10 +27,8 @@ use usher_local::Proposer;
 use usher_raft::Consensus;
 use usher_rpc::message::{ApiRequest, ApiResponse};
 
-pub(crate) use self::{
-    client::{ClientRole, PendingWrites},
-    server::ServerRole,
-};
+pub(crate) use self::client::{ClientRole, PendingWrites};
+pub use self::server::ServerRole;
 use crate::context::NodeContext;
 
 /// Role of an agent in its cluster, with the parts that only this role has.
@@ -47,12 +46,16 @@ impl AgentRole {
         }
     }
 
-    /// The Raft node of a server.
-    pub(crate) fn consensus(&self) -> Option<&Consensus> {
+    pub(crate) fn server(&self) -> Option<&ServerRole> {
         match self {
-            Self::Server(server) => Some(&server.consensus),
+            Self::Server(server) => Some(server),
             Self::Client(_) => None,
         }
+    }
+
+    /// The Raft node of a server.
+    pub(crate) fn consensus(&self) -> Option<&Consensus> {
+        self.server().map(|server| &server.consensus)
     }
 
     pub(crate) fn client(&self) -> Option<&Arc<ClientRole>> {

@@ -1,9 +1,11 @@
-//! Request routing on a server: to its own Raft node if it leads, else to the leader.
+//! The state that only a server has, and its routing of requests: to its own Raft node if it leads, else to the leader.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
+use tokio::sync::Semaphore;
 use usher_catalog::{
+    SubscriptionKey, SubscriptionSnapshot,
     authz::{self, Authorizer, CommandRejection},
     command::{Command, CommandRefusal, Registration},
     prepared_query::{QueryChange, QueryTemplate},
@@ -11,28 +13,48 @@ use usher_catalog::{
     restore::RestoreStep,
     session::{Session, SessionChange},
 };
+use usher_gossip::membership::Member;
 use usher_raft::Consensus;
-use usher_rpc::message::{RpcRequest, RpcResponse};
+use usher_rpc::{
+    SubscriberRegistry,
+    message::{RpcRequest, RpcResponse},
+    query_reports::QueryReportTable,
+};
 
 use super::{
     CommandCaller,
     attempt::{COMMIT_TIME, NO_SERVER, RepetitionSafety, RequestAttempts, RequestRoute, call, propose_at},
+    coordinate_batch::CoordinateBatch,
 };
 use crate::{
     context::NodeContext,
-    leader::node_takeover,
-    server_member::{all_know, check_servers_know},
+    history::History,
+    leader::{AclReplicationReport, ClusterHealth, HealthReport, RenewalService, node_takeover},
+    server_member::{ServerMember, all_know, check_servers_know},
 };
 
 /// Attempts to take over another agent's node, if it changes at the same time.
 const MAX_TAKEOVERS: usize = 8;
 /// Time limit for the leader's reply with its read index.
 const READ_INDEX_TIME: Duration = Duration::from_secs(5);
+/// Snapshots a server writes at the same time; more are refused.
+const MAX_SNAPSHOTS: usize = 4;
+/// Reports that a server passes on at a time. Further ones stay with this server.
+const MAX_RELAYS: usize = 256;
 
 /// A server: it commits commands on the leader, and makes reads linearizable.
-pub(crate) struct ServerRole {
+pub struct ServerRole {
     pub(crate) node: Arc<NodeContext>,
     pub(crate) consensus: Consensus,
+    pub(crate) health_report: HealthReport,
+    pub(crate) renewals: RenewalService,
+    pub(crate) acl_replication: AclReplicationReport,
+    pub(crate) coordinates: CoordinateBatch,
+    pub(crate) subscribers: SubscriberRegistry,
+    history: Option<History>,
+    pub(crate) query_reports: Option<QueryReportTable>,
+    pub(crate) report_relays: Arc<Semaphore>,
+    pub(crate) snapshot_permits: Arc<Semaphore>,
 }
 
 impl RequestRoute for ServerRole {
@@ -50,6 +72,57 @@ impl RequestRoute for ServerRole {
 }
 
 impl ServerRole {
+    pub(crate) fn new(node: Arc<NodeContext>, consensus: Consensus) -> Self {
+        Self {
+            health_report: HealthReport::default(),
+            renewals: RenewalService::default(),
+            acl_replication: AclReplicationReport::default(),
+            coordinates: CoordinateBatch::default(),
+            subscribers: SubscriberRegistry::default(),
+            history: node.options.history.then(History::new),
+            query_reports: node.options.history.then(QueryReportTable::default),
+            report_relays: Arc::new(Semaphore::new(MAX_RELAYS)),
+            snapshot_permits: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
+            node,
+            consensus,
+        }
+    }
+
+    /// Health of the servers; `None` except on the leader.
+    pub fn cluster_health(&self) -> Option<ClusterHealth> {
+        self.health_report.get()
+    }
+
+    /// Changes of services in the last hour, if they are recorded.
+    pub fn history(&self) -> Option<&History> {
+        self.history.as_ref()
+    }
+
+    /// The DNS queries that nodes have reported, if they are recorded.
+    pub fn query_reports(&self) -> Option<&QueryReportTable> {
+        self.query_reports.as_ref()
+    }
+
+    /// Client agents that subscribe to a service at this server, and whether they have its newest state.
+    pub fn subscribers(&self, service: &str, members: &[Member]) -> Vec<(String, bool)> {
+        let key = SubscriptionKey::service(service);
+        let SubscriptionSnapshot::Service { index, checks_index, .. } =
+            self.node.catalog.load().subscription_snapshot(&key)
+        else {
+            return Vec::new();
+        };
+
+        let member_of = |caller| {
+            let clients = members.iter().filter(|member| ServerMember::of(member).is_none());
+            clients.into_iter().find(|member| usher_rpc::caller_id(member.id()) == caller)
+        };
+        let subscribers = self.subscribers.list(&key, index.max(checks_index));
+        subscribers
+            .into_iter()
+            .filter_map(|(caller, is_current)| Some((member_of(caller)?.name.clone(), is_current)))
+            .collect()
+    }
+
     /// Commits and applies a command. Waits up to `hold` for a leader.
     pub(crate) async fn propose(
         &self,

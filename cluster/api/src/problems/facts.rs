@@ -13,7 +13,7 @@ use usher_catalog::{
     service_verdict::{DnsCriteria, ServiceVerdict},
 };
 use usher_cluster::{
-    agent::{Datacenter, ServerHealth},
+    agent::{Datacenter, ServerHealth, ServerRole},
     history::InstanceTransition,
 };
 use usher_gossip::membership::Member;
@@ -170,9 +170,14 @@ impl<'a> ClusterFacts<'a> {
         let raft = datacenter.agent().is_server().then(|| RaftFacts {
             peers: datacenter.agent().status().peers,
             has_leader: datacenter.agent().leadership().has_leader(),
-            health: datacenter.agent().server_health().map(|health| health.servers).unwrap_or_default(),
+            health: datacenter
+                .agent()
+                .server()
+                .and_then(ServerRole::cluster_health)
+                .map(|health| health.servers)
+                .unwrap_or_default(),
         });
-        let history = datacenter.history().map(|history| HistoryFacts {
+        let history = datacenter.agent().server().and_then(ServerRole::history).map(|history| HistoryFacts {
             start: history.since().max(now.checked_sub(HISTORY_SPAN).unwrap_or(now)),
             changes_of: Box::new(|service| history.of(service)),
         });
@@ -191,7 +196,12 @@ impl<'a> ClusterFacts<'a> {
             server_error: datacenter.agent().server_outage(),
             history,
             failed_names: LazyCell::new(Box::new(move || {
-                let reports = datacenter.query_reports().map(|table| table.reports_at(now)).unwrap_or_default();
+                let reports = datacenter
+                    .agent()
+                    .server()
+                    .and_then(ServerRole::query_reports)
+                    .map(|table| table.reports_at(now))
+                    .unwrap_or_default();
                 failed_names(&reports, now.checked_sub(USAGE_SPAN).unwrap_or(now))
             })),
             caller: Box::new(cx),

@@ -118,7 +118,9 @@ pub(crate) async fn list_subscribers(cx: AgentContext) -> Result<Reply, ApiError
     let service = cx.require_path_param("Missing service name")?;
     cx.authorize(&Permission::read(Resource::Service, service))?;
     let view = |(agent, current)| SubscribedAgentView { agent: readable_name(&cx, agent), current };
-    Reply::json(&cx.api.agent.subscribers(service).into_iter().map(view).collect::<Vec<_>>())
+    let subscribers =
+        cx.api.agent.server().into_iter().flat_map(|server| server.subscribers(service, &cx.api.agent.members_lan()));
+    Reply::json(&subscribers.map(view).collect::<Vec<_>>())
 }
 
 /// The name of an agent, if the caller may read its node.

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use usher_catalog::KnownCatalog;
-use usher_cluster::agent::Datacenter;
+use usher_cluster::agent::{Datacenter, ServerRole};
 use usher_gossip::membership::{Member, MemberStatus};
 use usher_http::{
     context::{ItemPermission, RequestContext},
@@ -29,7 +29,7 @@ pub(super) fn view(
     let status = datacenter.agent().status();
     // Only the leader knows the health of servers, and one that has lost its majority knows what it was before.
     let has_leader = datacenter.agent().leadership().has_leader();
-    let health = datacenter.agent().server_health().filter(|_| has_leader);
+    let health = datacenter.agent().server().and_then(ServerRole::cluster_health).filter(|_| has_leader);
     let server_health = |id: &str| health.as_ref().and_then(|all| all.servers.iter().find(|it| it.id == id));
     let members = datacenter.agent().members_lan();
     let head = html! {

@@ -8,7 +8,10 @@ use usher_api::{
     v1::catalog::{query_reports::minutes_by_service, service_rules::judge_service},
 };
 use usher_catalog::KnownCatalog;
-use usher_cluster::{agent::Datacenter, history::History};
+use usher_cluster::{
+    agent::{Datacenter, ServerRole},
+    history::History,
+};
 use usher_http::{
     context::{ItemPermission, RequestContext},
     reply::Reply,
@@ -120,7 +123,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
             @if rows.is_empty() {
                 (widgets::empty("No service matches."))
             } @else {
-                (table(cx, site, &query, query.page_of(&rows), datacenter.history(), has_queries))
+                (table(cx, site, &query, query.page_of(&rows), datacenter.agent().server().and_then(ServerRole::history), has_queries))
             }
             (query.pager(rows.len()))
         }

@@ -13,7 +13,7 @@ use usher_catalog::{
     KnownCatalog, ServiceEntry, ServiceInstance, in_service::ExclusionReason, service_verdict::ServiceVerdict,
 };
 use usher_cluster::{
-    agent::Datacenter,
+    agent::{Datacenter, ServerRole},
     history::{History, InstanceTransition},
 };
 use usher_http::{
@@ -72,7 +72,12 @@ pub(super) fn view(
     if !cx.may_read_item(&ItemPermission::service(name)) {
         return site.not_found(&absence);
     }
-    let changes = datacenter.history().map(|history| readable_changes(cx, history, name)).unwrap_or_default();
+    let changes = datacenter
+        .agent()
+        .server()
+        .and_then(ServerRole::history)
+        .map(|history| readable_changes(cx, history, name))
+        .unwrap_or_default();
     let Some(entry) = entry else {
         if changes.is_empty() {
             return site.not_found(&absence);
@@ -250,7 +255,7 @@ fn past(
     counts: InstanceCounts,
     changes: Vec<InstanceTransition>,
 ) -> Markup {
-    let Some(since) = datacenter.history().map(History::since) else {
+    let Some(since) = datacenter.agent().server().and_then(ServerRole::history).map(History::since) else {
         return html! { p.quiet { "This server records neither changes nor clients: dns_config.history is false." } };
     };
     let window = ChartWindow::new(SystemTime::now(), Some(since));

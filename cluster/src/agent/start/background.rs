@@ -68,19 +68,20 @@ impl Inner {
         self.node.tasks.spawn(restarting(name, self.clone(), run));
     }
 
-    fn start_server_tasks(self: &Arc<Self>, server: &ServerRole, first_join_attempt: CancellationToken) {
+    fn start_server_tasks(self: &Arc<Self>, server: &Arc<ServerRole>, first_join_attempt: CancellationToken) {
         let options = &self.node.options;
         let consensus = &server.consensus;
         self.keep_running("coordinates", |agent| async move {
+            let Some(server) = agent.role.server() else { return };
             let node = &agent.node;
             let proposer = agent.role.forwarder();
-            agent.coordinates.run(node.options.coordinate_period, &node.catalog, &proposer, node.stop.clone()).await;
+            server.coordinates.run(node.options.coordinate_period, &node.catalog, &proposer, node.stop.clone()).await;
         });
         self.node.spawn(restarting("revisions", (self.clone(), consensus.clone()), |(agent, consensus)| {
             revisions::mark_revisions(agent.node.catalog.clone(), consensus, Arc::new(agent.role.forwarder()))
         }));
-        let raft = consensus.clone();
-        self.keep_running("leader", move |agent| leader::run(agent.leader_context(&raft), agent.node.stop.clone()));
+        let role = server.clone();
+        self.keep_running("leader", move |agent| leader::run(agent.leader_context(&role), agent.node.stop.clone()));
         let state = (self.node.members.clone(), consensus.clone());
         self.node.spawn(restarting("live-servers", state, |(lan, consensus)| track_live_servers(lan, consensus)));
         let state = (consensus.clone(), self.lan.clone());
@@ -106,20 +107,20 @@ impl Inner {
         }
     }
 
-    fn leader_context(&self, consensus: &Consensus) -> LeaderContext {
+    fn leader_context(&self, server: &ServerRole) -> LeaderContext {
         let OwnNode { name, datacenter, tagged_addresses, meta, .. } =
             identity::own_node(&self.node.options, &self.node.node_id);
         LeaderContext {
             node: self.node.clone(),
             local_server: LocalServer { name: name.to_string(), datacenter, tagged_addresses, meta },
-            consensus: consensus.clone(),
+            consensus: server.consensus.clone(),
             proposer: Arc::new(self.role.forwarder()),
             local: self.local.clone(),
             gossip: self.lan.clone(),
             absent_nodes: Default::default(),
-            health_report: self.health_report.clone(),
-            renewals: self.renewals.clone(),
-            acl_replication: self.acl_replication.clone(),
+            health_report: server.health_report.clone(),
+            renewals: server.renewals.clone(),
+            acl_replication: server.acl_replication.clone(),
         }
     }
 

@@ -29,20 +29,16 @@ use usher_platform::{
     datadir::{DataDir, DataDirError},
     supervisor,
 };
-use usher_rpc::SubscriberRegistry;
 use uuid::Uuid;
 
 use self::pools::PoolKeyrings;
 use super::{
     Agent, AgentStartError, Inner, Options, ServerPort, acl, crash_loop, identity, listen::AgentSockets,
     query_reporting::QueryReporting, rollout::RolloutGate, server_approval::ServerApproval,
-    snapshot_service::SnapshotService,
 };
 use crate::{
     context::NodeContext,
-    history::History,
-    leader::{AclReplicationReport, HealthReport, RenewalService},
-    role::AgentRole,
+    role::{AgentRole, ServerRole},
     secure::{AgentSecrets, SecureDirectory, own_secrets::OwnSecrets},
 };
 
@@ -77,8 +73,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
     let approval = Arc::new(ServerApproval::new(&role));
     let (lan, wan, events) = pools::start(&node, &keyrings, (lan, wan), &role, &local, &approval, published_members);
 
-    let history = (node.options.server && node.options.history).then(History::new);
-    if let Some(history) = history.clone() {
+    if let Some(history) = role.server().and_then(ServerRole::history).cloned() {
         node.spawn(supervisor::essential("history", history.record_changes(node.catalog.clone())));
     }
     let checks = node.options.health.clone();
@@ -100,18 +95,11 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
         local,
         health,
         role,
-        snapshots: SnapshotService::new(),
         lan,
         wan,
         approval,
         events,
-        health_report: HealthReport::default(),
-        renewals: RenewalService::default(),
-        acl_replication: AclReplicationReport::default(),
-        coordinates: Arc::default(),
-        subscribers: SubscriberRegistry::default(),
-        query_reporting: QueryReporting::new(history.is_some()),
-        history,
+        query_reporting: QueryReporting::default(),
     });
     inner.clone().start_background_tasks();
     Ok((Agent { inner: inner.clone() }, ServerPort { agent: inner, listener: server }))

@@ -28,7 +28,7 @@ pub(super) async fn start(node: Arc<NodeContext>) -> Result<AgentRole, AgentStar
     }
     node.catalog.withhold();
     let consensus = Consensus::start(consensus_options(&node), node.catalog.clone()).await?;
-    let server = Arc::new(ServerRole { node, consensus });
+    let server = Arc::new(ServerRole::new(node, consensus));
     catalog_readiness::reveal_when_ready(&server, AclAgreement(server.clone()));
     Ok(AgentRole::Server(server))
 }

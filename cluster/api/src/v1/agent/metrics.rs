@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use metrics::Label;
 use usher_catalog::{CatalogState, ServiceEntry};
-use usher_cluster::agent::{ClusterHealth, Datacenter};
+use usher_cluster::agent::{ClusterHealth, Datacenter, ServerRole};
 use usher_gossip::membership::API_VERSION;
 use usher_http::{
     context::{AgentContext, ItemPermission},
@@ -84,7 +84,7 @@ pub(crate) fn current_metrics(api: &ApiState) -> &AgentMetrics {
     if agent.is_server() {
         set("server.isLeader", f64::from(u8::from(status.is_leader)));
         // Only the leader knows the health of servers; elsewhere these gauges are NaN.
-        let health = agent.server_health();
+        let health = agent.server().and_then(ServerRole::cluster_health);
         let value_of = |figure: fn(&ClusterHealth) -> f64| health.as_ref().map_or(f64::NAN, figure);
         set("autopilot.healthy", value_of(|health| f64::from(u8::from(health.healthy))));
         set("autopilot.failure_tolerance", value_of(|health| health.failure_tolerance as f64));

@@ -2,7 +2,7 @@
 //! no such endpoint.
 
 use http::StatusCode;
-use usher_cluster::history::InstanceTransition;
+use usher_cluster::{agent::ServerRole, history::InstanceTransition};
 use usher_http::{
     context::{ItemPermission, RequestContext},
     reply::{ApiError, Reply},
@@ -20,7 +20,12 @@ pub fn change_view(change: InstanceTransition) -> ChangeView {
 pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
     let name = cx.require_path_param("Missing service name")?;
     let off = "This server does not record changes (dns_config.history is false)";
-    let history = cx.datacenter()?.history().ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, off))?;
+    let history = cx
+        .datacenter()?
+        .agent()
+        .server()
+        .and_then(ServerRole::history)
+        .ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, off))?;
     let mut changes = history.of(name);
     changes.retain(|change| cx.may_read_item(&ItemPermission::instance(&change.node, name)));
     Reply::json(&ServiceHistoryView {

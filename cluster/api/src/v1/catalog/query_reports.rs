@@ -7,6 +7,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use http::StatusCode;
+use usher_cluster::agent::ServerRole;
 use usher_gossip::membership::MemberStatus;
 use usher_http::{
     context::{ItemPermission, RequestContext},
@@ -71,8 +72,12 @@ fn cluster_summary<'a>(cx: &'a RequestContext, only_node: &str) -> Result<QueryS
     let datacenter = cx.datacenter()?;
     let now = clock::now();
     let off = "This server does not record queries (dns_config.history is false)";
-    let mut reports =
-        datacenter.query_reports().ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, off))?.reports_at(now);
+    let mut reports = datacenter
+        .agent()
+        .server()
+        .and_then(ServerRole::query_reports)
+        .ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, off))?
+        .reports_at(now);
     // The server's own statistics are newer than its last report, and complete.
     if let Some(stats) = cx.dns.as_ref().and_then(|dns| dns.query_stats()) {
         let own = &datacenter.agent().options().node_name;

@@ -16,7 +16,7 @@ use usher_catalog::{
     command::{Command, CommandRefusal},
     proposal::ClusterError,
 };
-use usher_cluster::agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth};
+use usher_cluster::agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth, ServerRole};
 use usher_gossip::KeyringOperation;
 use usher_http::{
     body,
@@ -124,7 +124,7 @@ pub(crate) async fn health(cx: RequestContext) -> Result<Reply, ApiError> {
 
 fn cluster_health(cx: &RequestContext) -> Result<ClusterHealth, ApiError> {
     let datacenter = cx.datacenter()?;
-    match datacenter.agent().server_health() {
+    match datacenter.agent().server().and_then(ServerRole::cluster_health) {
         Some(health) => Ok(health),
         // A new leader that has not checked the servers yet.
         None if datacenter.agent().leadership().is_leader => Ok(ClusterHealth::default()),

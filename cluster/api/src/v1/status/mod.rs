@@ -3,6 +3,7 @@
 pub(crate) mod readiness;
 pub(crate) mod reports;
 
+use usher_cluster::agent::ServerRole;
 use usher_http::{
     context::RequestContext,
     query,
@@ -35,7 +36,7 @@ pub(crate) async fn raft_configuration(cx: RequestContext) -> Result<Reply, ApiE
     let status = datacenter.agent().status();
     // Without a current leader, the last one may have been replaced.
     let has_leader = status.leader.is_some();
-    let health = datacenter.agent().server_health();
+    let health = datacenter.agent().server().and_then(ServerRole::cluster_health);
     let last_index = |peer: &RaftPeer| {
         let known = health.iter().flat_map(|health| &health.servers).find(|server| server.id == peer.node_id);
         known.map_or(0, |server| server.last_index)
