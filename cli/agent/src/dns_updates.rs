@@ -35,13 +35,13 @@ struct DnsUpdateForwarder(Agent);
 #[async_trait]
 impl UpdateForwarder for DnsUpdateForwarder {
     async fn forward(&self, message: &[u8]) -> Result<Vec<u8>, UpdateRefusal> {
-        let response = self.0.forward_dns_update(message.to_vec()).await;
+        let response = self.0.role().forward_dns_update(message.to_vec()).await;
         let response = response.map_err(|error| UpdateRefusal::failed(error.to_string()))?;
         response.ok_or_else(|| UpdateRefusal::denied("the servers' version does not accept updates from client agents"))
     }
 
     async fn forward_query(&self, message: &[u8], is_stream: bool) -> Option<Vec<u8>> {
-        let response = self.0.forward_dns_query(message.to_vec(), is_stream).await;
+        let response = self.0.role().forward_dns_query(message.to_vec(), is_stream).await;
         response.inspect_err(|error| tracing::debug!(%error, "no server has answered a signed DNS query")).ok()?
     }
 }

@@ -318,7 +318,7 @@ impl RunningAgent {
         }
         info!(target: "agent", "Gracefully shutting down agent...");
         // A signal is how agents are restarted. `usher leave` is how they are removed.
-        self.agent.plan_return();
+        self.agent.pools().plan_return();
         let code = self.leave().await;
         self.manager.exit_code_after_signal(code)
     }
@@ -328,7 +328,8 @@ impl RunningAgent {
         let agent = self.agent.clone();
         let drain = self.config.process.leave_drain;
         let leaving = async {
-            let is_alone = agent.members_lan().iter().filter(|member| member.status == MemberStatus::Alive).count() < 2;
+            let is_alone =
+                agent.pools().members_lan().iter().filter(|member| member.status == MemberStatus::Alive).count() < 2;
             agent.leave().await;
             // Clients need the time to switch to other agents. Without other members there is nothing to wait for.
             if !is_alone {
@@ -418,7 +419,7 @@ impl RunningAgent {
             node_meta: next.agent.node_meta.clone(),
             discard_check_output: next.agent.health.discard_output,
         };
-        let removed_services = self.agent.reload(declared).await?;
+        let removed_services = self.agent.registrations().reload(declared).await?;
         self.agent
             .acl_resolver()
             .reload_agent_tokens(&self.config.agent.acl.agent_tokens, &next.agent.acl.agent_tokens);
@@ -483,7 +484,7 @@ async fn start_dns(
     let sources = DnsSources {
         catalog: agent.catalog().clone(),
         acl_resolver: agent.acl_resolver().clone(),
-        subscriptions: agent.subscription_source(),
+        subscriptions: agent.role().subscription_source(),
         datacenters: Some(agent.remote_datacenters()),
         updates: Some(dns_updates::route(agent, log)),
         conditions: agent.conditions().clone(),

@@ -125,7 +125,7 @@ pub async fn forward_to_datacenter(
         body,
     };
     let result = tokio::select! {
-        result = api.agent.forward_to_datacenter(datacenter, request) => result,
+        result = api.agent.role().forward_to_datacenter(datacenter, request) => result,
         () = cx.shutdown.cancelled() => return Err(ended_early(api)),
     };
     match result {
@@ -156,7 +156,7 @@ pub async fn ask_datacenter(
         body: cx.body.to_vec(),
         ..ApiRequest::default()
     };
-    datacenter.agent().forward_to_datacenter(target, request).await.map(reply_from_agent)
+    datacenter.agent().role().forward_to_datacenter(target, request).await.map(reply_from_agent)
 }
 
 /// Decides which agent answers, and subscribes if that is this client agent.
@@ -193,7 +193,7 @@ async fn subscribe_for_read(
     if !query.consistency.allows_stale() {
         return any_server;
     }
-    let Some(source) = datacenter.agent().subscription_source() else { return any_server };
+    let Some(source) = datacenter.agent().role().subscription_source() else { return any_server };
     let age = source.age(&subscription_key);
     if age.is_some_and(|age| query.max_stale.is_some_and(|max| age > max)) {
         return any_server;
@@ -238,7 +238,7 @@ pub(crate) async fn forward_to_agent(
         body: cx.body.to_vec(),
     };
     let result = tokio::select! {
-        result = api.agent.forward(request, destination) => result,
+        result = api.agent.role().forward(request, destination) => result,
         () = cx.shutdown.cancelled() => return Err(ended_early(api)),
     };
     result.map(reply_from_agent).map_err(|error| ApiError::internal(error.to_string()).with_read_headers())

@@ -78,7 +78,7 @@ impl Inner {
             let mut reports = CoordinateReports::default();
             loop {
                 tokio::time::sleep(pause + SPREAD.mul_f64(rand::random::<f64>())).await;
-                let coordinates = self.lan.coordinates().await;
+                let coordinates = self.pools.lan.coordinates().await;
                 let entry = CoordinateEntry {
                     node: self.node.options.node_name.as_str().into(),
                     segment: String::new(),
@@ -89,7 +89,7 @@ impl Inner {
                 if let Err(error) = self.update_coordinate(entry, min_change, token.reveal()).await {
                     tracing::debug!(target: "agent", %error, "cannot send this agent's coordinate to the servers");
                 }
-                pause = interval(self.lan.members().alive_count());
+                pause = interval(self.pools.lan.members().alive_count());
             }
         };
         stop.run_until_cancelled(reporting).await;

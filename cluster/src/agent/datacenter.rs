@@ -12,21 +12,14 @@ use usher_catalog::{
     proposal::{AppliedCommand, ClusterError},
     session::Session,
 };
-use usher_gossip::{
-    event::{EventError, NewEvent, UserEvent},
-    membership::{Member, MemberStatus},
-};
+use usher_gossip::event::{EventError, NewEvent, UserEvent};
 use usher_model::Check;
 use usher_raft::{RaftPeer, RenamedServer};
 use usher_rpc::{SnapshotStream, subscription::SubscriberAcl};
 use uuid::Uuid;
 
 use super::{Agent, PeerName, RestoreReport, SnapshotError, SnapshotRestoreError, snapshot_service};
-use crate::{
-    liveness::record,
-    role::{AgentRole, LeaderForwarder, ServerRole},
-    server_member::command_generation,
-};
+use crate::role::{AgentRole, LeaderForwarder, ServerRole};
 
 /// The reason why a server was not removed or accepted, or why leadership was not transferred.
 #[derive(Debug, thiserror::Error)]
@@ -169,17 +162,6 @@ impl Datacenter {
         })
     }
 
-    /// Whether the leader leaves silent hosts unmarked, because nearly all have fallen silent at once.
-    pub fn is_held_back(&self) -> bool {
-        record::is_held_back(&self.agent.inner.lan.members())
-    }
-
-    /// Names of the client agents that gossip, but reach no server.
-    pub fn cut_off_agents(&self) -> Vec<String> {
-        let members = self.agent.inner.lan.members();
-        members.iter().filter(|it| record::has_tag(it, record::CUT_OFF)).map(|it| it.name.clone()).collect()
-    }
-
     fn server(&self) -> Result<&ServerRole, ClusterError> {
         self.agent.server().ok_or(ClusterError::NoLeader)
     }
@@ -189,18 +171,6 @@ impl Datacenter {
         self.agent.inner.role.forwarder().on_behalf(self.authorizer.secret())
     }
 
-    /// The members that have not left, and do not know this generation of commands.
-    pub fn members_before(&self, generation: u32) -> Vec<Member> {
-        let mut members = self.agent.members_lan();
-        members.retain(|member| member.status != MemberStatus::Left && command_generation(member) < generation);
-        members
-    }
-
-    /// Number of gossip keys this agent has; 0 without encryption.
-    pub fn gossip_keys(&self) -> usize {
-        self.agent.inner.lan.key_count()
-    }
-
     /// Has the catalog updated with a node's coordinate within seconds.
     pub fn update_coordinate(&self, entry: CoordinateEntry) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.agent.inner.update_coordinate(entry, 0.0, self.authorizer.secret()).boxed()
@@ -208,7 +178,7 @@ impl Datacenter {
 
     /// Sends a user event to every agent of the datacenter.
     pub fn fire(&self, event: NewEvent) -> BoxFuture<'_, Result<UserEvent, EventError>> {
-        Box::pin(async move { self.agent.inner.events.fire(event, self.authorizer.secret()).await })
+        Box::pin(async move { self.agent.inner.pools.events.fire(event, self.authorizer.secret()).await })
     }
 
     /// Takes a snapshot of the whole catalog as an archive. With `stale` any server's state will do.
@@ -230,7 +200,7 @@ impl Datacenter {
             // too.
             let forwarder = if self.agent.is_server() { self.agent.inner.role.forwarder() } else { self.forwarder() };
             let stop = self.agent.inner.node.stop.clone();
-            let members = self.agent.members_lan();
+            let members = self.agent.pools().members_lan();
             let restoring = async move { snapshot_service::restore(&forwarder, &members, file).await };
             match self.agent.inner.node.tasks.spawn_until(&stop, restoring).await {
                 Ok(Some(restored)) => restored,

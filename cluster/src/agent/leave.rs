@@ -30,7 +30,7 @@ pub(super) async fn announce_stop(inner: &Inner, host_shuts_down: bool) {
         return;
     }
     let grace = if host_shuts_down { Duration::ZERO } else { inner.node.options.restart_grace };
-    inner.lan.announce_stop(grace).await;
+    inner.pools.lan.announce_stop(grace).await;
     let is_sure = grace.is_zero() || record_stop(inner, grace).await;
     inner.stop_promise.get_or_init(|| is_sure.then_some(grace));
 }
@@ -77,18 +77,18 @@ pub(super) async fn leave(inner: &Inner) {
     inner.stop_promise.get_or_init(|| Some(Duration::ZERO));
     let leave_gossip = async {
         let wan = async {
-            if let Some(wan) = &inner.wan {
+            if let Some(wan) = &inner.pools.wan {
                 wan.leave(None).await;
             }
         };
         let lan = async {
-            let started = inner.lan.started().await;
-            let signature = inner.approval.leave_signature(&inner.node.node_id, started).await;
+            let started = inner.pools.lan.started().await;
+            let signature = inner.pools.approval.leave_signature(&inner.node.node_id, started).await;
             // The servers take a leave that they have not signed for a failure, and doubt many of those at once.
-            if signature.is_none() && inner.approval.has_access_control() {
-                inner.lan.announce_stop(Duration::ZERO).await;
+            if signature.is_none() && inner.pools.approval.has_access_control() {
+                inner.pools.lan.announce_stop(Duration::ZERO).await;
             }
-            inner.lan.leave(signature).await;
+            inner.pools.lan.leave(signature).await;
         };
         tokio::join!(wan, lan);
     };

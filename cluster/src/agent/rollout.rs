@@ -95,7 +95,7 @@ mod tests {
     };
 
     async fn join(agent: &Agent, other: &Agent) {
-        agent.join(&[format!("127.0.0.1:{}", other.options().serf_lan_port)], false).await.unwrap();
+        agent.pools().join(&[format!("127.0.0.1:{}", other.options().serf_lan_port)], false).await.unwrap();
     }
 
     /// An update that goes on while its last server is a learner can lose the quorum.

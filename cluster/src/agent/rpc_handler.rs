@@ -51,14 +51,14 @@ impl ServerPort {
     /// This is the last port of an agent to be served, so health checks begin here.
     pub fn serve(self, api: Arc<dyn ApiHandler>) {
         let Self { agent, listener } = self;
-        agent.health.allow_runs();
+        agent.registrations.health.allow_runs();
         let (AgentRole::Server(server), Some(listener)) = (agent.role.clone(), listener) else { return };
         let node = server.node.clone();
         let consensus = server.consensus.clone();
         let subscribers = server.subscribers.clone();
         let leader = consensus.clone();
         let feed = UpdateFeed::start(node.catalog.clone(), move || leader.leadership(), &node.tasks, &node.stop);
-        let keyring = agent.lan.keyring().clone();
+        let keyring = agent.pools.lan.keyring().clone();
         let admitting = tokio::sync::Mutex::default();
         let admission = ServerAdmission { server: server.clone(), keyring, api: api.clone(), admitting };
         let handler = Arc::new(ServerRpcHandler { agent, server, feed, filters: Arc::default(), api, admission });
@@ -132,7 +132,7 @@ impl RpcHandler for ServerRpcHandler {
             }
             .boxed(),
             RpcRequest::FireEvent { event, token } => async move {
-                let fired = self.agent.events.fire_for(event, &token).await;
+                let fired = self.agent.pools.events.fire_for(event, &token).await;
                 let fired = fired.map_err(|error| match error {
                     EventError::Denied(denied) => denied.into(),
                     error => ClusterError::refused(error),
@@ -141,7 +141,7 @@ impl RpcHandler for ServerRpcHandler {
             }
             .boxed(),
             RpcRequest::ServerKey => async {
-                match self.agent.approval.key() {
+                match self.agent.pools.approval.key() {
                     Some(key) => Ok(RpcResponse::ServerKey(key.as_bytes().to_vec())),
                     // Without its catalog this server does not know whether the others sign.
                     None if !self.server.node.catalog.is_ready() => Err(ClusterError::Busy),
@@ -152,7 +152,7 @@ impl RpcHandler for ServerRpcHandler {
             RpcRequest::ConfirmLeave { node, node_id, started, token } => async move {
                 self.require(token.reveal(), &Permission::write(Resource::Node, &node))?;
                 let signature =
-                    self.agent.approval.signer().and_then(|signer| signer.sign_leave(&node, &node_id, started));
+                    self.agent.pools.approval.signer().and_then(|signer| signer.sign_leave(&node, &node_id, started));
                 Ok(RpcResponse::Signature(signature.map(Vec::from).unwrap_or_default()))
             }
             .boxed(),

@@ -63,7 +63,7 @@ async fn observe_and_publish(agent: &Inner) {
         gauges.iter().for_each(|(kind, gauge)| gauge.set(u8::from(active.contains(kind))));
         if active != tagged && Instant::now() >= next_tag {
             let names: Vec<&str> = active.iter().map(|kind| kind.name()).collect();
-            agent.lan.set_tag(CONDITIONS_TAG, (!names.is_empty()).then(|| names.join(",")));
+            agent.pools.lan.set_tag(CONDITIONS_TAG, (!names.is_empty()).then(|| names.join(",")));
             tagged = active;
             next_tag = Instant::now() + TAG_INTERVAL;
         }
@@ -88,7 +88,7 @@ fn observe_parts(agent: &Inner, conditions: &ConditionRegistry) {
     let is_space_low = agent.data_dir.lock().as_ref().is_some_and(DataDir::is_space_low);
     let low_directory = options.data_dir.as_ref().filter(|_| is_space_low).map(|path| path.display().to_string());
     conditions.set(ConditionKind::DiskSpaceLow, "", low_directory);
-    let members = agent.lan.members();
+    let members = agent.pools.lan.members();
     let duplicate = members.duplicates().first().map(|other| format!("{} at {}", other.name, other.gossip_address()));
     conditions.set(ConditionKind::DuplicateNode, "", duplicate);
     let is_unreachable = members.named(&options.node_name).is_some_and(|own| own.is_unreachable());

@@ -6,6 +6,8 @@ use std::{
 };
 
 use usher_catalog::Topic;
+use usher_model::{ServiceDefinition, check::CheckSpec};
+use usher_rpc::message::{ApiRequest, ApiResponse};
 
 use super::*;
 
@@ -114,7 +116,7 @@ async fn everything_is_there_after_a_restart_and_nothing_is_written_again() {
     // A port that the system has chosen could go to another test during the restart.
     let server_port = usher_tests::ports::free_port();
     let agent = start(Options { server_port, ..with_data_dir(&directory) }).await;
-    agent.register_service(service("web", 80), false).await.unwrap();
+    agent.registrations().register_service(service("web", 80), false).await.unwrap();
     wait_for_n1(&agent, &["consul:server", "web:80", "+serfHealth", "+service:web"]).await;
     let node_id = agent.node_id().to_owned();
     let indexes = |agent: &Agent| {
@@ -187,13 +189,15 @@ async fn a_reload_in_memory_forgets_the_api_and_on_disk_keeps_it() {
         ),
     ] {
         let agent = start(Options { services: [service("old", 1)].into(), ..options }).await;
-        agent.register_service(service("api", 3), false).await.unwrap();
+        agent.registrations().register_service(service("api", 3), false).await.unwrap();
         agent
+            .registrations()
             .reload(ReloadableConfig { services: vec![service("new", 2)], ..ReloadableConfig::default() })
             .await
             .unwrap();
         wait_for_n1(&agent, expected).await;
         let refused = agent
+            .registrations()
             .reload(ReloadableConfig { services: vec![ServiceDefinition::default()], ..ReloadableConfig::default() })
             .await;
         assert_eq!(refused.unwrap_err().to_string(), "Failed to register service \"\": Missing service name");
@@ -225,9 +229,9 @@ async fn writes_name_their_datacenter() {
 async fn an_agent_joins_itself_in_both_pools() {
     let agent = start(options("n1")).await;
     let (lan, wan) = (agent.options().serf_lan_port, agent.options().serf_wan_port.unwrap());
-    assert_eq!(agent.join(&[format!("127.0.0.1:{lan}")], false).await.unwrap(), 1);
-    assert_eq!(agent.join(&["127.0.0.1".to_owned()], true).await.unwrap(), 1);
-    assert!(agent.join(&[format!("127.0.0.1:{wan}")], false).await.is_err());
+    assert_eq!(agent.pools().join(&[format!("127.0.0.1:{lan}")], false).await.unwrap(), 1);
+    assert_eq!(agent.pools().join(&["127.0.0.1".to_owned()], true).await.unwrap(), 1);
+    assert!(agent.pools().join(&[format!("127.0.0.1:{wan}")], false).await.is_err());
     agent.leave().await;
     agent.shutdown().await;
 }
@@ -237,7 +241,7 @@ async fn a_reload_replaces_the_nodes_metadata() {
     let agent = start(options("n1")).await;
     wait_for_n1(&agent, &["consul:server", "+serfHealth"]).await;
     let node_meta = BTreeMap::from([("rack".to_owned(), "7".to_owned())]);
-    agent.reload(ReloadableConfig { node_meta, ..ReloadableConfig::default() }).await.unwrap();
+    agent.registrations().reload(ReloadableConfig { node_meta, ..ReloadableConfig::default() }).await.unwrap();
     let rack = || agent.catalog().state().node_entry("n1").found().and_then(|it| it.node.meta.get("rack").cloned());
     let written = async {
         let mut watch = agent.catalog().watch(Topic::Node("n1".into()));
@@ -259,7 +263,7 @@ async fn a_consistent_read_waits_until_the_catalog_has_its_index() {
     assert_eq!(agent.linearize().await, Err(ClusterError::NoLeader));
     agent.catalog().publish((*current).clone(), Default::default());
     agent.catalog().reveal();
-    agent.register_service(service("web", 80), false).await.unwrap();
+    agent.registrations().register_service(service("web", 80), false).await.unwrap();
     wait_for_n1(&agent, &["consul:server", "web:80", "+serfHealth", "+service:web"]).await;
     until("the read succeeds", async || agent.linearize().await.is_ok()).await;
     agent.shutdown().await;

@@ -30,7 +30,7 @@ use super::{
 use crate::{context::NodeContext, liveness::times::ELECTION_TIME, server_member::check_servers_know};
 
 /// The client role, which forwards writes and consistent reads to servers.
-pub(crate) struct ClientRole {
+pub struct ClientRole {
     pub(crate) node: Arc<NodeContext>,
     pub(crate) cache: Arc<SubscriptionCache>,
     pub(crate) pending_writes: PendingWrites,

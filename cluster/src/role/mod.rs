@@ -31,9 +31,16 @@ pub(crate) use self::client::{ClientRole, PendingWrites};
 pub use self::server::ServerRole;
 use crate::context::NodeContext;
 
+/// The server that handles a forwarded request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Destination {
+    Any,
+    Leader,
+}
+
 /// Role of an agent in its cluster, with the parts that only this role has.
 #[derive(Clone)]
-pub(crate) enum AgentRole {
+pub enum AgentRole {
     Server(Arc<ServerRole>),
     Client(Arc<ClientRole>),
 }
@@ -66,7 +73,7 @@ impl AgentRole {
     }
 
     /// Fetches what the catalog of a client agent lacks.
-    pub(crate) fn subscription_source(&self) -> Option<Arc<dyn SubscriptionSource>> {
+    pub fn subscription_source(&self) -> Option<Arc<dyn SubscriptionSource>> {
         self.client().map(|client| client.cache.clone() as _)
     }
 
@@ -83,16 +90,68 @@ impl AgentRole {
         LeaderForwarder { role: self.clone(), caller: CommandCaller::Agent, client: None }
     }
 
-    /// Forwards a request of the HTTP API to the leader (`leader_only`), else to any server.
-    pub(crate) async fn forward_api(
-        &self,
-        request: ApiRequest,
-        leader_only: bool,
-    ) -> Result<ApiResponse, ClusterError> {
+    /// Forwards a request of the HTTP API to a server. Waits up to `rpc_hold` for one, or for a leader.
+    pub fn forward(&self, request: ApiRequest, to: Destination) -> BoxFuture<'_, Result<ApiResponse, ClusterError>> {
+        let leader_only = to == Destination::Leader;
         match self {
-            AgentRole::Server(server) => attempt::forward_api(&**server, request, leader_only).await,
-            AgentRole::Client(client) => attempt::forward_api(&**client, request, leader_only).await,
+            Self::Server(server) => attempt::forward_api(&**server, request, leader_only).boxed(),
+            Self::Client(client) => attempt::forward_api(&**client, request, leader_only).boxed(),
         }
+    }
+
+    /// The reason why this client agent reaches no server; `None` if it does, and on a server.
+    pub fn server_outage(&self) -> Option<String> {
+        let Self::Client(client) = self else { return None };
+        self.node()
+            .catalog
+            .staleness()
+            .filter(|staleness| staleness.knowledge.is_cut_off)
+            .map(|_| client.describe_outage())
+    }
+
+    /// The error of this agent's last call to a server, with the server's address, if that call got no response.
+    pub fn last_call_error(&self) -> Option<String> {
+        self.node().connections.outage().map(|outage| outage.error)
+    }
+
+    /// Forwards a request of the HTTP API to another datacenter. A client agent does so through its servers.
+    pub fn forward_to_datacenter<'a>(
+        &'a self,
+        datacenter: &'a str,
+        request: ApiRequest,
+    ) -> BoxFuture<'a, Result<ApiResponse, ClusterError>> {
+        async move {
+            match self {
+                Self::Server(_) => self.node().router.forward(datacenter, request).await,
+                Self::Client(_) => self.forward(request, Destination::Any).await,
+            }
+        }
+        .boxed()
+    }
+
+    /// Has a server respond to a signed DNS update (RFC 2136). `None` on a server, and if the servers' version does not
+    /// do that.
+    pub fn forward_dns_update(&self, message: Vec<u8>) -> BoxFuture<'_, Result<Option<Vec<u8>>, ClusterError>> {
+        Box::pin(async move {
+            match self {
+                Self::Server(_) => Ok(None),
+                Self::Client(client) => client.forward_dns_update(message).await,
+            }
+        })
+    }
+
+    /// The same for a signed query, which came over a stream or over UDP.
+    pub fn forward_dns_query(
+        &self,
+        message: Vec<u8>,
+        is_stream: bool,
+    ) -> BoxFuture<'_, Result<Option<Vec<u8>>, ClusterError>> {
+        Box::pin(async move {
+            match self {
+                Self::Server(_) => Ok(None),
+                Self::Client(client) => client.forward_dns_query(message, is_stream).await,
+            }
+        })
     }
 }
 

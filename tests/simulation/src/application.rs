@@ -49,8 +49,10 @@ pub(super) async fn run(shared: SimulationBoard, host: Host, agent: Agent) {
             tokio::task::spawn_local(register(agent.clone(), service.clone(), tags));
         } else if works {
             // It fails only while the agent stops.
-            let _stopping =
-                agent.report_check(&format!("service:{service}"), HealthStatus::Passing, String::new()).await;
+            let _stopping = agent
+                .registrations()
+                .report_check(&format!("service:{service}"), HealthStatus::Passing, String::new())
+                .await;
         }
         tokio::time::sleep(HEARTBEAT_INTERVAL).await;
     }
@@ -66,7 +68,7 @@ async fn register(agent: Agent, service: String, tags: Vec<String>) {
         checks: vec![check],
         ..ServiceDefinition::default()
     };
-    agent.register_service(definition, false).await.unwrap();
+    agent.registrations().register_service(definition, false).await.unwrap();
 }
 
 async fn create_session(host: Host, agent: Agent) {

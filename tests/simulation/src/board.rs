@@ -206,7 +206,7 @@ impl SimulationBoard {
     pub(super) fn members(&self) -> BTreeMap<Host, Vec<Member>> {
         let agents = self.0.agents.borrow();
         let pools = self.0.pools.borrow();
-        let of_agents = agents.iter().map(|(host, agent)| (*host, agent.members_lan()));
+        let of_agents = agents.iter().map(|(host, agent)| (*host, agent.pools().members_lan()));
         of_agents.chain(pools.iter().map(|(host, gossip)| (*host, gossip.members().to_vec()))).collect()
     }
 

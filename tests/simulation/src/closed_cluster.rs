@@ -51,7 +51,7 @@ pub(super) async fn rotate_key(shared: SimulationBoard, server: Agent) {
     let (old, new) = (GOSSIP_KEY.to_owned(), NEXT_GOSSIP_KEY.to_owned());
     for operation in [KeyringOperation::Install(new.clone()), KeyringOperation::Use(new), KeyringOperation::Remove(old)]
     {
-        let reports = server.keyring(operation).await;
+        let reports = server.pools().keyring(operation).await;
         shared.note(format_args!("a key operation has the result {:?}", reports[0].report.messages));
     }
     shared.set_rotating(false);

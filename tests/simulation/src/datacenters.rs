@@ -294,7 +294,7 @@ async fn write_across(position: HostPosition, agent: &Agent) {
     };
     let (method, uri, token) = ("PUT".to_owned(), to.clone(), MANAGEMENT.to_owned());
     let request = ApiRequest { method, uri, token, ..ApiRequest::default() };
-    let Ok(response) = agent.forward_to_datacenter(to, request).await else { return };
+    let Ok(response) = agent.role().forward_to_datacenter(to, request).await else { return };
     match String::from_utf8_lossy(&response.body) {
         datacenter if response.status != 200 => drop(datacenter),
         datacenter if datacenter == *to => board(|board| board.across += 1),
@@ -323,7 +323,7 @@ impl ApiHandler for FakeApi {
             }
             let (target, token) = (request.uri.clone(), request.token.clone());
             if target != own {
-                return match agent.forward_to_datacenter(&target, request).await {
+                return match agent.role().forward_to_datacenter(&target, request).await {
                     Ok(response) => response,
                     Err(no_path) => respond(500, no_path.to_string().into_bytes()),
                 };

@@ -206,7 +206,7 @@ async fn register_own(shared: SimulationBoard, agent: Agent) {
     }
     let (name, token) = (own_service(node), MANAGEMENT.to_owned());
     let definition = ServiceDefinition { name: name.into(), token, port: 80, ..ServiceDefinition::default() };
-    if let Err(error) = agent.register_service(definition, false).await {
+    if let Err(error) = agent.registrations().register_service(definition, false).await {
         shared.violate(format_args!("{node} cannot register its service: {error}"));
     }
 }

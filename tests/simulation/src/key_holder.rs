@@ -106,7 +106,7 @@ async fn act(gossip: &Gossip, target: Host) {
 
 /// Records the events that an agent delivers.
 pub(super) async fn listen(shared: SimulationBoard, host: Host, agent: Agent) {
-    let mut events = agent.events();
+    let mut events = agent.pools().events();
     loop {
         match events.recv().await {
             Ok(event) if event.event.name == STRANGER => {

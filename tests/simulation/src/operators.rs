@@ -274,7 +274,7 @@ pub(super) async fn run_stranger(shared: SimulationBoard, options: Options) -> t
     let (agent, server_port) = Agent::start(options).await?;
     server_port.serve(Arc::new(NoApi));
     tokio::time::sleep(Duration::from_millis(rand::random_range(0..5_000))).await;
-    while agent.join(&both_addresses(0), false).await.is_err() {
+    while agent.pools().join(&both_addresses(0), false).await.is_err() {
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     shared.note("another cluster is in the pool");

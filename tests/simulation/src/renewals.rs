@@ -67,7 +67,7 @@ pub(super) async fn renew(agent: &Agent, session: Uuid) -> Option<String> {
         let request =
             ApiRequest { method: "PUT".to_owned(), uri: format!("{RENEW}{session}"), ..ApiRequest::default() };
         let to = if agent.is_server() { Destination::Leader } else { Destination::Any };
-        let response = agent.forward(request, to).await.ok().filter(|response| response.status == 200)?;
+        let response = agent.role().forward(request, to).await.ok().filter(|response| response.status == 200)?;
         return String::from_utf8(response.body).ok();
     }
     let datacenter = agent.local_datacenter();

@@ -21,7 +21,7 @@ thread_local! {
 /// Registers the service and replaces it, and copies the data directory before each sync of the replacement.
 pub(super) async fn run(agent: Agent) {
     let [old, new] = CHECKS.map(definition);
-    agent.register_service(old, true).await.unwrap();
+    agent.registrations().register_service(old, true).await.unwrap();
     let (directory, images) = (agent.options().data_dir.clone().unwrap(), Rc::new(RefCell::new(Vec::new())));
     let taken = images.clone();
     sync_observer::set(Some(Box::new(move || {
@@ -29,7 +29,7 @@ pub(super) async fn run(agent: Agent) {
         copy_directory(&directory, image.path()).unwrap();
         taken.borrow_mut().push(image);
     })));
-    agent.register_service(new, true).await.unwrap();
+    agent.registrations().register_service(new, true).await.unwrap();
     sync_observer::set(None);
     CRASH_IMAGES.set(Some(images.take()));
 }

@@ -98,7 +98,8 @@ impl ClusterSimulation {
     }
 
     fn leader_holds_back(&self) -> bool {
-        let holds_back = |agent: &Agent| agent.datacenter("", &Authorizer::allow_all()).unwrap().is_held_back();
+        let holds_back =
+            |agent: &Agent| agent.datacenter("", &Authorizer::allow_all()).unwrap().agent().pools().is_held_back();
         self.leader().is_some_and(|leader| holds_back(&self.shared.agents()[&leader]))
     }
 }

@@ -95,7 +95,7 @@ async fn change(agent: &Agent, entry: SharedEntry, change: EntryChange) -> Optio
         return write(agent, entry, change).await;
     }
     let message = serde_json::to_vec(&(entry, change)).unwrap();
-    serde_json::from_slice(&agent.forward_dns_update(message).await.ok()??).unwrap()
+    serde_json::from_slice(&agent.role().forward_dns_update(message).await.ok()??).unwrap()
 }
 
 /// Does what another agent forwarded.

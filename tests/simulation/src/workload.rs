@@ -196,7 +196,7 @@ pub(super) async fn read(shared: &SimulationBoard, host: Host, agent: &Agent, ke
 /// Reads a register through a server.
 pub(super) async fn read_elsewhere(agent: &Agent, key: RegisterKey) -> Result<RegisterValue, String> {
     let request = ApiRequest { method: "GET".to_owned(), uri: key.to_string(), ..ApiRequest::default() };
-    let response = agent.forward(request, Destination::Any).await.map_err(|error| error.to_string())?;
+    let response = agent.role().forward(request, Destination::Any).await.map_err(|error| error.to_string())?;
     let body = String::from_utf8_lossy(&response.body).into_owned();
     match response.status {
         200 => Ok(body.parse().ok()),
@@ -241,7 +241,7 @@ impl ApiHandler for RegisterApi {
 
 /// Subscribes to a service, with retries. A client agent receives updates as long as it holds the result.
 async fn subscribe(agent: &Agent, service: &str) -> Option<impl Sized + use<>> {
-    let source = agent.subscription_source()?;
+    let source = agent.role().subscription_source()?;
     loop {
         match source.subscribe(SubscriptionKey::service(service)).await {
             Ok(lease) => return Some(lease),

@@ -188,12 +188,12 @@ impl<'a> ClusterFacts<'a> {
             age: known.age(),
             state: known,
             dns_criteria: dns_criteria(cx),
-            members: datacenter.agent().members_lan(),
-            cut_off: datacenter.cut_off_agents(),
-            is_held_back: datacenter.is_held_back(),
+            members: datacenter.agent().pools().members_lan(),
+            cut_off: datacenter.agent().pools().cut_off_agents(),
+            is_held_back: datacenter.agent().pools().is_held_back(),
             conditions: datacenter.agent().conditions().active(),
             raft,
-            server_error: datacenter.agent().server_outage(),
+            server_error: datacenter.agent().role().server_outage(),
             history,
             failed_names: LazyCell::new(Box::new(move || {
                 let reports = datacenter

@@ -89,7 +89,8 @@ pub(crate) async fn submit_action(cx: AgentContext, agentless: Option<AgentlessN
         perform(agent, &action, &cx.authorizer).await.map_err(ApiError::failed)?;
         return Ok(Reply::empty());
     }
-    let statuses: Vec<_> = agent.members_lan().iter().filter(|it| action.node == it.name).map(|it| it.status).collect();
+    let statuses: Vec<_> =
+        agent.pools().members_lan().iter().filter(|it| action.node == it.name).map(|it| it.status).collect();
     if statuses.contains(&MemberStatus::Alive) {
         let payload = serde_json::to_vec(&action).map_err(ApiError::failed)?;
         let event = NewEvent { name: ACTION_EVENT.to_owned(), payload, ..NewEvent::default() };
@@ -110,7 +111,7 @@ pub(crate) async fn submit_action(cx: AgentContext, agentless: Option<AgentlessN
 }
 
 fn is_server(agent: &Agent, node: &NodeName) -> bool {
-    agent.members_lan().iter().any(|it| *node == it.name && it.is_server() && it.status == MemberStatus::Alive)
+    agent.pools().members_lan().iter().any(|it| *node == it.name && it.is_server() && it.status == MemberStatus::Alive)
 }
 
 /// `GET /v1/internal/ui/followers/:service`: the client agents that subscribe to a service at this server.
@@ -118,8 +119,12 @@ pub(crate) async fn list_subscribers(cx: AgentContext) -> Result<Reply, ApiError
     let service = cx.require_path_param("Missing service name")?;
     cx.authorize(&Permission::read(Resource::Service, service))?;
     let view = |(agent, current)| SubscribedAgentView { agent: readable_name(&cx, agent), current };
-    let subscribers =
-        cx.api.agent.server().into_iter().flat_map(|server| server.subscribers(service, &cx.api.agent.members_lan()));
+    let subscribers = cx
+        .api
+        .agent
+        .server()
+        .into_iter()
+        .flat_map(|server| server.subscribers(service, &cx.api.agent.pools().members_lan()));
     Reply::json(&subscribers.map(view).collect::<Vec<_>>())
 }
 
@@ -158,7 +163,7 @@ pub(crate) async fn answering_agents(cx: AgentContext) -> Result<Reply, ApiError
         !checks.into_iter().any(|check| is(check, "/Status", "critical"))
     };
     let mut servers: HashMap<String, bool> = HashMap::new();
-    for (server, response) in cx.api.agent.query_each_server(request("/v1/health/service/")).await {
+    for (server, response) in cx.api.agent.pools().query_each_server(request("/v1/health/service/")).await {
         let Some(known) = read_list::<Value>(response).await else {
             view.silent.push(server);
             continue;
@@ -169,7 +174,7 @@ pub(crate) async fn answering_agents(cx: AgentContext) -> Result<Reply, ApiError
     }
     // Must follow the first round: an agent that is current by now has at least the state that its server reported
     // there.
-    for (server, response) in cx.api.agent.query_each_server(request("/v1/internal/ui/followers/")).await {
+    for (server, response) in cx.api.agent.pools().query_each_server(request("/v1/internal/ui/followers/")).await {
         let Some(answers) = servers.get(&server) else { continue };
         view.add_subscribers(server, *answers, response).await;
     }
@@ -216,7 +221,7 @@ impl AnsweringAgentsView {
 
 /// Performs the actions that other agents send as events. Ends when the agent does.
 pub fn perform_remote_actions(agent: Agent) -> BoxFuture<'static, ()> {
-    let mut events = agent.events();
+    let mut events = agent.pools().events();
     Box::pin(async move {
         loop {
             match events.recv().await {

@@ -46,7 +46,7 @@ fn views(cx: &RequestContext, mut entries: Vec<Arc<CoordinateEntry>>) -> Vec<Nod
 
 /// `GET /v1/coordinate/datacenters`: the servers' coordinates in the WAN pool.
 pub(crate) async fn datacenters(cx: AgentContext) -> Result<Reply, ApiError> {
-    let datacenters = cx.api.agent.coordinates_wan().await;
+    let datacenters = cx.api.agent.pools().coordinates_wan().await;
     let nearest_first = cx.api.agent.datacenters().await;
     let views: Vec<_> = nearest_first
         .iter()

@@ -30,7 +30,7 @@ const RESERVED_NAMES: [&str; 2] = [ACTION_EVENT, RENEWAL_EVENT];
 
 /// Stores the events that `agent` receives from this call on. Ends when the agent does.
 pub fn collect_events(agent: Agent, buffer: Arc<EventBuffer>) -> impl Future<Output = ()> {
-    let mut events = agent.events();
+    let mut events = agent.pools().events();
     async move {
         loop {
             match events.recv().await {

@@ -81,5 +81,5 @@ async fn ask_server(cx: &AgentContext, action: &RemoteAction) -> Result<Reply, A
         body: serde_json::to_vec(action).map_err(ApiError::failed)?,
         ..ApiRequest::default()
     };
-    Ok(forward::reply_from_agent(cx.api.agent.forward(request, Destination::Any).await?))
+    Ok(forward::reply_from_agent(cx.api.agent.role().forward(request, Destination::Any).await?))
 }

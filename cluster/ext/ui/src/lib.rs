@@ -174,7 +174,7 @@ async fn view(cx: RequestContext) -> Result<Reply, ApiError> {
     query::ensure_consistency(datacenter, Consistency::Stale).await.map_err(ApiError::with_read_headers)?;
     let site = site_for(&cx, datacenter.name())
         .with_leadership(datacenter.agent().leadership())
-        .with_hold_back(datacenter.is_held_back())
+        .with_hold_back(datacenter.agent().pools().is_held_back())
         .with_datacenters(datacenter.other_datacenters());
     let state = datacenter.catalog().known(Duration::MAX);
     let (section, rest) = rest.split_once('/').unwrap_or((rest, ""));

@@ -51,7 +51,7 @@ pub(super) fn readable_nodes<'s>(cx: &RequestContext, state: &'s KnownCatalog) -
 /// and addresses.
 pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, datacenter: &Datacenter) -> Reply {
     let query = ListQuery::new(cx, site.link(&["nodes"]), ROWS_PER_PAGE);
-    let cut_off = datacenter.cut_off_agents();
+    let cut_off = datacenter.agent().pools().cut_off_agents();
     let row = |entry| NodeRow {
         entry,
         state: NodeState::new(entry, &cut_off),
@@ -65,7 +65,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
     });
     rows.sort_by_key(|row| (row.state.min(NodeState::Alive), row.counts.critical == 0, row.counts.warning == 0));
     let peers = datacenter.agent().status().peers;
-    let members = datacenter.agent().members_lan();
+    let members = datacenter.agent().pools().members_lan();
     let versions: HashMap<&str, &str> = members.iter().map(|it| (it.name.as_str(), frame::version(it))).collect();
     let has_leader = datacenter.agent().leadership().has_leader();
     let head = html! {

@@ -36,7 +36,7 @@ pub(super) fn view(
         return site.not_found(&format!("There is no node {name}."));
     };
     let node = &*entry.node;
-    let node_state = NodeState::new(entry, &datacenter.cut_off_agents());
+    let node_state = NodeState::new(entry, &datacenter.agent().pools().cut_off_agents());
     let mut sessions = state.sessions_of_node(&node.name).value;
     sessions.retain(|session| cx.may_see(&Permission::read(Resource::Session, &session.node)));
     let in_maintenance = entry.check(NODE_MAINTENANCE_ID).is_some();
@@ -50,7 +50,7 @@ pub(super) fn view(
         dl {
             dt { "Address" } dd { code { (node.address) } }
             (widgets::pairs(node.tagged_addresses.iter().filter(|(_, address)| **address != node.address)))
-            @if let Some(member) = datacenter.agent().members_lan().iter().find(|it| node.name.is_spelled(&it.name)) {
+            @if let Some(member) = datacenter.agent().pools().members_lan().iter().find(|it| node.name.is_spelled(&it.name)) {
                 dt { "Version" } dd { (frame::version(member)) }
             }
             @if !node.id.is_empty() { dt { "ID" } dd { code { (node.id) } } }

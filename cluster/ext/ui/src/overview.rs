@@ -31,7 +31,7 @@ pub(super) fn view(
     let has_leader = datacenter.agent().leadership().has_leader();
     let health = datacenter.agent().server().and_then(ServerRole::cluster_health).filter(|_| has_leader);
     let server_health = |id: &str| health.as_ref().and_then(|all| all.servers.iter().find(|it| it.id == id));
-    let members = datacenter.agent().members_lan();
+    let members = datacenter.agent().pools().members_lan();
     let head = html! {
         (widgets::columns(&["State", "Server", "Role", "Address"]))
         @if health.is_some() { (widgets::columns(&["Last contact", "Log index"])) }
@@ -65,7 +65,7 @@ pub(super) fn view(
     };
     let content = html! {
         (widgets::card("Servers", &tolerance, &widgets::table("Servers", &head, &body)))
-        (agents(cx, site, members, datacenter.gossip_keys()))
+        (agents(cx, site, members, datacenter.agent().pools().gossip_keys()))
         p.quiet {
             "The catalog has " (widgets::counted(state.nodes().value.len(), "node")) ", "
             (widgets::counted(state.service_entries().count(), "service")) " and "

@@ -42,7 +42,7 @@ pub(crate) async fn this_agent(mut cx: AgentContext) -> Result<Reply, ApiError> 
     let age = known.age().map(|age| format!("{} old", time::exact_words(age))).unwrap_or_default();
     let conditions = own_conditions(&ClusterFacts::gather(&cx, &agent.datacenter("", &cx.authorizer)?));
     let content = html! {
-        @if let Some(reason) = agent.server_outage() {
+        @if let Some(reason) = agent.role().server_outage() {
             p.notice.critical role="status" {
                 "This agent reaches no server" @if may_see_agent { " (" (reason) ")" } ". Its DNS answers from the cache, "
                 "and changes on this host are sent later."

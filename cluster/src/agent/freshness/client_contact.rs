@@ -124,7 +124,7 @@ impl ClientContact {
         let now = Instant::now();
         if !is_half_dead {
             if let Some((_, Some(_))) = self.half_dead.take() {
-                agent.lan.set_tag(CUT_OFF, None);
+                agent.pools.lan.set_tag(CUT_OFF, None);
                 agent.local.request_full_sync();
             }
             return;
@@ -138,7 +138,7 @@ impl ClientContact {
             *logged = Some(now);
             self.warn_of_half_dead();
         }
-        agent.lan.set_tag(CUT_OFF, Some("1".to_owned()));
+        agent.pools.lan.set_tag(CUT_OFF, Some("1".to_owned()));
     }
 
     fn warn_of_half_dead(&self) {

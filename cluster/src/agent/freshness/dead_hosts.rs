@@ -78,7 +78,7 @@ async fn review(agent: &Inner, members: &MemberList, dead: &watch::Sender<DeadHo
     let failed = suspects.iter().filter(|member| member.status == MemberStatus::Failed);
     let witnesses = others.filter(|member| member.status == MemberStatus::Alive).chain(failed);
     let witnesses: Vec<Member> = witnesses.filter(|member| HostEvidence::of(member).is_witness()).cloned().collect();
-    let roll_call = RollCall::hold(&agent.lan, &witnesses, SAMPLE_SIZE, &suspects, |_| false).await;
+    let roll_call = RollCall::hold(&agent.pools.lan, &witnesses, SAMPLE_SIZE, &suspects, |_| false).await;
     let rule = agent.node.options.hold_back;
     let probed = suspects.iter().map(|member| {
         let probe = roll_call.doubted.get(&member.name).copied();

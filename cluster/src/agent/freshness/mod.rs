@@ -130,7 +130,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
                 ContactSource::Client(client) => client.look(&agent),
                 ContactSource::Server(server) => server.look(),
             };
-            agent.health.set_outage(contact.is_outage()).await;
+            agent.registrations.health.set_outage(contact.is_outage()).await;
             let local = agent.local.state();
             let dead = dead_nodes.borrow_and_update().clone();
             agent.node.catalog.set_staleness(tracker.staleness(contact, &current, &local, &dead));
@@ -211,7 +211,7 @@ impl FreshnessTracker<'_> {
             // A current copy has these changes from the leader.
             if contact.age.is_some() {
                 (knowledge.unreported, knowledge.locations) = (records.unreported.clone(), records.locations.clone());
-                knowledge.has_closed_catalog = self.agent.approval.has_access_control();
+                knowledge.has_closed_catalog = self.agent.pools.approval.has_access_control();
             }
             knowledge.own_node = Some(self.own_node(local));
         }
@@ -229,8 +229,8 @@ impl FreshnessTracker<'_> {
             changes = unreported::find_changes(&self.own_node(local), copied.as_deref(), &written);
         }
         let [failed, retagged] = changes.into_tags();
-        self.agent.lan.set_tag(record::UNREPORTED, failed);
-        self.agent.lan.set_tag(record::RETAGGED, retagged);
+        self.agent.pools.lan.set_tag(record::UNREPORTED, failed);
+        self.agent.pools.lan.set_tag(record::RETAGGED, retagged);
     }
 
     /// Ends the phase `Starting` once the agent has reported on its host: to the leader, or without servers in gossip.
@@ -247,7 +247,7 @@ impl FreshnessTracker<'_> {
         self.is_up =
             self.agent.local.has_synced() || joined.is_some_and(|it| has_listed || it.elapsed() >= SETTLING_TIME);
         if self.is_up {
-            self.agent.lan.set_tag(STARTING_TAG, None);
+            self.agent.pools.lan.set_tag(STARTING_TAG, None);
         }
     }
 

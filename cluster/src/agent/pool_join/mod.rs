@@ -27,7 +27,7 @@ use usher_gossip::{Gossip, GossipPool, JoinError, JoinReason, KnownPeers};
 use usher_platform::{backoff::Backoff, conditions::ConditionKind, ticks::sleep_to_tick};
 
 use self::missing::Missing;
-use super::Inner;
+use super::{GossipPools, Inner};
 use crate::{
     auto_join::JoinTargets,
     join::{JoinFailure, JoinOutcome, TargetError},
@@ -100,7 +100,7 @@ impl PoolJoin {
 
     async fn follow_missing(&self) {
         let mut members = self.gossip.watch_members();
-        let mut lan = self.agent.lan.watch_members();
+        let mut lan = self.agent.pools.lan.watch_members();
         loop {
             if self.pool == GossipPool::Lan && members.borrow().len() > 1 {
                 self.agent.node.conditions.clear(ConditionKind::JoinRefused, KNOWN_PEERS);
@@ -119,7 +119,7 @@ impl PoolJoin {
     }
 
     fn find_missing(&self) -> BTreeSet<Missing> {
-        let Inner { node, role, lan, .. } = &*self.agent;
+        let Inner { node, role, pools: GossipPools { lan, .. }, .. } = &*self.agent;
         if self.pool == GossipPool::Wan {
             return missing::in_wan(&self.gossip.members(), &lan.members(), &self.gossip.known_peers());
         }

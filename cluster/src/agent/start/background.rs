@@ -42,7 +42,7 @@ impl Inner {
             self.start_server_tasks(server, first_join_attempt);
         }
         self.keep_running("anti-entropy", |agent| {
-            let lan = agent.lan.clone();
+            let lan = agent.pools.lan.clone();
             local::run_anti_entropy(
                 agent.local.clone(),
                 move || lan.members().alive_count(),
@@ -57,7 +57,7 @@ impl Inner {
         self.keep_running("draining", |agent| local::run_draining_timer(agent.local.clone(), agent.leaving.clone()));
         self.keep_running("freshness", |agent| freshness::run(agent.clone(), agent.node.members.clone()));
         self.node.spawn(restarting("self-check", self.clone(), self_check::run));
-        self.secrets.start_tasks(self.local.clone(), self.events.subscribe(), self.join_targets());
+        self.secrets.start_tasks(self.local.clone(), self.pools.events.subscribe(), self.join_targets());
     }
 
     /// Starts a task that ends by itself when the agent stops, and restarts after a panic.
@@ -84,7 +84,7 @@ impl Inner {
         self.keep_running("leader", move |agent| leader::run(agent.leader_context(&role), agent.node.stop.clone()));
         let state = (self.node.members.clone(), consensus.clone());
         self.node.spawn(restarting("live-servers", state, |(lan, consensus)| track_live_servers(lan, consensus)));
-        let state = (consensus.clone(), self.lan.clone());
+        let state = (consensus.clone(), self.pools.lan.clone());
         self.node.spawn(restarting("takeovers", state, |(raft, lan)| deposed_leader::announce_takeovers(raft, lan)));
         let state = (consensus.clone(), self.node.transport.clone());
         self.node.spawn(restarting("peer-probes", state, |(raft, transport)| peer_probes::run(raft, transport)));
@@ -94,7 +94,7 @@ impl Inner {
                 expect: options.bootstrap_expect,
                 consensus: consensus.clone(),
                 connections: self.node.connections.clone(),
-                members: self.lan.watch_members(),
+                members: self.pools.lan.watch_members(),
                 join_first: JoinFirst {
                     first_attempt: first_join_attempt,
                     server_port: options.server_port,
@@ -116,7 +116,7 @@ impl Inner {
             consensus: server.consensus.clone(),
             proposer: Arc::new(self.role.forwarder()),
             local: self.local.clone(),
-            gossip: self.lan.clone(),
+            gossip: self.pools.lan.clone(),
             absent_nodes: Default::default(),
             health_report: server.health_report.clone(),
             renewals: server.renewals.clone(),
@@ -133,13 +133,13 @@ impl Inner {
     /// Starts the task of each pool. Returns a token that is cancelled once the datacenter's has tried its configuration.
     fn start_pool_joins(self: &Arc<Self>) -> CancellationToken {
         let options = &self.node.options;
-        if let (Some(wan), Some(port)) = (&self.wan, options.serf_wan_port) {
+        if let (Some(wan), Some(port)) = (&self.pools.wan, options.serf_wan_port) {
             let targets =
                 JoinTargets { options: options.wan.retry_join.clone(), own: (options.advertise_wan, port).into() };
             let wan = PoolJoin::new(self.clone(), GossipPool::Wan, wan.clone(), targets);
             self.node.tasks.spawn(essential("wan-join", wan.run()));
         }
-        let lan = PoolJoin::new(self.clone(), GossipPool::Lan, self.lan.clone(), self.join_targets());
+        let lan = PoolJoin::new(self.clone(), GossipPool::Lan, self.pools.lan.clone(), self.join_targets());
         let first_attempt = lan.first_attempt();
         self.node.tasks.spawn(essential("lan-join", lan.run()));
         first_attempt

@@ -33,8 +33,8 @@ use uuid::Uuid;
 
 use self::pools::PoolKeyrings;
 use super::{
-    Agent, AgentStartError, Inner, Options, ServerPort, acl, crash_loop, identity, listen::AgentSockets,
-    query_reporting::QueryReporting, rollout::RolloutGate, server_approval::ServerApproval,
+    Agent, AgentStartError, GossipPools, Inner, Options, Registrations, ServerPort, acl, crash_loop, identity,
+    listen::AgentSockets, query_reporting::QueryReporting, rollout::RolloutGate, server_approval::ServerApproval,
 };
 use crate::{
     context::NodeContext,
@@ -90,15 +90,12 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
         stop_promise: OnceLock::new(),
         rollout_gate: RolloutGate::new(&node.options),
         secrets: AgentSecrets::new(role.clone(), lan.clone(), wan.clone()),
+        pools: GossipPools { node: node.clone(), lan, wan, approval, events },
+        registrations: Registrations { local: local.clone(), health },
         node,
         data_dir: Mutex::new(data_dir),
         local,
-        health,
         role,
-        lan,
-        wan,
-        approval,
-        events,
         query_reporting: QueryReporting::default(),
     });
     inner.clone().start_background_tasks();

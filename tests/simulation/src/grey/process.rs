@@ -82,7 +82,11 @@ impl HostProcess {
             HostAction::Fail(number) => {
                 let id = self.instance_id(number);
                 self.records.borrow_mut().dead_since.insert(id.clone(), self.shared.now());
-                agent.report_check(&format!("service:{id}"), HealthStatus::Critical, String::new()).await.unwrap();
+                agent
+                    .registrations()
+                    .report_check(&format!("service:{id}"), HealthStatus::Critical, String::new())
+                    .await
+                    .unwrap();
             }
             HostAction::Import(size) => drop(agent.local_datacenter().write(self.write_of(size)).await),
         }
@@ -107,7 +111,7 @@ impl HostProcess {
                 checks: vec![check.clone()],
                 ..ServiceDefinition::default()
             };
-            agent.register_service(definition, false).await.unwrap();
+            agent.registrations().register_service(definition, false).await.unwrap();
         }
         loop {
             sleep(Duration::from_millis(rand::random_range(200..2000))).await;

@@ -15,7 +15,7 @@ pub(crate) fn check(shared: &SimulationBoard, machines: &BTreeMap<Host, &Machine
         if foreign.peek().is_none() {
             continue;
         }
-        let (members, state) = (agent.members_lan(), agent.catalog().state());
+        let (members, state) = (agent.pools().members_lan(), agent.catalog().state());
         for Machine { name, .. } in foreign {
             if members.iter().any(|member| member.name == *name && member.status == MemberStatus::Alive) {
                 return Err(format!("apart: {} has {name} of the other cluster as a member", own.name));

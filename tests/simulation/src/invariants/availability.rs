@@ -119,5 +119,5 @@ pub(super) fn answer(agent: &Agent, host: Host) -> InstanceAnswer {
 }
 
 fn status(agent: &Agent, host: Host) -> Option<MemberStatus> {
-    agent.members_lan().iter().find(|member| member.name == name(host)).map(|member| member.status)
+    agent.pools().members_lan().iter().find(|member| member.name == name(host)).map(|member| member.status)
 }

@@ -26,7 +26,7 @@ pub(crate) fn check(shared: &SimulationBoard) -> Vec<String> {
                 violations.push(format!("closed: host {host} tells {name} without a token"));
             }
         }
-        let keys = agent.local_datacenter().gossip_keys();
+        let keys = agent.local_datacenter().agent().pools().gossip_keys();
         if keys != 1 && !shared.is_rotating() {
             violations.push(format!("closed: host {host} has {keys} gossip keys"));
         }

@@ -45,14 +45,15 @@ pub(crate) fn check(shared: &SimulationBoard, machines: &BTreeMap<Host, &Machine
 }
 
 fn is_refused(agent: &Agent) -> bool {
-    agent.members_lan().len() == 1 && agent.conditions().active().iter().any(|it| it.kind == ConditionKind::JoinRefused)
+    agent.pools().members_lan().len() == 1
+        && agent.conditions().active().iter().any(|it| it.kind == ConditionKind::JoinRefused)
 }
 
 fn check_cluster(agents: &[(Host, Agent)], expected: &BTreeSet<(String, IpAddr)>) -> Result<(), String> {
     let servers: Vec<(Host, Agent)> = agents.iter().filter(|(_, agent)| agent.is_server()).cloned().collect();
     convergence::one_leader(&servers)?;
     for (host, agent) in agents {
-        let alive = agent.members_lan().into_iter().filter(|member| member.status == MemberStatus::Alive);
+        let alive = agent.pools().members_lan().into_iter().filter(|member| member.status == MemberStatus::Alive);
         let alive: BTreeSet<_> = alive.map(|member| (member.name.clone(), member.address)).collect();
         if alive != *expected {
             return Err(format!("host {host} takes {alive:?} for alive"));

@@ -63,7 +63,7 @@ pub(super) async fn run(host: Host) -> turmoil::Result {
             ServiceDefinition { name: own_service(&name(host)).into(), token, port: 80, ..Default::default() };
         let agent = agent.clone();
         tokio::task::spawn_local(async move {
-            while agent.register_service(service.clone(), false).await.is_err() {
+            while agent.registrations().register_service(service.clone(), false).await.is_err() {
                 sleep(Duration::from_secs(1)).await;
             }
         });

@@ -121,16 +121,18 @@ impl SecretsHistory {
                 (host < SERVERS && agent.catalog().state().applied_index() != state.applied_index(), "is behind"),
                 (
                     host < SERVERS
-                        && agent.members_wan().iter().filter(|it| it.status.as_str() == "alive").count() < SERVERS,
+                        && agent.pools().members_wan().iter().filter(|it| it.status.as_str() == "alive").count()
+                            < SERVERS,
                     "lacks servers in the WAN pool",
                 ),
                 (authorities(host)?.len() != 1 || authorities(host)? != authorities(0)?, "trusts other authorities"),
                 (
-                    agent.server_outage().is_some() || agent.last_call_error().is_some() && host >= SERVERS,
+                    agent.role().server_outage().is_some()
+                        || agent.role().last_call_error().is_some() && host >= SERVERS,
                     "reaches no server",
                 ),
                 (entry.service(&own_service(&node)).is_none() && !has_lost_right, "has lost its service"),
-                (first.members_lan().iter().all(|member| member.name != node), "is no member"),
+                (first.pools().members_lan().iter().all(|member| member.name != node), "is no member"),
             ];
             if let Some((_, problem)) = problems.iter().find(|(has_it, _)| *has_it) {
                 return Err(format!("{node} {problem}"));

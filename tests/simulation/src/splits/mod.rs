@@ -270,7 +270,7 @@ impl SplitSimulation {
         for (host, agent) in self.shared.agents() {
             let status = agent.status();
             let peers: Vec<_> = status.peers.iter().map(|it| format!("{}@{}", it.node_name, it.address)).collect();
-            let members = agent.members_lan();
+            let members = agent.pools().members_lan();
             let members: Vec<_> = members.iter().map(|it| format!("{}={}", it.name, it.status.as_str())).collect();
             self.shared.note(format_args!(
                 "host {host}: {} term {} last {} applied {} peers {peers:?} members {members:?}",

@@ -96,13 +96,14 @@ pub(crate) fn current_metrics(api: &ApiState) -> &AgentMetrics {
         set("usher.services.down", down_services(&api.options.load(), &state).count() as f64);
         set("state.kv_entries", state.key_count() as f64);
         let (servers, clients): (Vec<_>, Vec<_>) = agent
+            .pools()
             .members_lan()
             .into_iter()
             .partition(|member| member.tags.get("role").is_some_and(|role| role == "consul"));
         set("members.servers", servers.len() as f64);
         set("members.clients", clients.len() as f64);
     }
-    set("usher.agent.without_server", f64::from(u8::from(agent.server_outage().is_some())));
+    set("usher.agent.without_server", f64::from(u8::from(agent.role().server_outage().is_some())));
     let local = agent.local().state();
     set("agent.services", local.services.len() as f64);
     let in_state = |status: &HealthStatus| local.checks.values().filter(|check| check.status == *status).count() as f64;

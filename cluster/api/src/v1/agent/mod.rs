@@ -47,7 +47,8 @@ pub(crate) async fn members(cx: AgentContext) -> Result<Reply, ApiError> {
     }
     let filter = cx.compile_filter(MEMBER)?;
     let agent = &cx.api.agent;
-    let mut members = if cx.params.value("wan").is_empty() { agent.members_lan() } else { agent.members_wan() };
+    let mut members =
+        if cx.params.value("wan").is_empty() { agent.pools().members_lan() } else { agent.pools().members_wan() };
     cx.retain_readable(&mut members, |member| ItemPermission::node(member_node(member)));
     let mut views: Vec<_> = members.into_iter().map(member_view).collect();
     filter.retain(&mut views, |view| view);
@@ -63,7 +64,7 @@ fn member_node(member: &Member) -> &str {
 /// `PUT /v1/agent/join/:address`.
 pub(crate) async fn join(cx: AgentContext) -> Result<Reply, ApiError> {
     let wan = !cx.params.value("wan").is_empty();
-    cx.api.agent.join(std::slice::from_ref(&cx.path_param), wan).await.map_err(ApiError::failed)?;
+    cx.api.agent.pools().join(std::slice::from_ref(&cx.path_param), wan).await.map_err(ApiError::failed)?;
     Ok(Reply::empty())
 }
 
@@ -71,10 +72,10 @@ pub(crate) async fn join(cx: AgentContext) -> Result<Reply, ApiError> {
 pub(crate) async fn force_leave(cx: AgentContext) -> Result<Reply, ApiError> {
     let prune = cx.params.has("prune");
     let wan_alone = cx.params.has("wan");
-    if !cx.api.agent.is_server() && cx.api.agent.has_access_control() {
+    if !cx.api.agent.is_server() && cx.api.agent.pools().has_access_control() {
         confirm_by_server(&cx, prune).await?;
     }
-    cx.api.agent.force_leave(&cx.path_param, prune, wan_alone).await.map_err(ApiError::failed)?;
+    cx.api.agent.pools().force_leave(&cx.path_param, prune, wan_alone).await.map_err(ApiError::failed)?;
     Ok(Reply::empty())
 }
 
@@ -88,7 +89,7 @@ async fn confirm_by_server(cx: &AgentContext, prune: bool) -> Result<(), ApiErro
         token: cx.authorizer.secret().to_owned(),
         ..ApiRequest::default()
     };
-    let Ok(response) = cx.api.agent.forward(request, Destination::Any).await else { return Ok(()) };
+    let Ok(response) = cx.api.agent.role().forward(request, Destination::Any).await else { return Ok(()) };
     // A server that refuses the request itself needs no confirmation.
     match response.is_denial() {
         true => Err(ApiError::new(StatusCode::FORBIDDEN, String::from_utf8_lossy(&response.body))),

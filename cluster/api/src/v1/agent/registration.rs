@@ -43,9 +43,9 @@ pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError
     let mut warnings = service_warnings(&definition, cx.options.dotted_names);
     let reported = cx.params.has("report-changes").then(|| (definition.clone(), cx.api.agent.local().state()));
     if cx.params.has("keep-other") {
-        cx.api.agent.claim_service(definition, replace).await?;
+        cx.api.agent.registrations().claim_service(definition, replace).await?;
     } else {
-        cx.api.agent.register_service(definition, replace).await?;
+        cx.api.agent.registrations().register_service(definition, replace).await?;
     }
     if let Some((definition, before)) = reported {
         warnings = [replacement::describe(&definition, &before, &cx.api.agent.local().state()), warnings].concat();
@@ -75,7 +75,7 @@ pub(crate) async fn register_check(cx: AgentContext) -> Result<Reply, ApiError> 
     if check.token.is_empty() {
         check.token = cx.registration_token();
     }
-    cx.api.agent.register_check(check).await?;
+    cx.api.agent.registrations().register_check(check).await?;
     Ok(Reply::empty())
 }
 

@@ -51,7 +51,7 @@ pub(crate) async fn renew(cx: AgentContext) -> Result<Reply, ApiError> {
     }
     let service = require_service(&cx, id)?;
     cx.authorize(&Permission::write(Resource::Service, &service.name))?;
-    let renewed = cx.api.agent.renew_lease(id).await;
+    let renewed = cx.api.agent.registrations().renew_lease(id).await;
     renewed.map_err(|error| match error {
         ReportError::NoTtl(_) => ApiError::plain_bad_request(format!("Service {id:?} has no lease")),
         error => error.into(),
@@ -63,7 +63,7 @@ async fn report(cx: AgentContext, status: HealthStatus, output: String) -> Resul
     if !authorize_known_check(&cx)? {
         return Err(ReportError::NoTtl(cx.path_param.clone()).into());
     }
-    cx.api.agent.report_check(&cx.path_param, status, output).await?;
+    cx.api.agent.registrations().report_check(&cx.path_param, status, output).await?;
     Ok(Reply::empty())
 }
 

@@ -22,7 +22,7 @@ const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
 pub(crate) async fn read_self(cx: AgentContext) -> Result<Reply, ApiError> {
     let agent = &cx.api.agent;
     let options = agent.options();
-    let members = agent.members_lan();
+    let members = agent.pools().members_lan();
     // Only servers report the number of datacenters, which they know without an RPC.
     let datacenters = if options.server { agent.datacenters().await.len() } else { 0 };
     let own = members.iter().find(|member| member.node_name() == options.node_name);
@@ -37,7 +37,7 @@ pub(crate) async fn read_self(cx: AgentContext) -> Result<Reply, ApiError> {
             version: API_VERSION.to_owned(),
         },
         debug_config: cx.api.debug_config.clone(),
-        coord: agent.coordinate().await.map(ApiCoordinate::from),
+        coord: agent.pools().coordinate().await.map(ApiCoordinate::from),
         member: own.cloned().map(member_view),
         stats: stats(agent, &members, datacenters)
             .into_iter()
@@ -94,7 +94,7 @@ fn stats(agent: &Agent, members: &[Member], datacenters: usize) -> Stats {
     if options.server {
         stats.insert("consul", server_stats(options, &status, datacenters));
         stats.insert("raft", raft_stats(&status));
-        stats.insert("serf_wan", pool_stats(&agent.members_wan()));
+        stats.insert("serf_wan", pool_stats(&agent.pools().members_wan()));
     } else {
         stats.insert("consul", client_stats(members));
     }

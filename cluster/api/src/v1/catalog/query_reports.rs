@@ -90,7 +90,7 @@ fn cluster_summary<'a>(cx: &'a RequestContext, only_node: &str) -> Result<QueryS
             && cx.may_see(&Permission::read(Resource::Agent, node))
     };
     reports.retain(|report| is_shown(report.node()));
-    let members = datacenter.agent().members_lan();
+    let members = datacenter.agent().pools().members_lan();
     let expected = members.iter().filter(|member| member.status == MemberStatus::Alive && is_shown(&member.name));
     Ok(QuerySummary {
         reports,

@@ -31,7 +31,7 @@ pub(crate) async fn set(cx: RequestContext) -> Result<Reply, ApiError> {
     let rule = RuleBody::decode(&cx.body).map_err(ApiError::decode_failed)?.into_rule(pattern)?;
     let mut warnings = Vec::from_iter(service_rules::set(&cx, rule.clone(), Command::Traffic).await?);
     let datacenter = cx.datacenter()?;
-    warnings.extend(old_agents_warning(&cx, &datacenter.members_before(TrafficRule::SINCE)));
+    warnings.extend(old_agents_warning(&cx, &datacenter.agent().pools().members_before(TrafficRule::SINCE)));
     warnings.extend(empty_group_warnings(&cx, &rule, &datacenter.catalog().state()));
     Ok(warnings::report(Reply::json(&true)?, &warnings))
 }

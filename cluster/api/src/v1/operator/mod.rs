@@ -225,7 +225,7 @@ async fn run_key_operation(
     if !cx.api.agent.is_server() {
         return Err(ApiError::internal("keyring operations must run against a server node"));
     }
-    let mut pools = cx.api.agent.keyring(operation).await;
+    let mut pools = cx.api.agent.pools().keyring(operation).await;
     pools.retain(|pool| !(local_only && pool.wan));
     match keyring::keyring_errors(&pools, cx.api.agent.own_datacenter()) {
         None => Ok(pools),

@@ -96,7 +96,7 @@ fn forwarded_uri(cx: &AgentContext, path: &str) -> String {
 
 /// The reply of any server to a client agent, or the reason why there is none.
 async fn ask_server(cx: &AgentContext, uri: String) -> Result<Reply, String> {
-    match cx.api.agent.server_outage() {
+    match cx.api.agent.role().server_outage() {
         Some(reason) => Err(reason),
         None => ask(cx, uri, Destination::Any, SERVER_TIMEOUT).await,
     }
@@ -121,11 +121,12 @@ async fn ask(cx: &AgentContext, uri: String, destination: Destination, limit: Du
         ..ApiRequest::default()
     };
     let agent = &cx.api.agent;
-    match tokio::time::timeout(limit, agent.forward(request, destination)).await {
+    match tokio::time::timeout(limit, agent.role().forward(request, destination)).await {
         Ok(response) => response.map(forward::reply_from_agent).map_err(|error| error.to_string()),
-        Err(_) => {
-            Err(agent.last_call_error().unwrap_or_else(|| format!("none responded within {} s", limit.as_secs())))
-        }
+        Err(_) => Err(agent
+            .role()
+            .last_call_error()
+            .unwrap_or_else(|| format!("none responded within {} s", limit.as_secs()))),
     }
 }
 

@@ -84,7 +84,8 @@ pub(crate) async fn list_denials(cx: AgentContext) -> Result<Reply, ApiError> {
             ..ApiRequest::default()
         };
         let own = &agent.options().node_name;
-        for (server, response) in agent.query_each_server(request).await.into_iter().filter(|(server, _)| server != own)
+        for (server, response) in
+            agent.pools().query_each_server(request).await.into_iter().filter(|(server, _)| server != own)
         {
             let reported = response.filter(|response| response.status == StatusCode::OK.as_u16());
             let reported: Option<Vec<DenialView>> =

@@ -376,7 +376,7 @@ async fn forward_or_run(
     match forward::decide(route, &api.agent, &cx).await? {
         ForwardDecision::ForwardTo(destination) => {
             let own_page = route.protocol.reply_without_server(&cx);
-            let is_cut_off = || api.agent.server_outage().is_some();
+            let is_cut_off = || api.agent.role().server_outage().is_some();
             return match own_page {
                 Some(page) if is_cut_off() => Ok(page),
                 Some(page) => forward::forward_to_agent(api, &cx, forwarded, destination).await.or(Ok(page)),
@@ -384,7 +384,7 @@ async fn forward_or_run(
             };
         }
         ForwardDecision::ForwardUntilCutOff(subscription) => {
-            if api.agent.server_outage().is_none() {
+            if api.agent.role().server_outage().is_none() {
                 tokio::select! {
                     reply = forward::forward_to_agent(api, &cx, forwarded, Destination::Any) => return reply,
                     () = api.agent.catalog().wait_until_cut_off() => {}
