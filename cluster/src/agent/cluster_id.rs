@@ -15,7 +15,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
+    path::Path,
     sync::Arc,
     time::Duration,
 };
@@ -27,11 +27,7 @@ use usher_gossip::{
     membership::{CLUSTER_TAG, Member, MemberList, MemberStatus},
 };
 use usher_model::NodeId;
-use usher_platform::{
-    clock,
-    conditions::ConditionKind,
-    datadir::{read_optional, remove_durably, write_atomically},
-};
+use usher_platform::{clock, conditions::ConditionKind, datadir::StateFile};
 use usher_raft::{Consensus, RaftPeer, RaftStatus};
 use uuid::{Builder, Uuid};
 
@@ -50,8 +46,7 @@ const TELL_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Tracks the cluster this agent belongs to, and hides servers of other clusters from it.
 pub(super) struct ClusterIdTracker {
-    /// File of the id; `None` keeps it in memory.
-    path: Option<PathBuf>,
+    file: StateFile,
     id: Option<String>,
     /// The agent's other gossip tags.
     tags: BTreeMap<String, String>,
@@ -69,10 +64,10 @@ impl ClusterIdTracker {
     /// Reads the stored id, unless this is a server whose Raft log is new (`is_new`). A damaged file is ignored: the id
     /// is learned again.
     pub(super) fn new(data_dir: Option<&Path>, tags: BTreeMap<String, String>, is_new: bool) -> Self {
-        let path = data_dir.map(|path| path.join(FILE));
-        let stored = path.as_ref().filter(|_| !is_new).and_then(|path| read_optional::<Uuid>(path));
+        let file = StateFile::synced(data_dir, FILE);
+        let stored = if is_new { None } else { file.read_blocking::<Uuid>() };
         let id = stored.map(|id| id.to_string());
-        Self { path, id, tags, last_report: None, grace_until: None, is_awaiting_restore: false }
+        Self { file, id, tags, last_report: None, grace_until: None, is_awaiting_restore: false }
     }
 
     pub(super) fn id(&self) -> Option<String> {
@@ -221,12 +216,7 @@ impl ClusterIdTracker {
                 "This agent has changed to cluster {id}, because no server of its former one is a member any more"
             );
         }
-        let (Some(path), id) = (self.path.clone(), self.id.clone()) else { return };
-        let result = usher_platform::blocking::run(move || match id {
-            Some(id) => write_atomically(&path, id.as_bytes()),
-            None => remove_durably(&path),
-        });
-        if let Err(error) = result.await.and_then(|result| result) {
+        if let Err(error) = self.file.set(self.id.clone()).await {
             tracing::warn!(target: "agent", %error, "Cannot store the id of this agent's cluster");
         }
     }

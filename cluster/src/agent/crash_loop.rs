@@ -1,16 +1,8 @@
 //! Finds out that this agent crashes again and again. An orderly stop removes the file of its starts; a crash leaves it.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{io, time::Duration};
 
-use usher_platform::{
-    blocking, clock,
-    conditions::ConditionKind,
-    datadir::{StagedFile, read_optional},
-};
+use usher_platform::{clock, conditions::ConditionKind, datadir::StateFile};
 use usher_syntax::duration;
 
 use crate::{context::NodeContext, liveness::times::SETTLING_TIME};
@@ -26,9 +18,7 @@ const RECOVERY_PERIODS: u32 = 3;
 
 /// Records this start. If it is part of a loop, raises the condition until this process has outlasted that.
 pub(super) async fn record_start(node: &NodeContext) {
-    let Some(path) = node.options.data_dir.as_ref().map(|data_dir| data_dir.join(FILE)) else { return };
-    let recorded = blocking::run(move || append_start(&path, clock::unix_time().as_secs())).await.and_then(|it| it);
-    let period = match recorded {
+    let period = match append_start(&file_of(node), clock::unix_time().as_secs()).await {
         Ok(starts) => loop_period(&starts),
         Err(error) => {
             return tracing::warn!(target: "agent", %error, "Cannot record the start: crash loops go unreported");
@@ -47,21 +37,23 @@ pub(super) async fn record_start(node: &NodeContext) {
 }
 
 /// Records that this process ends in order.
-pub(super) async fn record_stop(data_dir: Option<PathBuf>) {
-    let Some(path) = data_dir.map(|data_dir| data_dir.join(FILE)) else { return };
-    let removed = blocking::run(move || fs::remove_file(path)).await.and_then(|removed| removed);
-    if let Some(error) = removed.err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
+pub(super) async fn record_stop(node: &NodeContext) {
+    if let Err(error) = file_of(node).set(None).await {
         tracing::warn!(target: "agent", %error, "Cannot record the stop: the next start counts it as a crash");
     }
 }
 
+fn file_of(node: &NodeContext) -> StateFile {
+    StateFile::unsynced(node.options.data_dir.as_deref(), FILE)
+}
+
 /// Returns the latest starts, with this one as the last.
-fn append_start(path: &Path, now: u64) -> io::Result<Vec<u64>> {
-    let stored: String = read_optional(path).unwrap_or_default();
+async fn append_start(file: &StateFile, now: u64) -> io::Result<Vec<u64>> {
+    let stored: String = file.read().await.unwrap_or_default();
     let mut starts: Vec<u64> = stored.split_whitespace().filter_map(|time| time.parse().ok()).chain([now]).collect();
     starts.drain(..starts.len().saturating_sub(LOOP_CRASHES + 1));
     let text: Vec<String> = starts.iter().map(u64::to_string).collect();
-    StagedFile::write_unsynced(path, text.join(" ").as_bytes())?.publish()?;
+    file.set(Some(text.join(" "))).await?;
     Ok(starts)
 }
 
@@ -79,8 +71,9 @@ mod tests {
     #[test]
     fn three_crashes_in_quick_succession_are_a_loop() {
         let directory = tempfile::tempdir().unwrap();
-        let period =
-            |now| loop_period(&append_start(&directory.path().join(FILE), now).unwrap()).map(|it| it.as_secs());
+        let file = StateFile::unsynced(Some(directory.path()), FILE);
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let period = |now| loop_period(&runtime.block_on(append_start(&file, now)).unwrap()).map(|it| it.as_secs());
         let periods = [0, 8, 10, 12, 14, 1000, 1001, 1002, 1003].map(period);
         assert_eq!(periods, [None, None, None, Some(9), Some(3), None, None, None, Some(2)]);
     }

@@ -255,7 +255,7 @@ impl Agent {
             let inner = &self.inner;
             self.announce_stop(false).await;
             if self.wait_for_failure().now_or_never().is_none() {
-                crash_loop::record_stop(inner.node.options.data_dir.clone()).await;
+                crash_loop::record_stop(&inner.node).await;
             }
             if let Some(consensus) = inner.role.consensus() {
                 leave::transfer_leadership(consensus).await;

@@ -5,16 +5,12 @@
 //! the restart is no update.
 
 use std::{
-    path::PathBuf,
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
 use tokio::time::{Instant, timeout};
-use usher_platform::{
-    blocking,
-    datadir::{read_optional, write_atomically},
-};
+use usher_platform::datadir::StateFile;
 
 use crate::{options::Options, role::AgentRole};
 
@@ -29,18 +25,15 @@ pub(super) struct RolloutGate {
     started: Instant,
     has_caught_up: AtomicBool,
     revision: String,
-    /// `None` without a revision or a data directory.
-    path: Option<PathBuf>,
+    file: StateFile,
 }
 
 impl RolloutGate {
     pub(super) fn new(options: &Options) -> Self {
         let revision = options.rollout_revision.trim().to_owned();
-        let path = match &options.data_dir {
-            Some(directory) if !revision.is_empty() => Some(directory.join(FILE)),
-            _ => None,
-        };
-        Self { started: Instant::now(), has_caught_up: AtomicBool::new(false), revision, path }
+        let directory = if revision.is_empty() { None } else { options.data_dir.as_deref() };
+        let file = StateFile::synced(directory, FILE);
+        Self { started: Instant::now(), has_caught_up: AtomicBool::new(false), revision, file }
     }
 
     /// Once the agent has caught up, the gate stays open, whatever happens to the quorum.
@@ -67,17 +60,13 @@ impl RolloutGate {
     }
 
     async fn is_proven_revision(&self) -> bool {
-        let Some(path) = self.path.clone() else { return false };
-        let stored = timeout(STEP_TIMEOUT, blocking::run(move || read_optional::<String>(&path))).await;
-        matches!(stored, Ok(Ok(Some(revision))) if revision == self.revision)
+        let stored = timeout(STEP_TIMEOUT, self.file.read::<String>()).await;
+        matches!(stored, Ok(Some(revision)) if revision == self.revision)
     }
 
     async fn store_revision(&self) {
-        let Some(path) = self.path.clone() else { return };
-        let revision = self.revision.clone();
-        let write = blocking::run(move || write_atomically(&path, revision.as_bytes()));
         // A slow write goes on in the background.
-        if let Ok(Err(error) | Ok(Err(error))) = timeout(STEP_TIMEOUT, write).await {
+        if let Ok(Err(error)) = timeout(STEP_TIMEOUT, self.file.set(Some(self.revision.clone()))).await {
             tracing::warn!(
                 target: "agent", %error,
                 "Cannot store rollout_revision: after a restart without a leader this agent will not be ready"

@@ -1,19 +1,12 @@
 //! Keeps on disk what an agent has learned of other hosts during an outage, so that its restart brings none of them back.
 //! The file exists only as long as the outage.
 
-use std::{
-    collections::BTreeMap,
-    fs, io,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, path::Path};
 
 use serde::{Deserialize, Serialize};
 use usher_catalog::unreported::UnreportedChanges;
 use usher_model::NodeName;
-use usher_platform::{
-    blocking,
-    datadir::{StagedFile, read_optional},
-};
+use usher_platform::datadir::StateFile;
 
 use super::dead_hosts::DeadHosts;
 
@@ -27,35 +20,30 @@ pub(super) struct OutageFindings {
 }
 
 pub(super) struct OutageFile {
-    /// `None` without a data directory.
-    path: Option<PathBuf>,
+    file: StateFile,
     pub(super) saved: OutageFindings,
 }
 
 impl OutageFile {
     /// Reads the file. One that cannot be used is ignored.
     pub(super) async fn open(data_dir: Option<&Path>) -> Self {
-        let path = data_dir.map(|data_dir| data_dir.join(FILE));
-        let stored = path.clone();
-        let json = blocking::run(move || read_optional::<serde_json::Value>(&stored?)).await.ok().flatten();
-        Self { path, saved: json.and_then(|json| serde_json::from_value(json).ok()).unwrap_or_default() }
+        let file = StateFile::unsynced(data_dir, FILE);
+        let json = file.read().await;
+        Self { file, saved: json.and_then(|json| serde_json::from_value(json).ok()).unwrap_or_default() }
     }
 
     /// Writes the findings if they have changed.
     pub(super) async fn save(&mut self, findings: OutageFindings) {
-        let Some(path) = self.path.clone().filter(|_| findings != self.saved) else { return };
-        self.saved = findings.clone();
-        let write = blocking::run(move || write(&path, &findings));
-        // A disk that hangs must not hold up the looks.
-        if let Ok(Ok(Err(error))) = tokio::time::timeout(super::OUTAGE_INTERVAL, write).await {
+        if findings == self.saved {
+            return;
+        }
+        self.saved = findings;
+        let has_findings = self.saved != OutageFindings::default();
+        let write =
+            async { self.file.set(has_findings.then(|| serde_json::to_string(&self.saved)).transpose()?).await };
+        // A disk that hangs must not delay the detection of failures.
+        if let Ok(Err(error)) = tokio::time::timeout(super::OUTAGE_INTERVAL, write).await {
             tracing::warn!(target: "agent", %error, "Cannot store which hosts have failed during the outage");
         }
     }
-}
-
-fn write(path: &Path, findings: &OutageFindings) -> io::Result<()> {
-    if *findings == OutageFindings::default() {
-        return fs::remove_file(path);
-    }
-    StagedFile::write_unsynced(path, &serde_json::to_vec(findings)?)?.publish()
 }

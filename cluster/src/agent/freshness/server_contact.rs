@@ -1,16 +1,10 @@
 //! A server's contact with its leader. The time of the last one is kept on disk: a server that restarts alone has no other
 //! way to know the age of its data.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::time::Instant;
-use usher_platform::{
-    blocking, clock,
-    datadir::{StagedFile, read_optional},
-};
+use usher_platform::{clock, datadir::StateFile};
 use usher_raft::Consensus;
 
 use super::LeaderContact;
@@ -24,7 +18,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(15);
 /// Follows a server's contact with its leader.
 pub(super) struct ServerContact {
     consensus: Consensus,
-    path: Option<PathBuf>,
+    file: StateFile,
     /// The last look, or the start, and the age of the data then.
     known: (Instant, Duration),
     /// When the file was last written; `None` if it is due.
@@ -35,12 +29,11 @@ pub(super) struct ServerContact {
 
 impl ServerContact {
     pub(super) async fn new(agent: &Inner, consensus: Consensus) -> Self {
-        let path = agent.node.options.data_dir.as_ref().map(|path| path.join(FILE));
-        let stored = path.clone().filter(|_| !consensus.is_pristine());
-        let seconds = blocking::run(move || read_optional(&stored?)).await.ok().flatten();
+        let file = StateFile::unsynced(agent.node.options.data_dir.as_deref(), FILE);
+        let seconds = if consensus.is_pristine() { None } else { file.read().await };
         let time = seconds.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
         let age = time.and_then(|time| clock::now().duration_since(time).ok()).unwrap_or_default();
-        Self { consensus, path, known: (Instant::now(), age), saved: None, has_news: false }
+        Self { consensus, file, known: (Instant::now(), age), saved: None, has_news: false }
     }
 
     pub(super) fn look(&mut self) -> LeaderContact {
@@ -65,16 +58,15 @@ impl ServerContact {
     }
 
     pub(super) async fn save(&mut self) {
-        let Some(path) = self.path.clone() else { return };
         if !self.has_news {
             return;
         }
         self.has_news = false;
         self.saved = Some(Instant::now());
         let time = clock::unix_time().saturating_sub(self.age());
-        let write = move || StagedFile::write_unsynced(&path, time.as_secs().to_string().as_bytes())?.publish();
-        // A disk that hangs must not hold up the looks. Without the file the data only seems older.
-        let _unwritten = tokio::time::timeout(super::OUTAGE_INTERVAL, blocking::run(write)).await;
+        let write = self.file.set(Some(time.as_secs().to_string()));
+        // A disk that hangs must not delay the detection of failures. Without the file the data only seems older.
+        let _unwritten = tokio::time::timeout(super::OUTAGE_INTERVAL, write).await;
     }
 
     fn age(&self) -> Duration {

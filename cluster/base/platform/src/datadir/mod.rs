@@ -15,6 +15,7 @@
 mod file_lock;
 mod node_name;
 mod space_monitor;
+mod state_file;
 
 use std::{
     ffi::OsString,
@@ -30,6 +31,7 @@ use uuid::Uuid;
 pub use self::{
     file_lock::FileLock,
     node_name::{default_node_name, keep_node_name},
+    state_file::StateFile,
 };
 use crate::fs::{self as system, IfExists, PRIVATE};
 
