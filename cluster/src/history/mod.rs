@@ -21,7 +21,7 @@ use usher_model::FoldedName;
 use usher_platform::clock;
 
 use self::packed::PackedTransition;
-pub use self::transition::InstanceTransition;
+pub use self::transition::{ChangeOrigin, InstanceTransition};
 
 /// Interval at which changes are read. Shorter changes may be missed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -2,13 +2,14 @@
 
 use std::time::SystemTime;
 
-use super::InstanceTransition;
+use super::{ChangeOrigin, InstanceTransition};
 
 /// An [`InstanceTransition`] with its texts in one allocation instead of six.
 #[derive(Debug)]
 pub(super) struct PackedTransition {
     pub(super) at: SystemTime,
     port: i64,
+    origin: ChangeOrigin,
     /// Node, ID, address, states before and after, and cause.
     texts: Box<str>,
     lengths: [u32; 6],
@@ -16,15 +17,31 @@ pub(super) struct PackedTransition {
 
 impl PackedTransition {
     pub(super) fn new(change: &InstanceTransition) -> Self {
-        let InstanceTransition { at, node, id, address, port, before, after, cause } = change;
+        let InstanceTransition { at, node, id, address, port, before, after, cause, origin } = change;
         let texts = [node, id, address, before, after, cause].map(String::as_str);
         // They come from commands, which are limited to a few MiB.
-        Self { at: *at, port: *port, texts: texts.concat().into(), lengths: texts.map(|text| text.len() as u32) }
+        Self {
+            at: *at,
+            port: *port,
+            origin: *origin,
+            texts: texts.concat().into(),
+            lengths: texts.map(|text| text.len() as u32),
+        }
     }
 
     pub(super) fn unpack(&self) -> InstanceTransition {
         let [node, id, address, before, after, cause] = self.texts().map(str::to_owned);
-        InstanceTransition { at: self.at, node, id, address, port: self.port, before, after, cause }
+        InstanceTransition {
+            at: self.at,
+            node,
+            id,
+            address,
+            port: self.port,
+            before,
+            after,
+            cause,
+            origin: self.origin,
+        }
     }
 
     /// Node and ID of the instance, if it stays registered and has changed its state, as one with a flapping check does.
@@ -51,8 +68,17 @@ mod tests {
     fn a_change_is_unpacked_as_it_was() {
         let [node, id, address, before, after, cause] =
             ["nöde", "web-1", "::1", "", "passing", "registered ✓"].map(Into::into);
-        let change =
-            InstanceTransition { at: SystemTime::UNIX_EPOCH, node, id, address, port: 80, before, after, cause };
+        let change = InstanceTransition {
+            at: SystemTime::UNIX_EPOCH,
+            node,
+            id,
+            address,
+            port: 80,
+            before,
+            after,
+            cause,
+            origin: ChangeOrigin::Host,
+        };
         assert_eq!(PackedTransition::new(&change).unpack(), change);
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::HashSet, fmt::Display, sync::Arc, time::SystemTime};
 
 use usher_catalog::{CatalogState, ServiceInstance};
-use usher_model::{Check, HealthStatus};
+use usher_model::{Check, HealthStatus, SERF_HEALTH};
 
 /// Change of a service instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +19,16 @@ pub struct InstanceTransition {
     /// State after; empty if the instance was removed. It equals `before` if only its records have changed.
     pub after: String,
     pub cause: String,
+    pub origin: ChangeOrigin,
+}
+
+/// The kind of the check that has changed the state of an instance.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ChangeOrigin {
+    Host,
+    Maintenance,
+    #[default]
+    Other,
 }
 
 impl InstanceTransition {
@@ -30,7 +40,7 @@ impl InstanceTransition {
     #[cfg(test)]
     pub(super) fn at(at: SystemTime) -> Self {
         let [node, id, address, before, after, cause] = [const { String::new() }; 6];
-        Self { at, node, id, address, port: 0, before, after, cause }
+        Self { at, node, id, address, port: 0, before, after, cause, origin: ChangeOrigin::Other }
     }
 }
 
@@ -81,7 +91,18 @@ fn change(
         before: before.to_owned(),
         after: now.to_owned(),
         cause,
+        origin: new.map(|new| origin_of(old.map_or(&[], |old| &old.checks), new)).unwrap_or_default(),
     })
+}
+
+fn origin_of(before: &[Arc<Check>], instance: &ServiceInstance) -> ChangeOrigin {
+    let is_failed_host = |check: &Check| check.id.is_spelled(SERF_HEALTH) && check.status != HealthStatus::Passing;
+    match find_cause(before, instance, state(instance)) {
+        Some(check) if is_maintenance(check) => ChangeOrigin::Maintenance,
+        Some(check) if is_failed_host(check) => ChangeOrigin::Host,
+        None if before.iter().any(|check| is_failed_host(check)) => ChangeOrigin::Host,
+        _ => ChangeOrigin::Other,
+    }
 }
 
 fn address_of(instance: &ServiceInstance) -> &str {

@@ -91,6 +91,7 @@ impl IncidentFixture {
             before,
             after,
             cause,
+            origin: Default::default(),
         });
     }
 

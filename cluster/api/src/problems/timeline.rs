@@ -6,8 +6,8 @@ use std::{
 };
 
 use usher_catalog::ServiceInstance;
-use usher_cluster::history::InstanceTransition;
-use usher_model::{HealthStatus, SERF_HEALTH};
+use usher_cluster::history::{ChangeOrigin, InstanceTransition};
+use usher_model::HealthStatus;
 
 use super::facts::ClusterFacts;
 
@@ -68,7 +68,7 @@ impl ServiceTimeline {
 
     /// The same, if the health of its host was the cause.
     pub(super) fn since_by_host(&self, instance: &ServiceInstance) -> Option<SystemTime> {
-        self.current_change(instance).filter(|change| change.cause.contains(SERF_HEALTH)).map(|change| change.at)
+        self.current_change(instance).filter(|change| change.origin == ChangeOrigin::Host).map(|change| change.at)
     }
 
     /// The time at which the service has lost its last healthy instance.
@@ -98,5 +98,5 @@ impl ServiceTimeline {
 fn is_failure(change: &InstanceTransition) -> bool {
     let is_worse =
         matches!((&*change.before, &*change.after), ("passing", "warning") | ("passing" | "warning", "critical"));
-    is_worse && !change.cause.starts_with("maintenance")
+    is_worse && change.origin != ChangeOrigin::Maintenance
 }

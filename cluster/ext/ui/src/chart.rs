@@ -143,7 +143,17 @@ mod tests {
         let change = |minute: u64, before: &str, after: &str| {
             let [node, id, address, cause] = [const { String::new() }; 4];
             let (before, after) = (before.to_owned(), after.to_owned());
-            InstanceTransition { at: at(minute), node, id, address, port: 0, before, after, cause }
+            InstanceTransition {
+                at: at(minute),
+                node,
+                id,
+                address,
+                port: 0,
+                before,
+                after,
+                cause,
+                origin: Default::default(),
+            }
         };
         let changes = [change(98, "critical", "passing"), change(98, "passing", "critical"), change(90, "", "passing")];
         let present = HealthyShare { healthy: 2, total: 2 };
