@@ -29,7 +29,7 @@ pub(super) fn examine<'a>(facts: &'a ClusterFacts<'_>, groups: &mut ProblemGroup
 pub fn own_conditions(facts: &ClusterFacts<'_>) -> Vec<ProblemView> {
     let mut groups = ProblemGroups::default();
     add_own(facts, &mut groups);
-    groups.into_problems(facts, usize::MAX).0
+    groups.into_problems(facts, usize::MAX).0.into_iter().map(|(_, problem)| problem).collect()
 }
 
 /// Adds these to the report of another agent, which has at most their kinds.

@@ -18,6 +18,8 @@ use super::{
 
 /// Services, nodes and instances that a problem names, each. The others are only counted.
 const MAX_NAMED: usize = 20;
+/// The beginning of the keys of failed servers, which tells them from other hosts.
+pub(super) const FAILED_SERVERS: &str = "failed-servers";
 
 /// The groups of a report, by severity, kind and a key that tells the causes of one kind apart.
 #[derive(Default)]
@@ -37,6 +39,8 @@ pub(super) struct ProblemGroup<'a> {
     has_older_member: bool,
     /// The most recent failures of one flapping instance.
     pub(super) failures: usize,
+    /// Whether its failed hosts are servers.
+    pub(super) has_servers: bool,
 }
 
 impl<'a> ProblemGroups<'a> {
@@ -52,16 +56,23 @@ impl<'a> ProblemGroups<'a> {
         self.0.entry((severity, kind, key.to_owned())).or_insert_with(new)
     }
 
-    /// The problems: the worst first, and of one kind the largest. Beyond `max_of_kind` they are only counted.
-    pub(super) fn into_problems(self, facts: &ClusterFacts<'_>, max_of_kind: usize) -> (Vec<ProblemView>, usize) {
+    /// The problems with their labels: the worst first, and of one kind the largest. Beyond `max_of_kind` they are only
+    /// counted.
+    pub(super) fn into_problems(
+        self,
+        facts: &ClusterFacts<'_>,
+        max_of_kind: usize,
+    ) -> (Vec<(Vec<String>, ProblemView)>, usize) {
         let mut groups: Vec<_> = self.0.into_iter().collect();
         groups.sort_by_key(|((severity, kind, _), group)| {
             (*severity, *kind, std::cmp::Reverse((group.instances.len(), group.nodes.len())))
         });
         let kinds = groups.chunk_by(|(one, _), (other, _)| (one.0, one.1) == (other.0, other.1));
-        let problems: Vec<ProblemView> = kinds
+        let problems: Vec<_> = kinds
             .flat_map(|groups| groups.iter().take(max_of_kind))
-            .map(|((severity, kind, key), group)| group.to_problem(facts, *severity, *kind, key))
+            .map(|((severity, kind, key), group)| {
+                (group.labels(*kind, key), group.to_problem(facts, *severity, *kind, key))
+            })
             .collect();
         let omitted = groups.len() - problems.len();
         (problems, omitted)
@@ -79,6 +90,15 @@ impl<'a> ProblemGroup<'a> {
     pub(super) fn add_time(&mut self, since: Option<SystemTime>) {
         self.has_older_member |= since.is_none();
         self.since = self.since.into_iter().chain(since).min();
+    }
+
+    /// Its names in metrics. A condition has its own, and failed servers have one besides that of failed hosts.
+    fn labels(&self, kind: ProblemKind, key: &str) -> Vec<String> {
+        let mut labels = vec![if kind == ProblemKind::AgentCondition { key.to_owned() } else { kind_name(kind) }];
+        if self.has_servers {
+            labels.push(FAILED_SERVERS.to_owned());
+        }
+        labels
     }
 
     fn to_problem(
@@ -107,9 +127,8 @@ impl<'a> ProblemGroup<'a> {
             ),
             None => (self.summary(kind, severity), advice.to_owned()),
         };
-        let kind_name = serde_json::to_value(kind).unwrap_or_default();
         ProblemView {
-            id: format!("{} {} {key}", severity.as_str(), kind_name.as_str().unwrap_or_default()).trim_end().to_owned(),
+            id: format!("{} {} {key}", severity.as_str(), kind_name(kind)).trim_end().to_owned(),
             kind,
             severity,
             summary,
@@ -246,4 +265,9 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::FailingChecks | ProblemKind::Unknown => ("", vec![for_service("services list")]),
         }
     }
+}
+
+/// The name of a kind in the API.
+fn kind_name(kind: ProblemKind) -> String {
+    serde_json::json!(kind).as_str().unwrap_or_default().to_owned()
 }

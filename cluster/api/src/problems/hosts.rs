@@ -13,11 +13,8 @@ use usher_model::{
 
 use super::{
     facts::{ClusterFacts, JudgedService},
-    group::{ProblemGroup, ProblemGroups},
+    group::{FAILED_SERVERS, ProblemGroup, ProblemGroups},
 };
-
-/// The beginning of the keys of failed servers, which tells them from other hosts.
-pub(super) const FAILED_SERVERS: &str = "failed-servers";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HostState {
@@ -107,12 +104,10 @@ impl<'a> HostTable<'a> {
     ) -> &'g mut ProblemGroup<'p> {
         let cause = self.causes.get(&AnyCase(node)).copied().unwrap_or_default();
         if self.servers.contains(&AnyCase(node)) {
-            groups.entry(
-                ProblemSeverity::Critical,
-                ProblemKind::FailedHosts,
-                &format!("{FAILED_SERVERS} {cause}"),
-                cause,
-            )
+            let key = format!("{FAILED_SERVERS} {cause}");
+            let group = groups.entry(ProblemSeverity::Critical, ProblemKind::FailedHosts, &key, cause);
+            group.has_servers = true;
+            group
         } else {
             groups.entry(self.severity(node), ProblemKind::FailedHosts, cause, cause)
         }

@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use usher_cluster::agent::Datacenter;
 use usher_http::context::RequestContext;
-use usher_model::api::{ProblemKind, ProblemSeverity, StatusReport};
+use usher_model::api::{ProblemSeverity, StatusReport};
 
 pub(crate) use self::{
     conditions::merge_conditions,
@@ -46,21 +46,16 @@ pub fn status_report(cx: &RequestContext, datacenter: &Datacenter) -> StatusRepo
     find_problems(&ClusterFacts::gather(cx, datacenter))
 }
 
-/// The kinds of all critical problems with their first nodes, whatever the caller may read. A condition has its own name,
-/// and failed servers have one besides that of failed hosts.
+/// The kinds of all critical problems with their first nodes, whatever the caller may read.
 pub(crate) fn critical_kinds(cx: &RequestContext, datacenter: &Datacenter) -> BTreeMap<String, BTreeSet<String>> {
     let facts = ClusterFacts { caller: Box::new(facts::WholeView), ..ClusterFacts::gather(cx, datacenter) };
     let mut kinds = BTreeMap::<String, BTreeSet<String>>::new();
-    for problem in find_problems(&facts).problems.iter().filter(|it| it.severity == ProblemSeverity::Critical) {
-        // An id has the severity, the kind and the key.
-        let mut words = problem.id.split(' ').skip(1);
-        let names = match (problem.kind, words.next(), words.next()) {
-            (ProblemKind::AgentCondition, _, key) => [None, key],
-            (ProblemKind::FailedHosts, kind, key @ Some(hosts::FAILED_SERVERS)) => [kind, key],
-            (_, kind, _) => [kind, None],
-        };
-        for name in names.into_iter().flatten() {
-            kinds.entry(name.to_owned()).or_default().extend(problem.nodes.iter().cloned());
+    let (report, labels) = report::find_with_labels(&facts);
+    for (problem, names) in
+        report.problems.iter().zip(labels).filter(|(it, _)| it.severity == ProblemSeverity::Critical)
+    {
+        for name in names {
+            kinds.entry(name).or_default().extend(problem.nodes.iter().cloned());
         }
     }
     kinds

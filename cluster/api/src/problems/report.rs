@@ -29,6 +29,11 @@ const MAX_REASON_CHARS: usize = 300;
 
 /// The report on these facts.
 pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
+    find_with_labels(facts).0
+}
+
+/// The report, and the names that metrics have for each of its problems.
+pub(super) fn find_with_labels(facts: &ClusterFacts<'_>) -> (StatusReport, Vec<Vec<String>>) {
     let judged: Vec<_> = facts.state.service_entries().filter_map(|entry| facts.judge(entry)).collect();
     let hosts = HostTable::of(facts).with_services(&judged);
     let nodes = facts.state.node_dump().value;
@@ -56,9 +61,11 @@ pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
             registrars::examine(facts, entry, &mut groups);
         }
     }
-    (report.problems, report.omitted) = groups.into_problems(facts, MAX_OF_KIND);
+    let (keyed, omitted) = groups.into_problems(facts, MAX_OF_KIND);
+    let (labels, problems) = keyed.into_iter().unzip();
+    let mut report = StatusReport { problems, omitted, source: facts.source(), ..report };
     report.set_verdict(facts.caller.has_hidden_items());
-    StatusReport { source: facts.source(), ..report }
+    (report, labels)
 }
 
 /// Adds the problems of a node's own checks. Its instances, if it has any, are in the same groups.
