@@ -142,7 +142,6 @@ async fn read(cx: AgentContext, deltas: Arc<EurekaDeltas>) -> Result<Reply, ApiE
         _ => EurekaFormat::Xml,
     };
     let one = |name: &str, value: Value| Ok(Reply::bytes(format.content_type(), format.write_element(name, &value)));
-    let missing = || Err(ApiError::not_found());
     match parse_path(&cx.path_param)? {
         EurekaPath::Apps => read_list(cx, deltas, format, ListKind::All).await,
         EurekaPath::Vip(field, name) => {
@@ -154,19 +153,35 @@ async fn read(cx: AgentContext, deltas: Arc<EurekaDeltas>) -> Result<Reply, ApiE
             read_list(cx, deltas, format, ListKind::Delta(base)).await
         }
         EurekaPath::App(app) => {
-            let may = |permission: &Permission<'_>| cx.may_see(permission);
-            let entry = state.service_entry(app).found().ok_or_else(ApiError::not_found)?;
-            let instances: Vec<Value> =
-                listing::app_instances(&state, entry, &may).map(|it| format.instance_fields((it, "ADDED"))).collect();
-            if instances.is_empty() {
-                return missing();
-            }
-            one("application", serde_json::json!({"name": app.to_uppercase(), "instance": instances}))
+            let app = app.to_owned();
+            read_app(cx.cx, format, app).await
         }
         EurekaPath::Instance(app, id) => one("instance", read_instance(&cx, deltas, format, Some(app), id).await?),
         EurekaPath::InstanceOfAnyApp(id) => one("instance", read_instance(&cx, deltas, format, None, id).await?),
-        EurekaPath::Status(..) | EurekaPath::Metadata(..) => missing(),
+        EurekaPath::Status(..) | EurekaPath::Metadata(..) => Err(ApiError::not_found()),
     }
+}
+
+/// Replies with one application, which all clients with the same permissions share.
+async fn read_app(cx: RequestContext, format: EurekaFormat, app: String) -> Result<Reply, ApiError> {
+    let request = format!("{format:?} application {app}");
+    let seen = DataVersion::Catalog(cx.datacenter()?.catalog().load().applied_index());
+    let render = move |cx: &RequestContext| {
+        let state = cx.datacenter()?.catalog().state();
+        let may = |permission: &Permission<'_>| cx.may_see(permission);
+        let entry = state.service_entry(&app).found().ok_or_else(ApiError::not_found)?;
+        let instances: Vec<Value> =
+            listing::app_instances(&state, entry, &may).map(|it| format.instance_fields((it, "ADDED"))).collect();
+        if instances.is_empty() {
+            return Err(ApiError::not_found());
+        }
+        let application = serde_json::json!({"name": app.to_uppercase(), "instance": instances});
+        let index = state.applied_index();
+        let data = RenderedData { version: DataVersion::Catalog(index), index, is_filtered: false, may_age: false };
+        Ok((Reply::bytes(format.content_type(), format.write_element("application", &application)), data))
+    };
+    let (reply, _) = list_read::share(cx, &Topic::Catalog, request, &seen, Arc::new(render)).await?;
+    Ok(reply)
 }
 
 /// The instance with that ID, in one application or in any.

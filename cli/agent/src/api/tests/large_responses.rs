@@ -74,3 +74,13 @@ async fn callers_share_a_rendering_only_if_they_may_read_the_same() {
     server.server.api.shared_replies.queue.permits(ExpectedSize::LikelyLarge).close();
     assert_eq!(server.head("GET", "/v1/kv/?recurse", &of_keys[1], "").await.status, 200, "it needs no thread");
 }
+
+#[tokio::test]
+async fn the_readers_of_a_eureka_application_share_a_rendering() {
+    let mut server = start_full_server().await;
+    let narrow = server.token(&["key"]).await;
+    assert!(server.head("GET", "/eureka/apps/web", KEY, "").await.length >= MIN_LARGE_BYTES);
+    assert_eq!(server.head("GET", "/eureka/apps/web", &narrow, "").await.status, 404);
+    server.server.api.shared_replies.queue.permits(ExpectedSize::Large).close();
+    assert_eq!(server.head("GET", "/eureka/apps/web", KEY, "").await.status, 200, "it needs no thread");
+}
