@@ -261,6 +261,21 @@ fn the_layers_point_downwards() {
 }
 
 #[test]
+fn the_core_depends_on_no_extension() {
+    let (extensions, others): (Vec<String>, Vec<String>) =
+        super::workspace_members().into_iter().partition(|member| member.contains("/ext/"));
+    assert!(!extensions.is_empty(), "the extensions are found");
+    let is_core = |member: &&String| !member.starts_with("tests") && !["cli", "cli/agent"].contains(&member.as_str());
+    for member in others.iter().filter(is_core) {
+        let manifest = fs::read_to_string(workspace().join(member).join("Cargo.toml")).unwrap();
+        let tables: String = manifest.split("\n[").filter(|table| !table.starts_with("dev-dependencies")).collect();
+        for (_, name) in extensions.iter().filter_map(|path| path.rsplit_once('/')) {
+            assert!(!tables.contains(&format!("usher-{name}")), "{member} depends on the extension {name}");
+        }
+    }
+}
+
+#[test]
 fn every_mention_of_the_oldest_rust_agrees() {
     let read = |path: &str| fs::read_to_string(workspace().join(path)).unwrap();
     let requirement = format!(" {} or newer", env!("CARGO_PKG_RUST_VERSION"));
