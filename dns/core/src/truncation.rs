@@ -18,6 +18,9 @@
 //! | over a stream TC is never set: there is no larger transport to retry with, and resolvers answer SERVFAIL | [`TruncationPlan`] |
 //!
 //! [`DnsPolicy::rrset_max`]: crate::policy::DnsPolicy::rrset_max
+//!
+//! Answers without EDNS have few addresses because glibc prefers those nearest to its own. Among 20 instances in the
+//! client's subnet, the busiest gets 15 % of the connections with three addresses, 40 % with eight, and all with 20.
 
 use crate::{
     answer::{

@@ -3,6 +3,8 @@
 //!
 //! Forwarded bytes have no room for a count of hops. Loops within the process are known from its forwards; those between
 //! hosts are inferred from a forward that is registered as an instance of its own name.
+//!
+//! Other loops between hosts, such as those through two names, end at the limit of connections of one forward.
 
 use std::{
     collections::{BTreeMap, HashSet},

@@ -7,6 +7,8 @@
 //! ```
 //!
 //! No other module parses zone files. Names are in wire format without the root label; [`Zone`] finds records by name.
+//!
+//! A file's RRSIG records are answered if asked for, and are not added to other answers.
 
 mod generate;
 mod lexer;

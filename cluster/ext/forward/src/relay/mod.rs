@@ -6,6 +6,8 @@
 //! ```
 //!
 //! A connection that is idle has neither buffer nor pipe.
+//!
+//! A byte of TCP's urgent data is dropped. The ordinary bytes around it arrive.
 
 mod direction;
 mod keepalive;

@@ -9,6 +9,8 @@
 //! The configuration selects an address from those that the host has at one moment. If the right one is away, it selects
 //! another, at which the cluster may never reach the agent. So its choice is only a candidate, which is judged by what
 //! the host had before.
+//!
+//! An agent does not move without a data directory, or while its configuration files are invalid.
 
 mod remembered;
 #[cfg(test)]
