@@ -2,6 +2,12 @@
 //!
 //! The shares of a rule divide the instances in service into numbered *groups*: one for each tag, and a last one for the
 //! instances that have none of them. An instance with several of the tags is in the group of the first.
+//!
+//! A share of 0 is a rank between ready and draining, which causes no failover. A rollback has to reach clients that
+//! know no weights, and the old version is nearer than another datacenter.
+//!
+//! Percentages divide only the instances with the best priority. Otherwise the rest of the traffic would go to a
+//! standby once all primaries have the canary's tag.
 
 use serde::{Deserialize, Serialize};
 use usher_model::api::{ServiceTraffic, TrafficGroupView, TrafficRuleView, TrafficShareView};

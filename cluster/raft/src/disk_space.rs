@@ -2,6 +2,9 @@
 //!
 //! openraft stops at the first error of its log. So a write that finds the disk full is retried, in order, until it
 //! succeeds; it is not acknowledged before. A missing next segment is known while the current one still has space.
+//!
+//! A failed fsync stops the server. After a failed fsync the content of the disk is unknown, and a retry can succeed
+//! without the data.
 
 use std::{
     io,

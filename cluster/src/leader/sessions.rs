@@ -1,6 +1,9 @@
 //! Expiry on the leader: ends sessions and lock delays, and removes leased instances, unless they are renewed.
 //!
 //! [`ExpirationTimers`] decides when; this module writes its commands and passes renewals to it.
+//!
+//! Sessions with a TTL end even while the leader holds back. Their holders rely on the TTL, and other clients wait for
+//! their locks.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,6 +1,9 @@
 //! All settings of the agent. Times are in nanoseconds.
 //!
 //! A test compares them with the tables of the manual.
+//!
+//! Settings are declared here, not by the parts that use them. Files have Consul's names and order, which cut across
+//! the parts: `limits` and `ports` concern four of them.
 
 mod acl;
 mod audit;

@@ -3,6 +3,9 @@
 //! Each replica for Kubernetes holds a session on the virtual node of its cluster, with its state as the session's name.
 //! Renewals write nothing to the Raft log, and the session of a registrar that is gone expires. A registrar for Docker holds
 //! one on its agent's node during a conflict.
+//!
+//! The state is in a session's name, not in a check. A failing node check would take all pods out of DNS, and the
+//! catalog has no TTL checks without an agent.
 
 use std::time::Duration;
 

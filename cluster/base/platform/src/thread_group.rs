@@ -1,4 +1,7 @@
 //! Threads for urgent work, which no load on the agent's main runtime can delay.
+//!
+//! Raft and gossip run on them. tokio has no task priorities, so hundreds of large responses would delay heartbeats and
+//! cause elections.
 
 use std::{io, panic, sync::Arc};
 

@@ -8,6 +8,9 @@
 //! | then those with the lowest rank: priority, and distance if the name says so | |
 //! | among these each weight of each group gets its share of the new connections, however many are open | [`GOLDEN_STEP`] |
 //! | among equal weights of a group the one with the fewest connections, then at random | |
+//!
+//! Open connections are compared only among equal weights. Otherwise an idle instance would win against any weight, and
+//! a canary would get a connection of every pool.
 
 use std::{
     collections::HashMap,

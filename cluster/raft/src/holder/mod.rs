@@ -14,7 +14,17 @@
 //! - `claim`: the task that uses it, to find this server's original, or to advance a renaming.
 //! - `refusal`: a copy remembers that it has met its original, and the other servers remember the copy.
 //!
-//! `docs/contributing/decisions.md` has the safety argument.
+//! By 1 and 2 a copy under another name contributes to no quorum. By 3 the entry that replaces a holder is committed by
+//! a majority of all voters that includes neither holder. Every later majority includes one of these voters, which
+//! votes only for a candidate with the entry. So the former holder cannot become the leader, and no later leader
+//! addresses it. The same leaders have all entries that the former holder acknowledged, so it does not matter what the
+//! copy lacks.
+//!
+//! The argument does not cover a copy with the name and node id of its original: treating a new address as a new holder
+//! would stop a cluster whenever two of three hosts get new leases. Such a copy is refused when it reaches a server
+//! that reaches the original, and stores the refusal. Nor does it cover a leader with a release up to 0.3.0, whose
+//! requests name no holder, or copies of a majority that meet only each other and the renamed rest: they look exactly
+//! like recreated containers.
 
 pub(super) mod claim;
 pub(super) mod introduction;

@@ -7,6 +7,17 @@
 //!
 //! Voters propose this only if all of them have new names, so that no original ever counts together with a copy. Otherwise
 //! an operator has to confirm that the former holders are gone.
+//!
+//! The first leader is one with the most recent log, so a write is kept if any voter has it.
+//!
+//! If all voters have new names, the renaming is automatic. Recreated containers need this. If the originals run
+//! elsewhere, the two sets share no server, so each log stays consistent. When they meet, gossip refuses the second
+//! agent with a node id, and `duplicate-node` is raised; neither is stopped, since either may be the one in use. With
+//! different node ids client agents would use both, so the one with the later configuration stops. A leader accepts no
+//! server that is part of another quorum.
+//!
+//! If half or more have new names, but not all, it takes `usher operator raft accept-renamed`. The originals may be
+//! part of a quorum behind a partition, even though every id has responded.
 
 use std::collections::BTreeMap;
 

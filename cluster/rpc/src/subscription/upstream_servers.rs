@@ -1,4 +1,11 @@
 //! The servers that subscriptions use: the current one, those that are alive, and whether they have a leader.
+//!
+//! Pauses in an outage grow with the datacenter. Thousands of requests a second would keep the servers from electing a
+//! leader. Small clusters recover as fast as with fixed pauses.
+//!
+//! After a server fails, its agents wait a random time before they subscribe elsewhere. Thousands of initial snapshots
+//! would starve the election. Agents answer from their cache meanwhile. A first query does not wait for that time, and
+//! the agent does not count as cut off during it.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 

@@ -2,6 +2,10 @@
 //!
 //! Every prefix of a plan leaves name resolution working: a forwarder runs before applications are sent to it, and a file
 //! is complete before its reader restarts. The same holds for the undo, which takes the steps in reverse.
+//!
+//! systemd-resolved gets the route on a link of its own, with strict DNSSEC and a negative trust anchor for all names.
+//! A global server gets every query, and shares its settings with the host's other servers. Only in strict mode does
+//! resolved keep EDNS for a server that is down, and without EDNS an answer has three addresses.
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,10 @@
 //! Puts the relay back into `resolv.conf` whenever NetworkManager has rewritten that.
 //!
 //! NetworkManager has no setting for a further name server, other than a connection with an interface and an address.
+//!
+//! Neither such a connection nor the plugin `dns=dnsmasq` would do. The plugin hides the servers from containers. A
+//! connection on `lo` removes other addresses from it, and one on another link gives the host a further address. If the
+//! process fails, only services are affected.
 
 use std::{
     convert::Infallible,

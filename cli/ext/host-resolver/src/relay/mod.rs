@@ -2,6 +2,9 @@
 //!
 //! It sends the route's domains to the agent, and all other queries where the C library would have sent them. It has no cache,
 //! and passes messages on unchanged. The other name servers stay in `resolv.conf`, for containers and as a fallback.
+//!
+//! The relay is used instead of the agent on port 53, or dnsmasq. Other names do not depend on the agent, follow DHCP,
+//! and still resolve if the relay fails. dnsmasq ignores either the order of the servers, or that a port is closed.
 
 mod failover;
 mod line_keeper;

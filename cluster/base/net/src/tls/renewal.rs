@@ -2,6 +2,9 @@
 //!
 //! Agents know an authority by its name and key, whatever its dates. So each server renews its certificates alone, without
 //! a leader, and also after they have expired. A renewal never shortens a validity, so one with a wrong clock does no harm.
+//!
+//! A server's certificate keeps its former names. An operator may have issued it with further names. Every server has
+//! the CA key, so a former name grants nothing.
 
 use std::{net::IpAddr, time::SystemTime};
 

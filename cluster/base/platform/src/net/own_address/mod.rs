@@ -11,6 +11,10 @@
 //! the host had before.
 //!
 //! An agent does not move without a data directory, or while its configuration files are invalid.
+//!
+//! The interfaces are listed when the kernel reports a change, instead of testing `bind` or polling. With
+//! `ip_nonlocal_bind` every address can be bound. A list takes time for each interface, and a host of containers has
+//! hundreds.
 
 mod remembered;
 #[cfg(test)]
