@@ -142,15 +142,12 @@ impl RunningAgent {
         forwards.replace(&config, forward_sockets, dns.as_ref().map(DnsServer::handle).as_ref(), conditions)?;
         let (control_sender, control) = mpsc::channel(CONTROL_QUEUE);
         let stop_http = CancellationToken::new();
-        let extensions = ApiExtensions::default();
         let api = Arc::new(ApiState {
             agent: agent.clone(),
             dns: dns.as_ref().map(|dns| Arc::new(dns.handle()) as _),
             forwards: forwards.reporter(),
             log: log.clone(),
             options: ArcSwap::from_pointee(config.http.options.clone()),
-            router: extensions.router(),
-            web_pages: Some(extensions.logins.clone()),
             shared_replies: SharedReplies::default(),
             request_limiter: RequestLimiter::default(),
             metrics,
@@ -158,11 +155,11 @@ impl RunningAgent {
             debug_config: config.debug_config(agent.node_id()),
             stopping: stop_http.clone(),
         });
-        extensions.start_tasks(&api);
         if let Some(dns) = &api.dns {
             agent.start_query_reports(dns.clone());
         }
-        let serving = usher_http::serve(http_sockets.listeners, server_port, api.clone(), stop_http.clone());
+        let routed = Arc::new(ApiExtensions::default().start(api.clone()));
+        let serving = usher_http::serve(http_sockets.listeners, server_port, routed, stop_http.clone());
         let http = tasks::spawn(essential("http-server", serving));
         certificates.watch_files(conditions.clone(), stop_http.clone());
         let observed = (conditions.clone(), dns.as_ref().map(DnsServer::handle), audit_gaps.clone());

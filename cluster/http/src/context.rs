@@ -38,7 +38,6 @@ use super::{
     pinned_subscription::PinnedSubscription,
     reply::{ApiError, Reply, RequestSource},
     response_sizes::RequestShape,
-    route::Route,
     shared_replies::SharedReplies,
     state::ApiState,
 };
@@ -47,7 +46,8 @@ use super::{
 pub struct RequestContext {
     /// The API's options when the request arrived.
     pub options: Arc<Options>,
-    pub route: Arc<Route>,
+    /// Whether `?cached` allows a stale result on this route.
+    pub(crate) is_cacheable: bool,
     pub params: QueryParams,
     /// The decoded path after the route's prefix; empty on exact routes.
     pub path_param: String,
@@ -90,12 +90,18 @@ pub struct RequestContext {
 pub struct AgentContext {
     pub cx: RequestContext,
     pub api: Arc<ApiState>,
-    /// Runs a GET request with the caller's token, as if it came from this source.
-    pub internal_get: InternalGet,
+    pub(crate) dispatcher: Arc<dyn InternalGet>,
 }
 
-/// A function that runs a GET request of a handler.
-pub type InternalGet = for<'a> fn(&'a AgentContext, RequestSource, &'a str) -> BoxFuture<'a, Result<Reply, ApiError>>;
+pub(crate) trait InternalGet: Send + Sync {
+    /// Runs a GET request of a handler with the caller's token, as if it came from `peer`.
+    fn get<'a>(
+        self: Arc<Self>,
+        cx: &'a AgentContext,
+        peer: RequestSource,
+        uri: &'a str,
+    ) -> BoxFuture<'a, Result<Reply, ApiError>>;
+}
 
 impl Deref for AgentContext {
     type Target = RequestContext;
@@ -109,12 +115,12 @@ impl AgentContext {
     /// Runs a GET request for catalog data with the caller's token, on this agent or on a server if this one is a
     /// client.
     pub async fn ask_servers(&self, uri: &str) -> Result<Reply, ApiError> {
-        (self.internal_get)(self, RequestSource::Agent, uri).await
+        self.dispatcher.clone().get(self, RequestSource::Agent, uri).await
     }
 
     /// Runs any GET request on this agent with the caller's token.
     pub async fn ask_this_agent(&self, uri: &str) -> Result<Reply, ApiError> {
-        (self.internal_get)(self, RequestSource::Unix, uri).await
+        self.dispatcher.clone().get(self, RequestSource::Unix, uri).await
     }
 
     /// The token to store with a registration: the request's. Empty if that is the agent's default token, so that a

@@ -33,6 +33,7 @@ pub mod response;
 pub mod response_memory;
 pub mod response_sizes;
 pub mod route;
+mod routed_api;
 pub mod router;
 pub mod server;
 mod shared_body;
@@ -43,14 +44,15 @@ mod wan_addresses;
 pub mod warnings;
 pub mod web_pages;
 
+#[cfg(feature = "simulation")]
+pub use self::server::serve_stream;
 pub use self::{
     limits::MAX_VALUE_LIMIT,
     options::{Options, UiOptions, is_ui_path},
     request_limiter::{RateLimits, RequestLimiter},
+    routed_api::RoutedApi,
     router::Router,
+    server::{HttpListener, ListenSocket, TLS_PROTOCOLS, serve},
     shared_replies::SharedReplies,
     state::{ApiState, Control, ReloadedSettings},
 };
-#[cfg(feature = "simulation")]
-pub use crate::server::serve_stream;
-pub use crate::server::{HttpListener, ListenSocket, TLS_PROTOCOLS, serve};

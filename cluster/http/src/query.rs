@@ -44,7 +44,7 @@ impl QueryOptions {
     /// The options of a request on its route.
     pub fn of(cx: &RequestContext) -> Result<Self, ApiError> {
         let mut query = Self::parse(&cx.params, &cx.cache_control, &cx.options)?;
-        if query.cached && query.consistency == Consistency::Leader && cx.route.is_cacheable {
+        if query.cached && query.consistency == Consistency::Leader && cx.is_cacheable {
             query.consistency = Consistency::Cached;
         }
         Ok(query)

@@ -7,8 +7,7 @@ use tokio::sync::{mpsc, oneshot};
 use usher_model::api::{DnsInspector, ForwardReport};
 use usher_telemetry::{logging::LogHub, metrics::AgentMetrics};
 
-use super::{options::Options, request_limiter::RequestLimiter, shared_replies::SharedReplies, web_pages::WebPages};
-use crate::router::Router;
+use super::{options::Options, request_limiter::RequestLimiter, shared_replies::SharedReplies};
 
 /// State shared by all requests.
 pub struct ApiState {
@@ -18,8 +17,6 @@ pub struct ApiState {
     pub forwards: Box<dyn Fn() -> Vec<ForwardReport> + Send + Sync>,
     pub log: LogHub,
     pub options: ArcSwap<Options>,
-    pub router: Router,
-    pub web_pages: Option<Arc<dyn WebPages>>,
     pub shared_replies: SharedReplies,
     pub request_limiter: RequestLimiter,
     pub metrics: AgentMetrics,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use usher_consul::EventBuffer;
 use usher_eureka::EurekaDeltas;
-use usher_http::{ApiState, Router};
+use usher_http::{ApiState, RoutedApi, Router};
 use usher_platform::{supervisor::restarting, tasks};
 use usher_ui::Logins;
 
@@ -16,11 +16,11 @@ use usher_ui::Logins;
 pub(crate) struct ApiExtensions {
     events: Arc<EventBuffer>,
     eureka_deltas: Arc<EurekaDeltas>,
-    pub(crate) logins: Arc<Logins>,
+    logins: Arc<Logins>,
 }
 
 impl ApiExtensions {
-    pub(crate) fn router(&self) -> Router {
+    fn router(&self) -> Router {
         let routes = [
             usher_api::routes(Some(usher_eureka::agentless_node())),
             usher_consul::routes(self.events.clone()),
@@ -30,9 +30,10 @@ impl ApiExtensions {
         Router::new(routes.into_iter().flatten())
     }
 
-    /// Starts the tasks that the routes rely on. They end with the API.
-    pub(crate) fn start_tasks(self, api: &Arc<ApiState>) {
-        let Self { events, eureka_deltas, .. } = self;
+    /// Starts the tasks that the routes rely on, which end with the API. Returns what the server needs.
+    pub(crate) fn start(self, api: Arc<ApiState>) -> RoutedApi {
+        let router = self.router();
+        let Self { events, eureka_deltas, logins } = self;
         let spawn = |task| tasks::spawn(api.stopping.clone().run_until_cancelled_owned(task));
         spawn(restarting("metrics-export", api.clone(), usher_api::export_metrics));
         spawn(restarting("remote-actions", api.agent.clone(), usher_api::perform_remote_actions));
@@ -42,5 +43,6 @@ impl ApiExtensions {
             let keep_deltas = move |catalog| usher_eureka::keep_deltas(catalog, eureka_deltas.clone());
             spawn(restarting("eureka-deltas", api.agent.catalog().clone(), keep_deltas));
         }
+        RoutedApi { state: api, router, web_pages: Some(logins) }
     }
 }

@@ -67,7 +67,7 @@ use crate::{
     reply::{ApiError, RequestSource},
     response,
     response::{ResponseBody, ResponseFormat},
-    state::ApiState,
+    routed_api::RoutedApi,
 };
 
 /// A listening socket.
@@ -109,7 +109,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub fn serve(
     listeners: Vec<HttpListener>,
     server_port: ServerPort,
-    api: Arc<ApiState>,
+    api: Arc<RoutedApi>,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     server_port.serve(Arc::new(ForwardedRequestHandler::new(&api, &shutdown)));
@@ -133,7 +133,7 @@ pub fn serve(
 
 /// Serves a client of a simulation. As over TLS, its request is dropped when it closes the connection.
 #[cfg(feature = "simulation")]
-pub async fn serve_stream(api: Arc<ApiState>, stream: tokio::io::DuplexStream) {
+pub async fn serve_stream(api: Arc<RoutedApi>, stream: tokio::io::DuplexStream) {
     let server = HttpServer::new(Arc::clone(&api), api.stopping.clone());
     let service = service_fn(|request| respond(Arc::clone(&server), RequestSource::Unix, NoHalfClose, request));
     server.drive(server.http1().serve_connection(TokioIo::new(stream), service)).await;
@@ -141,7 +141,7 @@ pub async fn serve_stream(api: Arc<ApiState>, stream: tokio::io::DuplexStream) {
 
 /// State shared by all connections.
 struct HttpServer {
-    api: Arc<ApiState>,
+    api: Arc<RoutedApi>,
     cache_misses: CacheMissTracker,
     shutdown: CancellationToken,
     clients: Arc<ConnectionCounts>,
@@ -320,7 +320,7 @@ async fn respond(
 }
 
 impl HttpServer {
-    fn new(api: Arc<ApiState>, shutdown: CancellationToken) -> Arc<Self> {
+    fn new(api: Arc<RoutedApi>, shutdown: CancellationToken) -> Arc<Self> {
         let clients = Arc::default();
         let watches = Arc::default();
         Arc::new(Self { api, cache_misses: CacheMissTracker::default(), shutdown, clients, watches })

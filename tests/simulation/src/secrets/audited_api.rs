@@ -12,7 +12,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use usher_cluster::agent::{Agent, ServerPort};
-use usher_http::{ApiState, Router};
+use usher_http::{ApiState, RoutedApi, Router};
 use usher_telemetry::{
     audit::{AuditGaps, AuditLog, AuditOptions, AuditSink},
     logging::{self, LogHub, LogRotation},
@@ -30,7 +30,7 @@ pub(super) struct AuditedApi {
     /// Number of the process on its host, from 0. Each has its own file.
     process: usize,
     writes: usize,
-    state: Arc<ApiState>,
+    state: Arc<RoutedApi>,
     gaps: Arc<AuditGaps>,
     serving: JoinHandle<()>,
 }
@@ -66,8 +66,6 @@ impl AuditedApi {
             forwards: Box::new(Vec::new),
             log,
             options: ArcSwap::default(),
-            router: Router::new(usher_consul::routes(Arc::default())),
-            web_pages: None,
             shared_replies: Default::default(),
             request_limiter: Default::default(),
             metrics: Default::default(),
@@ -75,6 +73,8 @@ impl AuditedApi {
             debug_config: Value::Null,
             stopping: CancellationToken::new(),
         });
+        let router = Router::new(usher_consul::routes(Arc::default()));
+        let state = Arc::new(RoutedApi { state, router, web_pages: None });
         let serving = tokio::spawn(usher_http::serve(Vec::new(), server_port, state.clone(), state.stopping.clone()));
         Self { host, process, writes: 0, state, gaps, serving }
     }

@@ -19,7 +19,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use usher_cluster::agent::{Agent, ServerPort};
-use usher_http::{ApiState, Control, ListenSocket, Options, RequestLimiter, Router, SharedReplies};
+use usher_http::{ApiState, Control, ListenSocket, Options, RequestLimiter, RoutedApi, Router, SharedReplies};
 use usher_platform::net::{ClientTcpStream, connect_tcp, local};
 use usher_telemetry::{
     logging::{self, LogHub},
@@ -33,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An agent that serves the API on its own port.
 pub(crate) struct TestServer {
-    pub(crate) api: Arc<ApiState>,
+    pub(crate) api: Arc<RoutedApi>,
     port: u16,
     shutdown: CancellationToken,
     serving: JoinHandle<()>,
@@ -47,18 +47,17 @@ pub(crate) async fn start_server(options: Options, socket: Option<&Path>) -> Tes
 }
 
 pub(crate) async fn serve_agent(agent: (Agent, ServerPort), options: Options, socket: Option<&Path>) -> TestServer {
-    serve_routes(agent, options, socket, ApiExtensions::router).await
+    serve_routes(agent, options, socket, None).await
 }
 
 async fn serve_routes(
     (agent, server_port): (Agent, ServerPort),
     options: Options,
     socket: Option<&Path>,
-    router: fn(&ApiExtensions) -> Router,
+    router: Option<Router>,
 ) -> TestServer {
     let (control, commands) = mpsc::channel(1);
     let shutdown = CancellationToken::new();
-    let extensions = ApiExtensions::default();
     let api = Arc::new(ApiState {
         agent,
         dns: None,
@@ -66,8 +65,6 @@ async fn serve_routes(
         log: LogHub::open(logging::Options { level: tracing::Level::ERROR, json: false, file: None, syslog: None })
             .unwrap(),
         options: ArcSwap::from_pointee(options),
-        router: router(&extensions),
-        web_pages: Some(extensions.logins.clone()),
         shared_replies: SharedReplies::default(),
         request_limiter: RequestLimiter::default(),
         metrics: AgentMetrics::default(),
@@ -75,7 +72,11 @@ async fn serve_routes(
         debug_config: json!({}),
         stopping: shutdown.clone(),
     });
-    extensions.start_tasks(&api);
+    let all = ApiExtensions::default().start(api);
+    let api = Arc::new(match router {
+        Some(router) => RoutedApi { router, web_pages: None, ..all },
+        None => all,
+    });
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let mut listeners = vec![ListenSocket::Tcp(listener).into()];

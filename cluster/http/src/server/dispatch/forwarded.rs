@@ -19,7 +19,7 @@ use crate::{
     forward::{CLIENT_IP_HEADER, SOURCE_NODE_HEADER, TOKEN_HEADER},
     reply::ApiError,
     response,
-    state::ApiState,
+    routed_api::RoutedApi,
 };
 
 /// Characters of a host's name that the audit log has.
@@ -28,13 +28,13 @@ const MAX_NAME_CHARS: usize = 512;
 /// Answers requests that other agents forward to this server.
 pub struct ForwardedRequestHandler {
     /// Weak, since the agent owns this handler.
-    api: Weak<ApiState>,
+    api: Weak<RoutedApi>,
     shutdown: CancellationToken,
 }
 
 impl ForwardedRequestHandler {
     /// Answers requests until `shutdown`.
-    pub fn new(api: &Arc<ApiState>, shutdown: &CancellationToken) -> Self {
+    pub fn new(api: &Arc<RoutedApi>, shutdown: &CancellationToken) -> Self {
         Self { api: Arc::downgrade(api), shutdown: shutdown.clone() }
     }
 }
@@ -74,7 +74,7 @@ impl ApiHandler for ForwardedRequestHandler {
     }
 
     fn admit_write(&self, client: &str) -> bool {
-        let admits = |api: Arc<ApiState>| {
+        let admits = |api: Arc<RoutedApi>| {
             api.request_limiter.take(&api.options.load().rate_limits, client, false, false, Instant::now()).is_ok()
         };
         self.api.upgrade().is_none_or(admits)

@@ -49,7 +49,7 @@ use super::origin_check;
 use crate::{
     access::GrantedAccess,
     body_limit::BodyLimit,
-    context::{AgentContext, RequestContext},
+    context::{AgentContext, InternalGet, RequestContext},
     forward,
     forward::{ForwardDecision, ForwardedRequest},
     options::Options,
@@ -60,7 +60,7 @@ use crate::{
     response_memory::MemoryHolder,
     response_sizes::RequestShape,
     route::{AnsweredBy, Auth, Route, RouteHandler},
-    state::ApiState,
+    routed_api::RoutedApi,
 };
 
 /// Response header: the caller may not read all of the results.
@@ -73,7 +73,7 @@ const RESTART_GRACE: HeaderName = HeaderName::from_static("x-usher-restart-grace
 /// Handles a client's request. The head is dropped before the handler runs: a blocking query may take minutes, and a
 /// single header keeps the connection's whole read buffer alive.
 pub(crate) async fn answer_client(
-    api: Arc<ApiState>,
+    api: Arc<RoutedApi>,
     cache_misses: &CacheMissTracker,
     peer: RequestSource,
     shutdown: CancellationToken,
@@ -119,7 +119,7 @@ pub(crate) async fn answer_client(
 }
 
 async fn process_and_record(
-    api: &Arc<ApiState>,
+    api: &Arc<RoutedApi>,
     options: &Arc<Options>,
     peer: RequestSource,
     shutdown: &CancellationToken,
@@ -145,7 +145,7 @@ async fn process_and_record(
 
 /// Handles a request that another agent forwarded.
 pub(crate) async fn answer_agent(
-    api: Arc<ApiState>,
+    api: Arc<RoutedApi>,
     shutdown: CancellationToken,
     request: Request<Bytes>,
 ) -> Result<Reply, ApiError> {
@@ -161,22 +161,28 @@ pub(crate) async fn answer_agent(
     add_report(&caller, outcome)
 }
 
-/// Runs a GET request of a handler with the caller's token.
-fn internal_get<'a>(cx: &'a AgentContext, peer: RequestSource, uri: &'a str) -> BoxFuture<'a, Result<Reply, ApiError>> {
-    async move {
-        let mut request = Request::get(uri);
-        if !cx.authorizer.secret().is_empty() {
-            request = request.header(forward::TOKEN_HEADER, cx.authorizer.secret());
+impl InternalGet for RoutedApi {
+    fn get<'a>(
+        self: Arc<Self>,
+        cx: &'a AgentContext,
+        peer: RequestSource,
+        uri: &'a str,
+    ) -> BoxFuture<'a, Result<Reply, ApiError>> {
+        async move {
+            let mut request = Request::get(uri);
+            if !cx.authorizer.secret().is_empty() {
+                request = request.header(forward::TOKEN_HEADER, cx.authorizer.secret());
+            }
+            let request = request.body(Bytes::new()).map_err(ApiError::bad_request)?;
+            process_request(&self, &self.options.load_full(), peer, &cx.shutdown, request, &CallerSlot::new()).await
         }
-        let request = request.body(Bytes::new()).map_err(ApiError::bad_request)?;
-        process_request(&cx.api, &cx.api.options.load_full(), peer, &cx.shutdown, request, &CallerSlot::new()).await
+        .boxed()
     }
-    .boxed()
 }
 
 /// Runs all steps of a request.
 async fn process_request<B: RequestBody>(
-    api: &Arc<ApiState>,
+    api: &Arc<RoutedApi>,
     options: &Arc<Options>,
     peer: RequestSource,
     shutdown: &CancellationToken,
@@ -184,7 +190,7 @@ async fn process_request<B: RequestBody>(
     caller: &CallerSlot,
 ) -> Result<Reply, ApiError> {
     match prepare(api, options, peer, shutdown, request, caller).await? {
-        PreparedRequest::Handler(forwarded, cx, body) => handle(api, forwarded, cx, body).await,
+        PreparedRequest::Handler(route, forwarded, cx, body) => handle(api, &route, forwarded, cx, body).await,
         PreparedRequest::Reply(reply) => Ok(reply),
     }
 }
@@ -193,13 +199,13 @@ async fn process_request<B: RequestBody>(
 #[allow(clippy::large_enum_variant, reason = "it is taken apart at once")]
 enum PreparedRequest<B> {
     /// A handler to run, here or on another agent. The body of a write is not read yet.
-    Handler(Option<ForwardedRequest>, RequestContext, Option<B>),
+    Handler(Arc<Route>, Option<ForwardedRequest>, RequestContext, Option<B>),
     Reply(Reply),
 }
 
 /// Runs all steps before the body is read.
 async fn prepare<B>(
-    api: &Arc<ApiState>,
+    api: &Arc<RoutedApi>,
     options: &Arc<Options>,
     peer: RequestSource,
     shutdown: &CancellationToken,
@@ -245,7 +251,7 @@ async fn prepare<B>(
     }
     let cx = RequestContext {
         options: Arc::clone(options),
-        route: Arc::clone(route),
+        is_cacheable: route.is_cacheable,
         source_node: match peer {
             RequestSource::Agent => header(&head.headers, forward::SOURCE_NODE_HEADER).to_owned(),
             RequestSource::Tcp(_) | RequestSource::Unix => api.agent.options().node_name.clone(),
@@ -279,12 +285,12 @@ async fn prepare<B>(
     let forwarded = may_forward
         .then(|| ForwardedRequest { method: route.method, uri: route.protocol.forwarded_uri(options, &path, &head) });
     let has_body = route.method != "GET";
-    Ok(PreparedRequest::Handler(forwarded, cx, has_body.then_some(body)))
+    Ok(PreparedRequest::Handler(route.clone(), forwarded, cx, has_body.then_some(body)))
 }
 
 /// The caller's token, and the ID of its login on the UI. Both may be empty.
 fn caller_secret(
-    api: &ApiState,
+    api: &RoutedApi,
     route: &Route,
     peer: RequestSource,
     params: &QueryParams,
@@ -302,12 +308,12 @@ fn caller_secret(
 
 /// Reads the body if there is one, and runs the handler here or on another agent.
 async fn handle<B: RequestBody>(
-    api: &Arc<ApiState>,
+    api: &Arc<RoutedApi>,
+    route: &Arc<Route>,
     forwarded: Option<ForwardedRequest>,
     mut cx: RequestContext,
     body: Option<B>,
 ) -> Result<Reply, ApiError> {
-    let route = &Arc::clone(&cx.route);
     let max_bytes = max_body_size(route.body, &cx.options);
     if route.body == BodyLimit::File {
         let agent = api.agent.options();
@@ -345,7 +351,7 @@ fn max_body_size(limit: BodyLimit, options: &Options) -> usize {
 
 /// Runs a request that changes access control. If it creates a token, that works here once the caller has it.
 async fn change_acl(
-    api: &Arc<ApiState>,
+    api: &Arc<RoutedApi>,
     route: &Route,
     forwarded: ForwardedRequest,
     cx: RequestContext,
@@ -360,7 +366,7 @@ async fn change_acl(
 
 /// Runs the request on the agent that can answer it.
 async fn forward_or_run(
-    api: &Arc<ApiState>,
+    api: &Arc<RoutedApi>,
     route: &Route,
     forwarded: ForwardedRequest,
     mut cx: RequestContext,
@@ -402,7 +408,7 @@ async fn forward_or_run(
     run_handler(api, route, cx).await
 }
 
-async fn run_handler(api: &Arc<ApiState>, route: &Route, mut cx: RequestContext) -> Result<Reply, ApiError> {
+async fn run_handler(api: &Arc<RoutedApi>, route: &Route, mut cx: RequestContext) -> Result<Reply, ApiError> {
     if api.agent.is_server() && is_limited(route) {
         let reads = route.method == "GET";
         let leader_only = matches!(route.answered_by, AnsweredBy::Leader);
@@ -417,7 +423,7 @@ async fn run_handler(api: &Arc<ApiState>, route: &Route, mut cx: RequestContext)
     let access = cx.access.clone();
     let shape = cx.shape;
     let handler = match &route.handler {
-        RouteHandler::Agent(handler) => handler(AgentContext { cx, api: Arc::clone(api), internal_get }),
+        RouteHandler::Agent(handler) => handler(AgentContext { cx, api: api.state.clone(), dispatcher: api.clone() }),
         RouteHandler::Datacenter(handler) => handler(cx),
     };
     // The queue may give up on a handler, which must not happen in the middle of a change.

@@ -11,9 +11,9 @@ use crate::{
     reply::{ApiError, Reply, RequestSource},
     response,
     route::{AnsweredBy, Route, RouteHandler},
+    routed_api::RoutedApi,
     router::{RouteMatch, Router},
     server::origin_check,
-    state::ApiState,
     web_pages::PathTarget,
 };
 
@@ -35,7 +35,7 @@ pub(super) struct RequestedRoute<'p> {
 
 /// Finds the route of a request.
 pub(super) fn find_route<'p>(
-    api: &ApiState,
+    api: &RoutedApi,
     options: &Options,
     peer: RequestSource,
     head: &'p Parts,
