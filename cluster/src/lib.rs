@@ -1,9 +1,9 @@
 //! A node of the cluster: everything that keeps the catalog (`usher_catalog`) correct, on top of Raft and gossip.
 //!
 //! ```text
-//!   agent ──► usher_local ──► role ──► usher_raft ──► usher_catalog ──► subscription (pushed to clients)
+//!   agent ──► usher_local ──► role ──► usher_raft ──► usher_catalog ──► usher_rpc (pushed to clients)
 //!     │                        │  ▲        ▲
-//!     │                        └ rpc ──────┤ entries, votes, snapshots between servers
+//!     │                        └ usher_rpc ┤ entries, votes, snapshots between servers
 //!     └──► usher_gossip ──► leader ────────┘
 //! ```
 //!

@@ -1,4 +1,5 @@
-//! The HTTP server, and the tools of every handler. It knows no route: its [`Router`] is given to it.
+//! The HTTP server, and the tools of every handler. Its [`Router`] is given to it. The only path that it knows is
+//! `/v1/acl/`, whose secrets it hides in logs even if no route matches.
 //!
 //! ```text
 //!   server ─► server::dispatch ─► router ─► a route's handler ─► reply ─► response

@@ -1,5 +1,5 @@
 //! Names that several writers change at once, by the commands that DNS updates (`dns/core/src/update`) and Eureka's clients
-//! (`cluster/api/src/eureka`) cause. Each writer adds entries of its own, and removes some of them later.
+//! (`cluster/ext/eureka`) cause. Each writer adds entries of its own, and removes some of them later.
 
 use std::{net::Ipv4Addr, time::Duration};
 

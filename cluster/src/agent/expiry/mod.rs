@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Renewals that need the cluster are beside their requests: a host's certificate and its copy of the CA certificate in
-//! `secrets::certificate`, and DNSSEC keys in `leader::dnssec_keys`.
+//! `secure::certificate`, and DNSSEC keys in `leader::dnssec_keys`.
 
 mod notices;
 

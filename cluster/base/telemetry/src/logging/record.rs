@@ -225,7 +225,7 @@ mod tests {
             ("agent.http", "agent.http"),
             ("usher_raft::store", "agent.server.raft"),
             ("usher_cluster::agent", "agent"),
-            ("usher_api::server::dispatch", "agent.http"),
+            ("usher_http::server::dispatch", "agent.http"),
             ("usher::commands", "agent"),
             ("usher_dns::serve", "agent.dns"),
             ("openraft::core", "agent.server.raft"),
