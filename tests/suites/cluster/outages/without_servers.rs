@@ -143,10 +143,10 @@ fn a_result_from_before_a_long_downtime_counts_for_nothing() {
     let check = json!({"HTTP": backend.url("/"), "Interval": "1s", "Timeout": "1h"});
     cluster["c1"].put("/v1/agent/service/register", &json!({"Name": "database", "Check": check}));
     let database = "database.service.consul A";
-    // Until its list of names has the service, an agent that has just started may answer without caching it.
     wait_for_reply(&cluster["s1"], database, (NoError, 1), "");
-    cluster["s1"].register_external("later");
-    wait_for_reply(&cluster["c1"], "later.service.consul A", (NoError, 1), "");
+    // An agent that has just started may answer without having cached the service, or the data that a denial needs.
+    eventually("the service is cached", || cluster["c1"].try_json("/v1/health/service/database?stale"));
+    wait_for_reply(&cluster["c1"], "none.service.consul A", (NXDomain, 0), "");
     wait_for_reply(&cluster["c1"], database, (NoError, 1), "");
     cluster["s1"].kill();
     cluster["c1"].stop(Signal::TERM);
