@@ -109,8 +109,12 @@ impl ClusterHost {
     fn write_config(&self) {
         let mut config = json!({
             "node_name": self.name, "bind_addr": self.address.to_string(), "client_addr": self.address.to_string(),
-            "data_dir": self.data_dir(), "dns_config": {"host_resolvers": []},
+            "data_dir": self.data_dir(),
         });
+        // Consul refuses this setting, and the released binaries do not send registered names to the host's resolvers.
+        if self.launcher.binary.is_none() {
+            merge(&mut config, json!({"dns_config": {"host_resolvers": []}}));
+        }
         if let HostRole::Server { bootstrap_expect } = self.role {
             merge(&mut config, json!({"server": true}));
             if bootstrap_expect > 0 {
