@@ -27,17 +27,17 @@ pub(super) fn many(binary: &Path) -> Result<Vec<Figure>> {
     let directory = tempfile::tempdir()?;
     let agent = durable(binary, directory.path())?;
     let mut writer = agent.client()?;
+    let mut indexes = Vec::with_capacity(WATCHERS);
     for watcher in 0..WATCHERS {
-        writer.request("PUT", &format!("/v1/kv/watched/{watcher}"), "0")?;
+        let path = format!("/v1/kv/watched/{watcher}");
+        writer.request("PUT", &path, "0")?;
+        let stored: serde_json::Value = serde_json::from_str(&writer.request("GET", &path, "")?)?;
+        indexes.push(stored[0]["ModifyIndex"].as_u64().context("a key without an index")?);
     }
-    // The index of the last key is higher than that of all others.
-    let newest = writer.request("GET", &format!("/v1/kv/watched/{}", WATCHERS - 1), "")?;
-    let newest: serde_json::Value = serde_json::from_str(&newest)?;
-    let index = newest[0]["ModifyIndex"].as_u64().context("a key without an index")?;
     thread::sleep(Duration::from_secs(1));
     let before = agent.rss_mib()?;
     let mut watchers = Vec::with_capacity(WATCHERS);
-    for watcher in 0..WATCHERS {
+    for (watcher, index) in indexes.iter().enumerate() {
         let mut client = agent.client()?;
         let line = format!("GET /v1/kv/watched/{watcher}?index={index}&wait=10m HTTP/1.1\r\nHost: localhost\r\n\r\n");
         client.send(line.as_bytes())?;
