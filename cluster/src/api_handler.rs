@@ -1,4 +1,4 @@
-//! What a server needs of the HTTP API, which is built on this crate.
+//! The interface through which a server calls the HTTP API, which is built on this crate.
 
 use std::{net::IpAddr, sync::Arc};
 
