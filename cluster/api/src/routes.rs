@@ -5,7 +5,7 @@ use usher_http::{
     context::AgentContext,
     route::{
         AnsweredBy::{AnyAgent, Leader, LeaderUnlessStale, Server, Subscription},
-        Auth, Route, delete, get, post, put,
+        Auth, Route, delete, get, post, put, queued,
     },
 };
 
@@ -39,14 +39,14 @@ fn agent_routes(agentless: Option<AgentlessNode>) -> Vec<Route> {
         get("/v1/agent/dns/history", Auth::AgentRead, agent::query_stats::history),
         get("/v1/agent/dns/tail", Auth::AgentRead, agent::query_tail::tail),
         get("/v1/agent/forwards", Auth::AgentRead, agent::dns::forwards),
-        get("/v1/agent/members", Auth::Filtered, agent::members),
+        get("/v1/agent/members", Auth::Filtered, queued(agent::members)),
         put("/v1/agent/join/", Auth::AgentWrite, agent::join),
         put("/v1/agent/force-leave/", Auth::OperatorWrite, agent::force_leave).by(AnyAgent),
         put("/v1/agent/leave", Auth::AgentWrite, agent::leave),
         put("/v1/agent/reload", Auth::AgentWrite, agent::reload),
-        get("/v1/agent/services", Auth::Filtered, agent::services::services).namespaced(),
+        get("/v1/agent/services", Auth::Filtered, queued(agent::services::services)).namespaced(),
         get("/v1/agent/service/", Auth::InHandler, agent::services::service).namespaced(),
-        get("/v1/agent/checks", Auth::Filtered, agent::services::checks).namespaced(),
+        get("/v1/agent/checks", Auth::Filtered, queued(agent::services::checks)).namespaced(),
         get("/v1/agent/health/service/id/", Auth::Filtered, agent::health::by_id).namespaced(),
         get("/v1/agent/health/service/name/", Auth::Filtered, agent::health::by_name).namespaced(),
         put("/v1/agent/service/register", Auth::InHandler, agent::registration::register_service).namespaced(),
@@ -89,9 +89,9 @@ fn catalog_routes(agentless: Option<AgentlessNode>) -> Vec<Route> {
             .by(Subscription(SubscriptionKey::node))
             .namespaced()
             .cacheable(),
-        get("/v1/catalog/history/", Auth::Filtered, history::service).by(Server).cacheable(),
-        get("/v1/catalog/dns/top", Auth::Filtered, catalog::query_reports::top).by(Server).cacheable(),
-        get("/v1/catalog/dns/clients", Auth::Filtered, catalog::query_reports::clients).by(Server).cacheable(),
+        get("/v1/catalog/history/", Auth::Filtered, queued(history::service)).by(Server).cacheable(),
+        get("/v1/catalog/dns/top", Auth::Filtered, queued(catalog::query_reports::top)).by(Server).cacheable(),
+        get("/v1/catalog/dns/clients", Auth::Filtered, queued(catalog::query_reports::clients)).by(Server).cacheable(),
         get("/v1/catalog/fail-open", Auth::Filtered, fail_open::list).by(Server).cacheable().unlimited(),
         put("/v1/catalog/fail-open/", Auth::InHandler, fail_open::set).by(Server).unlimited(),
         delete("/v1/catalog/fail-open/", Auth::InHandler, fail_open::remove).by(Server).unlimited(),

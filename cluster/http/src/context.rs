@@ -10,6 +10,7 @@
 
 use std::{
     fs::File,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
     net::IpAddr,
     ops::Deref,
     sync::{
@@ -36,8 +37,8 @@ use super::{
     options::Options,
     params::QueryParams,
     pinned_subscription::PinnedSubscription,
+    render_queue::{MAX_WAIT, TurnKey},
     reply::{ApiError, Reply, RequestSource},
-    response_sizes::RequestShape,
     shared_replies::SharedReplies,
     state::ApiState,
 };
@@ -49,9 +50,10 @@ pub struct RequestContext {
     /// Whether `?cached` allows a stale result on this route.
     pub(crate) is_cacheable: bool,
     pub params: QueryParams,
+    /// The pattern of the route.
+    pub(crate) route: &'static str,
     /// The decoded path after the route's prefix; empty on exact routes.
     pub path_param: String,
-    pub shape: RequestShape,
     /// The node name of the agent that the client sent the request to. That agent may have forwarded it.
     pub source_node: String,
     /// The client's address, if known.
@@ -81,7 +83,7 @@ pub struct RequestContext {
     pub body_file: Option<File>,
     /// The subscription that a client agent answers from.
     pub subscription: Option<PinnedSubscription>,
-    pub shared_replies: SharedReplies,
+    pub(crate) shared_replies: SharedReplies,
     /// Ends blocking queries when the agent stops.
     pub shutdown: CancellationToken,
 }
@@ -109,6 +111,29 @@ impl Deref for AgentContext {
     fn deref(&self) -> &RequestContext {
         &self.cx
     }
+}
+
+impl AsRef<RequestContext> for AgentContext {
+    fn as_ref(&self) -> &RequestContext {
+        &self.cx
+    }
+}
+
+impl AsRef<RequestContext> for RequestContext {
+    fn as_ref(&self) -> &RequestContext {
+        self
+    }
+}
+
+/// Runs `render` on a blocking thread, for a response that may be large. The request must have changed nothing, since it
+/// gets status 429 if too many others wait.
+pub async fn render_in_queue<C: AsRef<RequestContext> + Send + 'static>(
+    cx: C,
+    render: impl FnOnce(&C) -> Result<Reply, ApiError> + Send + 'static,
+) -> Result<Reply, ApiError> {
+    let (queue, key) = (cx.as_ref().shared_replies.queue.clone(), cx.as_ref().turn_key());
+    let reply = queue.run(key, Instant::now() + MAX_WAIT, move || render(&cx)).await?;
+    Ok(Reply { is_of_read: true, ..reply })
 }
 
 impl AgentContext {
@@ -149,6 +174,14 @@ impl RequestContext {
         // Boxed: the future of a waiting query must stay small.
         Box::pin(self.access.verify()).await?;
         Ok(has_changed)
+    }
+
+    /// The request's place in the render queue. `?near=` only orders the items, so it makes no other selection.
+    pub(crate) fn turn_key(&self) -> TurnKey {
+        let mut hasher = DefaultHasher::new();
+        self.path_param.hash(&mut hasher);
+        self.params.content_pairs().filter(|(name, _)| name != "near").for_each(|pair| pair.hash(&mut hasher));
+        TurnKey { route: self.route, selection: hasher.finish() }
     }
 
     /// Returns a token that ends the waits of this request alone.

@@ -32,7 +32,6 @@ pub mod reply;
 mod request_limiter;
 pub mod response;
 pub mod response_memory;
-pub mod response_sizes;
 pub mod route;
 mod routed_api;
 pub mod router;

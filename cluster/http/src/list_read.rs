@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use usher_catalog::{CatalogState, Indexed, Topic, authz::ReadClass, kv::KvPair};
-use usher_model::permission::Resource;
+use usher_catalog::{CatalogState, Indexed, ServiceInstance, Topic, authz::ReadClass, kv::KvPair};
+use usher_model::{Check, Service, permission::Resource};
 
 use super::{
     context::RequestContext,
@@ -14,8 +14,8 @@ use super::{
     shared_replies::{DataVersion, RenderedData, ReplyKey},
 };
 
-/// A service with more instances is rendered on a blocking thread, and shared.
-const MAX_INLINE_INSTANCES: usize = 64;
+/// The approximate size in JSON of a node, a service or a check, without its metadata, tags and output.
+const FIXED_FIELDS_BYTES: usize = 320;
 
 /// Reads a list. `index_of` is the index that pairs with `topic`, and `render` serialises the list for the caller. It may
 /// consult only the permissions that [`read_class`] names for the topic.
@@ -27,7 +27,7 @@ pub async fn read(
 ) -> Result<Reply, ApiError> {
     let read = |state: &CatalogState| Indexed { index: index_of(state), value: state.clone() };
     let (state, meta) = query::read(&cx, topic.clone(), read).await?;
-    if is_small(&cx, &state, &topic) {
+    if is_small(&state, &topic) {
         return Ok(render(&cx, &state)?.with_meta(meta));
     }
     let seen = version_of(&cx, &state, &topic);
@@ -71,8 +71,8 @@ pub async fn share(
             let (reply, data) = render(&reader)?;
             Ok((reply, RenderedData { is_filtered: reader.filtered_by_acls.load(Ordering::Relaxed), ..data }))
         });
-        let key = ReplyKey { route: cx.shape.route, request: request.clone(), read_class: class };
-        let (reply, data) = cx.shared_replies.get(cx.shape, key, seen, render).await?;
+        let key = ReplyKey { route: cx.route, request: request.clone(), read_class: class };
+        let (reply, data) = cx.shared_replies.get(cx.turn_key(), key, seen, render).await?;
         if !data.version.is_same(seen) {
             // The data may be newer than the caller's permissions.
             cx.access.verify().await?;
@@ -96,21 +96,46 @@ fn read_class(cx: &RequestContext, topic: &Topic) -> ReadClass {
     }
 }
 
-/// Whether the topic has too few items to be worth another thread.
-fn is_small(cx: &RequestContext, state: &CatalogState, topic: &Topic) -> bool {
-    let was_small = || cx.shared_replies.queue.large_rendering(cx.shape).is_none();
+/// Whether the topic has too little data to be worth another thread.
+fn is_small(state: &CatalogState, topic: &Topic) -> bool {
     match topic {
         Topic::Service(name) | Topic::ServiceChecks(name) => {
-            state.service(name).value.is_none_or(|entry| entry.instances.len() <= MAX_INLINE_INSTANCES) && was_small()
+            state.service(name).value.is_none_or(|entry| are_small(entry.instances.iter().map(|it| instance_size(it))))
         }
-        Topic::Node(_) | Topic::NodeServices(_) | Topic::NodeChecks(_) | Topic::SessionsOfNode(_) => was_small(),
-        Topic::Key(key) => state.key(key).value.is_none_or(|pair| json_size(&pair) < MIN_LARGE_BYTES),
-        Topic::KeyPrefix(prefix) => {
-            let mut pairs = state.pairs_with_prefix(prefix).value;
-            pairs.try_fold(MIN_LARGE_BYTES, |room, pair| room.checked_sub(json_size(pair))).is_some()
+        Topic::Node(name) | Topic::NodeServices(name) | Topic::NodeChecks(name) => {
+            state.node(name).value.is_none_or(|entry| {
+                let services = entry.services.iter().map(|it| service_size(it));
+                are_small(services.chain(entry.checks.iter().map(|it| check_size(it))))
+            })
         }
+        Topic::SessionsOfNode(name) => are_small(state.sessions_of_node(name).value.iter().map(|_| FIXED_FIELDS_BYTES)),
+        Topic::Key(key) => are_small(state.key(key).value.as_deref().map(json_size)),
+        Topic::KeyPrefix(prefix) => are_small(state.pairs_with_prefix(prefix).value.map(|it| json_size(it))),
         _ => false,
     }
+}
+
+/// Whether items with these sizes make a small response. Reads only as many as it takes to tell.
+pub fn are_small(sizes: impl IntoIterator<Item = usize>) -> bool {
+    sizes.into_iter().try_fold(MIN_LARGE_BYTES, usize::checked_sub).is_some()
+}
+
+/// The approximate size of an instance in JSON, with its node and its checks.
+pub fn instance_size(instance: &ServiceInstance) -> usize {
+    let node = FIXED_FIELDS_BYTES + metadata_size(&instance.node.meta);
+    node + service_size(&instance.service) + instance.checks.iter().map(|it| check_size(it)).sum::<usize>()
+}
+
+fn service_size(service: &Service) -> usize {
+    FIXED_FIELDS_BYTES + metadata_size(&service.meta) + service.tags.iter().map(String::len).sum::<usize>()
+}
+
+fn check_size(check: &Check) -> usize {
+    FIXED_FIELDS_BYTES + check.output.len() + check.notes.len()
+}
+
+fn metadata_size<'m>(metadata: impl IntoIterator<Item = (&'m String, &'m String)>) -> usize {
+    metadata.into_iter().map(|(key, value)| key.len() + value.len()).sum()
 }
 
 /// The approximate size of a pair in JSON.

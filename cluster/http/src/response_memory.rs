@@ -75,12 +75,17 @@ impl ResponseMemory {
         known.filter(|known| known.has_content_of(&body)).unwrap_or_else(|| Arc::new(body))
     }
 
+    /// Bytes of the responses that are being sent.
+    pub(crate) fn used_bytes(&self) -> usize {
+        self.0.lock().used_bytes()
+    }
+
     /// Charges a body to the `holders` of a client. `None` if one of them is at its limit, and does not hold it yet.
     pub(crate) fn charge(&self, body: &Arc<SharedBody>, mut holders: Vec<MemoryHolder>) -> Option<MemoryCharge> {
         holders.push(MemoryHolder::Everybody);
         let address = body.plain.as_ptr().addr();
         let mut ledger = self.0.lock();
-        let used_bytes = ledger.accounts.get(&MemoryHolder::Everybody).map_or(0, |account| account.bytes);
+        let used_bytes = ledger.used_bytes();
         let is_at_limit = |holder: &MemoryHolder| {
             let limit = holder.limit(MAX_BYTES.saturating_sub(used_bytes));
             ledger.accounts.get(holder).is_some_and(|it| it.bytes >= limit && !it.responses.contains_key(&address))
@@ -95,6 +100,10 @@ impl ResponseMemory {
 }
 
 impl MemoryLedger {
+    fn used_bytes(&self) -> usize {
+        self.accounts.get(&MemoryHolder::Everybody).map_or(0, |account| account.bytes)
+    }
+
     fn add(&mut self, holder: &MemoryHolder, buffer: &Bytes) {
         let account = self.accounts.entry(holder.clone()).or_default();
         let responses = account.responses.entry(buffer.as_ptr().addr()).or_default();
@@ -149,10 +158,9 @@ impl Drop for MemoryCharge {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared_body::HeldBytes;
 
     fn body(content: Vec<u8>) -> SharedBody {
-        SharedBody::new("text/plain".into(), false, content, &HeldBytes::default())
+        SharedBody::new("text/plain".into(), false, content)
     }
 
     fn client(host: u8, port: u16) -> Vec<MemoryHolder> {
@@ -178,14 +186,13 @@ mod tests {
     fn equal_bodies_are_shared_and_counted_once() {
         let memory = ResponseMemory::default();
         let send = |text: &str| memory.charge(&memory.share(body(text.into())), client(1, 1)).unwrap();
-        let used_bytes = || memory.0.lock().accounts[&MemoryHolder::Everybody].bytes;
         let [first, second, other] = ["one", "one", "two"].map(send);
         assert!(Arc::ptr_eq(&first.body, &second.body) && other.body.plain == "two");
         drop(first);
-        assert_eq!(used_bytes(), 6);
+        assert_eq!(memory.used_bytes(), 6);
         let indented = second.attach_to("  one".into());
-        assert_eq!((&*indented, used_bytes()), (b"  one".as_slice(), 11));
+        assert_eq!((&*indented, memory.used_bytes()), (b"  one".as_slice(), 11));
         drop(indented);
-        assert_eq!(used_bytes(), 3);
+        assert_eq!(memory.used_bytes(), 3);
     }
 }

@@ -7,7 +7,7 @@ use usher_catalog::SubscriptionKey;
 
 use super::{
     body_limit::BodyLimit,
-    context::{AgentContext, RequestContext},
+    context::{AgentContext, RequestContext, render_in_queue},
     options::Options,
     params::QueryParams,
     reply::{ApiError, Reply},
@@ -192,6 +192,13 @@ pub fn post<C>(pattern: &'static str, auth: Auth, handler: impl Handler<C>) -> R
 
 pub fn delete<C>(pattern: &'static str, auth: Auth, handler: impl Handler<C>) -> Route {
     Route::new("DELETE", pattern, auth, handler.boxed())
+}
+
+/// The handler of a list that may be large, and that needs no waiting. See [`render_in_queue`].
+pub fn queued<C: AsRef<RequestContext> + Send + 'static>(
+    render: fn(&C) -> Result<Reply, ApiError>,
+) -> impl Fn(C) -> HandlerFuture {
+    move |cx| Box::pin(render_in_queue(cx, render))
 }
 
 /// The points in which the clients of a route differ from those of Consul's API.

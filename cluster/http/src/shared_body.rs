@@ -1,52 +1,12 @@
 //! A response body that many responses send, with its indented and compressed forms.
 
-use std::{
-    borrow::Cow,
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-};
+use std::{borrow::Cow, io};
 
 use bytes::Bytes;
 use tokio::sync::{OnceCell, mpsc};
 use usher_platform::blocking;
 
 use super::body_encoding::{PIECE_SIZE, compress, pretty_print};
-
-/// Counts the bytes of shared bodies, until the last response has sent them. Clones share the count.
-#[derive(Clone, Default)]
-pub(crate) struct HeldBytes(Arc<AtomicUsize>);
-
-struct CountedBuffer {
-    buffer: Vec<u8>,
-    held: HeldBytes,
-}
-
-impl HeldBytes {
-    pub(crate) fn total(&self) -> usize {
-        self.0.load(Ordering::Relaxed)
-    }
-
-    fn count(&self, mut buffer: Vec<u8>) -> Bytes {
-        buffer.shrink_to_fit();
-        self.0.fetch_add(buffer.len(), Ordering::Relaxed);
-        Bytes::from_owner(CountedBuffer { buffer, held: self.clone() })
-    }
-}
-
-impl AsRef<[u8]> for CountedBuffer {
-    fn as_ref(&self) -> &[u8] {
-        &self.buffer
-    }
-}
-
-impl Drop for CountedBuffer {
-    fn drop(&mut self) {
-        self.held.0.fetch_sub(self.buffer.len(), Ordering::Relaxed);
-    }
-}
 
 pub struct SharedBody {
     pub content_type: Cow<'static, str>,
@@ -56,19 +16,18 @@ pub struct SharedBody {
     compressed: OnceCell<Bytes>,
     indented: OnceCell<Bytes>,
     indented_and_compressed: OnceCell<Bytes>,
-    held: HeldBytes,
 }
 
 impl SharedBody {
-    pub(crate) fn new(content_type: Cow<'static, str>, may_indent: bool, plain: Vec<u8>, held: &HeldBytes) -> Self {
+    pub(crate) fn new(content_type: Cow<'static, str>, may_indent: bool, mut plain: Vec<u8>) -> Self {
+        plain.shrink_to_fit();
         Self {
             content_type,
             may_indent,
-            plain: held.count(plain),
+            plain: plain.into(),
             compressed: OnceCell::new(),
             indented: OnceCell::new(),
             indented_and_compressed: OnceCell::new(),
-            held: held.clone(),
         }
     }
 
@@ -87,7 +46,13 @@ impl SharedBody {
             (true, false) => Ok(pretty_print(&plain)),
             (false, _) => compress(&plain),
         };
-        form.get_or_try_init(async || Ok(self.held.count(blocking::run(encode).await??))).await.cloned()
+        form.get_or_try_init(async || Ok(blocking::run(encode).await??.into_boxed_slice().into())).await.cloned()
+    }
+
+    /// Bytes of all its forms.
+    pub(crate) fn size(&self) -> usize {
+        let encoded = [&self.compressed, &self.indented, &self.indented_and_compressed];
+        self.plain.len() + encoded.into_iter().filter_map(OnceCell::get).map(Bytes::len).sum::<usize>()
     }
 
     pub(crate) fn has_content_of(&self, other: &Self) -> bool {

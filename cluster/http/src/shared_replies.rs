@@ -9,7 +9,6 @@
 //! many readers wait, two renderings serve them all.
 
 use std::{
-    borrow::Cow,
     collections::HashMap,
     sync::{Arc, Weak},
     time::Duration,
@@ -21,11 +20,10 @@ use tokio::time::{Instant, timeout_at};
 use usher_catalog::{ServiceEntry, authz::ReadClass};
 
 use super::{
-    render_queue::{MAX_WAIT, RenderQueue, too_busy},
+    render_queue::{MAX_WAIT, RenderQueue, TurnKey, too_busy},
     reply::{ApiError, Reply, ReplyBody},
     response_memory::{MAX_BYTES, MIN_LARGE_BYTES, MemoryHolder, ResponseMemory},
-    response_sizes::RequestShape,
-    shared_body::{HeldBytes, SharedBody},
+    shared_body::SharedBody,
 };
 
 /// Slots that are kept without a reader.
@@ -94,17 +92,16 @@ type RenderSlot = Arc<tokio::sync::Mutex<Option<SharedRendering>>>;
 pub struct SharedReplies {
     /// Each slot with the arrival of its last reader.
     slots: Arc<Mutex<HashMap<ReplyKey, (RenderSlot, Instant)>>>,
-    pub queue: RenderQueue,
-    held: HeldBytes,
+    pub queue: Arc<RenderQueue>,
     sending: ResponseMemory,
 }
 
 impl SharedReplies {
     /// A reply for `key` with the data of version `seen` or newer. `render` renders the data that is current when it runs.
     /// Only its status and its body count.
-    pub async fn get(
+    pub(crate) async fn get(
         &self,
-        shape: RequestShape,
+        turn: TurnKey,
         key: ReplyKey,
         seen: &DataVersion,
         render: Box<dyn FnOnce() -> Result<(Reply, RenderedData), ApiError> + Send>,
@@ -119,7 +116,7 @@ impl SharedReplies {
         *slot = None;
         let replies = self.clone();
         // The slot goes along, so that the result is kept even if this reader disconnects.
-        let rendering = self.queue.run(shape, deadline, move || {
+        let rendering = self.queue.run(turn, deadline, move || {
             let began = Instant::now();
             let (reply, data) = render()?;
             // A stream has one reader.
@@ -127,10 +124,11 @@ impl SharedReplies {
                 return Ok((reply, data));
             }
             let reuse = if data.may_age { (began.elapsed() * REUSE_FACTOR).min(MAX_REUSE) } else { Duration::ZERO };
-            let body = Arc::new(replies.hold(reply.body)?);
+            let body = Arc::new(shared_body(reply.body)?);
+            replies.make_room_for(&body);
             Ok(slot.insert(SharedRendering { data, status: reply.status, body, serves_until: began + reuse }).share())
         });
-        rendering.await?
+        rendering.await
     }
 
     /// Charges a large reply of any handler to the `holders` of its client. Only that of a read may be refused, since a
@@ -143,7 +141,7 @@ impl SharedReplies {
     ) -> Result<Reply, ApiError> {
         let body = match reply.body {
             ReplyBody::Json(ref bytes) | ReplyBody::Text(_, ref bytes) if bytes.len() >= MIN_LARGE_BYTES => {
-                self.sending.share(self.hold(reply.body)?)
+                self.sending.share(shared_body(reply.body)?)
             }
             ReplyBody::Shared(body, None) => body,
             _ => return Ok(reply),
@@ -158,6 +156,7 @@ impl SharedReplies {
     /// Drops the renderings that have had no reader for a while.
     pub(crate) fn sweep(&self) {
         self.drop_idle(KEEP);
+        self.queue.sweep();
     }
 
     fn drop_idle(&self, idle: Duration) {
@@ -175,17 +174,27 @@ impl SharedReplies {
         slot.clone()
     }
 
-    /// Counts a body. Renderings without a reader make room for it.
-    fn hold(&self, body: ReplyBody) -> Result<SharedBody, ApiError> {
-        let (content_type, may_indent, bytes) = match body {
-            ReplyBody::Json(json) => (Cow::Borrowed("application/json"), true, json),
-            ReplyBody::Text(content_type, text) => (content_type, false, text),
-            _ => return Err(ApiError::internal("only a buffered body can be shared")),
+    /// Drops the renderings without a reader if they, the responses being sent and a new `body` exceed the limit together.
+    fn make_room_for(&self, body: &SharedBody) {
+        if body.size() < MIN_LARGE_BYTES {
+            return;
+        }
+        let idle_size = |(slot, _): &(RenderSlot, Instant)| {
+            let slot = slot.try_lock().ok()?;
+            slot.as_ref().filter(|last| Arc::strong_count(&last.body) == 1).map(|last| last.body.size())
         };
-        if self.held.total() > MAX_BYTES {
+        let idle_bytes: usize = self.slots.lock().values().filter_map(idle_size).sum();
+        if idle_bytes + self.sending.used_bytes() + body.size() > MAX_BYTES {
             self.drop_idle(Duration::ZERO);
         }
-        Ok(SharedBody::new(content_type, may_indent, bytes, &self.held))
+    }
+}
+
+fn shared_body(body: ReplyBody) -> Result<SharedBody, ApiError> {
+    match body {
+        ReplyBody::Json(json) => Ok(SharedBody::new("application/json".into(), true, json)),
+        ReplyBody::Text(content_type, text) => Ok(SharedBody::new(content_type, false, text)),
+        _ => Err(ApiError::internal("only a buffered body can be shared")),
     }
 }
 
@@ -208,7 +217,6 @@ mod tests {
     use futures_util::future::join_all;
 
     use super::*;
-    use crate::response_sizes::ExpectedSize;
 
     /// Reads version `seen`. Each rendering gets the next number as its version.
     async fn read(
@@ -225,7 +233,7 @@ mod tests {
             Ok((Reply::bytes("text/plain", vec![0; bytes]), data))
         });
         let key = ReplyKey { route: "test", request: request.to_owned(), read_class };
-        let found = replies.get(RequestShape::default(), key, &DataVersion::Catalog(seen), render).await;
+        let found = replies.get(TurnKey::default(), key, &DataVersion::Catalog(seen), render).await;
         found.map(|(reply, data)| (reply.body, data.index)).map_err(|error| error.status)
     }
 
@@ -246,8 +254,8 @@ mod tests {
     async fn readers_of_different_versions_are_served_by_a_rendering_that_began_after_them() {
         let replies = SharedReplies::default();
         let renderings = Arc::default();
-        let lane = replies.queue.permits(ExpectedSize::Unknown);
-        let permits = lane.acquire_many(lane.available_permits().try_into().unwrap()).await;
+        let free = &replies.queue.permits;
+        let permits = free.acquire_many(free.available_permits().try_into().unwrap()).await;
         let readers = (100..600).map(|seen| read(&replies, &renderings, ("web", ReadClass::Everything), seen, 10));
         let mut readers: Vec<_> = readers.map(Box::pin).collect();
         for reader in &mut readers {
@@ -256,6 +264,19 @@ mod tests {
         drop(permits);
         assert!(join_all(readers).await.iter().all(Result::is_ok));
         assert_eq!(renderings.load(Ordering::SeqCst), 1);
+    }
+
+    #[tokio::test]
+    async fn idle_renderings_make_room_at_the_limit() {
+        let replies = SharedReplies::default();
+        let renderings = Arc::default();
+        let index_of = async |request, seen| {
+            read(&replies, &renderings, (request, ReadClass::Everything), seen, MAX_BYTES / 2).await.unwrap().1
+        };
+        assert_eq!([index_of("a", 1).await, index_of("b", 2).await, index_of("a", 1).await], [1, 2, 1]);
+        assert_eq!([index_of("c", 3).await, index_of("c", 3).await, index_of("a", 1).await], [3, 3, 4]);
+        let _unread = replies.admit(Reply::bytes("", vec![0; MAX_BYTES / 2]), Vec::new, true);
+        assert_eq!([index_of("c", 0).await, index_of("a", 4).await], [5, 6], "responses being sent count, too");
     }
 
     #[tokio::test]

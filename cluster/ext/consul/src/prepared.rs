@@ -21,7 +21,7 @@ use usher_catalog::{
 use usher_http::{
     body,
     body::{BodyError, BodyFields},
-    context::{ItemPermission, RequestContext},
+    context::{ItemPermission, RequestContext, render_in_queue},
     list_read, query,
     reply::{ApiError, QueryMeta, Reply},
 };
@@ -64,7 +64,7 @@ fn authorize(cx: &RequestContext, query: &PreparedQuery) -> Result<(), ApiError>
 /// `GET /v1/query/:id`, `/v1/query/:name/execute` and `/v1/query/:name/explain`.
 pub(crate) async fn get(cx: RequestContext) -> Result<Reply, ApiError> {
     match QueryAction::of(&cx.path_param) {
-        (QueryAction::Execute, name) => execute(&cx, name).await,
+        (QueryAction::Execute, name) => execute(name.to_owned(), cx).await,
         (QueryAction::Explain, name) => explain(&cx, name).await,
         (QueryAction::Manage, _) => read_one(&cx).await,
     }
@@ -186,7 +186,8 @@ fn resolve_query(state: &CatalogState, name: &str) -> Result<PreparedQuery, ApiE
     }
 }
 
-async fn execute(cx: &RequestContext, name: &str) -> Result<Reply, ApiError> {
+async fn execute(name: String, request: RequestContext) -> Result<Reply, ApiError> {
+    let (cx, name) = (&request, name.as_str());
     check_name(cx, name)?;
     let limit = limit(cx.params.value("limit"))?;
     let own = cx.datacenter()?;
@@ -232,15 +233,19 @@ async fn execute(cx: &RequestContext, name: &str) -> Result<Reply, ApiError> {
     }
     let max = [query.service.limit, limit].into_iter().filter(|limit| *limit > 0).min();
     instances.truncate(max.map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX)));
-    let view = ExecuteView {
-        service: &query.service.name,
-        nodes: instances.iter().map(|instance| HealthView::with_nulls(instance)).collect(),
-        dns: DnsView { ttl: &query.ttl },
-        datacenter: &datacenter,
-        failovers,
-        meta: QueryMetaView::from(&meta),
+    let is_small = list_read::are_small(instances.iter().map(|it| list_read::instance_size(it)));
+    let render = move |_: &RequestContext| {
+        let view = ExecuteView {
+            service: &query.service.name,
+            nodes: instances.iter().map(|instance| HealthView::with_nulls(instance)).collect(),
+            dns: DnsView { ttl: &query.ttl },
+            datacenter: &datacenter,
+            failovers,
+            meta: QueryMetaView::from(&meta),
+        };
+        Ok(Reply::json(&view)?.with_meta(meta))
     };
-    Ok(Reply::json(&view)?.with_meta(meta))
+    if is_small { render(cx) } else { render_in_queue(request, render).await }
 }
 
 /// Parses `?limit=`. 0 and negative values mean no limit.

@@ -23,12 +23,11 @@ use usher_http::{
     body,
     body::{BodyError, BodyFields},
     body_encoding::stream_json_list,
-    context::RequestContext,
-    list_read::json_size,
+    context::{RequestContext, render_in_queue},
+    list_read::{are_small, json_size},
     query,
     query::QueryOptions,
     reply::{ApiError, Consistency, Reply, ReplyBody},
-    response_memory::MIN_LARGE_BYTES,
     warnings,
 };
 use usher_model::{
@@ -80,7 +79,7 @@ pub(crate) async fn txn(cx: RequestContext) -> Result<Reply, ApiError> {
     if outcome.is_err() {
         warnings.clear();
     }
-    Ok(warnings::report(render_outcome(&cx, datacenter, outcome, reads).await?, &warnings))
+    Ok(warnings::report(render_outcome(cx, outcome, reads).await?, &warnings))
 }
 
 /// Warnings of the node or instance that an operation writes.
@@ -308,13 +307,8 @@ fn unknown(kind: &str, verb: &str) -> InvalidOperation {
     InvalidOperation { reason: format!("unknown {kind} verb {verb:?}"), writes: true }
 }
 
-async fn render_outcome(
-    cx: &RequestContext,
-    datacenter: &Datacenter,
-    outcome: CommandOutcome,
-    reads: bool,
-) -> Result<Reply, ApiError> {
-    let known_leader = query::knows_leader(cx, datacenter, Consistency::Leader);
+async fn render_outcome(cx: RequestContext, outcome: CommandOutcome, reads: bool) -> Result<Reply, ApiError> {
+    let known_leader = query::knows_leader(&cx, cx.datacenter()?, Consistency::Leader);
     let read = reads.then_some(TxnMetaView { index: 0, last_contact: 0, known_leader, consistency_level: "" });
     let reply = match outcome {
         Ok(found) => render_results(cx, found, read).await?,
@@ -333,20 +327,19 @@ async fn render_outcome(
 
 /// Only the results of a read have `meta`.
 async fn render_results(
-    cx: &RequestContext,
+    cx: RequestContext,
     found: Vec<OperationResult>,
     meta: Option<TxnMetaView>,
 ) -> Result<Reply, ApiError> {
     let size = |found: &OperationResult| if let OperationResult::Key(pair) = found { json_size(pair) } else { 0 };
-    let is_large = found.iter().map(size).sum::<usize>() >= MIN_LARGE_BYTES;
     let render = |found: &[OperationResult], meta| {
         Reply::json(&TxnView { results: Some(found.iter().map(result).collect()), errors: None, meta })
     };
-    if !is_large {
+    if are_small(found.iter().map(size)) {
         return render(&found, meta);
     }
     if meta.is_some() {
-        return cx.shared_replies.queue.render_read(cx.shape, move || render(&found, meta)).await;
+        return render_in_queue(cx, move |_| render(&found, meta)).await;
     }
     // A change has taken effect, so its response cannot be refused. A stream holds the least memory.
     let empty =

@@ -46,7 +46,7 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use usher_consul::EventBuffer;
 use usher_http::{
-    context::{AgentContext, ItemPermission, RequestContext},
+    context::{AgentContext, ItemPermission, RequestContext, render_in_queue},
     options::{Options, is_ui_path},
     query,
     reply::{ApiError, Consistency, Reply, RequestSource},
@@ -157,37 +157,43 @@ fn forwarded_uri(options: &Options, path: &str, query: Option<&str>) -> String {
 
 /// `GET /ui/…`, for a page about a datacenter.
 async fn view(cx: RequestContext) -> Result<Reply, ApiError> {
+    if let Ok(datacenter) = cx.datacenter() {
+        query::ensure_consistency(datacenter, Consistency::Stale).await.map_err(ApiError::with_read_headers)?;
+    }
+    render_in_queue(cx, render_view).await
+}
+
+fn render_view(cx: &RequestContext) -> Result<Reply, ApiError> {
     let (name, rest) = cx.path_param.split_once('/').unwrap_or((&cx.path_param, ""));
     let datacenter = match cx.datacenter() {
         Ok(datacenter) => datacenter,
         // The datacenter is another one, and unreachable.
-        Err(no_path) => return Ok(site_for(&cx, name).not_found(&format!("{no_path}."))),
+        Err(no_path) => return Ok(site_for(cx, name).not_found(&format!("{no_path}."))),
     };
     if name.is_empty() {
-        let site = site_for(&cx, datacenter.name());
+        let site = site_for(cx, datacenter.name());
         return Ok(response::redirect(&site.link(&["services"]), true));
     }
     if !datacenter.matches_name(name) {
-        let site = site_for(&cx, datacenter.name());
+        let site = site_for(cx, datacenter.name());
         return Ok(site.not_found(&format!("There is no datacenter {name}.")));
     }
-    query::ensure_consistency(datacenter, Consistency::Stale).await.map_err(ApiError::with_read_headers)?;
-    let site = site_for(&cx, datacenter.name())
+    let site = site_for(cx, datacenter.name())
         .with_leadership(datacenter.agent().leadership())
         .with_hold_back(datacenter.agent().pools().is_held_back())
         .with_datacenters(datacenter.other_datacenters());
     let state = datacenter.catalog().known(Duration::MAX);
     let (section, rest) = rest.split_once('/').unwrap_or((rest, ""));
     Ok(match (section, rest) {
-        ("" | "services", "") => service_list::view(&cx, &site, &state, datacenter),
-        ("services", name) => service_page::view(&cx, &site, &state, datacenter, name),
-        ("nodes", "") => node_list::view(&cx, &site, &state, datacenter),
-        ("nodes", name) => node_page::view(&cx, &site, &state, datacenter, name),
-        ("acls", _) => acls::view(&cx, &site, &state)?,
-        ("queries", _) => queries::list(&cx, &site, &state),
-        ("sessions", _) => sessions::list(&cx, &site, &state),
-        ("kv", key) => kv::view(&cx, &site, &state, key),
-        ("overview", _) => overview::view(&cx, &site, &state, datacenter)?,
+        ("" | "services", "") => service_list::view(cx, &site, &state, datacenter),
+        ("services", name) => service_page::view(cx, &site, &state, datacenter, name),
+        ("nodes", "") => node_list::view(cx, &site, &state, datacenter),
+        ("nodes", name) => node_page::view(cx, &site, &state, datacenter, name),
+        ("acls", _) => acls::view(cx, &site, &state)?,
+        ("queries", _) => queries::list(cx, &site, &state),
+        ("sessions", _) => sessions::list(cx, &site, &state),
+        ("kv", key) => kv::view(cx, &site, &state, key),
+        ("overview", _) => overview::view(cx, &site, &state, datacenter)?,
         _ => site.not_found("There is no such page."),
     })
 }

@@ -10,7 +10,7 @@ use usher_api::{
 };
 use usher_catalog::{KnownCatalog, ServiceEntry, authz::EntryPoint};
 use usher_http::{
-    context::{AgentContext, ItemPermission, RequestContext},
+    context::{AgentContext, ItemPermission, RequestContext, render_in_queue},
     reply::{ApiError, Reply},
     response,
 };
@@ -32,15 +32,19 @@ pub(crate) fn redirect_to_agent_page(cx: &RequestContext) -> Reply {
 
 /// `GET /ui/agent`.
 pub(crate) async fn this_agent(mut cx: AgentContext) -> Result<Reply, ApiError> {
-    let agent = cx.api.agent.clone();
     // The route is public, so that the page has its menu even if the token cannot be resolved.
-    cx.cx.authorizer = agent.resolve_token(cx.authorizer.secret(), EntryPoint::Http).await;
-    let site = site_for(&cx, agent.own_datacenter());
+    cx.cx.authorizer = cx.api.agent.resolve_token(cx.authorizer.secret(), EntryPoint::Http).await;
+    render_in_queue(cx, render).await
+}
+
+fn render(cx: &AgentContext) -> Result<Reply, ApiError> {
+    let agent = &cx.api.agent;
+    let site = site_for(cx, agent.own_datacenter());
     let node = &agent.options().node_name;
     let known = agent.catalog().known(Duration::MAX);
     let may_see_agent = cx.may_read_item(&ItemPermission::node(node));
     let age = known.age().map(|age| format!("{} old", time::exact_words(age))).unwrap_or_default();
-    let conditions = own_conditions(&ClusterFacts::gather(&cx, &agent.datacenter("", &cx.authorizer)?));
+    let conditions = own_conditions(&ClusterFacts::gather(cx, &agent.datacenter("", &cx.authorizer)?));
     let content = html! {
         @if let Some(reason) = agent.role().server_outage() {
             p.notice.critical role="status" {
@@ -56,8 +60,8 @@ pub(crate) async fn this_agent(mut cx: AgentContext) -> Result<Reply, ApiError> 
                 @for problem in &conditions { (super::problems::row(&site, problem)) }
             }
         }
-        (widgets::card("Services of this host", "", &own_services(&cx, &site, node)))
-        (widgets::card("Its catalog cache", &age, &known_services(&cx, &site, &known)))
+        (widgets::card("Services of this host", "", &own_services(cx, &site, node)))
+        (widgets::card("Its catalog cache", &age, &known_services(cx, &site, &known)))
     };
     Ok(site.page(UiSection::Agent, "This agent", &content))
 }

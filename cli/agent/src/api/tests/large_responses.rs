@@ -1,10 +1,9 @@
-//! Tests that the large responses of all routes are queued, charged and shared, and that small ones pass them.
+//! Tests that the large responses of all routes are queued, charged and shared.
 
 use serde_json::{Value, json};
 use usher_http::{
     reply::Reply,
     response_memory::{MAX_BYTES, MIN_LARGE_BYTES},
-    response_sizes::ExpectedSize,
 };
 
 use super::permissions::{AclServer, KEY, SAMPLES};
@@ -24,8 +23,8 @@ async fn start_full_server() -> AclServer {
     server
 }
 
-/// Asserts that after `overload` exactly those routes refuse a reader whose responses are large.
-async fn walk_routes<T>(overload: impl FnOnce(&AclServer) -> T) {
+/// Reads all routes after `overload`. Returns each path, whether its response is large, and whether it is refused.
+async fn walk_routes<T>(overload: impl FnOnce(&AclServer) -> T) -> Vec<(String, bool, bool)> {
     let server = start_full_server().await;
     let samples = SAMPLES.iter().filter_map(|(route, tail, ..)| Some(format!("{}{tail}", route.strip_prefix("GET ")?)));
     let paths = samples.chain(["/v1/kv/?recurse", "/v1/query/q/execute", "/eureka/apps/web"].map(str::to_owned));
@@ -38,21 +37,54 @@ async fn walk_routes<T>(overload: impl FnOnce(&AclServer) -> T) {
     server.as_management("PUT", "/v1/agent/service/deregister/web0", &Value::Null).await;
     server.as_management("PUT", "/v1/kv/a", &json!("y".repeat(MIN_LARGE_BYTES))).await;
     let _overload = overload(&server);
+    let mut walked = Vec::new();
     for (is_large, path) in are_large {
-        let head = server.head("GET", &path, KEY, "").await;
-        // The first walk has added metrics.
-        assert!((head.status == 429) == is_large || path == "/v1/agent/metrics", "{path}: {}", head.status);
+        let is_refused = server.head("GET", &path, KEY, "").await.status == 429;
+        walked.push((path, is_large, is_refused));
+    }
+    walked
+}
+
+#[tokio::test]
+async fn large_responses_wait_for_a_thread_and_those_needed_in_an_overload_do_not() {
+    let mut walked = walk_routes(|it| it.server.api.shared_replies.queue.permits.close()).await;
+    let is_urgent = |path: &str| {
+        let urgent =
+            ["/v1/status/problems", "/v1/status/ready", "/v1/agent/health/", "/v1/agent/metrics", "/v1/operator/"];
+        urgent.iter().any(|start| path.starts_with(start))
+    };
+    walked.retain(|(path, is_large, is_refused)| if is_urgent(path) { *is_refused } else { *is_large && !is_refused });
+    assert_eq!(walked, []);
+}
+
+#[tokio::test]
+async fn small_services_nodes_and_keys_need_no_thread() {
+    let server = start_full_server().await;
+    let node = json!({"Node": "other", "Address": "10.0.0.1", "Service": {"Service": "db"}});
+    server.as_management("PUT", "/v1/catalog/register", &node).await;
+    server.as_management("POST", "/v1/query", &json!({"Name": "db", "Service": {"Service": "db"}})).await;
+    server.as_management("PUT", "/v1/kv/small/a", &json!("a")).await;
+    server.server.api.shared_replies.queue.permits.close();
+    for path in ["/v1/health/service/db", "/v1/catalog/node/other", "/v1/query/db/execute", "/v1/kv/small?recurse"] {
+        assert_eq!(server.head("GET", path, KEY, "").await.status, 200, "{path}");
     }
 }
 
 #[tokio::test]
-async fn the_large_responses_of_all_routes_need_a_thread_that_no_small_one_needs() {
-    walk_routes(|it| it.server.api.shared_replies.queue.permits(ExpectedSize::Large).close()).await;
+async fn the_large_responses_of_all_routes_need_memory_that_no_small_one_needs() {
+    let fill =
+        |it: &AclServer| it.server.api.shared_replies.admit(Reply::bytes("", vec![0; MAX_BYTES]), Vec::new, true);
+    for (path, is_large, is_refused) in walk_routes(fill).await {
+        // The first walk has added metrics.
+        assert!(is_refused == is_large || path == "/v1/agent/metrics", "{path}");
+    }
 }
 
 #[tokio::test]
-async fn the_large_responses_of_all_routes_need_memory_that_no_small_one_needs() {
-    walk_routes(|it| it.server.api.shared_replies.admit(Reply::bytes("", vec![0; MAX_BYTES]), Vec::new, true)).await;
+async fn a_large_transaction_that_only_reads_needs_memory() {
+    let server = start_full_server().await;
+    let _unread = server.server.api.shared_replies.admit(Reply::bytes("", vec![0; MAX_BYTES]), Vec::new, true);
+    assert_eq!(server.head("PUT", "/v1/txn", KEY, r#"[{"KV": {"Verb": "get", "Key": "a"}}]"#).await.status, 429);
 }
 
 #[tokio::test]
@@ -71,7 +103,7 @@ async fn callers_share_a_rendering_only_if_they_may_read_the_same() {
     }
     assert_eq!(server.head("GET", "/v1/kv/?recurse", &of_keys[0], "").await.status, 200);
     server.as_management("PUT", "/v1/catalog/register", &json!({"Node": "other", "Address": "10.0.0.1"})).await;
-    server.server.api.shared_replies.queue.permits(ExpectedSize::LikelyLarge).close();
+    server.server.api.shared_replies.queue.permits.close();
     assert_eq!(server.head("GET", "/v1/kv/?recurse", &of_keys[1], "").await.status, 200, "it needs no thread");
 }
 
@@ -81,6 +113,6 @@ async fn the_readers_of_a_eureka_application_share_a_rendering() {
     let narrow = server.token(&["key"]).await;
     assert!(server.head("GET", "/eureka/apps/web", KEY, "").await.length >= MIN_LARGE_BYTES);
     assert_eq!(server.head("GET", "/eureka/apps/web", &narrow, "").await.status, 404);
-    server.server.api.shared_replies.queue.permits(ExpectedSize::Large).close();
+    server.server.api.shared_replies.queue.permits.close();
     assert_eq!(server.head("GET", "/eureka/apps/web", KEY, "").await.status, 200, "it needs no thread");
 }

@@ -40,7 +40,7 @@ use usher_rpc::message::ApiRequest;
 use self::views::{MEMBER, member_view};
 
 /// `GET /v1/agent/members`. Any value of `?wan=` selects the members of the WAN pool.
-pub(crate) async fn members(cx: AgentContext) -> Result<Reply, ApiError> {
+pub(crate) fn members(cx: &AgentContext) -> Result<Reply, ApiError> {
     let segment = cx.params.value("segment");
     if !matches!(segment, "" | "_all") {
         return Err(ApiError::internal("Network segments are not supported in this version"));

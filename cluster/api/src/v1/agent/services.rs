@@ -17,7 +17,7 @@ use super::{content_hash, views::AgentServiceView};
 use crate::v1::catalog::{selectors, views::CheckView};
 
 /// `GET /v1/agent/services`: the services by ID.
-pub(crate) async fn services(cx: AgentContext) -> Result<Reply, ApiError> {
+pub(crate) fn services(cx: &AgentContext) -> Result<Reply, ApiError> {
     let filter = cx.compile_filter(selectors::SERVICE)?;
     let state = cx.api.agent.local().state();
     let mut services: Vec<_> = state.services.iter().collect();
@@ -30,7 +30,7 @@ pub(crate) async fn services(cx: AgentContext) -> Result<Reply, ApiError> {
 }
 
 /// `GET /v1/agent/checks`: the checks by ID.
-pub(crate) async fn checks(cx: AgentContext) -> Result<Reply, ApiError> {
+pub(crate) fn checks(cx: &AgentContext) -> Result<Reply, ApiError> {
     let filter = cx.compile_filter(selectors::CHECK)?;
     let state = cx.api.agent.local().state();
     let mut checks: Vec<_> = state.checks.iter().collect();

@@ -17,7 +17,7 @@ pub fn change_view(change: InstanceTransition) -> ChangeView {
 }
 
 /// `GET /v1/catalog/history/SERVICE`.
-pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
+pub(crate) fn service(cx: &RequestContext) -> Result<Reply, ApiError> {
     let name = cx.require_path_param("Missing service name")?;
     let off = "This server does not record changes (dns_config.history is false)";
     let history = cx

@@ -25,21 +25,21 @@ use usher_rpc::query_reports::{NodeReport, QuerySubject, QuerySummary};
 const DEFAULT_LIMIT: usize = 20;
 
 /// `GET /v1/catalog/dns/top?limit=NUMBER&node=NAME`.
-pub(crate) async fn top(cx: RequestContext) -> Result<Reply, ApiError> {
-    let limit = limit_param(&cx)?;
-    let top = cluster_summary(&cx, cx.params.value("node"))?.top_names(limit);
+pub(crate) fn top(cx: &RequestContext) -> Result<Reply, ApiError> {
+    let limit = limit_param(cx)?;
+    let top = cluster_summary(cx, cx.params.value("node"))?.top_names(limit);
     Reply::json(&top)
 }
 
 /// `GET /v1/catalog/dns/clients?service=NAME`, or with `?name=` for a single DNS name.
-pub(crate) async fn clients(cx: RequestContext) -> Result<Reply, ApiError> {
+pub(crate) fn clients(cx: &RequestContext) -> Result<Reply, ApiError> {
     let name = absolute_name(cx.params.value("name"));
     let subject = match (cx.params.value("service"), cx.params.value("name")) {
         (service, "") if !service.is_empty() => QuerySubject::Service(service),
         ("", given) if !given.is_empty() => QuerySubject::Name(&name),
         _ => return Err(ApiError::bad_request("Give one of ?service=web and ?name=web.service.consul")),
     };
-    Reply::json(&clients_of(&cx, subject)?)
+    Reply::json(&clients_of(cx, subject)?)
 }
 
 /// The clients of a name or a service in the whole datacenter. Only a server knows them.

@@ -9,10 +9,9 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use serde::Serialize;
 use usher_cluster::agent::Destination;
 use usher_http::{
-    context::AgentContext,
+    context::{AgentContext, render_in_queue},
     forward,
     forward::ForwardedRequest,
     reply::{ApiError, Reply},
@@ -32,7 +31,10 @@ const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `GET /v1/status/problems`.
 pub(crate) async fn problems(mut cx: AgentContext) -> Result<Reply, ApiError> {
-    let reply = answer(&mut cx, "/v1/status/problems", problems::find_problems).await?;
+    let reply = match ask_better_informed(&mut cx, "/v1/status/problems").await? {
+        ReportSource::Other(reply) => reply,
+        ReportSource::Own { server_error } => Reply::json(&problems::find_problems(&own_facts(&cx, server_error)?))?,
+    };
     if cx.api.agent.is_remote_datacenter(cx.params.datacenter()) || reply.status != StatusCode::OK {
         return Ok(reply);
     }
@@ -51,36 +53,48 @@ pub(crate) async fn problems(mut cx: AgentContext) -> Result<Reply, ApiError> {
 
 /// `GET /v1/status/instances`, all or those with `?service=` and `?id=`. With `?failing` only those with a reason.
 pub(crate) async fn instances(mut cx: AgentContext) -> Result<Reply, ApiError> {
-    let [service, id] = ["service", "id"].map(|name| cx.params.value(name).to_owned());
-    let filter = InstanceFilter { service: &service, id: &id, only_failing: cx.params.has("failing") };
-    answer(&mut cx, "/v1/status/instances", |facts| problems::list_instances(facts, filter)).await
+    let server_error = match ask_better_informed(&mut cx, "/v1/status/instances").await? {
+        ReportSource::Other(reply) => return Ok(reply),
+        ReportSource::Own { server_error } => server_error,
+    };
+    let render = |cx: &AgentContext| {
+        let [service, id] = ["service", "id"].map(|name| cx.params.value(name));
+        let filter = InstanceFilter { service, id, only_failing: cx.params.has("failing") };
+        Reply::json(&problems::list_instances(&own_facts(cx, server_error)?, filter))
+    };
+    render_in_queue(cx, render).await
 }
 
-/// The reply of the best informed agent that responds.
-async fn answer<T: Serialize>(
-    cx: &mut AgentContext,
-    path: &str,
-    report: impl Fn(&ClusterFacts<'_>) -> T,
-) -> Result<Reply, ApiError> {
+/// The best informed agent that responds.
+enum ReportSource {
+    Other(Reply),
+    Own { server_error: Option<String> },
+}
+
+async fn ask_better_informed(cx: &mut AgentContext, path: &str) -> Result<ReportSource, ApiError> {
     let uri = forwarded_uri(cx, path);
     let datacenter = cx.params.datacenter().to_owned();
     let mut server_error = None;
     if cx.api.agent.is_remote_datacenter(&datacenter) {
         let request = ForwardedRequest { method: "GET", uri };
         if let Some(reply) = forward::forward_to_datacenter(&cx.api, &mut cx.cx, request, &datacenter).await? {
-            return require_known_route(reply, path);
+            return require_known_route(reply, path).map(ReportSource::Other);
         }
     } else if !cx.api.agent.is_server() {
         match ask_server(cx, uri).await {
-            Ok(reply) => return require_known_route(reply, path),
+            Ok(reply) => return require_known_route(reply, path).map(ReportSource::Other),
             Err(error) => server_error = Some(error),
         }
     } else if let Some(reply) = ask_leader(cx, uri).await {
-        return Ok(reply);
+        return Ok(ReportSource::Other(reply));
     }
+    Ok(ReportSource::Own { server_error })
+}
+
+fn own_facts(cx: &AgentContext, server_error: Option<String>) -> Result<ClusterFacts<'_>, ApiError> {
     let mut facts = ClusterFacts::gather(cx, cx.datacenter()?);
     facts.server_error = server_error;
-    Reply::json(&report(&facts))
+    Ok(facts)
 }
 
 /// The path with the parameters that choose the result. A token travels beside it.

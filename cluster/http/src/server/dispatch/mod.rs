@@ -58,7 +58,6 @@ use crate::{
     response,
     response::{ResponseBody, ResponseFormat, accepts_json},
     response_memory::MemoryHolder,
-    response_sizes::RequestShape,
     route::{AnsweredBy, Auth, Route, RouteHandler},
     routed_api::RoutedApi,
 };
@@ -267,7 +266,7 @@ async fn prepare<B>(
         login,
         has_https_origin: header(&head.headers, ORIGIN).starts_with("https://"),
         cache_control: header(&head.headers, CACHE_CONTROL).to_owned(),
-        shape: RequestShape::new(route.pattern, &tail, &params, &secret),
+        route: route.pattern,
         params,
         path_param: tail,
         body: Bytes::new(),
@@ -421,17 +420,11 @@ async fn run_handler(api: &Arc<RoutedApi>, route: &Route, mut cx: RequestContext
     let filtered = cx.filtered_by_acls.clone();
     let authorizer = cx.authorizer.clone();
     let access = cx.access.clone();
-    let shape = cx.shape;
     let handler = match &route.handler {
         RouteHandler::Agent(handler) => handler(AgentContext { cx, api: api.state.clone(), dispatcher: api.clone() }),
         RouteHandler::Datacenter(handler) => handler(cx),
     };
-    // The queue may give up on a handler, which must not happen in the middle of a change.
-    let response = match route.method {
-        "GET" => api.shared_replies.queue.run_handler(shape, handler).left_future(),
-        _ => handler.right_future(),
-    };
-    let result = AssertUnwindSafe(response).catch_unwind().await;
+    let result = AssertUnwindSafe(handler).catch_unwind().await;
     let result = result.unwrap_or_else(|_| {
         tracing::error!(path = route.pattern, "a request handler panicked");
         Err(ApiError::internal("internal error: the request could not be handled"))
