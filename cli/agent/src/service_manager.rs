@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use tokio::time::{sleep, timeout};
 use tracing::warn;
-use usher_catalog::Topic;
+use usher_catalog::{Lookup, Topic};
 use usher_client::settings::process_environment;
 use usher_cluster::agent::Agent;
 use usher_model::{HealthStatus, NodeName, SERF_HEALTH};
@@ -105,8 +105,8 @@ pub(crate) async fn wait_until_registered(agent: Agent) {
     let mut changes = agent.catalog().watch(Topic::NodeChecks(name.folded()));
     let is_alive = || {
         let state = agent.catalog().state();
-        let check = state.node_entry(&name).found().and_then(|entry| entry.check(SERF_HEALTH));
-        check.is_some_and(|check| check.status != HealthStatus::Critical)
+        let Lookup::Found(entry) = state.node_entry(&name) else { return false };
+        entry.check(SERF_HEALTH).is_some_and(|check| check.status != HealthStatus::Critical)
     };
     while !is_alive() {
         changes.changed().await;

@@ -149,7 +149,7 @@ fn lookup_in_1000_services(bencher: Bencher<'_, '_>) {
     let names: Vec<_> = (0..1000).map(|service| format!("service-{service}")).collect();
     bencher.bench_local(|| {
         round = (round + 1) % 1000;
-        black_box(state.service_entry(&names[round as usize]).found());
+        black_box(state.stored_service(&names[round as usize]));
     });
 }
 

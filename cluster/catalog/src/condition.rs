@@ -105,7 +105,7 @@ impl ConditionBuilder<'_> {
             self.add_unchanged(&holder.node.name, "");
             return self.add_unchanged(&registration.node, "");
         }
-        let Some(entry) = self.state.node_entry(&registration.node).found() else {
+        let Some(entry) = self.state.stored_node(&registration.node) else {
             // Without the node nothing is on it either.
             return self.add_unchanged(&registration.node, "");
         };
@@ -145,7 +145,7 @@ impl ConditionBuilder<'_> {
     /// An item that is removed is compared by its index alone, which keeps the command small.
     fn add_removal(&mut self, removal: &Deregistration) {
         let Deregistration { node, service_id, check_id } = removal;
-        let Some(entry) = self.state.node_entry(node).found() else { return };
+        let Some(entry) = self.state.stored_node(node) else { return };
         if service_id.is_empty() && check_id.is_empty() {
             return self.add_unchanged(node, "");
         }

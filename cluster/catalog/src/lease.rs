@@ -76,6 +76,6 @@ impl CatalogState {
 
     /// The lease check of an instance.
     pub fn lease_of(&self, node: &str, service_id: &str) -> Option<&Arc<Check>> {
-        self.node_entry(node).found()?.check(&check_id(service_id)).filter(|check| duration(check).is_some())
+        self.stored_node(node)?.check(&check_id(service_id)).filter(|check| duration(check).is_some())
     }
 }

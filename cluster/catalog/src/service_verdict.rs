@@ -3,6 +3,7 @@
 use usher_model::{HealthStatus, Service};
 
 use crate::{
+    Lookup,
     entry::{ServiceEntry, ServiceInstance},
     in_service::{ExclusionReason, InstanceFacts, InstanceReadiness, RequestRules, TrafficVerdict},
     state::CatalogState,
@@ -155,9 +156,12 @@ impl CatalogState {
     }
 
     /// Whether fail-open admits a failing instance at `now`, for the plain name of its service or for one of its tags.
+    /// An agent that has not loaded the service returns none of its instances.
     pub fn is_returned_by_fail_open(&self, node: &str, service: &Service, now: u64) -> bool {
         let name = &service.name;
-        let Some(entry) = self.fail_open_rule(name, now).and(self.service_entry(name).found()) else { return false };
+        let (Some(_), Lookup::Found(entry)) = (self.fail_open_rule(name, now), self.service_entry(name)) else {
+            return false;
+        };
         let Some(failing) = entry.instance(node, &service.id).filter(|it| !is_not_critical(it)) else { return false };
         [None].into_iter().chain(service.tags.iter().map(Some)).any(|tag| {
             let all = entry.instances.iter().map(AsRef::as_ref);

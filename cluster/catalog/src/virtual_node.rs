@@ -32,14 +32,13 @@ impl VirtualNode {
 
     /// Name of the node that an instance is on, or is to be registered on.
     pub fn node_of(self, service_id: &str, state: &CatalogState) -> &'static str {
-        let is_on =
-            |name: &str| state.node_entry(name).found().is_some_and(|entry| entry.service(service_id).is_some());
+        let is_on = |name: &str| state.stored_node(name).is_some_and(|entry| entry.service(service_id).is_some());
         self.former_name.filter(|former_name| is_on(former_name) && !is_on(self.name)).unwrap_or(self.name)
     }
 
     /// The nodes that may have its instances. The second may be a host by now, with instances of its own.
     pub fn entries(self, state: &CatalogState) -> impl Iterator<Item = &Arc<NodeEntry>> {
-        [self.name].into_iter().chain(self.former_name).filter_map(|name| state.node_entry(name).found())
+        [self.name].into_iter().chain(self.former_name).filter_map(|name| state.stored_node(name))
     }
 }
 

@@ -128,9 +128,7 @@ impl LocalRegistry {
 
     /// Whether this agent's copy of the catalog has the check, and does not count it as critical.
     pub(crate) fn is_healthy_in_catalog(&self, key: &CheckId) -> bool {
-        let state = self.catalog.load();
-        let copied = state.node_entry(&self.sync.node().name).found().and_then(|entry| entry.check(key));
-        copied.is_some_and(|check| !check.counts_as_critical())
+        self.sync.catalog_entry().is_some_and(|entry| entry.check(key).is_some_and(|check| !check.counts_as_critical()))
     }
 
     /// Newest result of a check, published or not.

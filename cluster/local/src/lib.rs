@@ -488,8 +488,7 @@ impl LocalRegistry {
 
     /// Log index at which the catalog's entry of this agent's node was created, if there is one.
     pub(crate) fn own_node_create_index(&self) -> Option<u64> {
-        let state = self.catalog.load();
-        state.node_entry(&self.sync.node().name).found().map(|entry| entry.node.create_index)
+        self.sync.catalog_entry().map(|entry| entry.node.create_index)
     }
 
     /// Whether a full sync has succeeded since the start.

@@ -18,7 +18,7 @@ const MAX_ATTEMPTS: usize = 8;
 pub async fn run(local: Arc<LocalRegistry>, stop: CancellationToken) {
     let name = local.sync.node().name.clone();
     let mut changes = local.catalog.watch(Topic::Node(name.as_str().into()));
-    let entry = || local.catalog.load().node_entry(&name).found().cloned();
+    let entry = || local.sync.catalog_entry();
     let repairing = async {
         // The versions of the node since the last repair.
         let mut versions: Vec<Arc<NodeEntry>> = Vec::new();

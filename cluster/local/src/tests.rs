@@ -133,7 +133,7 @@ impl Host {
     /// The catalog's entry of the node, as `id:port` and `+check`.
     fn shown(&self) -> Vec<String> {
         let state = self.consensus.catalog.state();
-        let Some(entry) = state.node_entry("n1").found() else { return Vec::new() };
+        let Some(entry) = state.stored_node("n1") else { return Vec::new() };
         let services = entry.services.iter().map(|service| format!("{}:{}", service.id, service.port));
         services.chain(entry.checks.iter().map(|check| format!("+{}", check.id))).collect()
     }

@@ -81,7 +81,7 @@ async fn wait_for_n1(agent: &Agent, expected: &[&str]) {
 /// Services and checks of node `n1` in the catalog, as `id:port` and `+check`.
 fn n1_entries(agent: &Agent) -> Vec<String> {
     let state = agent.catalog().state();
-    let Some(entry) = state.node_entry("n1").found() else { return Vec::new() };
+    let Some(entry) = state.stored_node("n1") else { return Vec::new() };
     let consul = i64::from(agent.options().server_port);
     let port = |port: i64| if port == consul { "server".to_owned() } else { port.to_string() };
     let services = entry.services.iter().map(|service| format!("{}:{}", service.id, port(service.port)));
@@ -102,7 +102,7 @@ async fn an_agent_puts_itself_and_its_configuration_into_the_catalog() {
     let agent = start(Options { services: [service("web", 80)].into(), ..options("n1") }).await;
     wait_for_n1(&agent, &["consul:server", "web:80", "+serfHealth", "+service:web"]).await;
     let state = agent.catalog().state();
-    let node = &state.node_entry("n1").found().unwrap().node;
+    let node = &state.stored_node("n1").unwrap().node;
     let tagged: Vec<&str> = node.tagged_addresses.keys().map(String::as_str).collect();
     assert_eq!(tagged, ["lan", "lan_ipv4", "wan", "wan_ipv4"]);
     assert_eq!(node.id, agent.node_id());
@@ -121,7 +121,7 @@ async fn everything_is_there_after_a_restart_and_nothing_is_written_again() {
     let node_id = agent.node_id().to_owned();
     let indexes = |agent: &Agent| {
         let state = agent.catalog().state();
-        let entry = state.node_entry("n1").found().unwrap().clone();
+        let entry = state.stored_node("n1").unwrap().clone();
         (entry.index, entry.checks_index)
     };
     let before = indexes(&agent);
@@ -145,7 +145,7 @@ async fn a_new_address_is_written_after_a_restart() {
     agent.shutdown().await;
     let moved = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
     let again = start(Options { advertise: moved, ..with_data_dir(&directory) }).await;
-    let address = || again.catalog().state().node_entry("n1").found().unwrap().node.address.clone();
+    let address = || again.catalog().state().stored_node("n1").unwrap().node.address.clone();
     let written = async {
         let mut watch = again.catalog().watch(Topic::Node("n1".into()));
         while address() != "127.0.0.2" {
@@ -242,7 +242,7 @@ async fn a_reload_replaces_the_nodes_metadata() {
     wait_for_n1(&agent, &["consul:server", "+serfHealth"]).await;
     let node_meta = BTreeMap::from([("rack".to_owned(), "7".to_owned())]);
     agent.registrations().reload(ReloadableConfig { node_meta, ..ReloadableConfig::default() }).await.unwrap();
-    let rack = || agent.catalog().state().node_entry("n1").found().and_then(|it| it.node.meta.get("rack").cloned());
+    let rack = || agent.catalog().state().stored_node("n1").and_then(|it| it.node.meta.get("rack").cloned());
     let written = async {
         let mut watch = agent.catalog().watch(Topic::Node("n1".into()));
         while rack().is_none() {

@@ -51,9 +51,8 @@ pub(super) fn diff_service(
     service: &str,
     at: SystemTime,
 ) -> Vec<InstanceTransition> {
-    let instances = |state: &CatalogState| {
-        state.service_entry(service).found().map(|entry| entry.instances.clone()).unwrap_or_default()
-    };
+    let instances =
+        |state: &CatalogState| state.stored_service(service).map(|entry| entry.instances.clone()).unwrap_or_default();
     let (old, new) = (instances(before), instances(after));
     new.changes_since(&old).filter_map(|it| change(it.before(), it.after(), after, at)).collect()
 }
@@ -72,7 +71,7 @@ fn change(
             Some(check) if now != "passing" => format!("registered; {}", describe_check(check, new)),
             _ => "registered".to_owned(),
         },
-        (Some(old), None) => match after.node_entry(&old.node.name).found() {
+        (Some(old), None) => match after.stored_node(&old.node.name) {
             Some(_) => "deregistered".to_owned(),
             None => "its node was removed".to_owned(),
         },

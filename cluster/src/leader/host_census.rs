@@ -245,7 +245,7 @@ mod tests {
         let mut state = CatalogState::default();
         state.apply(1, Command::Register(node), &mut ChangeSet::default()).unwrap();
         let evidence = HostEvidence { lasted: Duration::from_secs(60), ..HostEvidence::new(sighting, MemberPhase::Up) };
-        SurveyedHost { name: "n".into(), member: None, entry: state.node_entry("n").found().cloned(), evidence }
+        SurveyedHost { name: "n".into(), member: None, entry: state.stored_node("n").cloned(), evidence }
     }
 
     /// Completes the evidence after a roll call without results, among four hosts.

@@ -73,7 +73,7 @@ impl HostSurvey {
         let absent = agent_nodes(scope, state).into_iter().filter(|entry| !holders.contains_key(&entry.node.name));
         let mut hosts: Vec<SurveyedHost> = absent.map(|entry| absent_host(entry, state)).collect();
         hosts.extend(holders.into_iter().map(|(name, member)| {
-            let entry = state.node_entry(&name).found().cloned();
+            let entry = state.stored_node(&name).cloned();
             let evidence = member_evidence(member, entry.as_deref(), &may_take_over);
             let evidence = HostEvidence { awaited: self.restart_grace, ..evidence };
             SurveyedHost { name, member: Some(member.clone()), entry, evidence }
@@ -91,7 +91,7 @@ impl HostSurvey {
 
 fn agent_nodes<'s>(scope: &ReviewScope, state: &'s CatalogState) -> Vec<&'s Arc<NodeEntry>> {
     let ReviewScope::Only(names) = scope else { return state.agent_nodes().collect() };
-    let nodes = names.iter().filter_map(|name| state.node_entry(name).found());
+    let nodes = names.iter().filter_map(|name| state.stored_node(name));
     nodes.filter(|entry| entry.check(SERF_HEALTH).is_some()).collect()
 }
 
@@ -139,7 +139,7 @@ fn name_holders<'a>(members: impl Iterator<Item = &'a Member>, state: &CatalogSt
     let mut holders: BTreeMap<NodeName, &Member> = BTreeMap::new();
     for member in members {
         let name = member.node_name();
-        let is_in_catalog = |it: &Member| state.node_entry(&name).found().is_some_and(|entry| entry.node.id == it.id());
+        let is_in_catalog = |it: &Member| state.stored_node(&name).is_some_and(|entry| entry.node.id == it.id());
         let priority =
             |it: &Member| (it.status == MemberStatus::Alive, it.status == MemberStatus::Leaving, is_in_catalog(it));
         match holders.get(&name) {

@@ -83,7 +83,7 @@ pub(super) async fn drain_their_instances(context: &LeaderContext) {
             nodes = names.map(|name| nodes.remove_entry(&name).unwrap_or((name, NodeSources::default()))).collect();
         }
         for (name, sources) in &mut nodes {
-            let Some(entry) = state.node_entry(name).found() else { continue };
+            let Some(entry) = state.stored_node(name) else { continue };
             let writes = sources.review(entry, &state, Instant::now());
             if writes.is_empty() {
                 continue;

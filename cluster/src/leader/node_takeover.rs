@@ -56,7 +56,7 @@ pub(crate) async fn await_name_takeover(
     if let Command::Register(registration) = &**command
         && !registration.skip_node_update
         && may_take_over(registration)
-        && let Some(former) = catalog.load().node_entry(&name).found()
+        && let Some(former) = catalog.load().stored_node(&name)
     {
         let mut registration = registration.clone();
         registration.checks.push(alive_check(&registration.node));
@@ -100,11 +100,7 @@ fn claimed_node(registration: &Registration, state: &CatalogState) -> Option<Fol
         return None;
     }
     let name = registration.node.folded();
-    state
-        .node_entry(&name)
-        .found()
-        .is_some_and(|entry| is_other_agents_node(entry, &registration.node_id))
-        .then_some(name)
+    state.stored_node(&name).is_some_and(|entry| is_other_agents_node(entry, &registration.node_id)).then_some(name)
 }
 
 #[cfg(test)]
@@ -154,7 +150,7 @@ mod tests {
         for own in [registration("OLD", Vec::new()), by_hand] {
             assert!(!contested(Command::Register(own.clone())) && !contested(in_transaction(own)));
         }
-        let removal = remove_node(catalog.state().node_entry("web").found().unwrap());
+        let removal = remove_node(catalog.state().stored_node("web").unwrap());
         assert!(!contested(Command::Transaction(vec![
             removal,
             TxnOp::Register(Box::new(registration("new", vec![])))
@@ -171,7 +167,7 @@ mod tests {
         let leader = catalog.clone();
         let takeover = tokio::spawn(async move {
             tokio::time::sleep(TAKEOVER_DEADLINE / 2).await;
-            let entry = leader.state().node_entry("web").found().unwrap().clone();
+            let entry = leader.state().stored_node("web").unwrap().clone();
             publish(&leader, 2, Command::Transaction(vec![remove_node(&entry)]));
         });
         await_name_takeover(&catalog, &mut command, || true, |_| false).await;
@@ -195,7 +191,7 @@ mod tests {
         await_name_takeover(&catalog, &mut command, || true, |registration| registration.node_id == "new").await;
         publish(&catalog, 2, Arc::unwrap_or_clone(command));
         let state = catalog.state();
-        let entry = state.node_entry("web").found().unwrap();
+        let entry = state.stored_node("web").unwrap();
         assert_eq!(entry.node.id, "new");
         assert!(entry.check(SERF_HEALTH).is_some_and(|check| check.status == HealthStatus::Passing));
     }

@@ -123,7 +123,7 @@ fn node_as_it_is(own: &LocalServer, entry: &NodeEntry) -> Registration {
 /// or an older snapshot was restored.
 pub(crate) fn free_own_name(own: &LocalServer, members: &[Member], state: &CatalogState) -> Option<Command> {
     let member = members.iter().find(|member| member.name == own.name)?;
-    let entry = state.node_entry(&own.name).found()?;
+    let entry = state.stored_node(&own.name)?;
     is_other_agents_node(entry, member.id()).then(|| Command::Transaction(vec![remove_node(entry)]))
 }
 
@@ -341,7 +341,7 @@ mod tests {
         }
 
         fn health(&self, name: &str) -> Option<(HealthStatus, String)> {
-            let check = self.state.node_entry(name).found()?.check(SERF_HEALTH)?;
+            let check = self.state.stored_node(name)?.check(SERF_HEALTH)?;
             Some((check.status.clone(), check.output.clone()))
         }
     }
@@ -366,12 +366,9 @@ mod tests {
     fn the_leaders_own_node_is_written_whole() {
         let mut fixture = CatalogFixture::default();
         fixture.reconcile(&member("n1", MemberStatus::Alive, true));
-        assert_eq!(fixture.state.node_entry("n1").found().unwrap().node.tagged_addresses, own().tagged_addresses);
+        assert_eq!(fixture.state.stored_node("n1").unwrap().node.tagged_addresses, own().tagged_addresses);
         fixture.reconcile(&member("n2", MemberStatus::Alive, true));
-        assert!(
-            fixture.state.node_entry("n2").found().unwrap().node.tagged_addresses.is_empty(),
-            "its agent will tell"
-        );
+        assert!(fixture.state.stored_node("n2").unwrap().node.tagged_addresses.is_empty(), "its agent will tell");
     }
 
     #[test]
@@ -379,7 +376,7 @@ mod tests {
         let mut fixture = CatalogFixture::default();
         fixture.reconcile(&member("n1", MemberStatus::Alive, true));
         fixture.reconcile(&member("n2", MemberStatus::Alive, false));
-        let service = fixture.state.service_entry("consul").found().unwrap();
+        let service = fixture.state.stored_service("consul").unwrap();
         let [instance] = Vec::from_iter(&service.instances)[..] else { panic!("not one server") };
         assert_eq!((instance.node.name.as_str(), instance.service.port), ("n1", 8300));
         assert_eq!(instance.service.meta.get("version").map(String::as_str), Some("1.22.0"));
@@ -401,7 +398,7 @@ mod tests {
         (registration.tagged_addresses, registration.node_meta) = (lan.clone(), meta.clone());
         fixture.apply(Command::Register(registration));
         fixture.reconcile(&member("n2", MemberStatus::Alive, false));
-        let node = &fixture.state.node_entry("n2").found().unwrap().node;
+        let node = &fixture.state.stored_node("n2").unwrap().node;
         assert_eq!(node.address, "10.0.0.1", "gossip knows better where it is");
         assert_eq!((&node.tagged_addresses, &node.meta), (&lan, &meta));
     }
@@ -431,13 +428,13 @@ mod tests {
         fixture.apply(Command::Register(registration));
         let second_command = fixture.plan(&[reinstalled("n2", MemberStatus::Alive)]).remove(0);
         fixture.reconcile(&reinstalled("n2", MemberStatus::Alive));
-        let entry = fixture.state.node_entry("n2").found().unwrap().clone();
+        let entry = fixture.state.stored_node("n2").unwrap().clone();
         assert_eq!((entry.node.id.as_str(), entry.services.is_empty()), ("new-id-n2", true));
         assert_eq!(fixture.health("n2").map(|(status, _)| status), Some(HealthStatus::Passing));
         assert!(fixture.reconcile(&reinstalled("n2", MemberStatus::Alive)).is_none(), "nothing is written twice");
         // Two leaders may plan the same takeover. The second command is refused, so that later registrations stay.
         fixture.state.apply(fixture.index + 1, second_command, &mut ChangeSet::default()).unwrap_err();
-        assert_eq!(fixture.state.node_entry("n2").found(), Some(&entry));
+        assert_eq!(fixture.state.stored_node("n2"), Some(&entry));
     }
 
     #[test]
@@ -469,7 +466,7 @@ mod tests {
         for (name, id) in [("with-id", "some-id"), ("without", "")] {
             fixture.apply(Command::Register(registration(&own(), name, id, "10.0.0.5")));
             fixture.reconcile(&member(name, MemberStatus::Alive, false));
-            assert_eq!(fixture.state.node_entry(name).found().unwrap().node.id, format!("id-{name}"));
+            assert_eq!(fixture.state.stored_node(name).unwrap().node.id, format!("id-{name}"));
             assert_eq!(fixture.health(name).map(|(status, _)| status), Some(HealthStatus::Passing));
         }
     }
@@ -539,10 +536,10 @@ mod tests {
         fixture.apply(Command::Register(Registration { service, ..registration(&own(), "n2", "id-n2", "10.0.0.1") }));
         let stopping = with_tag(&alive, "stopping", "20s");
         fixture.reconcile(&with_tag(&stopping, record::UNREPORTED, ",?,*"));
-        assert!(fixture.state.service_entry("web").found().unwrap().non_critical().iter().any(|it| it.is_doubtful));
+        assert!(fixture.state.stored_service("web").unwrap().non_critical().iter().any(|it| it.is_doubtful));
         for member in [with_tag(&stopping, record::UNREPORTED, "*"), with_tag(&stopping, "starting", "20s")] {
             fixture.reconcile(&member);
-            assert!(fixture.state.service_entry("web").found().unwrap().non_critical().is_empty(), "{member:?}");
+            assert!(fixture.state.stored_service("web").unwrap().non_critical().is_empty(), "{member:?}");
         }
     }
 
@@ -596,7 +593,7 @@ mod tests {
             assert_eq!(fixture.health("n2").unwrap().0, HealthStatus::Passing);
             fixture.reconcile(&reinstalled("n2", status));
             assert_eq!(fixture.health("n2").unwrap().0, HealthStatus::Critical, "{status:?}");
-            assert_eq!(fixture.state.node_entry("n2").found().unwrap().node.id, "id-n2", "{status:?}");
+            assert_eq!(fixture.state.stored_node("n2").unwrap().node.id, "id-n2", "{status:?}");
         }
     }
 
@@ -610,12 +607,12 @@ mod tests {
         });
         let reconcile = |fixture: &mut CatalogFixture| {
             fixture.reconcile(&moved);
-            let address = fixture.state.node_entry("n2").found().unwrap().node.address.clone();
+            let address = fixture.state.stored_node("n2").unwrap().node.address.clone();
             (address, fixture.health("n2").unwrap().0)
         };
         assert_eq!(reconcile(&mut fixture), ("10.0.0.1".to_owned(), HealthStatus::Critical));
         // Its agent registers the node.
-        let node = fixture.state.node_entry("n2").found().unwrap().node.clone();
+        let node = fixture.state.stored_node("n2").unwrap().node.clone();
         fixture.apply(Command::Register(registration(&own(), "n2", &node.id, "10.0.0.9")));
         assert_eq!(reconcile(&mut fixture), ("10.0.0.9".to_owned(), HealthStatus::Passing));
     }

@@ -160,7 +160,7 @@ pub(super) async fn expire_sessions(
 /// Whether the command removes an instance that fail-open returns.
 fn removes_returned_instance(command: &Command, state: &CatalogState) -> bool {
     removed_instance(command).is_some_and(|removal| {
-        let service = state.node_entry(&removal.node).found().and_then(|it| it.service(&removal.service_id));
+        let service = state.stored_node(&removal.node).and_then(|it| it.service(&removal.service_id));
         service.is_some_and(|it| state.is_returned_by_fail_open(&removal.node, it, clock::unix_time().as_secs()))
     })
 }

@@ -102,7 +102,7 @@ pub(crate) fn admit(
         }
     }
     let proof = proof.ok_or(UNKNOWN_TICKET)?;
-    let entry = state.node_entry(node).found();
+    let entry = state.stored_node(node);
     let has_token = known.iter().any(|it| it.host().is_some());
     // A host that has just got its token is neither a member nor a node.
     let is_name_taken = entry.is_some() || has_token && member != Some(MemberStatus::Left);

@@ -109,7 +109,7 @@ fn an_agent_corrects_an_old_copy_by_what_it_knows() {
     let mut fixture = fixture();
     set_node_check(&mut fixture, 4, SERF_HEALTH, HealthStatus::Critical);
     let copy = fixture.state.clone();
-    let own = copy.node_entry("n1").found().unwrap().clone();
+    let own = copy.node_entry("n1").loaded().unwrap().unwrap().clone();
     let failed =
         Check { id: "own".into(), service_id: "web".into(), status: HealthStatus::Critical, ..Check::default() };
     let own_with = |services: &[Arc<Service>], checks: Option<Check>| HostKnowledge {
@@ -167,7 +167,7 @@ fn only_the_servers_own_service_stays_without_a_local_registration() {
     for (id, stays) in [("consul", true), ("Consul", false)] {
         let mut fixture = fixture();
         fixture.add("n2", "10.0.0.2", Service { id: id.into(), ..service("gone", "", 80) });
-        let node = fixture.state.node_entry("n2").found().unwrap().node.clone();
+        let node = fixture.state.node_entry("n2").loaded().unwrap().unwrap().node.clone();
         let own_node = Some(Arc::new(NodeEntry::new(node, [], [])));
         let known =
             fixture.state.overruled_by(&Arc::new(HostKnowledge { own_node, ..HostKnowledge::default() }), false);

@@ -72,7 +72,7 @@ pub(crate) fn check_snapshot(state: &CatalogState) {
     let again: Vec<SnapshotRecord> = opened.records().collect();
     // By their bytes, since a coordinate that is not a number is not equal to itself.
     assert!(encoded(&again) == written, "{records:?} became {again:?}");
-    state.resolve_prepared_query("web").found();
+    state.resolve_stored_query("web");
 }
 
 /// A value in MessagePack.

@@ -267,7 +267,7 @@ fn write(datacenter: usize, number: u32) -> Command {
 
 /// The datacenter and the number in a catalog.
 fn number(state: &CatalogState) -> Option<(String, u32)> {
-    let instance = state.service_entry(SERVICE).found()?.instance("elsewhere", SERVICE)?.clone();
+    let instance = state.service_entry(SERVICE).loaded().ok().flatten()?.instance("elsewhere", SERVICE)?.clone();
     let meta = |key: &str| instance.service.meta.get(key).cloned();
     Some((meta("of")?, meta("number")?.parse().ok()?))
 }

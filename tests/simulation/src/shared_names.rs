@@ -148,7 +148,7 @@ impl SharedName {
 
     /// Its entries in a catalog.
     pub(super) fn entries(self, state: &CatalogState) -> Vec<SharedEntry> {
-        let instances = || state.service_entry(self.text()).found().into_iter().flat_map(|entry| &entry.instances);
+        let instances = || state.stored_service(self.text()).into_iter().flat_map(|entry| &entry.instances);
         let numbers: Vec<u32> = match self {
             Self::Addresses | Self::Instances => {
                 let ids = instances().filter_map(|instance| instance.service.id.split_once('/'));
@@ -166,7 +166,7 @@ impl SharedName {
     fn command(self, entry: u32, change: EntryChange, state: &CatalogState) -> Option<Command> {
         let id = self.service_id(entry);
         let node = self.node().node_of(&id, state);
-        let known = state.node_entry(node).found().and_then(|node| node.service(&id));
+        let known = state.stored_node(node).and_then(|node| node.service(&id));
         let register = |registration| TxnOp::Register(Box::new(registration));
         let name = self.text().to_owned();
         let of_service = Registration {
@@ -227,7 +227,7 @@ fn dns_check() -> Check {
 }
 
 fn texts(state: &CatalogState) -> Vec<u32> {
-    let check = state.node_entry(TEXTS_NODE).found().and_then(|node| node.check(SharedName::Texts.text()));
+    let check = state.stored_node(TEXTS_NODE).and_then(|node| node.check(SharedName::Texts.text()));
     check.into_iter().flat_map(|check| check.output.split(' ')).map(|text| text.parse().unwrap()).collect()
 }
 

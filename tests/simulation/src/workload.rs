@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use usher_catalog::{
-    CatalogState, SubscriptionKey, Topic,
+    CatalogState, Lookup, SubscriptionKey, Topic,
     command::{Command, CommandRefusal, Deregistration, Registration},
     kv::{KvOperation, KvVerb},
     proposal::{AppliedCommand, ClusterError},
@@ -272,7 +272,8 @@ pub(super) fn value_of(state: &CatalogState, key: RegisterKey) -> RegisterValue 
     if key >= SERVICES {
         return value_in(&state.key(&name(key)).value?.value);
     }
-    let instance = state.service_entry(&name(key)).found()?.instance(&node(key), &name(key))?;
+    let Lookup::Found(entry) = state.service_entry(&name(key)) else { return None };
+    let instance = entry.instance(&node(key), &name(key))?;
     instance.service.meta.get("value")?.parse().ok()
 }
 

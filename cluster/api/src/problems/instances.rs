@@ -1,6 +1,6 @@
 //! Instances with their health and its reason, by the same rules as problems. Pure.
 
-use usher_catalog::{ServiceEntry, ServiceInstance, in_service::ExclusionReason};
+use usher_catalog::{Lookup, ServiceEntry, ServiceInstance, in_service::ExclusionReason};
 use usher_model::{
     HealthStatus,
     api::{InstanceReport, InstanceStatus, format_time},
@@ -29,7 +29,11 @@ pub fn list_instances(facts: &ClusterFacts<'_>, filter: InstanceFilter<'_>) -> I
     let InstanceFilter { service, id, only_failing } = filter;
     let entries: Vec<&ServiceEntry> = match service {
         "" => facts.state.service_entries().collect(),
-        name => facts.state.service_entry(name).found().map(AsRef::as_ref).into_iter().collect(),
+        name => match facts.state.service_entry(name) {
+            Lookup::Found(entry) => vec![entry],
+            // The report's source says whether it is from a cache.
+            Lookup::Absent | Lookup::NotLoaded(_) => Vec::new(),
+        },
     };
     let hosts = HostTable::of(facts);
     let mut report = InstanceReport::default();

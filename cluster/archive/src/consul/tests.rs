@@ -73,7 +73,7 @@ fn registrations_of_later_versions() {
         (65, json!({"Name": "default"})),
         (29, json!({"ChunkMap": {}})),
     ]);
-    let entry = state.node_entry("n1").found().unwrap();
+    let entry = state.stored_node("n1").unwrap();
     assert_eq!(entry.services.iter().map(|it| (&*it.id, it.port)).collect::<Vec<_>>(), [("Web", 8080)]);
     assert_eq!(entry.service("web").unwrap().locality.as_ref().unwrap().socket_path, "/run/web");
     assert_eq!(

@@ -76,7 +76,7 @@ impl Authorizer {
 
     fn authorize_registration(&self, registration: &Registration, state: &CatalogState) -> AuthorizationResult {
         let Registration { node, service, checks, .. } = registration;
-        let entry = state.node_entry(node).found();
+        let entry = state.stored_node(node);
         let is_unchanged =
             |entry: &Arc<NodeEntry>| registration.skip_node_update || registration.leaves_unchanged(&entry.node);
         if !entry.is_some_and(is_unchanged) && !has_only_owned_texts(registration) {
@@ -152,7 +152,7 @@ impl Authorizer {
     fn authorize_deregistration(&self, deregistration: &Deregistration, state: &CatalogState) -> AuthorizationResult {
         let Deregistration { node, service_id, check_id } = deregistration;
         let on_node = self.require_node_write(node);
-        let entry = state.node_entry(node).found();
+        let entry = state.stored_node(node);
         if on_node.is_ok() || service_id.is_empty() && check_id.is_empty() {
             return on_node;
         }
@@ -222,12 +222,12 @@ impl Authorizer {
             TxnOp::Node(CatalogVerb::Delete | CatalogVerb::DeleteCas, node) => self.require_node_write(&node.name),
             TxnOp::Service(_, node, service) => {
                 let id = &service.effective_id();
-                let known = state.node_entry(node).found().and_then(|entry| entry.service(id));
+                let known = state.stored_node(node).and_then(|entry| entry.service(id));
                 known.map_or(Ok(()), |known| self.require_service_write(&known.name))?;
                 self.require_service_write(&service.name)
             }
             TxnOp::Check(_, check) => {
-                let entry = state.node_entry(&check.node).found().map(AsRef::as_ref);
+                let entry = state.stored_node(&check.node).map(AsRef::as_ref);
                 let known = entry.and_then(|entry| entry.check(&check.id));
                 known.map_or(Ok(()), |known| self.require_check_write(known, &check.node, entry))?;
                 self.require_check_write(check, &check.node, entry)

@@ -8,6 +8,7 @@ use usher_model::{AnyCase, coordinate::Coordinate};
 
 use super::Indexed;
 use crate::{
+    Lookup,
     node_coordinates::{CoordinateEntry, DistanceRanks, Origin},
     state::{CatalogState, sorted_by_name},
 };
@@ -51,7 +52,7 @@ impl CatalogState {
 
     /// The nodes of a service at a known distance from `origin`, the nearest first.
     pub(crate) fn nodes_by_distance(&self, service: &str, origin: Origin<'_>) -> Vec<String> {
-        let (Some(distances), Some(entry)) = (self.distances_from(origin), self.service_entry(service).found()) else {
+        let (Some(distances), Lookup::Found(entry)) = (self.distances_from(origin), self.service_entry(service)) else {
             return Vec::new();
         };
         let mut nodes: Vec<_> = entry.instances.iter().map(|instance| instance.node.name.as_str()).collect();

@@ -24,19 +24,12 @@ pub enum Lookup<T> {
 }
 
 impl<T> Lookup<T> {
-    /// The value, for callers that read a complete state or act only on what exists. `None` is no proof of absence.
-    pub fn found(self) -> Option<T> {
-        match self {
-            Self::Found(value) => Some(value),
-            Self::Absent | Self::NotLoaded(_) => None,
-        }
-    }
-
     /// The value if it exists, or the subscription that is needed to tell.
     pub fn loaded(self) -> Result<Option<T>, SubscriptionKey> {
         match self {
+            Self::Found(value) => Ok(Some(value)),
+            Self::Absent => Ok(None),
             Self::NotLoaded(key) => Err(key),
-            known => Ok(known.found()),
         }
     }
 
@@ -58,6 +51,26 @@ impl<T> Lookup<T> {
     }
 }
 
+/// Lookups in the state of a server, in which `None` proves absence as of the applied index.
+impl CatalogState {
+    pub fn stored_service(&self, name: &str) -> Option<&Arc<ServiceEntry>> {
+        self.assert_stored();
+        self.services.get(&AnyCase(name))
+    }
+
+    pub fn stored_node(&self, name: &str) -> Option<&Arc<NodeEntry>> {
+        self.assert_stored();
+        self.nodes.get(&AnyCase(name))
+    }
+
+    /// Until a server is ready, its state is partial and empty, like the catalog at index 0.
+    #[track_caller]
+    pub(super) fn assert_stored(&self) {
+        debug_assert!(self.is_complete() || self.applied_index() == 0, "subscribed data needs a `Lookup`");
+    }
+}
+
+/// Lookups in any state.
 impl CatalogState {
     /// The service with that name.
     pub fn service_entry(&self, name: &str) -> Lookup<&Arc<ServiceEntry>> {

@@ -31,14 +31,14 @@ impl CatalogState {
     pub fn has_query_token(&self, name: &str) -> bool {
         match self.subscribed_query(name) {
             Some(subscribed) => subscribed.has_token,
-            None => self.resolve_stored_query(name).is_some_and(|query| !query.token.is_empty()),
+            None => self.is_complete() && self.resolve_stored_query(name).is_some_and(|query| !query.token.is_empty()),
         }
     }
 
     /// The healthy instances of a query that `may` allows to read.
     pub fn execute_query(&self, query: &PreparedQuery, may: impl Fn(&Permission<'_>) -> bool) -> QueryResult {
         let name = &query.service.name;
-        let all = self.service_entry(name).found().into_iter().flat_map(|entry| &entry.instances);
+        let all = self.stored_service(name).into_iter().flat_map(|entry| &entry.instances);
         let instances = all.filter(|it| {
             query.service.matches(it)
                 && may(&Permission::read(Resource::Service, &it.service.name))
@@ -63,7 +63,8 @@ impl CatalogState {
     }
 
     /// Resolves a name or an id in the table of a complete state.
-    pub(super) fn resolve_stored_query(&self, name: &str) -> Option<Cow<'_, PreparedQuery>> {
+    pub fn resolve_stored_query(&self, name: &str) -> Option<Cow<'_, PreparedQuery>> {
+        self.assert_stored();
         if name.is_empty() {
             return None;
         }

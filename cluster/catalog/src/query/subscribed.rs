@@ -11,6 +11,7 @@ use usher_model::AnyCase;
 
 use super::distances::NodeDistances;
 use crate::{
+    Lookup,
     acl::ReplicatedAcl,
     node_coordinates::Origin,
     service_names::ServiceNames,
@@ -63,7 +64,10 @@ impl CatalogState {
                     .collect(),
             },
             SubscriptionKey::Query(name) => SubscriptionSnapshot::Query {
-                query: self.resolve_prepared_query(name).found().map(|query| Arc::new(query.into_owned())),
+                query: match self.resolve_prepared_query(name) {
+                    Lookup::Found(query) => Some(Arc::new(query.into_owned())),
+                    Lookup::Absent | Lookup::NotLoaded(_) => None,
+                },
                 below: self.has_queries_below(name),
                 has_token: self.has_query_token(name),
             },

@@ -33,7 +33,7 @@ fn update(log: &mut TestLog, query: PreparedQuery) -> Result<(), String> {
 }
 
 fn service_of(state: &CatalogState, name: &str) -> Option<String> {
-    state.resolve_prepared_query(name).found().map(|query| query.service.name.clone())
+    state.resolve_prepared_query(name).loaded().unwrap().map(|query| query.service.name.clone())
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn fixture() -> TestLog {
 #[test]
 fn a_query_selects_matching_instances() {
     let log = fixture();
-    let entry = log.state.service_entry("web").found().expect("registered");
+    let entry = log.state.stored_service("web").expect("registered");
     let kept = |change: fn(&mut ServiceQuery)| {
         let mut query = ServiceQuery::default();
         change(&mut query);

@@ -163,19 +163,25 @@ fn assert_lookups(state: &CatalogState, reference: &ReferenceCatalog) {
     nodes.sort_by_key(|node| node.name.to_ascii_lowercase());
     for address in ADDRESSES.iter().filter_map(|address| address.parse::<IpAddr>().ok()) {
         let expected = nodes.iter().find(|node| node.address.parse() == Ok(address));
-        assert_eq!(state.node_by_address(address).found().map(|entry| &*entry.node), expected.map(|node| &**node));
+        assert_eq!(
+            state.node_by_address(address).loaded().unwrap().map(|entry| &*entry.node),
+            expected.map(|node| &**node)
+        );
         let expected = ["a.db", "consul", "db", "web"]
             .iter()
             .flat_map(|name| reference.instances(name))
             .find_map(|(node, service, _)| (service.address.parse() == Ok(address)).then_some((node, service)));
-        assert_eq!(state.instance_by_address(address).found().map(|found| (&*found.node, &*found.service)), expected);
+        assert_eq!(
+            state.instance_by_address(address).loaded().unwrap().map(|found| (&*found.node, &*found.service)),
+            expected
+        );
     }
     for id in ["aa-1", "AB-2", "bb-3", "cc-4"] {
         let expected = nodes.iter().find(|node| node.id == id);
         assert_eq!(state.node_by_id(id).map(|entry| &*entry.node), expected.map(|node| &**node));
     }
     for name in ["a.db", "consul", "db", "web"] {
-        let Some(entry) = state.service_entry(name).found() else { continue };
+        let Some(entry) = state.stored_service(name) else { continue };
         let ids = |found: &Arc<ServiceInstance>| (found.node.name.clone(), found.service.id.clone());
         let expect = |keep: fn(&Check) -> bool| {
             let kept =
@@ -200,7 +206,7 @@ fn assert_lookups(state: &CatalogState, reference: &ReferenceCatalog) {
 /// Entries of untouched topics are shared with the previous version; those of touched ones have an empty reader cache.
 fn assert_entries(before: &CatalogState, after: &CatalogState, changes: &ChangeSet) {
     for name in ["web", "db", "a.db", "consul"] {
-        let (Some(old), Some(new)) = (before.service_entry(name).found(), after.service_entry(name).found()) else {
+        let (Some(old), Some(new)) = (before.stored_service(name), after.stored_service(name)) else {
             continue;
         };
         let touched =
@@ -209,7 +215,7 @@ fn assert_entries(before: &CatalogState, after: &CatalogState, changes: &ChangeS
         assert_eq!(touched, new.reader_cache.get().is_none(), "memo of service {name}");
     }
     for name in ["n1", "n2", "n3"] {
-        let (Some(old), Some(new)) = (before.node_entry(name).found(), after.node_entry(name).found()) else {
+        let (Some(old), Some(new)) = (before.stored_node(name), after.stored_node(name)) else {
             continue;
         };
         let touched = changes.contains(&Topic::Node(name.into()));
@@ -220,10 +226,10 @@ fn assert_entries(before: &CatalogState, after: &CatalogState, changes: &ChangeS
 
 fn fill_reader_caches(state: &CatalogState) {
     for name in ["web", "db", "a.db", "consul"] {
-        state.service_entry(name).found().into_iter().for_each(|entry| _ = entry.reader_cache.set(Arc::new(1)));
+        state.stored_service(name).into_iter().for_each(|entry| _ = entry.reader_cache.set(Arc::new(1)));
     }
     for name in ["n1", "n2", "n3"] {
-        state.node_entry(name).found().into_iter().for_each(|entry| _ = entry.reader_cache.set(Arc::new(1)));
+        state.stored_node(name).into_iter().for_each(|entry| _ = entry.reader_cache.set(Arc::new(1)));
     }
 }
 

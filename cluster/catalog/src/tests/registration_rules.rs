@@ -131,7 +131,7 @@ fn a_node_is_renamed_by_its_id_and_loses_what_it_had() {
     assert!(state.service("web").value.is_none());
     assert!(state.checks_in_state(Some(&HealthStatus::Critical)).value.is_empty());
     assert!(changes.contains(&Topic::Service("web".into())) && changes.contains(&Topic::Node("old".into())));
-    assert_eq!(state.node_by_address([10, 0, 0, 1].into()).found().expect("new").node.name, "new");
+    assert_eq!(state.node_by_address([10, 0, 0, 1].into()).loaded().unwrap().expect("new").node.name, "new");
 }
 
 #[test]
@@ -339,7 +339,7 @@ fn a_nodes_address_is_its_services_change() {
     assert_eq!(instance("db").address.ip(), Some([10, 9, 9, 9].into()));
     assert_eq!(instance("db").node_address.ip(), None);
     assert!(state.node_by_address([10, 0, 0, 1].into()).is_absent());
-    assert_eq!(state.instance_by_address([10, 9, 9, 9].into()).found().expect("db").service.name, "db");
+    assert_eq!(state.instance_by_address([10, 9, 9, 9].into()).loaded().unwrap().expect("db").service.name, "db");
 }
 
 #[test]
@@ -382,7 +382,7 @@ fn the_worst_check_is_the_status() {
             registration = registration.check(&format!("c{number}"), if number == 0 { "" } else { "c" }, status);
         }
         log.register(registration);
-        let entry = log.state.service_entry("consul").found().expect("there");
+        let entry = log.state.stored_service("consul").expect("there");
         assert_eq!(entry.instances.first().unwrap().status.as_str(), expected, "{statuses:?}");
         assert_eq!(entry.non_critical().is_empty(), expected == "critical");
         assert_eq!(entry.passing().is_empty(), expected != "passing");
@@ -408,6 +408,6 @@ fn a_check_follows_the_spelling_of_its_service() {
     let mut log = TestLog::default();
     log.register(node("n", "10.0.0.1").service("i", "web", &[]).check("c", "i", "passing"));
     log.register(node("n", "10.0.0.1").service("i", "Web", &[]));
-    let entry = log.state.node_entry("n").found().expect("n");
+    let entry = log.state.stored_node("n").expect("n");
     assert_eq!(entry.check("c").expect("c").service_name.as_str(), "Web");
 }

@@ -56,7 +56,7 @@ fn read(state: &CatalogState, key: &SubscriptionKey) -> String {
     match key {
         SubscriptionKey::Service(name) => {
             let (service, checks) = (state.service(name), state.service_checks(name));
-            let healthy = state.service_entry(name).found().map(|entry| entry.non_critical());
+            let healthy = state.service_entry(name).loaded().ok().flatten().map(|entry| entry.non_critical());
             format!("{service:?} {checks:?} {healthy:?} {}", state.has_services_below(name))
         }
         SubscriptionKey::Node(name) => {
@@ -64,8 +64,11 @@ fn read(state: &CatalogState, key: &SubscriptionKey) -> String {
             format!("{node:?} {services:?} {checks:?} {}", state.has_nodes_below(name))
         }
         SubscriptionKey::Address(address) => {
-            let node = state.node_by_address(*address).found().map(|entry| &entry.node.name);
-            format!("{node:?} {:?}", state.instance_by_address(*address).found().map(|instance| &instance.service.name))
+            let node = state.node_by_address(*address).loaded().ok().flatten().map(|entry| &entry.node.name);
+            format!(
+                "{node:?} {:?}",
+                state.instance_by_address(*address).loaded().ok().flatten().map(|instance| &instance.service.name)
+            )
         }
         _ => unreachable!("prepared queries have their own"),
     }
@@ -237,13 +240,13 @@ fn older_data_never_replaces_newer() {
     push_snapshot(&mut subscribed, &log.state, 2, &key);
     let mut changes = ChangeSet::default();
     assert!(!subscribed.apply_subscription(&key, 1, old.clone(), false, &mut changes));
-    assert_eq!(subscribed.service_entry("web").found().map(|entry| entry.instances.len()), Some(2));
+    assert_eq!(subscribed.service_entry("web").loaded().ok().flatten().map(|entry| entry.instances.len()), Some(2));
     assert!(changes.is_empty());
     assert!(
         subscribed.apply_subscription(&key, 1, old, true, &mut changes),
         "unless the newer one is known to be wrong"
     );
-    assert_eq!(subscribed.service_entry("web").found().map(|entry| entry.instances.len()), Some(1));
+    assert_eq!(subscribed.service_entry("web").loaded().ok().flatten().map(|entry| entry.instances.len()), Some(1));
     assert!(touches(&changes, &key));
 }
 
@@ -264,7 +267,7 @@ fn a_repeated_snapshot_changes_nothing() {
         assert!(push_snapshot(&mut subscribed, &log.state, 5, key).is_empty(), "{key:?}");
         assert_eq!(subscribed.subscription_index(key), Some(5), "but it is known to be so later");
     }
-    let entry = |state: &CatalogState| state.service_entry("web").found().cloned().unwrap();
+    let entry = |state: &CatalogState| state.service_entry("web").loaded().ok().flatten().cloned().unwrap();
     assert!(Arc::ptr_eq(&entry(&before), &entry(&subscribed)), "what readers computed stays");
 }
 

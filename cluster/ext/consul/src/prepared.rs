@@ -176,7 +176,7 @@ async fn explain(cx: &RequestContext, name: &str) -> Result<Reply, ApiError> {
 }
 
 fn resolve_query(state: &CatalogState, name: &str) -> Result<PreparedQuery, ApiError> {
-    if let Some(query) = state.resolve_prepared_query(name).found() {
+    if let Some(query) = state.resolve_stored_query(name) {
         return Ok(query.into_owned());
     }
     match id(name).ok().and_then(|id| state.prepared_query(&id).value) {
@@ -193,7 +193,7 @@ async fn execute(name: String, request: RequestContext) -> Result<Reply, ApiErro
     let own = cx.datacenter()?;
     // A token stored in the query replaces the caller's, who needs no permission for the query itself.
     let query_token =
-        own.catalog().load().resolve_prepared_query(name).found().map(|query| query.token.clone()).unwrap_or_default();
+        own.catalog().load().resolve_stored_query(name).map(|query| query.token.clone()).unwrap_or_default();
     let authorizer =
         if query_token.is_empty() { cx.authorizer.clone() } else { own.resolve_token(query_token.reveal()).await };
     authorizer.require_known_token()?;

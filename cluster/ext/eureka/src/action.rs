@@ -56,7 +56,7 @@ async fn perform(cx: &AgentContext, action: &RemoteAction) -> Result<Reply, ApiE
 fn maintenance_command(action: &RemoteAction, service: &Service, state: &CatalogState) -> Option<Command> {
     let node = VirtualNode::EUREKA.node_of(&service.id, state);
     let check = usher_local::maintenance_check(node, service, &action.reason);
-    let is_enabled = state.node_entry(node).found()?.check(&check.id).is_some();
+    let is_enabled = state.stored_node(node)?.check(&check.id).is_some();
     let node = node.into();
     match (action.kind, is_enabled) {
         (ActionKind::Maintain, false) => Some(Command::Register(Registration {

@@ -25,9 +25,8 @@ impl EurekaIndex {
     pub(crate) fn update(&mut self, state: Arc<CatalogState>, keys_of: fn(&ServiceInstance) -> Vec<LookupKey>) {
         let before = std::mem::replace(&mut self.state, state.clone());
         for name in state.diff_since(&before).services {
-            let [old, new] = [&before, &state].map(|state| {
-                state.service_entry(&name).found().map(|entry| entry.instances.clone()).unwrap_or_default()
-            });
+            let [old, new] = [&before, &state]
+                .map(|state| state.stored_service(&name).map(|entry| entry.instances.clone()).unwrap_or_default());
             for change in new.changes_since(&old) {
                 if let Some(old) = change.before() {
                     keys_of(old).iter().for_each(|key| self.remove(key, old));

@@ -73,7 +73,7 @@ impl LeasedInstance {
     pub(super) fn find(state: &CatalogState, service_id: &str) -> Option<Self> {
         let node = VirtualNode::EUREKA.node_of(service_id, state);
         let fields = stored_fields(state.lease_of(node, service_id)?).unwrap_or_default();
-        let service = state.node_entry(node).found()?.service(service_id)?;
+        let service = state.stored_node(node)?.service(service_id)?;
         let instance = EurekaInstance::new(service, &service.address).with_fields(&fields);
         let mut leased =
             Self { service: Service::clone(service), instance, is_forced: fields.get(FORCED_FIELD).is_some() };
@@ -83,7 +83,7 @@ impl LeasedInstance {
 
     /// Whether the catalog has its service as it is. Versions up to 0.4.0 have stored no disabled port, and no mark for HTTPS.
     pub(super) fn is_stored_in(&self, state: &CatalogState) -> bool {
-        let node = state.node_entry(VirtualNode::EUREKA.node_of(&self.service.id, state)).found();
+        let node = state.stored_node(VirtualNode::EUREKA.node_of(&self.service.id, state));
         node.and_then(|node| node.service(&self.service.id)).is_some_and(|stored| **stored == self.service)
     }
 

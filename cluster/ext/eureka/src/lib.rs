@@ -169,7 +169,7 @@ async fn read_app(cx: RequestContext, format: EurekaFormat, app: String) -> Resu
     let render = move |cx: &RequestContext| {
         let state = cx.datacenter()?.catalog().state();
         let may = |permission: &Permission<'_>| cx.may_see(permission);
-        let entry = state.service_entry(&app).found().ok_or_else(ApiError::not_found)?;
+        let entry = state.stored_service(&app).ok_or_else(ApiError::not_found)?;
         let instances: Vec<Value> =
             listing::app_instances(&state, entry, &may).map(|it| format.instance_fields((it, "ADDED"))).collect();
         if instances.is_empty() {

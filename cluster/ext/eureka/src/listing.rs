@@ -107,7 +107,7 @@ pub(super) fn selected_instances<'a>(
 ) -> Vec<InstanceChange<'a>> {
     let mut listed = Vec::new();
     for app in selected.chunk_by(|one, other| one.service.name == other.service.name) {
-        if let Some(entry) = app.first().and_then(|first| state.service_entry(&first.service.name).found()) {
+        if let Some(entry) = app.first().and_then(|first| state.stored_service(&first.service.name)) {
             let verdict = judge_app(state, entry, may);
             listed
                 .extend(app.iter().filter(|it| may_read(may, it)).map(|it| (AppInstance::new(it, &verdict), "ADDED")));
@@ -131,7 +131,7 @@ fn item_changes<'a>(
     };
     let mut changes = Vec::new();
     for name in after.diff_since(before).services.iter().filter(|name| is_listed_app(may, name)) {
-        match (before.service_entry(name).found(), after.service_entry(name).found()) {
+        match (before.stored_service(name), after.stored_service(name)) {
             (Some(old), Some(new)) => changes.extend(app_changes((before, old), (after, new), may)),
             (old, None) => changes.extend(all(before, old).map(|removed| (Some(removed), None))),
             (None, new) => changes.extend(all(after, new).map(|added| (None, Some(added)))),

@@ -104,9 +104,7 @@ pub(super) fn instances_on<'s>(
     entry: &NodeEntry,
 ) -> impl Iterator<Item = &'s ServiceInstance> {
     let readable = entry.services.iter().filter(|it| cx.may_read_item(&ItemPermission::service(&it.name)));
-    readable
-        .filter_map(|it| state.service_entry(&it.name).found()?.instance(&entry.node.name, &it.id))
-        .map(AsRef::as_ref)
+    readable.filter_map(|it| state.stored_service(&it.name)?.instance(&entry.node.name, &it.id)).map(AsRef::as_ref)
 }
 
 /// `maintenance`, or else the worst status of the checks.

@@ -44,7 +44,7 @@ impl NodeRow<'_> {
 pub(super) fn readable_nodes<'s>(cx: &RequestContext, state: &'s KnownCatalog) -> Vec<&'s NodeEntry> {
     let nodes = state.nodes().value;
     let readable = nodes.iter().filter(|node| cx.may_read_item(&ItemPermission::node(&node.name)));
-    readable.filter_map(|node| state.node_entry(&node.name).found()).map(AsRef::as_ref).collect()
+    readable.filter_map(|node| state.stored_node(&node.name)).map(AsRef::as_ref).collect()
 }
 
 /// Renders the page: unhealthy hosts first, then those with failing instances. `?filter=` has words to find in names

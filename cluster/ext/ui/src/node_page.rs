@@ -31,7 +31,7 @@ pub(super) fn view(
     path: &str,
 ) -> Reply {
     let name = path.split('/').next().unwrap_or_default();
-    let named = [path, name].into_iter().find_map(|name| state.node_entry(name).found());
+    let named = [path, name].into_iter().find_map(|name| state.stored_node(name));
     let Some(entry) = named.filter(|entry| cx.may_read_item(&ItemPermission::node(&entry.node.name))) else {
         return site.not_found(&format!("There is no node {name}."));
     };

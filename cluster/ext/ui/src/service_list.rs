@@ -132,7 +132,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
 }
 
 fn matches_filter(cx: &RequestContext, state: &KnownCatalog, query: &ListQuery<'_>, row: &ServiceRow<'_>) -> bool {
-    let instances = state.service_entry(row.name).found().into_iter().flat_map(|entry| &entry.instances);
+    let instances = state.stored_service(row.name).into_iter().flat_map(|entry| &entry.instances);
     let readable = instances.filter(|it| cx.may_read_item(&ItemPermission::node(&it.node.name)));
     let endpoints: Vec<String> = readable.map(|it| endpoint_of(it)).collect();
     query.matches(&row.tags.iter().copied().chain([row.name]).chain(endpoints.iter().map(String::as_str)))

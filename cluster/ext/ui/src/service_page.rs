@@ -44,7 +44,7 @@ const MIN_FILTERED: usize = 8;
 fn find_service<'s>(state: &'s KnownCatalog, path: &str) -> Option<&'s ServiceEntry> {
     let mut name = path.trim_end_matches('/');
     loop {
-        if let Some(entry) = state.service_entry(name).found() {
+        if let Some(entry) = state.stored_service(name) {
             return Some(entry);
         }
         name = name.rsplit_once('/')?.0;

@@ -27,7 +27,7 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::{MutexGuard, Notify};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
-    Catalog,
+    Catalog, Lookup,
     acl::Secret,
     authz::AclResolver,
     command::{Command, CommandRefusal, Deregistration, MAX_BATCH_BYTES},
@@ -206,19 +206,26 @@ impl CatalogSync {
         Ok(())
     }
 
+    /// The catalog's entry of this node; `None` also until a client agent has loaded it. Then everything counts as
+    /// missing, and sending it again changes nothing.
+    pub(crate) fn catalog_entry(&self) -> Option<Arc<NodeEntry>> {
+        match self.catalog.load().node_entry(&self.node.load().name) {
+            Lookup::Found(entry) => Some(entry.clone()),
+            Lookup::Absent | Lookup::NotLoaded(_) => None,
+        }
+    }
+
     /// Calls `look` with the current registrations and the catalog's entry of this node.
     fn with_comparison<T>(&self, look: impl FnOnce(SyncComparison<'_>) -> T) -> T {
-        let state = self.catalog.state();
+        let entry = self.catalog_entry();
         let records = self.registrations.load();
         let node = self.node.load();
-        // While the node is not loaded, everything counts as missing. Sending it again changes nothing.
-        let entry = state.node_entry(&node.name).found().map(AsRef::as_ref);
         let is_output_pending = |key: &CheckId| self.check_schedule.is_output_pending(key);
         let are_tags_pending = |key: &ServiceId| self.declared_tags.is_pending(key);
         look(SyncComparison {
             node: &node,
             records: &records,
-            entry,
+            entry: entry.as_deref(),
             server: self.is_server,
             is_output_pending: &is_output_pending,
             are_tags_pending: &are_tags_pending,

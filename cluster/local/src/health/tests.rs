@@ -77,7 +77,7 @@ impl Host {
     /// Status and output of a check in the catalog.
     fn in_catalog(&self, id: &str) -> String {
         let state = self.consensus.catalog().state();
-        let check = state.node_entry("n1").found().and_then(|entry| entry.check(id).cloned());
+        let check = state.stored_node("n1").and_then(|entry| entry.check(id).cloned());
         check.map_or_else(|| "gone".to_owned(), |check| describe(&check))
     }
 
@@ -589,7 +589,7 @@ async fn a_heartbeat_that_stops_in_an_outage_has_its_ttl_again_afterwards() {
     host.register("a", vec![check]).await;
     host.register("b", vec![alias]).await;
     host.report("beat", HealthStatus::Passing, "").await;
-    let in_service = || host.consensus.catalog().state().service_entry("web").found().unwrap().non_critical().len();
+    let in_service = || host.consensus.catalog().state().stored_service("web").unwrap().non_critical().len();
     until(|| in_service() == 2).await;
 
     host.health.set_outage(true).await;

@@ -112,8 +112,8 @@ impl SubscriberAcl {
 
     /// Executes the named prepared query with its own token. `None` if it has none, or an invalid one.
     pub(super) fn execute_query(&self, name: &str, state: &CatalogState) -> Option<QueryResult> {
-        let query = state.resolve_prepared_query(name).found().filter(|query| !query.token.is_empty())?;
         let acl_resolver = &self.permissions.as_ref()?.scope.acl_resolver;
+        let query = state.resolve_stored_query(name).filter(|query| !query.token.is_empty())?;
         let authorizer = acl_resolver.resolve_token(state, query.token.reveal(), EntryPoint::Rpc).ok()?;
         authorizer.require_known_token().ok()?;
         Some(state.execute_query(&query, |permission| authorizer.may(permission)))

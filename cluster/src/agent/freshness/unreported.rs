@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use usher_catalog::{
-    NodeEntry, SubscriptionKey,
+    Lookup, NodeEntry, SubscriptionKey,
     unreported::{InstanceSet, UnreportedChanges},
 };
 use usher_model::{CONSUL_SERVICE, Check, Service, UNREPORTED_PREFIX};
@@ -29,7 +29,8 @@ impl ReportedNode {
             AgentRole::Server(_) => state.applied_index(),
             AgentRole::Client(_) => state.subscription_index(&SubscriptionKey::node(name)).unwrap_or(0),
         };
-        Self { copied: state.node_entry(name).found().cloned(), written: agent.local.services_written_after(index) }
+        let copied = if let Lookup::Found(entry) = state.node_entry(name) { Some(entry.clone()) } else { None };
+        Self { copied, written: agent.local.services_written_after(index) }
     }
 
     /// All its services; `None` if the copy lacks the node.

@@ -95,7 +95,7 @@ fn member_names(options: &Options, catalog: &Arc<Catalog>) -> NameRegistry {
     let catalog = catalog.clone();
     NameRegistry::new(move |name| {
         let state = catalog.load();
-        let entry = state.node_entry(name).found()?;
+        let entry = state.stored_node(name)?;
         entry.check(SERF_HEALTH).map(|_| entry.node.id.clone())
     })
 }

@@ -149,7 +149,7 @@ mod tests {
             let registration = Registration { datacenter: "dc1".into(), service: Some(service), ..node_registration };
             state.apply(index, Command::Register(registration), &mut ChangeSet::default()).unwrap();
         }
-        let instances = state.service_entry("s").found().unwrap().instances.iter().cloned().collect::<Vec<_>>();
+        let instances = state.stored_service("s").unwrap().instances.iter().cloned().collect::<Vec<_>>();
         let labels = InstanceLabels::new(instances.iter().map(|instance| &**instance));
         (instances, labels)
     }

@@ -9,7 +9,7 @@ use super::{
     response::{Answer, buffered},
 };
 use crate::{
-    update::texts::{TEXTS_NODE, decode_texts, has_texts_below, stored_texts, text_id},
+    update::texts::{TEXTS_NODE, decode_texts, has_texts_below, text_id},
     wire::{
         qname::QName,
         rcode,
@@ -26,16 +26,16 @@ pub(super) fn add<'a>(query: &RecordQuery<'a>, name: &QName, context: &AnswerCon
     if !(is_text_query || is_denied) || out.is_unresolved() {
         return;
     }
-    match context.catalog.node_entry(TEXTS_NODE) {
-        Lookup::Found(_) if context.read_scope.may_read_node(TEXTS_NODE) => {}
+    let stored = match context.catalog.node_entry(TEXTS_NODE) {
+        Lookup::Found(stored) if context.read_scope.may_read_node(TEXTS_NODE) => stored,
         Lookup::Found(_) | Lookup::Absent => return,
         // Any name may have such records, and resolvers cache NXDOMAIN for all types and subdomains (RFC 8020). So
         // fetch them before denying the name.
         Lookup::NotLoaded(key) => return out.need_subscription(context, key),
-    }
+    };
     let Some(id) = text_id(name, context.config) else { return };
-    let Some(check) = stored_texts(context.catalog, id) else {
-        if is_denied && has_texts_below(context.catalog, id) {
+    let Some(check) = stored.check(id) else {
+        if is_denied && has_texts_below(stored, id) {
             out.rcode = rcode::NOERROR;
         }
         return;

@@ -138,18 +138,16 @@ fn answer_resolver_arpa<'a>(
     }
 }
 
-/// The name of the node or service with the address, and the TTL of its records.
+/// The name of the node or service with the address, and the TTL of its records. The address must be loaded.
 fn target<'a>(address: IpAddr, context: &AnswerContext<'a>, bytes: &mut Vec<u8>) -> Option<(RecordName<'a>, u32)> {
     let dc_domain = context.config.domain().datacenter_domain();
-    let node = context
-        .catalog
-        .node_by_address(address)
-        .found()
-        .filter(|entry| context.read_scope.may_read_node(&entry.node.name));
-    if let Some(head) = node.and_then(|entry| RenderedNode::of(entry, context.address_style())?.name()) {
+    if let Lookup::Found(entry) = context.catalog.node_by_address(address)
+        && context.read_scope.may_read_node(&entry.node.name)
+        && let Some(head) = RenderedNode::of(entry, context.address_style()).and_then(|node| node.name())
+    {
         return Some((RecordName::joined(head, dc_domain)?, context.config.node_ttl()));
     }
-    let instance = context.catalog.instance_by_address(address).found()?;
+    let Lookup::Found(instance) = context.catalog.instance_by_address(address) else { return None };
     let service = &instance.service.name;
     // The node's name is empty if a server has sent only the service's name. The server has then checked the permission
     // for the node.

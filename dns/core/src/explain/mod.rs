@@ -17,7 +17,10 @@ use hickory_proto::{
     op::Message,
     rr::{Record as HickoryRecord, rdata::opt::EdnsOption},
 };
-use usher_catalog::prepared_query::{PreparedQuery, ServiceQuery};
+use usher_catalog::{
+    Lookup,
+    prepared_query::{PreparedQuery, ServiceQuery},
+};
 use usher_model::api::Explanation;
 
 use self::instances::{InstanceExplainer, NameConditions};
@@ -110,7 +113,7 @@ impl ExplainQuery {
             QueryTarget::Node { name: Some(name) } => {
                 let AnswerContext { catalog, read_scope, .. } = found.context;
                 if read_scope.may_read_node(name)
-                    && let Some(entry) = catalog.node_entry(name).found()
+                    && let Lookup::Found(entry) = catalog.node_entry(name)
                 {
                     explanation.steps.extend(describe_errors(&entry.node.meta));
                 }
@@ -155,7 +158,7 @@ impl ExplainQuery {
     /// The prepared query that the name stands for in the catalog of `context`.
     pub(crate) fn prepared_query<'a>(&self, context: &AnswerContext<'a>) -> Option<Cow<'a, PreparedQuery>> {
         let QueryTarget::PreparedQuery { name: Some(name) } = self.parse(context).target else { return None };
-        context.catalog.resolve_prepared_query(name).found()
+        if let Lookup::Found(query) = context.catalog.resolve_prepared_query(name) { Some(query) } else { None }
     }
 
     fn explain_prepared_query(&self, name: &str, resolution: &NameResolution<'_>, explanation: &mut Explanation) {

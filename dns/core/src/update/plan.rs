@@ -19,7 +19,7 @@ use usher_model::{Check, HealthStatus, LAN_IPV4, LAN_IPV6, Service, Weights, dis
 
 use super::{
     message::{DnsUpdate, UpdateRefusal},
-    texts::{TEXTS_NODE, decode_texts, encode_texts, stored_texts, text_id},
+    texts::{TEXTS_NODE, decode_texts, encode_texts, text_id},
 };
 use crate::{
     answer_config::AnswerConfig,
@@ -80,7 +80,7 @@ impl UpdateTarget {
         let Self::Service(dotted) = &target else { return Some(target) };
         let has_tag = |(dot, _)| {
             let (tag, service) = dotted.split_at(dot);
-            let entry = state.service_entry(service.trim_start_matches('.')).found();
+            let entry = state.stored_service(service.trim_start_matches('.'));
             entry.is_some_and(|entry| entry.tags().any(|own| own.eq_ignore_ascii_case(tag)))
         };
         let is_tag =
@@ -272,7 +272,7 @@ impl UpdatePlanner<'_> {
         let mut labels = QName::default();
         let id = labels.set(&wire(name)).and_then(|()| text_id(&labels, self.config));
         let id = id.ok_or_else(|| UpdateRefusal::new(rcode::REFUSED, format!("{name} cannot have TXT records")))?;
-        let stored = stored_texts(self.state, id);
+        let stored = self.state.stored_node(TEXTS_NODE).and_then(|texts| texts.check(id)).map(|check| &**check);
         let mut texts = match (self.texts.get(id), stored) {
             (Some(texts), _) => texts.clone(),
             (None, None) => Vec::new(),
@@ -310,7 +310,7 @@ impl UpdatePlanner<'_> {
 
     /// The node as it is registered, if this client owns it. A node that does not exist is empty.
     fn registered_node(&self, node: &str) -> Result<NodeUpdate, UpdateRefusal> {
-        let Some(entry) = self.state.node_entry(node).found() else { return Ok(NodeUpdate::default()) };
+        let Some(entry) = self.state.stored_node(node) else { return Ok(NodeUpdate::default()) };
         let owner_check = entry.check(KIND).filter(|check| check.kind == KIND && check.notes == self.client.owner);
         let Some(owner_check) = owner_check else {
             let reason = format!("node {node} was registered by another client");
@@ -405,7 +405,7 @@ impl UpdatePlanner<'_> {
     }
 
     fn check_owner(&self, id: &str) -> Result<(), UpdateRefusal> {
-        let entry = self.state.node_entry(VirtualNode::DNS.node_of(id, self.state)).found();
+        let entry = self.state.stored_node(VirtualNode::DNS.node_of(id, self.state));
         let Some(entry) = entry.filter(|entry| entry.service(id).is_some()) else { return Ok(()) };
         let is_owner =
             entry.checks.iter().any(|check| check.service_id.is_spelled(id) && check.notes == self.client.owner);
@@ -432,7 +432,7 @@ impl UpdatePlanner<'_> {
         let mut operations = Vec::new();
         for (node, NodeUpdate { addresses, dhcid }) in &self.nodes {
             let Some(address) = addresses.iter().flatten().next() else {
-                operations.extend(self.state.node_entry(node).found().map(|_| deregister(node, "", "")));
+                operations.extend(self.state.stored_node(node).map(|_| deregister(node, "", "")));
                 continue;
             };
             let tags = [LAN_IPV4, LAN_IPV6].into_iter().zip(addresses);
@@ -467,7 +467,7 @@ impl UpdatePlanner<'_> {
                 }
                 None => (permanent, lease::new_check(&id, Duration::ZERO).id),
             };
-            let has_other = self.state.node_entry(node).found().and_then(|entry| entry.check(&other)).is_some();
+            let has_other = self.state.stored_node(node).and_then(|entry| entry.check(&other)).is_some();
             operations.push(register(Registration {
                 node: node.into(),
                 datacenter: datacenter.clone(),
@@ -523,7 +523,7 @@ fn unsupported_record(record: &Record, supported: &str) -> UpdateRefusal {
 /// The DHCID record of a node, if a DHCP server has added one.
 pub fn dhcid_of(state: &CatalogState, node: &str) -> Option<RData> {
     let owner_check =
-        state.node_entry(node).found()?.check(KIND).filter(|check| check.kind == KIND && !check.output.is_empty())?;
+        state.stored_node(node)?.check(KIND).filter(|check| check.kind == KIND && !check.output.is_empty())?;
     Some(RData::Unknown { code: DHCID, rdata: NULL::with(STANDARD.decode(&owner_check.output).ok()?) })
 }
 
@@ -558,6 +558,6 @@ pub fn fuzzed(packet: &[u8]) {
     }
     let mut changes = ChangeSet::default();
     let _refused = state.apply(3, Command::Transaction(operations), &mut changes);
-    assert!(state.node_entry("others").found().is_some_and(|node| node.service("web/10.0.0.7").is_some()));
+    assert!(state.stored_node("others").is_some_and(|node| node.service("web/10.0.0.7").is_some()));
     assert!(state.lease_of(node, "web/10.0.0.7").is_none(), "registrations of other clients are unchanged");
 }

@@ -5,7 +5,7 @@
 //! of each record in base64, separated by blanks. So they are part of the catalog, of snapshots, and of subscriptions.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use usher_catalog::{CatalogState, virtual_node::VirtualNode};
+use usher_catalog::{NodeEntry, virtual_node::VirtualNode};
 use usher_model::Check;
 
 use crate::{answer_config::AnswerConfig, wire::qname::QName};
@@ -33,24 +33,14 @@ pub(crate) fn text_id<'q>(name: &'q QName, config: &AnswerConfig) -> Option<&'q 
     }
 }
 
-/// The check with the records of an id.
-pub(crate) fn stored_texts<'c>(catalog: &'c CatalogState, id: &str) -> Option<&'c Check> {
-    catalog.node_entry(TEXTS_NODE).found()?.check(id).map(|check| &**check)
-}
-
-/// The ids of all names with records.
-pub(crate) fn text_ids(catalog: &CatalogState) -> impl Iterator<Item = &str> {
-    catalog.node_entry(TEXTS_NODE).found().into_iter().flat_map(|entry| &entry.checks).map(|check| check.id.as_str())
-}
-
 /// The name of an id below a domain, or below its datacenter.
 pub(crate) fn name_of_id(id: &str) -> &str {
     if id == APEX { "" } else { id }
 }
 
 /// Whether records are registered below the name with this id. It then exists (RFC 8020).
-pub(crate) fn has_texts_below(catalog: &CatalogState, id: &str) -> bool {
-    text_ids(catalog).any(|other| other.strip_suffix(id).is_some_and(|before| before.ends_with('.')))
+pub(crate) fn has_texts_below(texts: &NodeEntry, id: &str) -> bool {
+    texts.checks.iter().any(|other| other.id.strip_suffix(id).is_some_and(|before| before.ends_with('.')))
 }
 
 /// Calls `take` with the RDATA of each record, appended to `buffer`.

@@ -38,7 +38,7 @@ use super::{records::SortedRecords, signed_names::NameKey};
 use crate::{
     answer::{Answer, AnswerContext, InstancePicker, answer},
     record_types::TYPES,
-    update::texts::{name_of_id, text_ids},
+    update::texts::{TEXTS_NODE, name_of_id},
     wire::{
         HEADER, IN,
         name::{RecordName, encode_name},
@@ -147,7 +147,7 @@ impl<'v> ZoneContent<'v> {
         match part {
             ZonePart::Apex => self.add_apex(&mut picker, &mut found),
             ZonePart::Service(name) => {
-                if let Some(entry) = self.context.catalog.service_entry(name).found() {
+                if let Some(entry) = self.context.catalog.stored_service(name) {
                     self.add_service(name, entry, &mut picker, &mut found);
                 }
             }
@@ -242,7 +242,8 @@ impl<'v> ZoneContent<'v> {
     fn add_texts(&mut self, picker: &mut InstancePicker, found: &mut FoundRecords) {
         let config = self.context.config;
         let Some(domain) = config.domain_of(self.origin) else { return };
-        for id in text_ids(self.context.catalog) {
+        let Some(texts) = self.context.catalog.stored_node(TEXTS_NODE) else { return };
+        for id in texts.checks.iter().map(|check| check.id.as_str()) {
             for tail in [domain.wire(), domain.datacenter_domain()] {
                 let mut labels = Vec::new();
                 let head = name_of_id(id);

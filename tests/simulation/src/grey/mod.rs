@@ -208,6 +208,6 @@ impl GreySimulation {
 /// The ids of the instances with which the agent's DNS answers.
 fn answer(agent: &Agent) -> Vec<String> {
     let state = agent.catalog().known(Duration::MAX);
-    let Some(entry) = state.service_entry(SERVICE).found() else { return Vec::new() };
+    let Some(entry) = state.service_entry(SERVICE).loaded().ok().flatten() else { return Vec::new() };
     entry.non_critical().iter().map(|instance| instance.service.id.to_string()).collect()
 }

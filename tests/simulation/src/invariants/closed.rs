@@ -39,7 +39,7 @@ pub(crate) fn check(shared: &SimulationBoard) -> Vec<String> {
 pub(crate) fn check_absent(shared: &SimulationBoard, node: &str, address: IpAddr) -> Result<(), String> {
     for (host, agent) in shared.agents().into_iter().filter(|(_, agent): &(Host, _)| agent.is_server()) {
         let state = agent.catalog().load();
-        let Some(entry) = state.node_entry(node).found() else { return Err(format!("{node} is gone at host {host}")) };
+        let Some(entry) = state.stored_node(node) else { return Err(format!("{node} is gone at host {host}")) };
         if entry.service(&own_service(node)).is_none() {
             return Err(format!("the service of {node} is gone at host {host}"));
         }

@@ -77,8 +77,7 @@ fn registrations(agents: &[(Host, Agent)], server: &Agent) -> Result<(), String>
     for (host, agent) in agents {
         let (node, id) = (layout::name(*host), agent.options().node_id.as_deref());
         let is_registered = state
-            .node_entry(&node)
-            .found()
+            .stored_node(&node)
             .filter(|it| Some(&*it.node.id) == id)
             .is_some_and(|it| it.service(&layout::own_service(&node)).is_some());
         if !is_registered {

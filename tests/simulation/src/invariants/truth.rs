@@ -103,7 +103,7 @@ fn mistakes(agent: &Agent, host: Host, address: IpAddr, application: Application
     if !entry.is_loaded() {
         return Vec::new();
     }
-    let returned = entry.found().and_then(|entry| entry.non_critical().iter().next());
+    let returned = entry.loaded().ok().flatten().and_then(|entry| entry.non_critical().iter().next());
     let has_moved = address != layout::address(host);
     let has_former_address = returned.is_some_and(|instance| instance.address.ip() != Some(address));
     let has_former_tag = returned.is_some_and(|instance| instance.service.tags == [PRIMARY]);

@@ -107,7 +107,7 @@ impl SecretsHistory {
         };
         for host in 0..HOSTS {
             let (node, agent) = (name(host), agent(host)?);
-            let entry = state.node_entry(&node).found().ok_or(format!("{node} is not in the catalog"))?;
+            let entry = state.stored_node(&node).ok_or(format!("{node} is not in the catalog"))?;
             let has_lost_right = host >= SERVERS && registers_with_first_token(host) && self.were_away.contains(&node);
             let token = agent.acl_resolver().agent_tokens().agent.clone();
             let is_healthy = entry.check(SERF_HEALTH).is_some_and(|check| check.status == HealthStatus::Passing);

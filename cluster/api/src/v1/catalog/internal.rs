@@ -20,7 +20,7 @@ const SOURCE: &str = "external-source";
 pub(crate) async fn services(cx: RequestContext) -> Result<Reply, ApiError> {
     let reply = list_read::read(cx, Topic::Catalog, catalog_index, |cx, state| {
         let listed = state.services(&[]).value;
-        let entries = listed.iter().filter_map(|(name, _)| state.service_entry(name).found());
+        let entries = listed.iter().filter_map(|(name, _)| state.stored_service(name));
         let readable = entries.filter(|entry| cx.may_read_item(&ItemPermission::service(entry.name())));
         Reply::json(&readable.filter_map(|entry| ServiceSummary::new(cx, entry)).collect::<Vec<_>>())
     });

@@ -54,7 +54,7 @@ fn old_agents_warning(cx: &RequestContext, old: &[Member]) -> Option<String> {
 
 /// A warning for each tag without an instance, as after a typing error.
 fn empty_group_warnings(cx: &RequestContext, rule: &TrafficRule, state: &CatalogState) -> Vec<String> {
-    let Some(entry) = state.service_entry(&rule.pattern).found() else { return Vec::new() };
+    let Some(entry) = state.stored_service(&rule.pattern) else { return Vec::new() };
     let instances: Vec<_> = entry.instances.iter().map(AsRef::as_ref).collect();
     let split = service_rules::judge_service(&cx.options, state, entry).split(&instances);
     let empty = rule.shares.iter().zip(split).filter(|(_, group)| group.instances == 0);

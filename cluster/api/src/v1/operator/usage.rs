@@ -35,7 +35,7 @@ pub(crate) async fn usage(cx: RequestContext) -> Result<Reply, ApiError> {
 fn count_usage(state: &CatalogState) -> Indexed<DatacenterUsage> {
     let Indexed { index, value: nodes } = state.node_dump();
     let instances = nodes.iter().map(|entry| entry.services.len()).sum::<usize>();
-    let servers = state.service_entry("consul").found().map_or(0, |entry| entry.instances.len());
+    let servers = state.stored_service("consul").map_or(0, |entry| entry.instances.len());
     let value = DatacenterUsage {
         nodes: nodes.len(),
         services: state.services(&[]).value.len(),

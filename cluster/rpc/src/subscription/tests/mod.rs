@@ -535,7 +535,7 @@ async fn the_own_node_shows_what_was_written() {
     let index = server.register("own", "web");
     client.cache.record_write(client.cache.writes(), index + 1);
     client.cache.refresh_own_node(index).await.unwrap();
-    let node = || client.catalog.state().node_entry("own").found().map(|entry| entry.services.len());
+    let node = || client.catalog.state().node_entry("own").loaded().ok().flatten().map(|entry| entry.services.len());
     assert_eq!(node(), Some(1));
     let fetches = server.fetches.load(Ordering::SeqCst);
     client.cache.refresh_own_node(index).await.unwrap();
