@@ -94,6 +94,13 @@ impl Catalog {
         let _reached = self.staleness.is_cut_off.subscribe().wait_for(|is_cut_off| *is_cut_off).await.is_ok();
     }
 
+    /// For reads that allow any age: like [`Self::known`], but an outdated catalog is kept, without corrections.
+    pub fn last_known(&self) -> KnownCatalog {
+        let known = self.known(Duration::MAX);
+        let state = self.state();
+        if state.is_complete() && !known.is_complete() { KnownCatalog::uncorrected(state) } else { known }
+    }
+
     /// The catalog as this agent knows it (`Topic::Knowledge`). A copy that is older than `max_age` is left out.
     pub fn known(&self, max_age: Duration) -> KnownCatalog {
         let staleness = if self.staleness.is_set.load(Ordering::Acquire) { self.staleness() } else { None };

@@ -191,12 +191,10 @@ fn as_dns_knows_it<T>(
     read: impl Fn(&CatalogState) -> Indexed<T>,
 ) -> Indexed<T> {
     let catalog = datacenter.catalog();
-    match (consistency.allows_stale(), topic, catalog.staleness()) {
-        (true, Topic::Service(_), Some(staleness)) if !staleness.is_outdated => {
-            Indexed { value: read(&catalog.known(Duration::MAX)).value, ..found }
-        }
-        _ => found,
+    if consistency.allows_stale() && matches!(topic, Topic::Service(_)) && catalog.staleness().is_some() {
+        return Indexed { value: read(&catalog.last_known()).value, ..found };
     }
+    found
 }
 
 /// Reads the catalog with the request's consistency, without blocking.

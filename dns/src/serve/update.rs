@@ -123,6 +123,9 @@ fn derive_command(
     let snapshot = state.snapshot();
     let context = snapshot.context_for(client);
     check_zone(packet, &context)?;
+    if !context.catalog.is_complete() {
+        return Err(UpdateRefusal::failed("the catalog of this server is out of date"));
+    }
     if let Some(unmet) = update.prerequisites.iter().find(|prerequisite| !is_met(prerequisite, &context)) {
         return Err(unmet.refusal());
     }

@@ -9,10 +9,15 @@ use std::{
     time::Duration,
 };
 
-use hickory_proto::op::Message;
-use usher_catalog::{Catalog, ChangeSet};
-use usher_dns::serve::{DatagramBackend, DnsListeners, DnsServer, InheritedSockets};
-use usher_dns_core::policy::DnsPolicy;
+use hickory_proto::{
+    op::{Message, OpCode, Query, ResponseCode},
+    rr::{DNSClass, Name, Record, RecordType},
+};
+use usher_catalog::{Catalog, ChangeSet, acl::Secret, knowledge::CatalogStaleness};
+use usher_dns::serve::{
+    DatagramBackend, DeriveUpdate, DnsListeners, DnsServer, DnsSources, InheritedSockets, UpdateRoute, UpdateWriter,
+};
+use usher_dns_core::{client::DnsClient, policy::DnsPolicy, update::UpdateRefusal};
 
 use crate::common::{DnsFixture, free_address, query, render, service, with_fixed_serial};
 
@@ -462,4 +467,38 @@ mod hickory {
         failing_recursors_have_their_response_codes,
         lookups_are_cancelled_at_shutdown,
     }
+}
+
+/// Accepts every update, and writes nothing.
+struct DiscardingWriter;
+
+#[async_trait::async_trait]
+impl UpdateWriter for DiscardingWriter {
+    async fn write(&self, _: &DnsClient, _: &Secret, derive: DeriveUpdate<'_>) -> Result<(), UpdateRefusal> {
+        derive().map(drop)
+    }
+
+    fn record_refusal(&self, _: &DnsClient, _: &str, _: &UpdateRefusal) {}
+}
+
+#[tokio::test]
+async fn an_outdated_server_does_not_report_a_removal_as_done() {
+    let (address, catalog) = (free_address(), catalog(&fixture()));
+    let updates = Some(UpdateRoute::Catalog(Arc::new(DiscardingWriter)));
+    let sources = DnsSources { updates, ..catalog.clone().into() };
+    let policy = DnsPolicy { updates: vec!["127.0.0.0/8".parse().unwrap()], ..DnsPolicy::default() };
+    let server = DnsServer::start(&[address], policy, sources).await.unwrap();
+    let mut removal = Record::update0(Name::from_ascii("db.service.consul.").unwrap(), 0, RecordType::A);
+    removal.dns_class = DNSClass::ANY;
+    let mut update = Message::query();
+    update.metadata.op_code = OpCode::Update;
+    update.add_query(Query::query(Name::from_ascii("consul.").unwrap(), RecordType::SOA)).add_authority(removal);
+    let rcode = async || {
+        let reply = tcp(address, vec![update.to_vec().unwrap()]).await.remove(0);
+        Message::from_vec(&reply).unwrap().response_code
+    };
+    assert_eq!(rcode().await, ResponseCode::NoError);
+    catalog.set_staleness(Some(CatalogStaleness { is_outdated: true, ..CatalogStaleness::default() }));
+    assert_eq!(rcode().await, ResponseCode::ServFail);
+    server.shutdown().await;
 }

@@ -166,7 +166,7 @@ impl<'a> ClusterFacts<'a> {
     /// Reads the facts from this agent. Asks no other one, and does not wait.
     pub fn gather(cx: &'a RequestContext, datacenter: &'a Datacenter) -> Self {
         let now = clock::now();
-        let known = datacenter.catalog().known(Duration::MAX);
+        let known = datacenter.catalog().last_known();
         let raft = datacenter.agent().is_server().then(|| RaftFacts {
             peers: datacenter.agent().status().peers,
             has_leader: datacenter.agent().leadership().has_leader(),

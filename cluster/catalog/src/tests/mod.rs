@@ -4,6 +4,7 @@ mod conditions;
 mod distances;
 mod kv_model;
 mod many_removals;
+mod outdated;
 mod prepared_queries;
 mod random_commands;
 mod reference_catalog;

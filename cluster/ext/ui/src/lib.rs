@@ -42,7 +42,7 @@ mod time;
 mod traffic_form;
 mod widgets;
 
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{borrow::Cow, sync::Arc};
 
 use usher_consul::EventBuffer;
 use usher_http::{
@@ -182,7 +182,7 @@ fn render_view(cx: &RequestContext) -> Result<Reply, ApiError> {
         .with_leadership(datacenter.agent().leadership())
         .with_hold_back(datacenter.agent().pools().is_held_back())
         .with_datacenters(datacenter.other_datacenters());
-    let state = datacenter.catalog().known(Duration::MAX);
+    let state = datacenter.catalog().last_known();
     let (section, rest) = rest.split_once('/').unwrap_or((rest, ""));
     Ok(match (section, rest) {
         ("" | "services", "") => service_list::view(cx, &site, &state, datacenter),

@@ -27,7 +27,7 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::{MutexGuard, Notify};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
-    Catalog, Lookup,
+    Catalog, Lookup, NodeEntry,
     acl::Secret,
     authz::AclResolver,
     command::{Command, CommandRefusal, Deregistration, MAX_BATCH_BYTES},

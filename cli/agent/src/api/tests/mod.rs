@@ -4,6 +4,7 @@ mod audit;
 mod client_agent;
 mod forwarded;
 mod large_responses;
+mod outdated_server;
 mod permissions;
 mod routing;
 
