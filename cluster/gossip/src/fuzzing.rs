@@ -14,8 +14,9 @@ use rand::{SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
 
 use crate::{
-    EncryptionPolicy, GossipPool, Keyring, LeaveGuard, NameRegistry, codec,
+    EncryptionPolicy, GossipPool, Keyring, LeaveGuard, NameRegistry,
     core::{CoreOutput, CoreSettings, GossipCore, ReplyContent::MissingItems, RequestOutcome},
+    datagram,
     departed::DepartedLimits,
     envelope::{Envelope, OVERHEAD},
     exchange::{ExchangeReply, ExchangeRequest},
@@ -66,7 +67,7 @@ pub fn member<'a>(steps: impl Iterator<Item = &'a [u8]>) {
         for output in core.take_outputs() {
             match output {
                 CoreOutput::Datagram { payload, .. } => {
-                    assert!(codec::find_verdicts(&payload).is_some(), "{payload:?}")
+                    assert!(datagram::Datagram::decode(&payload).is_ok(), "{payload:?}")
                 }
                 CoreOutput::Request { request, .. } => {
                     assert_eq!(ExchangeRequest::decode(&request.encode()), Ok(request))

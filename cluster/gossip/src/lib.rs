@@ -30,6 +30,7 @@ mod claims;
 mod codec;
 mod consul_detection;
 mod core;
+mod datagram;
 mod departed;
 mod driver;
 #[cfg(feature = "emulation")]

@@ -12,13 +12,13 @@
 //! Each receiver checks, because members of earlier releases, and those that did not notice their absence, keep their
 //! verdicts.
 
-use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use foca::{Member, Message, State};
 use tokio::time::Instant;
 
 use super::GossipCore;
-use crate::{codec, identity::MemberIdentity, record::LeaveIntent, timers::TimerTask};
+use crate::{datagram::Datagram, identity::MemberIdentity, record::LeaveIntent, timers::TimerTask};
 
 /// Probe intervals for which a member counts as returning. Older verdicts are ignored as well.
 const RETURN_PROBES: u32 = 20;
@@ -43,22 +43,14 @@ pub(super) struct PendingAccusations {
 }
 
 impl GossipCore {
-    /// Takes the verdicts that need a check out of a message of foca. `None` if its sender is not admitted.
-    pub(super) fn screen_datagram<'p>(&mut self, now: Instant, payload: &'p [u8]) -> Option<Cow<'p, [u8]>> {
-        let Some((header, verdicts)) = codec::find_verdicts(payload) else { return Some(payload.into()) };
-        if !self.admits_datagram(&header) {
-            return None;
-        }
+    /// Begins to check the verdicts of a datagram that need it, and returns their members.
+    pub(super) fn screen_datagram(&mut self, now: Instant, datagram: &Datagram<'_>) -> Vec<MemberIdentity> {
+        let Datagram { header, updates, .. } = datagram;
         self.acquit(header.src);
-        let sender = Member::new(header.src, header.src_incarnation, State::Alive);
-        let mut screened = Cow::from(payload);
-        let is_returning = self.is_returning(now, &sender);
-        for verdict in verdicts {
-            if (is_returning || self.is_unexpected(verdict.member)) && self.accuse(now, verdict.member) {
-                verdict.withdraw(screened.to_mut());
-            }
-        }
-        Some(screened)
+        let is_returning = self.is_returning(now, &Member::new(header.src, header.src_incarnation, State::Alive));
+        let mut dead: Vec<_> = updates.iter().filter(|it| it.state() == State::Down).map(|it| *it.id()).collect();
+        dead.retain(|member| (is_returning || self.is_unexpected(*member)) && self.accuse(now, *member));
+        dead
     }
 
     /// Takes the verdicts that need a check out of the members of another one's state, which have their age in seconds.

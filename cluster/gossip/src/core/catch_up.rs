@@ -24,6 +24,7 @@ use super::{CoreOutput, GossipCore};
 use crate::{
     broadcast_handler::MAX_INFLIGHT_RECORDS,
     codec,
+    datagram::Datagram,
     event_buffer::EVENT_TYPE_BYTE,
     exchange::{ExchangeRequest, PushPullState},
     membership::MemberStatus,
@@ -138,12 +139,13 @@ impl GossipCore {
     }
 
     /// Whether a message has news that every agent acts on: about a server, or a user event.
-    pub(super) fn is_urgent(&self, message: &[u8]) -> bool {
-        let Ok((updates, broadcasts)) = codec::decode_news(message) else { return false };
+    pub(super) fn is_urgent(&self, datagram: &Datagram<'_>) -> bool {
+        let Datagram { updates, broadcasts, .. } = datagram;
         let is_server = |address| self.members.servers().iter().any(|server| server.gossip_address() == address);
         updates.iter().any(|update| is_server(update.id().address()))
             || broadcasts
-                .into_iter()
+                .iter()
+                .copied()
                 .any(|mut it| it.starts_with(&[EVENT_TYPE_BYTE]) || codec::get_address(&mut it).is_ok_and(is_server))
     }
 

@@ -3,7 +3,7 @@
 use foca::{Header, Member, Message};
 
 use super::{CoreOutput, GossipCore, MAX_BROADCAST_BYTES};
-use crate::{GossipPool, codec, identity::MemberIdentity, membership::MemberStatus};
+use crate::{GossipPool, datagram, identity::MemberIdentity, membership::MemberStatus};
 
 /// Servers that are told of news.
 const MAX_SERVERS: usize = 16;
@@ -12,13 +12,13 @@ impl GossipCore {
     /// Sends a message of foca, with `news` after its header.
     pub(super) fn send_directly(&mut self, dst: MemberIdentity, message: Message<MemberIdentity>, news: &[u8]) {
         let header = Header { src: *self.foca.identity(), src_incarnation: self.effects.incarnation, dst, message };
-        let payload = [&codec::encode_header(&header), news].concat();
+        let payload = [&datagram::encode_header(&header), news].concat();
         self.outputs.push(CoreOutput::Datagram { to: dst.address(), payload });
     }
 
     /// Tells the servers of this member's own news. The catalog waits for them, and gossip takes seconds in a large pool.
     pub(super) fn tell_servers(&mut self, updates: &[Member<MemberIdentity>], records: &[Vec<u8>]) {
-        let news = codec::encode_news(updates, records);
+        let news = datagram::encode_news(updates, records);
         if self.settings.pool != GossipPool::Lan || !self.is_large() || news.len() > MAX_BROADCAST_BYTES {
             return;
         }

@@ -47,7 +47,7 @@ use super::{
     admission::PoolAdmission,
     awareness::{HealthAwareness, LATE},
     broadcast_handler::GossipBroadcastHandler,
-    codec::DatagramCodec,
+    datagram::{Datagram, DatagramCodec},
     departed::{DepartedLimits, EarlyReaping},
     event_buffer::SharedUserEventBuffer,
     exchange::ExchangeRequest,
@@ -293,8 +293,14 @@ impl GossipCore {
         }
         self.effects.acknowledged = false;
         self.table.lock().set_now(now);
-        let Some(payload) = self.screen_datagram(now, payload) else { return };
-        self.relay(now, self.is_urgent(&payload), |core| core.foca.handle_data(&payload, &mut core.effects));
+        let datagram = match Datagram::decode(payload) {
+            Ok(datagram) if self.admits_datagram(&datagram.header) => datagram,
+            Ok(_) => return,
+            Err(error) => return self.log_foca_error(Err(foca::Error::Decode(error.into()))),
+        };
+        let accused = self.screen_datagram(now, &datagram);
+        self.codec.withhold_verdicts(accused);
+        self.relay(now, self.is_urgent(&datagram), |core| core.foca.handle_data(payload, &mut core.effects));
         // foca insists on this timer, which does nothing after an ack: no need to wake up for it.
         if self.effects.acknowledged
             && let Some(task) = self.timers.take_indirect_probe()

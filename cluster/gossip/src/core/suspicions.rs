@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::GossipCore;
 use crate::{
-    codec,
+    datagram,
     identity::MemberIdentity,
     timers::TimerTask,
     timing::{foca_config, is_common_fault},
@@ -75,7 +75,7 @@ impl GossipCore {
     ) {
         let Some(suspect) = self.suspect_of(&verdict) else { return };
         let identity = *suspect.id();
-        self.send_directly(identity, Message::Ping(0), &codec::encode_news(&[suspect], &[]));
+        self.send_directly(identity, Message::Ping(0), &datagram::encode_news(&[suspect], &[]));
         let small_pool = foca_config(self.settings.pool, self.settings.tuning, 1, self.settings.overhead);
         let reply_time = small_pool.probe_rtt;
         let waited = waited + reply_time;

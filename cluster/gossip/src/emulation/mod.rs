@@ -29,7 +29,7 @@ use tokio::{
 use self::responder::{EXCHANGE_TIME, PoolResponder};
 pub use self::shared_table::PORT;
 use crate::{
-    EncryptionPolicy, GossipPool, GossipTuning, JoinReason, Keyring, codec,
+    EncryptionPolicy, GossipPool, GossipTuning, JoinReason, Keyring, datagram,
     envelope::{Envelope, OVERHEAD},
     exchange::{ExchangeReply, ExchangeRequest, PushPullState},
     identity::MemberIdentity,
@@ -156,7 +156,7 @@ impl EmulatedPool {
     }
 
     fn publish(&self, record: MemberRecord) {
-        self.0.gossip(&self.0.servers, &codec::encode_news(&[], &[record.encode()]));
+        self.0.gossip(&self.0.servers, &datagram::encode_news(&[], &[record.encode()]));
         self.0.table.lock().merge_record(record.into());
     }
 
@@ -164,7 +164,7 @@ impl EmulatedPool {
         let known = self.0.table.lock().member(address).unwrap();
         let update = Member::new(*known.id(), known.incarnation(), state);
         if state == State::Down {
-            self.0.gossip(&self.0.servers, &codec::encode_news(std::slice::from_ref(&update), &[]));
+            self.0.gossip(&self.0.servers, &datagram::encode_news(std::slice::from_ref(&update), &[]));
         }
         self.0.table.lock().merge_update(update);
     }

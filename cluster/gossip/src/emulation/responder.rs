@@ -12,8 +12,9 @@ use tokio::{
 
 use super::shared_table::SharedTable;
 use crate::{
-    codec::{self, DatagramCodec, WireError},
+    codec::WireError,
     core::SERVER_PULLS,
+    datagram::{Datagram, DatagramCodec},
     event_buffer::EVENT_TYPE_BYTE,
     exchange::{ExchangeReply, ExchangeRequest},
     identity::MemberIdentity,
@@ -153,7 +154,7 @@ impl PoolResponder {
 
 /// Merges the news of a datagram. Returns its header and its body.
 fn receive<'p>(table: &mut SharedTable, mut news: &'p [u8]) -> Result<(Header<MemberIdentity>, &'p [u8]), WireError> {
-    let (updates, broadcasts) = codec::decode_news(news)?;
+    let Datagram { updates, broadcasts, .. } = Datagram::decode(news)?;
     let header = DatagramCodec::default().decode_header(&mut news)?;
     table.merge_update(Member::new(header.src, header.src_incarnation, foca::State::Alive));
     updates.into_iter().for_each(|update| table.merge_update(update));

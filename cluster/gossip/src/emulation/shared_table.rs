@@ -13,7 +13,7 @@ use rand::seq::IndexedRandom as _;
 use tokio::time::Instant;
 
 use crate::{
-    codec,
+    datagram,
     exchange::PushPullState,
     fingerprint::{self, Fingerprint},
     identity::MemberIdentity,
@@ -125,7 +125,7 @@ impl SharedTable {
         }
         let updates = take(&mut self.new_updates, MAX_UPDATES);
         let records = take(&mut self.new_records, MAX_RECORDS);
-        (updates.len() + records.len() > 0).then(|| codec::encode_news(&updates, &records))
+        (updates.len() + records.len() > 0).then(|| datagram::encode_news(&updates, &records))
     }
 
     pub(super) fn fingerprints(&self) -> Vec<Fingerprint> {

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::{
     EncryptionPolicy, JoinReason, Keyring, KeyringOperation, ServerSigner,
-    codec::DatagramCodec,
+    datagram::DatagramCodec,
     envelope::Envelope,
     event::{ACTION_EVENT, NewEvent, RENEWAL_EVENT, UserEvent},
     event_buffer::WireEvent,
