@@ -10,12 +10,10 @@ use usher_http::{
 };
 
 use crate::v1::{
-    agent, catalog,
-    catalog::{fail_open, health, history, internal, traffic, write as catalog_write},
-    operator,
-    operator::{secrets, security, usage},
-    remote_action,
-    remote_action::AgentlessNode,
+    agent,
+    catalog::{self, fail_open, health, history, internal, traffic, write as catalog_write},
+    operator::{self, secrets, security, usage},
+    remote_action::{self, AgentlessNode},
     status,
 };
 

@@ -16,8 +16,7 @@ use usher_rpc::message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse};
 use super::{events::EventService, server_approval::ServerApproval};
 use crate::{
     context::NodeContext,
-    join,
-    join::JoinFailure,
+    join::{self, JoinFailure},
     liveness::record,
     server_member::{ServerMember, command_generation},
 };

@@ -21,8 +21,8 @@ use usher_rpc::{
     RpcHandler, SnapshotStream,
     admission::HostAdmission,
     message::{ApiRequest, Identity, RpcRequest, RpcResponse},
-    released, subscription,
-    subscription::{SharedFilters, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
+    released,
+    subscription::{self, SharedFilters, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
 };
 
 use super::{ApiHandler, Inner, freshness, identity, snapshot_service, snapshot_service::SnapshotError};

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use usher_catalog::{CatalogState, CoordinateEntry, Topic};
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::{AgentContext, ItemPermission, RequestContext},
     list_read, query,
     reply::{ApiError, Reply},

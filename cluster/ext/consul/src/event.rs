@@ -13,8 +13,7 @@ use usher_cluster::agent::Agent;
 use usher_gossip::event::{ACTION_EVENT, EVENT_VERSION, NewEvent, RENEWAL_EVENT, UserEvent};
 use usher_http::{
     context::{AgentContext, RequestContext},
-    query,
-    query::QueryOptions,
+    query::{self, QueryOptions},
     reply::{ApiError, Reply},
 };
 use usher_model::{

@@ -6,8 +6,7 @@ use usher_api::v1::catalog::write;
 use usher_catalog::{command::Command, prepared_query::QueryChange, session::SessionChange};
 
 use crate::{
-    jwt,
-    jwt::{JwtConfig, KeySet},
+    jwt::{self, JwtConfig, KeySet},
     prepared, session, txn,
 };
 

@@ -19,8 +19,7 @@ use usher_catalog::{
     prepared_query::{PreparedQuery, QueryChange, QueryFailover, QueryTemplate, ServiceQuery},
 };
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::{ItemPermission, RequestContext, render_in_queue},
     list_read, query,
     reply::{ApiError, QueryMeta, Reply},

@@ -12,8 +12,7 @@ use usher_catalog::{
     session::{Session, SessionBehavior, SessionChange},
 };
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::RequestContext,
     list_read, query,
     reply::{ApiError, Consistency, Reply},

@@ -20,13 +20,11 @@ use usher_catalog::{
 };
 use usher_cluster::agent::Datacenter;
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     body_encoding::stream_json_list,
     context::{RequestContext, render_in_queue},
     list_read::{are_small, json_size},
-    query,
-    query::QueryOptions,
+    query::{self, QueryOptions},
     reply::{ApiError, Consistency, Reply, ReplyBody},
     warnings,
 };

@@ -24,11 +24,9 @@ use crate::{
     ForwardStatus, InstanceSet,
     connections::Connection,
     connector::connect,
-    datagrams,
-    datagrams::DatagramListener,
+    datagrams::{self, DatagramListener},
     forward::{ConnectionPermit, Forward, InstanceSearch, InstanceUsage, SharedState},
-    proxy_protocol,
-    proxy_protocol::ClientTransport,
+    proxy_protocol::{self, ClientTransport},
     relay::{ClientListener, RelaySocket, relay, set_max_pipes},
 };
 

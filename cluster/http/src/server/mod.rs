@@ -65,8 +65,7 @@ use self::{
 use crate::{
     limits::{GRACE, MAX_CONNECTIONS_PER_CLIENT, MAX_FIELDS, MAX_LOCAL_CONNECTIONS, TCP_KEEPALIVE},
     reply::{ApiError, RequestSource},
-    response,
-    response::{ResponseBody, ResponseFormat},
+    response::{self, ResponseBody, ResponseFormat},
     routed_api::RoutedApi,
 };
 

@@ -20,8 +20,7 @@ use crate::{
     certificate_rpc,
     message::{RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
     released::ReleasedError,
-    snapshot_rpc,
-    snapshot_rpc::{SnapshotFreshness, SnapshotRequest},
+    snapshot_rpc::{self, SnapshotFreshness, SnapshotRequest},
     wire,
 };
 

@@ -28,8 +28,7 @@ use usher_net::transport::frame::RpcFrame;
 use usher_rpc::{
     message::{RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
     subscription::{MOVE_TIME_EACH, registered_texts},
-    wire,
-    wire::{ANSWER, CHANGES, CREDIT, FAILURE, UPDATE},
+    wire::{self, ANSWER, CHANGES, CREDIT, FAILURE, UPDATE},
 };
 
 use super::{

@@ -7,8 +7,7 @@ use tokio::time::sleep_until;
 use usher_catalog::SubscriptionKey;
 use usher_rpc::{
     message::RpcResponse,
-    wire,
-    wire::{ANSWER, FAILURE},
+    wire::{self, ANSWER, FAILURE},
 };
 
 use super::{periodic_requests::PeriodicRequests, rpc_connection::RpcConnection};

@@ -19,8 +19,7 @@ use usher_net::transport::{
 };
 use usher_rpc::{
     message::{RpcRequest, SubscribeRequest},
-    wire,
-    wire::{ANSWER_LIMIT, CALL, REQUEST_LIMIT, SUBSCRIBE},
+    wire::{self, ANSWER_LIMIT, CALL, REQUEST_LIMIT, SUBSCRIBE},
 };
 use usher_tests::poll::MAX_WAIT;
 

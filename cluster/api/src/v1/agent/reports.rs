@@ -3,8 +3,7 @@
 use http::StatusCode;
 use serde_json::Value;
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::AgentContext,
     reply::{ApiError, Reply},
 };

@@ -6,8 +6,7 @@ use http::StatusCode;
 use tokio::time::Instant;
 use usher_http::{
     context::{AgentContext, ItemPermission},
-    query,
-    query::QueryOptions,
+    query::{self, QueryOptions},
     reply::{ApiError, Reply},
 };
 use usher_local::LocalState;

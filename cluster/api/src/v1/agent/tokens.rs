@@ -3,8 +3,7 @@
 use http::StatusCode;
 use usher_cluster::agent::acl::AgentTokenKind;
 use usher_http::{
-    body,
-    body::BodyFields,
+    body::{self, BodyFields},
     context::AgentContext,
     reply::{ApiError, Reply},
 };

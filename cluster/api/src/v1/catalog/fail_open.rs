@@ -2,8 +2,7 @@
 
 use usher_catalog::{ServiceEntry, command::Command, fail_open::FailOpenRule, service_rules::ServiceRule as _};
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::{ItemPermission, RequestContext},
     reply::{ApiError, Reply},
     warnings,

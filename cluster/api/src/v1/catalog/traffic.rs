@@ -7,8 +7,7 @@ use usher_catalog::{
 };
 use usher_gossip::membership::Member;
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::{ItemPermission, RequestContext},
     reply::{ApiError, Reply},
     warnings,

@@ -8,8 +8,7 @@ use serde_json::Value;
 use usher_catalog::command::{Command, Deregistration, Registration};
 use usher_cluster::agent::Datacenter;
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::RequestContext,
     forward,
     reply::{ApiError, Reply},

@@ -19,11 +19,9 @@ use usher_catalog::{
 use usher_cluster::agent::{ClusterHealth, PeerName, PoolKeyReport, ServerHealth, ServerRole};
 use usher_gossip::KeyringOperation;
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::{AgentContext, RequestContext},
-    query,
-    query::QueryOptions,
+    query::{self, QueryOptions},
     reply::{ApiError, Reply},
 };
 use usher_model::{

@@ -9,8 +9,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use usher_catalog::rotation::ClusterSecrets;
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::AgentContext,
     reply::{ApiError, Reply},
 };

@@ -6,8 +6,7 @@ pub(crate) mod reports;
 use usher_cluster::agent::ServerRole;
 use usher_http::{
     context::RequestContext,
-    query,
-    query::QueryOptions,
+    query::{self, QueryOptions},
     reply::{ApiError, Reply},
 };
 use usher_model::api::{RaftConfiguration, RaftServer};

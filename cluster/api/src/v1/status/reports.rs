@@ -12,17 +12,13 @@ use http::StatusCode;
 use usher_cluster::agent::Destination;
 use usher_http::{
     context::{AgentContext, render_in_queue},
-    forward,
-    forward::ForwardedRequest,
+    forward::{self, ForwardedRequest},
     reply::{ApiError, Reply},
 };
 use usher_model::api::StatusReport;
 use usher_rpc::message::ApiRequest;
 
-use crate::{
-    problems,
-    problems::{ClusterFacts, InstanceFilter},
-};
+use crate::problems::{self, ClusterFacts, InstanceFilter};
 
 /// Time for which a follower waits for the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);

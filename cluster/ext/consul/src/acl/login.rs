@@ -11,8 +11,7 @@ use usher_catalog::{
     },
 };
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::RequestContext,
     reply::{ApiError, Reply},
 };
@@ -21,10 +20,7 @@ use usher_telemetry::audit::AuditCaller;
 use uuid::Uuid;
 
 use super::{auth_methods::parse_config, bound_names, issuer_keys, links, not_found, now, views};
-use crate::{
-    jwt,
-    jwt::{Claims, JwtConfig, JwtError},
-};
+use crate::jwt::{self, Claims, JwtConfig, JwtError};
 
 /// `POST /v1/acl/login`.
 pub(crate) async fn login(cx: RequestContext) -> Result<Reply, ApiError> {

@@ -8,8 +8,7 @@ use usher_catalog::{
     acl_rules,
 };
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::RequestContext,
     reply::{ApiError, Reply},
 };

@@ -7,8 +7,7 @@ use usher_catalog::{
     acl::{AclChange, AclRole},
 };
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::RequestContext,
     reply::{ApiError, Reply},
 };

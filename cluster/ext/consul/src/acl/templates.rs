@@ -6,8 +6,7 @@ use http::StatusCode;
 use serde::Serialize;
 use usher_catalog::acl::{AclTemplatedPolicy, template_rules};
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::RequestContext,
     reply::{ApiError, Reply},
 };

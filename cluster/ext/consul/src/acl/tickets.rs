@@ -5,8 +5,7 @@ use std::{sync::Arc, time::Duration};
 use usher_catalog::acl::{AclChange, AclToken, Secret, ServiceIdentity, Ticket};
 use usher_cluster::secure::JoinString;
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::{AgentContext, RequestContext},
     reply::{ApiError, Reply},
 };

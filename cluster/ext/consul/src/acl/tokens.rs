@@ -9,8 +9,7 @@ use usher_catalog::{
     command::CommandRefusal,
 };
 use usher_http::{
-    body,
-    body::{BodyError, BodyFields},
+    body::{self, BodyError, BodyFields},
     context::RequestContext,
     reply::{ApiError, Reply},
 };

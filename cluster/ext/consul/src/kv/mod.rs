@@ -16,8 +16,7 @@ use usher_catalog::{
 };
 use usher_http::{
     context::RequestContext,
-    list_read,
-    list_read::json_size,
+    list_read::{self, json_size},
     reply::{ApiError, Reply},
 };
 use usher_model::permission::{AccessLevel, Permission, Resource};

@@ -31,8 +31,7 @@ use crate::{
     connections::Connection,
     connector::{check_distinct_ends, connect_udp, no_address, resolve},
     forward::{Forward, InstanceSearch, InstanceUsage},
-    proxy_protocol,
-    proxy_protocol::ClientTransport,
+    proxy_protocol::{self, ClientTransport},
 };
 
 /// No UDP datagram is larger.
