@@ -78,7 +78,6 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Additional time to wait for a response, because the agent may have problems.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let interval = args.interval.unwrap_or(args.duration.min(INTERVAL));
     if interval < MIN_INTERVAL || args.duration < interval {

@@ -41,7 +41,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     if args.name.is_empty() {
         return Err(CommandError::Usage("Event name must be specified".into()));

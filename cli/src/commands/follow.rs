@@ -66,7 +66,6 @@ pub struct Args {
     pub(super) cluster: ClusterFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, usher: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let [address] = &*args.consul else {
         return Err(CommandError::Usage("Give the address of one Consul agent.".into()));

@@ -32,7 +32,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, _out: &mut Output) -> Result<ExitCode, CommandError> {
     let [name] = args.names.as_slice() else {
         return Err(CommandError::Usage("A single node name must be specified to force leave.".into()));

@@ -51,7 +51,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     if !args.forwards.is_empty() {
         return forward_until_signal(&args.forwards, client, out).await;

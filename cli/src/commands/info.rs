@@ -23,7 +23,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let agent = client.agent_self().await.context("Error querying agent")?;
     if args.format.print_if_json(out, &agent.stats)? {

@@ -29,7 +29,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     if args.addresses.is_empty() {
         return Err(CommandError::Usage("At least one address to join must be specified.".into()));

@@ -16,7 +16,6 @@ use crate::output::Output;
 #[command(verbatim_doc_comment)]
 pub struct Args {}
 
-/// Runs the command.
 pub fn run(_args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     out.line(usher_gossip::generate_key())?;
     Ok(ExitCode::SUCCESS)

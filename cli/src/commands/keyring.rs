@@ -59,7 +59,6 @@ enum KeyringAction<'a> {
     Change { method: Method, key: &'a str, doing: &'static str },
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let action = parse_action(args)?;
     let request = request(client, args)?;

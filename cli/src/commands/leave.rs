@@ -21,7 +21,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub async fn run(_args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     client.put(client.agent_request("/v1/agent/leave"), None).await.context("Error leaving")?;
     out.line("Graceful leave complete")?;

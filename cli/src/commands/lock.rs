@@ -141,7 +141,6 @@ impl LockOptions {
     }
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let options = LockOptions::from_args(args)?;
     let _agent = client.agent_self().await.context("Error querying agent")?;

@@ -53,7 +53,6 @@ pub struct Args {
     pub(super) acl: AclFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, acl: &AclClient, _out: &mut Output) -> Result<ExitCode, CommandError> {
     let missing = |flag| CommandError::Usage(format!("Missing required '{flag}' flag"));
     if args.method.is_empty() {

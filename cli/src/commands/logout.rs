@@ -25,7 +25,6 @@ pub struct Args {
     pub(super) acl: AclFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, acl: &AclClient, _out: &mut Output) -> Result<ExitCode, CommandError> {
     if !args.words.is_empty() {
         return Err(CommandError::Usage("Too many arguments: give the token with -token-file or -token".into()));

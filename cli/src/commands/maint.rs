@@ -69,7 +69,6 @@ enum MaintAction {
     Set(bool),
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let action = parse_action(args)?;
     if let Some(node) = &args.node {

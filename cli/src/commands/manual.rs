@@ -22,7 +22,6 @@ pub struct Args {
     directory: PathBuf,
 }
 
-/// Runs the command.
 pub fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     let failed =
         |error: io::Error| CommandError::Other(format!("cannot write to {}: {error}", args.directory.display()));

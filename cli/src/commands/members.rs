@@ -66,7 +66,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let status = Regex::new(&args.status).map_err(|error| {
         // The last line has the reason, the lines before it show the position.

@@ -27,7 +27,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let request = client.agent_request("/v1/agent/monitor").with_nonempty("loglevel", &args.log_level);
     let request = if args.log_json { request.with("logjson", "true") } else { request };

@@ -140,7 +140,6 @@ fn parse_label(text: &str) -> Result<String, &'static str> {
 }
 
 impl Command {
-    /// Runs the command.
     pub fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Docker(args) => docker(&args, out),

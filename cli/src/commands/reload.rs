@@ -35,7 +35,6 @@ struct ChangedSettings {
     removed_services: Vec<String>,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     let Some(path) = process_environment(reload_socket::VARIABLE) else {
         return reload_by_api(&agent_client(&args.http)?, out).await;

@@ -37,7 +37,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let (one, other) = match args.nodes.as_slice() {
         [one] => (one, None),

@@ -40,7 +40,6 @@ pub struct Args {
     paths: Vec<PathBuf>,
 }
 
-/// Runs the command.
 pub fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     if args.paths.is_empty() {
         return Err(CommandError::Usage("Must specify at least one config file or directory".into()));

@@ -46,7 +46,6 @@ struct ProtocolVersions {
     max: u8,
 }
 
-/// Runs the command.
 pub fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     match args.format.as_str() {
         // Empty for `usher -version`, which has no format.

@@ -68,7 +68,6 @@ pub struct Args {
     pub(super) cluster: ClusterFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let watch = WatchSpec::new(&parameters(args)?).map_err(|error| CommandError::Usage(error.to_string()))?;
     if args.child.is_empty() {

@@ -43,7 +43,6 @@ pub struct Args {
     pub(super) acl: AclFlags,
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, acl: &AclClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let (word, secret) = match args.words.as_slice() {
         [] => return Err(CommandError::Usage("Error! Missing TYPE and TOKEN arguments".into())),

@@ -33,7 +33,6 @@ pub struct Args {
     pub(super) acl: AclFlags,
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, acl: &AclClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let request = acl.write_request("/v1/acl/bootstrap");
     let failed = "Failed ACL bootstrapping";

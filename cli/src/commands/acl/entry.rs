@@ -56,7 +56,6 @@ pub struct DeleteEntry<T: EntrySelector> {
 }
 
 impl<T: EntrySelector> ReadEntry<T> {
-    /// Runs the command.
     pub(super) fn run(&self, out: &mut Output) -> Result<ExitCode, CommandError> {
         let acl = AclClient::new(&self.common.acl)?;
         block_on(async {
@@ -67,7 +66,6 @@ impl<T: EntrySelector> ReadEntry<T> {
 }
 
 impl ListEntries {
-    /// Runs the command.
     pub(super) fn run<T: EntrySelector>(&self, out: &mut Output) -> Result<ExitCode, CommandError> {
         let acl = AclClient::new(&self.common.acl)?;
         block_on(async {
@@ -79,7 +77,6 @@ impl ListEntries {
 }
 
 impl<T: EntrySelector> DeleteEntry<T> {
-    /// Runs the command.
     pub(super) fn run(&self, out: &mut Output) -> Result<ExitCode, CommandError> {
         let acl = AclClient::new(&self.acl)?;
         block_on(async {

@@ -51,7 +51,6 @@ struct PermissionQuery<'a> {
     name: Option<&'a str>,
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     let query = PermissionQuery::parse(&args.words)?;
     let acl = AclClient::new(&args.acl)?;

@@ -62,7 +62,6 @@ pub enum Command {
 }
 
 impl Command {
-    /// Runs the command.
     pub fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::AuthMethod(command) => command.run(out),

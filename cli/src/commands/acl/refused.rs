@@ -27,7 +27,6 @@ pub struct Args {
     pub(super) acl: AclFlags,
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, acl: &AclClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let refused: Option<Vec<Value>> =
         acl.client.get(acl.read_request("/v1/acl/refused")).await.context("Error listing refused requests")?;

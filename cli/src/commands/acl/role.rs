@@ -102,7 +102,6 @@ pub struct UpdateRole {
 }
 
 impl Command {
-    /// Runs the command.
     pub(super) fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Create(args) => block_on(create(&args, &AclClient::new(&args.common.acl)?, out)),

@@ -66,7 +66,6 @@ pub struct PreviewTemplatedPolicy {
 }
 
 impl Command {
-    /// Runs the command.
     pub(super) fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::List(args) => block_on(list(&args, &AclClient::new(&args.common.acl)?, out)),

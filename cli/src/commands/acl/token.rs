@@ -157,7 +157,6 @@ pub struct CloneToken {
 }
 
 impl Command {
-    /// Runs the command.
     pub(super) fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Clone(args) => block_on(clone(&args, &AclClient::new(&args.common.acl)?, out)),

@@ -25,7 +25,6 @@ pub struct Args {
     pub(super) cluster: ClusterFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let request = client.agent_request("/v1/catalog/datacenters");
     let response = client.get(request).await.context("Error listing datacenters")?;

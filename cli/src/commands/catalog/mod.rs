@@ -26,7 +26,6 @@ pub enum Command {
 }
 
 impl Command {
-    /// Runs the command.
     pub fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Datacenters(args) => block_on(datacenters::run(&args, &cluster_client(&args.cluster)?, out)),

@@ -46,7 +46,6 @@ pub struct Args {
     pub(super) cluster: ClusterFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let mut request = if args.service.is_empty() {
         client.cluster_request("/v1/catalog/nodes")

@@ -45,7 +45,6 @@ pub struct Args {
     pub(super) cluster: ClusterFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let services =
         if args.node.is_empty() { fetch_all(args, client).await? } else { fetch_for_node(args, client).await? };

@@ -53,7 +53,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     // Without the permission to ask, the default domain is the best guess.
     let agent = client.agent_self().await.unwrap_or_default();

@@ -79,7 +79,6 @@ fn reverse_zone(text: &str) -> Result<DomainName, String> {
     zone.ok_or_else(|| "must be a zone such as 10.in-addr.arpa or d.f.ip6.arpa".to_owned())
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let failed = |error: InstallError| CommandError::Other(format!("Error configuring the resolver: {error}"));
     let route = route(args, client, out).await?;

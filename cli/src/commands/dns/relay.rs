@@ -34,7 +34,6 @@ pub struct Args {
     keep_first: bool,
 }
 
-/// Runs the command.
 pub(super) fn run(args: Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     let Some(server) = args.agent else {
         let Err(error) = keep_relay_first();

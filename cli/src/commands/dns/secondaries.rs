@@ -29,7 +29,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let response = client.get(client.agent_request("/v1/agent/dns/secondaries")).await;
     let response = response.context("Error listing secondary name servers")?;

@@ -22,7 +22,6 @@ pub struct Args {
     dry_run: bool,
 }
 
-/// Runs the command.
 pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     let failed = |error: ExecutorError| CommandError::Other(format!("Error restoring the resolver: {error}"));
     let location = StateLocation::of_this_host();

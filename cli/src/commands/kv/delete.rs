@@ -37,7 +37,6 @@ pub struct Args {
     pub(super) kv: KvFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let usage = |text: &str| Err(CommandError::Usage(text.to_owned()));
     let key = optional_key(&args.words)?;

@@ -32,7 +32,6 @@ pub struct Args {
     pub(super) kv: KvFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let key = optional_key(&args.words)?;
     let request = args.kv.read_request(client, key).with_flag("recurse");

@@ -56,7 +56,6 @@ pub struct Args {
     pub(super) kv: KvFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let key = optional_key(&args.words)?;
     if key.is_empty() && !args.keys && !args.recurse {

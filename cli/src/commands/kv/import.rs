@@ -70,7 +70,6 @@ impl ExportedPair {
     }
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let word = match args.words.as_slice() {
         [] => return Err(CommandError::Usage("Error! Missing DATA argument".into())),

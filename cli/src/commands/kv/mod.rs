@@ -50,7 +50,6 @@ pub struct KvFlags {
 }
 
 impl Command {
-    /// Runs the command.
     pub fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Delete(args) => block_on(delete::run(&args, &cluster_client(&args.kv.cluster)?, out)),

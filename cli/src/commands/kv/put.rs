@@ -66,7 +66,6 @@ enum WriteMode {
     Release,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let (key, word) = match args.words.as_slice() {
         [] => return Err(CommandError::Usage("Error! Missing KEY argument".into())),

@@ -95,7 +95,6 @@ fn checked_duration(text: &str) -> Result<String, duration::DurationError> {
 }
 
 impl Command {
-    /// Runs the command.
     pub(super) fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::GetConfig(args) => block_on(get(&args, &cluster_client(&args.cluster)?, out)),

@@ -97,7 +97,6 @@ pub struct TransferLeader {
 }
 
 impl Command {
-    /// Runs the command.
     pub(super) fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::AcceptRenamed(args) => block_on(accept_renamed(&cluster_client(&args.cluster)?, out)),

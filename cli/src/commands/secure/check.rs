@@ -30,7 +30,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let request = client.agent_request("/v1/operator/security");
     let agents: Vec<AgentSecurity> = client.get(request).await.context("Error querying the agents")?;

@@ -17,7 +17,6 @@ use crate::{commands::CommandError, output::Output};
 #[command(verbatim_doc_comment)]
 pub struct Args {}
 
-/// Runs the command.
 pub(super) fn run(out: &mut Output) -> Result<ExitCode, CommandError> {
     let bundle = JoinBundle::for_new_cluster().map_err(|error| CommandError::Other(error.to_string()))?;
     out.line(JoinString::Bundle(Box::new(bundle)).to_text())?;

@@ -29,7 +29,6 @@ pub enum Command {
 }
 
 impl Command {
-    /// Runs the command.
     pub fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Check(args) => block_on(check::run(&args, &agent_client(&args.http)?, out)),

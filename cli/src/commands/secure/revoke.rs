@@ -29,7 +29,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let [node] = args.names.as_slice() else {
         return Err(CommandError::Usage("A single node name must be given".into()));

@@ -60,7 +60,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     if args.format.is_json() && !args.status && !args.dry_run {
         return Err(CommandError::Usage("-format=json needs -status or -dry-run.".to_owned()));

@@ -50,7 +50,6 @@ pub struct Args {
     pub(super) http: HttpFlags,
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     if args.list || args.delete.is_some() {
         let request = client.agent_request("/v1/acl/tickets");

@@ -59,7 +59,6 @@ pub struct Args {
     pub(super) cluster: ClusterFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let ids = ids(args, out)?;
     match &args.node {

@@ -48,7 +48,6 @@ pub struct Args {
     pub(super) cluster: ClusterFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let endpoint = RuleEndpoint { kind: "fail-open", client };
     match (&args.service, args.below, args.time, args.off) {

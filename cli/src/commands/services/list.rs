@@ -47,7 +47,6 @@ pub struct Args {
     pub(super) cluster: ClusterFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let request = client.cluster_request("/v1/status/instances").with_nonempty("service", &args.service);
     let report: InstanceReport =

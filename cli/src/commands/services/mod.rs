@@ -46,7 +46,6 @@ pub enum Command {
 }
 
 impl Command {
-    /// Runs the command.
     pub fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Deregister(args) => block_on(deregister::run(&args, &cluster_client(&args.cluster)?, out)),

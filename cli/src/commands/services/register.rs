@@ -91,7 +91,6 @@ pub struct Args {
     pub(super) cluster: ClusterFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let mut services = services(args, out)?;
     for warning in services.iter().filter_map(|service| address_warning(&service.address)) {

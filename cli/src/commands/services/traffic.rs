@@ -50,7 +50,6 @@ pub struct Args {
     pub(super) cluster: ClusterFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let endpoint = RuleEndpoint { kind: "traffic", client };
     let has_settings = !args.shares.is_empty() || args.addresses.is_some();

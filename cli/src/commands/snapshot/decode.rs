@@ -22,7 +22,6 @@ pub struct Args {
     files: Vec<String>,
 }
 
-/// Runs the command.
 pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     let path = super::file(&args.files)?;
     let failed = |error| CommandError::Other(format!("Error reading snapshot: {error}"));

@@ -35,7 +35,6 @@ pub struct Args {
     files: Vec<String>,
 }
 
-/// Runs the command.
 pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     let mut file = super::open(super::file(&args.files)?)?;
     let mut kinds = RecordSizes::default();

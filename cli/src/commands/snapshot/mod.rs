@@ -30,7 +30,6 @@ pub enum Command {
 }
 
 impl Command {
-    /// Runs the command.
     pub(super) fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Decode(args) => decode::run(&args, out),

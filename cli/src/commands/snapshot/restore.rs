@@ -35,7 +35,6 @@ pub struct Args {
     pub(super) cluster: ClusterFlags,
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let file = super::open(super::file(&args.files)?)?;
     let progress = ProgressLine::new(file.metadata().ok().map(|it| it.len()), "bytes");

@@ -77,7 +77,6 @@ fn append_to_filename(path: &Path, parts: &[&str]) -> PathBuf {
     path
 }
 
-/// Runs the command.
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let mut path = PathBuf::from(super::file(&args.files)?);
     if !args.append_filename.is_empty() {

@@ -56,7 +56,6 @@ pub struct Args {
     pub(super) cluster: ClusterFlags,
 }
 
-/// Runs the command.
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     match (args.ready, args.current, args.watch) {
         (true, _, false) => test_readiness(args, client, out).await,

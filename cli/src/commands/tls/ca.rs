@@ -33,7 +33,6 @@ pub struct Args {
     additional_name_constraint: Vec<String>,
 }
 
-/// Runs the command.
 pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     if !args.additional_name_constraint.is_empty() && !args.name_constraint {
         return Err(CommandError::Usage("-additional-name-constraint needs -name-constraint".into()));

@@ -71,7 +71,6 @@ const SERVER_WARNING: &str = "\
     and all ACL tokens. Do not distribute them to production hosts
     that are not server nodes. Store them as securely as CA keys.";
 
-/// Runs the command.
 pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     let kind = args.kind()?;
     let default_path = |suffix: &str| PathBuf::from(format!("{}-agent-{suffix}.pem", args.domain));

@@ -47,7 +47,6 @@ pub enum CertCommand {
 }
 
 impl Command {
-    /// Runs the command.
     pub(super) fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
             Self::Ca(CaCommand::Create(args)) => ca::run(&args, out),
