@@ -7,7 +7,10 @@ use std::{
 
 use tracing::warn;
 use usher_config::AddressRole;
-use usher_platform::{blocking, datadir, net::own_address::RememberedAddress};
+use usher_platform::{
+    datadir::{self, StateFile},
+    net::own_address::RememberedAddress,
+};
 
 use crate::print_error;
 
@@ -20,7 +23,8 @@ pub(super) fn file_name(role: AddressRole) -> &'static str {
     }
 }
 
-/// Reads the address of the last start. A damaged file is reported, and counts as missing.
+/// Reads the address of the last start. A damaged file counts as missing. It is reported on standard error, since the
+/// log does not exist yet.
 pub(super) fn read(data_dir: &Path, role: AddressRole) -> Option<RememberedAddress> {
     let path = datadir::own_directory(data_dir).join(file_name(role));
     let error = match fs::read_to_string(&path).map(|text| text.parse()) {
@@ -49,21 +53,34 @@ impl AddressFiles {
     /// Makes the files say what is `remembered` for each role. After a failure, the next call tries again.
     pub(super) async fn store<'r>(&mut self, remembered: impl Fn(AddressRole) -> Option<&'r RememberedAddress>) {
         let texts = ROLES.map(|role| remembered(role).map(ToString::to_string));
-        let Some(data_dir) = self.data_dir.clone().filter(|_| self.written.as_ref() != Some(&texts)) else { return };
-        let mut files = ROLES.map(|role| data_dir.join(file_name(role))).into_iter().zip(texts.clone());
-        match blocking::run(move || files.try_for_each(|(path, text)| write(&path, text))).await.flatten() {
-            Ok(()) => self.written = Some(texts),
-            Err(error) => {
-                warn!(target: "agent", path = %data_dir.display(), %error, "Cannot store the agent's address");
+        if self.written.as_ref() == Some(&texts) {
+            return;
+        }
+        for (role, text) in ROLES.into_iter().zip(&texts) {
+            let file = StateFile::synced(self.data_dir.as_deref(), file_name(role));
+            let stored: Option<String> = file.read().await;
+            let is_stored = stored.is_some() && stored.as_deref() == text.as_deref().map(str::trim);
+            if !is_stored && let Err(error) = file.set(text.clone()).await {
+                return warn!(target: "agent", file = file_name(role), %error, "Cannot store the agent's address");
             }
         }
+        self.written = Some(texts);
     }
 }
 
-fn write(path: &Path, text: Option<String>) -> io::Result<()> {
-    match text {
-        Some(text) if fs::read(path).is_ok_and(|stored| stored == text.as_bytes()) => Ok(()),
-        Some(text) => datadir::write_atomically(path, text.as_bytes()),
-        None => datadir::remove_durably(path),
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_address_is_stored_replaced_and_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut files = AddressFiles::new(Some(directory.path().to_owned()));
+        for address in [Some("10.0.0.1"), Some("10.0.0.2"), None] {
+            let text = address.map(|address| format!("settings a\naddress {address}/24 eth0\n"));
+            let remembered: Option<RememberedAddress> = text.map(|text| text.parse().unwrap());
+            files.store(|_| remembered.as_ref()).await;
+            assert_eq!(read(directory.path(), AddressRole::Bind), remembered);
+        }
     }
 }
