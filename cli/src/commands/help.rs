@@ -18,13 +18,14 @@ Examples:
     usher services register -name=web -port=8080    # in another terminal: register a service
     dig @127.0.0.1 -p 8600 web.service.consul SRV   # query it
     usher dns check web                             # check that the system resolver finds it
+    usher demo                                      # instead of the agent: a whole cluster
 
 'usher <command> -help' describes a command and has examples. Flags have one dash or two.
 A switch is turned off with -switch=false.";
 
 /// Groups of the commands in the general help. A command that is in none is listed in the last.
 pub const COMMAND_GROUPS: [(&str, &[&str]); 6] = [
-    ("EVERY DAY", &["agent", "status", "services", "dns", "members", "catalog"]),
+    ("EVERY DAY", &["agent", "demo", "status", "services", "dns", "members", "catalog"]),
     ("SERVICES", &["maint", "forward", "registrar", "watch"]),
     ("KEYS, LOCKS AND EVENTS", &["kv", "lock", "event"]),
     (
@@ -107,22 +108,32 @@ fn with_one_dash(line: &str) -> String {
     indent + &single_dash_flags(&text.replacen("  ", gap, 1))
 }
 
-/// The list of all commands. Scripts take it to end at the first line that is not indented, so even empty lines are.
-fn command_groups(root: &Command) -> String {
+/// The visible commands below `root`, in the order of [`COMMAND_GROUPS`].
+pub fn grouped_commands(root: &Command) -> Vec<(&'static str, Vec<&Command>)> {
     let mut commands: Vec<&Command> = root.get_subcommands().filter(|command| !command.is_hide_set()).collect();
-    let width = commands.iter().map(|command| command.get_name().len()).max().unwrap_or_default();
     let mut groups = Vec::new();
     for (heading, names) in COMMAND_GROUPS {
         let position = |command: &Command| names.iter().position(|name| *name == command.get_name());
         let mut listed: Vec<&Command> =
             commands.extract_if(.., |it| names.is_empty() || position(it).is_some()).collect();
         listed.sort_by_key(|command| position(command));
-        let lines = listed.iter().map(|command| {
-            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-            format!("\n  {:width$}  {about}", command.get_name())
-        });
-        groups.push(format!("  {heading}{}", lines.collect::<String>()));
+        groups.push((heading, listed));
     }
+    groups
+}
+
+/// The list of all commands. Scripts take it to end at the first line that is not indented, so even empty lines are.
+fn command_groups(root: &Command) -> String {
+    let groups = grouped_commands(root);
+    let width = groups.iter().flat_map(|(_, listed)| listed).map(|it| it.get_name().len()).max().unwrap_or_default();
+    let line = |command: &Command| {
+        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        format!("\n  {:width$}  {about}", command.get_name())
+    };
+    let groups: Vec<_> = groups
+        .into_iter()
+        .map(|(heading, listed)| format!("  {heading}{}", listed.into_iter().map(line).collect::<String>()))
+        .collect();
     format!("Commands:\n{}", groups.join("\n  \n"))
 }
 

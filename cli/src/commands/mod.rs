@@ -18,6 +18,7 @@ pub mod catalog;
 pub mod completion;
 pub mod data_arg;
 pub mod debug;
+pub mod demo;
 pub mod dns;
 pub mod error;
 pub mod event;
@@ -99,6 +100,7 @@ enum Command {
     Catalog(catalog::Command),
     Completion(completion::Args),
     Debug(debug::Args),
+    Demo(demo::Args),
     #[command(subcommand)]
     Dns(dns::Command),
     Event(event::Args),
@@ -206,6 +208,7 @@ impl Command {
             Self::Catalog(command) => command.run(out),
             Self::Completion(args) => completion::run(&args, out),
             Self::Debug(args) => block_on(debug::run(&args, &agent_client(&args.http)?, out)),
+            Self::Demo(args) => block_on(demo::run(&args, out)),
             Self::Dns(command) => command.run(out),
             Self::Event(args) => block_on(event::run(&args, &agent_client(&args.http)?, out)),
             Self::Follow(args) => block_on(follow::run(&args, &cluster_client(&args.cluster)?, out)),

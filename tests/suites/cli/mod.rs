@@ -2,6 +2,8 @@
 
 #[cfg(unix)]
 mod completion;
+#[cfg(unix)]
+mod demo;
 mod dns_install;
 mod first_steps;
 mod follow;
