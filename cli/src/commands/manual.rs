@@ -50,13 +50,15 @@ fn pages(command: &Command, name: &str) -> Vec<(String, String)> {
 
 #[cfg(test)]
 mod tests {
+    use clap::{Arg, builder::StyledStr};
+
     use super::*;
-    use crate::commands::{clap_command, usage::single_dash_flags};
+    use crate::commands::{clap_command, help::grouped_commands, usage::single_dash_flags};
 
     /// Heading of the flags that all clients of the API share, in the help.
     const SHARED_FLAGS: &str = "HTTP API options";
     /// The page is generated from this heading on.
-    const FIRST_HEADING: &str = "## Flags for the HTTP API\n";
+    const FIRST_HEADING: &str = "## Index\n";
 
     #[test]
     fn every_command_has_its_page() {
@@ -73,40 +75,88 @@ mod tests {
         let page = fs::read_to_string(&path).unwrap();
         let (introduction, _) = page.split_once(FIRST_HEADING).expect("the sections follow an introduction");
         let root = clap_command();
-        let expected = format!("{introduction}{FIRST_HEADING}{}{}", shared_flags(&root), sections(&root, ""));
+        let expected = format!("{introduction}{FIRST_HEADING}{}", generated_part(&root));
         if std::env::var_os("USHER_WRITE_DOCS").is_some() {
             fs::write(path, expected).unwrap();
         } else {
             for (line, expected) in page.lines().zip(expected.lines()) {
-                assert_eq!(line, expected, "USHER_WRITE_DOCS=1 mends the page");
+                assert_eq!(line, expected, "USHER_WRITE_DOCS=1 writes the page");
             }
-            assert_eq!(page.lines().count(), expected.lines().count(), "USHER_WRITE_DOCS=1 mends the page");
+            assert_eq!(page.lines().count(), expected.lines().count(), "USHER_WRITE_DOCS=1 writes the page");
         }
     }
 
-    fn shared_flags(root: &Command) -> String {
-        let mut text = "\n| Flag | Meaning |\n|---|---|\n".to_owned();
+    /// The index, and a section for each command, in the groups of the general help.
+    fn generated_part(root: &Command) -> String {
+        let (mut index, mut sections) = (String::new(), String::new());
+        for (heading, commands) in grouped_commands(root) {
+            let heading = format!("{}{}", &heading[..1], heading[1..].to_lowercase());
+            index += &format!("\n| {heading} | Purpose |\n|---|---|\n");
+            sections += &format!("\n## {heading}\n");
+            for (name, command) in commands.into_iter().flat_map(|command| leaves(command, "")) {
+                index +=
+                    &format!("| [`{name}`](#{}) | {} |\n", name.replace(' ', "-"), cell(command.get_about().unwrap()));
+                sections += &section(&name, command);
+            }
+        }
         let nodes = root.find_subcommand("catalog").and_then(|catalog| catalog.find_subcommand("nodes")).unwrap();
-        for flag in nodes.get_arguments().filter(|it| !it.is_hide_set() && it.get_help_heading() == Some(SHARED_FLAGS))
-        {
-            let help = single_dash_flags(&flag.get_help().unwrap().to_string()).replace('\n', " ");
-            text += &format!("| `-{}` | {help} |\n", flag.get_long().unwrap());
-        }
-        text
+        let shared = flag_table(nodes.get_arguments().filter(|flag| is_shared(flag)));
+        format!("{index}\n## Flags for the HTTP API\n{shared}{sections}")
     }
 
-    /// A section for each command below `parent`, at any depth. `path` precedes the names.
-    fn sections(parent: &Command, path: &str) -> String {
-        let mut commands: Vec<&Command> = parent.get_subcommands().filter(|it| !it.is_hide_set()).collect();
-        commands.sort_by_key(|it| it.get_name());
-        let section = |command: &Command| {
-            let name = format!("{path}{}", command.get_name());
-            if command.has_subcommands() {
-                return sections(command, &format!("{name} "));
-            }
-            format!("\n## {name}\n\n{}.\n\n```sh\n{}\n```\n", command.get_about().unwrap(), examples(command))
+    /// The commands at and below `command` that have no subcommands, with their whole names.
+    fn leaves<'c>(command: &'c Command, path: &str) -> Vec<(String, &'c Command)> {
+        let name = format!("{path}{}", command.get_name());
+        if !command.has_subcommands() {
+            return vec![(name, command)];
+        }
+        let mut below: Vec<&Command> = command.get_subcommands().filter(|it| !it.is_hide_set()).collect();
+        below.sort_by_key(|it| it.get_name());
+        below.into_iter().flat_map(|it| leaves(it, &format!("{name} "))).collect()
+    }
+
+    fn section(name: &str, command: &Command) -> String {
+        let (about, examples) = (cell(command.get_about().unwrap()), examples(command));
+        let flags = flag_table(command.get_arguments().filter(|flag| !is_shared(flag)));
+        let shared = match command.get_arguments().any(is_shared) {
+            true => "\nIt also takes the [flags for the HTTP API](#flags-for-the-http-api).\n",
+            false => "",
         };
-        commands.into_iter().map(section).collect()
+        format!("\n### {name}\n\n{about}.\n\n```sh\n{examples}\n```\n{flags}{shared}")
+    }
+
+    fn is_shared(flag: &Arg) -> bool {
+        flag.get_help_heading() == Some(SHARED_FLAGS)
+    }
+
+    /// Empty if all flags are hidden.
+    fn flag_table<'a>(flags: impl Iterator<Item = &'a Arg>) -> String {
+        let rows: String = flags.filter(|flag| !flag.is_hide_set()).map(flag_row).collect();
+        if rows.is_empty() { rows } else { format!("\n| Flag | Meaning |\n|---|---|\n{rows}") }
+    }
+
+    fn flag_row(flag: &Arg) -> String {
+        let value = flag.get_value_names().and_then(<[_]>::first).map(|name| name.to_uppercase().replace('|', "\\|"));
+        let value = value.filter(|_| flag.get_action().takes_values());
+        let name = match (flag.get_long(), value) {
+            (Some(long), Some(value)) => format!("-{long}={value}"),
+            (Some(long), None) => format!("-{long}"),
+            (None, value) => value.unwrap(),
+        };
+        let mut meaning = cell(flag.get_help().unwrap()).trim_end_matches('.').to_owned();
+        if let [default] = flag.get_default_values()
+            && flag.get_action().takes_values()
+            && !flag.is_hide_default_value_set()
+        {
+            meaning += &format!(". The default is {}", default.to_string_lossy());
+        }
+        format!("| `{name}` | {meaning} |\n")
+    }
+
+    /// A text of the help on one line, which Markdown shows unchanged.
+    fn cell(help: &StyledStr) -> String {
+        let line = single_dash_flags(&help.to_string()).split_whitespace().collect::<Vec<_>>().join(" ");
+        ['|', '<', '*'].into_iter().fold(line, |line, special| line.replace(special, &format!("\\{special}")))
     }
 
     fn examples(command: &Command) -> String {
