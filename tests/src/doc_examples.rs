@@ -5,14 +5,15 @@
 //! ```
 //!
 //! A code block with `$ ` is a terminal session. `$ ` begins a command, which continues until it is complete
-//! for the shell. The lines after it are the expected output: a line that ends in `…` is compared as a prefix, and a
-//! last line of `…` allows any further output. Without expected lines nothing is compared, except for `dig +short`.
-//! `cat FILE` of a missing file creates it with the lines shown. Commands that do not end (an agent, a watch) run in a
-//! terminal of their own; a new agent replaces the previous one. Read-only commands are repeated until their output
+//! for the shell. The lines after it are the expected output: `…` stands for any text within a line, and a last line
+//! of `…` for any further output. Durations, times, serials, ephemeral ports and the names of the demo's servers may differ.
+//! Without expected lines nothing is compared, except for `dig +short`.
+//! `cat FILE` of a missing file creates it with the lines shown. Commands that do not end (an agent, the demo, a watch) run in a
+//! terminal of their own; a new agent or demo replaces the previous one. Read-only commands are repeated until their output
 //! matches, since earlier changes may take time to take effect. `cargo run -q --` runs the binary under test.
 //!
 //! Four-digit ports from 8000 are replaced by free ones in commands, files and output, so that documents can run in
-//! parallel.
+//! parallel. In `kill`, the process IDs that the demo is shown to print are replaced by the real ones.
 
 use std::{
     collections::BTreeMap,
@@ -39,6 +40,7 @@ use crate::{
 
 /// Marks the end of a command's output.
 const END: &str = "=== typed ===";
+const DEMO: &str = "usher demo";
 /// The agent's ports with their default numbers.
 const PORTS: [(&str, u16); 5] =
     [("dns", 8600), ("http", 8500), ("serf_lan", 8301), ("serf_wan", 8302), ("server", 8300)];
@@ -48,8 +50,21 @@ static FREE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b[23]\d{4}\b").exp
 /// Messages of the shell itself about background commands.
 static OF_THE_SHELL: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"^bash: line \d+: \d+ (Terminated|Killed)\b").expect("it is a pattern"));
-static CHANGING: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}").expect("it is a pattern"));
+/// Text that differs in each run, with what stands for it.
+static CHANGING: LazyLock<[(Regex, &str); 6]> = LazyLock::new(|| {
+    let patterns = [
+        (r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "<id>"),
+        (r"\b\d\d:\d\d:\d\d\b", "<time>"),
+        (r"\b(\d+m ?)?\d+(\.\d+)? ?(s|ms|µs)\b", "<duration>"),
+        (r"(?<before>[ :])[3-6]\d{4}\b", "$before<port>"),
+        (r"(?<before>hostmaster\.\S+ )\d+", "$before<serial>"),
+        (r"\bserver-\d\b", "<server>"),
+    ];
+    patterns.map(|(pattern, mask)| (Regex::new(pattern).expect("it is a pattern"), mask))
+});
+/// A process ID in the demo's table, or in a command that it suggests.
+static PROCESS_ID: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"^(?:\S+-\d|kill -9) (\d+)\b").expect("it is a pattern"));
 
 /// A command and its expected output.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,7 +102,7 @@ pub fn type_pages(mut pages: BTreeMap<String, Vec<DocStep>>) {
     assert!(pages.len() > 15, "the examples are found");
     thread::scope(|scope| {
         for (name, mut steps) in pages {
-            if !steps[0].command.starts_with("usher agent") {
+            if !steps[0].command.starts_with("usher agent") && steps[0].command != DEMO {
                 steps.insert(0, DocStep { command: "usher agent -dev".to_owned(), promised: Vec::new() });
             }
             let typing = move || Terminal::open().type_all(&steps);
@@ -136,6 +151,8 @@ pub struct Terminal {
     terminals: usize,
     /// Documented ports and the real ports that replace them.
     ports: BTreeMap<u16, u16>,
+    /// The same for the IDs of the demo's processes.
+    process_ids: BTreeMap<String, String>,
     directory: TempDir,
 }
 
@@ -152,7 +169,7 @@ impl Terminal {
         fs::write(directory.path().join(".curlrc"), "max-time = 20\n").expect("a file can be written");
         let bin = directory.path().join("bin");
         fs::create_dir(&bin).expect("a directory can be made");
-        write_wrapper(&bin.join("usher"), &config);
+        write_wrapper(&bin.join("usher"), &config, &ports);
         let output = File::create(directory.path().join("output")).expect("a file can be made");
         let mut command = clean_command(find_program("bash"));
         surround(&mut command, directory.path(), ports[&8500]);
@@ -160,7 +177,16 @@ impl Terminal {
         command.args(["--norc", "--noprofile"]).stdin(Stdio::piped()).stdout(output).stderr(errors);
         let mut shell = isolate(&mut command).spawn().expect("bash can be run");
         let input = shell.stdin.take().expect("its input is a pipe");
-        Self { shell, input, agent: None, watching: Vec::new(), terminals: 1, ports, directory }
+        Self {
+            shell,
+            input,
+            agent: None,
+            watching: Vec::new(),
+            terminals: 1,
+            ports,
+            process_ids: BTreeMap::new(),
+            directory,
+        }
     }
 
     /// Runs all steps and compares their output.
@@ -178,6 +204,10 @@ impl Terminal {
         if command.starts_with("usher agent") && waits {
             self.agent = None; // the previous agent ends first
             return self.agent = Some(self.another_terminal(&command, &promised));
+        }
+        if command == DEMO {
+            self.agent = None;
+            return self.start_demo(&step.promised);
         }
         if command.starts_with("usher watch") && waits {
             let watch = self.another_terminal(&command, &promised);
@@ -215,6 +245,24 @@ impl Terminal {
                 seen.join("\n")
             );
         }
+    }
+
+    /// Starts the demo, compares its introduction, and notes the process IDs in it.
+    fn start_demo(&mut self, promised: &[String]) {
+        let promised: Vec<String> = promised.iter().map(|line| with_single_blanks(line)).collect();
+        let demo = self.another_terminal(DEMO, &promised[promised.len() - 1..]);
+        let printed: Vec<String> =
+            demo.output().lines().map(with_single_blanks).filter(|line| !line.is_empty()).collect();
+        let id_in = |line: &String| Some(PROCESS_ID.captures(line)?[1].to_owned());
+        self.process_ids = promised.iter().filter_map(id_in).zip(printed.iter().filter_map(id_in)).collect();
+        let comparable = |lines: &[String]| -> Vec<String> {
+            let without_id =
+                |line: &String| id_in(line).map_or(line.clone(), |id| line.replacen(&format!(" {id}"), "", 1));
+            let lines = lines.iter().filter(|line| !line.starts_with("Logs: "));
+            lines.map(|line| plain(&self.documented(&without_id(line)).replace(", the leader", ""))).collect()
+        };
+        assert_eq!(comparable(&printed), comparable(&promised));
+        self.agent = Some(demo);
     }
 
     /// Sends a command to the shell and returns the offset at which its output begins.
@@ -262,6 +310,11 @@ impl Terminal {
     }
 
     fn real(&mut self, text: &str) -> String {
+        if let Some((kill, id)) = text.rsplit_once(' ').filter(|_| text.starts_with("kill -"))
+            && id.parse::<u32>().is_ok()
+        {
+            return format!("{kill} {}", self.process_ids.get(id).expect("the demo has printed this process ID"));
+        }
         let text = text.replace("/var/lib/", &format!("{}/var-", self.directory.path().display()));
         let real = PORT.replace_all(&text, |found: &regex::Captures<'_>| {
             let port: u16 = found[0].parse().expect("four digits");
@@ -293,12 +346,16 @@ fn surround(shell: &mut Command, directory: &Path, http_port: u16) {
     run_in(shell, directory).env("PATH", path).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{http_port}"));
 }
 
-/// Writes a wrapper script that runs the binary under test, with free ports for agents.
-fn write_wrapper(path: &Path, config: &Path) {
+/// Writes a wrapper script that runs the binary under test, with free ports for agents and the demo.
+fn write_wrapper(path: &Path, config: &Path, ports: &BTreeMap<u16, u16>) {
     let binary: PathBuf = binary::usher().to_path_buf();
     let (binary, config) = (binary.display(), config.display());
+    let (http, dns) = (ports[&8500], ports[&8600]);
     let text = format!(
-        "#!/bin/sh\nif [ \"$1\" = agent ]; then\n  exec '{binary}' \"$@\" -config-file='{config}'\nfi\nexec '{binary}' \"$@\"\n"
+        "#!/bin/sh\ncase $1 in\n\
+         agent) set -- \"$@\" -config-file='{config}' ;;\n\
+         demo) set -- \"$@\" -http-port={http} -dns-port={dns} ;;\n\
+         esac\nexec '{binary}' \"$@\"\n"
     );
     write_script(path, &text);
 }
@@ -331,9 +388,9 @@ fn alike(seen: &[String], promised: &[String], sorted: bool) -> bool {
         seen.sort();
         promised.sort();
     }
-    let alike = |(seen, promised): (&String, &String)| match promised.strip_suffix('…') {
-        Some(beginning) => seen.starts_with(beginning),
-        None => seen == promised,
+    let alike = |(seen, promised): (&String, &String)| {
+        let parts: Vec<String> = promised.split('…').map(regex::escape).collect();
+        Regex::new(&format!("^{}$", parts.join(".*"))).expect("its parts are escaped").is_match(seen)
     };
     if promised.last().is_some_and(|last| last == "…") {
         promised.pop();
@@ -342,9 +399,13 @@ fn alike(seen: &[String], promised: &[String], sorted: bool) -> bool {
     seen.len() == promised.len() && seen.iter().zip(&promised).all(alike)
 }
 
-/// Normalizes a line: replaces UUIDs, which differ in each run, and collapses runs of blanks.
+/// Normalizes a line: masks what differs in each run, and collapses runs of blanks.
 fn plain(line: &str) -> String {
-    let line = CHANGING.replace_all(line, "<id>");
+    let mask = |line: String, (pattern, mask): &(Regex, &str)| pattern.replace_all(&line, *mask).into_owned();
+    CHANGING.iter().fold(with_single_blanks(line), mask)
+}
+
+fn with_single_blanks(line: &str) -> String {
     line.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -376,6 +437,8 @@ mod tests {
             ("b\na", "a\nb", true, true),
             ("abc", "ab…", false, true),
             ("abc", "b…", false, false),
+            ("abbc", "a…c", false, true),
+            ("abcd", "a…c", false, false),
             ("a\nb\nc", "a\n…", false, true),
             ("a\nb\nc", "b\n…", false, false),
             ("a", "", false, false),

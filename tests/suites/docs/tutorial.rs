@@ -1,4 +1,4 @@
-//! The commands of the tutorial, with `usher` in place of `consul`, and their documented results.
+//! The commands of Consul's tutorial, with `usher` in place of `consul`, and their documented results.
 //!
 //! Only the ports differ from the text, since tests run in parallel: they are set in a configuration file.
 
