@@ -57,7 +57,7 @@ settings! {
     server: bool { dev: "true", flags: &["server"], debug: "ServerMode",
         help: "Run as a server, which stores the catalog and takes part in Raft." }
     secure: Option<bool> { default_text: "`true` if `data_dir` is that of a secured agent", flags: &["secure"],
-        help: "[Secure the agent](security.md): the first start creates certificates, keys and tokens in `data_dir`. Further agents join with `USHER_JOIN` or `secure_join_file`." }
+        help: "Secure the agent: the first start creates certificates, keys and tokens in `data_dir`. Further agents join with `USHER_JOIN` or `secure_join_file`." }
     secure_join_file: String { flags: &["secure-join-file"],
         help: "File with the string that joins a secured agent to its cluster. Only the first start reads it." }
     pid_file: String { flags: &["pid-file"], debug: "PidFile", help: "File that holds the process ID." }
@@ -175,7 +175,7 @@ settings! {
         help: "Additional [zone files](recursors.md#zone-files) to serve: `\"corp.example\" = \"/etc/usher.d/corp.zone\"`." }
     dns_config: DnsConfig {}
     forward: BTreeMap<String, String> { reload: Now,
-        help: "[Local listen addresses, each forwarded to a service](forward.md): `\"127.0.0.1:5432\" = \"db\"`." }
+        help: "Local listen addresses, each forwarded to a service: `\"127.0.0.1:5432\" = \"db\"`." }
     forward_config: ForwardConfig {}
     http_config: HttpConfig {}
     default_query_time: DurationNs => ApiOptions.default_query_time { reload: Now,
@@ -190,7 +190,7 @@ settings! {
         debug: "SessionTTLMin",
         help: "Minimum TTL of a session." }
     limits: Limits {}
-    ui: bool { dev: "true", reload: Now, flags: &["ui"], help: "Serve the [UI](web-page.md)." }
+    ui: bool { dev: "true", reload: Now, flags: &["ui"], help: "Serve the UI." }
     ui_content_path: String { default: "/ui/", reload: Now, flags: &["ui-content-path"], help: "URL path of the UI." }
     ui_config: UiConfig {}
     log_level: String { default: "INFO", reload: Now, flags: &["log-level"],
@@ -349,7 +349,7 @@ settings! {
     /// The place of the agent.
     pub(crate) struct AgentLocality {}
     region: String { help: "Region of this agent. Its instances inherit region and zone, unless they have their own." }
-    zone: String { help: "[Availability zone](zones.md) of this agent." }
+    zone: String { help: "Availability zone of this agent." }
 }
 
 settings! {
@@ -365,7 +365,7 @@ settings! {
     failover: BTreeMap<String, Vec<String>> => DnsPolicy.failover { reload: Now, debug: "DNSFailover",
         help: "Datacenters that answer for a service [without instances here](datacenters.md#failover), by its name. `web*` and `*` are patterns, and the most specific one applies." }
     prefer_zone: Vec<String> { reload: Now, debug: "DNSPreferZone",
-        help: "Services whose answers [prefer this agent's zone](zones.md), by name. `web*` and `*` are patterns." }
+        help: "Services whose answers prefer this agent's zone, by name. `web*` and `*` are patterns." }
     max_stale: DurationNs => DnsPolicy.max_stale { reload: Now, debug: "DNSMaxStale",
         help: "Maximum age of the data in answers while there is no leader or server, or another datacenter is not reachable." }
     soa: Soa {}
@@ -400,17 +400,17 @@ settings! {
         help: "TSIG keys with which clients [sign queries](encrypted-dns.md#tsig): `laptop = \"hmac-sha256:SECRET\"`." }
     dnssec: Dnssec {}
     updates: Vec<String> { reload: Now,
-        help: "Clients that may [register by DNS](dns-updates.md): `key:NAME`, `cert:NAME`, and networks over TCP." }
+        help: "Clients that may register by DNS: `key:NAME`, `cert:NAME`, and networks over TCP." }
     transfers: BTreeMap<String, Vec<String>> { reload: Now,
-        help: "Clients that may [transfer a zone](zone-transfers.md), by zone: networks, `key:NAME`, `cert:NAME`." }
+        help: "Clients that may transfer a zone, by zone: networks, `key:NAME`, `cert:NAME`." }
     notify: Vec<String> { reload: Now,
         help: "Name servers that get a NOTIFY message for changes in the zones of `transfers`. The default port is 53." }
     log_queries: bool => DnsPolicy.log_queries {
         reload: Now, debug: "DNSLogQueries", help: "Write a log line for each query." }
     history: bool { default: "true", debug: "DNSHistory",
         help: "Record for an hour [the clients that query each name](troubleshooting.md#query-history), and changes of its instances." }
-    io_uring: bool { default: "true", debug: "DNSIOUring",
-        help: "Accepted, and has no effect." }
+    // Without effect, but `/v1/agent/self` shows it.
+    io_uring: bool { default: "true", debug: "DNSIOUring" }
     udp_backend: String { default_text: "`batched` on Linux, else `hickory`",
         help: "UDP implementation: `batched`, or `hickory`, which is slower and binds each address in place of a wildcard." }
     cert_file: String { default_text: "the agent's", reload: Replaced,
@@ -437,7 +437,7 @@ settings! {
 settings! {
     /// Signatures of answers.
     pub(crate) struct Dnssec {}
-    enabled: bool { help: "[Sign answers](dnssec.md). Enable it on every server before any other agent." }
+    enabled: bool { help: "Sign answers. Enable it on every server before any other agent." }
     sign_transfers: bool {
         help: "Also sign [zone transfers](zone-transfers.md#signed-zone-transfers), for secondary servers that answer validating resolvers." }
     algorithm: String { default: "ecdsap256sha256",
@@ -488,7 +488,7 @@ settings! {
 settings! {
     /// Newer names of the UI's settings. They override the older ones.
     pub(crate) struct UiConfig { ineffective: unsupported::UI_CONFIG }
-    enabled: Option<bool> { default_text: "`ui`", reload: Now, help: "Serve the [UI](web-page.md)." }
+    enabled: Option<bool> { default_text: "`ui`", reload: Now, help: "Serve the UI." }
     content_path: Option<String> { default_text: "`ui_content_path`", reload: Now, help: "URL path of the UI." }
     dashboard_url_templates: BTreeMap<String, String> { reload: Now,
         help: "`service`: URL of a service's dashboard, with the placeholders `{{Service.Name}}` and `{{Datacenter}}`." }
@@ -530,11 +530,11 @@ settings! {
     /// Destinations and filters of metrics.
     pub(crate) struct Telemetry { ineffective: unsupported::TELEMETRY }
     statsd_address: String { reload: Now, debug: "TelemetryStatsdAddr",
-        help: "Address (`host:port`) of a StatsD server that gets the [metrics](metrics.md) every ten seconds." }
+        help: "Address (`host:port`) of a StatsD server that gets the metrics every ten seconds." }
     statsite_address: String { reload: Now, debug: "TelemetryStatsiteAddr",
-        help: "Address (`host:port`) of a statsite server that gets the [metrics](metrics.md) over TCP every ten seconds." }
+        help: "Address (`host:port`) of a statsite server that gets the metrics over TCP every ten seconds." }
     dogstatsd_addr: String { reload: Now, debug: "TelemetryDogstatsdAddr",
-        help: "Address (`host:port`) of a DogStatsD server, which supports tags, that gets the [metrics](metrics.md) every ten seconds." }
+        help: "Address (`host:port`) of a DogStatsD server, which supports tags, that gets the metrics every ten seconds." }
     dogstatsd_tags: Vec<String> { reload: Now, debug: "TelemetryDogstatsdTags",
         help: "Tags of all metrics that are sent to DogStatsD, such as `region:eu`." }
     disable_hostname: bool { reload: Now, debug: "TelemetryDisableHostname",

@@ -126,36 +126,51 @@ fn compare_or_write(name: &str, page: &str, expected: &str) {
         return;
     }
     for (line, expected) in page.lines().zip(expected.lines()) {
-        assert_eq!(line, expected, "USHER_WRITE_DOCS=1 mends {name}");
+        assert_eq!(line, expected, "USHER_WRITE_DOCS=1 writes {name}");
     }
 }
 
-/// Checks the pages of features. Returns the rows of the index, and their keys.
-fn check_feature_pages() -> (String, Vec<String>) {
+/// Checks the pages of features. Returns the keys of each, by a link to it.
+fn check_feature_pages() -> Vec<(String, Vec<String>)> {
     let paths: BTreeSet<PathBuf> = fs::read_dir(manual()).unwrap().map(|entry| entry.unwrap().path()).collect();
-    let (mut index, mut documented) = (String::new(), Vec::new());
+    let mut pages = Vec::new();
     for path in paths.iter().filter(|path| path.extension() == Some("md".as_ref()) && !path.ends_with(MAIN_PAGE)) {
         let (name, page) = (path.file_name().unwrap().to_str().unwrap(), fs::read_to_string(path).unwrap());
         let (expected, keys) = with_current_rows(&page);
         if !keys.is_empty() {
             compare_or_write(name, &page, &expected);
             let title = page.lines().next().unwrap().trim_start_matches("# ");
-            index += &format!("| `{}` | [{title}]({name}#options) |\n", keys.join("`, `"));
-            documented.extend(keys);
+            pages.push((format!("[{title}]({name}#options)"), keys));
         }
     }
-    (index, documented)
+    pages
+}
+
+/// A page's row in the index. A table of several keys stands for them if the page has all that are `documented`.
+fn index_row(link: &str, keys: &[String], documented: &[String]) -> String {
+    let count = |keys: &[String], table: &str| keys.iter().filter(|key| key.starts_with(table)).count();
+    let mut names = Vec::new();
+    for key in keys {
+        let mut tables = key.match_indices('.').map(|(dot, _)| &key[..=dot]);
+        let whole = tables.find(|table| count(keys, table) > 1 && count(keys, table) == count(documented, table));
+        let name = whole.map_or(key.clone(), |table| format!("{table}*"));
+        if !names.contains(&name) {
+            names.push(name);
+        }
+    }
+    format!("| `{}` | {link} |\n", names.join("`, `"))
 }
 
 #[test]
 fn every_setting_is_documented_as_it_describes_itself() {
-    let (index, mut documented) = check_feature_pages();
+    let pages = check_feature_pages();
     let page = fs::read_to_string(manual().join(MAIN_PAGE)).unwrap();
     let (tables, rest) = page.split_once(INDEX).expect("an index follows the tables");
     let (_, list) = rest.split_once(LIST).expect("the page ends in a list of keys without effect");
-    let (tables, keys) = with_current_rows(tables);
+    let (tables, mut documented) = with_current_rows(tables);
+    documented.extend(pages.iter().flat_map(|(_, keys)| keys.clone()));
+    let index: String = pages.iter().map(|(link, keys)| index_row(link, keys, &documented)).collect();
     compare_or_write(MAIN_PAGE, &page, &format!("{tables}{INDEX}{index}{LIST}{list}"));
-    documented.extend(keys);
 
     let without_effect = quoted(list);
     let mut keys = Vec::new();
