@@ -335,6 +335,24 @@ fn the_readme_lists_every_page_of_the_manual() {
 }
 
 #[test]
+fn the_site_has_the_pages_that_the_readme_lists() {
+    let link = Regex::new(r"\[[^\]]+\]\((?:docs/)?[a-z-]+\.md\)").unwrap();
+    let links = |text: &str| Vec::from_iter(link.find_iter(text).map(|found| found.as_str().replace("docs/", "")));
+    let readme = fs::read_to_string(workspace().join("README.md")).unwrap();
+    let summary = fs::read_to_string(workspace().join("docs/SUMMARY.md")).unwrap();
+    assert_eq!(links(&summary), links(readme.split_once("## Manual").unwrap().1));
+}
+
+#[test]
+fn the_dockerfile_builds_the_image_of_a_release() {
+    let stage = |path: &str| {
+        let text = fs::read_to_string(workspace().join(path)).unwrap();
+        text.split_once("FROM scratch\n").unwrap().1.replace(" --from=build", "")
+    };
+    assert_eq!(stage("Dockerfile"), stage("packages/container/Containerfile"));
+}
+
+#[test]
 fn the_manual_sends_no_user_to_the_pages_of_contributors() {
     for (page, text) in documents().iter().filter(|(page, _)| page.parent().unwrap().ends_with("docs")) {
         assert!(!text.to_lowercase().contains("contributing"), "{}", page.display());

@@ -17,11 +17,12 @@ fn workspace_members() -> Vec<String> {
     members
 }
 
-/// The Markdown documents at the top level and in `docs`.
+/// The Markdown documents at the top level and in `docs`, without the site's table of contents.
 fn documents() -> Vec<(PathBuf, String)> {
     let directories = [workspace(), workspace().join("docs"), workspace().join("docs/contributing")];
     let files =
         directories.iter().flat_map(|directory| fs::read_dir(directory).unwrap()).map(|entry| entry.unwrap().path());
     let documents = files.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
+    let documents = documents.filter(|path| !path.ends_with("SUMMARY.md"));
     documents.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
 }
