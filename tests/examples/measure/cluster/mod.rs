@@ -2,7 +2,8 @@
 //!
 //!     cargo run --release -p usher-tests --example measure -- cluster target/release/usher [OTHER-BINARY ...]
 //!
-//! Every binary runs with its default settings. Parts that count packets need network namespaces (root, `ip`, `nft`)
+//! Usher runs with its default settings, and Consul with `raft_multiplier = 1`, which its makers recommend for production.
+//! Parts that count packets need network namespaces (root, `ip`, `nft`)
 //! and are skipped without them. `MEASURE=part,part` selects parts.
 
 mod membership;
@@ -12,7 +13,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use serde_json::json;
-use usher_tests::cluster::TestCluster;
+use usher_tests::{cluster::TestCluster, environment::clean_command};
 
 use crate::figures::{self, Measure};
 
@@ -34,10 +35,12 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
     figures::compare(PART, &PARTS, binaries)
 }
 
-/// A cluster with default settings that runs this binary.
+/// A cluster that runs this binary with its settings for production.
 pub(crate) fn plain(cluster: TestCluster, binary: &Path) -> TestCluster {
-    cluster.with_binary(binary).with(json!({
+    let version = clean_command(binary).arg("version").output().expect("the binary runs").stdout;
+    let cluster = cluster.with_binary(binary).with(json!({
         "log_level": "err", "performance": null, "retry_interval": null, "autopilot": null,
         "limits": {"http_max_conns_per_client": 1000},
-    }))
+    }));
+    if version.starts_with(b"Consul") { cluster.with(json!({"performance": {"raft_multiplier": 1}})) } else { cluster }
 }
