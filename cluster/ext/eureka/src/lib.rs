@@ -346,7 +346,10 @@ async fn renew(cx: &RequestContext, app: &str, id: &str) -> Result<Reply, ApiErr
         return Err(ApiError::not_found());
     }
     let node = VirtualNode::EUREKA.node_of(&service_id, &state);
-    datacenter.renew_lease(node, &service_id).await?.ok_or_else(ApiError::not_found)?;
+    let renewed = datacenter.renew_lease(node, &service_id).await?;
+    // The renewal counts in any case. But a leader that is cut off may have a successor, which ends the lease.
+    query::ensure_consistency(datacenter, Consistency::Leader).await?;
+    renewed.ok_or_else(ApiError::not_found)?;
     if known.is_some_and(|known| !known.is_stored_in(&state)) {
         return edit_instance(cx, app, id, |_| {}).await;
     }

@@ -115,14 +115,18 @@ fn cached_reads_of_services_need_no_leader() {
 #[test]
 fn a_heartbeat_of_eureka_does_not_wait_for_a_leader() {
     let settings = json!({"performance": {"rpc_hold_timeout": "10m"}});
-    let mut cluster = with_web(TestCluster::loopback().with(settings).servers(2).clients(1));
-    cluster["s2"].kill();
-    for host in [&cluster["s1"], &cluster["c1"]] {
-        eventually("the heartbeat is refused", || {
-            match host.http().put("/eureka/apps/WEB/one", &Value::Null).unwrap() {
-                response if response.status == 503 => Ok(()),
-                response => Err(response),
-            }
-        });
+    for leader_survives in [false, true] {
+        let mut cluster = with_web(TestCluster::loopback().with(settings.clone()).servers(2).clients(1));
+        let first_survives = (cluster.wait_for_leader() == "s1") == leader_survives;
+        let (survivor, victim) = if first_survives { ("s1", "s2") } else { ("s2", "s1") };
+        cluster[victim].kill();
+        for host in [&cluster[survivor], &cluster["c1"]] {
+            eventually("the heartbeat is refused", || {
+                match host.http().put("/eureka/apps/WEB/one", &Value::Null).unwrap() {
+                    response if response.status == 503 => Ok(()),
+                    response => Err(response),
+                }
+            });
+        }
     }
 }
