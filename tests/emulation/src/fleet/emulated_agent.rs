@@ -24,7 +24,7 @@ use usher_catalog::{
     transaction::TxnOp,
 };
 use usher_model::{Check, HealthStatus, Service};
-use usher_net::transport::frame::RpcFrame;
+use usher_net::transport::{frame::RpcFrame, link::PONG};
 use usher_rpc::{
     message::{RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
     subscription::{MOVE_TIME_EACH, registered_texts},
@@ -110,10 +110,13 @@ impl EmulatedAgent {
         let operations = [node].into_iter().chain(instances).map(|it| TxnOp::Register(it.into())).collect();
         self.propose(&mut connection, Command::Transaction(operations))?;
         connection.flush().await?;
-        for frame in connection.receive().await? {
-            ensure!(frame.kind == ANSWER, "a registration has failed: {}", wire::decode_error(&frame.body)?);
+        loop {
+            // While a request arrives slowly, the server sends signs of life.
+            if let Some(frame) = connection.receive().await?.into_iter().find(|frame| frame.kind != PONG) {
+                ensure!(frame.kind == ANSWER, "a registration has failed: {}", wire::decode_error(&frame.body)?);
+                return Ok(connection);
+            }
         }
-        Ok(connection)
     }
 
     /// Follows the catalog and sends the changes, at one server after the other.
