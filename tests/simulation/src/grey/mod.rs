@@ -13,6 +13,7 @@ mod process;
 use std::{cell::RefCell, collections::BTreeSet, path::Path, rc::Rc, time::Duration};
 
 use tokio::sync::mpsc;
+use usher_catalog::service_verdict::DnsCriteria;
 use usher_cluster::agent::Agent;
 use usher_raft::simulated::{DiskHealth, SimulatedDisk};
 
@@ -209,5 +210,7 @@ impl GreySimulation {
 fn answer(agent: &Agent) -> Vec<String> {
     let state = agent.catalog().known(Duration::MAX);
     let Some(entry) = state.service_entry(SERVICE).loaded().ok().flatten() else { return Vec::new() };
-    entry.non_critical().iter().map(|instance| instance.service.id.to_string()).collect()
+    let instances = || entry.non_critical().iter().map(|instance| &**instance);
+    let verdict = state.dns_verdict(SERVICE, &[], instances(), DnsCriteria::default(), 0);
+    instances().filter(|it| verdict.judge(it).is_ok()).map(|it| it.service.id.to_string()).collect()
 }
