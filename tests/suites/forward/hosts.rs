@@ -70,11 +70,16 @@ fn a_loop_between_hosts_ends_at_the_second() {
 fn a_forward_does_not_connect_to_itself_from_the_port_of_a_stopped_instance() {
     let cluster = start("", 0);
     let host = &cluster["s1"];
-    host.put("/v1/agent/service/register", &json!({"Name": "web", "Address": "127.0.0.1", "Port": 40_000}));
-    wait_for_state(&host.http(), 40_000, "ready");
-    limit_source_ports(host, "40000 40000");
-    assert_eq!(exchange(host).ok(), None);
-    assert!(host.wait_for_output("Refused").contains("refused"));
+    // Below the usual source ports, so that no earlier connection of the agent has it.
+    host.put("/v1/agent/service/register", &json!({"Name": "web", "Address": "127.0.0.1", "Port": 30_000}));
+    wait_for_state(&host.http(), 30_000, "ready");
+    limit_source_ports(host, "30000 30000");
+    // The agent's other connections compete for the only port.
+    eventually("the forward gets the port", || {
+        assert_eq!(exchange(host).ok(), None);
+        let refusal = host.json("/v1/agent/forwards")[0]["LastRefusal"].take();
+        if refusal.as_str().is_some_and(|it| it.contains("refused")) { Ok(()) } else { Err(refusal) }
+    });
 }
 
 #[test]
