@@ -81,7 +81,7 @@ impl DemoLayout {
             && report.instances.passing == SERVERS.len() + INSTANCES.len()
     }
 
-    /// What runs, and what to try. `is_default` tells whether commands reach the demo without a setting.
+    /// The process table and the suggested commands. With `is_default`, commands reach the demo without a setting.
     pub(super) fn describe(&self, leader: &str, id_of: impl Fn(&str) -> u32, logs: &Path, is_default: bool) -> String {
         let rows = self.members.iter().map(|DemoMember { name, description, .. }| {
             let role = if *name == leader { "server, the leader" } else { description };
