@@ -51,3 +51,26 @@ fn an_instance_is_changed_only_if_its_node_is_named() {
     expect(client, "services deregister -id=db -node=rds", 0, "Deregistered service: db");
     assert_eq!(server.json("/v1/catalog/service/db"), json!([]));
 }
+
+/// The catalog has a host before gossip has told every agent of it. Here gossip never does.
+#[test]
+fn a_host_that_only_the_catalog_knows_is_not_taken_for_one_without_an_agent() {
+    let cluster = TestCluster::loopback().servers(1).clients(1);
+    cluster.wait_until_formed();
+    let register = |status: &str| {
+        let check = json!({"CheckID": "serfHealth", "Name": "Serf Health Status", "Status": status});
+        let node = json!({"Node": "new", "Address": "127.0.0.9", "Service": {"Service": "db"}, "Check": check});
+        cluster["s1"].put("/v1/catalog/register", &node);
+    };
+    let order = |action: &str| json!({"Node": "new", "ServiceID": "db", "Do": action});
+    for asked in ["s1", "c1"] {
+        register("passing");
+        for action in ["drain", "remove"] {
+            cluster[asked].put("/v1/internal/ui/order", &order(action));
+        }
+        assert_eq!(cluster["s1"].json("/v1/catalog/service/db")[0]["Node"], "new", "only its agent removes it");
+
+        register("critical");
+        expect(&cluster[asked], "services deregister -id=db -node=new", 0, "it registers the service again");
+    }
+}

@@ -21,7 +21,7 @@ use usher_catalog::{
     authz::{Authorizer, EntryPoint},
     command::{Command, Deregistration},
 };
-use usher_cluster::agent::Agent;
+use usher_cluster::agent::{Agent, Destination};
 use usher_gossip::{
     event::{ACTION_EVENT, NewEvent},
     membership::MemberStatus,
@@ -33,7 +33,7 @@ use usher_http::{
     warnings,
 };
 use usher_model::{
-    CONSUL_SERVICE, NodeName,
+    CONSUL_SERVICE, NodeName, SERF_HEALTH,
     api::{ActionKind, RemoteAction},
     permission::{Permission, Resource},
 };
@@ -89,9 +89,8 @@ pub(crate) async fn submit_action(cx: AgentContext, agentless: Option<AgentlessN
         perform(agent, &action, &cx.authorizer).await.map_err(ApiError::failed)?;
         return Ok(Reply::empty());
     }
-    let statuses: Vec<_> =
-        agent.pools().members_lan().iter().filter(|it| action.node == it.name).map(|it| it.status).collect();
-    if statuses.contains(&MemberStatus::Alive) {
+    let node_agent = find_agent_of(&cx, &action.node).await?;
+    if node_agent == NodeAgent::Running {
         let payload = serde_json::to_vec(&action).map_err(ApiError::failed)?;
         let event = NewEvent { name: ACTION_EVENT.to_owned(), payload, ..NewEvent::default() };
         event.validate().map_err(|error| {
@@ -107,7 +106,47 @@ pub(crate) async fn submit_action(cx: AgentContext, agentless: Option<AgentlessN
     cx.datacenter()?.write(deregister_command(&action)).await?.outcome?;
     let warning =
         format!("The agent of {} is not running. If it returns, it registers the service again.", action.node);
-    Ok(warnings::report(Reply::empty(), (!statuses.is_empty()).then_some(warning).as_slice()))
+    Ok(warnings::report(Reply::empty(), (node_agent == NodeAgent::Stopped).then_some(warning).as_slice()))
+}
+
+/// Whether a node has an agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum NodeAgent {
+    Running,
+    Stopped,
+    Absent,
+}
+
+/// The catalog has a new host before gossip has told every agent of it, so the leader is asked about a node that is no member.
+async fn find_agent_of(cx: &AgentContext, node: &NodeName) -> Result<NodeAgent, ApiError> {
+    let members = cx.api.agent.pools().members_lan();
+    let statuses: Vec<_> = members.iter().filter(|it| *node == it.name).map(|it| it.status).collect();
+    if statuses.contains(&MemberStatus::Alive) {
+        return Ok(NodeAgent::Running);
+    }
+    if !statuses.is_empty() {
+        return Ok(NodeAgent::Stopped);
+    }
+    let request = ApiRequest {
+        method: "GET".to_owned(),
+        uri: format!("/v1/health/node/{}", utf8_percent_encode(node, NON_ALPHANUMERIC)),
+        token: cx.authorizer.secret().to_owned(),
+        ..ApiRequest::default()
+    };
+    let response = cx.api.agent.role().forward(request, Destination::Leader).await?;
+    let status = response.status;
+    let checks: Vec<Value> = read_list(Some(response)).await.ok_or_else(|| {
+        ApiError::internal(format!("The leader does not tell whether {node} has an agent (status {status}): try again"))
+    })?;
+    Ok(match checks.iter().find(|check| has_text(check, "/CheckID", SERF_HEALTH)) {
+        Some(check) if has_text(check, "/Status", "critical") => NodeAgent::Stopped,
+        Some(_) => NodeAgent::Running,
+        None => NodeAgent::Absent,
+    })
+}
+
+fn has_text(entry: &Value, pointer: &str, text: &str) -> bool {
+    entry.pointer(pointer).is_some_and(|value| value == text)
 }
 
 fn is_server(agent: &Agent, node: &NodeName) -> bool {
@@ -156,11 +195,10 @@ pub(crate) async fn answering_agents(cx: AgentContext) -> Result<Reply, ApiError
         ..ApiRequest::default()
     };
     let mut view = AnsweringAgentsView::default();
-    let is = |entry: &Value, path: &str, text: &str| entry.pointer(path).is_some_and(|value| value == text);
-    let is_it = |entry: &Value| is(entry, "/Node/Node", node) && is(entry, "/Service/ID", id);
+    let is_it = |entry: &Value| has_text(entry, "/Node/Node", node) && has_text(entry, "/Service/ID", id);
     let is_healthy = |entry: &Value| {
         let checks = entry.get("Checks").and_then(Value::as_array).into_iter().flatten();
-        !checks.into_iter().any(|check| is(check, "/Status", "critical"))
+        !checks.into_iter().any(|check| has_text(check, "/Status", "critical"))
     };
     let mut servers: HashMap<String, bool> = HashMap::new();
     for (server, response) in cx.api.agent.pools().query_each_server(request("/v1/health/service/")).await {
