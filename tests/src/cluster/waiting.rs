@@ -8,10 +8,12 @@ use super::{ClusterHost, TestCluster};
 use crate::poll::eventually;
 
 impl TestCluster {
-    /// Waits until every server is a voter, all agree on one leader, and every host is in the catalog and healthy.
+    /// Waits until every server is a voter, all agree on one leader, and every host is healthy in the catalog and known
+    /// to the others.
     pub fn wait_until_formed(&self) {
         eventually("the servers that run vote and one leads", || self.all_vote());
         eventually("every host is in the catalog and healthy", || self.healthy());
+        eventually("every host knows the others", || self.all_know_each_other());
     }
 
     /// Waits for a leader and returns its name.
@@ -106,6 +108,18 @@ impl TestCluster {
             .map(|host| host.name.as_str())
             .collect();
         if missing.is_empty() { Ok(()) } else { Err(format!("not healthy yet: {missing:?}")) }
+    }
+
+    /// The catalog has a new host before gossip has told all others of it.
+    fn all_know_each_other(&self) -> Result<(), String> {
+        let running = || self.hosts().iter().filter(|host| host.is_running());
+        for host in running() {
+            let members = host.try_members()?;
+            if let Some(other) = running().find(|it| members.get(&it.name).is_none_or(|state| state != "alive")) {
+                return Err(format!("{} does not have {} as alive: {members:?}", host.name, other.name));
+            }
+        }
+        Ok(())
     }
 
     /// Waits until each of these hosts sees the members in these states, by name.
