@@ -86,8 +86,10 @@ pub struct DnsPolicy {
     pub transfers: Vec<(String, Vec<DnsClientMatcher>)>,
     /// Secondaries that get a NOTIFY when one of these zones has changed.
     pub notify: Vec<SocketAddr>,
-    /// The secret of DNS cookies, equal on all servers behind one address. Unset: no cookies.
+    /// The secret of DNS cookies, equal on all servers behind one address.
     pub cookie_secret: Option<[u8; 16]>,
+    /// The secret if `cookie_secret` is unset. The server draws it when it starts.
+    pub random_cookie_secret: [u8; 16],
     /// Zones below the domains, and reverse zones, that are delegated to this server separately: each has its own SOA
     /// and NS records. Lower case, without a trailing dot.
     pub zone_cuts: Vec<String>,
@@ -122,6 +124,19 @@ pub struct DnsPolicy {
 }
 
 impl DnsPolicy {
+    pub(crate) fn secret_of_cookies(&self) -> &[u8; 16] {
+        self.cookie_secret.as_ref().unwrap_or(&self.random_cookie_secret)
+    }
+
+    /// Whether a client that has no server cookie gets one.
+    ///
+    /// Behind a forwarder, a client takes this agent and the other name servers for one server, and after its first cookie
+    /// discards all responses without one (RFC 7873 5.3). So the agent does not begin with cookies unless it needs them, and
+    /// goes along if another server has begun.
+    pub(crate) fn offers_cookies(&self) -> bool {
+        self.cookie_secret.is_some() || self.responses_per_second > 0
+    }
+
     /// The default settings of Consul.
     pub fn consul_defaults() -> Self {
         Self {
@@ -205,6 +220,7 @@ impl Default for DnsPolicy {
             transfers: Vec::new(),
             notify: Vec::new(),
             cookie_secret: None,
+            random_cookie_secret: [0; 16],
             zone_cuts: Vec::new(),
             name_servers: Vec::new(),
             udp_answer_limit: 3,

@@ -400,7 +400,7 @@ fn compile_config(
     listening: &[SocketAddr],
     secret: [u8; 16],
 ) -> Result<AnswerConfig, AnswerConfigError> {
-    policy.cookie_secret.get_or_insert(secret);
+    policy.random_cookie_secret = secret;
     policy.zones.iter().flat_map(|file| &file.warnings).for_each(|warning| tracing::warn!("{warning}"));
     let lists = || {
         let of_domains = policy.domain_recursors.iter().map(|(_, list)| list);

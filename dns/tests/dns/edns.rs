@@ -68,6 +68,25 @@ fn cookies_are_checked_without_a_question() {
     }
 }
 
+/// Behind a forwarder, a client takes the agent and the network's name server for one server. It discards responses without a
+/// cookie once it has seen one.
+#[test]
+fn by_default_only_a_client_that_has_a_server_cookie_gets_one() {
+    let table = [
+        (DnsPolicy::default(), false),
+        (DnsPolicy { responses_per_second: 100, ..DnsPolicy::default() }, true),
+        (DnsPolicy { cookie_secret: Some([7; 16]), ..DnsPolicy::default() }, true),
+    ];
+    for (policy, is_offered) in table {
+        let fixture = DnsFixture::new(policy);
+        let returned = |sent: &[u8]| ask(&fixture, &packet(true, &[&cookie(sent)])).1.map(|it| it[..8].to_vec());
+        assert_eq!(returned(b"clientck"), is_offered.then(|| b"clientck".to_vec()));
+        for of_another_server in [&b"clientck01234567"[..], b"clientck0123456789abcdef"] {
+            assert_eq!(returned(of_another_server), Some(b"clientck".to_vec()));
+        }
+    }
+}
+
 #[test]
 fn the_first_of_two_cookies_counts() {
     let fixture = fixture(CompatMode::Rfc);

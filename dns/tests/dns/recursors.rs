@@ -245,11 +245,14 @@ async fn forwarded_replies_have_our_size_limit_and_edns() {
     assert_eq!(agent.ask("www.example.com A edns=4096").await, "NO ERROR tc rd ra opt");
     assert_eq!(agent.ask_tcp("www.example.com A edns=4096").await.lines().count(), 101);
 
-    let (mut packet, _) = query("www.example.com A edns=4096");
-    let length = packet.len();
-    packet[length - 1] = 12;
-    packet.extend(b"\0\x0a\0\x08clientck");
-    let got = Message::from_vec(&agent.packet(&packet).await).unwrap();
+    let with_cookie = async |cookie: &[u8]| {
+        let (mut packet, _) = query("www.example.com A edns=4096");
+        let length = u8::try_from(cookie.len()).unwrap();
+        *packet.last_mut().unwrap() = 4 + length;
+        Message::from_vec(&agent.packet(&[&packet, &[0, 10, 0, length][..], cookie].concat()).await).unwrap()
+    };
+    assert_eq!(option(&with_cookie(b"clientck").await, 10), None);
+    let got = with_cookie(b"clientck01234567").await;
     assert_eq!(got.edns.as_ref().map(|edns| edns.max_payload()), Some(1232));
     let cookie = option(&got, 10).unwrap();
     assert_eq!((cookie.len(), &cookie[..8]), (24, &b"clientck"[..]));

@@ -29,19 +29,17 @@ pub(super) struct WriteBuffers {
 }
 
 pub(super) fn has_good_cookie(edns: Option<&Edns>, client: IpAddr, context: &AnswerContext<'_>) -> bool {
-    let (Some(Edns { cookie: CookieOption::Both(client_cookie, Some(server_cookie)), .. }), Some(secret)) =
-        (edns, context.config.policy.cookie_secret.as_ref())
-    else {
+    let Some(Edns { cookie: CookieOption::Both(client_cookie, Some(server_cookie)), .. }) = edns else {
         return false;
     };
-    cookie::is_good(secret, *client_cookie, *server_cookie, client, context.now)
+    cookie::is_good(context.config.policy.secret_of_cookies(), *client_cookie, *server_cookie, client, context.now)
 }
 
 /// Whether the request has a server cookie that is not ours, or has expired.
 pub(super) fn has_bad_cookie(edns: Option<&Edns>, client: &DnsClient, context: &AnswerContext<'_>) -> bool {
     let has_server_cookie = edns.is_some_and(|edns| matches!(edns.cookie, CookieOption::Both(..)));
     let is_good = || client.address.is_some_and(|address| has_good_cookie(edns, address, context));
-    has_server_cookie && context.config.policy.cookie_secret.is_some() && !is_good()
+    has_server_cookie && !is_good()
 }
 
 /// The bits of a response code that are in the header.
@@ -79,11 +77,13 @@ pub fn reply_opt<'o>(
 
 /// The client cookie and a new server cookie.
 fn reply_cookie(received: CookieOption, client: &DnsClient, context: &AnswerContext<'_>) -> Option<[u8; 24]> {
+    let policy = &context.config.policy;
     let client_cookie = match received {
-        CookieOption::Client(client_cookie) | CookieOption::Both(client_cookie, _) => client_cookie,
-        CookieOption::None | CookieOption::Broken => return None,
+        CookieOption::Both(client_cookie, _) => client_cookie,
+        CookieOption::Client(client_cookie) if policy.offers_cookies() => client_cookie,
+        CookieOption::Client(_) | CookieOption::None | CookieOption::Broken => return None,
     };
-    Some(cookie::issue(context.config.policy.cookie_secret.as_ref()?, client_cookie, client.address?, context.now))
+    Some(cookie::issue(policy.secret_of_cookies(), client_cookie, client.address?, context.now))
 }
 
 fn tenths(idle: Duration) -> u16 {

@@ -6,7 +6,7 @@
 //! | 7828 | TCP keepalive | present or not | the idle timeout of connections |
 //! | 7830, 8467 | padding | present or not | fills the message up to a multiple of a block |
 //! | 7871 | client subnet | validated | scope 0 (valid for all clients), except for prepared queries sorted by distance |
-//! | 7873, 9018 | cookie | its length is checked | the client cookie and a new server cookie |
+//! | 7873, 9018 | cookie | its length is checked | the client cookie and a new server cookie, if the query has one or the policy offers them |
 //! | 8914 | extended DNS errors | | the reason for an error |
 //!
 //! Unknown options are ignored (RFC 6891 6.1.2).

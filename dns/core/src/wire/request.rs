@@ -6,7 +6,7 @@
 //! |---|---|
 //! | shorter than a header, or a response | dropped (answering responses could cause an endless loop) |
 //! | opcode other than QUERY | NOTIMP with the same opcode (RFC 1035 4.1.1); updates are taken if the settings allow them |
-//! | no question, but a cookie | NOERROR with a server cookie; BADCOOKIE if the client has an invalid one (RFC 7873 5.4) |
+//! | no question, but a cookie | NOERROR, with a cookie as for any query; BADCOOKIE if the client has an invalid one (RFC 7873 5.4) |
 //! | not exactly one question (RFC 9619) | FORMERR |
 //! | malformed records, missing records, bytes after the last one | FORMERR |
 //! | several OPT records, one outside the additional section or with an owner (RFC 6891 6.1.1), a malformed option or cookie | FORMERR |
