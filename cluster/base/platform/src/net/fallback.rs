@@ -1,14 +1,19 @@
 //! Calls for networks in place of Linux's own.
 
 use std::{
+    fs::File,
     io,
-    net::{Ipv4Addr, Ipv6Addr, UdpSocket},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     time::Duration,
 };
 
 use socket2::Socket;
 
-use super::interface::HostInterface;
+use super::{
+    interface::HostInterface,
+    routing::{HostRoute, NetworkLink},
+};
+use crate::system::unavailable;
 
 /// An address for documentation (RFC 5737), to which only the default route leads.
 const ELSEWHERE: (Ipv4Addr, u16) = (Ipv4Addr::new(198, 51, 100, 1), 53);
@@ -45,6 +50,35 @@ pub fn report_icmp_errors(_: &UdpSocket) -> io::Result<()> {
 }
 
 pub fn discard_icmp_errors(_: &Socket) {}
+
+/// The system's limit applies here.
+pub fn force_receive_buffer(socket: &Socket, bytes: usize) -> io::Result<()> {
+    socket.set_recv_buffer_size(bytes)
+}
+
+pub fn udp_socket_in(_namespace: &File, _local: SocketAddr) -> io::Result<UdpSocket> {
+    Err(unavailable("a network namespace"))
+}
+
+pub fn route_to(_: Ipv4Addr) -> io::Result<HostRoute> {
+    Err(unavailable("the routing table"))
+}
+
+pub fn network_links() -> io::Result<Vec<NetworkLink>> {
+    Err(unavailable("the list of links"))
+}
+
+pub enum FirewallEvents {}
+
+impl FirewallEvents {
+    pub fn subscribe() -> io::Result<Self> {
+        Err(unavailable("nftables"))
+    }
+
+    pub fn take_change(&self) -> bool {
+        match *self {}
+    }
+}
 
 /// The system sends no events here: callers poll.
 pub(super) enum InterfaceEvents {}

@@ -4,8 +4,9 @@ use std::{
     fs,
     io::{self, PipeReader, PipeWriter, Read as _},
     mem::MaybeUninit,
-    net::{Ipv6Addr, UdpSocket},
+    net::{Ipv6Addr, SocketAddr, UdpSocket},
     os::fd::{AsRawFd as _, OwnedFd},
+    panic, thread,
     time::Duration,
 };
 
@@ -91,6 +92,24 @@ pub fn discard_icmp_errors(socket: &Socket) {
     while socket.recv_with_flags(&mut [MaybeUninit::uninit()], libc::MSG_ERRQUEUE).is_ok() {}
 }
 
+/// Sets the size of the receive buffer, for root also above the system's limit.
+pub fn force_receive_buffer(socket: &Socket, bytes: usize) -> io::Result<()> {
+    setsockopt(socket, sockopt::RcvBufForce, &bytes).or_else(|_| socket.set_recv_buffer_size(bytes))
+}
+
+/// Opens a socket in another network namespace (setns(2)). This needs `CAP_SYS_ADMIN`.
+pub fn udp_socket_in(namespace: &fs::File, local: SocketAddr) -> io::Result<UdpSocket> {
+    let enter_and_bind = || {
+        // SAFETY: the call takes only numbers. It moves only this thread, which ends afterwards.
+        Errno::result(unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) })?;
+        UdpSocket::bind(local)
+    };
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().spawn_scoped(scope, enter_and_bind)?;
+        thread.join().unwrap_or_else(|cause| panic::resume_unwind(cause))
+    })
+}
+
 /// The kernel's messages about links and addresses (rtnetlink(7)). Their content is not read.
 pub(super) struct InterfaceEvents(AsyncFd<OwnedFd>);
 
@@ -162,7 +181,6 @@ mod tests {
     use std::{
         iter,
         net::{TcpListener, TcpStream},
-        thread,
         time::Instant,
     };
 

@@ -1,5 +1,5 @@
 //! Sockets: those between agents and for clients, unix sockets, the destinations of datagrams, pipes in the kernel, the
-//! host's interfaces and the agent's own address among them, and host names.
+//! host's interfaces and the agent's own address among them, its routes, and host names.
 
 mod between_agents;
 mod client_stream;
@@ -14,11 +14,14 @@ mod interface_changes;
 mod linger;
 #[cfg(linux)]
 mod linux;
+#[cfg(linux)]
+mod netlink;
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
 mod one_destination;
 pub mod own_address;
 mod resolve_error;
 pub mod resolver;
+mod routing;
 mod shared_ports;
 #[cfg(unix)]
 mod unix;
@@ -32,13 +35,20 @@ use socket2::{Domain, Socket, Type};
 #[cfg(any(target_os = "linux", target_vendor = "apple"))]
 pub use self::destinations::ReplyingSocket;
 #[cfg(not(linux))]
-pub use self::fallback::{KernelPipe, discard_icmp_errors, report_icmp_errors, unanswered_time};
+pub use self::fallback::{
+    FirewallEvents, KernelPipe, discard_icmp_errors, force_receive_buffer, network_links, report_icmp_errors, route_to,
+    udp_socket_in, unanswered_time,
+};
 #[cfg(not(linux))]
 use self::fallback::{default_interface, tentative_addresses};
 #[cfg(linux)]
-pub use self::linux::{KernelPipe, discard_icmp_errors, report_icmp_errors, unanswered_time};
+pub use self::linux::{
+    KernelPipe, discard_icmp_errors, force_receive_buffer, report_icmp_errors, udp_socket_in, unanswered_time,
+};
 #[cfg(linux)]
 use self::linux::{default_interface, tentative_addresses};
+#[cfg(linux)]
+pub use self::netlink::{FirewallEvents, network_links, route_to};
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
 pub use self::one_destination::ReplyingSocket;
 #[cfg(unix)]
@@ -53,6 +63,7 @@ pub use self::{
     interface::{HostInterface, InterfaceFlags, RESOLVER_LINK, is_private},
     interface_changes::InterfaceChanges,
     linger::reset_on_close,
+    routing::{HostRoute, NetworkLink},
     shared_ports::{check_tcp_port, check_udp_port},
     system::{interface_index, local},
 };

@@ -1,0 +1,180 @@
+//! Linux's routes and links (rtnetlink(7)), and the changes of its firewall. No call needs to wait for long.
+
+use std::{
+    io, iter,
+    net::Ipv4Addr,
+    os::fd::{AsRawFd as _, OwnedFd},
+};
+
+use nix::{
+    errno::Errno,
+    sys::socket::{self as system, AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType},
+};
+
+use super::routing::{HostRoute, NetworkLink};
+
+/// Sizes of `nlmsghdr`, `rtmsg`, `ifinfomsg` and `rtattr`.
+const MESSAGE_HEADER_BYTES: usize = 16;
+const ROUTE_HEADER_BYTES: usize = 12;
+const LINK_HEADER_BYTES: usize = 16;
+const ATTRIBUTE_HEADER_BYTES: usize = 4;
+/// Offsets of `rtm_type` and `ifi_index`.
+const ROUTE_TYPE_OFFSET: usize = 7;
+const LINK_INDEX_OFFSET: usize = 4;
+/// The kernel sends no longer datagram.
+const MAX_DATAGRAM_BYTES: usize = 32 * 1024;
+
+/// The route that a packet from this host would take.
+pub fn route_to(address: Ipv4Addr) -> io::Result<HostRoute> {
+    let header: [u8; ROUTE_HEADER_BYTES] = [libc::AF_INET as u8, 32, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    let destination = [&8_u16.to_ne_bytes()[..], &libc::RTA_DST.to_ne_bytes(), &address.octets()].concat();
+    let routes = match request(libc::RTM_GETROUTE, libc::NLM_F_ACK, &[&header[..], &destination].concat())? {
+        Ok(routes) => routes,
+        // The errors of a missing route, and of the types `unreachable`, `prohibit` and `blackhole`.
+        Err(Errno::ENETUNREACH | Errno::EHOSTUNREACH | Errno::EACCES | Errno::EINVAL) => Vec::new(),
+        Err(error) => return Err(error.into()),
+    };
+    Ok(routes.first().and_then(|route| parse_route(route)).unwrap_or(HostRoute::Unreachable))
+}
+
+fn parse_route(route: &[u8]) -> Option<HostRoute> {
+    match *route.get(ROUTE_TYPE_OFFSET)? {
+        libc::RTN_LOCAL => Some(HostRoute::Local),
+        libc::RTN_UNICAST => number(attribute(route.get(ROUTE_HEADER_BYTES..)?, libc::RTA_OIF)?).map(HostRoute::Link),
+        _ => None,
+    }
+}
+
+/// All links of this network namespace.
+pub fn network_links() -> io::Result<Vec<NetworkLink>> {
+    let links = request(libc::RTM_GETLINK, libc::NLM_F_DUMP, &[0; LINK_HEADER_BYTES])??;
+    Ok(links.iter().filter_map(|link| parse_link(link)).collect())
+}
+
+fn parse_link(link: &[u8]) -> Option<NetworkLink> {
+    let attributes = link.get(LINK_HEADER_BYTES..)?;
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end_matches('\0').to_owned();
+    let kind = attribute(attributes, libc::IFLA_LINKINFO).and_then(|nested| attribute(nested, libc::IFLA_INFO_KIND));
+    Some(NetworkLink {
+        index: number(link.get(LINK_INDEX_OFFSET..)?)?,
+        name: text(attribute(attributes, libc::IFLA_IFNAME)?),
+        kind: kind.map(text).unwrap_or_default(),
+        master: attribute(attributes, libc::IFLA_MASTER).and_then(number),
+    })
+}
+
+/// The bodies of the kernel's responses, or its error.
+fn request(kind: u16, flags: libc::c_int, body: &[u8]) -> io::Result<Result<Vec<Vec<u8>>, Errno>> {
+    let socket = open(SockProtocol::NetlinkRoute, SockFlag::empty())?;
+    let length = (MESSAGE_HEADER_BYTES + body.len()) as u32;
+    let flags = (libc::NLM_F_REQUEST | flags) as u16;
+    let sequence_and_port = [0; 8];
+    let message = [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &flags.to_ne_bytes(), &sequence_and_port, body];
+    system::send(socket.as_raw_fd(), &message.concat(), MsgFlags::empty())?;
+
+    let mut bodies = Vec::new();
+    let mut datagram = vec![0; MAX_DATAGRAM_BYTES];
+    loop {
+        let length = system::recv(socket.as_raw_fd(), &mut datagram, MsgFlags::empty())?;
+        for (kind, body) in messages(datagram.get(..length).unwrap_or_default()) {
+            // Both end the responses. They carry a negated error number, which is 0 for a success.
+            if !matches!(kind.into(), libc::NLMSG_DONE | libc::NLMSG_ERROR) {
+                bodies.push(body.to_vec());
+                continue;
+            }
+            return Ok(match number(body).unwrap_or_default().cast_signed() {
+                0 => Ok(bodies),
+                negated => Err(Errno::from_raw(-negated)),
+            });
+        }
+    }
+}
+
+fn open(protocol: SockProtocol, flags: SockFlag) -> io::Result<OwnedFd> {
+    Ok(system::socket(AddressFamily::Netlink, SockType::Datagram, flags | SockFlag::SOCK_CLOEXEC, protocol)?)
+}
+
+/// The types and bodies of the messages in a datagram.
+fn messages(mut rest: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+    iter::from_fn(move || {
+        let [l0, l1, l2, l3, k0, k1] = *rest.first_chunk()?;
+        let body = take(&mut rest, MESSAGE_HEADER_BYTES, u32::from_ne_bytes([l0, l1, l2, l3]) as usize)?;
+        Some((u16::from_ne_bytes([k0, k1]), body))
+    })
+}
+
+/// The value of the first attribute of this type.
+fn attribute(mut rest: &[u8], wanted: u16) -> Option<&[u8]> {
+    loop {
+        let [l0, l1, k0, k1] = *rest.first_chunk()?;
+        let value = take(&mut rest, ATTRIBUTE_HEADER_BYTES, u16::from_ne_bytes([l0, l1]).into())?;
+        if u16::from_ne_bytes([k0, k1]) & libc::NLA_TYPE_MASK as u16 == wanted {
+            return Some(value);
+        }
+    }
+}
+
+/// Removes an item of `length` bytes with its padding, and returns what follows its header.
+fn take<'b>(rest: &mut &'b [u8], header_bytes: usize, length: usize) -> Option<&'b [u8]> {
+    let body = rest.get(header_bytes..length)?;
+    *rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
+    Some(body)
+}
+
+fn number(bytes: &[u8]) -> Option<u32> {
+    bytes.first_chunk().copied().map(u32::from_ne_bytes)
+}
+
+/// A subscription to the changes of nftables, which include those by `iptables-nft`. It needs `CAP_NET_ADMIN`.
+pub struct FirewallEvents(OwnedFd);
+
+impl FirewallEvents {
+    pub fn subscribe() -> io::Result<Self> {
+        let socket = open(SockProtocol::NetlinkNetFilter, SockFlag::SOCK_NONBLOCK)?;
+        system::bind(socket.as_raw_fd(), &NetlinkAddr::new(0, 1 << (libc::NFNLGRP_NFTABLES - 1)))?;
+        Ok(Self(socket))
+    }
+
+    /// Whether there has been a change since the last call.
+    pub fn take_change(&self) -> bool {
+        // `ENOBUFS` stands for messages that had no room.
+        let next =
+            || matches!(system::recv(self.0.as_raw_fd(), &mut [0], MsgFlags::empty()), Ok(_) | Err(Errno::ENOBUFS));
+        iter::repeat_with(next).take_while(|is_event| *is_event).count() > 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_header(kind: u16, value: &[u8]) -> Vec<u8> {
+        let length = u16::try_from(ATTRIBUTE_HEADER_BYTES + value.len()).unwrap();
+        let mut attribute = [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), value].concat();
+        attribute.resize(attribute.len().next_multiple_of(4), 0);
+        attribute
+    }
+
+    #[test]
+    fn a_link_has_its_kind_and_its_bridge() {
+        let link = [
+            [0_u32, 7, 0, 0].map(u32::to_ne_bytes).concat(),
+            with_header(libc::IFLA_IFNAME, b"veth1\0"),
+            with_header(libc::IFLA_MASTER, &3_u32.to_ne_bytes()),
+            with_header(libc::IFLA_LINKINFO | libc::NLA_F_NESTED as u16, &with_header(libc::IFLA_INFO_KIND, b"veth\0")),
+        ]
+        .concat();
+        let expected = NetworkLink { index: 7, name: "veth1".into(), kind: "veth".into(), master: Some(3) };
+        assert_eq!(parse_link(&link), Some(expected));
+        assert_eq!(parse_link(&link[..LINK_HEADER_BYTES + 6]), None);
+        assert_eq!(attribute(&[0; 8], libc::IFLA_IFNAME), None, "a length of 0 ends the list");
+    }
+
+    #[test]
+    #[ignore = "needs rtnetlink, which gVisor has only in part"]
+    fn the_kernel_reports_its_loopback() {
+        assert_eq!(route_to(Ipv4Addr::new(127, 1, 2, 3)).unwrap(), HostRoute::Local);
+        assert_ne!(route_to(Ipv4Addr::new(198, 51, 100, 1)).unwrap(), HostRoute::Local);
+        assert!(network_links().unwrap().contains(&NetworkLink { index: 1, name: "lo".into(), ..Default::default() }));
+    }
+}
