@@ -93,7 +93,7 @@ pub(crate) fn policy(settings: &Settings, values: &Map<String, Value>) -> Result
             .collect::<Result<_, ConfigError>>()?,
         host_resolvers: match &dns.host_resolvers {
             Some(addresses) => host_resolvers(addresses)?,
-            None => with_systemd_resolved(host::resolver_settings().map(|it| it.servers).unwrap_or_default()),
+            None => resolvers_of_host(host::resolver_settings().unwrap_or_default()),
         },
         recursor_random: parse_choice(
             "dns_config.recursor_strategy",
@@ -306,7 +306,9 @@ fn host_resolvers(addresses: &[String]) -> Result<Vec<SocketAddr>, ConfigError> 
 }
 
 /// This host's resolvers, and on Linux that of systemd-resolved, which answers applications whatever `resolv.conf` has.
-fn with_systemd_resolved(mut resolvers: Vec<IpAddr>) -> Vec<SocketAddr> {
+/// Those behind the relay follow it, so that the agent outlasts its removal.
+fn resolvers_of_host(settings: host::ResolverSettings) -> Vec<SocketAddr> {
+    let mut resolvers = [settings.servers, settings.hidden_servers].concat();
     // These need an interface, which an address does not have here.
     resolvers.retain(|address| !matches!(address, IpAddr::V6(it) if it.is_unicast_link_local()));
     if IS_LINUX && !resolvers.contains(&SYSTEMD_RESOLVED) {
@@ -436,7 +438,7 @@ mod tests {
     #[test]
     fn the_resolvers_of_this_host_are_found() {
         let found = |text: &str| {
-            with_systemd_resolved(host::ResolverSettings::parse(text.as_bytes()).servers)
+            resolvers_of_host(host::ResolverSettings::parse(text.as_bytes()))
                 .iter()
                 .map(ToString::to_string)
                 .collect::<Vec<_>>()
@@ -445,6 +447,7 @@ mod tests {
                     nameserver fe80::1%eth0\noptions edns0\n";
         assert_eq!(found(text), ["10.0.0.53:53", "[2001:db8::53]:53", "127.0.0.53:53"][..2 + usize::from(IS_LINUX)]);
         assert_eq!(found("nameserver 127.0.0.53"), ["127.0.0.53:53"]);
+        assert_eq!(found("#usher-dns 10.0.0.53\nnameserver 169.254.86.53")[..2], ["169.254.86.53:53", "10.0.0.53:53"]);
     }
 
     #[test]

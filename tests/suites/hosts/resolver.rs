@@ -10,6 +10,7 @@ const HOST_STATE: &str = r"
     find /etc -type f -exec cksum {} + | sort
     cat /etc/resolv.conf
     ip -brief link | cut -d' ' -f1 | cut -d@ -f1
+    ip route show table local dev lo
     ss -Hnul sport = 53 | awk '{ print $4 }' | sort
     systemctl list-units --all --plain --no-legend 'usher-dns*'";
 /// Prints whether queries wait at a stopped agent.
@@ -32,17 +33,19 @@ while True:
     listener.sendto(response, client)' $number &>/dev/null &
 done
 "#;
-const NAME_SERVERS: &str = "sed -n 's/^nameserver//p' /etc/resolv.conf | xargs";
-const OTHER_NAMES: &str = "wiki.corp.example www.example.com nosuch.example";
-const OTHER_ADDRESSES: &str = "10.251.0.80\n192.0.2.80";
+/// Address of a relay that is the only name server.
+pub(super) const RELAY: &str = "169.254.86.53";
+pub(super) const NAME_SERVERS: &str = "sed -n 's/^nameserver//p' /etc/resolv.conf | xargs";
+pub(super) const OTHER_NAMES: &str = "wiki.corp.example www.example.com nosuch.example";
+pub(super) const OTHER_ADDRESSES: &str = "10.251.0.80\n192.0.2.80";
 
 /// A script that prints the addresses that applications get.
-fn lookup(names: &str) -> String {
+pub(super) fn lookup(names: &str) -> String {
     format!("for name in {names}; do getent ahosts $name | awk '/STREAM/ {{ print $1 }}'; done")
 }
 
 /// A host whose agent is the only server, and has the service `web`.
-fn host_with_agent<'n>(network: &'n MachineNetwork, kind: &str) -> TestMachine<'n> {
+pub(super) fn host_with_agent<'n>(network: &'n MachineNetwork, kind: &str) -> TestMachine<'n> {
     let host = network.boot("one", kind);
     host.start_agent(&format!("{SERVER}{WEB}"));
     host.wait_for_service("web", &host.address);
@@ -106,6 +109,9 @@ fn assert_life_cycle(host: &TestMachine<'_>, resolver: &str, installed: impl FnO
     host.control("reboot");
     assert_resolves(host);
     host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
+    if resolver == "Usher's relay" {
+        host.wait_for(NAME_SERVERS, RELAY);
+    }
     host.run("setpriv --reuid=nobody usher dns check web");
 
     host.run("usher dns uninstall");
@@ -276,12 +282,13 @@ fn network_manager_keeps_its_name_servers_behind_the_relay() {
     host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
     host.run("usher dns install");
     assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
-    // Containers get the others. The port of 10.251.0.4 is closed, and only the relay is asked.
+    // The port of 10.251.0.4 is closed.
     network.run("ip address add 10.251.0.4/24 dev lan");
     host.run("nmcli connection modify eth0 ipv4.dns '10.251.0.4 10.251.0.2' ipv4.dns-options timeout:30");
     host.run("nmcli device reapply eth0");
-    host.wait_for(NAME_SERVERS, "127.0.0.1 10.251.0.4 10.251.0.2");
-    assert_eq!(host.run("dig @127.0.0.1 +short +tries=1 +time=20 wiki.corp.example"), "10.251.0.80");
+    host.wait_for("grep -c '^#usher-dns 10.251.0.[42]' /etc/resolv.conf", "2");
+    assert_eq!(host.run(NAME_SERVERS), RELAY);
+    assert_eq!(host.run("dig +short +tries=1 +time=20 wiki.corp.example"), "10.251.0.80");
     host.run("systemctl stop NetworkManager; usher dns uninstall; systemctl start NetworkManager");
     host.run("nmcli connection modify eth0 ipv4.ignore-auto-dns no ipv4.dns ''; nmcli connection up eth0");
 
@@ -291,11 +298,11 @@ fn network_manager_keeps_its_name_servers_behind_the_relay() {
 
 #[test]
 #[ignore = "needs root, and the machines of .ci/install-programs"]
-fn dhclient_and_resolvconf_keep_the_forwarder_first() {
+fn dhclient_and_resolvconf_keep_the_relay() {
     let network = MachineNetwork::start();
     let host = host_with_agent(&network, "ifupdown");
     assert_life_cycle(&host, "Usher's relay", || {
-        host.run("systemctl stop usher-dns");
+        host.run("systemctl stop 'usher-dns*'");
         assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
     });
     // The owner of the file changes after an installation.
@@ -351,18 +358,26 @@ fn a_plain_resolv_conf_gets_a_line() {
     assert_life_cycle(&host, "Usher's relay", || {});
 
     host.run("touch /lib/ld-musl-$(uname -m).so.1; mv /etc/ld.so.conf /srv");
-    assert_needs_force(&host, "musl");
+    assert!(host.try_run("usher dns install -keep-name-servers").unwrap_err().contains("musl"));
+    host.run("usher dns install; usher dns uninstall");
+    host.run("usher dns install -force");
+    host.control("reboot");
+    assert_resolves(&host);
+    host.run("usher dns uninstall");
     host.run("rm /lib/ld-musl-*; mv /srv/ld.so.conf /etc");
 
-    // As in a container: without systemd, and with a mount point as resolv.conf.
+    // As in a container: without systemd and privileges, and with a mount point as resolv.conf.
     let before = host.run(HOST_STATE);
     host.write("/srv/resolv.conf", "nameserver 10.251.0.1\n");
     let in_container = |script: &str| {
         host.write("/srv/script", script);
         let mounts = "mount -t tmpfs none /run/systemd; mount --bind /srv/resolv.conf /etc/resolv.conf";
-        host.try_run(&format!("unshare --mount bash -euc '{mounts}; . /srv/script'"))
+        host.try_run(&format!(
+            "unshare --mount bash -euc '{mounts}; setpriv --bounding-set=-net_admin,-sys_admin bash -eu /srv/script'"
+        ))
     };
-    let refusal = in_container("mount -t tmpfs none /usr/sbin; usher dns install -force").unwrap_err();
+    let refusal = in_container("mv /usr/sbin/dnsmasq /srv; usher dns install -force").unwrap_err();
+    host.run("mv /srv/dnsmasq /usr/sbin");
     assert!(refusal.contains("install dnsmasq-base"), "{refusal}");
     for _start in 0..2 {
         assert!(in_container("usher dns install").unwrap().contains("at each start"));
@@ -370,7 +385,7 @@ fn a_plain_resolv_conf_gets_a_line() {
         assert_eq!(addresses, Ok(format!("{}\n{OTHER_ADDRESSES}", host.address)));
         host.run("pkill -KILL -x usher-dns");
     }
-    in_container("usher dns install -force; usher dns install; usher dns uninstall").unwrap();
+    in_container("usher dns uninstall; usher dns install -force; usher dns install; usher dns uninstall").unwrap();
     assert_eq!(host.run("cat /srv/resolv.conf"), "nameserver 10.251.0.1");
     assert_state(&host, &before);
 
@@ -381,7 +396,7 @@ fn a_plain_resolv_conf_gets_a_line() {
 
 #[test]
 #[ignore = "needs root, the machines of .ci/install-programs, and the release before in USHER_BEFORE"]
-fn an_installation_of_the_release_before_is_repaired_and_either_release_removes_it() {
+fn an_installation_of_the_release_before_is_updated_and_either_release_removes_it() {
     let released = std::fs::read(other_build("USHER_BEFORE")).unwrap();
     for kind in ["NetworkManager", "resolved", "ifupdown"] {
         let network = MachineNetwork::start();
@@ -391,16 +406,22 @@ fn an_installation_of_the_release_before_is_repaired_and_either_release_removes_
         host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
         let without = host.run(HOST_STATE);
         host.run("usher dns install");
-        let installed = host.run(HOST_STATE);
         host.run("/srv/before dns uninstall");
         assert_state(&host, &without);
-        host.run("/srv/before dns install; usher dns install");
-        if kind == "NetworkManager" {
-            assert_eq!(host.run(NAME_SERVERS), "127.0.0.1");
-            host.run("touch /usr/bin/dockerd; usher dns install");
+
+        for flags in ["", "-force"] {
+            host.run(&format!("/srv/before dns install {flags}"));
+            let servers = host.run(NAME_SERVERS);
+            let output = host.run("usher dns install");
+            assert_eq!(output.contains("run 'usher dns uninstall', and then"), kind != "resolved", "{output}");
+            assert_eq!(host.run(NAME_SERVERS), servers);
+            if kind != "resolved" && flags.is_empty() {
+                host.run("cmp /usr/bin/usher /proc/$(systemctl show --value --property=MainPID usher-dns)/exe");
+            }
+            assert_resolves(&host);
+            host.run("usher dns uninstall");
+            assert_state(&host, &without);
         }
-        assert_state(&host, &installed);
-        assert_resolves(&host);
     }
 }
 
@@ -432,11 +453,9 @@ fn the_fallback_servers_of_systemd_resolved_stay_in_use() {
     host.wait_for("resolvectl dns eth0 | grep -o 10.251.0.1", "10.251.0.1");
     host.run("usher dns install; resolvectl dns eth0 ''");
     for script in ["usher dns install", "usher dns uninstall; resolvectl dns eth0 ''; usher dns install"] {
-        match host.try_run(script) {
-            Ok(_) => {
-                assert_eq!(host.run(&format!("resolvectl flush-caches; {}", lookup(OTHER_NAMES))), OTHER_ADDRESSES)
-            }
-            Err(refusal) => assert!(refusal.contains("only fallback servers"), "{refusal}"),
-        }
+        let (Ok(output) | Err(output)) = host.try_run(script);
+        let addresses = host.run(&format!("resolvectl flush-caches; {}", lookup(OTHER_NAMES)));
+        assert!(addresses == OTHER_ADDRESSES || output.contains("only fallback servers"), "{output}");
     }
+    assert_eq!(host.run(&lookup(OTHER_NAMES)), OTHER_ADDRESSES);
 }

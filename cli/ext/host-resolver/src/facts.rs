@@ -23,6 +23,9 @@ pub(crate) const BOOT_ORDER: &str = "/usr/share/usher/10-boot-order.conf";
 /// Exists on a node of Kubernetes, also while that is stopped.
 pub(crate) const KUBELET_DIRECTORY: &str = "/var/lib/kubelet/pods";
 pub(crate) const KUBELET_FILE: &str = "/var/lib/kubelet/config.yaml";
+/// The keeper's files: the last name servers, and the reason why it does not hide them.
+pub(crate) const SAVED_SERVERS: &str = "/var/lib/usher-dns/keeper/resolv.conf";
+pub(crate) const KEEPER_NOTICE: &str = "/var/lib/usher-dns/keeper/obstacle";
 
 /// The paths and programs whose existence matters.
 pub(crate) const KNOWN_PATHS: [&str; 8] = [
@@ -35,8 +38,7 @@ pub(crate) const KNOWN_PATHS: [&str; 8] = [
     BOOT_ORDER,
     KUBELET_DIRECTORY,
 ];
-pub(crate) const KNOWN_PROGRAMS: [&str; 8] =
-    ["containerd", "dnsmasq", "dockerd", "ip", "nmcli", "podman", "resolvconf", "sudo"];
+pub(crate) const KNOWN_PROGRAMS: [&str; 5] = ["dnsmasq", "ip", "nmcli", "resolvconf", "sudo"];
 
 /// A host's name resolution at one moment. On macOS and Windows only `system` is set.
 #[derive(Clone, Debug, Default)]
@@ -47,7 +49,7 @@ pub struct ResolverFacts {
     pub(crate) resolv_conf: Option<String>,
     /// The file that it leads to, if it is a symbolic link.
     pub(crate) resolv_conf_target: Option<PathBuf>,
-    /// The name servers on other hosts, also those behind systemd-resolved and NetworkManager.
+    /// The name servers on other hosts, also those behind systemd-resolved, NetworkManager and the relay.
     pub upstream_servers: Vec<IpAddr>,
     /// The contents of [`DNSMASQ_FILE`] and of the other files in [`DNSMASQ_DIRECTORY`], as far as they can be read.
     pub(crate) dnsmasq_settings: String,
@@ -57,6 +59,10 @@ pub struct ResolverFacts {
     pub(crate) resolved_status: String,
     /// Whether musl is the host's C library.
     pub(crate) has_musl: bool,
+    /// Whether root may change routes and mounts, which it may not in most containers.
+    pub(crate) is_root_privileged: bool,
+    /// The content of [`KEEPER_NOTICE`], if it exists.
+    pub(crate) keeper_notice: Option<String>,
     pub(crate) listeners: Vec<DnsListener>,
     /// Names of the running processes outside of containers. Linux cuts them to 15 bytes.
     pub(crate) processes: BTreeSet<String>,

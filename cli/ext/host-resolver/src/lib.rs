@@ -6,12 +6,14 @@
 //!
 //! Detection and plan are pure. `executor` changes files and keeps the record from which they are restored. `installation`
 //! puts these in order, verifies the result, and rolls back. Only `local_host` runs programs and looks up names.
-//! `relay` has the processes that a plan starts on a host without a resolver.
+//! `relay` and `keeper` are the processes that a plan starts on a host without a resolver.
 
 mod detection;
 mod executor;
 mod facts;
+mod hidden_servers;
 mod installation;
+mod keeper;
 mod local_host;
 mod name_server_line;
 mod plan;
@@ -20,13 +22,19 @@ mod route;
 mod step;
 
 pub use self::{
-    detection::{HostResolver, InstallMode, ResolverHarm, ResolverRefusal, ResolverWarning, detect, warnings},
+    detection::{
+        HostResolver, InstallMode, RelayObstacle, ResolverHarm, ResolverRefusal, ResolverWarning, detect, warnings,
+    },
     executor::{CommandFailure, ExecutorError, InstallRecord, StateLocation, UndoReport},
     facts::ResolverFacts,
-    installation::{ExpectedNames, InstallError, InstallOutcome, install, preview, uninstall},
+    hidden_servers::SHARED_ADDRESS,
+    installation::{
+        ExpectedNames, InstallError, InstallOutcome, InstallRequest, PlanObserver, install, preview, uninstall,
+    },
+    keeper::{close_firewall, containers_with_relay, keep_relay_alone, keep_relay_first},
     local_host::LocalHost,
     plan::ResolverPlan,
-    relay::{DnsRelay, keep_relay_first},
+    relay::{DnsRelay, RelayPlacement},
     route::{DNS_PORT, DnsRoute, DomainName, InvalidDomain},
     step::PlanStep,
 };

@@ -5,19 +5,21 @@ use std::{
     env, fs, io,
     net::{IpAddr, ToSocketAddrs as _},
     path::{Path, PathBuf},
-    process::Stdio,
+    process::{Output, Stdio},
     thread,
     time::{Duration, Instant},
 };
 
+use tokio::{process::Command, time::timeout};
 use usher_platform::host::ResolverSettings;
 
 use crate::{
     executor::{CommandFailure, CommandRunner, ExecutorError},
     facts::{
-        DNSMASQ_DIRECTORY, DNSMASQ_FILE, DnsListener, KNOWN_PATHS, KNOWN_PROGRAMS, KUBELET_FILE, ListeningProcess,
-        NETWORK_MANAGER_UPLINK, RESOLV_CONF, RESOLVED_UPLINK, ROUTE_FILE, ResolverFacts,
+        DNSMASQ_DIRECTORY, DNSMASQ_FILE, DnsListener, KEEPER_NOTICE, KNOWN_PATHS, KNOWN_PROGRAMS, KUBELET_FILE,
+        ListeningProcess, NETWORK_MANAGER_UPLINK, RESOLV_CONF, RESOLVED_UPLINK, ROUTE_FILE, ResolverFacts,
     },
+    hidden_servers,
     installation::HostAccess,
     route::DNS_PORT,
     step::HostCommand,
@@ -26,7 +28,9 @@ use crate::{
 /// Where systemd looks for the programs of a unit. The caller's `PATH` may lack `sbin`.
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const GLIBC_SETTINGS: &str = "/etc/ld.so.conf";
-const LOOKUP_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time after which the keeper gives up on a command.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The host on which this process runs.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +64,9 @@ impl LocalHost {
             dnsmasq_settings: dnsmasq_settings(),
             has_musl: Path::new(&format!("/lib/ld-musl-{}.so.1", env::consts::ARCH)).exists()
                 && !Path::new(GLIBC_SETTINGS).exists(),
+            is_root_privileged: read_if_exists(Path::new("/proc/self/status"))?
+                .is_some_and(|it| is_root_privileged(&it)),
+            keeper_notice: read_if_exists(Path::new(KEEPER_NOTICE))?,
             kubelet_settings: fs::read_to_string(KUBELET_FILE).unwrap_or_default(),
             resolved_status: if processes.values().any(|name| name == "systemd-resolve") {
                 resolved_status()
@@ -80,33 +87,63 @@ impl HostAccess for LocalHost {
     }
 
     fn resolves(&self, name: &str, timeout: Duration) -> bool {
-        let deadline = Instant::now() + timeout;
         // The last dot keeps search domains out.
-        while (format!("{name}."), 0).to_socket_addrs().is_err() {
-            if Instant::now() >= deadline {
-                return false;
-            }
-            thread::sleep(LOOKUP_INTERVAL);
-        }
-        true
+        poll(timeout, || (format!("{name}."), 0).to_socket_addrs().is_ok())
     }
+
+    fn is_relay_alone(&self, timeout: Duration) -> bool {
+        let is_alone = || fs::read(RESOLV_CONF).is_ok_and(|content| hidden_servers::is_relay_alone(&content));
+        poll(timeout, || is_alone() || Path::new(KEEPER_NOTICE).exists()) && is_alone()
+    }
+}
+
+fn poll(timeout: Duration, is_done: impl Fn() -> bool) -> bool {
+    let deadline = Instant::now() + timeout;
+    while !is_done() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    true
 }
 
 impl CommandRunner for LocalHost {
     fn run(&mut self, command: &HostCommand) -> Result<(), CommandFailure> {
-        let mut process = usher_platform::process::command(&command.program).into_std();
-        if cfg!(unix) {
-            process.env("PATH", SYSTEM_PATH);
-        }
-        let ended = process.args(&command.arguments).stdin(Stdio::null()).output();
-        let ended = ended.map_err(|source| CommandFailure::NotStarted { program: command.program.clone(), source })?;
-        if ended.status.success() || command.absent_code.is_some_and(|code| ended.status.code() == Some(code)) {
-            return Ok(());
-        }
-        let output = String::from_utf8_lossy(&[ended.stderr, ended.stdout].concat()).trim().to_owned();
-        let output = if output.is_empty() { ended.status.to_string() } else { output };
-        Err(CommandFailure::Failed { command: command.to_string(), output })
+        judge(command, process_for(command).into_std().output()).map(drop)
     }
+}
+
+/// Runs a command within a runtime, and returns what it has printed.
+pub(crate) async fn output_of(command: &HostCommand) -> Result<String, CommandFailure> {
+    let ended = timeout(COMMAND_TIMEOUT, process_for(command).kill_on_drop(true).output()).await;
+    judge(command, ended.unwrap_or_else(|elapsed| Err(elapsed.into())))
+}
+
+fn process_for(command: &HostCommand) -> Command {
+    let mut process = usher_platform::process::command(&command.program);
+    if cfg!(unix) {
+        process.env("PATH", SYSTEM_PATH);
+    }
+    process.args(&command.arguments).stdin(Stdio::null());
+    process
+}
+
+fn judge(command: &HostCommand, ended: io::Result<Output>) -> Result<String, CommandFailure> {
+    let ended = ended.map_err(|source| CommandFailure::NotStarted { program: command.program.clone(), source })?;
+    if ended.status.success() || command.absent_code.is_some_and(|code| ended.status.code() == Some(code)) {
+        return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
+    }
+    let output = String::from_utf8_lossy(&[ended.stderr, ended.stdout].concat()).trim().to_owned();
+    let output = if output.is_empty() { ended.status.to_string() } else { output };
+    Err(CommandFailure::Failed { command: command.to_string(), output })
+}
+
+/// By the bounding set in `/proc/PID/status`, which is the same for every user.
+fn is_root_privileged(status: &str) -> bool {
+    const NET_ADMIN_AND_SYS_ADMIN: u64 = 1 << 12 | 1 << 21;
+    let set = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapBnd:")?.trim(), 16).ok());
+    set.is_some_and(|set| set & NET_ADMIN_AND_SYS_ADMIN == NET_ADMIN_AND_SYS_ADMIN)
 }
 
 fn read_if_exists(path: &Path) -> Result<Option<String>, ExecutorError> {
@@ -132,7 +169,9 @@ fn resolved_status() -> String {
 fn upstream_servers() -> Vec<IpAddr> {
     let files = [RESOLV_CONF, RESOLVED_UPLINK, NETWORK_MANAGER_UPLINK].into_iter().flat_map(fs::read);
     let remote = |content: Vec<u8>| {
-        ResolverSettings::parse(&content).servers.into_iter().filter(|it| !it.is_loopback()).collect()
+        let ResolverSettings { servers, hidden_servers, .. } = ResolverSettings::parse(&content);
+        let servers = if hidden_servers.is_empty() { servers } else { hidden_servers };
+        servers.into_iter().filter(|it| !it.is_loopback()).collect()
     };
     files.map(remote).find(|servers: &Vec<_>| !servers.is_empty()).unwrap_or_default()
 }
@@ -206,6 +245,13 @@ mod tests {
         assert_eq!(socket("00000000000000000000000001000000:0035").as_deref(), Some("::1 34246"));
         for other in ["00000000:0044", "local_address", "7F:0035", ":0035"] {
             assert_eq!(socket(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn root_is_not_privileged_in_an_ordinary_container() {
+        for (set, expected) in [("000001ffffffffff", true), ("00000000a80425fb", false), ("00000000a80435fb", false)] {
+            assert_eq!(is_root_privileged(&format!("CapEff:\t0000000000000000\nCapBnd:\t{set}\n")), expected, "{set}");
         }
     }
 

@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use crate::step::MARK;
+use crate::{hidden_servers, step::MARK};
 
-fn lines(content: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn lines(content: &[u8]) -> impl Iterator<Item = &[u8]> {
     content.split_inclusive(|byte| *byte == b'\n')
 }
 
@@ -12,10 +12,10 @@ fn line_of(address: IpAddr) -> Vec<u8> {
     format!("nameserver {address}\n").into_bytes()
 }
 
-/// The number of lines like the one that [`add`] writes.
+/// The number of lines like the one that [`add`] writes, also if they are hidden behind the relay.
 pub(crate) fn count(content: &[u8], address: IpAddr) -> usize {
     let own = line_of(address);
-    lines(content).filter(|line| *line == own).count()
+    lines(&hidden_servers::reveal(content)).filter(|line| *line == own).count()
 }
 
 /// Adds the line and a mark after the leading comments, by which other programs recognise the file.

@@ -9,8 +9,8 @@ use std::{
 use tokio::time::timeout;
 use usher_client::{ApiClient, ClientError, flags::HttpFlags};
 use usher_host_resolver::{
-    DNS_PORT, DnsRoute, DomainName, ExpectedNames, InstallError, InstallMode, InvalidDomain, LocalHost, PlanStep,
-    ResolverFacts, ResolverPlan, StateLocation, install, preview, warnings,
+    DNS_PORT, DnsRoute, DomainName, ExpectedNames, InstallError, InstallMode, InstallRequest, InvalidDomain, LocalHost,
+    PlanStep, ResolverFacts, ResolverPlan, ResolverWarning, SHARED_ADDRESS, StateLocation, install, preview,
 };
 use usher_model::api::AgentSelf;
 use usher_platform::host;
@@ -34,8 +34,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// Afterwards every application on this host resolves services, also after a reboot. Other names are resolved as before.
 /// The command detects the resolver, changes its settings, looks up a service and another name, and undoes the changes if
-/// that fails. It refuses a host on which the route would affect other names. It replaces an earlier installation, installs no
-/// packages, and needs root.
+/// that fails. It refuses a host on which the route would affect other names. It updates an earlier installation and keeps
+/// its mechanism, installs no packages, and needs root.
 ///
 /// Examples:
 ///     sudo usher dns install
@@ -60,6 +60,10 @@ pub struct Args {
     /// Install the route even if it affects other names, with dnsmasq as the forwarder of a host that needs one.
     #[arg(long)]
     force: bool,
+    /// On a host that needs the relay, leave the other name servers in /etc/resolv.conf, and the firewall as it is.
+    /// Programs that use musl or c-ares may then miss services.
+    #[arg(long, conflicts_with = "force")]
+    keep_name_servers: bool,
     /// Print the changes without making them.
     #[arg(long)]
     dry_run: bool,
@@ -68,6 +72,16 @@ pub struct Args {
 }
 
 impl Args {
+    fn mode(&self) -> InstallMode {
+        if self.force {
+            InstallMode::Forced
+        } else if self.keep_name_servers {
+            InstallMode::KeepingServers
+        } else {
+            InstallMode::Harmless
+        }
+    }
+
     /// The port, if the flags describe the whole route, so that the agent need not run.
     fn port_without_agent(&self) -> Option<u16> {
         self.dns_port.filter(|_| !self.domain.is_empty())
@@ -85,55 +99,74 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     out.step(format!("Route: {route}"))?;
     let location = StateLocation::of_this_host();
     let facts = LocalHost::gather_facts().map_err(|error| failed(error.into()))?;
-    let mode = if args.force { InstallMode::Forced } else { InstallMode::Harmless };
-    let plan = if args.dry_run {
-        let plan = preview(&location, &facts, &route, mode).map_err(failed)?;
-        if let Some(former) = location.read_record().map_err(|error| failed(error.into()))? {
+    let former = location.read_record().map_err(|error| failed(error.into()))?;
+    let mut announcer =
+        PlanAnnouncer { printed: Vec::new(), has_relay: former.as_ref().is_some_and(|it| it.resolver.is_relay_alone) };
+    if args.dry_run {
+        let (plan, warnings) = preview(&location, &facts, &route, args.mode()).map_err(failed)?;
+        if let Some(former) = former {
             out.step(format!("Replaces: {}", former.route))?;
         }
+        announcer.announce(&plan, &warnings, out);
         print_plan(&plan, true, out)?;
         out.step("This was a dry run: nothing has been changed.")?;
-        plan
-    } else {
-        let foreign = async { if args.force { None } else { foreign_zone(&route, &facts).await } };
-        let (expected, foreign) = tokio::join!(expected_names(&route), timeout(PROBE_TIMEOUT, foreign));
-        if let Ok(Some(zone)) = foreign {
-            let flag = |domain| format!(" -domain={}{domain}", if domain == zone { "service." } else { "" });
-            let flags: String = route.domains.iter().map(flag).collect();
-            return Err(CommandError::Other(format!(
-                "This host's name server has a zone {zone}, whose names this route hides. Route only the agent's part \
-                 with{flags}, or add -force"
-            )));
-        }
-        if expected.service.is_none() && args.port_without_agent().is_none() {
-            return Err(CommandError::Other(format!(
-                "The agent does not answer DNS queries on this route. {BY_FLAGS}"
-            )));
-        }
-        let outcome = install(&location, &mut LocalHost, &route, mode, &expected).map_err(failed)?;
-        if outcome.is_changed {
-            print_plan(&outcome.plan, false, out)?;
-        } else {
-            out.step(format!("Resolver: {}, which has this route already", outcome.plan.resolver))?;
-        }
-        match &expected.service {
-            Some(name) => out.step(format!("{name} resolves. To undo the changes: usher dns uninstall"))?,
-            None => {
-                out.problem("Warning: the agent does not answer. When it runs, test the route with: usher dns check")
-            }
-        }
-        outcome.plan
-    };
-    if plan.resolver.uses_relay {
-        out.problem(
-            "Warning: Programs that are linked with musl ask all name servers at once, and often miss services on this host. If \
-             you have any, see docs/resolvers.md#the-relay",
-        );
+        return Ok(ExitCode::SUCCESS);
     }
-    for warning in warnings(&facts, plan.resolver, &route) {
-        out.problem(format!("Warning: {warning}"));
+    let request = InstallRequest { expected: probe_route(args, &route, &facts).await?, route, mode: args.mode() };
+    let mut observer = |plan: &ResolverPlan, warnings: &[ResolverWarning]| announcer.announce(plan, warnings, out);
+    let outcome = install(&location, &mut LocalHost, &request, &mut observer).map_err(failed)?;
+    if outcome.is_changed {
+        print_plan(&outcome.plan, false, out)?;
+    } else {
+        out.step(format!("Resolver: {}, which has this route already", outcome.plan.resolver))?;
+    }
+    match &request.expected.service {
+        Some(name) => out.step(format!("{name} resolves. To undo the changes: usher dns uninstall"))?,
+        None => out.problem("Warning: the agent does not answer. When it runs, test the route with: usher dns check"),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints what a plan means for the host, and nothing twice.
+struct PlanAnnouncer {
+    printed: Vec<String>,
+    /// Whether the relay is the only name server already.
+    has_relay: bool,
+}
+
+impl PlanAnnouncer {
+    fn announce(&mut self, plan: &ResolverPlan, warnings: &[ResolverWarning], out: &mut Output) {
+        let effects = (plan.resolver.is_relay_alone && !self.has_relay).then(|| {
+            format!(
+                "Note: The relay becomes the only name server, at {SHARED_ADDRESS}. New containers use it, too, and can resolve \
+                 services. A firewall gets rules for that address. To avoid this, use -keep-name-servers."
+            )
+        });
+        for line in effects.into_iter().chain(warnings.iter().map(|warning| format!("Warning: {warning}"))) {
+            if !self.printed.contains(&line) {
+                out.problem(&line);
+                self.printed.push(line);
+            }
+        }
+    }
+}
+
+/// The names that must resolve afterwards. Fails if the route hides a zone, or leads to no agent.
+async fn probe_route(args: &Args, route: &DnsRoute, facts: &ResolverFacts) -> Result<ExpectedNames, CommandError> {
+    let foreign = async { if args.force { None } else { foreign_zone(route, facts).await } };
+    let (expected, foreign) = tokio::join!(expected_names(route), timeout(PROBE_TIMEOUT, foreign));
+    if let Ok(Some(zone)) = foreign {
+        let flag = |domain| format!(" -domain={}{domain}", if domain == zone { "service." } else { "" });
+        let flags: String = route.domains.iter().map(flag).collect();
+        return Err(CommandError::Other(format!(
+            "This host's name server has a zone {zone}, whose names this route hides. Route only the agent's part \
+             with{flags}, or add -force"
+        )));
+    }
+    if expected.service.is_none() && args.port_without_agent().is_none() {
+        return Err(CommandError::Other(format!("The agent does not answer DNS queries on this route. {BY_FLAGS}")));
+    }
+    Ok(expected)
 }
 
 /// The route by the flags, and by the agent's settings for what they leave open.

@@ -47,7 +47,7 @@ impl Command {
             Self::Explain(args) => block_on(explain::run(&args, &agent_client(&args.http)?, out)),
             Self::History(args) => block_on(history::run(&args, &agent_client(&args.http)?, out)),
             Self::Install(args) => block_on(install::run(&args, &agent_client(&args.http)?, out)),
-            Self::Relay(args) => relay::run(args, out),
+            Self::Relay(args) => relay::run(args),
             Self::Secondaries(args) => block_on(secondaries::run(&args, &agent_client(&args.http)?, out)),
             Self::Tail(args) => block_on(tail::run(&args, &agent_client(&args.http)?, out)),
             Self::Top(args) => block_on(top::run(&args, &agent_client(&args.http)?, out)),

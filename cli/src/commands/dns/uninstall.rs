@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use usher_host_resolver::{ExecutorError, LocalHost, PlanStep, StateLocation, uninstall};
+use usher_host_resolver::{ExecutorError, LocalHost, PlanStep, StateLocation, containers_with_relay, uninstall};
 
 use crate::{commands::error::CommandError, output::Output};
 
@@ -25,8 +25,18 @@ pub struct Args {
 pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError> {
     let failed = |error: ExecutorError| CommandError::Other(format!("Error restoring the resolver: {error}"));
     let location = StateLocation::of_this_host();
+    let record = location.read_record().map_err(failed)?;
+    let was_relay_alone = record.as_ref().is_some_and(|record| record.resolver.is_relay_alone);
+    let containers = if was_relay_alone { containers_with_relay() } else { Vec::new() };
+    if !containers.is_empty() {
+        out.problem(format!(
+            "Warning: These containers have the relay as their name server. Without it they resolve no name until you \
+             restart them: {}.",
+            containers.join(", ")
+        ));
+    }
     if args.dry_run {
-        let steps = location.read_record().map_err(failed)?.map(|record| record.plan().steps).unwrap_or_default();
+        let steps = record.map(|record| record.plan().steps).unwrap_or_default();
         steps.iter().rev().filter_map(PlanStep::undo_summary).try_for_each(|line| out.step(format!("  {line}")))?;
         out.step("This was a dry run: nothing has been changed.")?;
         return Ok(ExitCode::SUCCESS);

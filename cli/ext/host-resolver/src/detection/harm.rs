@@ -9,7 +9,6 @@ use crate::facts::{KUBELET_DIRECTORY, KUBELET_FILE, RESOLV_CONF, ResolverFacts};
 
 /// Programs that are or contain a kubelet.
 const KUBELETS: [&str; 4] = ["kubelet", "kubelite", "k3s-server", "k3s-agent"];
-const CONTAINER_ENGINES: [&str; 3] = ["containerd", "dockerd", "podman"];
 /// A version of systemd that is known to use its fallback servers beside a route.
 const KEEPS_FALLBACK_SINCE: u32 = 257;
 /// Options of dnsmasq that change no answer.
@@ -65,8 +64,8 @@ pub enum ResolverHarm {
     SlowFailover,
     #[error(
         "NetworkManager's dnsmasq is the only name server in /etc/resolv.conf, so Docker gives its containers public ones, and \
-         a stopped name server delays every lookup. Run 'usher dns install' without -force once the host has containers \
-         or a second name server"
+         a stopped name server delays every lookup. Use the relay in its place once the host has containers or a second \
+         name server"
     )]
     ServersHidden,
 }
@@ -88,16 +87,6 @@ pub(super) fn harm_of(resolver: HostResolver, facts: &ResolverFacts, agent: Sock
     do_pods_inherit_servers(facts).then_some(ResolverHarm::KubernetesNode).or(harm)
 }
 
-/// Whether an installation has NetworkManager's dnsmasq on a host where that harms nothing. Programs that use musl may rely on
-/// it as the only name server.
-pub(crate) fn is_worth_keeping(former: HostResolver, facts: &ResolverFacts, agent: SocketAddr) -> bool {
-    let has_containers =
-        CONTAINER_ENGINES.iter().any(|it| facts.programs.contains(it) || facts.processes.contains(*it));
-    harm_of(former, facts, agent) == Some(ResolverHarm::ServersHidden)
-        && !has_containers
-        && facts.upstream_servers.len() < 2
-}
-
 fn loses_fallback(status: &str, agent: SocketAddr) -> bool {
     let version = status.split_whitespace().nth(1).and_then(|word| word.parse().ok());
     let lines = status.lines().map(str::trim);
@@ -114,7 +103,10 @@ fn do_pods_inherit_servers(facts: &ResolverFacts) -> bool {
 }
 
 fn harm_of_first_server(resolver: HostResolver, facts: &ResolverFacts, agent: SocketAddr) -> Option<ResolverHarm> {
-    let ResolverSettings { servers, rotates } =
+    if resolver.is_relay_alone {
+        return None;
+    }
+    let ResolverSettings { servers, rotates, .. } =
         ResolverSettings::parse(facts.resolv_conf.as_deref().unwrap_or_default().as_bytes());
     if matches!(resolver.kind, ResolverKind::Dnsmasq { .. })
         && let Some(line) = facts.dnsmasq_settings.lines().map(str::trim).find(|line| may_change_answers(line, agent))

@@ -74,11 +74,12 @@ pub(super) fn state(path: &Path, step: &PlanStep, former: &FormerState) -> io::R
     })
 }
 
-pub(super) fn apply(path: &Path, step: &PlanStep) -> io::Result<()> {
+pub(super) fn apply(path: &Path, step: &PlanStep, former: &FormerState) -> io::Result<()> {
     create_directories(parent(path))?;
     match step {
         PlanStep::CreateFile { content, .. } => replace(path, content.as_bytes()),
         PlanStep::SetLink { target, .. } => set_link(path, target),
+        PlanStep::AddNameServer { .. } if state(path, step, former)? == PathState::Applied => Ok(()),
         PlanStep::AddNameServer { address, .. } => match read(path)? {
             Some(old) => overwrite(path, &name_server_line::add(&old, *address), old.len()),
             None => replace(path, &name_server_line::add(&[], *address)),
@@ -122,6 +123,12 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
     if_found(platform_fs::remove_file(path))?.map_or(Ok(()), |()| sync_directory(parent(path)))
 }
 
+/// [`replace`], in a directory that may be missing.
+pub(crate) fn write(path: &Path, content: &[u8]) -> io::Result<()> {
+    create_directories(parent(path))?;
+    replace(path, content)
+}
+
 /// Creates or replaces a file atomically.
 pub(super) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let temporary = temporary_path(path);
@@ -135,7 +142,7 @@ pub(super) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// Changes a file with one write. It keeps its owner and labels, and may be a mount point, as in a container.
-fn overwrite(path: &Path, content: &[u8], old_length: usize) -> io::Result<()> {
+pub(crate) fn overwrite(path: &Path, content: &[u8], old_length: usize) -> io::Result<()> {
     let mut file = platform_fs::create(path, IfExists::Keep, FILE_MODE)?;
     let mut padded = content.to_vec();
     padded.resize(old_length.max(content.len()), b'\n');

@@ -2,6 +2,9 @@
 //!
 //! Each step is added to the record on disk before it changes anything, and removed from it after its undo. An undo does
 //! nothing if its step has not happened. So whenever the process ends, the record leads back to the former state.
+//!
+//! A plan can also be applied over a former one that has no other paths. Its steps are added to that one's, and replace them when
+//! it is complete.
 
 mod files;
 mod record;
@@ -14,6 +17,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+pub(crate) use self::files::{overwrite as overwrite_file, write as write_file};
 pub use self::record::{InstallRecord, StateLocation};
 use self::{
     files::{FormerState, PathState},
@@ -97,34 +101,48 @@ impl<'l> PlanExecutor<'l> {
         self.record.as_ref()
     }
 
-    /// Applies a plan to a host that has no record. It stops at the first error, and leaves the undo to the caller.
+    /// Applies a plan. It stops at the first error, and leaves the undo to the caller.
     pub(crate) fn apply(&mut self, plan: &ResolverPlan, runner: &mut impl CommandRunner) -> Result<(), ExecutorError> {
         for step in &plan.steps {
-            self.begin(plan, step)?;
-            self.perform(step, runner)?;
+            let former = self.begin(plan, step)?;
+            self.perform(step, &former, runner)?;
         }
         Ok(())
     }
 
-    fn begin(&mut self, plan: &ResolverPlan, step: &PlanStep) -> Result<(), ExecutorError> {
-        let former = self.at_path(step, |path| files::former_state(path, step))?.unwrap_or_default();
-        self.is_applied(step, &former)?;
+    /// Returns the state to which the step's undo leads.
+    fn begin(&mut self, plan: &ResolverPlan, step: &PlanStep) -> Result<FormerState, ExecutorError> {
+        let recorded = self.steps_at_path_of(step).next().map(|recorded| recorded.former.clone());
+        let former = match recorded {
+            Some(former) => former,
+            None => {
+                let former = self.at_path(step, |path| files::former_state(path, step))?.unwrap_or_default();
+                self.is_applied(step, &former)?;
+                former
+            }
+        };
         let record = self.record.get_or_insert_with(|| InstallRecord::new(plan));
-        record.steps.push(RecordedStep { step: step.clone(), former });
-        self.store.write(record)
+        record.steps.push(RecordedStep { step: step.clone(), former: former.clone() });
+        self.store.write(record).map(|()| former)
     }
 
-    fn perform(&self, step: &PlanStep, runner: &mut impl CommandRunner) -> Result<(), ExecutorError> {
+    fn perform(
+        &self,
+        step: &PlanStep,
+        former: &FormerState,
+        runner: &mut impl CommandRunner,
+    ) -> Result<(), ExecutorError> {
         match step {
             PlanStep::Run(command) => Ok(runner.validate(command).and_then(|()| runner.run(command))?),
-            _ => self.at_path(step, |path| files::apply(path, step)).map(drop),
+            _ => self.at_path(step, |path| files::apply(path, step, former)).map(drop),
         }
     }
 
     /// Notes that the plan has been applied and verified.
-    pub(crate) fn complete(&mut self) -> Result<(), ExecutorError> {
+    pub(crate) fn complete(&mut self, plan: &ResolverPlan) -> Result<(), ExecutorError> {
         let Some(record) = &mut self.record else { return Ok(()) };
-        record.is_complete = true;
+        let steps = record.steps.split_off(record.steps.len().saturating_sub(plan.steps.len()));
+        *record = InstallRecord { is_complete: true, steps, ..InstallRecord::new(plan) };
         self.store.write(record)
     }
 
@@ -148,7 +166,9 @@ impl<'l> PlanExecutor<'l> {
                 result => report.failures.extend(result.err()),
             },
             _ => {
-                if self.at_path(&step, |path| files::undo(path, &step, &former))? == Some(PathState::Foreign) {
+                let found = self.at_path(&step, |path| files::undo(path, &step, &former))?;
+                // The content may be that of an earlier step.
+                if found == Some(PathState::Foreign) && self.steps_at_path_of(&step).count() == 1 {
                     report.kept.extend(step.path().map(Path::to_owned));
                 }
             }
@@ -165,12 +185,24 @@ impl<'l> PlanExecutor<'l> {
         steps.try_fold(true, |all, recorded| Ok(self.is_applied(&recorded.step, &recorded.former)? && all))
     }
 
-    /// Fails if the step's path has foreign content.
+    /// Fails if the step's path has content that no recorded step has written.
     fn is_applied(&self, step: &PlanStep, former: &FormerState) -> Result<bool, ExecutorError> {
-        match (self.at_path(step, |path| files::state(path, step, former))?, step.path()) {
-            (Some(PathState::Foreign), Some(path)) => Err(ExecutorError::ForeignFile(path.to_owned())),
-            (state, _) => Ok(state != Some(PathState::NotApplied)),
+        let state_of = |step: &PlanStep| self.at_path(step, |path| files::state(path, step, former));
+        let (state, Some(path)) = (state_of(step)?, step.path()) else { return Ok(true) };
+        if state != Some(PathState::Foreign) {
+            return Ok(state == Some(PathState::Applied));
         }
+        for other in self.steps_at_path_of(step) {
+            if state_of(&other.step)? == Some(PathState::Applied) {
+                return Ok(true);
+            }
+        }
+        Err(ExecutorError::ForeignFile(path.to_owned()))
+    }
+
+    fn steps_at_path_of(&self, step: &PlanStep) -> impl Iterator<Item = &RecordedStep> {
+        let steps = self.record.iter().flat_map(|record| &record.steps);
+        steps.filter(|recorded| step.path().is_some() && recorded.step.path() == step.path())
     }
 
     /// Runs an operation on the step's path, if it has one.

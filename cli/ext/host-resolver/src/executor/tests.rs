@@ -100,9 +100,9 @@ fn a_kill_at_any_point_of_a_plan_is_undone() {
             let before = root.snapshot();
             let mut executor = PlanExecutor::open(&root.location).unwrap();
             for (index, step) in plan.steps[..=last].iter().enumerate() {
-                executor.begin(&plan, step).unwrap();
+                let former = executor.begin(&plan, step).unwrap();
                 if index < last || is_performed {
-                    executor.perform(step, &mut FakeRunner::default()).unwrap();
+                    executor.perform(step, &former, &mut FakeRunner::default()).unwrap();
                 } else if let Some(path) = step.path().map(|path| root.location.resolve(path)) {
                     files::create_directories(path.parent().unwrap()).unwrap();
                     fs::write(files::temporary_path(&path), "half").unwrap();
@@ -112,6 +112,30 @@ fn a_kill_at_any_point_of_a_plan_is_undone() {
             assert!(root.undo(&mut FakeRunner::default()).kept.is_empty());
             assert_eq!(root.snapshot(), before, "{:?}", plan.steps[last]);
         }
+    }
+}
+
+#[test]
+fn a_kill_at_any_point_of_an_update_is_undone_or_made_up_for() {
+    let kind = ResolverKind::NewForwarder { owner: ResolvConfOwner::Dhclient, has_systemd: true };
+    let resolver = HostResolver { uses_relay: true, is_relay_alone: true, ..HostResolver::of_kind(kind) };
+    let [old, new] = [8600, 8653].map(|port| ResolverPlan::new(resolver, &route(port)));
+    for (last, is_repeated) in (0..new.steps.len()).flat_map(|last| [(last, false), (last, true)]) {
+        let root = TestRoot::new();
+        let before = root.snapshot();
+        root.apply(&old).unwrap();
+        root.apply(&ResolverPlan { steps: new.steps[..last].to_vec(), ..new.clone() }).unwrap();
+        let mut executor = PlanExecutor::open(&root.location).unwrap();
+        executor.begin(&new, &new.steps[last]).unwrap();
+        assert!(executor.is_intact().unwrap());
+        if is_repeated {
+            executor.apply(&new, &mut FakeRunner::default()).unwrap();
+            executor.complete(&new).unwrap();
+            assert_eq!(executor.record().unwrap().plan(), new);
+        }
+        drop(executor);
+        assert!(root.undo(&mut FakeRunner::default()).kept.is_empty());
+        assert_eq!(root.snapshot(), before, "{:?}", new.steps[last]);
     }
 }
 

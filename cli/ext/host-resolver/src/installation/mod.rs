@@ -1,4 +1,6 @@
-//! An installation from start to end: it replaces the former one, verifies the result, and otherwise rolls back.
+//! An installation from start to end: it updates or replaces the former one, verifies the result, and otherwise rolls back.
+//!
+//! An installed mechanism stays, because programs on the host may rely on it.
 
 #[cfg(test)]
 #[cfg(unix)]
@@ -7,7 +9,7 @@ mod tests;
 use std::time::Duration;
 
 use crate::{
-    detection::{HostResolver, InstallMode, ResolverRefusal, choose, detect, is_worth_keeping},
+    detection::{HostResolver, InstallMode, ResolverRefusal, ResolverWarning, detect, detect_again, warnings},
     executor::{CommandRunner, ExecutorError, PlanExecutor, StateLocation, UndoReport},
     facts::ResolverFacts,
     plan::ResolverPlan,
@@ -26,7 +28,19 @@ pub trait HostAccess: CommandRunner {
     fn facts(&self) -> Result<ResolverFacts, ExecutorError>;
     /// Whether applications find a name. It tries at least once, and again until the timeout.
     fn resolves(&self, name: &str, timeout: Duration) -> bool;
+    /// Whether the keeper has hidden the other name servers. It waits for that in the same way.
+    fn is_relay_alone(&self, timeout: Duration) -> bool;
 }
+
+#[derive(Clone, Debug)]
+pub struct InstallRequest {
+    pub route: DnsRoute,
+    pub mode: InstallMode,
+    pub expected: ExpectedNames,
+}
+
+/// Is told of each plan and its warnings, before the first of its changes.
+pub type PlanObserver<'o> = &'o mut dyn FnMut(&ResolverPlan, &[ResolverWarning]);
 
 /// Names that must resolve after an installation.
 #[derive(Clone, Debug, Default)]
@@ -48,107 +62,168 @@ pub struct InstallOutcome {
 pub enum InstallError {
     #[error(transparent)]
     Refused(#[from] ResolverRefusal),
-    #[error("{0}. The former installation stays until 'usher dns uninstall'")]
-    NotReplaced(ResolverRefusal),
     #[error(transparent)]
     Executor(#[from] ExecutorError),
     #[error("{0} does not resolve with the new settings{UNRESOLVED_HINT}")]
     Unresolved(String),
+    #[error("the keeper has not hidden the other name servers: see its log")]
+    NotAlone,
     #[error("{0}. The changes have been undone")]
     RolledBack(Box<Self>),
     #[error("{cause}. The rollback has failed, too, so run 'usher dns uninstall': {rollback}")]
     RollbackFailed { cause: Box<Self>, rollback: ExecutorError },
 }
 
-/// The plan that [`install`] would apply. A former installation hides the host's own set-up, so its resolver is assumed.
+/// The plan that [`install`] would try first, and its warnings. A former installation hides the host's own set-up, so its
+/// resolver is assumed.
 pub fn preview(
     location: &StateLocation,
     facts: &ResolverFacts,
     route: &DnsRoute,
     mode: InstallMode,
-) -> Result<ResolverPlan, InstallError> {
+) -> Result<(ResolverPlan, Vec<ResolverWarning>), InstallError> {
     let resolver = match location.read_record()? {
-        Some(record) => reconsider(record.resolver, facts, route, mode)?.0,
+        Some(record) => record.resolver.refreshed(facts),
         None => detect(facts, route.server, mode)?,
     };
-    Ok(ResolverPlan::new(resolver, route))
+    Ok(plan_with_warnings(resolver, facts, route, mode))
 }
 
-/// Decides again for the resolver of a former installation. Also returns the mode for its replacement.
-fn reconsider(
-    former: HostResolver,
+fn plan_with_warnings(
+    resolver: HostResolver,
     facts: &ResolverFacts,
     route: &DnsRoute,
     mode: InstallMode,
-) -> Result<(HostResolver, InstallMode), InstallError> {
-    let mode = if is_worth_keeping(former, facts, route.server) { InstallMode::Forced } else { mode };
-    Ok((choose(former.kind, facts, route.server, mode).map_err(InstallError::NotReplaced)?, mode))
+) -> (ResolverPlan, Vec<ResolverWarning>) {
+    let mut warnings = warnings(facts, resolver, route);
+    warnings.extend(resolver.contradicts(mode).then_some(ResolverWarning::MechanismStays));
+    (ResolverPlan::new(resolver, route), warnings)
 }
 
 /// Gives the host's resolver the route. After an error the host has its former one, if any.
 pub fn install(
     location: &StateLocation,
     host: &mut impl HostAccess,
-    route: &DnsRoute,
-    mode: InstallMode,
-    expected: &ExpectedNames,
+    request: &InstallRequest,
+    observer: PlanObserver<'_>,
 ) -> Result<InstallOutcome, InstallError> {
-    let mut executor = PlanExecutor::open(location)?;
-    let result = install_with(&mut executor, host, route, mode, expected);
-    let closed = executor.close();
+    let mut installer = Installer { executor: PlanExecutor::open(location)?, host, request, observer };
+    let result = installer.install();
+    let closed = installer.executor.close();
     let outcome = result?;
     closed?;
     Ok(outcome)
 }
 
-fn install_with(
-    executor: &mut PlanExecutor<'_>,
-    host: &mut impl HostAccess,
-    route: &DnsRoute,
-    mut mode: InstallMode,
-    expected: &ExpectedNames,
-) -> Result<InstallOutcome, InstallError> {
-    // An edited file would outlast the undo, and then be in the way of both the new plan and the former one.
-    let is_intact = executor.is_intact()?;
-    let former = executor.record().filter(|record| record.is_complete).map(|record| record.plan());
-    if let Some(plan) = &former {
-        let resolver;
-        (resolver, mode) = reconsider(plan.resolver, &host.facts()?, route, mode)?;
-        if is_intact
-            && *plan == ResolverPlan::new(resolver, route)
-            && expected.service.as_ref().is_some_and(|name| host.resolves(name, Duration::ZERO))
-        {
-            return Ok(InstallOutcome { plan: plan.clone(), is_changed: false });
-        }
-        validate(plan, host)?;
-    }
-    let had_record = executor.record().is_some();
-    match replace(executor, host, route, mode, expected) {
-        Ok(plan) => Ok(InstallOutcome { is_changed: had_record || !plan.steps.is_empty(), plan }),
-        Err(cause) if former.is_none() && executor.record().is_none() => Err(cause),
-        Err(cause) => Err(match roll_back(executor, host, former.as_ref()) {
-            Ok(()) => InstallError::RolledBack(cause.into()),
-            Err(rollback) => InstallError::RollbackFailed { cause: cause.into(), rollback },
-        }),
-    }
+struct Installer<'i, H> {
+    executor: PlanExecutor<'i>,
+    host: &'i mut H,
+    request: &'i InstallRequest,
+    observer: PlanObserver<'i>,
 }
 
-fn replace(
-    executor: &mut PlanExecutor<'_>,
-    host: &mut impl HostAccess,
-    route: &DnsRoute,
-    mode: InstallMode,
-    expected: &ExpectedNames,
-) -> Result<ResolverPlan, InstallError> {
-    first_failure(executor.undo(host)?)?;
-    let plan = ResolverPlan::new(detect(&host.facts()?, route.server, mode)?, route);
-    validate(&plan, host)?;
-    executor.apply(&plan, host)?;
-    if let Some(name) = expected.service.iter().chain(&expected.other).find(|it| !host.resolves(it, SETTLE_TIMEOUT)) {
-        return Err(InstallError::Unresolved(name.clone()));
+impl<H: HostAccess> Installer<'_, H> {
+    fn install(&mut self) -> Result<InstallOutcome, InstallError> {
+        // An edited file would outlast the undo, and then be in the way of both the new plan and the former one.
+        let is_intact = self.executor.is_intact()?;
+        if let Some(former) = self.executor.record().filter(|record| record.is_complete).map(|record| record.plan()) {
+            return self.renew(&former, is_intact);
+        }
+        let had_record = self.executor.record().is_some();
+        match self.install_first() {
+            Ok(plan) => Ok(InstallOutcome { is_changed: had_record || !plan.steps.is_empty(), plan }),
+            Err(cause) if self.executor.record().is_none() => Err(cause),
+            Err(cause) => Err(self.roll_back(None, cause)),
+        }
     }
-    executor.complete()?;
-    Ok(plan)
+
+    /// If the relay turns out not to be safe alone, it is put before the other name servers.
+    fn install_first(&mut self) -> Result<ResolverPlan, InstallError> {
+        let InstallRequest { route, mode, .. } = self.request;
+        let facts = self.undo_and_gather()?;
+        let plan = self.announce(detect(&facts, route.server, *mode)?, &facts);
+        let cause = match self.apply_and_verify(&plan, false) {
+            Err(cause) if plan.resolver.is_relay_alone => cause,
+            result => return result.map(|()| plan),
+        };
+        let mut facts = self.undo_and_gather()?;
+        facts.keeper_notice.get_or_insert_with(|| format!("an attempt to hide them has failed: {cause}"));
+        let plan = self.announce(detect(&facts, route.server, *mode)?, &facts);
+        self.apply_and_verify(&plan, false).map(|()| plan)
+    }
+
+    fn renew(&mut self, former: &ResolverPlan, is_intact: bool) -> Result<InstallOutcome, InstallError> {
+        let facts = self.host.facts()?;
+        let plan = self.announce(former.resolver.refreshed(&facts), &facts);
+        let is_working =
+            self.request.expected.service.as_ref().is_some_and(|it| self.host.resolves(it, Duration::ZERO));
+        if is_intact && is_working && plan == *former && self.is_placed(&plan, Duration::ZERO, true)? {
+            return Ok(InstallOutcome { plan, is_changed: false });
+        }
+        validate(former, self.host)?;
+        // A host on which the files are changed and do not work may have got another resolver.
+        let result = if plan.can_update(former) && (is_intact || is_working) {
+            self.apply_and_verify(&plan, true).map(|()| plan)
+        } else {
+            self.replace(former.resolver)
+        };
+        result
+            .map(|plan| InstallOutcome { plan, is_changed: true })
+            .map_err(|cause| self.roll_back(Some(former), cause))
+    }
+
+    fn replace(&mut self, former: HostResolver) -> Result<ResolverPlan, InstallError> {
+        let facts = self.undo_and_gather()?;
+        let plan = self.announce(detect_again(former, &facts, self.request.route.server, self.request.mode)?, &facts);
+        self.apply_and_verify(&plan, true).map(|()| plan)
+    }
+
+    fn undo_and_gather(&mut self) -> Result<ResolverFacts, ExecutorError> {
+        first_failure(self.executor.undo(self.host)?)?;
+        self.host.facts()
+    }
+
+    fn announce(&mut self, resolver: HostResolver, facts: &ResolverFacts) -> ResolverPlan {
+        let (plan, warnings) = plan_with_warnings(resolver, facts, &self.request.route, self.request.mode);
+        (self.observer)(&plan, &warnings);
+        plan
+    }
+
+    fn apply_and_verify(&mut self, plan: &ResolverPlan, is_renewal: bool) -> Result<(), InstallError> {
+        validate(plan, self.host)?;
+        self.executor.apply(plan, self.host)?;
+        if !self.is_placed(plan, SETTLE_TIMEOUT, is_renewal)? {
+            return Err(InstallError::NotAlone);
+        }
+        let ExpectedNames { service, other } = &self.request.expected;
+        if let Some(name) = service.iter().chain(other).find(|name| !self.host.resolves(name, SETTLE_TIMEOUT)) {
+            return Err(InstallError::Unresolved(name.clone()));
+        }
+        Ok(self.executor.complete(plan)?)
+    }
+
+    /// Whether a relay that is to be alone is. For a renewal it is enough that the keeper has a reason against it.
+    fn is_placed(&self, plan: &ResolverPlan, timeout: Duration, is_renewal: bool) -> Result<bool, ExecutorError> {
+        if !plan.resolver.is_relay_alone || self.host.is_relay_alone(timeout) {
+            return Ok(true);
+        }
+        Ok(is_renewal && self.host.facts()?.keeper_notice.is_some())
+    }
+
+    fn roll_back(&mut self, former: Option<&ResolverPlan>, cause: InstallError) -> InstallError {
+        let mut restore = || {
+            let report = self.executor.undo(self.host)?;
+            if let Some(plan) = former {
+                self.executor.apply(plan, self.host)?;
+                self.executor.complete(plan)?;
+            }
+            first_failure(report)
+        };
+        match restore() {
+            Ok(()) => InstallError::RolledBack(cause.into()),
+            Err(rollback) => InstallError::RollbackFailed { cause: cause.into(), rollback },
+        }
+    }
 }
 
 fn validate(plan: &ResolverPlan, runner: &mut impl CommandRunner) -> Result<(), ExecutorError> {
@@ -158,19 +233,6 @@ fn validate(plan: &ResolverPlan, runner: &mut impl CommandRunner) -> Result<(), 
         }
     }
     Ok(())
-}
-
-fn roll_back(
-    executor: &mut PlanExecutor<'_>,
-    host: &mut impl HostAccess,
-    former: Option<&ResolverPlan>,
-) -> Result<(), ExecutorError> {
-    let report = executor.undo(host)?;
-    if let Some(plan) = former {
-        executor.apply(plan, host)?;
-        executor.complete()?;
-    }
-    first_failure(report)
 }
 
 fn first_failure(report: UndoReport) -> Result<(), ExecutorError> {

@@ -16,7 +16,10 @@ struct FakeHost {
     facts: ResolverFacts,
     runner: FakeRunner,
     unresolved: &'static str,
+    does_keeper_hide: bool,
     mode: InstallMode,
+    /// The warnings of each plan.
+    announced: Vec<Vec<ResolverWarning>>,
 }
 
 impl FakeHost {
@@ -25,13 +28,23 @@ impl FakeHost {
             facts: host(RESOLV_CONF).running("dhclient"),
             runner: FakeRunner::default(),
             unresolved: "",
+            does_keeper_hide: true,
             mode: InstallMode::Harmless,
+            announced: Vec::new(),
         }
+    }
+
+    fn in_mode(mode: InstallMode) -> Self {
+        Self { mode, ..Self::new() }
     }
 
     fn install(&mut self, root: &TestRoot, port: u16) -> Result<InstallOutcome, InstallError> {
         let expected = ExpectedNames { service: Some("service".into()), other: Some("other".into()) };
-        install(&root.location, self, &route(port), self.mode, &expected)
+        let request = InstallRequest { route: route(port), mode: self.mode, expected };
+        let mut announced = Vec::new();
+        let outcome = install(&root.location, self, &request, &mut |_, warnings| announced.push(warnings.to_vec()));
+        self.announced = announced;
+        outcome
     }
 }
 
@@ -48,6 +61,10 @@ impl HostAccess for FakeHost {
 
     fn resolves(&self, name: &str, _timeout: Duration) -> bool {
         name != self.unresolved
+    }
+
+    fn is_relay_alone(&self, _timeout: Duration) -> bool {
+        self.does_keeper_hide
     }
 }
 
@@ -73,23 +90,83 @@ fn the_same_route_changes_nothing_and_another_replaces_it() {
 
 #[test]
 fn every_failure_leaves_the_former_state() {
-    // A replacement first runs the four commands of the undo.
-    for (has_former, command_count) in [(false, 3), (true, 7)] {
-        let failing =
-            |index| FakeHost { runner: FakeRunner { failing: Some(index), commands: Vec::new() }, ..FakeHost::new() };
-        let unresolved = |unresolved| FakeHost { unresolved, ..FakeHost::new() };
-        let refused = FakeHost { facts: host(RESOLV_CONF).running("udhcpc"), ..FakeHost::new() };
-        for mut host in (0..command_count).map(failing).chain(["service", "other"].map(unresolved)).chain([refused]) {
+    // A relay is updated in place, and dnsmasq is replaced. A relay that fails alone gets another attempt.
+    let table = [
+        (InstallMode::KeepingServers, false),
+        (InstallMode::KeepingServers, true),
+        (InstallMode::Harmless, true),
+        (InstallMode::Forced, true),
+    ];
+    for (mode, has_former) in table {
+        let prepared = || {
             let root = TestRoot::new();
             if has_former {
-                FakeHost::new().install(&root, 8600).unwrap();
+                FakeHost::in_mode(mode).install(&root, 8600).unwrap();
             }
+            root
+        };
+        let mut healthy = FakeHost::in_mode(mode);
+        healthy.install(&prepared(), 8653).unwrap();
+        let failing = |index| FakeHost {
+            runner: FakeRunner { failing: Some(index), commands: Vec::new() },
+            ..FakeHost::in_mode(mode)
+        };
+        let unresolved = |unresolved| FakeHost { unresolved, ..FakeHost::in_mode(mode) };
+        let refused = FakeHost { facts: host(RESOLV_CONF).running("udhcpc"), ..unresolved("service") };
+        let hosts = (0..healthy.runner.commands.len()).map(failing).chain(["service", "other"].map(unresolved));
+        for mut host in hosts.chain([refused]) {
+            let root = prepared();
             let before = root.snapshot();
             let error = host.install(&root, 8653).unwrap_err();
             assert!(matches!(error, InstallError::RolledBack(_) | InstallError::Refused(_)), "{error}");
             assert_eq!(root.snapshot(), before, "{error}");
         }
     }
+}
+
+#[test]
+fn a_relay_that_is_not_safe_alone_is_put_first_after_a_warning() {
+    let expected = TestRoot::new();
+    let first = FakeHost::in_mode(InstallMode::KeepingServers).install(&expected, 8600).unwrap().plan;
+    let failing = FakeHost { runner: FakeRunner { failing: Some(1), commands: Vec::new() }, ..FakeHost::new() };
+    for (mut host, cause) in
+        [(FakeHost { does_keeper_hide: false, ..FakeHost::new() }, "keeper"), (failing, "ip route")]
+    {
+        let root = TestRoot::new();
+        assert_eq!(host.install(&root, 8600).unwrap().plan, first);
+        assert_eq!(root.snapshot().len(), expected.snapshot().len());
+        assert!(
+            host.announced[0].is_empty() && host.announced[1][0].to_string().contains(cause),
+            "{:?}",
+            host.announced
+        );
+    }
+}
+
+#[test]
+fn a_relay_is_updated_without_being_stopped() {
+    for mode in [InstallMode::Harmless, InstallMode::KeepingServers] {
+        let root = TestRoot::new();
+        FakeHost::in_mode(mode).install(&root, 8600).unwrap();
+        let mut host = FakeHost::new();
+        let plan = host.install(&root, 8653).unwrap().plan;
+        let commands = host.runner.commands.join("\n");
+        assert!(commands.contains("restart usher-dns.service") && !commands.contains("stop"), "{commands}");
+        assert_eq!(root.location.read_record().unwrap().unwrap().plan(), plan);
+        assert_eq!(fs::read_to_string(root.path("etc/resolv.conf")).unwrap().matches("127.0.0.1").count(), 1);
+    }
+}
+
+#[test]
+fn a_keeper_that_has_stopped_is_restarted_and_one_with_a_reason_is_not() {
+    let root = TestRoot::new();
+    FakeHost::new().install(&root, 8600).unwrap();
+    let mut host = FakeHost { does_keeper_hide: false, ..FakeHost::new() };
+    let error = host.install(&root, 8600).unwrap_err();
+    assert!(error.to_string().contains("keeper") && !host.runner.commands.is_empty(), "{error}");
+    host.facts.keeper_notice = Some("macvlan".into());
+    assert!(!host.install(&root, 8600).unwrap().is_changed);
+    assert!(host.announced[0][0].to_string().contains("because macvlan"));
 }
 
 #[test]
@@ -103,13 +180,38 @@ fn an_edited_installation_is_not_replaced() {
 }
 
 #[test]
-fn a_forced_installation_is_repaired_or_else_left_untouched() {
+fn the_installed_mechanism_stays_whatever_the_host_or_the_flags_ask_for() {
+    let modes = [InstallMode::Harmless, InstallMode::KeepingServers, InstallMode::Forced];
+    for (first, second) in modes.into_iter().flat_map(|first| modes.map(|second| (first, second))) {
+        // With a deleted file and an agent that does not answer, the host is examined again.
+        for is_damaged in [false, true] {
+            let root = TestRoot::new();
+            let installed = FakeHost::in_mode(first).install(&root, 8600).unwrap().plan.resolver;
+            let mut node = FakeHost { facts: host(RESOLV_CONF).running("kubelet"), ..FakeHost::in_mode(second) };
+            let mut expected = ExpectedNames { service: Some("service".into()), other: None };
+            if is_damaged {
+                fs::remove_file(root.path("etc/systemd/system/usher-dns.service")).unwrap();
+                expected.service = None;
+            }
+            let request = InstallRequest { route: route(8653), mode: second, expected };
+            let mut text = String::new();
+            let mut observer =
+                |_: &ResolverPlan, all: &[ResolverWarning]| text.extend(all.iter().map(ToString::to_string));
+            assert_eq!(install(&root.location, &mut node, &request, &mut observer).unwrap().plan.resolver, installed);
+            assert!(text.contains("CoreDNS") && text.contains("run 'usher dns uninstall'"), "{text}");
+            assert_eq!(text.contains("mechanism stays"), installed.contradicts(second), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_host_that_has_got_another_resolver_gets_its_mechanism() {
     let root = TestRoot::new();
-    FakeHost { mode: InstallMode::Forced, ..FakeHost::new() }.install(&root, 8600).unwrap();
-    let forced = root.snapshot();
-    let mut node = FakeHost { facts: host(RESOLV_CONF).running("kubelet"), ..FakeHost::new() };
-    assert!(matches!(node.install(&root, 8600), Err(InstallError::NotReplaced(_))));
-    assert_eq!((root.snapshot(), node.runner.commands.len()), (forced, 0));
-    let repaired = FakeHost::new().install(&root, 8600).unwrap();
-    assert!(repaired.is_changed && repaired.plan.resolver.uses_relay);
+    FakeHost::new().install(&root, 8600).unwrap();
+    fs::write(root.path("etc/resolv.conf"), "nameserver 127.0.0.53\n").unwrap();
+    let mut host = FakeHost { facts: host("nameserver 127.0.0.53\n").running("systemd-resolve"), ..FakeHost::new() };
+    let request =
+        InstallRequest { route: route(8600), mode: InstallMode::Harmless, expected: ExpectedNames::default() };
+    let outcome = install(&root.location, &mut host, &request, &mut |_, _| {}).unwrap();
+    assert_eq!(outcome.plan.resolver.to_string(), "systemd-resolved");
 }

@@ -7,6 +7,7 @@
 //! A global server gets every query, and shares its settings with the host's other servers. Only in strict mode does
 //! resolved keep EDNS for a server that is down, and without EDNS an answer has three addresses.
 
+mod relay;
 #[cfg(test)]
 mod tests;
 mod units;
@@ -15,11 +16,13 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::relay::add_shared_address;
 use crate::{
     detection::{FORWARDER, HostResolver, ResolvConfOwner, ResolverKind, StubListener},
     facts::{
         BOOT_ORDER, DHCLIENT_HOOKS, DNSMASQ_DIRECTORY, RESOLV_CONF, RESOLVCONF_DIRECTORY, ROUTE_FILE, UNBOUND_DIRECTORY,
     },
+    relay::RelayPlacement,
     route::{DnsRoute, DomainName},
     step::{
         HostCommand, MARK,
@@ -28,9 +31,6 @@ use crate::{
 };
 
 const UNIT: &str = "usher-dns.service";
-const KEEPER_UNIT: &str = "usher-dns-keeper.service";
-/// A copy of this program for the relay. The original may be deleted, downgraded, or writable by others than root.
-const RELAY_PROGRAM: &str = "/usr/local/sbin/usher-dns";
 /// Exit codes of `systemctl` for a unit that is not installed, and for one whose state it has forgotten.
 const NO_SUCH_UNIT: i32 = 5;
 const NOT_LOADED: i32 = 1;
@@ -57,23 +57,26 @@ pub struct ResolverPlan {
 
 impl ResolverPlan {
     pub(crate) fn new(resolver: HostResolver, route: &DnsRoute) -> Self {
+        let placement = if resolver.is_relay_alone { RelayPlacement::Alone } else { RelayPlacement::First };
         let mut steps = match resolver.kind {
             ResolverKind::SystemdResolved { stub, has_network_manager } => {
                 systemd_resolved(route, stub, has_network_manager)
             }
-            ResolverKind::NetworkManager { .. } if resolver.uses_relay => {
-                let keeper = service(KEEPER_UNIT, &units::line_keeper(RELAY_PROGRAM), "multi-user.target");
-                [relay(route, true), first_name_server(ResolvConfOwner::Nobody), keeper].concat()
-            }
+            ResolverKind::NetworkManager { .. } if resolver.uses_relay => relay::with_network_manager(route, placement),
             ResolverKind::NetworkManager { is_queried } => network_manager(route, is_queried),
             ResolverKind::Dnsmasq { owner } => {
                 let file = file(format!("{DNSMASQ_DIRECTORY}/{ROUTE_FILE}"), &dnsmasq_file(route, owner.is_none()));
                 [followed_by(restart("dnsmasq"), [file]), owner.map(first_name_server).unwrap_or_default()].concat()
             }
             ResolverKind::Unbound => unbound(route),
+            ResolverKind::NewForwarder { owner, has_systemd: true } if resolver.uses_relay => {
+                relay::with_systemd(route, placement, owner)
+            }
+            ResolverKind::NewForwarder { owner, .. } if resolver.uses_relay => {
+                relay::without_systemd(route, placement, owner)
+            }
             ResolverKind::NewForwarder { owner, has_systemd } => {
-                let forwarder = if resolver.uses_relay { relay } else { new_dnsmasq };
-                [forwarder(route, has_systemd), first_name_server(owner)].concat()
+                [new_dnsmasq(route, has_systemd), first_name_server(owner)].concat()
             }
             ResolverKind::AgentItself => Vec::new(),
             ResolverKind::MacOs => macos(route),
@@ -87,6 +90,13 @@ impl ResolverPlan {
             steps = followed_by(HostCommand::new("nscd", &["-i", "hosts"]).with_absent_code(1), steps);
         }
         Self { resolver, route: route.clone(), steps }
+    }
+
+    /// Whether it can be applied over a former plan for the same mechanism. The commands of a relay's plan can be repeated, and
+    /// the host has its name server throughout.
+    pub(crate) fn can_update(&self, former: &Self) -> bool {
+        let has_path = |path| self.steps.iter().any(|step| step.path() == Some(path));
+        self.resolver.uses_relay && former.steps.iter().filter_map(PlanStep::path).all(has_path)
     }
 }
 
@@ -128,12 +138,25 @@ pub(crate) fn validation_before(command: &HostCommand) -> Option<HostCommand> {
 
 /// Installs and starts a unit, which then starts whenever `wanted_by` does.
 fn service(unit: &str, content: &str, wanted_by: &str) -> Vec<PlanStep> {
-    let path = format!("/etc/systemd/system/{unit}");
-    let link = SetLink { path: format!("/etc/systemd/system/{wanted_by}.wants/{unit}").into(), target: (&path).into() };
-    let mut steps = followed_by(HostCommand::new("systemctl", &["daemon-reload"]), [file(path, content), link]);
-    steps.push(RunAtUndo(HostCommand::new("systemctl", &["reset-failed", unit]).with_absent_code(NOT_LOADED)));
-    steps.push(RunAtUndo(HostCommand::new("systemctl", &["stop", unit]).with_absent_code(NO_SUCH_UNIT)));
-    steps.push(Run(HostCommand::new("systemctl", &["start", unit])));
+    [install_units(&[(unit, content)], wanted_by), vec![Run(HostCommand::new("systemctl", &["start", unit]))]].concat()
+}
+
+/// Installs units by their names and contents. Their undo stops them together.
+fn install_units(units: &[(&str, &str)], wanted_by: &str) -> Vec<PlanStep> {
+    let files = units.iter().flat_map(|(unit, content)| {
+        let path = format!("/etc/systemd/system/{unit}");
+        let link = format!("/etc/systemd/system/{wanted_by}.wants/{unit}");
+        [file(&path, content), SetLink { path: link.into(), target: path.into() }]
+    });
+    let for_all = |verb| {
+        HostCommand::new(
+            "systemctl",
+            &[verb].into_iter().chain(units.iter().map(|(unit, _)| *unit)).collect::<Vec<_>>(),
+        )
+    };
+    let mut steps = followed_by(HostCommand::new("systemctl", &["daemon-reload"]), files);
+    steps.push(RunAtUndo(for_all("reset-failed").with_absent_code(NOT_LOADED)));
+    steps.push(RunAtUndo(for_all("stop").with_absent_code(NO_SUCH_UNIT)));
     steps
 }
 
@@ -201,36 +224,18 @@ fn new_dnsmasq(route: &DnsRoute, has_systemd: bool) -> Vec<PlanStep> {
     if has_systemd {
         return service(UNIT, &units::dnsmasq(&arguments, PID_FILE), "multi-user.target");
     }
-    background_process(HostCommand { arguments, ..HostCommand::new("dnsmasq", &[]) }, &format!("--pid-file={PID_FILE}"))
+    let stop = stop_process(PID_FILE, &format!("--pid-file={PID_FILE}"), "$pid");
+    vec![RunAtUndo(stop), Run(HostCommand { arguments, ..HostCommand::new("dnsmasq", &[]) })]
 }
 
-fn relay(route: &DnsRoute, has_systemd: bool) -> Vec<PlanStep> {
-    let copy = vec![
-        RunAtUndo(HostCommand::new("rm", &["-f", RELAY_PROGRAM])),
-        Run(HostCommand::shell(&format!(
-            "install -D -m 755 /proc/$PPID/exe {RELAY_PROGRAM} || ! echo With -force, dnsmasq replaces the relay"
-        ))),
-    ];
-    let domains: String = route.domains.iter().map(|domain| format!(" -domain={domain}")).collect();
-    let command = format!("{RELAY_PROGRAM} dns relay -agent={}{domains}", route.server);
-    let start = if has_systemd {
-        service(UNIT, &units::relay(&command), "multi-user.target")
-    } else {
-        let script = format!("cd /; setsid {command} >/dev/null 2>&1 & echo $! >{PID_FILE}");
-        background_process(HostCommand::shell(&script), RELAY_PROGRAM)
-    };
-    [copy, start].concat()
-}
-
-/// Starts a process that is found by [`PID_FILE`]. After a restart of a container another one may have its ID, so it also has
-/// to have `word` in its command line.
-fn background_process(start: HostCommand, word: &str) -> Vec<PlanStep> {
-    let stop = format!(
-        "test -e {PID_FILE} || exit 0; pid=$(cat {PID_FILE}); \
+/// Runs `kill` with these arguments until the process of a PID file has ended. After a restart of a container another one may have
+/// its ID, so it also has to have `word` in its command line.
+fn stop_process(pid_file: &str, word: &str, arguments: &str) -> HostCommand {
+    HostCommand::shell(&format!(
+        "test -e {pid_file} || exit 0; pid=$(cat {pid_file}); \
          while grep -qs -e {word} /proc/$pid/cmdline && test $pid != $$; \
-         do kill $pid || break; sleep 0.1; done; rm {PID_FILE}"
-    );
-    vec![RunAtUndo(HostCommand::shell(&stop)), Run(start)]
+         do kill {arguments} || break; sleep 0.1; done; rm {pid_file}"
+    ))
 }
 
 /// Lets units that resolve names start after the agent, unless that forms a cycle, also with a unit that is not enabled. A file
@@ -253,6 +258,11 @@ fn boot_order() -> Vec<PlanStep> {
 
 /// Puts the forwarder before the host's name servers. These stay, and take over if it fails.
 fn first_name_server(owner: ResolvConfOwner) -> Vec<PlanStep> {
+    first_name_server_with_hook(owner, "")
+}
+
+/// The same, with further lines at the start of dhclient's hook.
+fn first_name_server_with_hook(owner: ResolvConfOwner, further_lines: &str) -> Vec<PlanStep> {
     let add = |path: &str| AddNameServer { path: path.into(), address: FORWARDER };
     let update = HostCommand::new("resolvconf", &["-u"]);
     match owner {
@@ -261,8 +271,9 @@ fn first_name_server(owner: ResolvConfOwner) -> Vec<PlanStep> {
             let prepend = |name| format!("[ -z \"${name}\" ] || {name}=\"{FORWARDER} ${name}\"\n");
             let lines = ["new_domain_name_servers", "new_dhcp6_name_servers"].map(prepend).concat();
             // If resolvconf is installed later, it drops all servers after a loopback address.
-            let hook =
-                format!("if [ ! -e {DHCLIENT_HOOKS}/resolvconf ] || [ ! -x /sbin/resolvconf ]; then\n{lines}fi\n");
+            let hook = format!(
+                "if [ ! -e {DHCLIENT_HOOKS}/resolvconf ] || [ ! -x /sbin/resolvconf ]; then\n{further_lines}{lines}fi\n"
+            );
             // The line is what the hook writes at the next renewal. It is removed last, when no renewal brings it back.
             vec![add(RESOLV_CONF), file(format!("{DHCLIENT_HOOKS}/usher-dns"), &hook)]
         }

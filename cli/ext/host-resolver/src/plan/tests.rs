@@ -4,6 +4,10 @@ use super::{ResolvConfOwner::*, ResolverKind::*, *};
 
 /// The summaries of the steps, with the contents of files.
 fn text(kind: ResolverKind) -> String {
+    text_of(HostResolver::of_kind(kind))
+}
+
+fn text_of(resolver: HostResolver) -> String {
     let route =
         DnsRoute { domains: ["consul", "corp"].map(|it| it.parse().unwrap()).into(), server: (FORWARDER, 8600).into() };
     let line = |step: &PlanStep| match step {
@@ -15,7 +19,13 @@ fn text(kind: ResolverKind) -> String {
         RunAtUndo(command) => format!("at undo {command}\n"),
         _ => step.summary().unwrap() + "\n",
     };
-    ResolverPlan::new(HostResolver::of_kind(kind), &route).steps.iter().map(line).collect()
+    ResolverPlan::new(resolver, &route).steps.iter().map(line).collect()
+}
+
+#[track_caller]
+fn assert_in_order(text: &str, parts: &[&str]) {
+    let rest = parts.iter().try_fold(text, |rest, part| Some(rest.split_once(part)?.1));
+    assert!(rest.is_some() && !text.contains("usher.service"), "{parts:?}\n{text}");
 }
 
 #[test]
@@ -55,9 +65,7 @@ fn on_linux_the_forwarder_works_before_applications_use_it() {
         (NewForwarder { owner: Nobody, has_systemd: false }, &["kill $pid", "run dnsmasq --", "to /etc/resolv.conf\n"]),
     ];
     for (kind, parts) in table {
-        let text = text(kind);
-        let in_order = parts.iter().try_fold(text.as_str(), |rest, part| Some(rest.split_once(part)?.1));
-        assert!(in_order.is_some() && !text.contains("usher.service"), "{parts:?}\n{text}");
+        assert_in_order(&text(kind), parts);
     }
     for kind in
         [resolved(StubListener::InUse, false), NetworkManager { is_queried: true }, Dnsmasq { owner: None }, Unbound]
@@ -65,6 +73,32 @@ fn on_linux_the_forwarder_works_before_applications_use_it() {
         assert!(!text(kind).contains("resolv.conf") && !text(kind).contains("strict-order"), "{kind:?}");
     }
     assert_eq!(text(AgentItself), "");
+}
+
+#[test]
+fn the_relay_runs_before_its_keeper_and_the_servers_return_before_it_stops() {
+    let relay = "dns relay -alone -agent=127.0.0.1:8600 -domain=consul -domain=corp";
+    let (route, line, undo) =
+        ("run ip route replace local 169.254.86.53", "add nameserver 127.0.0.1", "at undo sh -c 'if grep");
+    let [start, keep] = ["usher-dns", "usher-dns-keeper"].map(|unit| format!("run systemctl restart {unit}.service"));
+    let table: [(ResolverKind, &[&str]); 3] = [
+        (
+            NetworkManager { is_queried: false },
+            &[route, "FreeBind=yes", relay, &start, line, undo, "ExecStopPost", &keep],
+        ),
+        (NewForwarder { owner: Dhclient, has_systemd: true }, &[relay, &start, line, "make_resolv_conf", undo, &keep]),
+        (
+            NewForwarder { owner: Nobody, has_systemd: false },
+            &[route, relay, line, undo, "umount", "mount --bind", "-keep-alone=/run/usher-dns.resolv.conf"],
+        ),
+    ];
+    for (kind, parts) in table {
+        let first = HostResolver { uses_relay: true, ..HostResolver::of_kind(kind) };
+        assert_in_order(&text_of(HostResolver { is_relay_alone: true, ..first }), parts);
+        assert_in_order(&text_of(first), &["dns relay -agent", line]);
+        assert!(!text_of(first).contains("169.254") && !text_of(first).contains("alone"), "{kind:?}");
+        assert_eq!(text_of(first).contains("-keep-first"), matches!(kind, NetworkManager { .. }));
+    }
 }
 
 #[test]

@@ -4,7 +4,14 @@
 
 use usher_platform::net::RESOLVER_LINK;
 
-use crate::route::DnsRoute;
+use super::UNIT;
+use crate::{
+    hidden_servers::SHARED_ADDRESS,
+    relay::RECEIVE_BUFFER_BYTES,
+    route::{DNS_PORT, DnsRoute},
+};
+
+pub(super) const SOCKET_UNIT: &str = "usher-dns.socket";
 
 /// The network link that carries the route for systemd-resolved.
 pub(super) const LINK: &str = RESOLVER_LINK;
@@ -75,18 +82,72 @@ pub(super) fn dnsmasq(arguments: &[String], pid_file: &str) -> String {
 }
 
 /// The version makes the plan of a later one differ, so that it replaces the copy of the program.
-pub(super) fn relay(command: &str) -> String {
+fn relay_service(command: &str) -> String {
     let version = env!("CARGO_PKG_VERSION");
-    let service = format!(
+    format!(
         "Type=notify
 # A copy of Usher {version}. It changes to the user nobody when it listens.
 ExecStart={command}
 NoNewPrivileges=yes
 Restart=always
+RestartSec=250ms
+WatchdogSec=3
+WatchdogSignal=SIGKILL
+"
+    )
+}
+
+pub(super) fn first_relay(command: &str) -> String {
+    unit("", &relay_service(command))
+}
+
+/// The host has no names without such a unit, so it starts before all ordinary ones, and stops after them.
+fn essential_unit(dependencies: &str, service: &str) -> String {
+    let order = "DefaultDependencies=no
+After=local-fs.target
+Before=sysinit.target shutdown.target
+Conflicts=shutdown.target
+";
+    unit(&format!("{order}{dependencies}"), &format!("{service}OOMScoreAdjust=-900\n"))
+}
+
+pub(super) fn only_relay(command: &str) -> String {
+    essential_unit(&format!("Requires={SOCKET_UNIT}\nAfter={SOCKET_UNIT}\n"), &relay_service(command))
+}
+
+/// Queries wait in these sockets while the relay starts or restarts.
+pub(super) fn relay_socket() -> String {
+    format!(
+        "[Unit]
+Description=Usher, sockets of the DNS relay
+DefaultDependencies=no
+Before=shutdown.target
+Conflicts=shutdown.target
+
+[Socket]
+ListenDatagram={SHARED_ADDRESS}:{DNS_PORT}
+ListenStream={SHARED_ADDRESS}:{DNS_PORT}
+FreeBind=yes
+ReceiveBuffer={RECEIVE_BUFFER_BYTES}
+TriggerLimitIntervalSec=0
+"
+    )
+}
+
+pub(super) fn keeper(command: &str, reveal_script: &str) -> String {
+    let reveal_script = reveal_script.replace('$', "$$");
+    let service = format!(
+        "Type=notify
+ExecStart={command}
+# The other name servers return whenever it stops or cannot start, but not for a restart.
+ExecStopPost=sh -c 'test \"$$EXIT_STATUS\" = KILL || {reveal_script}'
+RestartKillSignal=SIGKILL
+SuccessExitStatus=SIGKILL
+Restart=always
 RestartSec=1
 "
     );
-    unit("", &service)
+    essential_unit(&format!("After={UNIT}\n"), &service)
 }
 
 pub(super) fn line_keeper(program: &str) -> String {

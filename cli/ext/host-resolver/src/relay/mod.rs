@@ -1,197 +1,190 @@
-//! The relay: the first name server of a host that has no resolver of its own.
+//! The relay: the name server of a host that has no resolver of its own.
 //!
-//! It sends the route's domains to the agent, and all other queries where the C library would have sent them. It has no cache,
-//! and passes messages on unchanged. The other name servers stay in `resolv.conf`, for containers and as a fallback.
+//! ```text
+//!   listener ─► admission ─► query ─┬─► the route's domains: agent_client
+//!                                   └─► other names: server_list ─► upstream
+//! ```
 //!
-//! The relay is used instead of the agent on port 53, or dnsmasq. Other names do not depend on the agent, follow DHCP,
-//! and still resolve if the relay fails. dnsmasq ignores either the order of the servers, or that a port is closed.
+//! It has no cache, and changes nothing in a query but its cookie. It is used instead of the agent on port 53, or dnsmasq: other
+//! names do not depend on the agent, and follow DHCP. dnsmasq ignores either the order of the servers, or that a port is closed.
 
-mod failover;
-mod line_keeper;
+mod admission;
+mod agent_client;
+mod failure_log;
+mod inflight;
+mod listener;
+mod query;
+mod server_list;
 #[cfg(test)]
 #[cfg(target_os = "linux")]
 mod tests;
 mod transport;
+mod upstream;
 
 use std::{
-    convert::Infallible,
     fs, io,
-    net::{SocketAddr, ToSocketAddrs as _},
+    net::{IpAddr, SocketAddr},
     path::PathBuf,
     sync::Arc,
     time::Duration,
 };
 
-use hickory_proto::{
-    op::{Header, Message, MessageType, Query, ResponseCode},
-    rr::{Name, RecordType},
-    serialize::binary::{BinDecodable as _, BinDecoder},
-};
-use tokio::{
-    net::{TcpListener, TcpStream, UdpSocket},
-    sync::Semaphore,
-    time::{Instant, sleep, timeout},
-};
-use usher_platform::{net::bind_udp, optional_call::SO_RCVBUF, tasks};
+use hickory_proto::rr::Name;
+use socket2::Socket;
+use tokio::{task::JoinSet, time::timeout};
+use usher_platform::{process::open_file_limit, tasks::TaskSet};
 
-pub use self::line_keeper::keep_relay_first;
 use self::{
-    failover::ServerGroup,
-    transport::{MAX_MESSAGE_BYTES, RelayTransport, read_message, write_message},
+    admission::RelayClient,
+    agent_client::AgentClient,
+    inflight::InflightLimit,
+    listener::RelayListener,
+    query::{Rejection, RelayQuery, with_recursion_available},
+    server_list::ServerList,
+    transport::RelayTransport,
+    upstream::UpstreamServers,
+};
+pub(crate) use self::{
+    listener::RECEIVE_BUFFER_BYTES,
+    query::{empty_query, probe_query},
+    server_list::socket_address,
+    transport::{any_source, exchange_datagrams},
 };
 use crate::{
     detection::{FORWARDER, MAX_SERVERS},
-    facts::RESOLV_CONF,
+    facts::{RESOLV_CONF, SAVED_SERVERS},
+    hidden_servers::SHARED_ADDRESS,
     route::{DNS_PORT, DnsRoute},
 };
 
-/// Time for a former resolver to release the port.
-const BIND_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause after a socket has failed.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Time after which a silent TCP client is disconnected.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes of queries that can wait in a burst, as far as the system allows.
-const RECEIVE_BUFFER: usize = 4 << 20;
-const MAX_CONNECTIONS: usize = 1024;
-/// The bounds that the C library puts on `options timeout`, in seconds.
-const MIN_TIMEOUT: u32 = 1;
-const MAX_TIMEOUT: u32 = 30;
-/// The byte of the header that has the flag RA and the response code (RFC 1035 4.1.1).
-const STATUS_BYTE: usize = 3;
-const RECURSION_AVAILABLE: u8 = 0x80;
+/// Queries in progress for the agent, and as many for other servers. At the limit the oldest is dropped, and its client retries.
+const MAX_QUERIES: usize = 4096;
+/// For this number of queries there is one TCP connection.
+const QUERIES_PER_CONNECTION: usize = 4;
+/// The part of a client's timeout that one server gets, so that the response of the next one, or SERVFAIL, is still in time.
+const TIMEOUT_SHARE: f64 = 0.9;
+/// Time that queries in progress have when the relay stops. New ones wait in the sockets of the service manager meanwhile.
+const DRAIN_TIME: Duration = Duration::from_millis(300);
+
+/// The relay's place in `resolv.conf`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RelayPlacement {
+    /// On loopback, before the other name servers.
+    First,
+    /// Also at [`SHARED_ADDRESS`], with the other name servers hidden.
+    Alone,
+}
 
 /// A relay that has its sockets.
 pub struct DnsRelay {
-    udp: UdpSocket,
-    tcp: TcpListener,
-    domains: Vec<Name>,
-    agent: SocketAddr,
-    resolv_conf: PathBuf,
-    /// Separate, so that an agent that hangs takes nothing from other names.
-    of_agent: ServerGroup,
-    of_host: ServerGroup,
+    listeners: Vec<RelayListener>,
+    router: QueryRouter,
 }
 
 impl DnsRelay {
-    pub async fn bind(route: &DnsRoute) -> io::Result<Self> {
-        let deadline = Instant::now() + BIND_TIMEOUT;
-        loop {
-            match Self::bind_at((FORWARDER, DNS_PORT).into(), route, RESOLV_CONF.into()).await {
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => {
-                    sleep(RETRY_PAUSE).await
-                }
-                result => return result,
-            }
+    /// `inherited` has the sockets of the shared address if a service manager holds them.
+    pub async fn bind(route: &DnsRoute, placement: RelayPlacement, inherited: Vec<Socket>) -> io::Result<Self> {
+        let own = (FORWARDER, DNS_PORT).into();
+        let mut listeners = vec![RelayListener::bind(own).await?];
+        if placement == RelayPlacement::Alone {
+            listeners.push(if inherited.is_empty() {
+                RelayListener::bind((SHARED_ADDRESS, DNS_PORT).into()).await?
+            } else {
+                RelayListener::adopt(inherited)?
+            });
         }
+        // A query has a socket for the agent, or one for each other server. One share is for the connections and the rest.
+        let files = open_file_limit().and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
+        let max_queries = MAX_QUERIES.min(files / (MAX_SERVERS + 2));
+        Ok(Self { listeners, router: QueryRouter::new(route, placement, own, RESOLV_CONF.into(), max_queries)? })
     }
 
-    async fn bind_at(address: SocketAddr, route: &DnsRoute, resolv_conf: PathBuf) -> io::Result<Self> {
-        let domains: Result<_, _> = route.domains.iter().map(|domain| Name::from_ascii(format!("{domain}."))).collect();
-        let udp = bind_udp(address)?;
-        SO_RCVBUF.best_effort(udp.set_recv_buffer_size(RECEIVE_BUFFER));
-        udp.set_nonblocking(true)?;
-        Ok(Self {
-            udp: UdpSocket::from_std(udp.into())?,
-            tcp: TcpListener::bind(address).await?,
-            domains: domains.map_err(io::Error::other)?,
-            agent: route.server,
-            resolv_conf,
-            of_agent: ServerGroup::new(),
-            of_host: ServerGroup::new(),
-        })
-    }
-
-    pub async fn serve(self) -> io::Result<Infallible> {
-        let relay = Arc::new(self);
+    /// Runs until `stop` resolves, or a socket fails.
+    pub async fn serve(self, stop: impl Future<Output = ()>) -> io::Result<()> {
+        let (router, queries) = (Arc::new(self.router), TaskSet::default());
+        // As tasks, the listeners take turns with the queries that they have accepted.
+        let mut listeners = JoinSet::new();
+        for listener in self.listeners.into_iter().map(Arc::new) {
+            listeners.spawn(listener.clone().serve_udp(router.clone(), queries.clone()));
+            listeners.spawn(listener.serve_tcp(router.clone()));
+        }
         tokio::select! {
-            failure = relay.serve_udp() => failure,
-            never = relay.serve_tcp() => Ok(never),
+            Some(ended) = listeners.join_next() => return ended?.map(|never| match never {}),
+            () = stop => listeners.abort_all(),
         }
-    }
-
-    async fn serve_udp(self: &Arc<Self>) -> io::Result<Infallible> {
-        let mut buffer = Vec::with_capacity(MAX_MESSAGE_BYTES);
-        loop {
-            buffer.clear();
-            let (_, client) = self.udp.recv_buf_from(&mut buffer).await?;
-            let (relay, query) = (self.clone(), buffer.clone());
-            tasks::spawn(async move {
-                if let Some(response) = relay.respond(&query, RelayTransport::Udp).await {
-                    let _client_retries = relay.udp.send_to(&response, client).await;
-                }
-            });
+        if router.placement == RelayPlacement::Alone {
+            queries.close();
+            let _others_retry = timeout(DRAIN_TIME, queries.wait()).await;
         }
-    }
-
-    async fn serve_tcp(self: &Arc<Self>) -> Infallible {
-        let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-        loop {
-            let Ok((stream, _)) = self.tcp.accept().await else {
-                sleep(RETRY_PAUSE).await;
-                continue;
-            };
-            // A client whose connection is closed tries the next name server.
-            let Ok(permit) = connections.clone().try_acquire_owned() else { continue };
-            let relay = self.clone();
-            tasks::spawn(async move {
-                let _closed = relay.serve_connection(stream).await;
-                drop(permit);
-            });
-        }
-    }
-
-    async fn serve_connection(&self, mut stream: TcpStream) -> io::Result<()> {
-        stream.set_nodelay(true)?;
-        loop {
-            let query = timeout(IDLE_TIMEOUT, read_message(&mut stream)).await??;
-            let Some(response) = self.respond(&query, RelayTransport::Tcp).await else { return Ok(()) };
-            timeout(IDLE_TIMEOUT, write_message(&mut stream, &response)).await??;
-        }
-    }
-
-    /// `None` for what is no query, and for a zone transfer, which has several responses.
-    async fn respond(&self, query: &[u8], transport: RelayTransport) -> Option<Vec<u8>> {
-        let mut decoder = BinDecoder::new(query);
-        let header = Header::read(&mut decoder).ok().filter(|it| it.metadata.message_type == MessageType::Query)?;
-        let question = Query::read(&mut decoder).ok()?;
-        if transport == RelayTransport::Tcp && matches!(question.query_type(), RecordType::AXFR | RecordType::IXFR) {
-            return None;
-        }
-        let (servers, timeout) = self.name_servers();
-        let response = if self.domains.iter().any(|domain| domain.zone_of(question.name())) {
-            self.of_agent.ask(&[self.agent], timeout, query, transport).await.map(with_recursion_available)
-        } else {
-            self.of_host.ask(&servers, timeout, query, transport).await
-        };
-        response.or_else(|| {
-            let mut failure = Message::error_msg(header.metadata.id, header.metadata.op_code, ResponseCode::ServFail);
-            failure.metadata.recursion_desired = header.metadata.recursion_desired;
-            failure.add_query(question).to_vec().ok()
-        })
-    }
-
-    /// The host's other name servers, and the time that clients wait for each. The file is read for each query, because no
-    /// event reports a change of one that is mounted into a container. If that fails, clients get SERVFAIL and fall back.
-    fn name_servers(&self) -> (Vec<SocketAddr>, Duration) {
-        let (settings, _ignored) =
-            resolv_conf::Config::parse_with_errors(&fs::read(&self.resolv_conf).unwrap_or_default());
-        let own = self.udp.local_addr().unwrap_or((FORWARDER, DNS_PORT).into());
-        // As text, an IPv6 address keeps its interface.
-        let servers =
-            settings.nameservers.iter().filter_map(|it| (it.to_string(), own.port()).to_socket_addrs().ok()?.next());
-        let others = servers.filter(|server| server.ip().to_canonical() != own.ip() && !server.ip().is_unspecified());
-        (
-            others.take(MAX_SERVERS).collect(),
-            Duration::from_secs(settings.timeout.clamp(MIN_TIMEOUT, MAX_TIMEOUT).into()),
-        )
+        Ok(())
     }
 }
 
-/// Without this flag, programs such as `nslookup` go on to the next name server.
-fn with_recursion_available(mut response: Vec<u8>) -> Vec<u8> {
-    if let Some(flags) = response.get_mut(STATUS_BYTE) {
-        *flags |= RECURSION_AVAILABLE;
+/// Sends each query to its server.
+struct QueryRouter {
+    domains: Vec<Name>,
+    placement: RelayPlacement,
+    /// The address on loopback. The other name servers have its port.
+    own: SocketAddr,
+    resolv_conf: PathBuf,
+    agent: AgentClient,
+    /// The address from which the agent gets the queries of containers. It trusts loopback with more, and returns addresses that
+    /// are valid only there.
+    container_source: IpAddr,
+    upstream: UpstreamServers,
+    /// Separate, so that an agent that hangs takes nothing from other names.
+    agent_queries: InflightLimit,
+    other_queries: InflightLimit,
+    connections: InflightLimit,
+}
+
+impl QueryRouter {
+    fn new(
+        route: &DnsRoute,
+        placement: RelayPlacement,
+        own: SocketAddr,
+        resolv_conf: PathBuf,
+        max_queries: usize,
+    ) -> io::Result<Self> {
+        let domains: Result<_, _> = route.domains.iter().map(|domain| Name::from_ascii(format!("{domain}."))).collect();
+        Ok(Self {
+            domains: domains.map_err(io::Error::other)?,
+            placement,
+            own,
+            resolv_conf,
+            agent: AgentClient::new(route.server),
+            container_source: SHARED_ADDRESS.into(),
+            upstream: UpstreamServers::default(),
+            agent_queries: InflightLimit::new(max_queries),
+            other_queries: InflightLimit::new(max_queries),
+            connections: InflightLimit::new(max_queries.div_ceil(QUERIES_PER_CONNECTION)),
+        })
     }
-    response
+
+    /// `None` for what is no query, for a query that has been displaced, and for a zone transfer, which has several responses.
+    async fn respond(&self, packet: Vec<u8>, client: RelayClient, transport: RelayTransport) -> Option<Vec<u8>> {
+        let query = match RelayQuery::parse(packet) {
+            Ok(query) if transport == RelayTransport::Tcp && query.is_zone_transfer() => return None,
+            Ok(query) => query,
+            Err(Rejection::Malformed(response)) => return Some(response),
+            Err(Rejection::NoQuery) => return None,
+        };
+        let ServerList { servers, timeout } = self.read_server_list();
+        let patience = timeout.mul_f64(TIMEOUT_SHARE);
+        let response = if self.domains.iter().any(|domain| domain.zone_of(query.qname())) {
+            let source = (client == RelayClient::Container).then_some(self.container_source);
+            let response = self.agent_queries.run(self.agent.ask(&query.packet, transport, source, patience)).await?;
+            response.map(with_recursion_available)
+        } else {
+            self.other_queries.run(self.upstream.ask(&servers, &query, transport, (patience, timeout))).await?
+        };
+        response.or_else(|| query.server_failure())
+    }
+
+    /// The file is read for each query, because no event reports a change of one that is mounted into a container. One that cannot
+    /// be read has no servers.
+    fn read_server_list(&self) -> ServerList {
+        let content = fs::read(&self.resolv_conf).unwrap_or_default();
+        ServerList::parse(&content, self.placement, self.own, || fs::read(SAVED_SERVERS).unwrap_or_default())
+    }
 }

@@ -1,79 +1,277 @@
 //! A relay before name servers on loopback addresses.
 
-use hickory_proto::op::ResponseCode::{NXDomain, NoError, Refused, ServFail, YXDomain};
+use std::{
+    future::pending,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use futures_util::future::join_all;
+use hickory_proto::{
+    op::{
+        Edns, Message, Query,
+        ResponseCode::{self, NXDomain, NoError, Refused, ServFail, YXDomain},
+    },
+    rr::{RecordType, rdata::opt::EdnsOption},
+};
+use parking_lot::Mutex;
 use tempfile::NamedTempFile;
+use tokio::{
+    net::{TcpListener, TcpStream, UdpSocket},
+    time::sleep,
+};
 use usher_tests::{poll::MAX_WAIT, ports::free_port};
 
-use super::*;
+use super::{
+    transport::{read_message, write_message},
+    *,
+};
 
 /// The last bytes of the addresses.
 const RELAY: u8 = 1;
 const AGENT: u8 = 2;
-const SLOW: u8 = 3;
+const FIRST: u8 = 3;
 const DENYING: u8 = 4;
 const REFUSING: u8 = 5;
 const SILENT: u8 = 6;
 const STOPPED: u8 = 7;
+const TRANSPORTS: [RelayTransport; 2] = [RelayTransport::Udp, RelayTransport::Tcp];
+const SERVICE: &str = "web.service.CONSUL.";
+/// A name that every fake server leaves unanswered, and one that takes longer than a silent server is waited for.
+const LOST_NAME: &str = "lost.";
+const SLOW_NAME: &str = "slow.";
+const SLOW_NAME_DELAY: Duration = Duration::from_millis(1500);
 
-/// Starts a name server that is known by its response code.
-async fn start_server(address: SocketAddr, code: ResponseCode, delay: Duration) {
-    let (udp, tcp) = (UdpSocket::bind(address).await.unwrap(), TcpListener::bind(address).await.unwrap());
-    let respond = move |query: &[u8]| {
+/// A name server that is known by its response code, and returns the options of each query.
+struct FakeServer {
+    code: ResponseCode,
+    is_silent: AtomicBool,
+    /// The source and the name of each query.
+    received: Mutex<Vec<(IpAddr, String)>>,
+}
+
+impl FakeServer {
+    async fn respond(&self, query: &[u8], client: SocketAddr) -> Vec<u8> {
         let mut response = Message::from_vec(query).unwrap().into_response();
-        response.metadata.response_code = code;
-        response.to_vec().unwrap()
-    };
-    tokio::spawn(async move {
-        let mut query = [0; 512];
-        loop {
-            tokio::select! {
-                Ok((length, client)) = udp.recv_from(&mut query) => {
-                    sleep(delay).await;
-                    udp.send_to(&respond(&query[..length]), client).await.unwrap();
-                }
-                Ok((mut stream, _)) = tcp.accept() => {
-                    sleep(delay).await;
-                    let query = read_message(&mut stream).await.unwrap();
-                    write_message(&mut stream, &respond(&query)).await.unwrap();
-                }
-            }
+        let name = response.queries[0].name().to_string();
+        self.received.lock().push((client.ip(), name.clone()));
+        if self.is_silent.load(Ordering::Relaxed) || name.starts_with(LOST_NAME) {
+            pending::<()>().await;
         }
-    });
+        if name == SLOW_NAME && self.code != NXDomain {
+            sleep(SLOW_NAME_DELAY).await;
+        }
+        response.metadata.response_code = self.code;
+        response.to_vec().unwrap()
+    }
+
+    async fn wait_for_queries(&self, count: usize) {
+        in_time(async {
+            while self.received.lock().len() < count {
+                sleep(Duration::from_millis(5)).await;
+            }
+        })
+        .await;
+    }
+}
+
+struct TestRelay {
+    port: u16,
+    resolv_conf: NamedTempFile,
+}
+
+impl TestRelay {
+    async fn start(max_queries: usize) -> Self {
+        let relay = Self { port: free_port(), resolv_conf: NamedTempFile::new().unwrap() };
+        let listeners = vec![RelayListener::bind(relay.address(RELAY)).await.unwrap()];
+        tokio::spawn(DnsRelay { listeners, router: relay.router(max_queries) }.serve(pending()));
+        relay
+    }
+
+    fn router(&self, max_queries: usize) -> QueryRouter {
+        let route = DnsRoute { domains: vec!["consul".parse().unwrap()], server: self.address(AGENT) };
+        let path = self.resolv_conf.path().into();
+        QueryRouter::new(&route, RelayPlacement::First, self.address(RELAY), path, max_queries).unwrap()
+    }
+
+    fn address(&self, host: u8) -> SocketAddr {
+        ([127, 0, 0, host], self.port).into()
+    }
+
+    fn set_servers(&self, servers: &[u8], timeout_seconds: u32) {
+        let lines: String = [RELAY].iter().chain(servers).map(|host| format!("nameserver 127.0.0.{host}\n")).collect();
+        fs::write(&self.resolv_conf, format!("{lines}options timeout:{timeout_seconds}\n")).unwrap();
+    }
+
+    async fn start_server(&self, host: u8, code: ResponseCode) -> Arc<FakeServer> {
+        let server = Arc::new(FakeServer { code, is_silent: (host == SILENT).into(), received: Mutex::default() });
+        let udp = Arc::new(UdpSocket::bind(self.address(host)).await.unwrap());
+        let tcp = TcpListener::bind(self.address(host)).await.unwrap();
+        let serving = server.clone();
+        tokio::spawn(async move {
+            loop {
+                let (server, udp, mut query) = (serving.clone(), udp.clone(), Vec::with_capacity(512));
+                tokio::select! {
+                    Ok((_, client)) = udp.recv_buf_from(&mut query) => tokio::spawn(async move {
+                        udp.send_to(&server.respond(&query, client).await, client).await.map(drop)
+                    }),
+                    Ok((mut stream, client)) = tcp.accept() => tokio::spawn(async move {
+                        let query = read_message(&mut stream).await?;
+                        write_message(&mut stream, &server.respond(&query, client).await).await
+                    }),
+                };
+            }
+        });
+        server
+    }
+
+    async fn ask(&self, name: &str, transport: RelayTransport) -> Message {
+        let query = query(name);
+        let response = in_time(transport.exchange(self.address(RELAY), &query.to_vec().unwrap())).await.unwrap();
+        let response = Message::from_vec(&response).unwrap();
+        assert_eq!(response.queries, query.queries);
+        response
+    }
+
+    async fn code_of(&self, name: &str) -> ResponseCode {
+        self.ask(name, RelayTransport::Udp).await.metadata.response_code
+    }
+}
+
+/// A query with a cookie.
+fn query(name: &str) -> Message {
+    let mut query = Message::query();
+    query.add_query(Query::query(Name::from_ascii(name).unwrap(), RecordType::A));
+    query.edns.insert(Edns::new()).options_mut().insert(EdnsOption::Unknown(10, b"clientck".to_vec()));
+    query
+}
+
+async fn in_time<T>(work: impl Future<Output = T>) -> T {
+    timeout(MAX_WAIT, work).await.unwrap()
 }
 
 #[tokio::test]
 async fn routed_names_go_to_the_agent_and_others_to_the_first_server_that_works() {
-    let port = free_port();
-    let address = |host| SocketAddr::from(([127, 0, 0, host], port));
-    start_server(address(AGENT), YXDomain, Duration::ZERO).await;
-    start_server(address(SLOW), NoError, Duration::from_millis(20)).await;
-    start_server(address(DENYING), NXDomain, Duration::ZERO).await;
-    start_server(address(REFUSING), Refused, Duration::ZERO).await;
-    start_server(address(SILENT), NoError, Duration::MAX).await;
-    let file = NamedTempFile::new().unwrap();
-    let route = DnsRoute { domains: vec!["consul".parse().unwrap()], server: address(AGENT) };
-    tokio::spawn(DnsRelay::bind_at(address(RELAY), &route, file.path().into()).await.unwrap().serve());
-
-    let table: [(&str, &[u8], u32, ResponseCode); 8] = [
-        ("web.service.CONSUL.", &[SLOW], 30, YXDomain),
-        ("myconsul.", &[SLOW, DENYING], 30, NoError),
-        ("consul.example.", &[DENYING, SLOW], 30, NXDomain),
-        ("example.", &[STOPPED, REFUSING, SLOW], 30, NoError),
+    let relay = TestRelay::start(MAX_QUERIES).await;
+    for (host, code) in
+        [(AGENT, YXDomain), (FIRST, NoError), (DENYING, NXDomain), (REFUSING, Refused), (SILENT, NoError)]
+    {
+        relay.start_server(host, code).await;
+    }
+    let table: [(&str, &[u8], u32, ResponseCode); 9] = [
+        (SERVICE, &[FIRST], 30, YXDomain),
+        ("myconsul.", &[FIRST, DENYING], 30, NoError),
+        ("consul.example.", &[DENYING, FIRST], 30, NXDomain),
+        ("example.", &[STOPPED, REFUSING, FIRST], 30, NoError),
         ("example.", &[SILENT, DENYING], 2, NXDomain),
         ("example.", &[REFUSING, STOPPED], 30, Refused),
-        ("example.", &[STOPPED, STOPPED, STOPPED, SLOW], 30, ServFail),
+        ("example.", &[STOPPED, STOPPED, STOPPED, FIRST], 30, ServFail),
         ("example.", &[], 30, ServFail),
+        ("example.", &[SILENT], 1, ServFail),
     ];
     for (name, servers, seconds, expected) in table {
-        let lines: String = [RELAY].iter().chain(servers).map(|host| format!("nameserver 127.0.0.{host}\n")).collect();
-        fs::write(&file, format!("{lines}options timeout:{seconds}\n")).unwrap();
-        let question = Query::query(Name::from_ascii(name).unwrap(), RecordType::A);
-        let query = Message::query().add_query(question.clone()).to_vec().unwrap();
-        for transport in [RelayTransport::Udp, RelayTransport::Tcp] {
-            let response = timeout(MAX_WAIT, transport.exchange(address(RELAY), &query)).await.unwrap().unwrap();
-            let Message { metadata, queries, .. } = Message::from_vec(&response).unwrap();
-            assert_eq!((metadata.response_code, &queries[0]), (expected, &question), "{servers:?} {transport:?}");
-            assert_eq!(metadata.recursion_available, expected == YXDomain);
+        relay.set_servers(servers, seconds);
+        for transport in TRANSPORTS {
+            let Message { metadata, edns, .. } = relay.ask(name, transport).await;
+            assert_eq!(metadata.response_code, expected, "{servers:?} {transport:?}");
+            assert_eq!(metadata.recursion_available, matches!(expected, YXDomain | ServFail));
+            assert_eq!(edns.unwrap().options().as_ref(), [], "no response has a cookie");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_query_waits_for_an_agent_that_restarts_and_reaches_no_other_server() {
+    for transport in TRANSPORTS {
+        let relay = TestRelay::start(MAX_QUERIES).await;
+        let other = relay.start_server(DENYING, NXDomain).await;
+        relay.set_servers(&[DENYING], 1);
+        assert_eq!(relay.ask(SERVICE, transport).await.metadata.response_code, ServFail);
+
+        // This one has not seen the agent fail.
+        let router = relay.router(MAX_QUERIES);
+        relay.set_servers(&[DENYING], 30);
+        let held = (0..20).map(|_| router.respond(query(SERVICE).to_vec().unwrap(), RelayClient::ThisHost, transport));
+        let restart = async {
+            assert_eq!(relay.code_of("example.").await, NXDomain);
+            relay.start_server(AGENT, YXDomain).await;
+        };
+        for response in in_time(async { tokio::join!(join_all(held), restart) }).await.0 {
+            assert_eq!(Message::from_vec(&response.unwrap()).unwrap().metadata.response_code, YXDomain);
+        }
+        assert_eq!(other.received.lock().len(), 1);
+    }
+}
+
+/// The relay's own timeout is 30 s here, so only the probes can find the silence.
+#[tokio::test]
+async fn a_silent_server_is_passed_over_and_one_that_is_slow_for_a_name_is_not() {
+    let over = async |transport| {
+        let relay = TestRelay::start(MAX_QUERIES).await;
+        let first = relay.start_server(FIRST, NoError).await;
+        let second = relay.start_server(DENYING, NXDomain).await;
+        relay.set_servers(&[FIRST, DENYING], 30);
+        for name in ["example.", SLOW_NAME] {
+            assert_eq!(relay.ask(name, transport).await.metadata.response_code, NoError, "{name}");
+        }
+        assert_eq!(*second.received.lock(), []);
+
+        first.is_silent.store(true, Ordering::Relaxed);
+        for _ in 0..3 {
+            let response = timeout(Duration::from_secs(25), relay.ask("example.", transport)).await.unwrap();
+            assert_eq!(response.metadata.response_code, NXDomain);
+        }
+        first.is_silent.store(false, Ordering::Relaxed);
+        in_time(async { while relay.ask("example.", transport).await.metadata.response_code != NoError {} }).await;
+        assert_eq!(relay.ask(SLOW_NAME, transport).await.metadata.response_code, NoError);
+    };
+    join_all(TRANSPORTS.map(over)).await;
+}
+
+#[tokio::test]
+async fn a_burst_of_unanswered_queries_takes_no_name_from_others() {
+    let relay = TestRelay::start(8).await;
+    let servers = [relay.start_server(FIRST, NoError).await, relay.start_server(AGENT, YXDomain).await];
+    relay.set_servers(&[FIRST], 30);
+    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let mut connections = Vec::new();
+    for count in 1..=20 {
+        for (name, server) in [LOST_NAME, "lost.consul."].into_iter().zip(&servers) {
+            socket.send_to(&query(name).to_vec().unwrap(), relay.address(RELAY)).await.unwrap();
+            server.wait_for_queries(count).await;
+        }
+        connections.push(TcpStream::connect(relay.address(RELAY)).await.unwrap());
+    }
+    for transport in TRANSPORTS {
+        assert_eq!(relay.ask("example.", transport).await.metadata.response_code, NoError);
+        assert_eq!(relay.ask(SERVICE, transport).await.metadata.response_code, YXDomain);
+    }
+}
+
+#[tokio::test]
+async fn a_held_query_delays_no_other_on_its_connection() {
+    let relay = TestRelay::start(MAX_QUERIES).await;
+    relay.start_server(FIRST, NoError).await;
+    relay.set_servers(&[FIRST], 30);
+    let mut stream = TcpStream::connect(relay.address(RELAY)).await.unwrap();
+    for name in [SERVICE, "example."] {
+        write_message(&mut stream, &query(name).to_vec().unwrap()).await.unwrap();
+    }
+    let response = Message::from_vec(&in_time(read_message(&mut stream)).await.unwrap()).unwrap();
+    assert_eq!(response.queries[0].name().to_string(), "example.");
+}
+
+#[tokio::test]
+async fn the_agent_does_not_take_a_container_for_its_own_host() {
+    let relay = TestRelay::start(MAX_QUERIES).await;
+    let agent = relay.start_server(AGENT, YXDomain).await;
+    relay.set_servers(&[], 30);
+    let of_containers = IpAddr::from([127, 0, 0, 53]);
+    let router = QueryRouter { container_source: of_containers, ..relay.router(MAX_QUERIES) };
+    for transport in TRANSPORTS {
+        for client in [RelayClient::ThisHost, RelayClient::Container] {
+            in_time(router.respond(query(SERVICE).to_vec().unwrap(), client, transport)).await.unwrap();
+            let (source, _) = agent.received.lock().pop().unwrap();
+            assert_eq!(source == of_containers, client == RelayClient::Container);
         }
     }
 }

@@ -5,11 +5,21 @@ use std::{fs, io, path::Path};
 use super::names::{mark_crash_point, remove_file, rename};
 
 #[cfg(not(linux))]
-pub fn watch_directory(
-    _directory: &Path,
-    _on_change: impl FnMut() -> io::Result<()>,
-) -> io::Result<std::convert::Infallible> {
-    Err(crate::system::unavailable("watching a directory"))
+pub enum DirectoryWatch {}
+
+#[cfg(not(linux))]
+impl DirectoryWatch {
+    pub fn open() -> io::Result<Self> {
+        Err(crate::system::unavailable("watching a directory"))
+    }
+
+    pub fn add(&self, _directory: &Path) -> io::Result<()> {
+        match *self {}
+    }
+
+    pub async fn next(&self) -> io::Result<()> {
+        match *self {}
+    }
 }
 
 /// Swaps two files; `path` is never missing meanwhile. `Unsupported` if the file system has no hard links. A crash may

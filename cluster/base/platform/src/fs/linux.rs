@@ -1,13 +1,13 @@
 //! Calls for files that only Linux has.
 
 use std::{
-    convert::Infallible,
     fs::File,
     io::{self, Read as _},
     path::Path,
 };
 
 use rustix::fs::{Advice, CWD, RenameFlags, fadvise, inotify, renameat_with};
+use tokio::io::{Interest, unix::AsyncFd};
 
 use super::{fallback, names::mark_crash_point};
 use crate::optional_call::{FADVISE, RENAME_EXCHANGE};
@@ -26,12 +26,25 @@ pub(crate) fn start_write_back(file: &File) {
     FADVISE.best_effort(fadvise(file, 0, None, Advice::DontNeed));
 }
 
-/// Calls `on_change` at once, and whenever a file in the directory has been written or replaced. It blocks the thread.
-pub fn watch_directory(directory: &Path, mut on_change: impl FnMut() -> io::Result<()>) -> io::Result<Infallible> {
-    let mut events = File::from(inotify::init(inotify::CreateFlags::CLOEXEC)?);
-    inotify::add_watch(&events, directory, inotify::WatchFlags::CLOSE_WRITE | inotify::WatchFlags::MOVED_TO)?;
-    loop {
-        on_change()?;
-        let _length = events.read(&mut [0; 4096])?;
+/// A subscription to the files that have been written or replaced in some directories (inotify(7)).
+pub struct DirectoryWatch(AsyncFd<File>);
+
+impl DirectoryWatch {
+    /// Must be called within a runtime.
+    pub fn open() -> io::Result<Self> {
+        let events = File::from(inotify::init(inotify::CreateFlags::CLOEXEC | inotify::CreateFlags::NONBLOCK)?);
+        // SAFETY: a `File` keeps its descriptor open and unchanged until it is dropped.
+        Ok(Self(unsafe { AsyncFd::register_with_interest(events, Interest::READABLE) }?))
+    }
+
+    /// Does nothing for a directory that is watched already.
+    pub fn add(&self, directory: &Path) -> io::Result<()> {
+        inotify::add_watch(&self.0, directory, inotify::WatchFlags::CLOSE_WRITE | inotify::WatchFlags::MOVED_TO)?;
+        Ok(())
+    }
+
+    /// Resolves when there has been a change since the last call.
+    pub async fn next(&self) -> io::Result<()> {
+        self.0.async_io(Interest::READABLE, |mut events| events.read(&mut [0; 4096])).await.map(drop)
     }
 }

@@ -21,11 +21,11 @@ mod windows;
 use std::{fs::File, io, path::Path};
 
 #[cfg(not(linux))]
-pub use self::fallback::watch_directory;
+pub use self::fallback::DirectoryWatch;
 #[cfg(not(linux))]
 pub(crate) use self::fallback::{exchange, start_write_back};
 #[cfg(linux)]
-pub use self::linux::watch_directory;
+pub use self::linux::DirectoryWatch;
 #[cfg(linux)]
 pub(crate) use self::linux::{exchange, start_write_back};
 pub(crate) use self::system::{open_directory, restrict_to_owner};
@@ -59,6 +59,14 @@ pub fn create(path: &Path, if_exists: IfExists, mode: u32) -> io::Result<File> {
     options.read(true).create(true).create_new(if_exists == IfExists::Fail).truncate(if_exists == IfExists::Truncate);
     options.write(if_exists != IfExists::Append).append(if_exists == IfExists::Append);
     system::open(&mut options, path, if_exists == IfExists::Fail, mode)
+}
+
+/// Opens a file for reading. If it is a FIFO or a device, neither this call nor a read waits.
+pub fn open_without_waiting(path: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::custom_flags(&mut options, libc::O_NONBLOCK | libc::O_NOCTTY);
+    options.read(true).open(path)
 }
 
 #[cfg(test)]

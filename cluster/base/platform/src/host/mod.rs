@@ -25,7 +25,10 @@ pub(crate) use self::windows::version as windows_version;
 pub use self::windows::{
     group_id, kernel_version, name, process_usage, resolver_settings, use_builtin_name_sources, user_id,
 };
-pub use self::{resolvers::ResolverSettings, usage::ProcessUsage};
+pub use self::{
+    resolvers::{HIDDEN_SERVER_KEYWORD, ResolverSettings},
+    usage::ProcessUsage,
+};
 use crate::system::{IS_LINUX, unavailable};
 
 /// The path of one of Linux's reports, such as `meminfo` or `self/task`.

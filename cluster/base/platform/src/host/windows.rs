@@ -54,7 +54,7 @@ pub fn resolver_settings() -> io::Result<ResolverSettings> {
             }
         }
     }
-    Ok(ResolverSettings { servers, rotates: false })
+    Ok(ResolverSettings { servers, ..ResolverSettings::default() })
 }
 
 /// Lookups load no modules here.

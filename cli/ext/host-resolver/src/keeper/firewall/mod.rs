@@ -1,0 +1,153 @@
+//! Opens the host's firewall for the relay's shared address, and for nothing else.
+//!
+//! A container's queries to a name server are forwarded, and its engine permits that. Those to the relay are input. A packet has to
+//! pass every chain at that hook, so each one that can drop packets gets rules of its own. The relay itself turns other hosts away.
+
+mod iptables;
+mod nftables;
+
+use std::{fs, time::Duration};
+
+use tokio::time::Instant;
+use usher_platform::net::FirewallEvents;
+
+use self::iptables::IptablesVariant;
+use crate::{executor::CommandFailure, local_host::output_of, step::HostCommand};
+
+/// The comment of each rule.
+const RULE_COMMENT: &str = "usher-dns";
+const PROTOCOLS: [&str; 2] = ["udp", "tcp"];
+/// Lists the tables of legacy iptables, which reports no changes.
+const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
+/// Intervals at which the rules are read without an event, with and without legacy iptables.
+const LEGACY_INTERVAL: Duration = Duration::from_secs(2);
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// Attempts in a row that may fail, as they do while a firewall is reloaded.
+const MAX_FAILURES: u32 = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FirewallHook {
+    Input,
+    Output,
+}
+
+/// A chain, with the commands that change it.
+#[derive(Debug)]
+struct FirewallChain {
+    drops_by_default: bool,
+    rules: Vec<FirewallRule>,
+    /// Put the relay's rules first, one for each of [`PROTOCOLS`].
+    insertions: Vec<HostCommand>,
+}
+
+#[derive(Debug)]
+enum FirewallRule {
+    Own {
+        deletion: HostCommand,
+    },
+    Drop,
+    /// It may jump to a chain that drops. Some programs keep such a rule first, so the relay's need not stand before it.
+    Other,
+}
+
+impl FirewallChain {
+    fn opening(&self) -> Vec<HostCommand> {
+        let effective = self.rules.iter().take_while(|rule| !matches!(rule, FirewallRule::Drop));
+        let is_open = effective.filter(|rule| matches!(rule, FirewallRule::Own { .. })).count() >= PROTOCOLS.len();
+        if is_open || !self.drops_by_default && self.rules.is_empty() {
+            return Vec::new();
+        }
+        [self.closing(), self.insertions.clone()].concat()
+    }
+
+    fn closing(&self) -> Vec<HostCommand> {
+        let deletion = |rule: &FirewallRule| match rule {
+            FirewallRule::Own { deletion } => Some(deletion.clone()),
+            FirewallRule::Drop | FirewallRule::Other => None,
+        };
+        self.rules.iter().filter_map(deletion).collect()
+    }
+}
+
+pub(super) struct FirewallKeeper {
+    /// `None` if the kernel has no nftables.
+    events: Option<FirewallEvents>,
+    last_sync: Option<Instant>,
+    failures: u32,
+}
+
+impl FirewallKeeper {
+    pub(super) fn new() -> Self {
+        Self { events: FirewallEvents::subscribe().ok(), last_sync: None, failures: 0 }
+    }
+
+    /// Restores the rules if they may have changed. `false` after a failure that may pass.
+    pub(super) async fn keep_open(&mut self) -> Result<bool, CommandFailure> {
+        let has_changed = self.events.as_ref().is_some_and(FirewallEvents::take_change);
+        let interval = if has_legacy_filter() { LEGACY_INTERVAL } else { RESYNC_INTERVAL };
+        if !has_changed && self.last_sync.is_some_and(|time| time.elapsed() < interval) {
+            return Ok(true);
+        }
+        let result = change_chains(FirewallChain::opening).await;
+        self.failures = if result.is_ok() { 0 } else { self.failures + 1 };
+        let will_retry = (1..MAX_FAILURES).contains(&self.failures);
+        self.last_sync = (!will_retry).then(Instant::now);
+        if will_retry { Ok(false) } else { result.map(|()| true) }
+    }
+}
+
+/// Removes the relay's rules.
+pub async fn close_firewall() -> Result<(), CommandFailure> {
+    change_chains(FirewallChain::closing).await
+}
+
+/// A chain that cannot be changed does not keep the others from it.
+async fn change_chains(commands_for: fn(&FirewallChain) -> Vec<HostCommand>) -> Result<(), CommandFailure> {
+    let mut result = Ok(());
+    for command in list_chains().await.iter().flat_map(commands_for) {
+        result = result.and(output_of(&command).await.map(drop));
+    }
+    result
+}
+
+/// A listing fails if the program is missing, or the kernel lacks its kind of firewall.
+async fn list_chains() -> Vec<FirewallChain> {
+    let of_nft_variant = iptables::list_chains(IptablesVariant::Nft).await;
+    let of_nftables = nftables::list_chains(!of_nft_variant.is_empty()).await;
+    // Its listing would load the table.
+    let legacy = if has_legacy_filter() { iptables::list_chains(IptablesVariant::Legacy).await } else { Vec::new() };
+    [of_nft_variant, of_nftables, legacy].into_iter().flatten().collect()
+}
+
+fn has_legacy_filter() -> bool {
+    fs::read_to_string(LEGACY_TABLES).is_ok_and(|tables| tables.lines().any(|name| name == "filter"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rules_stand_before_the_first_that_drops_and_only_where_one_can() {
+        let table = [
+            (false, "", ""),
+            (true, "", "insert"),
+            (false, "jump", "insert"),
+            (true, "jump own own drop", ""),
+            (true, "own", "delete insert"),
+            (false, "drop own own", "delete delete insert"),
+        ];
+        for (drops_by_default, rules, expected) in table {
+            let rule = |word| match word {
+                "own" => FirewallRule::Own { deletion: HostCommand::new("delete", &[]) },
+                "drop" => FirewallRule::Drop,
+                _ => FirewallRule::Other,
+            };
+            let (rules, insertions) =
+                (rules.split_whitespace().map(rule).collect(), vec![HostCommand::new("insert", &[])]);
+            let chain = FirewallChain { drops_by_default, rules, insertions };
+            let commands: Vec<_> = chain.opening().iter().map(ToString::to_string).collect();
+            assert_eq!(commands.join(" "), expected, "{chain:?}");
+        }
+    }
+}

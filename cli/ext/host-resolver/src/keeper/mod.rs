@@ -1,0 +1,184 @@
+//! The keeper: the process of root that keeps the relay in `resolv.conf`, whoever rewrites that.
+//!
+//! It makes the relay the only name server for as long as that is safe:
+//!
+//! | evidence | the other name servers |
+//! |---|---|
+//! | the relay responds | are hidden |
+//! | it does not | return until it does |
+//! | the firewall cannot be opened, or a namespace reaches them and not the relay | return until `usher dns uninstall` |
+//!
+//! The last state lasts because a container copies the file before its network exists, and so before it can be probed.
+
+mod firewall;
+mod namespaces;
+mod probe;
+mod resolv_file;
+
+use std::{convert::Infallible, fs, io, path::Path, time::Duration};
+
+use tokio::{sync::watch, time::sleep};
+use usher_platform::{
+    fs::DirectoryWatch,
+    net::{HostRoute, route_to},
+    service::{self, OwnState},
+};
+
+use self::{firewall::FirewallKeeper, namespaces::NamespaceWatch, resolv_file::ResolvFile};
+pub use self::{firewall::close_firewall, namespaces::containers_with_relay};
+use crate::{
+    executor::write_file,
+    facts::{KEEPER_NOTICE, RESOLV_CONF},
+    hidden_servers::SHARED_ADDRESS,
+    local_host::output_of,
+    plan::add_shared_address,
+};
+
+/// Interval of the checks of relay and firewall. The file is read at least as often.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Probes in a row that the relay has to miss. Its service manager has restarted it by then.
+const MAX_MISSED_PROBES: u32 = 3;
+const NAMESPACE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// What the keeper knows. The relay is alone if it responds, and there is no obstacle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct KeeperState {
+    /// `None` before the first check, like the next one.
+    is_relay_responding: Option<bool>,
+    has_obstacle: Option<bool>,
+}
+
+impl KeeperState {
+    /// `None` while it is not known.
+    fn may_hide(self) -> Option<bool> {
+        match (self.is_relay_responding, self.has_obstacle) {
+            (Some(false), _) | (_, Some(true)) => Some(false),
+            (Some(true), Some(false)) => Some(true),
+            (None, _) | (_, None) => None,
+        }
+    }
+}
+
+/// Puts the relay first whenever NetworkManager has rewritten the file. Runs until it fails.
+///
+/// NetworkManager has no setting for a further name server, other than a connection with an interface and an address. One on `lo`
+/// removes other addresses from it, and one on another link gives the host a further address.
+pub async fn keep_relay_first() -> io::Result<Infallible> {
+    let state = watch::Sender::new(KeeperState { has_obstacle: Some(true), ..KeeperState::default() });
+    keep_file(ResolvFile::new(RESOLV_CONF.into(), None), state.subscribe()).await
+}
+
+/// Keeps the relay the only name server in this file. Runs until it fails.
+pub async fn keep_relay_alone(path: &Path) -> io::Result<Infallible> {
+    let notice = fs::read_to_string(KEEPER_NOTICE).ok();
+    notice.iter().for_each(|obstacle| log_obstacle(obstacle));
+    let state = watch::Sender::new(KeeperState { has_obstacle: notice.map(|_| true), ..KeeperState::default() });
+    tokio::select! {
+        failure = keep_file(ResolvFile::with_saved_servers(path.to_owned()), state.subscribe()) => failure,
+        never = watch_relay(&state) => Ok(never),
+        never = watch_namespaces(&state, path) => Ok(never),
+    }
+}
+
+async fn keep_file(mut file: ResolvFile, mut state: watch::Receiver<KeeperState>) -> io::Result<Infallible> {
+    let changes = DirectoryWatch::open()?;
+    let mut is_ready = false;
+    loop {
+        // A link may lead elsewhere at any time, or to a directory that does not exist yet.
+        file.directories().iter().for_each(|directory| drop(changes.add(directory)));
+        let may_hide = state.borrow_and_update().may_hide();
+        if let Some(may_hide) = may_hide {
+            file.update(may_hide);
+            if !std::mem::replace(&mut is_ready, true) {
+                service::notify(OwnState::Ready)?;
+            }
+        }
+        tokio::select! {
+            change = changes.next() => change?,
+            _ = state.changed() => {}
+            () = sleep(CHECK_INTERVAL) => {}
+        }
+    }
+}
+
+/// Keeps the way to the relay open, and finds out whether it responds.
+async fn watch_relay(state: &watch::Sender<KeeperState>) -> Infallible {
+    let mut firewall = FirewallKeeper::new();
+    let mut missed = 0;
+    loop {
+        let is_open = match firewall.keep_open().await {
+            Ok(is_open) => is_open,
+            Err(error) => {
+                record_obstacle(state, &format!("the firewall cannot be opened for containers: {error}"));
+                true
+            }
+        };
+        let result = probe_relay().await;
+        missed = if result.is_ok() { 0 } else { missed + 1 };
+        let before = state.borrow().is_relay_responding;
+        match result {
+            Ok(()) if is_open && before != Some(true) => {
+                tracing::info!(target: "agent.keeper", "The relay responds");
+                state.send_modify(|state| state.is_relay_responding = Some(true));
+            }
+            Err(error) if missed == MAX_MISSED_PROBES => {
+                tracing::error!(target: "agent.keeper", %error, "The relay does not respond: restoring the other name servers");
+                state.send_modify(|state| state.is_relay_responding = Some(false));
+            }
+            _ => {}
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// The host loses the address at a boot. Without it, the probe would go to the gateway.
+async fn probe_relay() -> io::Result<()> {
+    if route_to(SHARED_ADDRESS)? != HostRoute::Local {
+        output_of(&add_shared_address()).await.map_err(io::Error::other)?;
+    }
+    probe::relay_from_host().await
+}
+
+async fn watch_namespaces(state: &watch::Sender<KeeperState>, path: &Path) -> Infallible {
+    let mut namespaces = NamespaceWatch::default();
+    let mut changes = state.subscribe();
+    loop {
+        let is_due = |it: &KeeperState| it.is_relay_responding == Some(true) && it.has_obstacle != Some(true);
+        let _sender_lives = changes.wait_for(is_due).await.is_ok();
+        match namespaces.find_cut_off(&fs::read(path).unwrap_or_default()).await {
+            Some(name) => record_obstacle(state, &format!("{name} reaches the name servers, but not the relay")),
+            None => state.send_modify(|state| state.has_obstacle = state.has_obstacle.or(Some(false))),
+        }
+        sleep(NAMESPACE_INTERVAL).await;
+    }
+}
+
+/// Only the first one is recorded.
+fn record_obstacle(state: &watch::Sender<KeeperState>, obstacle: &str) {
+    if state.borrow().has_obstacle == Some(true) {
+        return;
+    }
+    log_obstacle(obstacle);
+    if let Err(error) = write_file(Path::new(KEEPER_NOTICE), obstacle.as_bytes()) {
+        tracing::error!(target: "agent.keeper", %error, path = KEEPER_NOTICE, "Cannot save the reason");
+    }
+    state.send_modify(|state| state.has_obstacle = Some(true));
+}
+
+fn log_obstacle(reason: &str) {
+    tracing::warn!(target: "agent.keeper", reason, "The other name servers stay beside the relay until 'usher dns uninstall'");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_servers_are_hidden_only_on_evidence() {
+        let values = [None, Some(false), Some(true)];
+        let verdicts = values.map(|is_relay_responding| {
+            values.map(|has_obstacle| KeeperState { is_relay_responding, has_obstacle }.may_hide())
+        });
+        assert_eq!(verdicts, [[None, None, Some(false)], [Some(false); 3], [None, Some(true), Some(false)]]);
+    }
+}
