@@ -7,7 +7,7 @@ use std::{
 };
 
 use hickory_proto::{
-    op::{Message, Query},
+    op::{Message, Query, ResponseCode},
     rr::{Name, RData, RecordType},
 };
 use serde_json::Value;
@@ -75,6 +75,18 @@ pub(super) async fn records_at(server: SocketAddr, name: &str) -> io::Result<Nam
     records.ports.sort_unstable();
     records.ports.dedup();
     Ok(records)
+}
+
+/// Whether a name server says that the name has no address. A failure or a refusal is no denial: clients go on to the next server.
+pub(super) async fn denies(server: SocketAddr, name: &str) -> bool {
+    for qtype in [RecordType::A, RecordType::AAAA] {
+        let Ok(Message { metadata, answers, .. }) = query(server, name, qtype).await else { return false };
+        let is_denial = matches!(metadata.response_code, ResponseCode::NXDomain | ResponseCode::NoError);
+        if !is_denial || metadata.truncation || !answers.is_empty() {
+            return false;
+        }
+    }
+    true
 }
 
 /// Whether a name server returns a SOA record for the name.

@@ -21,8 +21,8 @@ pub(super) struct HostFacts {
     /// Addresses that the system's resolver returns, or its error.
     pub(super) system_answer: Result<Vec<IpAddr>, String>,
     pub(super) resolver: SystemResolver,
-    /// Name servers that do not have the name, and get a share of the queries because of `options rotate`.
-    pub(super) rotating_servers: Vec<IpAddr>,
+    /// Name servers in `resolv.conf` that deny the name.
+    pub(super) denying_servers: Vec<IpAddr>,
     /// Variable that makes curl send the request to a proxy.
     pub(super) proxy_variable: Option<&'static str>,
 }
@@ -46,6 +46,8 @@ pub(super) struct SystemResolver {
     pub(super) installed: Option<DnsRoute>,
     /// The name servers of `resolv.conf`.
     pub(super) servers: Vec<IpAddr>,
+    /// Whether the C library queries them in turn.
+    pub(super) rotates: bool,
     /// Whether the first of them is on this host, and has the name that applications miss.
     pub(super) first_has_name: bool,
     /// The words of a shell that run this program as root.

@@ -15,6 +15,8 @@ use crate::commands::dns::lookups::NameRecords;
 pub(super) const SERVERS: &str = "consul";
 /// Maximum number of addresses in a finding.
 const MAX_LISTED: usize = 3;
+/// Number of name servers in `resolv.conf` that the C library uses.
+const MAX_ROTATING: usize = 3;
 const HTTP_PORT: u16 = 80;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -65,6 +67,7 @@ pub(super) fn of(facts: &HostFacts) -> Vec<ResolverFinding> {
     let is_found = system.status == FindingStatus::Ok;
     let mut findings = vec![FindingStatus::Ok.finding(text, []), system];
     if is_found {
+        findings.extend(denial_warning(facts));
         findings.extend(facts.resolver.warnings.iter().map(|it| FindingStatus::Warning.finding(it.to_string(), [])));
         findings.extend(
             [recursor_warning(facts, agent), proxy_warning(facts), port_advice(facts, records)].into_iter().flatten(),
@@ -103,10 +106,13 @@ fn judge_agent(facts: &HostFacts) -> Result<(&AgentDns, &NameRecords), ResolverF
 }
 
 fn judge_system(facts: &HostFacts, agent: &AgentDns, records: &NameRecords) -> ResolverFinding {
-    if !facts.rotating_servers.is_empty() {
+    let rotation = facts.resolver.servers.get(..MAX_ROTATING).unwrap_or(&facts.resolver.servers);
+    let denying: Vec<IpAddr> = rotation.iter().copied().filter(|it| facts.denying_servers.contains(it)).collect();
+    // If none has the name, the option is not the cause.
+    if facts.resolver.rotates && (1..rotation.len()).contains(&denying.len()) {
         let text = format!(
             "/etc/resolv.conf has \"options rotate\", so some queries go to {}, which does not have the name.",
-            list(&facts.rotating_servers)
+            list(&denying)
         );
         let step = "Remove \"rotate\" from the options, or list only name servers that forward to an agent.";
         return FindingStatus::Failed.finding(text, [RemedyStep::new(step, [])]);
@@ -129,6 +135,19 @@ fn judge_system(facts: &HostFacts, agent: &AgentDns, records: &NameRecords) -> R
         Err(reason) => format!("The system's resolver does not find it, so curl cannot: {reason}."),
     };
     FindingStatus::Failed.finding(text, [remedy])
+}
+
+/// The C library of this program has found the name, but others choose among the name servers in another way.
+fn denial_warning(facts: &HostFacts) -> Option<ResolverFinding> {
+    if facts.denying_servers.is_empty() {
+        return None;
+    }
+    let text = format!(
+        "/etc/resolv.conf lists {}, which denies the name. Programs that use musl or c-ares may believe that server.",
+        list(&facts.denying_servers)
+    );
+    let step = RemedyStep::new("List only name servers that forward to an agent: see docs/resolvers.md.", []);
+    Some(FindingStatus::Warning.finding(text, [step]))
 }
 
 /// Warns if the agent gets all queries of the host, and refuses the others.
@@ -195,7 +214,7 @@ mod tests {
             similar_name: None,
             system_answer: Err("unknown".into()),
             resolver,
-            rotating_servers: Vec::new(),
+            denying_servers: Vec::new(),
             proxy_variable: None,
         }
     }
@@ -206,6 +225,7 @@ mod tests {
             warnings: Vec::new(),
             installed: None,
             servers: vec![LOOPBACK.into(), ROUTER.into()],
+            rotates: false,
             first_has_name: false,
             privileged_usher: "sudo usher".into(),
         }
@@ -238,14 +258,19 @@ mod tests {
     }
 
     #[test]
-    fn rotation_fails_even_if_the_lookup_succeeded() {
-        let facts = facts(53, local_resolver());
-        let rotating_servers = vec![ROUTER.into()];
-        let text = words(&HostFacts { system_answer: Ok(vec![LOOPBACK.into()]), rotating_servers, ..facts });
-        assert!(
-            text.contains("failed: /etc/resolv.conf has \"options rotate\", so some queries go to 192.0.2.1"),
-            "{text}"
-        );
+    fn a_server_that_denies_the_name_is_reported_even_if_the_lookup_succeeded() {
+        let table: [(bool, &[[u8; 4]], &str); 4] = [
+            (true, &[ROUTER], "failed: /etc/resolv.conf has \"options rotate\", so some queries go to 192.0.2.1"),
+            (false, &[ROUTER], "warning: /etc/resolv.conf lists 192.0.2.1, which denies the name"),
+            (true, &[LOOPBACK, ROUTER], "warning: /etc/resolv.conf lists 127.0.0.1, 192.0.2.1, which"),
+            (true, &[], "applications do.\nnext: "),
+        ];
+        for (rotates, denying, expected) in table {
+            let facts = facts(8600, SystemResolver { rotates, ..local_resolver() });
+            let denying_servers = denying.iter().map(|address| IpAddr::from(*address)).collect();
+            let text = words(&HostFacts { system_answer: Ok(vec![LOOPBACK.into()]), denying_servers, ..facts });
+            assert!(text.contains(expected), "{text}");
+        }
     }
 
     #[test]

@@ -6,19 +6,22 @@ use std::{
     path::Path,
 };
 
+use futures_util::future::join_all;
 use serde_json::Value;
 use usher_client::{ApiClient, settings::process_environment};
-use usher_host_resolver::{DNS_PORT, DnsRoute, InstallMode, LocalHost, StateLocation, detect, warnings};
+use usher_host_resolver::{
+    DNS_PORT, DnsRoute, InstallMode, LocalHost, SHARED_ADDRESS, StateLocation, detect, warnings,
+};
 use usher_model::api::AgentSelf;
 use usher_net::error_text;
-use usher_platform::host;
+use usher_platform::host::{self, ResolverSettings};
 
 use super::facts::{AgentDns, HostFacts, SystemResolver};
 use crate::{
     commands::{
         CommandError,
         dns::{
-            lookups::{DEFAULT_PORT, NameRecords, agent_host, dns_address, records_at, system_lookup},
+            lookups::{DEFAULT_PORT, NameRecords, agent_host, denies, dns_address, records_at, system_lookup},
             names,
         },
     },
@@ -27,8 +30,6 @@ use crate::{
 
 /// Maximum number of further queries for the addresses that the system has returned. Each reply may have only a few.
 const MAX_SAMPLES: usize = 50;
-/// Number of name servers in `resolv.conf` that the C library uses.
-const MAX_NAME_SERVERS: usize = 3;
 
 /// Runs all probes for a name.
 pub(super) async fn gather(name: &str, settings: &AgentSelf, client: &ApiClient) -> Result<HostFacts, CommandError> {
@@ -49,13 +50,13 @@ pub(super) async fn gather(name: &str, settings: &AgentSelf, client: &ApiClient)
     };
     let mut system_answer = Ok(Vec::new());
     let mut similar_name = None;
-    let mut rotating_servers = Vec::new();
+    let mut denying_servers = Vec::new();
     if let Some(AgentDns { address, answer: Ok(records), .. }) = &mut agent {
         if records.is_empty() {
             similar_name = names::suggest(name, domain, client).await;
         } else {
             system_answer = waiting_for("the system's resolver", system_lookup(name)).await;
-            rotating_servers = waiting_for("the name servers", rotating_servers_without(name)).await;
+            denying_servers = waiting_for("the name servers", servers_that_deny(name)).await;
             sample_until_common(*address, name, records, system_answer.as_deref().unwrap_or_default()).await;
         }
     }
@@ -68,7 +69,7 @@ pub(super) async fn gather(name: &str, settings: &AgentSelf, client: &ApiClient)
         similar_name,
         resolver: system_resolver(server, system_answer.is_err().then_some(name)).await?,
         system_answer,
-        rotating_servers,
+        denying_servers,
         proxy_variable: proxy_variable(name, &process_environment),
     })
 }
@@ -85,20 +86,15 @@ async fn sample_until_common(server: SocketAddr, name: &str, records: &mut NameR
     }
 }
 
-/// With `options rotate`, the name servers in `resolv.conf` that respond, but without the name.
-async fn rotating_servers_without(name: &str) -> Vec<IpAddr> {
-    let settings = host::resolver_settings().unwrap_or_default();
-    if !settings.rotates || settings.servers.len() < 2 {
+/// The name servers in `resolv.conf` that deny the name. c-ares uses all of them, and not only the first three.
+async fn servers_that_deny(name: &str) -> Vec<IpAddr> {
+    // Only there do applications take the servers for equals, whatever routes the host has.
+    if !cfg!(target_os = "linux") {
         return Vec::new();
     }
-    let mut lacking = Vec::new();
-    for server in settings.servers.iter().take(MAX_NAME_SERVERS) {
-        if records_at((*server, DNS_PORT).into(), name).await.is_ok_and(|records| records.is_empty()) {
-            lacking.push(*server);
-        }
-    }
-    // If none has the name, the option is not the cause.
-    if lacking.len() < settings.servers.len().min(MAX_NAME_SERVERS) { lacking } else { Vec::new() }
+    let servers = host::resolver_settings().unwrap_or_default().servers;
+    let probe = async |server: IpAddr| denies((server, DNS_PORT).into(), name).await.then_some(server);
+    join_all(servers.into_iter().map(probe)).await.into_iter().flatten().collect()
 }
 
 /// A first name server on this host is queried for the name that applications miss.
@@ -108,9 +104,9 @@ async fn system_resolver(server: SocketAddr, missed: Option<&str>) -> Result<Sys
     let record = StateLocation::of_this_host().read_record().map_err(unreadable)?;
     let detected =
         record.as_ref().map_or_else(|| detect(&facts, server, InstallMode::Harmless), |record| Ok(record.resolver));
-    let servers = host::resolver_settings().map(|settings| settings.servers).unwrap_or_default();
+    let ResolverSettings { servers, rotates, .. } = host::resolver_settings().unwrap_or_default();
     let first_has_name = match (servers.first(), missed) {
-        (Some(first), Some(name)) if first.is_loopback() => {
+        (Some(first), Some(name)) if first.is_loopback() || *first == SHARED_ADDRESS => {
             records_at((*first, DNS_PORT).into(), name).await.is_ok_and(|records| !records.is_empty())
         }
         _ => false,
@@ -121,6 +117,7 @@ async fn system_resolver(server: SocketAddr, missed: Option<&str>) -> Result<Sys
         detected,
         installed: record.map(|record| record.route),
         servers,
+        rotates,
         first_has_name,
         privileged_usher: privileged_usher(facts.has_sudo() || cfg!(target_os = "macos")),
     })
