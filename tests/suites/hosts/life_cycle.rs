@@ -106,11 +106,30 @@ fn applications_resolve_services_from_the_boot_to_the_shutdown() {
 
 #[test]
 #[ignore = "needs root, git, the machines of .ci/install-programs, and the release before in USHER_BEFORE"]
-fn the_package_of_the_release_before_is_upgraded_with_its_sandbox_and_its_resolver() {
+fn the_package_of_the_release_before_is_upgraded_and_downgraded_with_its_resolver() {
     let network = MachineNetwork::start();
-    let host = network.boot("one", "resolved");
+    let host = network.boot("one", "ifupdown");
     let commit = fs::read_to_string(workspace().join("testdata/released/before")).unwrap();
     host.copy("/srv/before.deb", &released_package(commit.trim(), "USHER_BEFORE"));
+    host.run("dpkg --install /srv/before.deb");
+    host.write("/etc/usher.d/site.hcl", &format!("{SERVER}{WEB}"));
+    host.run("systemctl enable --now usher");
+    host.wait_for_service("web", &host.address);
+    host.run("usher dns install");
+
+    assert_eq!(host.run(UPGRADE), format!("20 {}", host.address));
+    for step in ["usher dns uninstall; usher dns install", "dpkg --install /srv/before.deb", "usher dns install"] {
+        host.run(step);
+        wait_for_lookup(&host, "web", &host.address);
+    }
+}
+
+#[test]
+#[ignore = "needs root, git, the machines of .ci/install-programs, and release 0.4.0 in USHER_0_4_0"]
+fn the_package_of_0_4_0_is_upgraded_with_its_sandbox_and_its_resolver() {
+    let network = MachineNetwork::start();
+    let host = network.boot("one", "resolved");
+    host.copy("/srv/before.deb", &released_package("3d31867", "USHER_0_4_0"));
     host.run("dpkg --install /srv/before.deb");
     host.write("/etc/usher.d/site.hcl", &format!("{SERVER}{WEB}"));
     host.run("systemctl enable --now usher");
