@@ -1,5 +1,6 @@
-//! The image, the Compose files, the manifests and the registrar on real Docker and Kubernetes.
+//! The image, the Compose files, the manifests, the registrar and the relay on real Docker and Kubernetes.
 
 mod docker;
 mod kubernetes;
+mod relay;
 pub(crate) mod sandbox;

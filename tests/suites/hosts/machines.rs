@@ -14,7 +14,7 @@ pub(super) struct MachineNetwork(EngineSandbox);
 
 pub(super) struct TestMachine<'n> {
     sandbox: &'n EngineSandbox,
-    name: &'static str,
+    pub(super) name: &'static str,
     pub(super) address: String,
 }
 
@@ -26,8 +26,9 @@ impl MachineNetwork {
     }
 
     /// Runs a Bash script beside the machines, where their DHCP server is.
-    pub(super) fn run(&self, script: &str) {
-        self.0.run(script);
+    #[track_caller]
+    pub(super) fn run(&self, script: &str) -> String {
+        self.0.run(script)
     }
 
     /// Boots a machine that has the package as `/srv/usher.deb`. `kind` owns its `resolv.conf`: `resolved`, `ifupdown` or
