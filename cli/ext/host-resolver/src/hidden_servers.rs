@@ -25,6 +25,7 @@ use crate::{
 /// queries to their gateway.
 pub const SHARED_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 86, 53);
 const SERVER_KEYWORD: &str = "nameserver";
+const RELAY_LINE: &str = "nameserver 169.254.86.53";
 const NOTE: &str = "# The relay forwards to the servers that are commented out. Restore them with usher dns uninstall.";
 
 /// Turns all name servers but the relay into comments. The length stays.
@@ -39,7 +40,7 @@ pub(crate) fn hide(content: &[u8]) -> Vec<u8> {
 /// `former` servers return.
 pub(crate) fn missing_lines(content: &[u8], former: &[ScopedIp]) -> String {
     let missing: String = if !lines(content).any(is_relay_line) {
-        format!("{NOTE}\n{SERVER_KEYWORD} {SHARED_ADDRESS}\n")
+        format!("{NOTE}\n{RELAY_LINE}\n")
     } else if upstream_servers(content).is_empty() {
         former.iter().map(|server| format!("{HIDDEN_SERVER_KEYWORD} {server}\n")).collect()
     } else {
@@ -59,7 +60,7 @@ pub(crate) fn reveal_script() -> String {
     let copy = "/run/usher-dns.revealed";
     format!(
         "if grep -qs -e \"{HIDDEN_SERVER_KEYWORD}\" -e {SHARED_ADDRESS} {RESOLV_CONF}; then \
-         sed -e \"/^{SERVER_KEYWORD} {SHARED_ADDRESS}/d\" -e \"/^{NOTE}/d\" \
+         sed -e \"/^{RELAY_LINE}/d\" -e \"/^{NOTE}/d\" \
          -e \"s/{HIDDEN_SERVER_KEYWORD}/{SERVER_KEYWORD}/\" {RESOLV_CONF} >{copy} && \
          cat {copy} 1<>{RESOLV_CONF} && truncate -s $(wc -c <{copy}) {RESOLV_CONF} && rm {copy}; fi"
     )
@@ -100,7 +101,7 @@ fn is_relay_address(address: IpAddr) -> bool {
 }
 
 fn is_relay_line(line: &[u8]) -> bool {
-    line.trim_ascii_end() == format!("{SERVER_KEYWORD} {SHARED_ADDRESS}").as_bytes()
+    line.trim_ascii_end() == RELAY_LINE.as_bytes()
 }
 
 /// Some libraries accept a keyword that is indented.

@@ -30,7 +30,7 @@ pub(super) struct AgentClient {
 
 impl AgentClient {
     pub(super) fn new(address: SocketAddr) -> Self {
-        let log = FailureLog::new("The agent", address);
+        let log = FailureLog::new("The agent fails", address);
         Self { address, outage: Mutex::default(), turn: sync::Mutex::default(), recovery: Notify::new(), log }
     }
 

@@ -1,4 +1,4 @@
-//! The log of one name server's failures, at a bounded rate.
+//! The log of one server's failures, at a bounded rate.
 
 use std::{fmt::Display, net::SocketAddr, time::Duration};
 
@@ -9,21 +9,20 @@ use tokio::time::Instant;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct FailureLog {
-    /// The subject of the lines, such as "The agent".
-    subject: &'static str,
+    message: &'static str,
     server: SocketAddr,
     /// The time of the last line, and the number of failures since.
     last: Mutex<Option<(Instant, u64)>>,
 }
 
 impl FailureLog {
-    pub(super) fn new(subject: &'static str, server: SocketAddr) -> Self {
-        Self { subject, server, last: Mutex::new(None) }
+    pub(super) fn new(message: &'static str, server: SocketAddr) -> Self {
+        Self { message, server, last: Mutex::new(None) }
     }
 
     pub(super) fn report(&self, reason: impl Display) {
         if let Some(omitted) = self.admit(Instant::now()) {
-            tracing::warn!(target: "agent.relay", server = %self.server, %reason, omitted, "{} fails", self.subject);
+            tracing::warn!(target: "agent.relay", server = %self.server, %reason, omitted, "{}", self.message);
         }
     }
 

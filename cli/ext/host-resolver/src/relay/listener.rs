@@ -79,7 +79,7 @@ impl RelayListener {
             udp,
             tcp: TcpListener::from_std(StdListener::from(tcp))?,
             admission: (!address.ip().is_loopback()).then(ClientAdmission::default),
-            log: FailureLog::new("The admission of clients", address),
+            log: FailureLog::new("A client gets no response", address),
         })
     }
 

@@ -37,6 +37,7 @@ use usher_platform::{process::open_file_limit, tasks::TaskSet};
 use self::{
     admission::RelayClient,
     agent_client::AgentClient,
+    failure_log::FailureLog,
     inflight::InflightLimit,
     listener::RelayListener,
     query::{Rejection, RelayQuery, with_recursion_available},
@@ -136,6 +137,7 @@ struct QueryRouter {
     agent_queries: InflightLimit,
     other_queries: InflightLimit,
     connections: InflightLimit,
+    overload_log: FailureLog,
 }
 
 impl QueryRouter {
@@ -158,6 +160,7 @@ impl QueryRouter {
             agent_queries: InflightLimit::new(max_queries),
             other_queries: InflightLimit::new(max_queries),
             connections: InflightLimit::new(max_queries.div_ceil(QUERIES_PER_CONNECTION)),
+            overload_log: FailureLog::new("Too many queries are in progress: dropping the oldest", own),
         })
     }
 
@@ -171,12 +174,16 @@ impl QueryRouter {
         };
         let ServerList { servers, timeout } = self.read_server_list();
         let patience = timeout.mul_f64(TIMEOUT_SHARE);
-        let response = if self.domains.iter().any(|domain| domain.zone_of(query.qname())) {
+        let finished = if self.domains.iter().any(|domain| domain.zone_of(query.qname())) {
             let source = (client == RelayClient::Container).then_some(self.container_source);
-            let response = self.agent_queries.run(self.agent.ask(&query.packet, transport, source, patience)).await?;
-            response.map(with_recursion_available)
+            let finished = self.agent_queries.run(self.agent.ask(&query.packet, transport, source, patience)).await;
+            finished.map(|response| response.map(with_recursion_available))
         } else {
-            self.other_queries.run(self.upstream.ask(&servers, &query, transport, (patience, timeout))).await?
+            self.other_queries.run(self.upstream.ask(&servers, &query, transport, (patience, timeout))).await
+        };
+        let Some(response) = finished else {
+            self.overload_log.report(format_args!("no response for {}", query.printable_qname()));
+            return None;
         };
         response.or_else(|| query.server_failure())
     }

@@ -49,6 +49,11 @@ impl RelayQuery {
         self.question.name()
     }
 
+    /// The name for a log: in ASCII, with escapes for all special bytes.
+    pub(super) fn printable_qname(&self) -> String {
+        self.qname().to_ascii()
+    }
+
     pub(super) fn is_zone_transfer(&self) -> bool {
         matches!(self.question.query_type(), RecordType::AXFR | RecordType::IXFR)
     }

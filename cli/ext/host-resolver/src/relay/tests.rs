@@ -198,8 +198,21 @@ async fn a_query_waits_for_an_agent_that_restarts_and_reaches_no_other_server() 
         for response in in_time(async { tokio::join!(join_all(held), restart) }).await.0 {
             assert_eq!(Message::from_vec(&response.unwrap()).unwrap().metadata.response_code, YXDomain);
         }
-        assert_eq!(other.received.lock().len(), 1);
+        assert!(other.received.lock().iter().all(|(_, name)| name == "example."));
     }
+}
+
+#[tokio::test]
+async fn a_query_that_a_stopping_agent_has_lost_is_sent_again() {
+    let relay = TestRelay::start(MAX_QUERIES).await;
+    relay.set_servers(&[], 30);
+    let stopping = UdpSocket::bind(relay.address(AGENT)).await.unwrap();
+    let restart = async {
+        in_time(stopping.recv(&mut [0; 512])).await.unwrap();
+        drop(stopping);
+        relay.start_server(AGENT, YXDomain).await;
+    };
+    assert_eq!(tokio::join!(relay.code_of(SERVICE), restart).0, YXDomain);
 }
 
 /// The relay's own timeout is 30 s here, so only the probes can find the silence.

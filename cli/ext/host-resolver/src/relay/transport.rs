@@ -3,14 +3,18 @@
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    time::Duration,
 };
 
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::{TcpSocket, UdpSocket},
+    time::timeout,
 };
 
 pub(super) const MAX_MESSAGE_BYTES: usize = 65_535;
+/// Each further pause is twice as long.
+const FIRST_RESEND_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RelayTransport {
@@ -49,9 +53,21 @@ pub(crate) fn any_source(server: SocketAddr) -> SocketAddr {
     if server.is_ipv4() { (Ipv4Addr::UNSPECIFIED, 0).into() } else { (Ipv6Addr::UNSPECIFIED, 0).into() }
 }
 
+/// The query is sent again while there is no response. An agent that stops loses those that it has not read, and the client
+/// would wait for seconds.
 pub(crate) async fn exchange_datagrams(socket: &UdpSocket, server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     socket.connect(server).await?;
-    socket.send(query).await?;
+    let mut pause = FIRST_RESEND_PAUSE;
+    loop {
+        socket.send(query).await?;
+        if let Ok(result) = timeout(pause, receive_response(socket, query)).await {
+            return result;
+        }
+        pause *= 2;
+    }
+}
+
+async fn receive_response(socket: &UdpSocket, query: &[u8]) -> io::Result<Vec<u8>> {
     let id = |message: &[u8]| message.first_chunk::<2>().copied();
     loop {
         let mut response = Vec::with_capacity(MAX_MESSAGE_BYTES);

@@ -124,7 +124,7 @@ impl ServerHistory {
 
 impl UpstreamServer {
     fn new(address: SocketAddr) -> Self {
-        let log = FailureLog::new("A name server", address);
+        let log = FailureLog::new("A name server fails", address);
         Self { address, is_silent: watch::Sender::new(false), history: Mutex::default(), log }
     }
 
@@ -142,7 +142,7 @@ impl UpstreamServer {
             Ok(Err(error)) => (error.to_string(), None),
             Err(_) => (format!("no response within {timeout:?}"), None),
         };
-        self.log.report(format_args!("{reason}, for {}", query.qname().to_ascii()));
+        self.log.report(format_args!("{reason}, for {}", query.printable_qname()));
         Err(ServerFailure(response))
     }
 
@@ -200,7 +200,12 @@ impl UpstreamServer {
         }
         self.log.report("no response to any query");
         self.is_silent.send_replace(true);
-        let _still_silent = time::timeout_at(began + patience, probes.next()).await;
+        let mut is_silent = self.is_silent.subscribe();
+        tokio::select! {
+            _ = probes.next() => {}
+            _ = is_silent.wait_for(|is_silent| !is_silent) => {}
+            () = time::sleep_until(began + patience) => {}
+        }
     }
 }
 
