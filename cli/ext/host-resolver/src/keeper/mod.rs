@@ -15,17 +15,29 @@ mod namespaces;
 mod probe;
 mod resolv_file;
 
-use std::{convert::Infallible, fs, io, path::Path, time::Duration};
+use std::{
+    convert::Infallible,
+    fs, io,
+    path::Path,
+    time::{Duration, Instant},
+};
 
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{sleep, sleep_until},
+};
 use usher_platform::{
     fs::DirectoryWatch,
     net::{HostRoute, route_to},
     service::{self, OwnState},
 };
 
-use self::{firewall::FirewallKeeper, namespaces::NamespaceWatch, resolv_file::ResolvFile};
 pub use self::{firewall::close_firewall, namespaces::containers_with_relay};
+use self::{
+    firewall::{FirewallChanges, open_firewall},
+    namespaces::NamespaceWatch,
+    resolv_file::ResolvFile,
+};
 use crate::{
     executor::write_file,
     facts::{KEEPER_NOTICE, RESOLV_CONF},
@@ -34,7 +46,7 @@ use crate::{
     plan::add_shared_address,
 };
 
-/// Interval of the checks of relay and firewall. The file is read at least as often.
+/// Interval of the probes of the relay. The file is read at least as often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Probes in a row that the relay has to miss. Its service manager has restarted it by then.
 const MAX_MISSED_PROBES: u32 = 3;
@@ -73,7 +85,10 @@ pub async fn keep_relay_alone(path: &Path) -> io::Result<Infallible> {
     let notice = fs::read_to_string(KEEPER_NOTICE).ok();
     notice.iter().for_each(|obstacle| log_obstacle(obstacle));
     let state = watch::Sender::new(KeeperState { has_obstacle: notice.map(|_| true), ..KeeperState::default() });
+    let changes = FirewallChanges::subscribe();
+    open_firewall_or_give_up(&state).await;
     tokio::select! {
+        never = keep_firewall_open(&state, changes) => Ok(never),
         failure = keep_file(ResolvFile::with_saved_servers(path.to_owned()), state.subscribe()) => failure,
         never = watch_relay(&state) => Ok(never),
         never = watch_namespaces(&state, path) => Ok(never),
@@ -87,37 +102,41 @@ async fn keep_file(mut file: ResolvFile, mut state: watch::Receiver<KeeperState>
         // A link may lead elsewhere at any time, or to a directory that does not exist yet.
         file.directories().iter().for_each(|directory| drop(changes.add(directory)));
         let may_hide = state.borrow_and_update().may_hide();
-        if let Some(may_hide) = may_hide {
-            file.update(may_hide);
-            if !std::mem::replace(&mut is_ready, true) {
-                service::notify(OwnState::Ready)?;
-            }
+        let now = Instant::now();
+        let due = may_hide.and_then(|may_hide| file.update(may_hide, now)).unwrap_or(now + CHECK_INTERVAL);
+        if may_hide.is_some() && !std::mem::replace(&mut is_ready, true) {
+            service::notify(OwnState::Ready)?;
         }
         tokio::select! {
             change = changes.next() => change?,
             _ = state.changed() => {}
-            () = sleep(CHECK_INTERVAL) => {}
+            () = sleep_until(due.into()) => {}
         }
     }
 }
 
-/// Keeps the way to the relay open, and finds out whether it responds.
+async fn keep_firewall_open(state: &watch::Sender<KeeperState>, mut changes: FirewallChanges) -> Infallible {
+    loop {
+        changes.next().await;
+        open_firewall_or_give_up(state).await;
+    }
+}
+
+/// The rules stay after an obstacle, for the containers that have the relay already.
+async fn open_firewall_or_give_up(state: &watch::Sender<KeeperState>) {
+    if let Err(error) = open_firewall().await {
+        record_obstacle(state, &format!("the firewall cannot be opened for containers: {error}"));
+    }
+}
+
 async fn watch_relay(state: &watch::Sender<KeeperState>) -> Infallible {
-    let mut firewall = FirewallKeeper::new();
     let mut missed = 0;
     loop {
-        let is_open = match firewall.keep_open().await {
-            Ok(is_open) => is_open,
-            Err(error) => {
-                record_obstacle(state, &format!("the firewall cannot be opened for containers: {error}"));
-                true
-            }
-        };
         let result = probe_relay().await;
         missed = if result.is_ok() { 0 } else { missed + 1 };
         let before = state.borrow().is_relay_responding;
         match result {
-            Ok(()) if is_open && before != Some(true) => {
+            Ok(()) if before != Some(true) => {
                 tracing::info!(target: "agent.keeper", "The relay responds");
                 state.send_modify(|state| state.is_relay_responding = Some(true));
             }

@@ -2,11 +2,15 @@
 //!
 //! To hide the name servers it appends the relay, and overwrites only bytes that it has read. So the file always has a server, and
 //! a line that a script appends meanwhile is not lost.
+//!
+//! A library may read the file between its writer and the keeper, and miss the second change: c-ares ignores one while it reads,
+//! and glibc one with the same size and time. So the file is touched a moment after each change.
 
 use std::{
     fs::{self, File},
     io::{self, Write as _},
     path::{Path, PathBuf},
+    time::{Duration, Instant, SystemTime},
 };
 
 use resolv_conf::ScopedIp;
@@ -19,12 +23,16 @@ use crate::{
     hidden_servers, name_server_line,
 };
 
+const TOUCH_DELAY: Duration = Duration::from_millis(200);
+
 pub(super) struct ResolvFile {
     path: PathBuf,
     /// `None` if the relay is never alone.
     saved: Option<SavedServers>,
     /// Only the first of the failures in a row is logged.
     has_failed: bool,
+    /// When the file is to be touched.
+    touch_due: Option<Instant>,
 }
 
 /// The last name servers, for the time when the file has lost them.
@@ -43,15 +51,15 @@ impl SavedServers {
             return Ok(());
         }
         self.servers = servers;
-        let listing = hidden_servers::listing(&self.servers);
-        tracing::info!(target: "agent.keeper", servers = listing.replace("nameserver ", "").trim(), "The name servers have changed");
-        write_file(&self.path, listing.as_bytes())
+        let addresses: Vec<String> = self.servers.iter().map(ToString::to_string).collect();
+        tracing::info!(target: "agent.keeper", servers = addresses.join(" "), "The name servers have changed");
+        write_file(&self.path, hidden_servers::listing(&self.servers).as_bytes())
     }
 }
 
 impl ResolvFile {
     pub(super) fn new(path: PathBuf, saved: Option<SavedServers>) -> Self {
-        Self { path, saved, has_failed: false }
+        Self { path, saved, has_failed: false, touch_due: None }
     }
 
     pub(super) fn with_saved_servers(path: PathBuf) -> Self {
@@ -64,42 +72,60 @@ impl ResolvFile {
         paths.filter_map(|path| path.parent().map(Path::to_owned)).collect()
     }
 
-    pub(super) fn update(&mut self, may_hide: bool) {
-        let result = self.try_update(may_hide);
+    /// Returns the time at which it has to be called again, if there is one.
+    pub(super) fn update(&mut self, may_hide: bool, now: Instant) -> Option<Instant> {
+        let result = self.try_update(may_hide, now).and_then(|()| self.touch_if_due(now));
         if let (Err(error), false) = (&result, self.has_failed) {
             tracing::error!(target: "agent.keeper", %error, path = %self.path.display(), "Cannot update the name servers");
         }
         self.has_failed = result.is_err();
+        self.touch_due.filter(|due| *due > now)
     }
 
-    fn try_update(&mut self, may_hide: bool) -> io::Result<()> {
-        let mut content = match fs::read(&self.path) {
+    fn touch_if_due(&mut self, now: Instant) -> io::Result<()> {
+        if self.touch_due.take_if(|due| *due <= now).is_none() {
+            return Ok(());
+        }
+        File::options().write(true).open(&self.path)?.set_modified(SystemTime::now())
+    }
+
+    fn try_update(&mut self, may_hide: bool, now: Instant) -> io::Result<()> {
+        let found = match fs::read(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             result => result?,
         };
         // An empty file is about to be written.
-        if content.is_empty() || hidden_servers::is_taken_over(&content) {
+        if found.is_empty() || hidden_servers::is_taken_over(&found) {
             return Ok(());
         }
+        let mut content = found.clone();
         if lacks_relay(&content) {
             content = self.overwrite(&content, name_server_line::add(&content, FORWARDER))?;
         }
-        let Some(saved) = &self.saved else { return Ok(()) };
-        let missing = hidden_servers::missing_lines(&content, &saved.servers);
-        let complete = [&content, missing.as_bytes()].concat();
-        if !may_hide {
-            self.overwrite(&content, hidden_servers::reveal(&complete))?;
-        } else {
-            // Opening the file for writing is an event, too.
-            if !missing.is_empty() {
-                File::options().append(true).open(&self.path)?.write_all(missing.as_bytes())?;
-            }
-            let hidden = hidden_servers::hide(&content);
-            if hidden != content {
-                File::options().write(true).open(&self.path)?.write_all(&hidden)?;
-            }
+        if let Some(saved) = &self.saved {
+            let missing = hidden_servers::missing_lines(&content, &saved.servers);
+            content = if may_hide {
+                self.hide(&content, &missing)?
+            } else {
+                self.overwrite(&content, hidden_servers::reveal(&[&content, missing.as_bytes()].concat()))?
+            };
         }
-        self.saved.iter_mut().try_for_each(|saved| saved.update(hidden_servers::upstream_servers(&complete)))
+        if content != found {
+            self.touch_due = Some(now + TOUCH_DELAY);
+        }
+        self.saved.iter_mut().try_for_each(|saved| saved.update(hidden_servers::upstream_servers(&content)))
+    }
+
+    /// Returns the new content. Opening the file for writing is an event, too, so that is done only for a change.
+    fn hide(&self, content: &[u8], missing_lines: &str) -> io::Result<Vec<u8>> {
+        if !missing_lines.is_empty() {
+            File::options().append(true).open(&self.path)?.write_all(missing_lines.as_bytes())?;
+        }
+        let hidden = hidden_servers::hide(content);
+        if hidden != content {
+            File::options().write(true).open(&self.path)?.write_all(&hidden)?;
+        }
+        Ok([&hidden, missing_lines.as_bytes()].concat())
     }
 
     fn overwrite(&self, old: &[u8], new: Vec<u8>) -> io::Result<Vec<u8>> {
@@ -124,7 +150,7 @@ mod tests {
 
     /// The name servers for applications, and those for the relay.
     fn servers_after(file: &mut ResolvFile, may_hide: bool) -> String {
-        file.try_update(may_hide).unwrap();
+        file.try_update(may_hide, Instant::now()).unwrap();
         let content = fs::read(&file.path).unwrap();
         let upstream = hidden_servers::listing(&hidden_servers::upstream_servers(&content)).replace("nameserver", "");
         format!("{:?}{}", ResolverSettings::parse(&content).servers, upstream.replace('\n', ""))
@@ -150,6 +176,20 @@ mod tests {
             for _again in 0..2 {
                 assert_eq!(servers_after(&mut start(), may_hide), expected, "{written:?}");
             }
+        }
+    }
+
+    #[test]
+    fn the_file_is_touched_once_after_a_change() {
+        let path = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&path, MANAGED).unwrap();
+        let (mut file, start) = (ResolvFile::new(path.path().into(), None), Instant::now());
+        let due = file.update(false, start).unwrap();
+        for (now, next, is_touched) in [(start, Some(due), false), (due, None, true), (due + TOUCH_DELAY, None, false)]
+        {
+            path.as_file().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+            assert_eq!(file.update(false, now), next);
+            assert_eq!(fs::metadata(&path).unwrap().modified().unwrap() != SystemTime::UNIX_EPOCH, is_touched);
         }
     }
 

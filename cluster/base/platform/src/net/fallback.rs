@@ -68,27 +68,19 @@ pub fn network_links() -> io::Result<Vec<NetworkLink>> {
     Err(unavailable("the list of links"))
 }
 
-pub enum FirewallEvents {}
-
-impl FirewallEvents {
-    pub fn subscribe() -> io::Result<Self> {
-        Err(unavailable("nftables"))
-    }
-
-    pub fn take_change(&self) -> bool {
-        match *self {}
-    }
-}
-
 /// The system sends no events here: callers poll.
-pub(super) enum InterfaceEvents {}
+pub enum NetlinkEvents {}
 
-impl InterfaceEvents {
-    pub(super) fn subscribe() -> Option<Self> {
+impl NetlinkEvents {
+    pub(super) fn of_interfaces() -> Option<Self> {
         None
     }
 
-    pub(super) async fn wait(&self, _gathering_time: Duration) -> io::Result<()> {
+    pub fn of_firewall() -> Option<Self> {
+        None
+    }
+
+    pub async fn wait(&self, _gathering_time: Duration) -> io::Result<()> {
         match *self {}
     }
 }

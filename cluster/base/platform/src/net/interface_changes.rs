@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-#[cfg(not(linux))]
-use super::fallback::InterfaceEvents;
-#[cfg(linux)]
-use super::linux::InterfaceEvents;
+use super::NetlinkEvents;
 use crate::ticks::sleep_to_tick;
 
 /// Interval of the polls on a system that sends no events.
@@ -14,12 +11,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(4);
 const GATHERING_TIME: Duration = Duration::from_secs(1);
 
 /// A subscription to the changes of links and addresses.
-pub struct InterfaceChanges(Option<InterfaceEvents>);
+pub struct InterfaceChanges(Option<NetlinkEvents>);
 
 impl InterfaceChanges {
     /// Must be called within a runtime, and before the interfaces are listed.
     pub fn subscribe() -> Self {
-        Self(InterfaceEvents::subscribe())
+        Self(NetlinkEvents::of_interfaces())
     }
 
     /// Resolves when there may have been a change since the last call.

@@ -5,23 +5,20 @@ use std::{
     io::{self, PipeReader, PipeWriter, Read as _},
     mem::MaybeUninit,
     net::{Ipv6Addr, SocketAddr, UdpSocket},
-    os::fd::{AsRawFd as _, OwnedFd},
+    os::fd::AsRawFd as _,
     panic, thread,
     time::Duration,
 };
 
 use nix::{
     errno::Errno,
-    sys::socket::{
-        self as system, AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, setsockopt, sockopt,
-    },
+    sys::socket::{setsockopt, sockopt},
 };
 use rustix::pipe::{SpliceFlags, fcntl_setpipe_size, splice};
 use socket2::Socket;
-use tokio::io::{Interest, unix::AsyncFd};
 
 use super::interface::HostInterface;
-use crate::optional_call::{F_SETPIPE_SZ, IP_RECVERR, NETLINK_GROUPS, PIPE, SPLICE, TCP_INFO};
+use crate::optional_call::{F_SETPIPE_SZ, IP_RECVERR, PIPE, SPLICE, TCP_INFO};
 
 const MOVE: SpliceFlags = SpliceFlags::MOVE.union(SpliceFlags::NONBLOCK);
 /// Maximum bytes of one `splice` into a socket. Beyond this size, gVisor (2022-12) repeats the start of the pipe's content
@@ -108,39 +105,6 @@ pub fn udp_socket_in(namespace: &fs::File, local: SocketAddr) -> io::Result<UdpS
         let thread = thread::Builder::new().spawn_scoped(scope, enter_and_bind)?;
         thread.join().unwrap_or_else(|cause| panic::resume_unwind(cause))
     })
-}
-
-/// The kernel's messages about links and addresses (rtnetlink(7)). Their content is not read.
-pub(super) struct InterfaceEvents(AsyncFd<OwnedFd>);
-
-impl InterfaceEvents {
-    /// `None` if the host refuses.
-    pub(super) fn subscribe() -> Option<Self> {
-        const GROUPS: u32 = (libc::RTMGRP_LINK | libc::RTMGRP_IPV4_IFADDR | libc::RTMGRP_IPV6_IFADDR).cast_unsigned();
-        let open = || {
-            let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
-            let socket = system::socket(AddressFamily::Netlink, SockType::Datagram, flags, SockProtocol::NetlinkRoute)?;
-            system::bind(socket.as_raw_fd(), &NetlinkAddr::new(0, GROUPS))?;
-            // SAFETY: an `OwnedFd` keeps its descriptor open and unchanged until it is dropped.
-            unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }.map_err(io::Error::from)
-        };
-        NETLINK_GROUPS.best_effort(open()).map(Self)
-    }
-
-    /// Waits for a message, and discards it with those that follow within `gathering_time`.
-    pub(super) async fn wait(&self, gathering_time: Duration) -> io::Result<()> {
-        let mut ready = self.0.readable().await?;
-        tokio::time::sleep(gathering_time).await;
-        ready.clear_ready();
-        loop {
-            match system::recv(self.0.as_raw_fd(), &mut [0], MsgFlags::empty()) {
-                // `ENOBUFS` stands for messages that had no room.
-                Ok(_) | Err(Errno::ENOBUFS) => {}
-                Err(Errno::EAGAIN) => return Ok(()),
-                Err(error) => return Err(error.into()),
-            }
-        }
-    }
 }
 
 /// The IPv6 addresses that cannot be used yet, with their interfaces. A kernel without IPv6 lacks the file.

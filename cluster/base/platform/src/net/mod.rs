@@ -36,7 +36,7 @@ use socket2::{Domain, Socket, Type};
 pub use self::destinations::ReplyingSocket;
 #[cfg(not(linux))]
 pub use self::fallback::{
-    FirewallEvents, KernelPipe, discard_icmp_errors, force_receive_buffer, network_links, report_icmp_errors, route_to,
+    KernelPipe, NetlinkEvents, discard_icmp_errors, force_receive_buffer, network_links, report_icmp_errors, route_to,
     udp_socket_in, unanswered_time,
 };
 #[cfg(not(linux))]
@@ -48,7 +48,7 @@ pub use self::linux::{
 #[cfg(linux)]
 use self::linux::{default_interface, tentative_addresses};
 #[cfg(linux)]
-pub use self::netlink::{FirewallEvents, network_links, route_to};
+pub use self::netlink::{NetlinkEvents, network_links, route_to};
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
 pub use self::one_destination::ReplyingSocket;
 #[cfg(unix)]

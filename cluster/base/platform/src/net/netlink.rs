@@ -1,17 +1,20 @@
-//! Linux's routes and links (rtnetlink(7)), and the changes of its firewall. No call needs to wait for long.
+//! Linux's routes and links (rtnetlink(7)), and the messages about changes of links and of the firewall.
 
 use std::{
     io, iter,
     net::Ipv4Addr,
     os::fd::{AsRawFd as _, OwnedFd},
+    time::Duration,
 };
 
 use nix::{
     errno::Errno,
     sys::socket::{self as system, AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType},
 };
+use tokio::io::{Interest, unix::AsyncFd};
 
 use super::routing::{HostRoute, NetworkLink};
+use crate::optional_call::NETLINK_GROUPS;
 
 /// Sizes of `nlmsghdr`, `rtmsg`, `ifinfomsg` and `rtattr`.
 const MESSAGE_HEADER_BYTES: usize = 16;
@@ -125,22 +128,41 @@ fn number(bytes: &[u8]) -> Option<u32> {
     bytes.first_chunk().copied().map(u32::from_ne_bytes)
 }
 
-/// A subscription to the changes of nftables, which include those by `iptables-nft`. It needs `CAP_NET_ADMIN`.
-pub struct FirewallEvents(OwnedFd);
+/// A subscription to messages of the kernel. Their content is not read.
+pub struct NetlinkEvents(AsyncFd<OwnedFd>);
 
-impl FirewallEvents {
-    pub fn subscribe() -> io::Result<Self> {
-        let socket = open(SockProtocol::NetlinkNetFilter, SockFlag::SOCK_NONBLOCK)?;
-        system::bind(socket.as_raw_fd(), &NetlinkAddr::new(0, 1 << (libc::NFNLGRP_NFTABLES - 1)))?;
-        Ok(Self(socket))
+impl NetlinkEvents {
+    /// The changes of links and addresses. `None` if the host refuses.
+    pub(super) fn of_interfaces() -> Option<Self> {
+        const GROUPS: u32 = (libc::RTMGRP_LINK | libc::RTMGRP_IPV4_IFADDR | libc::RTMGRP_IPV6_IFADDR).cast_unsigned();
+        NETLINK_GROUPS.best_effort(Self::subscribe(SockProtocol::NetlinkRoute, GROUPS))
     }
 
-    /// Whether there has been a change since the last call.
-    pub fn take_change(&self) -> bool {
-        // `ENOBUFS` stands for messages that had no room.
-        let next =
-            || matches!(system::recv(self.0.as_raw_fd(), &mut [0], MsgFlags::empty()), Ok(_) | Err(Errno::ENOBUFS));
-        iter::repeat_with(next).take_while(|is_event| *is_event).count() > 0
+    /// The changes of nftables, which include those by `iptables-nft`. `None` if the kernel lacks it, or without `CAP_NET_ADMIN`.
+    pub fn of_firewall() -> Option<Self> {
+        Self::subscribe(SockProtocol::NetlinkNetFilter, 1 << (libc::NFNLGRP_NFTABLES - 1)).ok()
+    }
+
+    fn subscribe(protocol: SockProtocol, groups: u32) -> io::Result<Self> {
+        let socket = open(protocol, SockFlag::SOCK_NONBLOCK)?;
+        system::bind(socket.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
+        // SAFETY: an `OwnedFd` keeps its descriptor open and unchanged until it is dropped.
+        Ok(Self(unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?))
+    }
+
+    /// Waits for a message, and discards it with those that follow within `gathering_time`.
+    pub async fn wait(&self, gathering_time: Duration) -> io::Result<()> {
+        let mut ready = self.0.readable().await?;
+        tokio::time::sleep(gathering_time).await;
+        ready.clear_ready();
+        loop {
+            match system::recv(self.0.as_raw_fd(), &mut [0], MsgFlags::empty()) {
+                // `ENOBUFS` stands for messages that had no room.
+                Ok(_) | Err(Errno::ENOBUFS) => {}
+                Err(Errno::EAGAIN) => return Ok(()),
+                Err(error) => return Err(error.into()),
+            }
+        }
     }
 }
 

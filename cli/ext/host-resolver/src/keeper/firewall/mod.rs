@@ -6,10 +6,10 @@
 mod iptables;
 mod nftables;
 
-use std::{fs, time::Duration};
+use std::{fs, future::pending, time::Duration};
 
-use tokio::time::Instant;
-use usher_platform::net::FirewallEvents;
+use tokio::time::{sleep, timeout};
+use usher_platform::net::NetlinkEvents;
 
 use self::iptables::IptablesVariant;
 use crate::{executor::CommandFailure, local_host::output_of, step::HostCommand};
@@ -19,11 +19,13 @@ const RULE_COMMENT: &str = "usher-dns";
 const PROTOCOLS: [&str; 2] = ["udp", "tcp"];
 /// Lists the tables of legacy iptables, which reports no changes.
 const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
-/// Intervals at which the rules are read without an event, with and without legacy iptables.
-const LEGACY_INTERVAL: Duration = Duration::from_secs(2);
-const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
-/// Attempts in a row that may fail, as they do while a firewall is reloaded.
-const MAX_FAILURES: u32 = 5;
+/// Interval at which that is polled.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Time for which events are gathered, and the shortest time between two readings of the rules.
+const GATHERING_TIME: Duration = Duration::from_millis(20);
+const MIN_PAUSE: Duration = Duration::from_millis(500);
+/// An attempt may fail while a firewall is reloaded.
+const MAX_ATTEMPTS: u32 = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FirewallHook {
@@ -69,31 +71,42 @@ impl FirewallChain {
     }
 }
 
-pub(super) struct FirewallKeeper {
-    /// `None` if the kernel has no nftables.
-    events: Option<FirewallEvents>,
-    last_sync: Option<Instant>,
-    failures: u32,
+/// Tells when the rules may have changed.
+pub(super) struct FirewallChanges(Option<NetlinkEvents>);
+
+impl FirewallChanges {
+    /// Must be called before the rules are read.
+    pub(super) fn subscribe() -> Self {
+        Self(NetlinkEvents::of_firewall())
+    }
+
+    pub(super) async fn next(&mut self) {
+        sleep(MIN_PAUSE).await;
+        loop {
+            if timeout(POLL_INTERVAL, self.next_event()).await.is_ok() || has_legacy_filter() {
+                return;
+            }
+        }
+    }
+
+    async fn next_event(&mut self) {
+        let Some(events) = &self.0 else { return pending().await };
+        if let Err(error) = events.wait(GATHERING_TIME).await {
+            tracing::error!(target: "agent.keeper", %error, "Cannot read the changes of the firewall");
+            *self = Self::subscribe();
+        }
+    }
 }
 
-impl FirewallKeeper {
-    pub(super) fn new() -> Self {
-        Self { events: FirewallEvents::subscribe().ok(), last_sync: None, failures: 0 }
-    }
-
-    /// Restores the rules if they may have changed. `false` after a failure that may pass.
-    pub(super) async fn keep_open(&mut self) -> Result<bool, CommandFailure> {
-        let has_changed = self.events.as_ref().is_some_and(FirewallEvents::take_change);
-        let interval = if has_legacy_filter() { LEGACY_INTERVAL } else { RESYNC_INTERVAL };
-        if !has_changed && self.last_sync.is_some_and(|time| time.elapsed() < interval) {
-            return Ok(true);
+/// Adds the relay's rules where they are missing.
+pub(super) async fn open_firewall() -> Result<(), CommandFailure> {
+    for _ in 1..MAX_ATTEMPTS {
+        if change_chains(FirewallChain::opening).await.is_ok() {
+            return Ok(());
         }
-        let result = change_chains(FirewallChain::opening).await;
-        self.failures = if result.is_ok() { 0 } else { self.failures + 1 };
-        let will_retry = (1..MAX_FAILURES).contains(&self.failures);
-        self.last_sync = (!will_retry).then(Instant::now);
-        if will_retry { Ok(false) } else { result.map(|()| true) }
+        sleep(MIN_PAUSE).await;
     }
+    change_chains(FirewallChain::opening).await
 }
 
 /// Removes the relay's rules.
