@@ -15,7 +15,7 @@ echo nameserver 10.250.0.1 >/etc/resolv.conf
 usher agent -dev -hcl='service { name = "web" address = "192.0.2.7" }' &>"$WORK/agent.log" &
 until dig @127.0.0.1 -p 8600 +short web.service.consul | grep -q 192.0.2.7; do sleep 0.1; done
 "#;
-/// Three firewalls, each of which admits only loopback and responses.
+/// Three firewalls, each of which admits only loopback and responses. Two keep users from link-local addresses.
 const FIREWALLS: &str = r#"
 nft -f - <<END
 table inet site
@@ -30,9 +30,11 @@ for program in iptables-nft iptables-legacy; do
   $program -A INPUT -i lo -j ACCEPT
   $program -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT
   $program -P INPUT DROP
+  $program -F OUTPUT
+  $program -A OUTPUT -d 169.254.0.0/16 -m owner ! --uid-owner 0 -j REJECT
 done
 "#;
-const RULES: &str = "nft list table inet site; iptables-nft -S INPUT 2>/dev/null; iptables-legacy -S INPUT";
+const RULES: &str = "nft list table inet site; for chain in INPUT OUTPUT; do iptables-nft -S $chain 2>/dev/null; iptables-legacy -S $chain; done";
 const BOTH_ADDRESSES: &str = "192.0.2.80 192.0.2.7";
 
 fn start_host() -> EngineSandbox {
@@ -48,7 +50,10 @@ fn lookups_in(container: &str) -> String {
 }
 
 fn assert_host_resolves(host: &EngineSandbox) {
-    host.wait_for("getent hosts wiki.example web.service.consul | cut -d' ' -f1 | xargs", BOTH_ADDRESSES);
+    host.wait_for(
+        "setpriv --reuid=nobody getent hosts wiki.example web.service.consul | cut -d' ' -f1 | xargs",
+        BOTH_ADDRESSES,
+    );
 }
 
 #[test]
@@ -61,7 +66,7 @@ fn containers_resolve_all_names_behind_a_firewall_and_other_hosts_none() {
     assert_eq!(host.run(NAME_SERVERS), RELAY);
 
     host.run("docker-engine start; docker network create own");
-    for network in ["bridge", "own"] {
+    for network in ["bridge", "own", "host"] {
         host.run(&format!("docker run --detach --init --name on-{network} --network {network} busybox sleep 1000"));
         host.wait_for(&lookups_in(&format!("on-{network}")), BOTH_ADDRESSES);
     }
@@ -90,7 +95,12 @@ fn containers_resolve_all_names_behind_a_firewall_and_other_hosts_none() {
     assert_host_resolves(&host);
     assert!(host.run("usher dns install").contains("has this route already"));
     let output = host.run("usher dns uninstall");
-    assert!(output.contains("Warning: These containers") && output.matches("(docker-init)").count() == 2, "{output}");
+    for id in host.run("docker ps --quiet").lines() {
+        assert!(
+            output.contains("Warning: These containers") && output.contains(&format!("container {id} (")),
+            "{output}"
+        );
+    }
     assert_eq!(host.run(RULES), rules);
     assert_eq!(
         host.run("cat /etc/resolv.conf; pgrep usher-dns || findmnt /etc/resolv.conf || true"),
@@ -117,6 +127,10 @@ fn a_container_that_bypasses_the_host_gets_the_other_name_servers() {
         assert!(output.contains("(docker-init) reaches the name servers, but not the relay"), "{output}");
         assert_eq!(host.run(NAME_SERVERS), "127.0.0.1 10.250.0.1");
     }
+
+    host.run("docker rm --force direct; docker run --detach --network lan --ip 10.250.0.9 --dns 10.250.0.1 busybox sleep 1000");
+    host.run("usher dns uninstall; usher dns install");
+    assert_eq!(host.run(NAME_SERVERS), RELAY);
 }
 
 #[test]

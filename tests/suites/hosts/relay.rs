@@ -153,7 +153,9 @@ fn a_relay_beside_other_servers_is_announced_reported_and_kept() {
     }
     let report = host.run("usher dns check web");
     assert!(report.contains("lists 10.251.0.1, which denies the name"), "{report}");
-    host.run("usher dns uninstall; usher dns install");
+    host.run("usher dns uninstall; systemd-run --unit=guarded --property=IPAddressDeny=link-local sleep 1000");
+    assert!(host.run("usher dns install").contains("because IPAddressDeny keeps guarded.service"));
+    host.run("systemctl stop guarded; usher dns uninstall; usher dns install");
     let report = host.run("usher dns check web");
     assert!(!report.contains("warning"), "{report}");
 }

@@ -57,6 +57,8 @@ pub struct ResolverFacts {
     pub(crate) kubelet_settings: String,
     /// The output of `resolvectl --version` and `resolvectl status`, if systemd-resolved runs.
     pub(crate) resolved_status: String,
+    /// The properties `Id`, `IPAddressAllow` and `IPAddressDeny` of systemd's units, as `systemctl show` prints them.
+    pub(crate) unit_address_rules: String,
     /// Whether musl is the host's C library.
     pub(crate) has_musl: bool,
     /// Whether root may change routes and mounts, which it may not in most containers.

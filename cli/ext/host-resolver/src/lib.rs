@@ -23,11 +23,11 @@ mod step;
 
 pub use self::{
     detection::{
-        HostResolver, InstallMode, RelayObstacle, ResolverHarm, ResolverRefusal, ResolverWarning, detect, warnings,
+        HostResolver, InstallMode, RelayObstacle, ResolverHarm, ResolverRefusal, ResolverWarning, SHARED_ADDRESS,
+        detect, warnings,
     },
     executor::{CommandFailure, ExecutorError, InstallRecord, StateLocation, UndoReport},
     facts::ResolverFacts,
-    hidden_servers::SHARED_ADDRESS,
     installation::{
         ExpectedNames, InstallError, InstallOutcome, InstallRequest, PlanObserver, install, preview, uninstall,
     },

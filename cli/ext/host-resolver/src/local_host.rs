@@ -18,6 +18,7 @@ use crate::{
     facts::{
         DNSMASQ_DIRECTORY, DNSMASQ_FILE, DnsListener, KEEPER_NOTICE, KNOWN_PATHS, KNOWN_PROGRAMS, KUBELET_FILE,
         ListeningProcess, NETWORK_MANAGER_UPLINK, RESOLV_CONF, RESOLVED_UPLINK, ROUTE_FILE, ResolverFacts,
+        SYSTEMD_RUNTIME,
     },
     hidden_servers,
     installation::HostAccess,
@@ -69,7 +70,15 @@ impl LocalHost {
             keeper_notice: read_if_exists(Path::new(KEEPER_NOTICE))?,
             kubelet_settings: fs::read_to_string(KUBELET_FILE).unwrap_or_default(),
             resolved_status: if processes.values().any(|name| name == "systemd-resolve") {
-                resolved_status()
+                printed_by("resolvectl", &["--version"]) + &printed_by("resolvectl", &["status"])
+            } else {
+                String::new()
+            },
+            unit_address_rules: if Path::new(SYSTEMD_RUNTIME).exists() {
+                printed_by(
+                    "systemctl",
+                    &["show", "--all", "--property=Id,IPAddressAllow,IPAddressDeny", "*.service", "*.slice"],
+                )
             } else {
                 String::new()
             },
@@ -154,16 +163,10 @@ fn read_if_exists(path: &Path) -> Result<Option<String>, ExecutorError> {
     }
 }
 
-/// If `resolvectl` fails here, it does so in the plan, too, which reports that.
-fn resolved_status() -> String {
-    let run = |argument| {
-        usher_platform::process::command("resolvectl").into_std().env("PATH", SYSTEM_PATH).arg(argument).output()
-    };
-    ["--version", "status"]
-        .into_iter()
-        .flat_map(run)
-        .map(|ended| String::from_utf8_lossy(&ended.stdout).into_owned())
-        .collect()
+/// If the program fails here, it does so in the plan, too, which reports that.
+fn printed_by(program: &str, arguments: &[&str]) -> String {
+    let ended = process_for(&HostCommand::new(program, arguments)).into_std().output();
+    ended.map(|ended| String::from_utf8_lossy(&ended.stdout).into_owned()).unwrap_or_default()
 }
 
 fn upstream_servers() -> Vec<IpAddr> {

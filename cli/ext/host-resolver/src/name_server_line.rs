@@ -2,11 +2,10 @@
 
 use std::net::IpAddr;
 
-use crate::{hidden_servers, step::MARK};
-
-pub(crate) fn lines(content: &[u8]) -> impl Iterator<Item = &[u8]> {
-    content.split_inclusive(|byte| *byte == b'\n')
-}
+use crate::{
+    hidden_servers::{self, lines},
+    step::MARK,
+};
 
 fn line_of(address: IpAddr) -> Vec<u8> {
     format!("nameserver {address}\n").into_bytes()

@@ -36,6 +36,9 @@ use crate::{
 /// Address of a forwarder that is put before the host's name servers. It is that of an interface, because dnsmasq ignores
 /// only those in `resolv.conf`, and would otherwise forward to itself.
 pub(crate) const FORWARDER: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+/// Address of the relay for the host and its containers. It is link-local, so no network routes it, and containers send their
+/// queries to their gateway.
+pub const SHARED_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 86, 53);
 /// Addresses at which systemd-resolved listens.
 const RESOLVED_STUB: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 53));
 const RESOLVED_PROXY: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 54));

@@ -1,9 +1,12 @@
 //! The reasons why other name servers stay in `resolv.conf` beside a forwarder. Pure.
 
+use std::net::IpAddr;
+
+use ipnet::IpNet;
 use usher_platform::host::ResolverSettings;
 
-use super::{HostResolver, ResolvConfOwner, ResolverKind};
-use crate::{facts::ResolverFacts, hidden_servers::SHARED_ADDRESS};
+use super::{HostResolver, ResolvConfOwner, ResolverKind, SHARED_ADDRESS};
+use crate::facts::ResolverFacts;
 
 /// Each message completes "because".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,6 +21,8 @@ pub enum RelayObstacle {
     NoServiceManager,
     #[error("the relay of an outer host has the address {SHARED_ADDRESS}")]
     AddressInUse,
+    #[error("IPAddressDeny keeps {0} from {SHARED_ADDRESS}")]
+    DeniedToUnit(String),
     /// What an attempt has shown.
     #[error("{0}")]
     Found(String),
@@ -45,6 +50,18 @@ pub(super) fn obstacle_of(resolver: HostResolver, facts: &ResolverFacts) -> Opti
         _ if servers.contains(&SHARED_ADDRESS.into()) => Some(RelayObstacle::AddressInUse),
         _ if !facts.is_root_privileged => Some(RelayObstacle::Unprivileged),
         _ if !facts.programs.contains("ip") => Some(RelayObstacle::NoIp),
-        _ => None,
+        _ => unit_without_relay(facts).map(RelayObstacle::DeniedToUnit),
     }
+}
+
+/// A unit that may query one of the host's name servers, and not the relay (systemd.resource-control(5)).
+fn unit_without_relay(facts: &ResolverFacts) -> Option<String> {
+    facts.unit_address_rules.split("\n\n").find_map(|unit| {
+        let values =
+            |name| unit.lines().filter_map(move |line| line.strip_prefix(name)).flat_map(str::split_whitespace);
+        let covers = |name, address| values(name).any(|it| it.parse().is_ok_and(|it: IpNet| it.contains(&address)));
+        let may_reach = |address: IpAddr| covers("IPAddressAllow=", address) || !covers("IPAddressDeny=", address);
+        let loses_names = !may_reach(SHARED_ADDRESS.into()) && facts.upstream_servers.iter().copied().any(may_reach);
+        values("Id=").next().filter(|_| loses_names).map(str::to_owned)
+    })
 }

@@ -181,7 +181,16 @@ fn effects_on_other_names_get_warnings() {
 fn the_relay_is_alone_unless_a_warning_says_why_not() {
     use RelayObstacle::*;
     let without_systemd = |resolv_conf| host(resolv_conf).without(SYSTEMD_RUNTIME);
+    let with_unit = |allowed: &str, denied: &str| ResolverFacts {
+        unit_address_rules: format!("Id=a.service\n\nIPAddressAllow={allowed}\nIPAddressDeny={denied}\nId=b.service\n"),
+        upstream_servers: vec![[192, 0, 2, 1].into()],
+        ..host(UPSTREAM)
+    };
     let table = [
+        (with_unit("127.0.0.0/8", "::/0 0.0.0.0/0"), None),
+        (with_unit("169.254.86.53/32", "169.254.0.0/16"), None),
+        (with_unit("", "fe80::/64 169.254.0.0/16"), Some(DeniedToUnit("b.service".into()))),
+        (with_unit("192.0.2.0/24", "0.0.0.0/0"), Some(DeniedToUnit("b.service".into()))),
         (host(NETWORK_MANAGER).running("NetworkManager"), None),
         (host(UPSTREAM).running("dhclient"), None),
         (ResolverFacts { has_musl: true, ..host("nameserver 192.0.2.1\noptions rotate\n") }, None),
@@ -205,6 +214,18 @@ fn the_relay_is_alone_unless_a_warning_says_why_not() {
     let resolver = detect(&host(UPSTREAM), route.server, InstallMode::KeepingServers).unwrap();
     assert!(resolver.uses_relay && !resolver.is_relay_alone);
     assert_eq!(warnings(&host(UPSTREAM), resolver, &route), [ResolverWarning::OtherServers(None)]);
+}
+
+#[test]
+fn a_search_domain_of_the_agent_belongs_last() {
+    let route = DnsRoute { domains: vec!["consul".parse().unwrap()], server: (FORWARDER, 8600).into() };
+    for (search, expected) in
+        [("Service.Consul. corp", Some("Service.Consul.")), ("myconsul corp service.consul consul", None)]
+    {
+        let facts = host(&format!("search {search}\n{UPSTREAM}"));
+        let found = warnings(&facts, detect(&facts, route.server, InstallMode::Harmless).unwrap(), &route);
+        assert_eq!(found, Vec::from_iter(expected.map(|it| ResolverWarning::SearchDomain(it.into()))));
+    }
 }
 
 #[test]

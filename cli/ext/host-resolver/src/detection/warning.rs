@@ -21,6 +21,8 @@ pub enum ResolverWarning {
     OtherServers(Option<RelayObstacle>),
     /// The flags ask for another mechanism than the installed one.
     MechanismStays,
+    /// A search domain of the agent that other ones follow.
+    SearchDomain(String),
     ReverseZone(DomainName),
 }
 
@@ -43,8 +45,28 @@ pub fn warnings(facts: &ResolverFacts, resolver: HostResolver, route: &DnsRoute)
         ),
     ];
     let harm = harm_of(resolver, facts, route.server).map(ResolverWarning::Harmful);
+    let search =
+        early_search_domain(facts, route).filter(|_| resolver.is_relay_alone).map(ResolverWarning::SearchDomain);
     let zones = route.domains.iter().filter(|it| it.is_reverse_zone()).cloned().map(ResolverWarning::ReverseZone);
-    conditions.into_iter().filter_map(|(holds, warning)| holds.then_some(warning)).chain(harm).chain(zones).collect()
+    conditions
+        .into_iter()
+        .filter_map(|(holds, warning)| holds.then_some(warning))
+        .chain(harm)
+        .chain(search)
+        .chain(zones)
+        .collect()
+}
+
+/// musl and c-ares end their search at a SERVFAIL.
+fn early_search_domain(facts: &ResolverFacts, route: &DnsRoute) -> Option<String> {
+    let (settings, _ignored) = resolv_conf::Config::parse_with_errors(facts.resolv_conf.as_ref()?.as_bytes());
+    let is_routed = |name: &&String| {
+        let name = format!(".{}", name.trim_end_matches('.').to_ascii_lowercase());
+        route.domains.iter().any(|domain| name.ends_with(&format!(".{domain}")))
+    };
+    let mut search = settings.get_last_search_or_domain();
+    let first = search.find(is_routed)?;
+    search.any(|later| !is_routed(&later)).then(|| first.clone())
 }
 
 impl fmt::Display for ResolverWarning {
@@ -78,6 +100,11 @@ impl fmt::Display for ResolverWarning {
                 )
             }
             Self::MechanismStays => write!(f, "The installed mechanism stays. To change it, {TO_CHANGE} with these flags."),
+            Self::SearchDomain(domain) => write!(
+                f,
+                "{domain:?} stands before other search domains. While the agent is down, programs that use musl or c-ares find no \
+                 short name in those. Put it last."
+            ),
             Self::ReverseZone(zone) => {
                 write!(f, "Addresses in {zone} that are not in the catalog have no reverse name on this host.")
             }

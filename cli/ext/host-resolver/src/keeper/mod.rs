@@ -10,6 +10,7 @@
 //!
 //! The last state lasts because a container copies the file before its network exists, and so before it can be probed.
 
+mod containers;
 mod firewall;
 mod namespaces;
 mod probe;
@@ -32,16 +33,16 @@ use usher_platform::{
     service::{self, OwnState},
 };
 
-pub use self::{firewall::close_firewall, namespaces::containers_with_relay};
+pub use self::{containers::containers_with_relay, firewall::close_firewall};
 use self::{
     firewall::{FirewallChanges, open_firewall},
-    namespaces::NamespaceWatch,
+    namespaces::{NamespaceWatch, ScanResult},
     resolv_file::ResolvFile,
 };
 use crate::{
+    detection::SHARED_ADDRESS,
     executor::write_file,
     facts::{KEEPER_NOTICE, RESOLV_CONF},
-    hidden_servers::SHARED_ADDRESS,
     local_host::output_of,
     plan::add_shared_address,
 };
@@ -58,9 +59,17 @@ struct KeeperState {
     /// `None` before the first check, like the next one.
     is_relay_responding: Option<bool>,
     has_obstacle: Option<bool>,
+    missed_probes: u32,
 }
 
 impl KeeperState {
+    /// Returns whether the verdict on the relay has changed.
+    fn record_probe(&mut self, has_responded: bool) -> bool {
+        self.missed_probes = if has_responded { 0 } else { self.missed_probes.saturating_add(1) };
+        let is_decided = has_responded || self.missed_probes >= MAX_MISSED_PROBES;
+        is_decided && self.is_relay_responding.replace(has_responded) != Some(has_responded)
+    }
+
     /// `None` while it is not known.
     fn may_hide(self) -> Option<bool> {
         match (self.is_relay_responding, self.has_obstacle) {
@@ -130,21 +139,15 @@ async fn open_firewall_or_give_up(state: &watch::Sender<KeeperState>) {
 }
 
 async fn watch_relay(state: &watch::Sender<KeeperState>) -> Infallible {
-    let mut missed = 0;
     loop {
         let result = probe_relay().await;
-        missed = if result.is_ok() { 0 } else { missed + 1 };
-        let before = state.borrow().is_relay_responding;
-        match result {
-            Ok(()) if before != Some(true) => {
-                tracing::info!(target: "agent.keeper", "The relay responds");
-                state.send_modify(|state| state.is_relay_responding = Some(true));
+        if state.send_if_modified(|state| state.record_probe(result.is_ok())) {
+            match result {
+                Ok(()) => tracing::info!(target: "agent.keeper", "The relay responds"),
+                Err(error) => {
+                    tracing::error!(target: "agent.keeper", %error, "The relay does not respond: restoring the other name servers")
+                }
             }
-            Err(error) if missed == MAX_MISSED_PROBES => {
-                tracing::error!(target: "agent.keeper", %error, "The relay does not respond: restoring the other name servers");
-                state.send_modify(|state| state.is_relay_responding = Some(false));
-            }
-            _ => {}
         }
         sleep(CHECK_INTERVAL).await;
     }
@@ -164,9 +167,12 @@ async fn watch_namespaces(state: &watch::Sender<KeeperState>, path: &Path) -> In
     loop {
         let is_due = |it: &KeeperState| it.is_relay_responding == Some(true) && it.has_obstacle != Some(true);
         let _sender_lives = changes.wait_for(is_due).await.is_ok();
-        match namespaces.find_cut_off(&fs::read(path).unwrap_or_default()).await {
-            Some(name) => record_obstacle(state, &format!("{name} reaches the name servers, but not the relay")),
-            None => state.send_modify(|state| state.has_obstacle = state.has_obstacle.or(Some(false))),
+        match namespaces.scan(&fs::read(path).unwrap_or_default()).await {
+            ScanResult::Clear => state.send_modify(|state| state.has_obstacle = state.has_obstacle.or(Some(false))),
+            ScanResult::Suspicious => {}
+            ScanResult::CutOff(name) => {
+                record_obstacle(state, &format!("{name} reaches the name servers, but not the relay"))
+            }
         }
         sleep(NAMESPACE_INTERVAL).await;
     }
@@ -193,10 +199,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_relay_has_failed_after_three_missed_probes_in_a_row() {
+        let mut state = KeeperState::default();
+        let mut verdict_after = |probe| match (state.record_probe(probe == '+'), state.is_relay_responding) {
+            (true, Some(true)) => 'R',
+            (true, _) => 'F',
+            (false, _) => '.',
+        };
+        assert_eq!("--++--+----+---".chars().map(&mut verdict_after).collect::<String>(), "..R......F.R..F");
+    }
+
+    #[test]
     fn the_servers_are_hidden_only_on_evidence() {
         let values = [None, Some(false), Some(true)];
         let verdicts = values.map(|is_relay_responding| {
-            values.map(|has_obstacle| KeeperState { is_relay_responding, has_obstacle }.may_hide())
+            values.map(|has_obstacle| KeeperState { is_relay_responding, has_obstacle, missed_probes: 0 }.may_hide())
         });
         assert_eq!(verdicts, [[None, None, Some(false)], [Some(false); 3], [None, Some(true), Some(false)]]);
     }

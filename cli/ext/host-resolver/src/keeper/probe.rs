@@ -6,7 +6,7 @@ use tokio::{net::UdpSocket, time::timeout};
 use usher_platform::net::udp_socket_in;
 
 use crate::{
-    hidden_servers::SHARED_ADDRESS,
+    detection::SHARED_ADDRESS,
     relay::{any_source, empty_query, exchange_datagrams, probe_query},
     route::DNS_PORT,
 };
@@ -27,7 +27,7 @@ pub(super) async fn relay_from(namespace: &File) -> io::Result<()> {
 }
 
 pub(super) async fn server_from(namespace: &File, server: SocketAddr) -> io::Result<()> {
-    probe(&socket_in(namespace, any_source(server))?, server, &probe_query()).await
+    probe(&socket_in(namespace, any_source(server))?, server, &probe_query(None)).await
 }
 
 /// Whether the server's address is one of that namespace. A socket for such an address has it as its source, too.

@@ -31,6 +31,7 @@ pub(super) struct ResolvFile {
     saved: Option<SavedServers>,
     /// Only the first of the failures in a row is logged.
     has_failed: bool,
+    is_taken_over: bool,
     /// When the file is to be touched.
     touch_due: Option<Instant>,
 }
@@ -59,7 +60,7 @@ impl SavedServers {
 
 impl ResolvFile {
     pub(super) fn new(path: PathBuf, saved: Option<SavedServers>) -> Self {
-        Self { path, saved, has_failed: false, touch_due: None }
+        Self { path, saved, has_failed: false, is_taken_over: false, touch_due: None }
     }
 
     pub(super) fn with_saved_servers(path: PathBuf) -> Self {
@@ -94,8 +95,12 @@ impl ResolvFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             result => result?,
         };
+        let was_taken_over = std::mem::replace(&mut self.is_taken_over, hidden_servers::is_taken_over(&found));
+        if self.is_taken_over && !was_taken_over {
+            tracing::warn!(target: "agent.keeper", path = %self.path.display(), "Another program has taken the file over");
+        }
         // An empty file is about to be written.
-        if found.is_empty() || hidden_servers::is_taken_over(&found) {
+        if found.is_empty() || self.is_taken_over {
             return Ok(());
         }
         let mut content = found.clone();
@@ -103,6 +108,7 @@ impl ResolvFile {
             content = self.overwrite(&content, name_server_line::add(&content, FORWARDER))?;
         }
         if let Some(saved) = &self.saved {
+            content = self.overwrite(&content, hidden_servers::without_obsolete(&content))?;
             let missing = hidden_servers::missing_lines(&content, &saved.servers);
             content = if may_hide {
                 self.hide(&content, &missing)?
@@ -177,6 +183,27 @@ mod tests {
                 assert_eq!(servers_after(&mut start(), may_hide), expected, "{written:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_script_that_edits_the_lines_of_servers_has_its_effect() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("resolv.conf");
+        let mut file = ResolvFile::new(path.clone(), Some(SavedServers::read(directory.path().join("saved"))));
+        fs::write(&path, "search corp\nnameserver 192.0.2.1\n").unwrap();
+        let mut after = |edit: fn(String) -> String| {
+            file.try_update(true, Instant::now()).unwrap();
+            fs::write(&path, edit(fs::read_to_string(&path).unwrap())).unwrap();
+            file.try_update(true, Instant::now()).unwrap();
+            (servers_after(&mut file, true), fs::read_to_string(&path).unwrap().lines().count())
+        };
+        for _again in 0..2 {
+            assert_eq!(
+                after(|text| text + "nameserver 192.0.2.2\n"),
+                ("[169.254.86.53] 192.0.2.1 192.0.2.2".into(), 5)
+            );
+        }
+        assert_eq!(after(|text| text.replace("169.254.86.53", "192.0.2.3")), ("[169.254.86.53] 192.0.2.3".into(), 4));
     }
 
     #[test]

@@ -8,9 +8,9 @@ use super::{
     units::{self, SOCKET_UNIT},
 };
 use crate::{
-    detection::{FORWARDER, ResolvConfOwner},
+    detection::{FORWARDER, ResolvConfOwner, SHARED_ADDRESS},
     facts::RESOLV_CONF,
-    hidden_servers::{SHARED_ADDRESS, reveal_script},
+    hidden_servers::reveal_script,
     relay::RelayPlacement,
     route::DnsRoute,
     step::{

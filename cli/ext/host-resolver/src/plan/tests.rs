@@ -102,6 +102,29 @@ fn the_relay_runs_before_its_keeper_and_the_servers_return_before_it_stops() {
 }
 
 #[test]
+#[cfg(unix)]
+fn dhclient_skips_only_a_renewal_that_changes_nothing() {
+    let resolver = HostResolver::of_kind(NewForwarder { owner: Dhclient, has_systemd: true });
+    let text = text_of(HostResolver { uses_relay: true, is_relay_alone: true, ..resolver });
+    let hook = &text[text.find("case $reason").unwrap()..text.find("esac").unwrap()];
+    for (lease, expected) in [
+        ("reason=RENEW", "skipped"),
+        ("reason=BOUND", "written"),
+        ("reason=RENEW new_domain_name_servers=192.0.2.2", "written"),
+        ("reason=REBIND new_domain_name=corp", "written"),
+        ("reason=RENEW old_domain_search=corp", "written"),
+        ("reason=RENEW6 new_dhcp6_name_servers=2001:db8::1", "written"),
+        ("reason=RENEW6 new_dhcp6_domain_search=corp", "written"),
+    ] {
+        let script =
+            format!("{lease}; grep() {{ :; }}; make_resolv_conf() {{ r=written; }}; {hook}esac; make_resolv_conf");
+        let mut shell = usher_tests::environment::clean_command("/bin/sh");
+        let output = shell.args(["-c", &format!("r=skipped; {script}; printf $r")]).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{lease}");
+    }
+}
+
+#[test]
 fn macos_gets_a_file_for_each_domain() {
     let file = |domain| format!("create /etc/resolver/{domain}\nnameserver 127.0.0.1\nport 8600\n");
     let flush = "killall -HUP mDNSResponder\n";

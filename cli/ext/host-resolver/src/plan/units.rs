@@ -6,7 +6,7 @@ use usher_platform::net::RESOLVER_LINK;
 
 use super::UNIT;
 use crate::{
-    hidden_servers::SHARED_ADDRESS,
+    detection::SHARED_ADDRESS,
     relay::RECEIVE_BUFFER_BYTES,
     route::{DNS_PORT, DnsRoute},
 };

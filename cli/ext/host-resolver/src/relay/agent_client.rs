@@ -2,99 +2,129 @@
 
 use std::{
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 
-use parking_lot::Mutex;
 use tokio::{
-    sync::{self, Notify},
+    sync::watch,
     time::{self, Instant},
 };
+use usher_platform::{
+    net::{HostRoute, route_to},
+    tasks,
+};
 
-use super::{failure_log::FailureLog, transport::RelayTransport};
+use super::{failure_log::FailureLog, query::empty_query, transport::RelayTransport};
 
 /// After this time the agent is down, and not restarting. Its queries then fail at once.
-const MAX_RESTART_TIME: Duration = Duration::from_secs(10);
-/// Interval of the attempts of all held queries together.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const MAX_RESTART_TIME: Duration = Duration::from_secs(10);
+/// Intervals at which an agent is probed that restarts, and one that is down.
+const RESTART_PROBE_INTERVAL: Duration = Duration::from_millis(20);
+const DOWN_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct AgentClient {
     address: SocketAddr,
-    outage: Mutex<AgentOutage>,
-    /// Held queries take turns to try again.
-    turn: sync::Mutex<()>,
-    /// Wakes all of them when one has succeeded.
-    recovery: Notify,
+    max_restart_time: Duration,
+    /// The time of the first failure since the agent's last response.
+    outage: watch::Sender<Option<Instant>>,
     log: FailureLog,
 }
 
 impl AgentClient {
-    pub(super) fn new(address: SocketAddr) -> Self {
+    pub(super) fn new(address: SocketAddr, max_restart_time: Duration) -> Arc<Self> {
         let log = FailureLog::new("The agent fails", address);
-        Self { address, outage: Mutex::default(), turn: sync::Mutex::default(), recovery: Notify::new(), log }
+        Arc::new(Self { address, max_restart_time, outage: watch::Sender::new(None), log })
     }
 
-    /// `source` is the address from which an agent on loopback gets the query.
+    /// `source` is the address from which an agent on this host gets the query, if it has IPv4.
     pub(super) async fn ask(
-        &self,
+        self: &Arc<Self>,
         query: &[u8],
         transport: RelayTransport,
         source: Option<IpAddr>,
         timeout: Duration,
     ) -> Option<Vec<u8>> {
-        let source =
-            source.filter(|source| self.address.ip().is_loopback() && source.is_ipv4() == self.address.is_ipv4());
+        let source = source.filter(|_| self.has_local_ipv4());
         let response = time::timeout(timeout, self.ask_until_down(query, transport, source)).await;
         response.inspect_err(|_| self.log.report(format_args!("no response within {timeout:?}"))).ok().flatten()
     }
 
-    async fn ask_until_down(&self, query: &[u8], transport: RelayTransport, source: Option<IpAddr>) -> Option<Vec<u8>> {
+    fn has_local_ipv4(&self) -> bool {
+        let IpAddr::V4(address) = self.address.ip() else { return false };
+        address.is_loopback() || route_to(address).is_ok_and(|route| route == HostRoute::Local)
+    }
+
+    async fn ask_until_down(
+        self: &Arc<Self>,
+        query: &[u8],
+        transport: RelayTransport,
+        source: Option<IpAddr>,
+    ) -> Option<Vec<u8>> {
         loop {
-            let recovery = self.recovery.notified();
             match transport.exchange_from(source, self.address, query).await {
-                Ok(response) => {
-                    *self.outage.lock() = AgentOutage::default();
-                    self.recovery.notify_waiters();
-                    return Some(response);
-                }
+                Ok(response) => return Some(response),
                 Err(error) => self.log.report(error),
             }
-            if !self.outage.lock().may_be_restart(Instant::now()) {
-                return None;
-            }
-            let own_turn = async {
-                let _turn = self.turn.lock().await;
-                time::sleep(RETRY_INTERVAL).await;
-            };
-            tokio::select! {
-                () = recovery => {}
-                () = own_turn => {}
+            let deadline = self.begin_outage() + self.max_restart_time;
+            time::timeout_at(deadline, self.outage.subscribe().wait_for(Option::is_none)).await.ok()?.ok()?;
+        }
+    }
+
+    /// Returns the start of the outage, which may have begun earlier.
+    fn begin_outage(self: &Arc<Self>) -> Instant {
+        let now = Instant::now();
+        if self.outage.send_if_modified(|since| since.is_none() && since.replace(now).is_none()) {
+            tasks::spawn(self.clone().end_outage_at_response(now));
+        }
+        self.outage.borrow().unwrap_or(now)
+    }
+
+    /// One task probes for all held queries. It goes on without any, so that the next outage is not taken for this one.
+    async fn end_outage_at_response(self: Arc<Self>, since: Instant) {
+        loop {
+            let is_restarting = since.elapsed() < self.max_restart_time;
+            time::sleep(if is_restarting { RESTART_PROBE_INTERVAL } else { DOWN_PROBE_INTERVAL }).await;
+            let query = empty_query();
+            let probe = time::timeout(DOWN_PROBE_INTERVAL, RelayTransport::Udp.exchange(self.address, &query));
+            if matches!(probe.await, Ok(Ok(_))) {
+                self.outage.send_replace(None);
+                return;
             }
         }
     }
 }
 
-/// The first and the last of the failures since the agent's last response.
-#[derive(Default)]
-struct AgentOutage(Option<(Instant, Instant)>);
-
-impl AgentOutage {
-    /// Records a failure. During a long pause between two the agent may have run, so the second begins a new outage.
-    fn may_be_restart(&mut self, now: Instant) -> bool {
-        let first = self.0.filter(|(_, last)| now - *last < MAX_RESTART_TIME).map_or(now, |(first, _)| first);
-        self.0 = Some((first, now));
-        now - first < MAX_RESTART_TIME
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use tokio::net::UdpSocket;
+    use usher_tests::{poll::MAX_WAIT, ports::free_port};
+
     use super::*;
 
-    #[test]
-    fn queries_are_held_only_at_the_start_of_an_outage() {
-        let (mut outage, start) = (AgentOutage::default(), Instant::now());
-        let held = [0, 9, 10, 19, 29, 38].map(|seconds| outage.may_be_restart(start + Duration::from_secs(seconds)));
-        assert_eq!(held, [true, true, false, false, true, true]);
+    #[tokio::test]
+    async fn an_outage_lasts_until_the_agent_responds_and_queries_wait_only_at_its_start() {
+        let address = ([127, 0, 0, 1], free_port()).into();
+        let client = AgentClient::new(address, Duration::from_millis(100));
+        let mut starts = Vec::new();
+        for _outage in 0..2 {
+            for _query in 0..2 {
+                let query = empty_query();
+                let asked = client.ask(&query, RelayTransport::Udp, None, 2 * MAX_WAIT);
+                assert_eq!(time::timeout(MAX_WAIT, asked).await, Ok(None));
+                starts.push(client.outage.borrow().unwrap());
+            }
+            let agent = UdpSocket::bind(address).await.unwrap();
+            let echo = tokio::spawn(async move {
+                let mut query = [0; 512];
+                while let Ok((length, relay)) = agent.recv_from(&mut query).await {
+                    agent.send_to(&query[..length], relay).await.unwrap();
+                }
+            });
+            time::timeout(MAX_WAIT, client.outage.subscribe().wait_for(Option::is_none)).await.unwrap().unwrap();
+            echo.abort();
+            echo.await.unwrap_err();
+        }
+        assert!(starts[0] == starts[1] && starts[1] < starts[2] && starts[2] == starts[3], "{starts:?}");
     }
 }

@@ -36,7 +36,7 @@ use usher_platform::{process::open_file_limit, tasks::TaskSet};
 
 use self::{
     admission::RelayClient,
-    agent_client::AgentClient,
+    agent_client::{AgentClient, MAX_RESTART_TIME},
     failure_log::FailureLog,
     inflight::InflightLimit,
     listener::RelayListener,
@@ -52,9 +52,8 @@ pub(crate) use self::{
     transport::{any_source, exchange_datagrams},
 };
 use crate::{
-    detection::{FORWARDER, MAX_SERVERS},
+    detection::{FORWARDER, MAX_SERVERS, SHARED_ADDRESS},
     facts::{RESOLV_CONF, SAVED_SERVERS},
-    hidden_servers::SHARED_ADDRESS,
     route::{DNS_PORT, DnsRoute},
 };
 
@@ -128,7 +127,7 @@ struct QueryRouter {
     /// The address on loopback. The other name servers have its port.
     own: SocketAddr,
     resolv_conf: PathBuf,
-    agent: AgentClient,
+    agent: Arc<AgentClient>,
     /// The address from which the agent gets the queries of containers. It trusts loopback with more, and returns addresses that
     /// are valid only there.
     container_source: IpAddr,
@@ -154,7 +153,7 @@ impl QueryRouter {
             placement,
             own,
             resolv_conf,
-            agent: AgentClient::new(route.server),
+            agent: AgentClient::new(route.server, MAX_RESTART_TIME),
             container_source: SHARED_ADDRESS.into(),
             upstream: UpstreamServers::default(),
             agent_queries: InflightLimit::new(max_queries),

@@ -14,7 +14,7 @@ const UDP_PAYLOAD_BYTES: u16 = 1232;
 
 pub(super) struct RelayQuery {
     metadata: Metadata,
-    question: Query,
+    pub(super) question: Query,
     has_edns: bool,
     /// The message for the next server.
     pub(super) packet: Vec<u8>,
@@ -86,14 +86,14 @@ fn error_response(query: &Metadata, code: ResponseCode) -> Message {
     response
 }
 
-/// A query that every resolver answers from its cache or its settings: `. NS`.
-pub(crate) fn probe_query() -> Vec<u8> {
+/// A query for this question, or else for one that nearly every resolver answers from its cache or its settings: `. NS`.
+pub(crate) fn probe_query(question: Option<Query>) -> Vec<u8> {
     let mut query = Message::query();
     query.metadata.recursion_desired = true;
-    query.add_query(Query::query(Name::root(), RecordType::NS)).to_vec().unwrap_or_default()
+    query.add_query(question.unwrap_or_else(|| Query::query(Name::root(), RecordType::NS))).to_vec().unwrap_or_default()
 }
 
-/// A query that the relay answers by itself, because it has no question.
+/// A query that a server answers by itself, because it has no question.
 pub(crate) fn empty_query() -> Vec<u8> {
     Message::query().to_vec().unwrap_or_default()
 }

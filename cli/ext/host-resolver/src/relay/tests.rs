@@ -41,7 +41,7 @@ const LOST_NAME: &str = "lost.";
 const SLOW_NAME: &str = "slow.";
 const SLOW_NAME_DELAY: Duration = Duration::from_millis(1500);
 
-/// A name server that is known by its response code, and returns the options of each query.
+/// A name server that is known by its response code, returns the options of each query, and ignores the root.
 struct FakeServer {
     code: ResponseCode,
     is_silent: AtomicBool,
@@ -52,9 +52,9 @@ struct FakeServer {
 impl FakeServer {
     async fn respond(&self, query: &[u8], client: SocketAddr) -> Vec<u8> {
         let mut response = Message::from_vec(query).unwrap().into_response();
-        let name = response.queries[0].name().to_string();
+        let name = response.queries.first().map(|question| question.name().to_string()).unwrap_or_default();
         self.received.lock().push((client.ip(), name.clone()));
-        if self.is_silent.load(Ordering::Relaxed) || name.starts_with(LOST_NAME) {
+        if self.is_silent.load(Ordering::Relaxed) || name.starts_with(LOST_NAME) || name == "." {
             pending::<()>().await;
         }
         if name == SLOW_NAME && self.code != NXDomain {

@@ -7,6 +7,7 @@
 use std::{collections::VecDeque, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, future::pending, stream::FuturesUnordered};
+use hickory_proto::op::Query;
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,
@@ -97,6 +98,8 @@ struct ServerHistory {
     last_response: Option<Instant>,
     /// Times of the last responses.
     samples: VecDeque<Duration>,
+    /// The server has this question in its cache, also if it knows nothing of the root.
+    last_answered: Option<Query>,
     is_probed: bool,
 }
 
@@ -136,7 +139,10 @@ impl UpstreamServer {
     ) -> Result<Vec<u8>, ServerFailure> {
         let (reason, response) = match time::timeout(timeout, self.exchange(&query.packet, transport)).await {
             Ok(Ok(response)) => match failure_code(&response) {
-                None => return Ok(response),
+                None => {
+                    self.history.lock().last_answered = Some(query.question.clone());
+                    return Ok(response);
+                }
                 Some(code) => (code.to_string(), Some(response)),
             },
             Ok(Err(error)) => (error.to_string(), None),
@@ -190,7 +196,8 @@ impl UpstreamServer {
         let limit = self.history.lock().silence_limit().unwrap_or(patience);
         let send = async |number: u32| {
             sleep(PROBE_INTERVAL * number).await;
-            if self.exchange(&probe_query(), transport).await.is_err() {
+            let question = if number.is_multiple_of(2) { None } else { self.history.lock().last_answered.clone() };
+            if self.exchange(&probe_query(question), transport).await.is_err() {
                 pending::<()>().await;
             }
         };

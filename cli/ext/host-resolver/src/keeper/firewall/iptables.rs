@@ -1,7 +1,7 @@
 //! The chains of iptables' table `filter`, as ufw and Docker use it.
 
-use super::{FirewallChain, FirewallHook, FirewallRule, PROTOCOLS, RULE_COMMENT};
-use crate::{hidden_servers::SHARED_ADDRESS, local_host::output_of, route::DNS_PORT, step::HostCommand};
+use super::{FirewallChain, FirewallHook, FirewallRule, PacketKind, RULE_COMMENT};
+use crate::{detection::SHARED_ADDRESS, local_host::output_of, route::DNS_PORT, step::HostCommand};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IptablesVariant {
@@ -33,11 +33,11 @@ async fn find_program(variant: IptablesVariant) -> Option<&'static str> {
 
 fn parse_chain(program: &str, hook: FirewallHook, listing: &str) -> FirewallChain {
     let name = chain_name(hook);
-    let own_rules = PROTOCOLS.map(|protocol| own_rule(hook, protocol));
+    let own_rules: Vec<_> = hook.packets().into_iter().map(|(kind, protocol)| own_rule(name, kind, protocol)).collect();
     let parse_rule = |rule: &str| {
         if own_rules.iter().any(|own| own == rule) {
             FirewallRule::Own { deletion: command(program, &format!("-D {rule}")) }
-        } else if rule.contains(" -j DROP") || rule.contains(" -j REJECT") {
+        } else if may_drop_dns(rule) {
             FirewallRule::Drop
         } else {
             FirewallRule::Other
@@ -50,9 +50,23 @@ fn parse_chain(program: &str, hook: FirewallHook, listing: &str) -> FirewallChai
     }
 }
 
+/// Rules are also deleted by their numbers, so the relay's are not moved for one that is about another port, or bans one host.
+fn may_drop_dns(rule: &str) -> bool {
+    let words: Vec<&str> = rule.split(' ').collect();
+    let is_narrow = |words: &[&str]| match *words {
+        ["!", ..] => false,
+        [_, "--dport" | "--dports", ports] => {
+            ports.split(',').all(|port| port.parse().is_ok_and(|it: u16| it != DNS_PORT))
+        }
+        [_, "-s", source] => source.ends_with("/32"),
+        _ => false,
+    };
+    (rule.contains(" -j DROP") || rule.contains(" -j REJECT")) && !words.windows(3).any(is_narrow)
+}
+
 /// In the form in which iptables lists it.
-fn own_rule(hook: FirewallHook, protocol: &str) -> String {
-    let (name, side) = (chain_name(hook), if hook == FirewallHook::Input { 'd' } else { 's' });
+fn own_rule(name: &str, kind: PacketKind, protocol: &str) -> String {
+    let side = if kind == PacketKind::Query { 'd' } else { 's' };
     format!(
         "{name} -{side} {SHARED_ADDRESS}/32 -p {protocol} -m {protocol} --{side}port {DNS_PORT} -m comment --comment \
          {RULE_COMMENT} -j ACCEPT"
@@ -86,5 +100,28 @@ mod tests {
         let expected = [format!("-D {own}"), format!("-I {own}"), format!("-I {}", own.replace("udp", "tcp"))];
         assert_eq!(commands, expected.map(|arguments| format!("iptables -w {arguments}")));
         assert_eq!(parse_chain("iptables", FirewallHook::Output, "-P OUTPUT ACCEPT\n").opening(), []);
+    }
+
+    #[test]
+    fn only_a_rule_that_can_concern_the_relay_counts_as_dropping() {
+        for (conditions, expected) in [
+            ("-d 169.254.0.0/16 -m owner ! --uid-owner 0", true),
+            ("-p udp -m multiport --dports 53,123", true),
+            ("-p udp -m udp --dport 1:1023", true),
+            ("-p tcp -m tcp ! --dport 22", true),
+            ("-s 172.17.0.0/16", true),
+            ("-p tcp -m tcp --dport 80", false),
+            ("-s 192.0.2.9/32", false),
+        ] {
+            assert_eq!(may_drop_dns(&format!("OUTPUT {conditions} -j REJECT")), expected, "{conditions}");
+        }
+    }
+
+    #[test]
+    fn queries_and_responses_may_leave() {
+        let opening = parse_chain("iptables", FirewallHook::Output, "-P OUTPUT DROP\n").opening();
+        let matches: Vec<_> =
+            opening.iter().map(|it| format!("{} {} {}", it.arguments[3], it.arguments[6], it.arguments[9])).collect();
+        assert_eq!(matches, ["-d udp --dport", "-d tcp --dport", "-s udp --sport", "-s tcp --sport"]);
     }
 }

@@ -1,7 +1,7 @@
 //! Opens the host's firewall for the relay's shared address, and for nothing else.
 //!
 //! A container's queries to a name server are forwarded, and its engine permits that. Those to the relay are input. A packet has to
-//! pass every chain at that hook, so each one that can drop packets gets rules of its own. The relay itself turns other hosts away.
+//! pass every chain at that hook, so each one that has rules, or drops by default, gets rules of its own. The relay itself turns other hosts away.
 
 mod iptables;
 mod nftables;
@@ -16,7 +16,6 @@ use crate::{executor::CommandFailure, local_host::output_of, step::HostCommand};
 
 /// The comment of each rule.
 const RULE_COMMENT: &str = "usher-dns";
-const PROTOCOLS: [&str; 2] = ["udp", "tcp"];
 /// Lists the tables of legacy iptables, which reports no changes.
 const LEGACY_TABLES: &str = "/proc/net/ip_tables_names";
 /// Interval at which that is polled.
@@ -33,12 +32,27 @@ enum FirewallHook {
     Output,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PacketKind {
+    Query,
+    Response,
+}
+
+impl FirewallHook {
+    /// The packets that pass this hook, with their protocols. Many hosts keep their own users from link-local addresses.
+    fn packets(self) -> Vec<(PacketKind, &'static str)> {
+        let kinds: &[_] =
+            if self == Self::Input { &[PacketKind::Query] } else { &[PacketKind::Query, PacketKind::Response] };
+        kinds.iter().flat_map(|kind| [(*kind, "udp"), (*kind, "tcp")]).collect()
+    }
+}
+
 /// A chain, with the commands that change it.
 #[derive(Debug)]
 struct FirewallChain {
     drops_by_default: bool,
     rules: Vec<FirewallRule>,
-    /// Put the relay's rules first, one for each of [`PROTOCOLS`].
+    /// Put the relay's rules first, one for each of [`FirewallHook::packets`].
     insertions: Vec<HostCommand>,
 }
 
@@ -47,6 +61,7 @@ enum FirewallRule {
     Own {
         deletion: HostCommand,
     },
+    /// It may drop the relay's packets.
     Drop,
     /// It may jump to a chain that drops. Some programs keep such a rule first, so the relay's need not stand before it.
     Other,
@@ -55,7 +70,8 @@ enum FirewallRule {
 impl FirewallChain {
     fn opening(&self) -> Vec<HostCommand> {
         let effective = self.rules.iter().take_while(|rule| !matches!(rule, FirewallRule::Drop));
-        let is_open = effective.filter(|rule| matches!(rule, FirewallRule::Own { .. })).count() >= PROTOCOLS.len();
+        let is_open =
+            effective.filter(|rule| matches!(rule, FirewallRule::Own { .. })).count() >= self.insertions.len();
         if is_open || !self.drops_by_default && self.rules.is_empty() {
             return Vec::new();
         }
@@ -144,11 +160,11 @@ mod tests {
     fn the_rules_stand_before_the_first_that_drops_and_only_where_one_can() {
         let table = [
             (false, "", ""),
-            (true, "", "insert"),
-            (false, "jump", "insert"),
+            (true, "", "insert insert"),
+            (false, "jump", "insert insert"),
             (true, "jump own own drop", ""),
-            (true, "own", "delete insert"),
-            (false, "drop own own", "delete delete insert"),
+            (true, "own", "delete insert insert"),
+            (false, "drop own own", "delete delete insert insert"),
         ];
         for (drops_by_default, rules, expected) in table {
             let rule = |word| match word {
@@ -157,7 +173,7 @@ mod tests {
                 _ => FirewallRule::Other,
             };
             let (rules, insertions) =
-                (rules.split_whitespace().map(rule).collect(), vec![HostCommand::new("insert", &[])]);
+                (rules.split_whitespace().map(rule).collect(), vec![HostCommand::new("insert", &[]); 2]);
             let chain = FirewallChain { drops_by_default, rules, insertions };
             let commands: Vec<_> = chain.opening().iter().map(ToString::to_string).collect();
             assert_eq!(commands.join(" "), expected, "{chain:?}");

@@ -3,8 +3,8 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{FirewallChain, FirewallHook, FirewallRule, PROTOCOLS, RULE_COMMENT};
-use crate::{hidden_servers::SHARED_ADDRESS, local_host::output_of, route::DNS_PORT, step::HostCommand};
+use super::{FirewallChain, FirewallHook, FirewallRule, PacketKind, RULE_COMMENT};
+use crate::{detection::SHARED_ADDRESS, local_host::output_of, route::DNS_PORT, step::HostCommand};
 
 /// iptables refuses to work with one of its tables if another program has added a rule that it cannot read.
 const IPTABLES_TABLES: [&str; 4] = ["mangle", "nat", "raw", "security"];
@@ -70,8 +70,8 @@ impl BaseChain {
                 FirewallRule::Other
             }
         };
-        let (address, port) = if hook == FirewallHook::Input { ("daddr", "dport") } else { ("saddr", "sport") };
-        let insertion = |protocol| {
+        let insertion = |(kind, protocol)| {
+            let (address, port) = if kind == PacketKind::Query { ("daddr", "dport") } else { ("saddr", "sport") };
             let expr = [
                 equals("ip", address, json!(SHARED_ADDRESS)),
                 equals(protocol, port, json!(DNS_PORT)),
@@ -83,7 +83,7 @@ impl BaseChain {
         FirewallChain {
             drops_by_default: self.policy == "drop",
             rules: objects(listing, "rule").into_iter().map(classify).collect(),
-            insertions: PROTOCOLS.map(insertion).into(),
+            insertions: hook.packets().into_iter().map(insertion).collect(),
         }
     }
 }
