@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn it_takes_two_scans_without_an_acquittal() {
         let (mut watch, start) = (NamespaceWatch::default(), Instant::now());
-        let table: [(u64, &[(bool, &str)], ScanResult); 6] = [
+        let table: [(u64, &[_], ScanResult); 6] = [
             (0, &[(true, "a"), (true, "b"), (false, "c")], ScanResult::Suspicious),
             (3, &[(false, "a"), (false, "b")], ScanResult::Clear),
             (6, &[(true, "job")], ScanResult::Suspicious),
