@@ -67,7 +67,8 @@ fn the_zone_is_without_fault() {
         "bind_addr": address.to_string(),
         "addresses": {"dns": address.to_string()},
         "node_name": "s1",
-        "dns_config": {"zone_cuts": ["service.consul"], "dnssec": {"enabled": true}},
+        // Without a secret, DNSViz warns that only some queries get a cookie.
+        "dns_config": {"zone_cuts": ["service.consul"], "dnssec": {"enabled": true}, "cookie_secret": "07".repeat(16)},
     });
     let _agent = expected_answers::agent(
         "consul",
