@@ -6,11 +6,12 @@
 //! follows the server's own sync, and grows with each term that commits nothing, since the slow disk may be another
 //! server's. With healthy disks it ends before the election timeout does.
 //!
-//! A silence of the leader that has ended by itself, or a stall of this process, makes the next one likely. For a while the
-//! server then tolerates a multiple of that delay, and neither asks for pre-votes nor grants them. On healthy hosts that
-//! time, too, is shorter than the election timeout.
+//! A single stall of this process excuses only the silence that it has caused: the leader's messages may have been waiting.
+//! Stalls that repeat, or silences of the leader that repeatedly end by themselves, make the next one likely. For a while the
+//! server then tolerates a multiple of that delay. While it tolerates a silence, it neither asks for pre-votes nor grants
+//! them. On healthy hosts that time, too, is shorter than the election timeout.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use openraft::{Instant as _, alias::InstantOf};
 use parking_lot::Mutex;
@@ -23,12 +24,14 @@ type Instant = InstantOf<TypeConfig>;
 const STEP: Duration = Duration::from_millis(200);
 /// Limit of the pause, before its random factor of 1 to 2.
 const MAX_PAUSE: Duration = Duration::from_secs(8);
-/// Multiple of a delay that is tolerated. It covers TCP's next retransmission, which doubles the delay.
+/// Multiple of a repeated delay that is tolerated. It covers TCP's next retransmission, which doubles the delay.
 const DELAY_FACTOR: u32 = 3;
 /// Limit of the tolerated silence. A longer one is an outage, and says nothing about the next.
 const MAX_PATIENCE: Duration = Duration::from_secs(3);
 /// Time for which a delay counts.
 const DELAY_MEMORY: Duration = Duration::from_secs(30);
+/// Heartbeat intervals that the leader gets at most to be heard after a stall of this process.
+const BEATS_AFTER_STALL: u32 = 4;
 
 /// The pace of one server. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -42,33 +45,64 @@ pub(super) type TermContact = (u64, Instant);
 
 #[derive(Debug, Default)]
 struct ObservedDelays {
-    /// Recent delays with their ends, from the oldest and longest to the newest and shortest.
-    recent: Vec<(Duration, Instant)>,
+    /// Stalls of this process. They are apart from the gaps, since one stall causes a gap, too.
+    stalls: RecentDelays,
+    /// Times by which a contact was late.
+    gaps: RecentDelays,
     /// When the next observation is due, and the interval between them.
     next_look: Option<(Instant, Duration)>,
     contact: Option<TermContact>,
-    /// End of the first stall of this process after that contact. Messages of the leader may have been waiting then.
-    resumed: Option<Instant>,
+    /// The first stall of this process after that contact.
+    first_stall: Option<ExcusedStall>,
     /// The latest term whose leader has asked for an election, or has stopped.
     resigned_term: Option<u64>,
 }
 
-impl ObservedDelays {
+#[derive(Clone, Copy, Debug)]
+struct ExcusedStall {
+    ended: Instant,
+    /// Time after its end in which the leader's silence means nothing.
+    grace: Duration,
+}
+
+/// Delays with their ends, the oldest first.
+#[derive(Debug, Default)]
+struct RecentDelays(VecDeque<(Duration, Instant)>);
+
+impl RecentDelays {
     fn record(&mut self, delay: Duration, now: Instant) {
-        self.recent.retain(|(earlier, ended)| *earlier > delay && now < *ended + DELAY_MEMORY);
-        self.recent.push((delay, now));
+        self.0.retain(|(_, ended)| now < *ended + DELAY_MEMORY);
+        self.0.push_back((delay, now));
     }
 
+    /// The longest delay that has occurred at least twice.
+    fn repeated(&self, now: Instant) -> Duration {
+        let (mut longest, mut second) = (Duration::ZERO, Duration::ZERO);
+        for (delay, _) in self.0.iter().filter(|(_, ended)| now < *ended + DELAY_MEMORY) {
+            second = second.max(longest.min(*delay));
+            longest = longest.max(*delay);
+        }
+        second
+    }
+}
+
+impl ObservedDelays {
     fn notice_stall(&mut self, now: Instant) {
-        if let Some((due, _)) = self.next_look.take_if(|(due, interval)| now > *due + *interval) {
-            self.record(now - due, now);
-            self.resumed.get_or_insert(now);
+        if let Some((due, interval)) = self.next_look.take_if(|(due, interval)| now > *due + *interval) {
+            let stall = now - due;
+            self.stalls.record(stall, now);
+            self.first_stall.get_or_insert(ExcusedStall { ended: now, grace: stall.min(interval * BEATS_AFTER_STALL) });
         }
     }
 
-    fn patience(&self, now: Instant) -> Duration {
-        let longest = self.recent.iter().find(|(_, ended)| now < *ended + DELAY_MEMORY);
-        longest.map_or(Duration::ZERO, |(delay, _)| (*delay * DELAY_FACTOR).min(MAX_PATIENCE))
+    /// End of the time in which a silence that began at `contact` is tolerated.
+    fn tolerated_until(&self, contact: Instant, now: Instant) -> Instant {
+        let repeated = self.stalls.repeated(now).max(self.gaps.repeated(now));
+        let patience = (repeated * DELAY_FACTOR).min(MAX_PATIENCE);
+        match self.first_stall {
+            Some(stall) => stall.ended + patience.max(stall.grace),
+            None => contact + patience,
+        }
     }
 }
 
@@ -113,10 +147,10 @@ impl ElectionPace {
             && term == new_term
             && after - before <= MAX_PATIENCE
         {
-            delays.record((after - before).saturating_sub(interval), now);
+            delays.gaps.record((after - before).saturating_sub(interval), now);
         }
         delays.contact = contact;
-        delays.resumed.take_if(|resumed| contact.is_none_or(|(_, time)| time >= *resumed));
+        delays.first_stall.take_if(|stall| contact.is_none_or(|(_, time)| time >= stall.ended));
     }
 
     /// Forgets all delays, before a time without observations.
@@ -136,7 +170,7 @@ impl ElectionPace {
         // After a stall the election timer may fire before the next observation.
         delays.notice_stall(now);
         let contact = delays.contact.filter(|(term, _)| Some(*term) != delays.resigned_term);
-        contact.is_some_and(|(_, time)| now < delays.resumed.unwrap_or(time) + delays.patience(now))
+        contact.is_some_and(|(_, time)| now < delays.tolerated_until(time, now))
     }
 }
 
@@ -205,14 +239,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_recent_gaps_of_one_leader_delay_an_election() {
-        let long_ago = [vec![(1, 1), (1, 7)], vec![(1, 1); 300]].concat();
+    async fn only_recent_and_repeated_gaps_of_one_leader_delay_an_election() {
+        let long_ago = [vec![(1, 1), (1, 7)], vec![(1, 1); 300], vec![(1, 7)]].concat();
         for (contacts, expected) in [
             (&[(1, 1), (1, 1)][..], 0),
-            (&[(1, 1), (1, 7), (1, 3), (1, 1)], 1800),
-            (&[(1, 1), (1, 25)], 3000),
-            (&[(1, 1), (1, 100)], 0),
-            (&[(1, 1), (2, 7)], 0),
+            (&[(1, 1), (1, 25), (1, 1)], 0),
+            (&[(1, 1), (1, 7), (1, 3), (1, 1)], 600),
+            (&[(1, 1), (1, 3), (1, 7), (1, 2), (1, 9)], 1800),
+            (&[(1, 1), (1, 25), (1, 25)], 3000),
+            (&[(1, 1), (1, 100), (1, 100)], 0),
+            (&[(1, 1), (2, 7), (3, 7)], 0),
             (&long_ago, 0),
         ] {
             let (pace, contact) = after_contacts(contacts).await;
@@ -220,16 +256,45 @@ mod tests {
         }
     }
 
+    /// Stops this process, and then observes a new contact.
+    async fn stall_and_recover(pace: &ElectionPace, stall: Duration) -> Option<TermContact> {
+        tokio::time::advance(stall).await;
+        assert!(pace.tolerates_silence(), "the leader's messages have been waiting");
+        let contact = Some((1, Instant::now()));
+        pace.observe(contact, BEAT);
+        contact
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn a_stalling_server_waits_for_its_leader_but_not_for_ever() {
+    async fn one_stall_excuses_only_its_own_silence() {
+        let (pace, contact) = after_contacts(&[(1, 1)]).await;
+        tokio::time::advance(12 * BEAT).await;
+        assert_eq!(tolerated_ms(&pace, contact, BEAT).await, 400);
+
+        let (pace, _) = after_contacts(&[(1, 1)]).await;
+        let contact = stall_and_recover(&pace, 12 * BEAT).await;
+        assert_eq!(tolerated_ms(&pace, contact, BEAT).await, 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalls_that_repeat_delay_an_election() {
+        let (pace, _) = after_contacts(&[(1, 1)]).await;
+        stall_and_recover(&pace, 50 * BEAT).await;
+        let contact = stall_and_recover(&pace, 7 * BEAT).await;
+        assert_eq!(tolerated_ms(&pace, contact, BEAT).await, 1800);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_starved_server_waits_for_its_leader_but_not_for_ever() {
         let (pace, contact) = after_contacts(&[(1, 1)]).await;
         tokio::time::advance(100 * BEAT).await;
-        assert_eq!(tolerated_ms(&pace, contact, 10 * BEAT).await, 3000);
+        assert_eq!(tolerated_ms(&pace, contact, 20 * BEAT).await, 4000);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_that_resigns_is_not_awaited() {
-        let (pace, _) = after_contacts(&[(1, 1), (1, 7)]).await;
+        let (pace, _) = after_contacts(&[(1, 1), (1, 7), (1, 7)]).await;
+        assert!(pace.tolerates_silence());
         pace.record_resignation(1);
         assert!(!pace.tolerates_silence());
     }
