@@ -3,6 +3,7 @@
 mod other_cluster;
 mod released_messages;
 mod resumption;
+mod silent_links;
 mod trust;
 
 use std::{

@@ -170,7 +170,11 @@ impl AgentTransport {
 
     /// Connects to a server.
     pub async fn connect(&self, address: SocketAddr) -> io::Result<AgentStream> {
-        let stream = TcpStream::connect(address).await?;
+        self.secure(TcpStream::connect(address).await?, address).await
+    }
+
+    /// Begins TLS on a new connection to a server, if that is configured.
+    pub(super) async fn secure(&self, stream: TcpStream, address: SocketAddr) -> io::Result<AgentStream> {
         TCP_NODELAY.best_effort(stream.set_nodelay(true));
         let config = self.tls.current();
         let Some(client) = config.client() else { return Ok(AgentStream::Plain(stream)) };

@@ -16,6 +16,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     time::timeout,
 };
+use usher_platform::net::TcpStream;
 use uuid::Uuid;
 
 use super::connection::{self, AgentStream, AgentTransport};
@@ -111,24 +112,32 @@ pub async fn dial(
     handshake: Handshake,
     deadline: Duration,
 ) -> io::Result<AgentStream> {
+    let dialled = async { exchange(transport, TcpStream::connect(address).await?, address, handshake).await };
+    timeout(deadline, dialled).await.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connection timed out"))?
+}
+
+/// Exchanges handshakes on a new connection to a server, including those of TLS.
+pub(super) async fn exchange(
+    transport: &AgentTransport,
+    stream: TcpStream,
+    address: SocketAddr,
+    handshake: Handshake,
+) -> io::Result<AgentStream> {
     // Raft logs unreachable servers itself. A certificate that arrives from here on is too late for this connection.
     let is_news = handshake.rpc_type == RpcType::Calls && !transport.awaits_certificate();
-    let dialled = timeout(deadline, async {
-        let mut stream = transport.connect(address).await?;
-        stream.write_all(&handshake.to_bytes()).await?;
-        stream.flush().await?;
-        if let Err(error) = read_answer(&mut stream).await {
-            // With TLS 1.3 a server refuses a certificate only after the connection is there.
-            let refused_certificate = connection::refused_certificate(&error);
-            if (error.kind() == io::ErrorKind::PermissionDenied || refused_certificate.is_some()) && is_news {
-                transport.report_refusal();
-                transport.warn_unreachable(address, &refused_certificate.unwrap_or_else(|| error.to_string()));
-            }
-            return Err(error);
+    let mut stream = transport.secure(stream, address).await?;
+    stream.write_all(&handshake.to_bytes()).await?;
+    stream.flush().await?;
+    if let Err(error) = read_answer(&mut stream).await {
+        // With TLS 1.3 a server refuses a certificate only after the connection is there.
+        let refused_certificate = connection::refused_certificate(&error);
+        if (error.kind() == io::ErrorKind::PermissionDenied || refused_certificate.is_some()) && is_news {
+            transport.report_refusal();
+            transport.warn_unreachable(address, &refused_certificate.unwrap_or_else(|| error.to_string()));
         }
-        Ok(stream)
-    });
-    dialled.await.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connection timed out"))?
+        return Err(error);
+    }
+    Ok(stream)
 }
 
 /// Reads the server's response to a handshake. A refusal is an error.

@@ -2,7 +2,8 @@
 //!
 //! A server is pinged soon after a request, and seldom otherwise. Silence alone does not tell a lost connection from a busy
 //! server, and closing the connections of busy servers adds to their load. So a link ends early only if a new connection
-//! works while it stays silent.
+//! works while it stays silent. Until then a link that has missed a ping sends no request: one that was never sent can be
+//! repeated on the next link, whereas a write that is lost on the way fails.
 
 use std::{future::pending, time::Duration};
 
@@ -21,31 +22,53 @@ const LAST_CHANCE: Duration = Duration::from_millis(100);
 pub(super) struct LinkActivity {
     silence: Mutex<SilentPeriod>,
     requested: Notify,
+    recovered: Notify,
 }
 
 struct SilentPeriod {
     since: Instant,
     /// Time of the first request in it.
     first_request: Option<Instant>,
+    has_missed_ping: bool,
+}
+
+impl SilentPeriod {
+    fn begin() -> Self {
+        Self { since: Instant::now(), first_request: None, has_missed_ping: false }
+    }
 }
 
 impl LinkActivity {
     pub(super) fn new() -> Self {
-        Self {
-            silence: Mutex::new(SilentPeriod { since: Instant::now(), first_request: None }),
-            requested: Notify::new(),
-        }
+        Self { silence: Mutex::new(SilentPeriod::begin()), requested: Notify::new(), recovered: Notify::new() }
     }
 
     /// Records that the server reads requests, or that a reply is arriving which delays the others.
     pub(super) fn record_response(&self) {
-        *self.silence.lock() = SilentPeriod { since: Instant::now(), first_request: None };
+        let ended = std::mem::replace(&mut *self.silence.lock(), SilentPeriod::begin());
+        if ended.has_missed_ping {
+            self.recovered.notify_one();
+        }
     }
 
     /// Records that a request is being sent.
     pub(super) fn record_request(&self) {
         self.silence.lock().first_request.get_or_insert_with(Instant::now);
         self.requested.notify_one();
+    }
+
+    /// Waits while the link has missed a ping.
+    pub(super) async fn wait_until_responsive(&self) {
+        while self.silence.lock().has_missed_ping {
+            self.recovered.notified().await;
+        }
+    }
+
+    /// Returns whether the server has been silent since `last_heard`, and so has missed a ping.
+    fn check_ping(&self, last_heard: Instant) -> bool {
+        let mut silence = self.silence.lock();
+        silence.has_missed_ping = silence.since == last_heard;
+        silence.has_missed_ping
     }
 
     fn last_heard(&self) -> Instant {
@@ -97,7 +120,7 @@ impl LinkKeepalive<'_> {
 
     async fn wait_until_ping_is_due(&self) {
         loop {
-            let SilentPeriod { since, first_request } = *self.activity.silence.lock();
+            let SilentPeriod { since, first_request, .. } = *self.activity.silence.lock();
             let due = first_request.map_or(since + self.ping_after, |sent| sent + PING_INTERVAL);
             if due <= Instant::now() {
                 return;
@@ -117,7 +140,7 @@ impl LinkKeepalive<'_> {
         for round in 0..limit.as_millis().div_ceil(PING_INTERVAL.as_millis()) {
             self.ping.notify_one();
             sleep(PING_INTERVAL).await;
-            if self.activity.last_heard() != last_heard {
+            if !self.activity.check_ping(last_heard) {
                 return;
             }
             if round == 0 {

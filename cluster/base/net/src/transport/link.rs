@@ -26,9 +26,9 @@ use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, BufWriter},
     sync::{Notify, mpsc, oneshot},
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until, timeout},
 };
-use usher_platform::tasks;
+use usher_platform::{net::TcpStream, tasks};
 
 use super::{
     connection::AgentTransport,
@@ -53,6 +53,8 @@ pub const PING_PADDING: &[u8] = &[0; 1500];
 const MAX_FRAGMENT_BYTES: usize = 1024 * 1024;
 /// The largest reply assembled from parts, in bytes.
 const MAX_REPLY_BYTES: usize = 1024 * 1024 * 1024;
+/// Interval at which a silent link tries to open a new connection.
+const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns a server's [progress callback](FrameReader::with_progress). A ping waits behind the request that is arriving, so
 /// the server replies without it.
@@ -447,16 +449,24 @@ impl LinkTask {
     async fn try_new_connection(&self) -> Option<Duration> {
         let failover = self.group.failover.as_ref()?;
         sleep(failover.after).await;
-        let began = Instant::now();
-        let dial = |server: Option<SocketAddr>| {
-            Box::pin(async move {
-                handshake::dial(&self.transport, server?, self.handshake, self.config.silence_max).await.ok()
-            })
-        };
+        let dial = |server: Option<SocketAddr>| Box::pin(async move { self.measure_dial(server?).await });
         tokio::select! {
-            Some(_) = dial(Some(self.address)) => Some(began.elapsed()),
-            Some(_) = dial((failover.alternative)(self.address)) => Some(began.elapsed()),
+            Some(time) = dial(Some(self.address)) => Some(time),
+            Some(time) = dial((failover.alternative)(self.address)) => Some(time),
             else => None,
+        }
+    }
+
+    /// The time that a server takes for a new connection, once the network reaches it; `None` if it refuses the handshake.
+    async fn measure_dial(&self, server: SocketAddr) -> Option<Duration> {
+        loop {
+            // TCP would double its pauses, and so notice the end of an outage late.
+            let began = Instant::now();
+            if let Ok(Ok(stream)) = timeout(REDIAL_INTERVAL, TcpStream::connect(server)).await {
+                handshake::exchange(&self.transport, stream, server, self.handshake).await.ok()?;
+                return Some(began.elapsed());
+            }
+            sleep_until(began + REDIAL_INTERVAL).await;
         }
     }
 
@@ -497,9 +507,16 @@ async fn write<W: AsyncWrite + Unpin>(
 ) -> io::Result<&'static str> {
     let mut output = BufWriter::with_capacity(32 * 1024, output);
     loop {
+        let next_frame = async {
+            shared.activity.wait_until_responsive().await;
+            outgoing.recv().await
+        };
         let mut next = tokio::select! {
-            () = ping.notified() => Some(OutgoingFrame { frame: RpcFrame::empty(PING, 0), is_request: false }),
-            next = outgoing.recv() => match next {
+            () = ping.notified() => {
+                write_frame(&mut output, &RpcFrame::empty(PING, 0)).await?;
+                None
+            }
+            next = next_frame => match next {
                 Some(next) => Some(next),
                 None => return with_write_deadline(output.shutdown()).await.map(|()| "not needed any more"),
             },
