@@ -132,7 +132,7 @@ pub async fn read<T>(
     }
 
     let read = |state: &CatalogState| after_restore(state, read(state));
-    let is_outdated = query.index > 0 && datacenter.catalog().staleness().is_some_and(|it| it.is_outdated);
+    let has_backlog = query.index > 0 && datacenter.catalog().staleness().is_some_and(|it| it.backlog.is_long());
     let began = Instant::now();
     let wait = with_jitter(query.wait);
     let mut is_over = false;
@@ -151,12 +151,12 @@ pub async fn read<T>(
         {
             drop(found);
             // Unless this agent catches up soon, a higher index is from another history, and its client must start over.
-            let is_behind = is_outdated || index < query.index;
+            let is_behind = has_backlog || index < query.index;
             let deadline = began + if is_behind { wait.min(usher_model::STALL_TIME) } else { wait };
             is_over = tokio::select! {
                 has_changed = cx.wait(deadline, watch.changed()) => !has_changed?,
-                // The change would not arrive here. The next request may go to another server.
-                () = datacenter.catalog().next_outdated() => true,
+                // The change would arrive late, if at all. The next request may go to another server.
+                () = datacenter.catalog().next_long_backlog() => true,
             };
             continue;
         }

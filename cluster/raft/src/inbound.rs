@@ -60,7 +60,7 @@ impl Consensus {
     /// Receives a snapshot from the leader.
     pub fn receive_snapshot(&self, stream: AgentStream) -> BoxFuture<'_, io::Result<()>> {
         self.serve_in_group(stream, |consensus, stream| async move {
-            consensus.receiver.receive(stream, &consensus.raft).await
+            consensus.receiver.receive(stream, &consensus.raft, consensus.arrival_recorder()).await
         })
     }
 
@@ -82,11 +82,26 @@ impl Consensus {
         let (input, output) = tokio::io::split(stream);
         let input = BufReader::with_capacity(64 * 1024, input);
         let (outbox, answers) = mpsc::channel(OUTBOX);
-        let frames = FrameReader::new(input, wire::MESSAGE_LIMIT, self.inbound.clone(), FRAME_DEADLINE)
-            .with_progress(acknowledge_progress(outbox.clone()));
+        let mut acknowledge = acknowledge_progress(outbox.clone());
+        let record_arrival = self.arrival_recorder();
+        let frames = FrameReader::new(input, wire::MESSAGE_LIMIT, self.inbound.clone(), FRAME_DEADLINE);
+        let frames = frames.with_progress(move || {
+            acknowledge();
+            record_arrival();
+        });
         tokio::select! {
             ended = self.read_peer(sender, frames, outbox) => ended,
             ended = write_frames(output, answers) => ended,
+        }
+    }
+
+    /// Counts a part of a large message as progress. A disk that cannot store it only has it sent again and again.
+    fn arrival_recorder(&self) -> impl Fn() + Send + Sync + 'static {
+        let consensus = self.clone();
+        move || {
+            if !consensus.is_disk_stalled() && !consensus.is_disk_full() {
+                consensus.progress.lock().record_arrival(Instant::now());
+            }
         }
     }
 

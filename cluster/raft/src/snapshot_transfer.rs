@@ -127,14 +127,17 @@ impl SnapshotReceiver {
         Self { turn: Arc::new(Semaphore::new(1)), snapshots, addresses }
     }
 
-    /// Receives one snapshot on a connection after its handshake.
-    pub(super) async fn receive<S>(&self, stream: S, raft: &Raft) -> io::Result<()>
-    where
-        S: AsyncRead + AsyncWrite + Send,
-    {
+    /// Receives one snapshot on a connection after its handshake. Calls `on_progress` while its bytes arrive.
+    pub(super) async fn receive(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Send,
+        raft: &Raft,
+        on_progress: impl Fn() + Send + Sync + 'static,
+    ) -> io::Result<()> {
         let (input, mut output) = tokio::io::split(stream);
         let input = BufReader::with_capacity(CHUNK_BYTES, input);
-        let mut frames = FrameReader::new(input, wire::ANSWER_LIMIT, MemoryBudget::of_kib(1024), FRAME_DEADLINE);
+        let mut frames = FrameReader::new(input, wire::ANSWER_LIMIT, MemoryBudget::of_kib(1024), FRAME_DEADLINE)
+            .with_progress(on_progress);
         let answer = match self.receive_inner(&mut frames, &mut output, raft).await {
             Ok(answer) => RpcFrame::new(ANSWER, 0, codec::encode(RecordKind::SnapshotOfferAnswer, &answer)?),
             Err(error) => {

@@ -13,7 +13,11 @@ use hickory_proto::{
     op::{Message, OpCode, Query, ResponseCode},
     rr::{DNSClass, Name, Record, RecordType},
 };
-use usher_catalog::{Catalog, ChangeSet, acl::Secret, knowledge::CatalogStaleness};
+use usher_catalog::{
+    Catalog, ChangeSet,
+    acl::Secret,
+    knowledge::{Backlog, CatalogStaleness},
+};
 use usher_dns::serve::{
     DatagramBackend, DeriveUpdate, DnsListeners, DnsServer, DnsSources, InheritedSockets, UpdateRoute, UpdateWriter,
 };
@@ -498,7 +502,7 @@ async fn an_outdated_server_does_not_report_a_removal_as_done() {
         Message::from_vec(&reply).unwrap().response_code
     };
     assert_eq!(rcode().await, ResponseCode::NoError);
-    catalog.set_staleness(Some(CatalogStaleness { is_outdated: true, ..CatalogStaleness::default() }));
+    catalog.set_staleness(Some(CatalogStaleness { backlog: Backlog::Stuck, ..CatalogStaleness::default() }));
     assert_eq!(rcode().await, ResponseCode::ServFail);
     server.shutdown().await;
 }

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-use usher_catalog::knowledge::{CatalogStaleness, HostKnowledge};
+use usher_catalog::knowledge::{Backlog, CatalogStaleness, HostKnowledge};
 use usher_model::Service;
 use usher_platform::backoff::Backoff;
 use usher_rpc::subscription::{CopyFile, server_selector::ServerSelector as _};
@@ -111,7 +111,7 @@ impl ClientContact {
         let has_stalled_writes = self.client.pending_writes.are_stalled() || agent.local.unsent_reason().is_some();
         LeaderContact {
             age,
-            is_outdated: false,
+            backlog: Backlog::Short,
             is_cut_off,
             has_stalled_writes,
             is_from_file: self.is_from_file,

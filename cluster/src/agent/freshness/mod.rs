@@ -20,7 +20,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 use usher_catalog::{
     Catalog, NodeEntry,
-    knowledge::{CatalogStaleness, HostKnowledge},
+    knowledge::{Backlog, CatalogStaleness, HostKnowledge},
     unreported::UnreportedChanges,
 };
 use usher_gossip::membership::{MemberList, MemberStatus, STARTING_TAG};
@@ -61,8 +61,7 @@ const AGE_GAUGE: &str = "usher.catalog.stale_seconds";
 struct LeaderContact {
     /// Time since the copy was last known to be current; `None` if it is.
     age: Option<Duration>,
-    /// See [`CatalogStaleness::is_outdated`].
-    is_outdated: bool,
+    backlog: Backlog,
     /// See [`HostKnowledge::is_cut_off`].
     is_cut_off: bool,
     /// Whether this agent's writes get no response, so that even a current copy lacks them.
@@ -215,7 +214,7 @@ impl FreshnessTracker<'_> {
             }
             knowledge.own_node = Some(self.own_node(local));
         }
-        Some(CatalogStaleness { age: contact.age, is_outdated: contact.is_outdated, knowledge: Arc::new(knowledge) })
+        Some(CatalogStaleness { age: contact.age, backlog: contact.backlog, knowledge: Arc::new(knowledge) })
     }
 
     /// Lists in gossip what this agent cannot report. `reported` are its services in the catalog before the start.

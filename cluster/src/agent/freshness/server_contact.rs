@@ -48,7 +48,7 @@ impl ServerContact {
         let age = self.age().max(leadership.last_contact.unwrap_or_default());
         // The file has to give the same age after a restart.
         self.known = (Instant::now(), age);
-        LeaderContact { age: Some(age), is_outdated: leadership.misses_entries, ..LeaderContact::default() }
+        LeaderContact { age: Some(age), backlog: leadership.backlog, ..LeaderContact::default() }
     }
 
     pub(super) async fn save_if_due(&mut self) {

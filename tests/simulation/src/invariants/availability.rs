@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use usher_catalog::Lookup;
+use usher_catalog::{Lookup, knowledge::Backlog};
 use usher_cluster::agent::Agent;
 use usher_gossip::membership::MemberStatus;
 
@@ -86,9 +86,9 @@ impl AvailabilityCheck {
             let has_started = now >= self.running[&asked] + STARTING;
             let deadline = if asked == host { OWN_DEADLINE } else { OTHERS_DEADLINE };
             let is_overdue = self.known_dead.get(&(asked, host)).is_some_and(|since| now >= *since + deadline);
-            // A server that knows that others have newer data leaves the answer to them.
-            let is_behind =
-                agent.is_server() && agent.catalog().staleness().is_none_or(|staleness| staleness.is_outdated);
+            // A server that cannot get the newer data of the others leaves the answer to them.
+            let is_behind = agent.is_server()
+                && agent.catalog().staleness().is_none_or(|staleness| staleness.backlog == Backlog::Stuck);
             let wrong = match answer(agent, host) {
                 InstanceAnswer::Denied if is_working => "denies the working",
                 InstanceAnswer::Unknown if is_working && has_started && !is_behind => "has forgotten the working",
