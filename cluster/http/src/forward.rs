@@ -5,6 +5,7 @@
 //!                  one service or node, if staleness is allowed ─► the agent's subscription
 //!                  the same with the caller's own token or `?near=` ─► any server; without one, the subscription
 //!   server:        data that only the leader has ─► the leader
+//!                  a read that must be current, while this follower lags ─► the leader
 //!   both:          another datacenter (`?dc=`) ─► a server there; a client agent goes through its own servers
 //!   receiver:      ApiRequest ─► dispatch, as if a client had sent it ─► ApiResponse
 //! ```
@@ -14,8 +15,10 @@
 
 use std::{borrow::Cow, io::Read as _};
 
+use bytes::Bytes;
 use http::{StatusCode, header::HeaderName};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use tokio_util::sync::CancellationToken;
 use usher_catalog::{SubscriptionKey, proposal::ClusterError};
 use usher_cluster::agent::{Agent, Datacenter, Destination};
 use usher_model::api::WARNING_HEADER;
@@ -62,13 +65,16 @@ pub(crate) enum ForwardDecision {
     ForwardUntilCutOff(PinnedSubscription),
 }
 
-/// Whether this agent may have to forward requests for the route.
-pub(crate) fn may_need_forwarding(route: &Route, server: bool) -> bool {
-    match route.answered_by {
-        AnsweredBy::ThisAgent | AnsweredBy::AnyAgent => false,
-        AnsweredBy::Leader | AnsweredBy::LeaderUnlessStale => true,
-        AnsweredBy::Server | AnsweredBy::Subscription(_) => !server,
-    }
+/// Whether another agent of the datacenter may have to answer requests for the route.
+pub(crate) fn may_need_forwarding(route: &Route) -> bool {
+    !matches!(route.answered_by, AnsweredBy::ThisAgent | AnsweredBy::AnyAgent)
+}
+
+/// Whether this agent is a server, and any server of its datacenter can answer the request.
+pub(crate) fn is_for_this_server(route: &Route, agent: &Agent, cx: &RequestContext) -> bool {
+    agent.is_server()
+        && matches!(route.answered_by, AnsweredBy::Server | AnsweredBy::Subscription(_))
+        && !agent.is_remote_datacenter(requested_datacenter(route, &cx.params, &cx.path_param))
 }
 
 /// Whether this agent checks the caller's permissions. A client agent leaves that to the servers, except on its own
@@ -213,35 +219,44 @@ async fn subscribe_for_read(
     }
 }
 
-/// Forwards a request to another agent of this datacenter. Dropping the future cancels the request there, too.
-pub(crate) async fn forward_to_agent(
-    api: &ApiState,
-    cx: &RequestContext,
-    forwarded: ForwardedRequest,
-    destination: Destination,
-) -> Result<Reply, ApiError> {
-    let has_consistency = cx.params.has("stale") || cx.params.has("leader") || cx.params.has("consistent");
-    let mut uri = forwarded.uri;
-    // `discovery_max_stale` applies if the request does not choose a consistency.
-    if !has_consistency && !cx.params.has("max_stale") && !cx.options.discovery_max_stale.is_zero() {
-        let milliseconds = cx.options.discovery_max_stale.as_millis();
-        uri.push_str(if uri.contains('?') { "&" } else { "?" });
-        uri.push_str(&format!("max_stale={milliseconds}ms"));
+/// A request as another agent of this datacenter gets it. It outlives the context, which a local handler consumes.
+pub(crate) struct OutgoingRequest {
+    head: ApiRequest,
+    body: Bytes,
+    shutdown: CancellationToken,
+}
+
+impl OutgoingRequest {
+    pub(crate) fn new(cx: &RequestContext, forwarded: ForwardedRequest) -> Self {
+        let has_consistency = cx.params.has("stale") || cx.params.has("leader") || cx.params.has("consistent");
+        let mut uri = forwarded.uri;
+        // `discovery_max_stale` applies if the request does not choose a consistency.
+        if !has_consistency && !cx.params.has("max_stale") && !cx.options.discovery_max_stale.is_zero() {
+            let milliseconds = cx.options.discovery_max_stale.as_millis();
+            uri.push_str(if uri.contains('?') { "&" } else { "?" });
+            uri.push_str(&format!("max_stale={milliseconds}ms"));
+        }
+        let head = ApiRequest {
+            method: forwarded.method.to_owned(),
+            uri,
+            node: cx.source_node.clone(),
+            client: cx.client_ip.map_or_else(String::new, |client| client.to_string()),
+            token: cx.authorizer.secret().to_owned(),
+            cache_control: cx.cache_control.clone(),
+            body: Vec::new(),
+        };
+        Self { head, body: cx.body.clone(), shutdown: cx.shutdown.clone() }
     }
-    let request = ApiRequest {
-        method: forwarded.method.to_owned(),
-        uri,
-        node: cx.source_node.clone(),
-        client: cx.client_ip.map_or_else(String::new, |client| client.to_string()),
-        token: cx.authorizer.secret().to_owned(),
-        cache_control: cx.cache_control.clone(),
-        body: cx.body.to_vec(),
-    };
-    let result = tokio::select! {
-        result = api.agent.role().forward(request, destination) => result,
-        () = cx.shutdown.cancelled() => return Err(ended_early(api)),
-    };
-    result.map(reply_from_agent).map_err(|error| ApiError::internal(error.to_string()).with_read_headers())
+
+    /// Returns the other agent's reply. Dropping the future cancels the request there, too.
+    pub(crate) async fn send(self, api: &ApiState, destination: Destination) -> Result<Reply, ApiError> {
+        let request = ApiRequest { body: self.body.into(), ..self.head };
+        let result = tokio::select! {
+            result = api.agent.role().forward(request, destination) => result,
+            () = self.shutdown.cancelled() => return Err(ended_early(api)),
+        };
+        result.map(reply_from_agent).map_err(|error| ApiError::internal(error.to_string()).with_read_headers())
+    }
 }
 
 /// The error for a forwarded request that is given up: the agent stops, or the client has closed its connection.

@@ -16,7 +16,7 @@ use rand::RngExt;
 use tokio::time::Instant;
 use usher_catalog::{CatalogState, Indexed, Topic, proposal::ClusterError};
 use usher_cluster::agent::Datacenter;
-use usher_raft::Leadership;
+use usher_raft::LeaderProof;
 use usher_syntax::duration;
 
 use super::{
@@ -25,6 +25,9 @@ use super::{
     params::QueryParams,
     reply::{ApiError, CacheStatus, Consistency, QueryMeta},
 };
+
+/// Lag up to which a follower answers a read that must be current. Beyond it the leader does.
+const MAX_LAG: Duration = Duration::from_secs(1);
 
 /// Options of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,7 +131,10 @@ pub async fn read<T>(
     let query = QueryOptions::of(cx)?;
     let datacenter = cx.datacenter().map_err(|error| ApiError::from(error).with_read_headers())?;
     if cx.subscription.is_none() {
-        ensure_consistency(datacenter, query.consistency).await.map_err(ApiError::with_read_headers)?;
+        // A short lag must not move all blocking queries to the leader, where they would stay.
+        let blocking_time = if query.index > 0 { query.wait } else { Duration::ZERO };
+        let max_lag = blocking_time.min(datacenter.agent().options().rpc_hold).max(MAX_LAG);
+        ensure_consistency_within(datacenter, query.consistency, max_lag).await.map_err(ApiError::with_read_headers)?;
     }
 
     let read = |state: &CatalogState| after_restore(state, read(state));
@@ -215,28 +221,39 @@ pub fn with_jitter(wait: Duration) -> Duration {
     wait + (wait / 16).mul_f64(rand::rng().random::<f64>())
 }
 
-/// Ensures that the next read has the requested consistency.
+/// Ensures that the next read has the requested consistency. If this server lags, the error makes the leader handle the
+/// request from its beginning, so a handler changes nothing before this call that must not happen twice.
 pub async fn ensure_consistency(datacenter: &Datacenter, consistency: Consistency) -> Result<(), ApiError> {
-    if datacenter.agent().is_server() && !datacenter.catalog().is_ready() {
-        // The state is not loaded yet. The leader has it at once, and the other servers soon after they find a leader.
-        let ready = Box::pin(tokio::time::timeout(
-            datacenter.agent().options().rpc_hold,
-            datacenter.catalog().wait_for_index(0),
-        ));
-        ready.await.map_err(|_| ClusterError::NoLeader)?;
-    }
-    match consistency {
-        Consistency::Stale | Consistency::Cached => Ok(()),
-        Consistency::Leader if is_confirmed_leader(datacenter.agent().leadership()) => Ok(()),
-        // Boxed: the rare path must not enlarge the future of every blocking query.
-        Consistency::Leader | Consistency::Consistent => Ok(Box::pin(datacenter.agent().linearize()).await?),
+    ensure_consistency_within(datacenter, consistency, MAX_LAG).await
+}
+
+async fn ensure_consistency_within(
+    datacenter: &Datacenter,
+    consistency: Consistency,
+    max_lag: Duration,
+) -> Result<(), ApiError> {
+    // Both waits are boxed: they must not enlarge the future of every blocking query.
+    let proof = match consistency {
+        Consistency::Stale | Consistency::Cached if datacenter.catalog().is_ready() => return Ok(()),
+        Consistency::Stale | Consistency::Cached => return Box::pin(wait_until_loaded(datacenter)).await,
+        Consistency::Leader => LeaderProof::Lease,
+        Consistency::Consistent => LeaderProof::Quorum,
+    };
+    let server = datacenter.agent().server().ok_or(ClusterError::NoLeader)?;
+    if Box::pin(server.catch_up(proof, max_lag)).await? {
+        Ok(())
+    } else {
+        Err(ApiError { needs_leader: true, ..ClusterError::NoLeader.into() })
     }
 }
 
-/// Whether this server leads and a quorum has confirmed that recently. A server that is cut off may have been replaced
-/// without its knowledge.
-fn is_confirmed_leader(leadership: Leadership) -> bool {
-    leadership.is_leader && leadership.is_known
+/// Waits until a server has loaded its state. The leader has it at once, and the others soon after they find a leader.
+async fn wait_until_loaded(datacenter: &Datacenter) -> Result<(), ApiError> {
+    if datacenter.agent().is_server() {
+        let ready = datacenter.catalog().wait_for_index(0);
+        tokio::time::timeout(datacenter.agent().options().rpc_hold, ready).await.map_err(|_| ClusterError::NoLeader)?;
+    }
+    Ok(())
 }
 
 /// Returns a result with its metadata. If it is older than `max_stale`, reads again with the leader's consistency.
@@ -302,8 +319,7 @@ impl ReadFreshness {
             return Self { known_leader: age.is_zero(), last_contact: Some(age) };
         }
         let leadership = datacenter.agent().leadership();
-        let confirmed = is_confirmed_leader(leadership) || !consistency.allows_stale();
-        let last_contact = if confirmed { Some(Duration::ZERO) } else { leadership.last_contact };
+        let last_contact = if consistency.allows_stale() { leadership.last_contact } else { Some(Duration::ZERO) };
         Self { known_leader: leadership.is_known, last_contact }
     }
 

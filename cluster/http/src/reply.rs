@@ -206,12 +206,21 @@ pub struct ApiError {
     pub allowed_methods: Option<String>,
     /// Whether the token is the reason.
     pub is_denial: bool,
+    /// Whether the reason is that this server lags, so that the leader has to handle the request.
+    pub needs_leader: bool,
 }
 
 impl ApiError {
     /// An error with the given status.
     pub fn new(status: StatusCode, text: impl Into<String>) -> Self {
-        Self { status, message: text.into(), has_read_headers: false, allowed_methods: None, is_denial: false }
+        Self {
+            status,
+            message: text.into(),
+            has_read_headers: false,
+            allowed_methods: None,
+            is_denial: false,
+            needs_leader: false,
+        }
     }
 
     /// Status 400 with exactly this text.

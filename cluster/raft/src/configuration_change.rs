@@ -165,7 +165,7 @@ impl Consensus {
         }
     }
 
-    /// Refuses a removal unless a quorum of the remaining voters responds to a new heartbeat within one lease. An earlier
+    /// Refuses a removal unless a quorum of the remaining voters responds to a new heartbeat in time. An earlier
     /// response is not enough: once the change is in the log, no leader can be elected without that quorum.
     async fn ensure_quorum_without(
         &self,
@@ -175,7 +175,7 @@ impl Consensus {
         let remaining: Vec<u64> = voters.iter().copied().filter(|id| *id != removed).collect();
         let asked = InstantOf::<TypeConfig>::now();
         self.raft.trigger().heartbeat().await.map_err(|fatal| ConfigurationChangeError::Stopped(fatal.to_string()))?;
-        let mut retries = Retries::within(self.lease, PAUSES);
+        let mut retries = Retries::within(self.max_silence, PAUSES);
         loop {
             let metrics = latest_metrics(&mut self.raft.metrics());
             let is_alive = |id: &&u64| **id == self.raft_id || last_response(&metrics, **id) >= Some(asked);
@@ -190,9 +190,9 @@ impl Consensus {
         }
     }
 
-    /// Whether a peer has responded to the leader within the lease.
+    /// Whether a peer has responded to the leader within `max_silence`.
     pub(super) fn has_answered_lately(&self, metrics: &RaftMetrics, id: u64) -> bool {
-        last_response(metrics, id).is_some_and(|at| at.elapsed() < self.lease)
+        last_response(metrics, id).is_some_and(|at| at.elapsed() < self.max_silence)
     }
 
     fn membership(&self) -> Membership {

@@ -84,7 +84,7 @@ pub use self::{
     bootstrap::BootstrapError,
     configuration_change::ConfigurationChangeError,
     holder::{claim::RenamedServer, refusal::RefusedCopy, renaming::RenamingError},
-    leadership::{Leadership, PeerProgress},
+    leadership::{LeaderProof, Leadership, PeerProgress},
     progress::{ProgressReport, StallCause},
     snapshot_format::{MAX_SNAPSHOT_RECORD_BYTES, is_portable_state, read_portable_state, write_portable_state},
     types::{RaftNode, ServerIdentity},
@@ -227,7 +227,7 @@ pub struct Consensus {
     leader_contact: LeaderContact,
     progress: Arc<parking_lot::Mutex<ServerProgress>>,
     /// Maximum age of the last contact at which a leader still counts as known.
-    lease: Duration,
+    max_silence: Duration,
     /// Whether the applied state has access control.
     access_control: watch::Receiver<bool>,
     /// Memory budget for large messages from other servers.

@@ -6,6 +6,12 @@ use openraft::{Config, SnapshotPolicy};
 
 use super::Options;
 
+/// Lower bound of the election timeout, in milliseconds.
+const MIN_ELECTION_MS: u64 = 150;
+/// The part of openraft's lease that reads rely on. Each follower refuses votes for the lease of its own multiplier, which
+/// may be lower than the leader's, so this is the shortest that any multiplier gives.
+pub(super) const READ_LEASE: Duration = Duration::from_millis(2 * MIN_ELECTION_MS);
+
 /// Builds openraft's configuration from the options.
 ///
 /// The multiplier (1 to 10, by default 5) scales as Consul's does, from shorter times: a heartbeat every 20 ms times
@@ -14,7 +20,7 @@ use super::Options;
 /// heartbeat. The lower bounds (50 ms, 150 ms) keep a machine that is short of CPUs from needless elections.
 pub(super) fn config(options: &Options) -> Config {
     let multiplier = u64::from(options.tuning.multiplier.clamp(1, 10));
-    let election = (40 * multiplier).max(150);
+    let election = (40 * multiplier).max(MIN_ELECTION_MS);
     Config {
         cluster_name: "usher".to_owned(),
         heartbeat_interval: (20 * multiplier).max(50),
@@ -24,6 +30,8 @@ pub(super) fn config(options: &Options) -> Config {
         enable_pre_vote: Some(true),
         // A restarted leader needs a new term, as in the paper: a leader leads its term from the beginning.
         enable_leader_restore: Some(false),
+        // A read within the lease does not wait for Raft's thread.
+        enable_local_lease_read: Some(true),
         // Its pauses would turn each short gap between heartbeats into an election. A leader that lacks a quorum for
         // longer hands over.
         quorum_loss_probe_interval: None,
@@ -40,7 +48,7 @@ pub(super) fn config(options: &Options) -> Config {
 }
 
 /// Maximum age of the last contact at which a leader still counts as known: after it another would have been elected.
-pub(super) fn leader_lease(config: &Config) -> Duration {
+pub(super) fn max_silence(config: &Config) -> Duration {
     Duration::from_millis(2 * config.election_timeout_max)
 }
 
@@ -56,6 +64,7 @@ mod tests {
             let config = config(&options).validate().unwrap();
             let silence = config.election_timeout_max + config.election_timeout_min;
             assert!(silence >= 6 * config.heartbeat_interval, "multiplier {multiplier}");
+            assert!(READ_LEASE <= Duration::from_millis(config.election_timeout_max), "multiplier {multiplier}");
         }
     }
 }

@@ -66,7 +66,7 @@ async fn start_in_group(
     // Elections stay disabled until it is known that no other running server has this Raft id.
     let config = Config { enable_elect: false, ..openraft_config::config(&options) };
     let config = config.validate().map_err(|error| RaftStartError::Stopped(error.to_string()))?;
-    let lease = openraft_config::leader_lease(&config);
+    let max_silence = openraft_config::max_silence(&config);
     let own_node = RaftNode { node_id: options.node_id, name: options.node_name, address: options.address.to_string() };
     let addresses = ServerLookup::new(raft_id, own_node);
     let access_control = watch::Sender::new(false);
@@ -98,7 +98,7 @@ async fn start_in_group(
         change_lock: Arc::default(),
         leader_contact: LeaderContact::default(),
         progress: Arc::default(),
-        lease,
+        max_silence,
         access_control: access_control.subscribe(),
         inbound: inbound::budget(),
     };

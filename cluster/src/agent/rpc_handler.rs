@@ -17,6 +17,7 @@ use usher_catalog::{
 use usher_gossip::event::EventError;
 use usher_model::permission::{Permission, Resource};
 use usher_platform::net::TcpListener;
+use usher_raft::LeaderProof;
 use usher_rpc::{
     RpcHandler, SnapshotStream,
     admission::HostAdmission,
@@ -108,7 +109,12 @@ impl RpcHandler for ServerRpcHandler {
             }
             .boxed(),
             RpcRequest::ReadIndex => async {
-                let index = self.server.consensus.read_index().await.map_err(|_| ClusterError::NotLeader(None))?;
+                let index = self
+                    .server
+                    .consensus
+                    .read_index(LeaderProof::Quorum)
+                    .await
+                    .map_err(|_| ClusterError::NotLeader(None))?;
                 Ok(RpcResponse::Index(index))
             }
             .boxed(),

@@ -7,7 +7,7 @@ use tokio::{sync::watch, time::Instant};
 use usher_catalog::CatalogState;
 use usher_gossip::membership::{Member, MemberList};
 use usher_model::NodeName;
-use usher_raft::RaftPeer;
+use usher_raft::{LeaderProof, RaftPeer};
 use usher_syntax::duration;
 
 use super::{
@@ -87,7 +87,7 @@ impl<'c> HostCensus<'c> {
             };
             roll_call = RollCall::hold(&self.context.gossip, &witnesses, SAMPLE_SIZE, &doubted, is_enough).await;
             // A leader without a quorum would leave its verdicts in the log, where they may be committed much later.
-            self.context.consensus.read_index().await?;
+            self.context.consensus.read_index(LeaderProof::Quorum).await?;
             // Agents may have registered their nodes meanwhile.
             state = self.context.node.catalog.state();
             hosts = self.survey(scope, members, &state, began);

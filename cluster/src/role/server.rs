@@ -14,7 +14,7 @@ use usher_catalog::{
     session::{Session, SessionChange},
 };
 use usher_gossip::membership::Member;
-use usher_raft::Consensus;
+use usher_raft::{Consensus, LeaderProof};
 use usher_rpc::{
     SubscriberRegistry,
     message::{RpcRequest, RpcResponse},
@@ -277,20 +277,41 @@ impl ServerRole {
 
     /// Waits until a read of the local catalog is linearizable.
     pub(crate) async fn linearize(&self) -> Result<(), ClusterError> {
+        self.wait_until_applied(self.read_index(LeaderProof::Quorum).await?).await
+    }
+
+    /// The same, except that a follower gives up, and returns `false`, once it is `max_lag` behind the leader.
+    pub async fn catch_up(&self, proof: LeaderProof, max_lag: Duration) -> Result<bool, ClusterError> {
+        let index = self.read_index(proof).await?;
+        let catalog = &self.node.catalog;
+        if catalog.is_ready() && catalog.load().applied_index() >= index {
+            return Ok(true);
+        }
+        let leadership = self.consensus.leadership();
+        if leadership.is_leader {
+            return self.wait_until_applied(index).await.map(|()| true);
+        }
+        let time_left = max_lag.saturating_sub(leadership.last_contact.unwrap_or_default());
+        Ok(tokio::time::timeout(time_left, catalog.wait_for_index(index)).await.is_ok())
+    }
+
+    /// An index that covers all acknowledged writes. Waits up to `rpc_hold` for a leader.
+    async fn read_index(&self, proof: LeaderProof) -> Result<u64, ClusterError> {
         let mut attempts = RequestAttempts::within(self.node.options.rpc_hold, RepetitionSafety::Harmless);
         loop {
-            match self.read_index().await {
-                Ok(index) => return self.wait_until_applied(index).await,
+            let result = match self.consensus.read_index(proof).await {
+                // Boxed, because it would enlarge the future of each read on the leader.
+                Err(ClusterError::NotLeader(Some(leader))) => Box::pin(self.request_read_index(leader)).await,
+                result => result,
+            };
+            match result {
+                Ok(index) => return Ok(index),
                 Err(error) => attempts.after(error, self).await?,
             }
         }
     }
 
-    async fn read_index(&self) -> Result<u64, ClusterError> {
-        let leader = match self.consensus.read_index().await {
-            Err(ClusterError::NotLeader(Some(leader))) => leader,
-            result => return result,
-        };
+    async fn request_read_index(&self, leader: SocketAddr) -> Result<u64, ClusterError> {
         match call(self, leader, &RpcRequest::ReadIndex, READ_INDEX_TIME).await {
             Ok(RpcResponse::Index(index)) => Ok(index),
             _ => Err(NO_SERVER),

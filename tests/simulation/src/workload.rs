@@ -13,8 +13,9 @@ use usher_catalog::{
     proposal::{AppliedCommand, ClusterError},
     session::{Session, SessionChange},
 };
-use usher_cluster::agent::{Agent, AgentStartError, ApiHandler, Destination, Options};
+use usher_cluster::agent::{Agent, AgentStartError, ApiHandler, Destination, Options, ServerRole};
 use usher_model::Service;
+use usher_raft::LeaderProof;
 use usher_rpc::message::{ApiRequest, ApiResponse};
 use usher_tests::linearizability::{CallResult, RegisterKey, RegisterOperation, RegisterValue};
 use uuid::Uuid;
@@ -177,9 +178,9 @@ async fn try_swap(
 /// Reads a register with linearizable consistency.
 pub(super) async fn read(shared: &SimulationBoard, host: Host, agent: &Agent, key: RegisterKey) -> bool {
     let call = shared.begin_call(host, key, RegisterOperation::Read);
-    let read = match agent.is_server() {
-        true => agent.linearize().await.map(|()| value_of(&agent.catalog().load(), key)).map_err(|it| it.to_string()),
-        false => read_elsewhere(agent, key).await,
+    let read = match agent.server() {
+        Some(server) => read_here(server, agent, key).await,
+        None => read_elsewhere(agent, key).await,
     };
     match read {
         Ok(value) => {
@@ -190,6 +191,15 @@ pub(super) async fn read(shared: &SimulationBoard, host: Host, agent: &Agent, ke
             shared.end_call(host, call, CallResult::Unknown, &error);
             false
         }
+    }
+}
+
+/// Reads a register as a server does by default. Reads through client agents have a quorum's confirmation.
+async fn read_here(server: &ServerRole, agent: &Agent, key: RegisterKey) -> Result<RegisterValue, String> {
+    match server.catch_up(LeaderProof::Lease, Duration::from_secs(1)).await {
+        Ok(true) => Ok(value_of(&agent.catalog().load(), key)),
+        Ok(false) => read_elsewhere(agent, key).await,
+        Err(error) => Err(error.to_string()),
     }
 }
 

@@ -243,7 +243,7 @@ async fn three_servers_agree() {
 async fn read_index(consensus: &Consensus) -> Result<u64, ClusterError> {
     let deadline = Instant::now() + HOLD;
     loop {
-        match consensus.read_index().await {
+        match consensus.read_index(LeaderProof::Quorum).await {
             Err(ClusterError::NotLeader(None)) if Instant::now() < deadline => {}
             answer => return answer,
         }
@@ -260,7 +260,7 @@ async fn a_follower_says_who_leads() {
                 let consensus = host.consensus();
                 let contact = consensus.status().last_contact;
                 let written = consensus.try_propose(registration(1)).await;
-                // A server that has not heard from the leader for the length of its lease names none.
+                // A server that has not heard from the leader for `max_silence` names none.
                 if let Err(ClusterError::NotLeader(None) | ClusterError::OutcomeUnknown) = written {
                     return None;
                 }
@@ -364,7 +364,7 @@ pub(super) async fn until_leader_did(
                     | ConfigurationChangeError::TimedOut
                     | ConfigurationChangeError::OutcomeUnknown,
                 ) => {}
-                // Live followers on a busy machine can take longer than a lease to respond.
+                // Live followers on a busy machine can take longer than `max_silence` to respond.
                 Err(ConfigurationChangeError::WouldLoseQuorum { .. }) => {}
                 Err(error) => panic!("{error}"),
             }

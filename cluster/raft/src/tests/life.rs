@@ -14,7 +14,7 @@ async fn a_write_is_in_the_catalog_when_it_is_acknowledged() {
         let second = server.register(2).await;
         assert!(second.index > first.index);
         assert_eq!(server.registered(), [1, 2]);
-        assert!(server.consensus.read_index().await.unwrap() >= second.index);
+        assert!(server.consensus.read_index(LeaderProof::Quorum).await.unwrap() >= second.index);
         server.consensus.shutdown().await;
     }
 }
@@ -89,7 +89,7 @@ async fn without_a_cluster_there_is_no_leader_and_the_call_says_so() {
     let options = Options { bootstrap: false, ..Options::for_tests(Some(directory.path())) };
     let server = Server::start(options).await.unwrap();
     assert_eq!(server.consensus.try_propose(registration(1)).await, Err(ClusterError::NotLeader(None)));
-    assert_eq!(server.consensus.read_index().await, Err(ClusterError::NotLeader(None)));
+    assert_eq!(server.consensus.read_index(LeaderProof::Quorum).await, Err(ClusterError::NotLeader(None)));
     let status = server.consensus.status();
     assert_eq!((status.leader, status.is_leader, status.peers.len()), (None, false, 0));
     server.consensus.shutdown().await;

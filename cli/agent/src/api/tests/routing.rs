@@ -1,12 +1,14 @@
 //! Tests the routes as they are put together, and the server with other routes.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{collections::HashSet, sync::LazyLock};
 
 use usher_cluster::agent::Agent;
 use usher_http::{
     Options, Router,
     context::RequestContext,
-    route::{AnsweredBy, Auth, RouteHandler, get},
+    reply::{ApiError, Reply},
+    route::{AnsweredBy, Auth, RouteHandler, get, put},
     router::RouteMatch,
 };
 
@@ -137,4 +139,19 @@ async fn a_handler_that_panics_costs_its_own_request() {
     let server = serve_routes(agent, Options::default(), None, Some(router)).await;
     assert_eq!(server.ask("GET", "/v1/broken", "").await.status, 500);
     assert_eq!(server.ask("GET", "/", "").await.status, 200);
+}
+
+#[tokio::test]
+async fn the_leader_gets_a_request_whose_server_lags() {
+    let lags_once = |cx: RequestContext| async move {
+        static HAS_LAGGED: AtomicBool = AtomicBool::new(false);
+        if !HAS_LAGGED.swap(true, Ordering::Relaxed) {
+            return Err(ApiError { needs_leader: true, ..ApiError::internal("lagging") });
+        }
+        Reply::json(&[cx.params.value("a"), &String::from_utf8_lossy(&cx.body)])
+    };
+    let agent = Agent::start(agent_options()).await.unwrap();
+    let router = Router::new([put("/v1/read", Auth::Public, lags_once).by(AnsweredBy::Server)]);
+    let server = serve_routes(agent, Options::default(), None, Some(router)).await;
+    assert_eq!(server.ask("PUT", "/v1/read?a=query", "body").await.json(), serde_json::json!(["query", "body"]));
 }

@@ -50,7 +50,7 @@ use crate::{
     access::GrantedAccess,
     body_limit::BodyLimit,
     context::{AgentContext, InternalGet, RequestContext},
-    forward::{self, ForwardDecision, ForwardedRequest},
+    forward::{self, ForwardDecision, ForwardedRequest, OutgoingRequest},
     options::Options,
     params::QueryParams,
     reply::{ApiError, Reply, ReplyBody, RequestSource},
@@ -278,7 +278,7 @@ async fn prepare<B>(
         authorize_route(&cx, route.auth, &api.agent.options().node_name)?;
     }
     let is_remote = api.agent.is_remote_datacenter(forward::requested_datacenter(route, &cx.params, &cx.path_param));
-    let may_forward = is_remote || forward::may_need_forwarding(route, api.agent.is_server());
+    let may_forward = is_remote || forward::may_need_forwarding(route);
     let forwarded = may_forward
         .then(|| ForwardedRequest { method: route.method, uri: route.protocol.forwarded_uri(options, &path, &head) });
     let has_body = route.method != "GET";
@@ -333,6 +333,9 @@ async fn handle<B: RequestBody>(
             let renewal = Box::pin(async move { forward_or_run(&owned, &route, forwarded, cx).await });
             heartbeat::respond_in_time(api.agent.catalog(), renewal).boxed().await
         }
+        Some(forwarded) if forward::is_for_this_server(route, &api.agent, &cx) => {
+            run_or_pass_to_leader(api, route, forwarded, cx).await
+        }
         Some(forwarded) => Box::pin(forward_or_run(api, route, forwarded, cx)).await,
         None => run_handler(api, route, cx).await,
     };
@@ -380,16 +383,17 @@ async fn forward_or_run(
         ForwardDecision::ForwardTo(destination) => {
             let own_page = route.protocol.reply_without_server(&cx);
             let is_cut_off = || api.agent.role().server_outage().is_some();
+            let request = OutgoingRequest::new(&cx, forwarded);
             return match own_page {
                 Some(page) if is_cut_off() => Ok(page),
-                Some(page) => forward::forward_to_agent(api, &cx, forwarded, destination).await.or(Ok(page)),
-                None => forward::forward_to_agent(api, &cx, forwarded, destination).await,
+                Some(page) => request.send(api, destination).await.or(Ok(page)),
+                None => request.send(api, destination).await,
             };
         }
         ForwardDecision::ForwardUntilCutOff(subscription) => {
             if api.agent.role().server_outage().is_none() {
                 tokio::select! {
-                    reply = forward::forward_to_agent(api, &cx, forwarded, Destination::Any) => return reply,
+                    reply = OutgoingRequest::new(&cx, forwarded).send(api, Destination::Any) => return reply,
                     () = api.agent.catalog().wait_until_cut_off() => {}
                 }
                 // A second wait could outlast the client's timeout.
@@ -400,9 +404,23 @@ async fn forward_or_run(
             cx.subscription = Some(subscription);
         }
         ForwardDecision::AnswerFromSubscription(subscription) => cx.subscription = Some(subscription),
-        ForwardDecision::AnswerLocally => {}
+        ForwardDecision::AnswerLocally => return run_or_pass_to_leader(api, route, forwarded, cx).await,
     }
     run_handler(api, route, cx).await
+}
+
+/// Runs the handler here, and then on the leader if it has found that this server lags.
+async fn run_or_pass_to_leader(
+    api: &Arc<RoutedApi>,
+    route: &Route,
+    forwarded: ForwardedRequest,
+    cx: RequestContext,
+) -> Result<Reply, ApiError> {
+    let request = OutgoingRequest::new(&cx, forwarded);
+    match run_handler(api, route, cx).await {
+        Err(error) if error.needs_leader => Box::pin(request.send(api, Destination::Leader)).await,
+        result => result,
+    }
 }
 
 async fn run_handler(api: &Arc<RoutedApi>, route: &Route, mut cx: RequestContext) -> Result<Reply, ApiError> {
