@@ -151,8 +151,8 @@ impl Datacenter {
         async move { forwarder.propose_input(command, self.agent.inner.node.options.rpc_hold).await }.boxed()
     }
 
-    /// [`Datacenter::write`] on a server that reads the result from its own catalog: waits until that has it. The server
-    /// may have stopped leading, and applies the command later then.
+    /// [`Datacenter::write`] on a server that reads the result from its own catalog: waits until that has it. A
+    /// follower, or a leader that has just been replaced, applies a command after its acknowledgement.
     pub fn write_and_apply(&self, command: Command) -> BoxFuture<'_, Result<AppliedCommand, ClusterError>> {
         Box::pin(async move {
             let applied = self.write(command).await?;

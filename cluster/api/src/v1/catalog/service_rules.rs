@@ -47,7 +47,7 @@ pub(super) fn invalid<R: ServiceRule>(reason: &str) -> ApiError {
     ApiError::plain_bad_request(format!("Invalid {}: {reason}", R::KIND))
 }
 
-/// Stores a rule. Returns a warning if its service does not exist.
+/// Stores a rule, which the local catalog then has. Returns a warning if its service does not exist.
 pub(super) async fn set<R: ServiceRule>(
     cx: &RequestContext,
     rule: R,
@@ -58,7 +58,9 @@ pub(super) async fn set<R: ServiceRule>(
     }
     let datacenter = cx.datacenter()?;
     let name = rule.pattern().to_ascii_lowercase();
-    datacenter.write(command(RuleChange::Set(rule))).await?.outcome?;
+    // A follower that lags would wait in vain for its own write.
+    query::ensure_consistency(datacenter, Consistency::Leader).await?;
+    datacenter.write_and_apply(command(RuleChange::Set(rule))).await?.outcome?;
     let is_unknown = prefix_of(&name).is_none() && datacenter.catalog().load().service_entry(&name).is_absent();
     Ok(is_unknown.then(|| format!("The catalog has no service {name:?}. The rule applies once it has one.")))
 }
