@@ -21,7 +21,7 @@ pub enum RegisterOperation {
     Swap(RegisterValue, RegisterValue),
     /// Removes the register if it has this value: the lock's holder ends.
     Free(u32),
-    /// A consistent read.
+    /// A read that must return no old value.
     Read,
 }
 

@@ -10,7 +10,7 @@ use usher_tests::{
     poll::{eventually, within},
 };
 
-use super::{WEB, fail_check, wait_for_reply, with_web};
+use super::{WEB, ask, fail_check, wait_for_reply, with_web};
 
 fn other_servers(cluster: &TestCluster, server: &str) -> Vec<Ipv4Addr> {
     cluster.running_servers().iter().filter(|name| *name != server).map(|name| cluster.address(name)).collect()
@@ -85,6 +85,36 @@ fn a_follower_on_a_narrow_link_catches_up_by_the_log() {
 #[ignore = "needs root, ip, tc and nft"]
 fn a_follower_on_a_narrow_link_catches_up_by_a_snapshot() {
     assert_catches_up_on_a_narrow_link(json!({"raft_snapshot_threshold": 5, "raft_trailing_logs": 1}));
+}
+
+#[test]
+#[ignore = "needs root, ip, tc and nft"]
+fn a_follower_that_catches_up_keeps_working() {
+    let cluster = TestCluster::namespaces().servers(3);
+    cluster.wait_until_formed();
+    let (leader, follower) = cluster.wait_for_roles();
+    let (leader, follower) = (&cluster[&leader], &cluster[&follower]);
+    leader.register_external("web");
+    follower.wait_for_answer(WEB, &["10.9.9.9"]);
+    cluster.network().limit_rate(follower.address, "4mbit");
+    // Half a minute at that rate.
+    for number in 0..150 {
+        eventually("a write", || leader.try_put(&format!("/v1/kv/import/{number}"), &json!("x".repeat(100_000))));
+    }
+    leader.put("/v1/kv/last", &json!(1));
+    for path in ["/v1/kv/last?raw", "/v1/kv/last?raw&consistent", "/v1/kv/last?raw&index=1&wait=1s"] {
+        assert_eq!(follower.json(path), 1, "{path}");
+    }
+    assert_eq!(follower.cli(&["lock", "job", "true"]).code, 0);
+    assert!(follower.cli(&["services", "traffic", "web", "typo=10"]).err().contains("typo"));
+
+    eventually("a long backlog", || {
+        let response = follower.try_get("/v1/kv/last?stale")?;
+        let lag: u64 = response.header("x-consul-lastcontact").unwrap().parse().unwrap();
+        if lag >= 7000 { Ok(()) } else { Err(format!("{lag} ms")) }
+    });
+    assert_eq!(ask(follower, WEB).unwrap().code, NoError);
+    assert_eq!(follower.try_get("/v1/status/ready").unwrap().status, 200);
 }
 
 #[test]
