@@ -11,7 +11,7 @@ const ALL: &str = "*";
 /// nothing, and so take both kinds for unusable.
 const DIVIDER: &str = ",?,";
 
-/// Instances of one host, by the checksums of their ids.
+/// Instances of one host, by the checksums of their ids; or services, by those of their names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceSet(String);
 
@@ -24,6 +24,11 @@ impl InstanceSet {
         Self(service_ids.map(checksum).collect::<Vec<_>>().join(","))
     }
 
+    /// Parses the value of [`Self::into_tag`].
+    pub fn from_tag(value: &str) -> Self {
+        Self(value.to_owned())
+    }
+
     /// The value of its tag; `None` if it is empty.
     pub fn into_tag(self) -> Option<String> {
         Some(self.0).filter(|value| !value.is_empty())
@@ -34,9 +39,12 @@ impl InstanceSet {
         self.0.split(',').any(|item| item == checksum || item == ALL)
     }
 
+    pub fn checksums(&self) -> impl Iterator<Item = &str> {
+        self.0.split(',').filter(|item| !item.is_empty())
+    }
+
     fn union(&self, other: &Self) -> Self {
-        let items: BTreeSet<&str> =
-            self.0.split(',').chain(other.0.split(',')).filter(|item| !item.is_empty()).collect();
+        let items: BTreeSet<&str> = self.checksums().chain(other.checksums()).collect();
         Self(Vec::from_iter(items).join(","))
     }
 }
@@ -58,8 +66,8 @@ impl UnreportedChanges {
     pub fn from_tags(values: [Option<&str>; 2]) -> Self {
         let [failed, retagged] = values.map(Option::unwrap_or_default);
         let (unusable, doubtful) = failed.split_once(DIVIDER).unwrap_or((failed, ""));
-        let parse = |items: &str| InstanceSet(items.to_owned());
-        Self { unusable: parse(unusable), doubtful: parse(doubtful), retagged: parse(retagged) }
+        let [unusable, doubtful, retagged] = [unusable, doubtful, retagged].map(InstanceSet::from_tag);
+        Self { unusable, doubtful, retagged }
     }
 
     /// The values of the tags for failed and for retagged instances.
@@ -81,7 +89,7 @@ impl UnreportedChanges {
     }
 }
 
-fn checksum(service_id: &str) -> String {
+pub fn checksum(service_id: &str) -> String {
     format!("{:08x}", crc32fast::hash(fold_case(service_id).as_bytes()))
 }
 

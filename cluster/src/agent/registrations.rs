@@ -6,7 +6,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use usher_local::{
     LocalError, LocalRegistry, RegistrationSource,
     catalog_sync::comparison::SyncMode,
-    health::{HealthChecks, ReportError},
+    health::{DiscoveryReadGuard, HealthChecks, ReportError},
     lease_check_id,
 };
 use usher_model::{HealthStatus as CheckStatus, ServiceDefinition, check::CheckSpec};
@@ -29,6 +29,11 @@ pub struct Registrations {
 }
 
 impl Registrations {
+    /// Records a discovery read of a client, which may be an application that works out the result of its check.
+    pub fn begin_discovery_read(&self) -> DiscoveryReadGuard<'_> {
+        self.health.begin_discovery_read()
+    }
+
     /// Validates, stores and registers a service by the API. Returns once the catalog has it, or, without a leader
     /// within the hold time, once it is stored and will be synchronised later. An error changes nothing. TTL checks
     /// start a whole TTL, and a lease is renewed.

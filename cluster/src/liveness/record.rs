@@ -13,6 +13,8 @@ pub(crate) const CUT_OFF: &str = "cut_off";
 /// Tags of an agent that reaches no leader, with the parts of its [`UnreportedChanges`].
 pub(crate) const UNREPORTED: &str = "unreported";
 pub(crate) const RETAGGED: &str = "retagged";
+/// Tag of such an agent, with the services of which it has a healthy instance that the catalog does not have as healthy.
+pub(crate) const RECOVERED: &str = "recovered";
 
 /// Whether a member is alive and has the tag.
 pub(crate) fn has_tag(member: &Member, tag: &str) -> bool {

@@ -28,6 +28,7 @@ mod runner;
 mod schedule;
 mod status_thresholds;
 mod ttl_deadlines;
+mod unserved_reads;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -41,7 +42,8 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
-use usher_model::{CheckId, HealthStatus, check::CheckSpec};
+use usher_catalog::unreported::InstanceSet;
+use usher_model::{CheckId, HealthStatus, Service, check::CheckSpec};
 use usher_platform::{clock, supervisor, tasks::TaskSet};
 use usher_probe::{CheckOutcome, CompletedCheck};
 
@@ -51,8 +53,9 @@ use self::{
     reaper::Reaper,
     result_file::{ResultSaver, SavedResult},
     ttl_deadlines::TtlDeadlines,
+    unserved_reads::UnservedReads,
 };
-pub use self::{inheritance::ResultStorage, options::Options};
+pub use self::{inheritance::ResultStorage, options::Options, unserved_reads::DiscoveryReadGuard};
 use crate::{LocalRegistry, ResultTicket, lease_check_id, registrations::CheckResult};
 
 /// Reason why the report of a TTL check was refused. Clients match the texts.
@@ -83,6 +86,7 @@ struct HealthShared {
     /// Signals that a timer is due earlier than the runner knows.
     timers_changed: Notify,
     result_saver: Arc<ResultSaver>,
+    unserved_reads: UnservedReads,
 }
 
 #[derive(Default)]
@@ -115,6 +119,7 @@ impl HealthChecks {
             timers: Mutex::default(),
             timers_changed: Notify::new(),
             result_saver: result_saver.clone(),
+            unserved_reads: UnservedReads::default(),
         };
         let shared = Arc::new(shared);
         let mut restored = HashSet::new();
@@ -147,6 +152,26 @@ impl HealthChecks {
             // This fails only if the agent is stopping.
             let _stopped = self.shared.local.wait_published(ticket).await;
         }
+    }
+
+    /// Ends the excuses of the `services`, of which an instance has become healthy in the outage.
+    pub fn end_excuses_of<'s>(&self, services: impl Iterator<Item = &'s InstanceSet>) {
+        let shared = &self.shared;
+        let mut timers = shared.timers.lock();
+        if !timers.outage.add_recovered_services(services) {
+            return;
+        }
+        for (key, spec) in shared.local.registrations().specs() {
+            if shared.is_critical(key) && shared.has_successor(&timers, spec) {
+                timers.outage.confirm_failure(key);
+                shared.submit_again(&mut timers, key);
+            }
+        }
+    }
+
+    /// Records a discovery read of a client of this agent, until the guard is dropped.
+    pub fn begin_discovery_read(&self) -> DiscoveryReadGuard<'_> {
+        self.shared.unserved_reads.begin()
     }
 
     /// Applies a reload: whether output is discarded from now on (known output stays), and the contents of certificate
@@ -218,10 +243,21 @@ impl HealthShared {
         self.local.latest(key).is_none_or(|(known, _)| known == HealthStatus::Critical)
     }
 
-    /// Submits the last result of a check, as if a run had just returned it.
+    /// Submits the last result of a check, with its present mark.
     fn submit_again(&self, timers: &mut CheckTimers, key: &CheckId) -> Option<ResultTicket> {
         let (status, output) = self.local.latest(key)?;
-        self.submit_run(timers, key, &self.local.spec(key)?, CheckOutcome::new(status, output), Instant::now())
+        let outcome =
+            CheckOutcome { failed_in_outage: timers.outage.is_marked(key), ..CheckOutcome::new(status, output) };
+        self.submit(timers, key, &self.local.spec(key)?, outcome)
+    }
+
+    /// Whether another instance has become healthy in the outage, for the service of a check or for any of a node check.
+    fn has_successor(&self, timers: &CheckTimers, spec: &CheckSpec) -> bool {
+        let is_recovered = |service: &Arc<Service>| timers.outage.is_recovered_service(&service.name);
+        match self.local.service_of_check(spec) {
+            Some(service) => is_recovered(&service),
+            None => self.local.state().services.values().any(is_recovered),
+        }
     }
 
     /// Submits the result of a run that began at `since`, or of a report. Marks a failure that an outage may have caused.
@@ -233,14 +269,12 @@ impl HealthShared {
         mut outcome: CheckOutcome,
         since: Instant,
     ) -> Option<ResultTicket> {
-        // The renewal of a lease needs no server.
-        if outcome.status != HealthStatus::Critical
-            || outcome.is_unreachable
-            || *key == lease_check_id(&spec.service_id)
-        {
+        if outcome.status != HealthStatus::Critical || outcome.is_unreachable {
             timers.outage.forget(key);
-        } else {
+        } else if self.unserved_reads.has_any_since(outage_failures::evidence_start(since, spec.ttl)) {
             outcome.failed_in_outage = timers.outage.record_failure(key, self.is_critical(key), since);
+        } else {
+            timers.outage.confirm_failure(key);
         }
         self.submit(timers, key, spec, outcome)
     }
@@ -253,7 +287,11 @@ impl HealthShared {
         spec: &Arc<CheckSpec>,
         outcome: CheckOutcome,
     ) -> Option<ResultTicket> {
-        let CheckOutcome { status, output, failed_in_outage, .. } = outcome;
+        let CheckOutcome { status, output, mut failed_in_outage, .. } = outcome;
+        if failed_in_outage && self.has_successor(timers, spec) {
+            timers.outage.confirm_failure(key);
+            failed_in_outage = false;
+        }
         let output = if self.discard_output.load(Ordering::Relaxed) { String::new() } else { output };
         if self.local.registrations().has_reaped(spec) {
             if status != HealthStatus::Critical || failed_in_outage {

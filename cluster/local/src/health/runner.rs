@@ -293,7 +293,9 @@ impl CheckRunner {
             let (_, last_output) = self.shared.local.latest(&key).unwrap_or_default();
             tracing::warn!(target: "agent", "Check missed TTL, is now critical: check={}", spec.id);
             let outcome = CheckOutcome::new(HealthStatus::Critical, output::expired(&last_output));
-            self.shared.submit_run(&mut timers, &key, &spec, outcome, now);
+            // Heartbeats need no server, and silence does not show that the application runs.
+            timers.outage.forget(&key);
+            self.shared.submit(&mut timers, &key, &spec, outcome);
         }
     }
 
@@ -309,7 +311,10 @@ impl CheckRunner {
                     queue_of(&mut self.queues, &active.spec).enqueue(key, active.speed);
                 }
                 Some(_) => {}
-                None => _ = self.shared.submit_again(&mut timers, &key),
+                None => {
+                    timers.outage.confirm_failure(&key);
+                    self.shared.submit_again(&mut timers, &key);
+                }
             }
         }
     }

@@ -21,7 +21,7 @@ use tokio::{sync::watch, time::Instant};
 use usher_catalog::{
     Catalog, NodeEntry,
     knowledge::{Backlog, CatalogStaleness, HostKnowledge},
-    unreported::UnreportedChanges,
+    unreported::{InstanceSet, UnreportedChanges},
 };
 use usher_gossip::membership::{MemberList, MemberStatus, STARTING_TAG};
 use usher_local::LocalState;
@@ -133,6 +133,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             let local = agent.local.state();
             let dead = dead_nodes.borrow_and_update().clone();
             agent.node.catalog.set_staleness(tracker.staleness(contact, &current, &local, &dead));
+            agent.registrations.health.end_excuses_of(tracker.records.recovered_services.values());
             let reported = match &source {
                 ContactSource::Client(client) => client.reported_before_start(),
                 ContactSource::Server(_) => &[],
@@ -220,16 +221,22 @@ impl FreshnessTracker<'_> {
     /// Lists in gossip what this agent cannot report. `reported` are its services in the catalog before the start.
     fn announce_changes(&mut self, contact: LeaderContact, local: &Arc<LocalState>, reported: &[Arc<Service>]) {
         let mut changes = UnreportedChanges::default();
-        if contact.age.is_some() {
+        let mut recovered = InstanceSet::default();
+        if contact.is_outage() {
             let ReportedNode { copied, mut written } = ReportedNode::of(self.agent);
             if copied.is_none() {
                 written.extend_from_slice(reported);
             }
-            changes = unreported::find_changes(&self.own_node(local), copied.as_deref(), &written);
+            let own = self.own_node(local);
+            recovered = unreported::find_recovered(&own, copied.as_deref(), &written);
+            if contact.age.is_some() {
+                changes = unreported::find_changes(&own, copied.as_deref(), &written);
+            }
         }
         let [failed, retagged] = changes.into_tags();
         self.agent.pools.lan.set_tag(record::UNREPORTED, failed);
         self.agent.pools.lan.set_tag(record::RETAGGED, retagged);
+        self.agent.pools.lan.set_tag(record::RECOVERED, recovered.into_tag());
     }
 
     /// Ends the phase `Starting` once the agent has reported on its host: to the leader, or without servers in gossip.

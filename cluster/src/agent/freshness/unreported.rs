@@ -6,12 +6,14 @@ use usher_catalog::{
     Lookup, NodeEntry, SubscriptionKey,
     unreported::{InstanceSet, UnreportedChanges},
 };
-use usher_model::{CONSUL_SERVICE, Check, Service, UNREPORTED_PREFIX};
+use usher_model::{CONSUL_SERVICE, Check, HealthStatus, Service, UNREPORTED_PREFIX};
 
 use crate::{agent::Inner, role::AgentRole};
 
 /// Instances that both tags list together. With them a member's record still fits into a datagram.
 const MAX_LISTED: usize = 64;
+/// Services that are listed as recovered besides. Further ones are left out.
+const MAX_RECOVERED: usize = 16;
 
 /// This agent's node as the catalog has it.
 pub(super) struct ReportedNode {
@@ -75,6 +77,26 @@ pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>, written:
     }
 }
 
+/// The services of which the `own` node has a healthy instance that others do not know as healthy: it is new, or critical in
+/// the catalog. Without the `copied` entry, those that the catalog has accepted are taken for healthy.
+pub(super) fn find_recovered(own: &NodeEntry, copied: Option<&NodeEntry>, written: &[Arc<Service>]) -> InstanceSet {
+    let is_known_as_healthy = |service: &Service| match copied {
+        Some(entry) => {
+            entry.service(&service.id).is_some() && checks_of(entry, service).all(|it| !it.counts_as_critical())
+        }
+        None => written.iter().any(|known| known.id == service.id),
+    };
+    let is_healthy = |service: &Service| checks_of(own, service).all(|check| check.status != HealthStatus::Critical);
+    let recovered = own.services.iter().filter(|service| is_healthy(service) && !is_known_as_healthy(service));
+    let names: BTreeSet<&str> = recovered.map(|service| service.name.as_str()).collect();
+    InstanceSet::of(names.into_iter().take(MAX_RECOVERED))
+}
+
+/// The checks of an instance, with those of its node.
+fn checks_of<'e>(entry: &'e NodeEntry, service: &'e Service) -> impl Iterator<Item = &'e Arc<Check>> {
+    entry.checks_of("").chain(entry.checks_of(&service.id))
+}
+
 /// Up to `max` instances with a check that has failed in the outage.
 fn find_doubtful(own: &NodeEntry, max: usize) -> InstanceSet {
     let is_doubtful = |id: &str| own.checks_of(id).any(|check| check.failed_in_outage);
@@ -117,6 +139,18 @@ mod tests {
         let changes = find_changes(&node(&[("retagged", 1, "b"), ("same", 1, "a")]), Some(&node(&[])), &written);
         assert_eq!(changes.unusable, InstanceSet::of(["gone"].into_iter()));
         assert_eq!(changes.retagged, InstanceSet::of(["retagged"].into_iter()));
+    }
+
+    #[test]
+    fn a_service_has_recovered_if_a_healthy_instance_is_new_or_critical_in_the_catalog() {
+        let passing = node(&[("a", 1, "")]);
+        let check =
+            Check { id: "c".into(), service_id: "a".into(), status: HealthStatus::Critical, ..Check::default() };
+        let failing = NodeEntry::new(Arc::default(), passing.services.iter().cloned(), [Arc::new(check)]);
+        let empty = node(&[]);
+        let cases = [(&passing, &failing), (&passing, &empty), (&passing, &passing), (&failing, &empty)];
+        let listed = cases.map(|(own, copied)| find_recovered(own, Some(copied), &[]).contains("db"));
+        assert_eq!(listed, [true, true, false, false]);
     }
 
     #[test]

@@ -107,7 +107,7 @@ fn mistakes(agent: &Agent, host: Host, address: IpAddr, application: Application
     let has_moved = address != layout::address(host);
     let has_former_address = returned.is_some_and(|instance| instance.address.ip() != Some(address));
     let has_former_tag = returned.is_some_and(|instance| instance.service.tags == [PRIMARY]);
-    // Each service has one instance, which a failure in an outage does not remove.
+    // Each service has one instance, which an excused failure does not remove.
     let is_trusted = returned.is_some_and(|instance| !instance.is_doubtful);
     vec![
         (Mistake::DeadInstance, (!application.works).then_some(is_trusted)),

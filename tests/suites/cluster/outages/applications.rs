@@ -3,14 +3,14 @@
 use hickory_proto::op::ResponseCode::{NXDomain, NoError};
 use serde_json::{Value, json};
 use usher_tests::{
-    backends::http::HttpBackend,
+    backends::http::{HttpBackend, HttpBehavior},
     cluster::{ClusterHost, TestCluster},
-    http::Request,
+    http::{HttpClient, Request},
     poll::eventually,
     process::Signal,
 };
 
-use super::{WEB, fail_check, wait_for_reply, with_web};
+use super::{WEB, ask, fail_check, register_checked, wait_for_reply, with_web};
 
 const OLD: &str = "no leader or no reachable server";
 
@@ -23,9 +23,75 @@ fn wait_for_nodes(host: &ClusterHost, target: &str, expected: &[&str]) -> Vec<Va
     })
 }
 
+/// One server, and client agents that soon refuse a read without it.
+fn impatient_cluster(clients: usize) -> TestCluster {
+    TestCluster::loopback().with(json!({"performance": {"rpc_hold_timeout": "1s"}})).servers(1).clients(clients)
+}
+
+/// Lets a health endpoint depend on a read at the agent, as Spring's does.
+fn depend_on_agent(backend: &HttpBackend, host: &ClusterHost) {
+    let HttpClient::Tcp(address) = host.http() else { panic!("the API is at a TCP port") };
+    backend.set(HttpBehavior::Redirect(format!("http://{address}/v1/catalog/services")));
+}
+
+/// Reports a failure after a read that the agent has refused.
+fn fail_check_after_read(host: &ClusterHost, service: &str) {
+    assert_eq!(host.http().get("/v1/catalog/services").unwrap().status, 500);
+    fail_check(host, service);
+}
+
+fn wait_for_no_address(host: &ClusterHost, question: &str) {
+    eventually(&format!("{} has no address for {question}", host.name), || match ask(host, question)? {
+        reply if reply.records == 0 => Ok(()),
+        reply => Err(format!("{reply:?}")),
+    });
+}
+
+#[test]
+fn an_outage_does_not_excuse_a_check_whose_run_reads_nothing() {
+    let mut cluster = impatient_cluster(2);
+    cluster.wait_until_formed();
+    let backend = HttpBackend::start();
+    let check = json!({"HTTP": backend.url("/"), "Interval": "200ms"});
+    cluster["c1"].put("/v1/agent/service/register", &json!({"Name": "web", "Port": 80, "Check": check}));
+    cluster.hosts().iter().for_each(|host| wait_for_reply(host, WEB, (NoError, 1), ""));
+    cluster["s1"].kill();
+    wait_for_reply(&cluster["c1"], WEB, (NoError, 1), OLD);
+    assert_eq!(cluster["c1"].http().get("/v1/catalog/services").unwrap().status, 500);
+    backend.status(503);
+    ["c1", "c2"].iter().for_each(|name| wait_for_no_address(&cluster[*name], WEB));
+}
+
+#[test]
+fn an_excused_instance_does_not_stand_in_for_one_that_has_become_healthy() {
+    const DB: &str = "db.service.consul A";
+    let mut cluster = impatient_cluster(3);
+    cluster.wait_until_formed();
+    ["db", "web"].iter().for_each(|service| register_checked(&cluster["c1"], service));
+    cluster["c2"].put("/v1/agent/service/register", &json!({"Name": "db", "Port": 80, "Check": {"TTL": "1h"}}));
+    wait_for_nodes(&cluster["c2"], "/v1/health/service/db?stale", &["c1", "c2"]);
+    let wait_for_both = |cluster: &TestCluster, reason| {
+        for name in ["c1", "c2", "c3"] {
+            [DB, WEB].iter().for_each(|question| wait_for_reply(&cluster[name], question, (NoError, 1), reason));
+        }
+    };
+    wait_for_both(&cluster, "");
+    cluster["s1"].kill();
+    wait_for_both(&cluster, OLD);
+    ["db", "web"].iter().for_each(|service| fail_check_after_read(&cluster["c1"], service));
+    wait_for_both(&cluster, OLD);
+
+    cluster["c2"].put("/v1/agent/check/pass/service:db", &Value::Null);
+    ["c1", "c3"].iter().for_each(|name| wait_for_no_address(&cluster[*name], DB));
+    fail_check_after_read(&cluster["c1"], "db");
+    assert_eq!(ask(&cluster["c1"], DB).unwrap().records, 0);
+    wait_for_nodes(&cluster["c2"], "/v1/health/service/db?stale&passing", &["c2"]);
+    wait_for_reply(&cluster["c3"], WEB, (NoError, 1), OLD);
+}
+
 #[test]
 fn checks_that_fail_in_an_outage_do_not_remove_the_last_instances() {
-    let mut cluster = TestCluster::loopback().servers(1).clients(2);
+    let mut cluster = impatient_cluster(2);
     cluster.wait_until_formed();
     let clients = ["c1", "c2"];
     let [first, second] = clients.map(|name| {
@@ -46,9 +112,9 @@ fn checks_that_fail_in_an_outage_do_not_remove_the_last_instances() {
     cluster["s1"].kill();
     wait_for_instances(&cluster, &clients, OLD);
 
-    first.status(503);
+    depend_on_agent(&first, &cluster["c1"]);
     wait_for_instances(&cluster, &["c2"], OLD);
-    second.status(503);
+    depend_on_agent(&second, &cluster["c2"]);
     wait_for_instances(&cluster, &clients, OLD);
     assert_eq!(cluster["c1"].json("/v1/agent/checks")["service:web"]["Status"], "critical");
     second.down();
@@ -57,16 +123,17 @@ fn checks_that_fail_in_an_outage_do_not_remove_the_last_instances() {
     wait_for_instances(&cluster, &clients, OLD);
 
     cluster["s1"].start();
+    [&first, &second].iter().for_each(|backend| backend.status(503));
     cluster.hosts().iter().for_each(|host| wait_for_reply(host, WEB, (NXDomain, 0), ""));
 }
 
 #[test]
 fn a_failure_in_an_outage_keeps_its_rank_through_a_restart() {
-    let mut cluster = with_web(TestCluster::loopback().servers(1).clients(1));
+    let mut cluster = with_web(impatient_cluster(1));
     cluster["s1"].kill();
     let client = &mut cluster["c1"];
     wait_for_reply(client, WEB, (NoError, 1), OLD);
-    fail_check(client, "web");
+    fail_check_after_read(client, "web");
     client.stop(Signal::TERM);
     client.start();
     wait_for_reply(client, WEB, (NoError, 1), OLD);

@@ -28,12 +28,7 @@ fn it_answers_whatever_is_left_of_the_cluster() {
     cluster["s1"].kill();
     let client = &cluster["c1"];
     fail_check(client, "web");
-    wait_for_command(
-        client,
-        "status",
-        2,
-        &["no answer from a server", "web has no instance that passes", "only the part"],
-    );
+    wait_for_command(client, "status", 2, &["no answer from a server", "web has no healthy instance", "only the part"]);
     wait_for_gauge(client, "usher.agent.without_server", 1.0);
     wait_for_command(client, "status -ready", 0, &[]);
     cluster["c1"].reload_with(json!({"dns_config": {"max_stale": "1s"}}));
