@@ -386,24 +386,27 @@ impl PartialEq for SubscriptionMeta {
     }
 }
 
-/// The names with an address, as entries without any other data.
+/// The names with an address.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct AddressNames {
+    pub(crate) nodes: Vec<String>,
+    pub(crate) services: Vec<String>,
+    /// The first of each, as an entry without any other data.
     pub(crate) node: Option<Arc<NodeEntry>>,
     pub(crate) instance: Option<Arc<ServiceInstance>>,
 }
 
 impl AddressNames {
     pub(crate) fn new(nodes: Vec<String>, services: Vec<String>) -> Self {
-        let node = nodes.into_iter().next().map(|name| {
+        let node = nodes.first().cloned().map(|name| {
             let node = Node { name: name.into(), ..Node::default() };
             Arc::new(NodeEntry::new(Arc::new(node), [], []))
         });
-        let instance = services.into_iter().next().map(|name| {
+        let instance = services.first().cloned().map(|name| {
             let service = Service { name: name.into(), ..Service::default() };
             Arc::new(ServiceInstance::from_parts(Arc::default(), Arc::new(service), Vec::new()))
         });
-        Self { node, instance }
+        Self { nodes, services, node, instance }
     }
 }
 

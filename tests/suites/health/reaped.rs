@@ -1,9 +1,15 @@
 //! Services that return after `DeregisterCriticalServiceAfter` has removed them.
 
 use serde_json::{Value, json};
-use usher_tests::{agent::AgentBuilder, backends::http::HttpBackend};
+use usher_tests::{agent::AgentBuilder, backends::http::HttpBackend, poll::eventually};
 
 use crate::health::checks::{answered, is_gone, register, report};
+
+/// A service that is removed a second after its TTL check is critical, which it is at first.
+fn short_lived(name: &str, address: &str, port: u16) -> Value {
+    let check = json!({"CheckID": format!("{name}-check"), "TTL": "1h", "DeregisterCriticalServiceAfter": "1s"});
+    json!({"Name": name, "Address": address, "Port": port, "Check": check})
+}
 
 #[test]
 fn a_service_returns_as_it_was_when_its_check_passes() {
@@ -30,8 +36,8 @@ fn a_return_needs_permission_and_a_deregistration_is_final() {
     let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
     let agent = AgentBuilder::dev().config(json!({"acl": acl})).start();
     let status_of = |path: &str| agent.put(&format!("/v1/agent/{path}"), &Value::Null).status;
-    for name in ["web", "db"] {
-        register(&agent, name, json!({"TTL": "1h", "DeregisterCriticalServiceAfter": "1s"}));
+    for (name, port) in [("web", 80), ("db", 81)] {
+        agent.put_ok("/v1/agent/service/register", &short_lived(name, "", port));
     }
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "job", "Lease": "1s"}));
     ["web", "db", "job"].iter().for_each(|name| is_gone(&agent, name));
@@ -43,4 +49,79 @@ fn a_return_needs_permission_and_a_deregistration_is_final() {
 
     assert_eq!(status_of("service/deregister/db"), 200);
     assert_eq!(["check/pass/db-check", "check/pass/lease:job", "service/renew/job"].map(status_of), [500, 500, 404]);
+}
+
+#[test]
+fn a_registration_of_the_same_address_and_port_ends_the_return() {
+    let agent = AgentBuilder::dev().start();
+    let take = |port: u16| {
+        let body = json!({"Name": format!("new{port}"), "Address": "127.0.0.1", "Port": port});
+        agent.put_ok("/v1/agent/service/register", &body);
+    };
+    let names = ["failing", "removed", "returned", "spared"];
+    for (name, port) in names.iter().zip(1..) {
+        agent.put_ok("/v1/agent/service/register", &short_lived(name, "", port));
+    }
+    take(1);
+    names.iter().for_each(|name| is_gone(&agent, name));
+    take(2);
+    report(&agent, "returned", "pass", "");
+    answered(&agent, "returned");
+    take(3);
+
+    is_gone(&agent, "returned");
+    let statuses = names.map(|name| agent.put(&format!("/v1/agent/check/pass/{name}-check"), &Value::Null).status);
+    assert_eq!(statuses, [500, 500, 500, 200]);
+    answered(&agent, "spared");
+}
+
+#[test]
+fn services_that_have_passed_at_one_port_return_together() {
+    let agent = AgentBuilder::dev().start();
+    let backend = HttpBackend::start();
+    let names = ["web", "metrics"];
+    for name in names {
+        register(
+            &agent,
+            name,
+            json!({"HTTP": backend.url("/"), "Interval": "100ms", "DeregisterCriticalServiceAfter": "1s"}),
+        );
+    }
+    let requests = backend.count();
+    eventually("both checks run again", || (backend.count() > requests + 10).then_some(()).ok_or(()));
+    backend.status(503);
+    names.iter().for_each(|name| is_gone(&agent, name));
+    backend.status(200);
+    names.iter().for_each(|name| answered(&agent, name));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn an_instance_of_another_node_at_the_same_address_and_port_ends_the_return() {
+    let cluster = usher_tests::cluster::TestCluster::loopback().servers(1).clients(1);
+    cluster.wait_until_formed();
+    for (host, network) in [(&cluster["s1"], "10.0.1"), (&cluster["c1"], "10.0.2")] {
+        let pass = |name: &str| host.try_put(&format!("/v1/agent/check/pass/{name}-check"), &Value::Null);
+        let wait_until_registered = |name: &str, expected: bool| {
+            eventually(&format!("{name} is registered at {}: {expected}", host.name), || {
+                let services = host.try_json("/v1/agent/services")?;
+                if services[name].is_object() == expected { Ok(()) } else { Err(services.to_string()) }
+            });
+        };
+        let (first, second) = (format!("{network}.1"), format!("{network}.2"));
+        for (name, address) in [("removed", &first), ("returned", &second)] {
+            host.put("/v1/agent/service/register", &short_lived(name, address, 80));
+            wait_until_registered(name, false);
+        }
+        let service = json!({"Service": "new", "Port": 80});
+        host.put("/v1/catalog/register", &json!({"Node": first, "Address": first, "Service": service}));
+        eventually("the removal is final", || pass("removed").err().ok_or(()));
+        assert!(!host.log().contains("registered service again"));
+
+        pass("returned").unwrap();
+        wait_until_registered("returned", true);
+        let service = json!({"Service": "new", "Address": second, "Port": 80});
+        host.put("/v1/catalog/register", &json!({"Node": second, "Address": "10.0.3.1", "Service": service}));
+        wait_until_registered("returned", false);
+    }
 }

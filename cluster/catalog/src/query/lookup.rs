@@ -121,7 +121,7 @@ impl CatalogState {
     }
 
     /// The names that a server has sent for an address; `None` in a complete state.
-    fn subscribed_names(&self, address: IpAddr) -> Result<Option<&AddressNames>, SubscriptionKey> {
+    pub(crate) fn subscribed_names(&self, address: IpAddr) -> Result<Option<&AddressNames>, SubscriptionKey> {
         let Some(subscribed) = &self.subscribed else { return Ok(None) };
         let (meta, names) = subscribed.addresses.get(&address).ok_or(SubscriptionKey::Address(address))?;
         meta.usage.touch();

@@ -104,10 +104,7 @@ impl CatalogState {
         Some(match key {
             SubscriptionKey::Address(address) => {
                 let (_, names) = subscribed.addresses.get(address)?;
-                SubscriptionSnapshot::Address {
-                    nodes: names.node.iter().map(|it| it.node.name.to_string()).collect(),
-                    services: names.instance.iter().map(|it| it.service.name.to_string()).collect(),
-                }
+                SubscriptionSnapshot::Address { nodes: names.nodes.clone(), services: names.services.clone() }
             }
             SubscriptionKey::NearNode { .. } | SubscriptionKey::NearAddress { .. } => {
                 let mut ranked: Vec<_> = subscribed.near.get(key)?.1.iter().collect();

@@ -293,7 +293,8 @@ impl HealthShared {
             failed_in_outage = false;
         }
         let output = if self.discard_output.load(Ordering::Relaxed) { String::new() } else { output };
-        if self.local.registrations().has_reaped(spec) {
+        let registrations = self.local.registrations();
+        if registrations.has_reaped(spec) {
             if status != HealthStatus::Critical || failed_in_outage {
                 timers
                     .recovered
@@ -301,6 +302,9 @@ impl HealthShared {
                 self.timers_changed.notify_one();
             }
             return None;
+        }
+        if status != HealthStatus::Critical {
+            timers.reaper.on_pass(key, spec, registrations.registration_count());
         }
         self.track_critical(timers, key, spec, if failed_in_outage { &HealthStatus::Passing } else { &status });
         let has_failed = status == HealthStatus::Critical && self.local.latest(key).is_some_and(|(it, _)| it != status);

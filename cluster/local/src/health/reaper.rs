@@ -1,6 +1,6 @@
 //! Selects services to deregister because a check of theirs has been critical for too long. Pure.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 use tokio::time::Instant;
 use usher_model::{CheckId, HealthStatus, check::CheckSpec};
@@ -15,6 +15,8 @@ const RETURN_TIME: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(super) struct Reaper {
     due: DeadlineQueue<CheckId>,
+    /// The agent's count of registrations when each check that may deregister its service last passed.
+    passed_at: HashMap<CheckId, u64>,
 }
 
 impl Reaper {
@@ -35,8 +37,19 @@ impl Reaper {
         }
     }
 
+    pub(super) fn on_pass(&mut self, key: &CheckId, spec: &CheckSpec, registration_count: u64) {
+        if reap_after(spec, Duration::ZERO).is_some() {
+            self.passed_at.insert(key.clone(), registration_count);
+        }
+    }
+
+    pub(super) fn passed_at(&self, key: &CheckId) -> Option<u64> {
+        self.passed_at.get(key).copied()
+    }
+
     /// Removes a check.
     pub(super) fn remove(&mut self, key: &CheckId) {
+        self.passed_at.remove(key);
         self.due.remove(key);
     }
 

@@ -2,14 +2,21 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use usher_model::{CheckId, check::CheckSpec};
 
 use super::{HealthShared, reaper};
-use crate::{LocalError, registrations::CheckResult};
+use crate::{
+    LocalError,
+    registrations::{CheckResult, ReturnTerms},
+};
 
 /// Pause before a failed deregistration is repeated.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Time after its return in which a service is removed again if another registers its address and port.
+const PROBATION_TIME: Duration = Duration::from_secs(60);
+/// Interval between looks at the catalog in that time.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn deregister(shared: Arc<HealthShared>, key: CheckId, spec: Arc<CheckSpec>) {
     if shared.local.may_be_failing_open(&spec.service_id).await {
@@ -23,7 +30,8 @@ pub(super) async fn deregister(shared: Arc<HealthShared>, key: CheckId, spec: Ar
 
 async fn deregister_and_expire(shared: &HealthShared, key: &CheckId, spec: &Arc<CheckSpec>) -> Result<(), LocalError> {
     let kept_until = reaper::time_to_return(spec, shared.options.deregister_min).map(|time| Instant::now() + time);
-    if shared.local.reap(key, spec, kept_until).await? {
+    let passed_at = shared.timers.lock().reaper.passed_at(key);
+    if shared.local.reap(key, spec, kept_until.map(|until| ReturnTerms { until, passed_at })).await? {
         tracing::info!(
             target: "agent",
             "Check for service has been critical for too long; deregistered service: service={} check={}",
@@ -42,14 +50,23 @@ async fn deregister_and_expire(shared: &HealthShared, key: &CheckId, spec: &Arc<
 
 /// After an error, the next result of the check tries again.
 pub(super) async fn revive(shared: Arc<HealthShared>, result: CheckResult) {
+    let service = result.spec.service_id.clone();
+    if let Err(error) = revive_and_review(&shared, result).await {
+        tracing::warn!(target: "agent", %service, %error, "Cannot register service again");
+    }
+}
+
+async fn revive_and_review(shared: &HealthShared, result: CheckResult) -> Result<(), LocalError> {
     let spec = result.spec.clone();
     let service = &spec.service_id;
-    match shared.local.revive(result).await {
-        Ok(true) => {
-            shared.result_saver.mark_changed(&spec.id);
-            tracing::info!(target: "agent", %service, check = %spec.id, "Check has recovered; registered service again");
-        }
-        Ok(false) => {}
-        Err(error) => tracing::warn!(target: "agent", %service, %error, "Cannot register service again"),
+    let final_at = Instant::now() + PROBATION_TIME;
+    if !shared.local.review_return(service).await? || !shared.local.revive(result, final_at).await? {
+        return Ok(());
     }
+    shared.result_saver.mark_changed(&spec.id);
+    tracing::info!(target: "agent", %service, check = %spec.id, "Check has recovered; registered service again");
+    while Instant::now() < final_at && shared.local.review_return(service).await? {
+        sleep(REVIEW_INTERVAL).await;
+    }
+    shared.local.expire_reaped(service).await
 }

@@ -26,6 +26,7 @@ pub use self::maintenance::maintenance_check;
 use self::{draining::DrainingMarks, reaped::ReapedService};
 pub(crate) use self::{
     draining::StoredDraining,
+    reaped::ReturnTerms,
     results::{CheckResult, ResultChange},
     undo::UndoRecord,
 };
@@ -115,11 +116,19 @@ pub(crate) enum RegistrationOperation {
     Reap {
         check: CheckId,
         spec: Arc<CheckSpec>,
-        kept_until: Option<Instant>,
+        terms: Option<ReturnTerms>,
     },
     /// Registers a reaped service again, with this result of its check.
-    Revive(CheckResult),
-    /// Forgets a reaped service whose time is over.
+    Revive {
+        result: CheckResult,
+        /// The time from which the return is final.
+        final_at: Instant,
+    },
+    /// Removes a service that may return or has just done so, because another has its endpoint.
+    EndReturn {
+        id: ServiceId,
+    },
+    /// Makes the removal or the return of a service final, if its time is over.
     ExpireReaped {
         id: ServiceId,
         now: Instant,
@@ -159,6 +168,8 @@ struct LocalService {
     declares_draining: bool,
     /// Ids of its checks.
     checks: Vec<CheckId>,
+    /// The count of registrations at its last one; 0 if that was before the start.
+    registration_number: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -183,6 +194,9 @@ pub struct RegistrationTable {
     /// result-only updates with a pointer comparison.
     specs: CheckSpecs,
     reaped: OrdMap<ServiceId, ReapedService>,
+    /// Reaped services that have returned, with the time from which that is final.
+    returned: OrdMap<ServiceId, Instant>,
+    registration_count: u64,
     /// Saved checks whose services are not registered yet. Empty after the configuration files were read.
     orphaned_checks: Vec<OrphanedCheck>,
     /// Checks of configuration files whose services are not registered.
@@ -209,6 +223,8 @@ impl RegistrationTable {
             checks: OrdMap::new(),
             specs: OrdMap::new(),
             reaped: OrdMap::new(),
+            returned: OrdMap::new(),
+            registration_count: 0,
             orphaned_checks: Vec::new(),
             waiting_checks: Vec::new(),
             draining: DrainingMarks::default(),
@@ -276,14 +292,16 @@ impl RegistrationTable {
             RegistrationOperation::SetDraining { id, enable, until } => {
                 self.set_draining(&id, enable, until, &mut effect)?
             }
-            RegistrationOperation::Reap { check, spec, kept_until } => {
-                effect.existed = self.reap(&check, &spec, kept_until, &mut effect);
+            RegistrationOperation::Reap { check, spec, terms } => {
+                effect.existed = self.reap(&check, &spec, terms, &mut effect);
             }
-            RegistrationOperation::Revive(result) => {
+            RegistrationOperation::Revive { result, final_at } => {
                 let id = result.spec.service_id.clone();
                 self.keep_for_return(result);
                 effect.existed = self.revive(&id, &mut effect)?;
+                self.returned.extend(effect.existed.then_some((id, final_at)));
             }
+            RegistrationOperation::EndReturn { id } => self.end_return(&id, &mut effect),
             RegistrationOperation::ExpireReaped { id, now } => self.expire_reaped(&id, now),
             RegistrationOperation::Undo(before) => self.undo(*before, &mut effect),
             RegistrationOperation::Reload { services, checks, keep_api } => {
@@ -378,6 +396,7 @@ impl RegistrationTable {
         effect: &mut OperationEffect,
     ) {
         let key = self.put_service(definition, source, effect);
+        self.claim_endpoint(&key, effect);
         let specs = from_definition::checks(definition);
         if replace {
             let declared: HashSet<CheckId> = specs.iter().map(|spec| spec.id.clone()).collect();
@@ -457,10 +476,11 @@ impl RegistrationTable {
             snapshot.services.remove(old.service.id.as_str());
         }
         snapshot.services.insert(service.id.to_string(), service.clone());
-        let checks = old.map(|old| old.checks).unwrap_or_default();
+        let (checks, registration_number) = old.map(|old| (old.checks, old.registration_number)).unwrap_or_default();
         let token = definition.token.clone();
-        self.services
-            .insert(key.clone(), LocalService { source, token, service, declared_tags, declares_draining, checks });
+        let entry =
+            LocalService { source, token, service, declared_tags, declares_draining, checks, registration_number };
+        self.services.insert(key.clone(), entry);
         self.refresh_checks_of(&key);
         key
     }
@@ -539,6 +559,7 @@ impl RegistrationTable {
 
     fn remove_service(&mut self, key: &ServiceId, effect: &mut OperationEffect) -> bool {
         self.take_reaped(key);
+        self.returned.remove(key);
         let Some(entry) = self.services.get(key).cloned() else {
             return false;
         };

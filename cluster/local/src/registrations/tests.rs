@@ -367,7 +367,7 @@ fn only_what_is_critical_still_takes_its_service_with_it() {
     let mut records = after(vec![api(service("a", "web", &["x"]), false), alone(check("n", ""))]);
     let reap = |records: &mut RegistrationTable, key: &str| {
         let spec = records.specs().get(&AnyCase(key)).unwrap().clone();
-        records.apply(RegistrationOperation::Reap { check: key.into(), spec, kept_until: None }).unwrap().existed
+        records.apply(RegistrationOperation::Reap { check: key.into(), spec, terms: None }).unwrap().existed
     };
     let passing = result(&records, "x", HealthStatus::Passing, "");
     records.set_results([passing]);
