@@ -210,6 +210,13 @@ impl Recursors {
             .collect()
     }
 
+    /// Whether a query for a name (labels) can only be expected to time out or fail.
+    pub(crate) fn are_silent_for(&self, name: &[u8]) -> bool {
+        let Some(domain) = self.inner.domain_of(name) else { return false };
+        let mut upstreams = self.inner.upstreams.iter().filter(|upstream| upstream.domain == domain.name);
+        upstreams.all(|upstream| upstream.health.lock().has_stopped_replying())
+    }
+
     /// Whether the policy has the same settings for recursors.
     pub(crate) fn has_settings_of(&self, policy: &DnsPolicy) -> bool {
         self.inner.settings == RecursorSettings::of(policy)
@@ -352,14 +359,16 @@ impl Inner {
         denials.into_iter().next().filter(|_| have_all_replied).map_or(outcome, AskOutcome::Replied)
     }
 
+    fn domain_of(&self, name: &[u8]) -> Option<&RecursorDomain> {
+        self.domains.iter().find(|domain| is_at_or_below(name, &domain.name))
+    }
+
     /// The recursors for the name of a query in the order to try them: without those that loop, and those that time out
     /// last.
     fn upstreams_in_order(&self, query: &[u8]) -> Vec<&Upstream> {
         let mut name = QName::default();
         name.read(query, HEADER);
-        let Some(domain) = self.domains.iter().find(|domain| is_at_or_below(name.wire(), &domain.name)) else {
-            return Vec::new();
-        };
+        let Some(domain) = self.domain_of(name.wire()) else { return Vec::new() };
         let upstream =
             |address: &SocketAddr| self.upstreams.iter().find(|it| it.address == *address && it.domain == domain.name);
         let mut upstreams: Vec<&Upstream> = domain.recursors.iter().filter_map(upstream).collect();

@@ -17,23 +17,25 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use tokio::{sync::OwnedSemaphorePermit, task::JoinSet, time::timeout};
+use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 use usher_catalog::{NoServers, SubscriptionPin, SubscriptionSource, in_service::MAX_OPTIONAL_WAIT};
 use usher_dns_core::{
     answer::{AliasTarget, AnswerContext},
     client::{DnsClient, DnsTransport},
     lookup::{AsyncLookup, LookupFailure, MissingData},
     responder::ResponseSource,
-    wire::{HEADER, flag, rcode, read_u16, skip_name},
+    wire::{HEADER, flag, rcode, read_u16, rtype, skip_name},
 };
 
 use super::{
     answer_snapshot::LookupProgress,
     pipeline::{ClientQuery, cut_off_failure, publish_all_counts},
+    server_state::DnsServerState,
     signed_request::VerifiedRequest,
     update,
     update_route::UpdateRoute,
 };
+use crate::recurse::Recursors;
 
 /// Maximum duration of a lookup. Clients have given up by then.
 const MAX_TIME: Duration = Duration::from_secs(15);
@@ -43,6 +45,10 @@ const MAX_NAMES: usize = 32;
 const MAX_ROUNDS: usize = 24;
 /// Maximum number of these that resolve external names.
 const MAX_NAME_ROUNDS: usize = 4;
+/// Maximum wait for the addresses of SRV targets, which clients can look up themselves. A nearby resolver responds in it.
+const MAX_GLUE_WAIT: Duration = Duration::from_millis(50);
+/// Maximum wait for the addresses of a node's name, before it counts as having none. It lets a second resolver respond.
+const MAX_NODE_NAME_WAIT: Duration = Duration::from_secs(3);
 
 /// Does the lookup, for which the caller has a permit. Returns the response, which is empty if there is to be none.
 pub(super) async fn run(query: ClientQuery<'_>, lookup: AsyncLookup) -> Vec<u8> {
@@ -105,6 +111,8 @@ pub(super) struct LookupRounds<'q> {
     progress: LookupProgress,
     resolved_names: HashSet<(Vec<u8>, u16)>,
     name_rounds: usize,
+    /// Whether the addresses of SRV targets are the result, and no addition to it.
+    needs_targets: bool,
     /// Whether the servers of the agent's own datacenter have failed to send something.
     has_failed: bool,
     /// Keeps the subscriptions alive until the request is answered.
@@ -124,6 +132,7 @@ impl<'q> LookupRounds<'q> {
             progress: LookupProgress::default(),
             resolved_names: HashSet::new(),
             name_rounds: 0,
+            needs_targets: false,
             has_failed: false,
             subscriptions: Vec::new(),
             needs_permit: false,
@@ -134,6 +143,11 @@ impl<'q> LookupRounds<'q> {
     /// For a query of the agent itself, which takes a permit if it has to wait.
     pub(super) fn internal(query: ClientQuery<'q>) -> Self {
         Self { needs_permit: true, ..Self::new(query) }
+    }
+
+    /// The same for a list of instances to connect to.
+    pub(super) fn for_instances(query: ClientQuery<'q>) -> Self {
+        Self { needs_targets: true, ..Self::internal(query) }
     }
 
     /// Calls `read` with the current data and the lookup results.
@@ -230,10 +244,11 @@ impl<'q> LookupRounds<'q> {
                 let reply = Box::pin(rounds.reply(None)).await;
                 self.progress.external_names.set_alias_target(AliasTarget::read(&reply).unwrap_or_default());
             }
-            AsyncLookup::ResolveNames(_) if self.name_rounds >= MAX_NAME_ROUNDS => {
+            AsyncLookup::ResolveNames(_) | AsyncLookup::ResolveNodeNames(_) if self.name_rounds >= MAX_NAME_ROUNDS => {
                 self.progress.external_names.set_complete();
             }
-            AsyncLookup::ResolveNames(names) => self.resolve_names(names).await,
+            AsyncLookup::ResolveNames(names) => self.resolve_aliases(names).await,
+            AsyncLookup::ResolveNodeNames(names) => self.resolve_node_names(names).await,
             // The settings have changed since the request was read.
             AsyncLookup::CheckTsig | AsyncLookup::Update | AsyncLookup::AskServer | AsyncLookup::Forward => {
                 return Err(LookupFailure::NO_RECURSOR);
@@ -283,24 +298,73 @@ impl<'q> LookupRounds<'q> {
         self.with_context(|context| cut_off_failure(context.catalog))
     }
 
-    async fn resolve_names(&mut self, mut names: Vec<(Vec<u8>, u16)>) {
-        self.name_rounds += 1;
-        let wants_recursion = read_u16(self.query.packet, 2).is_some_and(|flags| flags & flag::RD != 0);
+    fn qtype(&self) -> Option<u16> {
+        read_u16(self.query.packet, skip_name(self.query.packet, HEADER)?)
+    }
+
+    async fn resolve_aliases(&mut self, mut names: Vec<(Vec<u8>, u16)>) {
         names.retain(|name| self.resolved_names.len() < MAX_NAMES && self.resolved_names.insert(name.clone()));
-        let mut lookups = JoinSet::new();
-        for (name, qtype) in names {
-            let recursors = self.query.state.recursors_of_host(&name);
-            // Without recursion the alias alone is an answer.
-            let time_max = if wants_recursion && recursors.is_some() { MAX_TIME } else { MAX_OPTIONAL_WAIT };
-            let resolvers = recursors.unwrap_or_else(|| self.query.state.host_resolvers());
-            lookups.spawn(async move {
-                // After a timeout the upstream query continues, and its reply is cached for the next client.
-                let found = timeout(time_max, resolvers.resolve_host(&name, qtype)).await;
-                (found.unwrap_or_else(|_| (rcode::SERVFAIL, Vec::new())), name, qtype)
-            });
+        if self.qtype() == Some(rtype::SRV) && self.with_context(|context| context.config.policy.is_rfc_mode()) {
+            return self.resolve_glue(names).await;
         }
-        while let Some(Ok(((code, records), name, qtype))) = lookups.join_next().await {
-            self.progress.external_names.add_with_rcode(&name, qtype, code, records);
+        let wants_recursion = read_u16(self.query.packet, 2).is_some_and(|flags| flags & flag::RD != 0);
+        let state = self.query.state;
+        // Without recursion the alias alone is an answer.
+        let max_wait = |name: &[u8]| {
+            if wants_recursion && state.recursors_of_host(name).is_some() { MAX_TIME } else { MAX_OPTIONAL_WAIT }
+        };
+        self.resolve_or_fail(names, max_wait).await;
+    }
+
+    async fn resolve_node_names(&mut self, names: Vec<(Vec<u8>, u16)>) {
+        if !self.needs_targets && !matches!(self.qtype(), Some(rtype::A | rtype::AAAA | rtype::ANY)) {
+            return self.resolve_glue(names).await;
+        }
+        let state = self.query.state;
+        let max_wait = |name: &[u8]| {
+            if resolvers_of(state, name).are_silent_for(name) { Duration::ZERO } else { MAX_NODE_NAME_WAIT }
+        };
+        self.resolve_or_fail(names, max_wait).await;
+    }
+
+    /// Resolves names for the additional section. Those that take longer stay unknown, and end the lookups.
+    async fn resolve_glue(&mut self, names: Vec<(Vec<u8>, u16)>) {
+        if !self.resolve_names(names, |_| MAX_GLUE_WAIT).await.is_empty() {
+            self.progress.external_names.set_complete();
         }
     }
+
+    /// Resolves names. Those that take longer than `max_wait` have failed.
+    async fn resolve_or_fail(&mut self, names: Vec<(Vec<u8>, u16)>, max_wait: impl Fn(&[u8]) -> Duration) {
+        for (name, qtype) in self.resolve_names(names, max_wait).await {
+            self.progress.external_names.add_with_rcode(&name, qtype, rcode::SERVFAIL, Vec::new());
+        }
+    }
+
+    /// Returns the names that have timed out. Their queries continue, and the replies are cached for the next client.
+    async fn resolve_names(
+        &mut self,
+        names: Vec<(Vec<u8>, u16)>,
+        max_wait: impl Fn(&[u8]) -> Duration,
+    ) -> Vec<(Vec<u8>, u16)> {
+        self.name_rounds += 1;
+        let state = self.query.state;
+        let lookups = names.into_iter().map(|(name, qtype)| {
+            let (resolvers, max_wait) = (resolvers_of(state, &name), max_wait(&name));
+            async move { (timeout(max_wait, resolvers.resolve_host(&name, qtype)).await, name, qtype) }
+        });
+        let mut late = Vec::new();
+        for (found, name, qtype) in join_all(lookups).await {
+            match found {
+                Ok((code, records)) => self.progress.external_names.add_with_rcode(&name, qtype, code, records),
+                Err(_) => late.push((name, qtype)),
+            }
+        }
+        late
+    }
+}
+
+/// The recursors for a host name in the catalog (labels), or else this host's resolvers.
+fn resolvers_of(state: &DnsServerState, name: &[u8]) -> Arc<Recursors> {
+    state.recursors_of_host(name).unwrap_or_else(|| state.host_resolvers())
 }

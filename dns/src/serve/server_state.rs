@@ -352,7 +352,10 @@ impl DnsServerState {
     /// nor dead recursors those of the catalog.
     pub(crate) fn permit_for(&self, lookup: &AsyncLookup) -> Option<OwnedSemaphorePermit> {
         let permits = match lookup {
-            AsyncLookup::Forward | AsyncLookup::FollowAlias(_) | AsyncLookup::ResolveNames(_) => &self.recursor_lookups,
+            AsyncLookup::Forward
+            | AsyncLookup::FollowAlias(_)
+            | AsyncLookup::ResolveNames(_)
+            | AsyncLookup::ResolveNodeNames(_) => &self.recursor_lookups,
             AsyncLookup::Subscribe(_)
             | AsyncLookup::DiscoverDatacenters
             | AsyncLookup::AskServer

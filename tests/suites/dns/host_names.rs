@@ -1,9 +1,9 @@
-//! Registered host names at an agent without recursors.
+//! Registered host names, and the resolvers that find their addresses.
 
-use hickory_proto::op::ResponseCode;
-use serde_json::json;
+use hickory_proto::{op::ResponseCode, rr::Record};
+use serde_json::{Value, json};
 use usher_tests::{
-    agent::AgentBuilder,
+    agent::{AgentBuilder, TestAgent},
     backends::dns::DnsBackend,
     dns::{self, QuestionOptions},
     poll::eventually,
@@ -38,4 +38,80 @@ fn the_resolvers_of_the_host_find_registered_names_and_no_others() {
         }
     }
     assert_eq!(agent.dns("db.example A").metadata.response_code, ResponseCode::Refused);
+}
+
+/// The settings with `resolver` as a recursor, and as a resolver of the host.
+fn settings_with(resolver: &DnsBackend, recursor_timeout: &str) -> [Value; 2] {
+    let resolvers = [resolver.udp().address()];
+    [
+        json!({"recursors": resolvers, "dns_config": {"recursor_timeout": recursor_timeout}}),
+        json!({"dns_config": {"host_resolvers": resolvers, "recursor_timeout": recursor_timeout}}),
+    ]
+}
+
+/// Registers an instance of `web` at the name of its node.
+fn register_at_node_name(agent: &TestAgent, node: &str, node_address: &str) {
+    let service = json!({"Service": "web", "Address": node, "Port": 80});
+    agent.put_ok("/v1/catalog/register", &json!({"Node": node, "Address": node_address, "Service": service}));
+}
+
+fn addresses(records: &[Record]) -> Vec<String> {
+    let mut addresses: Vec<_> = records.iter().filter_map(|it| Some(it.data.ip_addr()?.to_string())).collect();
+    addresses.sort();
+    addresses
+}
+
+#[test]
+fn the_name_of_a_node_has_the_nodes_address_only_if_dns_has_no_usable_one() {
+    let resolver = DnsBackend::start();
+    resolver.set("known.example.", &[[192, 0, 2, 1].into()]);
+    resolver.set("loopback.example.", &[[127, 0, 1, 1].into()]);
+    let expected = ["10.0.0.2", "10.0.0.3", "192.0.2.1"];
+    for settings in settings_with(&resolver, "2s") {
+        let agent = AgentBuilder::dev().config(settings).start();
+        for (node, number) in ["known.example", "loopback.example", "unknown"].into_iter().zip(1..) {
+            register_at_node_name(&agent, node, &format!("10.0.0.{number}"));
+        }
+        assert_eq!(addresses(&agent.dns("web.service.consul A").answers), expected);
+        eventually("the targets have their addresses", || {
+            let options = QuestionOptions { edns: Some(1232), ..Default::default() };
+            let found =
+                addresses(&dns::ask_with(agent.ports.dns, "web.service.consul SRV", &options).unwrap().additionals);
+            if found == expected { Ok(()) } else { Err(found) }
+        });
+        let for_forwards = agent.get("/v1/agent/dns/instances?name=web").text();
+        assert!(
+            expected.iter().all(|it| for_forwards.contains(it)) && !for_forwards.contains("10.0.0.1"),
+            "{for_forwards}"
+        );
+        let explained = agent.cli(&["dns", "explain", "web.service.consul"]).out();
+        assert!(
+            explained.contains("resolves to 192.0.2.1") && explained.contains("its node's: 10.0.0.3"),
+            "{explained}"
+        );
+    }
+}
+
+#[test]
+fn srv_answers_neither_wait_for_a_silent_resolver_nor_guess_addresses() {
+    let resolver = DnsBackend::scripted(|_| None);
+    for settings in settings_with(&resolver, "1m") {
+        let agent = AgentBuilder::dev().config(settings).start();
+        register_at_node_name(&agent, "app1.example", "10.0.0.1");
+        agent.put_ok("/v1/agent/service/register", &json!({"Name": "db", "Address": "db.example", "Port": 80}));
+        for service in ["db", "web"] {
+            let reply = agent.dns(&format!("{service}.service.consul SRV"));
+            assert_eq!((reply.answers.len(), addresses(&reply.additionals)), (1, Vec::new()));
+        }
+    }
+}
+
+#[test]
+fn the_name_of_a_node_has_the_nodes_address_if_its_lookup_fails() {
+    let resolver = DnsBackend::scripted(|_| None);
+    for settings in settings_with(&resolver, "100ms") {
+        let agent = AgentBuilder::dev().config(settings).start();
+        register_at_node_name(&agent, "app1.example", "10.0.0.1");
+        assert_eq!(addresses(&agent.dns("web.service.consul A").answers), ["10.0.0.1"]);
+    }
 }

@@ -119,11 +119,7 @@ impl<'a> AnswerContext<'a> {
     }
 
     pub(super) fn address_style(&self) -> AddressStyle {
-        let policy = &self.config.policy;
-        AddressStyle {
-            uses_wan: self.remote.is_remote && policy.translate_wan_addrs,
-            resolves_node_names: policy.is_rfc_mode(),
-        }
+        AddressStyle { uses_wan: self.remote.is_remote && self.config.policy.translate_wan_addrs }
     }
 
     /// The context of the agent's own datacenter.

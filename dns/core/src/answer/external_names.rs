@@ -5,7 +5,7 @@
 
 use std::{
     collections::HashMap,
-    net::{Ipv4Addr, Ipv6Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
 use hickory_proto::{
@@ -115,6 +115,10 @@ impl ExternalNames {
         self.is_complete = true;
     }
 
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
     pub fn set_alias_target(&mut self, target: AliasTarget) {
         self.alias_target = Some(target);
     }
@@ -125,21 +129,30 @@ impl ExternalNames {
 
     pub(super) fn get(&self, name: &[u8], qtype: u16) -> Option<(&[ExternalRecord], u8)> {
         let nothing = self.is_complete.then_some((&[][..], rcode::NOERROR));
-        if self.names.is_empty() {
-            return nothing;
-        }
-        let answer = self.names.get(&(name.to_ascii_lowercase(), qtype));
-        answer.map(|answer| (answer.records.as_slice(), answer.rcode)).or(nothing)
+        self.answer(name, qtype).map(|answer| (answer.records.as_slice(), answer.rcode)).or(nothing)
+    }
+
+    /// The records of a name that was really looked up.
+    pub(super) fn records(&self, name: &[u8], qtype: u16) -> Option<&[ExternalRecord]> {
+        Some(&self.answer(name, qtype)?.records)
+    }
+
+    fn answer(&self, name: &[u8], qtype: u16) -> Option<&RecursorAnswer> {
+        if self.names.is_empty() { None } else { self.names.get(&(name.to_ascii_lowercase(), qtype)) }
     }
 }
 
 impl ExternalRecord {
-    pub(super) fn is_loopback(&self) -> bool {
+    pub(super) fn address(&self) -> Option<IpAddr> {
         match self.data {
-            ExternalData::A(address) => address.is_loopback(),
-            ExternalData::Aaaa(address) => address.to_canonical().is_loopback(),
-            ExternalData::Cname(_) => false,
+            ExternalData::A(address) => Some(address.into()),
+            ExternalData::Aaaa(address) => Some(address.into()),
+            ExternalData::Cname(_) => None,
         }
+    }
+
+    pub(super) fn is_loopback(&self) -> bool {
+        self.address().is_some_and(|address| address.to_canonical().is_loopback())
     }
 
     pub(super) fn record(&self) -> ResourceRecord<'_> {

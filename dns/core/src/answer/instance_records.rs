@@ -7,10 +7,9 @@ use super::{
     InstancePicker,
     chase::{self, ChaseResult},
     context::AnswerContext,
+    node_host_name::{HostAddresses, NodeHostName},
     record_query::{MAX_CHASES, RecordQuery, matches_qtype},
-    rendered::{
-        AddressFamily, RenderedAddress, SRV_KEY, SrvRank, low_word, named_node_ip, node_ip, node_ips, record_key,
-    },
+    rendered::{AddressFamily, RenderedAddress, SRV_KEY, SrvRank, low_word, node_ip, node_ips, record_key},
     rendered_service::{RenderedInstance, RenderedService},
     response::{Answer, DeadHost},
     selection::{InstanceSelection, SelectedInstance},
@@ -100,64 +99,68 @@ impl<'a> ServiceLookup<'a, '_> {
 
     pub(super) fn add_addresses(&self, picker: &mut InstancePicker, out: &mut Answer<'a>) {
         let family = AddressFamily::of(self.query.qtype);
-        let repeats = self.may_repeat(family as usize);
+        let repeats = !self.rendered_service.has_only_ips || self.may_repeat(family as usize);
         let limit = self.context.config.policy.a_record_limit;
         let mut alias = None;
         let mut has_address = self.selection.rules.has_other_family;
         if repeats {
             picker.seen.clear();
         }
-        let limits = [self.records_max, limit].into_iter().filter(|limit| *limit > 0);
-        let wanted = limits.fold(self.drawable.min(self.query.answers_max), usize::min);
-        if wanted >= self.rendered_service.len / 2 {
+        let records_max = [self.records_max, limit].into_iter().filter(|limit| *limit > 0).min().unwrap_or(usize::MAX);
+        if records_max.min(self.drawable).min(self.query.answers_max) >= self.rendered_service.len / 2 {
             self.rendered_service.preload_addresses(family);
         }
         let is_rfc_mode = self.context.config.policy.is_rfc_mode();
         let mut first_priority = None;
         // Whether a host name is drawn first, and all further instances have registered names, too.
         let mut is_turn_of_alias = false;
+        let mut external_ttl = None;
         for at in 0.. {
             let Some(DrawnInstance { rendered, rank }) = self.pick(at, picker) else { break };
             // Selections for other types have all priorities.
             if is_rfc_mode && *first_priority.get_or_insert(rank.priority) != rank.priority {
                 break;
             }
-            let address = match rendered.address(family) {
-                RenderedAddress::Node(address) | RenderedAddress::Other(address) => address,
-                RenderedAddress::Invalid => continue,
-                RenderedAddress::HostName(host) => {
-                    let at_own_name = self.address_at_own_name(rendered.rendering.bytes(host), rendered, family);
-                    match at_own_name.or_else(|| self.loopback_of_named_node(rendered)) {
-                        Some(address) => address,
-                        None => {
-                            is_turn_of_alias |= at == 0;
-                            alias = alias.or(Some(rendered.rendering.bytes(host)));
-                            continue;
-                        }
-                    }
+            let mut add = |address, key, out: &mut Answer<'a>| {
+                has_address = true;
+                let is_wanted = out.answers.len() < records_max
+                    && matches_qtype(address, self.query.qtype, self.context.config)
+                    && (!repeats || picker.seen.insert(key));
+                if is_wanted && out.answers.len() >= self.query.answers_max {
+                    out.is_incomplete = true;
+                } else if is_wanted {
+                    let data = RecordData::address(address);
+                    out.answers.push(ResourceRecord { owner: self.query.owner, ttl: self.ttl, data });
                 }
             };
-            has_address = true;
-            is_turn_of_alias = is_turn_of_alias && named_node_ip(&rendered.instance).is_some();
-            if !matches_qtype(address, self.query.qtype, self.context.config) {
-                continue;
+            match rendered.address(family) {
+                RenderedAddress::Node(address) | RenderedAddress::Other(address) => {
+                    is_turn_of_alias = false;
+                    add(address, rendered.record_keys.get(family as usize).copied().unwrap_or(0), out);
+                }
+                RenderedAddress::Invalid => {}
+                RenderedAddress::HostName(host) => {
+                    let host = rendered.rendering.bytes(host);
+                    if let Some(address) = self.address_at_own_name(host, rendered, family) {
+                        is_turn_of_alias = false;
+                        add(address, record_key(address), out);
+                    } else if let Some(addresses) = self.addresses_at_node_name(rendered, out) {
+                        external_ttl = chase::min_ttl(external_ttl, addresses.external_ttl());
+                        addresses.iter().for_each(|address| add(address, record_key(address), out));
+                    } else {
+                        is_turn_of_alias |= at == 0;
+                        alias = alias.or(Some(host));
+                    }
+                }
             }
-            let key = rendered.record_keys.get(family as usize).copied().unwrap_or(0);
-            if repeats && !picker.seen.insert(key) {
-                continue;
-            }
-            if out.answers.len() >= self.query.answers_max {
-                out.is_incomplete = true;
+            if out.is_incomplete || out.answers.len() >= records_max {
                 break;
             }
-            out.answers.push(ResourceRecord {
-                owner: self.query.owner,
-                ttl: self.ttl,
-                data: RecordData::address(address),
-            });
-            if (limit > 0 && out.answers.len() >= limit) || self.has_enough(out) {
-                break;
-            }
+        }
+        // All records of an RRset have the same TTL (RFC 2181 5.2).
+        if let Some(max) = external_ttl {
+            out.answers.iter_mut().for_each(|record| record.ttl = record.ttl.min(max));
+            out.external_ttl = chase::min_ttl(out.external_ttl, external_ttl);
         }
         match alias {
             Some(host) if is_turn_of_alias && is_rfc_mode && self.context.is_for_client && !out.answers.is_empty() => {
@@ -226,6 +229,9 @@ impl<'a> ServiceLookup<'a, '_> {
         for at in 1..MAX_CHASED {
             let Some(drawn) = self.pick(at, picker) else { break };
             let RenderedAddress::HostName(host) = drawn.address(AddressFamily::Any) else { continue };
+            if self.node_host_name(drawn.rendered).is_some() {
+                continue;
+            }
             let host = drawn.rendered.rendering.bytes(host);
             match chase::chase(host, self.query, self.context, picker, out).rcode {
                 rcode::NOERROR => {}
@@ -330,8 +336,7 @@ impl<'a> ServiceLookup<'a, '_> {
                     .rfc_target()
                     .filter(|_| is_rfc_mode)
                     .and_then(|head| RecordName::joined(head, dc_domain));
-                let host_target = rendered.rendering.host_target().map(|host| RecordName::lent(host, &[]));
-                if let Some(target) = host_target.or(rfc_target) {
+                if let Some(target) = rfc_target {
                     self.add_srv_with(rendered, target, with_other(address, rendered.ip_addresses()), out);
                 } else {
                     let srv_target =
@@ -349,9 +354,12 @@ impl<'a> ServiceLookup<'a, '_> {
                     self.add_srv_with(rendered, node, with_other(address, node_addresses), out);
                     return false;
                 }
-                let loopback = self.loopback_of_named_node(*rendered);
-                self.add_srv_with(rendered, RecordName::lent(host, &[]), [loopback, None], out);
-                if loopback.is_none() && out.chased_names < MAX_CHASED {
+                // Clients may check certificates for the registered name, so it is the target.
+                let target = RecordName::lent(host, &[]);
+                out.answers.push(self.srv(rendered, target));
+                if let Some(name) = self.node_host_name(*rendered) {
+                    self.add_addresses_of_target(name, out);
+                } else if out.chased_names < MAX_CHASED {
                     out.chased_names += 1;
                     let chased = chase::chase(host, self.query, self.context, picker, out);
                     // After a mere failure the client's own resolver may find the target.
@@ -417,11 +425,30 @@ impl<'a> ServiceLookup<'a, '_> {
         node_ip(&rendered.instance.node, family)
     }
 
-    /// The loopback address of the node whose name the instance has registered, for a client on this host. Any other address
-    /// of that node is in the rendering.
-    fn loopback_of_named_node(&self, rendered: RenderedInstance<'_>) -> Option<IpAddr> {
-        let applies = self.context.config.policy.is_rfc_mode() && self.query.is_from_this_host();
-        named_node_ip(&rendered.instance).filter(|address| applies && address.is_loopback())
+    fn node_host_name(&self, rendered: RenderedInstance<'a>) -> Option<NodeHostName<'a>> {
+        NodeHostName::of(rendered.rendering, self.context, self.query.is_from_this_host())
+    }
+
+    /// The addresses of an instance that has registered the name of its node, if they are known.
+    fn addresses_at_node_name(
+        &self,
+        rendered: RenderedInstance<'a>,
+        out: &mut Answer<'a>,
+    ) -> Option<HostAddresses<'a>> {
+        let name = self.node_host_name(rendered)?;
+        match self.query.qtype {
+            rtype::A | rtype::AAAA | rtype::ANY => name.addresses_for(self.context, out),
+            // Other types only need to know that there is some address.
+            _ => Some(name.node_addresses()),
+        }
+    }
+
+    /// Adds the addresses of an SRV target that is the name of a node, if they are known.
+    fn add_addresses_of_target(&self, name: NodeHostName<'a>, out: &mut Answer<'a>) {
+        let Some(addresses) = name.addresses_for(self.context, out) else { return };
+        let owner = RecordName::lent(name.host, &[]);
+        let ttl = addresses.external_ttl().map_or(self.ttl, |max| max.min(self.ttl));
+        out.additional.extend(addresses.iter().map(|it| ResourceRecord { owner, ttl, data: RecordData::address(it) }));
     }
 
     /// The records that a name leads to, with this service's TTL. In Consul mode clients without EDNS get only a few.

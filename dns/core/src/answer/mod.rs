@@ -22,6 +22,7 @@
 //! | RFC mode: services with dots in their names | [`dotted_services`] |
 //! | prepared queries: selection, nearest first, limit | [`mod@prepared_query`] |
 //! | an address that is a host name: CNAME and the records of its target; in RFC mode own names give addresses | [`chase`] |
+//! | RFC mode: an address that is the name of the instance's node gives addresses | [`node_host_name`] |
 //! | RFC mode, without RD: external host names give addresses, too, if they can be resolved | [`chase`] |
 //! | RFC mode: the response code is that of the last name in a chain of aliases | [`chase`] |
 //! | names in another datacenter, and failover | [`mod@resolve`], [`failover`] |
@@ -52,6 +53,7 @@ pub mod metadata;
 mod metadata_records;
 mod negative;
 mod node;
+mod node_host_name;
 mod port_prefix;
 mod prepared_query;
 pub mod read_scope;
@@ -92,6 +94,7 @@ pub(crate) use self::{
     instance_labels::matches_label,
     instance_name::SelectedService,
     metadata_records::missing_metadata,
+    node_host_name::{HostAddresses, NodeHostName},
     rendered::SrvRank,
     rendered_service::RenderedInstance,
     resolve::DatacenterResult,
@@ -243,6 +246,7 @@ fn minimize_any(config: &AnswerConfig, out: &mut Answer<'_>) {
     out.answers.clear();
     out.additional.clear();
     out.unresolved_names.clear();
+    out.unresolved_node_names.clear();
     // The one record is the complete answer, so TC must not be set.
     out.is_incomplete = false;
     if alias_target.is_some() {

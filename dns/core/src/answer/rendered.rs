@@ -89,6 +89,8 @@ pub(super) enum AddressKind {
     Matching,
     OtherFamily,
     HostName,
+    /// The name of its node, which RFC mode replaces by addresses.
+    NodeName,
 }
 
 /// The priority and the weight of an SRV record.
@@ -118,6 +120,7 @@ impl InstanceTraits {
                 (AddressFamily::V4, IpAddr::V6(_)) | (AddressFamily::V6, IpAddr::V4(_)) => AddressKind::OtherFamily,
                 _ => AddressKind::Matching,
             },
+            RenderedAddress::HostName(_) if named_node_ip(instance).is_some() => AddressKind::NodeName,
             RenderedAddress::HostName(_) | RenderedAddress::Invalid => AddressKind::HostName,
         };
         let locality = instance.service.locality.as_ref();
@@ -158,8 +161,6 @@ pub(crate) struct InstanceRendering {
     /// The head of its SRV target in RFC mode, if that is another: one with its addresses of both families, or one that is a
     /// host name although the name of its node is not.
     rfc_target: Option<ByteRange>,
-    /// The whole SRV target, if it has registered the name of its node. Clients may check certificates for that name.
-    host_target: Option<ByteRange>,
     /// `<node>.node`, if that is a valid name.
     node_name: Option<ByteRange>,
     /// The TXT records of its node's metadata, which neighbours on one node share.
@@ -182,12 +183,10 @@ pub(crate) struct InstanceRendering {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct AddressStyle {
     pub(super) uses_wan: bool,
-    /// Whether an instance that has registered the name of its node has the node's addresses.
-    pub(super) resolves_node_names: bool,
 }
 
 /// A rendered entry in each [`AddressStyle`]. Most entries have only one.
-pub(super) struct RenderCache<T>([[OnceLock<T>; 2]; 2]);
+pub(super) struct RenderCache<T>([OnceLock<T>; 2]);
 
 impl<T> Default for RenderCache<T> {
     fn default() -> Self {
@@ -202,8 +201,7 @@ impl<T> RenderCache<T> {
 
     pub(super) fn cell(&self, style: AddressStyle) -> &OnceLock<T> {
         let [lan, wan] = &self.0;
-        let [resolved, literal] = if style.uses_wan { wan } else { lan };
-        if style.resolves_node_names { resolved } else { literal }
+        if style.uses_wan { wan } else { lan }
     }
 }
 
@@ -234,18 +232,8 @@ impl InstanceRendering {
     /// `neighbour` is the instance before it in the service.
     pub(super) fn new(instance: &Arc<ServiceInstance>, style: AddressStyle, neighbour: Option<&Self>) -> Self {
         let bytes = &mut Vec::with_capacity(128);
-        let has_wan_address = style.uses_wan && wan_addresses::has_own(&instance.service);
-        let is_at_node = style.resolves_node_names
-            && !has_wan_address
-            && named_node_ip(instance).is_some_and(|address| !address.is_loopback());
-        let host_target = match is_at_node.then(|| render_host_name(&instance.service.address, bytes)) {
-            Some(RenderedAddress::HostName(host)) => Some(host),
-            _ => None,
-        };
-        let at_node = is_at_node.then(|| Service { address: String::new(), ..Service::clone(&instance.service) });
-        let service = at_node.as_ref().unwrap_or(&instance.service);
-        let at_wan = style.uses_wan.then(|| wan_addresses::service_at_wan(service, &instance.node));
-        let service = at_wan.as_ref().unwrap_or(service);
+        let at_wan = style.uses_wan.then(|| wan_addresses::service_at_wan(&instance.service, &instance.node));
+        let service = at_wan.as_ref().unwrap_or(&instance.service);
         let addresses = if service.tagged_addresses.is_empty() && instance.node.tagged_addresses.is_empty() {
             [render_address(&instance.node, Some(service), AddressFamily::Any, bytes); 3]
         } else {
@@ -303,7 +291,6 @@ impl InstanceRendering {
             addresses,
             srv_target,
             rfc_target,
-            host_target,
             node_name,
             node_txt,
             txt,
@@ -332,11 +319,6 @@ impl InstanceRendering {
     /// The head of its SRV target in RFC mode, if that is another.
     pub(super) fn rfc_target(&self) -> Option<&[u8]> {
         Some(self.bytes(self.rfc_target?))
-    }
-
-    /// Its SRV target, if that is the name of its node as it has registered it.
-    pub(super) fn host_target(&self) -> Option<&[u8]> {
-        Some(self.bytes(self.host_target?))
     }
 
     /// The head of its node's name.
@@ -402,7 +384,7 @@ impl RenderedNode {
     /// The rendered entry, created on first use.
     pub(super) fn of(entry: &NodeEntry, style: AddressStyle) -> Option<&Self> {
         let cache: &RenderCache<Self> = get_or_cache(&entry.reader_cache, RenderCache::default)?;
-        cache.get(AddressStyle { resolves_node_names: true, ..style }, || {
+        cache.get(style, || {
             if style.uses_wan { Self::new(&wan_addresses::node_at_wan(&entry.node)) } else { Self::new(&entry.node) }
         })
     }

@@ -17,7 +17,7 @@ use super::{
     metadata::MetadataRecordCache,
     rendered::{
         AddressFamily, AddressStyle, InstanceRendering, InstanceTraits, RenderCache, RenderedAddress, get_or_cache,
-        get_or_set,
+        get_or_set, named_node_ip,
     },
     tag_index::TagIndex,
     txt,
@@ -57,7 +57,7 @@ pub(crate) struct RenderedInstance<'a> {
     /// Its position in the service.
     pub(super) index: u32,
     pub(super) location: InstanceLocation,
-    pub(super) rendering: &'a InstanceRendering,
+    pub(crate) rendering: &'a InstanceRendering,
 }
 
 impl Deref for RenderedInstance<'_> {
@@ -316,7 +316,8 @@ impl RenderedService {
     /// well.
     pub(super) fn metadata_records(&self) -> Option<&MetadataRecordCache> {
         let metas = self.iter().map(|RenderedInstance { index, rendering, .. }| {
-            let is_node = matches!(rendering.address(AddressFamily::Any), RenderedAddress::Node(_));
+            let is_node = matches!(rendering.address(AddressFamily::Any), RenderedAddress::Node(_))
+                || named_node_ip(&rendering.instance).is_some();
             (index, &rendering.instance.service.meta, is_node.then_some(&rendering.instance.node.meta))
         });
         get_or_set(&self.metadata_records, || MetadataRecordCache::new(metas))

@@ -12,7 +12,8 @@ use usher_model::{
 
 use crate::{
     answer::{
-        AnswerContext, DatacenterResult, RenderedInstance, SelectedService, SrvRank, matches_label,
+        AnswerContext, DatacenterResult, HostAddresses, NodeHostName, RenderedInstance, SelectedService, SrvRank,
+        matches_label,
         metadata::describe_errors,
         missing_metadata,
         read_scope::ReadScope,
@@ -107,7 +108,8 @@ impl InstanceExplainer<'_> {
         if let Some(key) = missing_metadata(instance, self.qtype).filter(|_| has_metadata_records) {
             return Err(format!("its metadata has no valid {key:?}"));
         }
-        let weight = describe_weight(instance, rank, is_healthy);
+        let weight =
+            describe_weight(instance, rank, is_healthy) + &self.describe_node_name(rendered).unwrap_or_default();
         let locality = selection.rules.zones_of(&group).map(|_| describe_locality(instance));
         Ok(match (locality, selection.rules.share_of_answers(&group).map(percent)) {
             _ if !is_healthy => format!("fails open, {weight}; {}", self.describe_failure(instance)),
@@ -115,6 +117,17 @@ impl InstanceExplainer<'_> {
             (Some(locality), None) => format!("{weight}; {locality}, priority {}", rank.priority),
             (None, Some(share)) => format!("{weight}; its group gets {share} of the answers"),
             (None, None) => weight,
+        })
+    }
+
+    /// The addresses of an instance that has registered the name of its node, as a further clause.
+    fn describe_node_name(&self, rendered: RenderedInstance<'_>) -> Option<String> {
+        let context = &self.found.context;
+        let addresses = NodeHostName::of(rendered.rendering, context, true)?.addresses(context)?;
+        let list = addresses.iter().map(|address| address.to_string()).collect::<Vec<_>>().join(", ");
+        Some(match addresses {
+            HostAddresses::Resolved(_) => format!("; its host name resolves to {list}"),
+            HostAddresses::OfNode(_) => format!("; its host name has no usable address, so it has its node's: {list}"),
         })
     }
 
