@@ -134,3 +134,24 @@ fn a_rule_ends_blocking_queries_and_shortens_the_ttl() {
     }
     assert_eq!(ttl(), 1);
 }
+
+#[test]
+fn a_filter_sees_instances_as_they_are_returned() {
+    let agent = AgentBuilder::dev().start();
+    for version in ["v1", "v2"] {
+        agent.put_ok("/v1/agent/service/register", &json!({"Name": "shop", "ID": version, "Tags": [version]}));
+    }
+    assert_eq!(agent.cli(&["services", "traffic", "shop", "v2=0"]).code, 0);
+    for (query, expected) in [
+        ("filter=AggregatedStatus==passing", "v1 passing"),
+        ("filter=AggregatedStatus==critical", "v2 critical"),
+        ("filter=Checks.Status==critical", "v2 critical"),
+        ("filter=AggregatedStatus==critical&passing", ""),
+        ("filter=Service.ID==v2&passing", "v2 passing"),
+    ] {
+        let entries = agent.get(&format!("/v1/health/service/shop?{query}")).json();
+        let found =
+            entries.as_array().unwrap().iter().map(|it| format!("{} {}", it["Service"]["ID"], it["AggregatedStatus"]));
+        assert_eq!(found.collect::<String>().replace('"', ""), expected, "{query}");
+    }
+}

@@ -1,6 +1,6 @@
 //! `/v1/health/…`: checks, and service instances with their health.
 
-use std::sync::Arc;
+use std::{cell::LazyCell, sync::Arc};
 
 use usher_catalog::{CatalogState, Topic};
 use usher_http::{
@@ -81,7 +81,7 @@ pub(crate) async fn empty_mesh_list(cx: RequestContext) -> Result<Reply, ApiErro
 }
 
 /// `GET /v1/health/service/:service`: instances with their nodes and checks. `?passing` selects the instances in service
-/// among those whose checks all pass.
+/// among those whose checks all pass. `?filter=` sees the entries as they are returned.
 pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
     let name: FoldedName = cx.require_path_param("Missing service name")?.into();
     let passing = cx.params.flag("passing").ok_or_else(|| ApiError::plain_bad_request("Invalid value for ?passing"))?;
@@ -90,16 +90,21 @@ pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
     let index_of = move |state: &CatalogState| state.service(&name).index;
     let reply = list_read::read(cx, topic, index_of, move |cx, state| {
         let entry = state.service(&cx.path_param).value;
-        let mut instances = instances(cx, entry.as_deref(), &filter);
         let tags: Vec<&str> = cx.params.all("tag").collect();
-        if passing {
-            instances.retain(|instance| instance.status == HealthStatus::Passing);
-        }
-        let verdict = state.list_verdict(&cx.path_param, &tags, instances.iter().map(|instance| &***instance));
-        if passing {
-            instances.retain(|instance| verdict.replacement_reason(instance).is_none());
-        }
-        let instances = replacement_check::add_to_instances(&instances, &verdict);
+        let mut requested = instances(cx, entry.as_deref());
+        requested.retain(|instance| !passing || instance.status == HealthStatus::Passing);
+        let requested = requested.iter().map(|instance| &***instance);
+        let selected = requested.clone().filter(|instance| filter.matches(instance));
+        let of_selected = state.list_verdict(&cx.path_param, &tags, selected);
+        let of_all = LazyCell::new(|| state.list_verdict(&cx.path_param, &tags, requested.clone()));
+        // Only the instances that a filter selects replace each other, so that it can ask for a version without a share.
+        let as_returned = |instance| {
+            let apply =
+                |verdict| Some(replacement_check::apply_verdict(instance, verdict)).filter(|it| filter.matches(it));
+            filter.matches(instance).then(|| apply(&of_selected)).flatten().or_else(|| apply(&of_all))
+        };
+        let mut instances: Vec<_> = requested.clone().filter_map(as_returned).collect();
+        instances.retain(|instance| !passing || instance.status == HealthStatus::Passing);
         let views: Vec<_> = instances.iter().map(|instance| views::HealthView::from(&**instance)).collect();
         Reply::json(&views)
     });

@@ -26,7 +26,6 @@ use usher_http::{
     reply::{ApiError, Reply},
 };
 use usher_model::{FoldedName, Node, Service};
-use usher_syntax::filter::Filter;
 
 /// `GET /v1/catalog/datacenters`: all known datacenters, the nearest first.
 pub(crate) async fn datacenters(cx: AgentContext) -> Result<Reply, ApiError> {
@@ -79,20 +78,17 @@ pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
     let index_of = move |state: &CatalogState| state.service(&name).index;
     let reply = list_read::read(cx, topic, index_of, move |cx, state| {
         let entry = state.service(&cx.path_param).value;
-        let instances = instances(cx, entry.as_deref(), &filter);
+        let mut instances = instances(cx, entry.as_deref());
+        filter.retain(&mut instances, |instance| instance);
         let views: Vec<_> = instances.iter().map(|instance| views::ServiceNodeView::from(&***instance)).collect();
         Reply::json(&views)
     });
     reply.await
 }
 
-/// The instances that have every `?tag=`, whose node has every `?node-meta=`, that match the filter and that the caller
-/// may read, in the order of `?near=`.
-pub(crate) fn instances<'a>(
-    cx: &RequestContext,
-    entry: Option<&'a ServiceEntry>,
-    filter: &Filter<ServiceInstance>,
-) -> Vec<&'a Arc<ServiceInstance>> {
+/// The instances that have every `?tag=`, whose node has every `?node-meta=` and that the caller may read, in the order of
+/// `?near=`.
+pub(crate) fn instances<'a>(cx: &RequestContext, entry: Option<&'a ServiceEntry>) -> Vec<&'a Arc<ServiceInstance>> {
     let tags: Vec<&str> = cx.params.all("tag").collect();
     let wanted = cx.params.node_meta();
     let mut instances: Vec<_> = entry.into_iter().flat_map(|entry| &entry.instances).collect();
@@ -100,9 +96,7 @@ pub(crate) fn instances<'a>(
         ItemPermission::instance(&instance.node.name, &instance.service.name)
     });
     instances.retain(|instance| {
-        tags.iter().all(|tag| has_tag(&instance.service.tags, tag))
-            && has_meta(&instance.node, &wanted)
-            && filter.matches(instance)
+        tags.iter().all(|tag| has_tag(&instance.service.tags, tag)) && has_meta(&instance.node, &wanted)
     });
     cx.sort_by_distance(&mut instances, |instance| &instance.node.name);
     instances

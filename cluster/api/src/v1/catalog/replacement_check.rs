@@ -8,14 +8,13 @@ use std::{borrow::Cow, sync::Arc};
 use usher_catalog::{CatalogState, ServiceInstance, in_service::ExclusionReason, service_verdict::ServiceVerdict};
 use usher_model::{Check, HealthStatus};
 
-/// The instances of a response, of which those that are replaced have the check. For the others, a check that has
-/// failed in an outage passes, because many clients select instances by their checks.
-pub(super) fn add_to_instances<'i>(
-    instances: &[&'i Arc<ServiceInstance>],
+/// An instance as a response has it: with the check if it is replaced. Otherwise a check that has failed in an outage passes,
+/// because many clients select instances by their checks.
+pub(super) fn apply_verdict<'i>(
+    instance: &'i ServiceInstance,
     verdict: &ServiceVerdict<'_>,
-) -> Vec<Cow<'i, ServiceInstance>> {
-    let instances = instances.iter().map(|instance| &***instance);
-    let with_check = |instance: &'i ServiceInstance| match replacement_check(instance, verdict) {
+) -> Cow<'i, ServiceInstance> {
+    match replacement_check(instance, verdict) {
         Some(check) => {
             let checks = instance.checks.iter().cloned().chain([check]).collect();
             Cow::Owned(ServiceInstance { checks, status: HealthStatus::Critical, ..instance.clone() })
@@ -26,8 +25,7 @@ pub(super) fn add_to_instances<'i>(
             Cow::Owned(ServiceInstance { checks, ..instance.clone() })
         }
         None => Cow::Borrowed(instance),
-    };
-    instances.map(with_check).collect()
+    }
 }
 
 /// Those of the whole catalog. Traefik reads the instances again only when the list of all checks differs.
