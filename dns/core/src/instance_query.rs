@@ -78,6 +78,11 @@ impl InstanceQuery {
         }
     }
 
+    /// The labels of its name.
+    pub fn name(&self) -> &[u8] {
+        self.query.name.wire()
+    }
+
     /// The query in wire format.
     pub fn packet(&self) -> &[u8] {
         &self.query.packet

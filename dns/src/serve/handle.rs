@@ -8,7 +8,7 @@ use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     explain::ExplainQuery,
     instance_query::{InstanceQuery, InstanceQueryError},
-    wire::request::DnsRequest,
+    wire::{name::encoded_name, request::DnsRequest},
 };
 use usher_model::api::{
     DnsInspector, Explanation, InspectionError, InstanceList, QueryFeed, QueryStats, SecondaryStatus, TailFilter,
@@ -45,6 +45,15 @@ impl DnsInspector for DnsHandle {
             let reply = rounds.reply(None).await;
             Ok(rounds.with_context(|context| query.explain(&client, context, &reply)))
         })
+    }
+
+    fn record_execution(&self, query_name: &str, has_instances: bool) {
+        let snapshot = self.state.snapshot();
+        let context = snapshot.context();
+        // A prepared query may have a name that DNS cannot express.
+        if let Ok(name) = encoded_name(&format!("{query_name}.query.{}", context.config.policy.domain)) {
+            self.state.query_stats.add_use(&name, has_instances, context.now);
+        }
     }
 
     fn query_stats(&self) -> Option<QueryStats> {

@@ -100,7 +100,7 @@ fn watch_source(state: &DnsServerState, source: &InstanceSource) -> Vec<TopicWat
     watches
 }
 
-/// Finds the instances in the datacenter that answers, and fetches what is missing.
+/// Finds the instances in the datacenter that answers, and fetches what is missing. The statistics count it as a query.
 pub(super) async fn find_instances(
     state: &DnsServerState,
     query: &InstanceQuery,
@@ -118,6 +118,9 @@ pub(super) async fn find_instances(
     };
     let mut rounds = LookupRounds::for_instances(ClientQuery { state, packet: query.packet(), client: &client });
     let list = rounds.until_complete(None, attempt).await.flatten();
+    if let Ok(list) = &list {
+        state.query_stats.add_use(query.name(), !list.instances.is_empty(), state.snapshot().context().now);
+    }
     (last_source, list)
 }
 

@@ -227,10 +227,49 @@ fn a_failed_tag_is_critical_while_clients_query_it() {
     let metrics = || agent.get("/v1/agent/metrics?format=prometheus").text();
     assert!(!metrics().contains("problem_critical"));
     assert!(agent.dns_answers("primary.db.service.consul A").is_empty());
-    wait_for_status(&agent, 2, &["critical  db has no healthy instance with a tag that clients query: Primary\n"]);
+    wait_for_status(
+        &agent,
+        2,
+        &["critical  db has no healthy instance for a name that clients use: primary.db.service.consul\n"],
+    );
     assert!(metrics().contains("problem_critical{kind=\"failed-tag\"} 1"));
     report(&agent, "service:db", "passing", "");
     wait_for_status(&agent, 0, &["all is well"]);
+}
+
+#[test]
+fn a_selection_in_use_that_has_lost_its_last_instance_is_critical() {
+    let forward = format!("127.0.0.1:{}", usher_tests::ports::free_port());
+    let agent = AgentBuilder::dev().config(json!({"forward": {forward: "primary.cache.service.consul"}})).start();
+    for service in ["cache", "db", "mail", "web"] {
+        register(&agent, service, &format!("{service}-replica"));
+        let check = json!({"CheckID": service, "TTL": "1h", "Status": "passing"});
+        agent.put_ok(
+            "/v1/agent/service/register",
+            &json!({"Name": service, "Tags": ["primary"], "Port": 80, "Check": check}),
+        );
+    }
+    for service in ["db", "mail"] {
+        let query = json!({"Name": format!("main-{service}"), "Service": {"Service": service, "Tags": ["primary"]}});
+        let request = usher_tests::http::Request::new("POST", "/v1/query").body(query.to_string());
+        assert_eq!(agent.http().send(&request).unwrap().status, 200);
+    }
+    assert_eq!(agent.dns_answers("primary.web.service.consul A").len(), 1);
+    ["cache", "db", "mail"].iter().for_each(|id| report(&agent, id, "critical", ""));
+    agent.put_ok("/v1/agent/service/deregister/web", &Value::Null);
+
+    let expected = ["main-db.query", "main-mail.query", "primary.cache.service", "primary.web.service"];
+    eventually("each selection is a problem", || {
+        for name in ["main-db.query", "primary.web.service", "typo.web.service"] {
+            agent.dns(&format!("{name}.consul A"));
+        }
+        agent.get("/v1/query/main-mail/execute");
+        let report = agent.get("/v1/status/problems").json();
+        let critical = report["Problems"].as_array().unwrap().iter().filter(|it| it["Severity"] == "critical");
+        let mut causes: Vec<_> = critical.map(|it| it["Cause"].as_str().unwrap().replace(".consul", "")).collect();
+        causes.sort();
+        if causes == expected { Ok(()) } else { Err(causes) }
+    });
 }
 
 #[test]

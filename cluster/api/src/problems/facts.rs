@@ -2,7 +2,6 @@
 
 use std::{
     cell::LazyCell,
-    collections::BTreeSet,
     sync::atomic::Ordering,
     time::{Duration, SystemTime},
 };
@@ -24,7 +23,7 @@ use usher_model::{
 };
 use usher_platform::{clock, conditions::AgentCondition};
 use usher_raft::RaftPeer;
-use usher_rpc::query_reports::failed_names;
+use usher_rpc::query_reports::{FailedNames, failed_names};
 
 /// Time for which servers keep the changes of instances.
 const HISTORY_SPAN: Duration = Duration::from_secs(3600);
@@ -92,7 +91,7 @@ pub(super) struct HistoryFacts<'a> {
     pub(super) changes_of: ChangeLookup<'a>,
 }
 
-type LazyNames<'a> = LazyCell<BTreeSet<String>, Box<dyn FnOnce() -> BTreeSet<String> + 'a>>;
+type LazyNames<'a> = LazyCell<FailedNames, Box<dyn FnOnce() -> FailedNames + 'a>>;
 
 /// Returns the changes of a service, the newest first.
 type ChangeLookup<'a> = Box<dyn Fn(&str) -> Vec<InstanceTransition> + 'a>;

@@ -178,7 +178,7 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::NoHealthyInstance => {
                 format!("{services} {} no instance that passes", by_services("has", "have"))
             }
-            ProblemKind::FailedTag => format!("{services} has no healthy instance with a tag that clients query"),
+            ProblemKind::FailedTag => format!("{services} has no healthy instance for a name that clients use"),
             ProblemKind::FailsOpen => format!("{services} fails open"),
             ProblemKind::FailedHosts => format!("{hosts} {} not respond{with_instances}", by_nodes("does", "do")),
             ProblemKind::CutOffHosts => {

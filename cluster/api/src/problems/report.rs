@@ -19,7 +19,7 @@ use super::{
     facts::ClusterFacts,
     group::ProblemGroups,
     hosts::{HostState, HostTable},
-    registrars, servers, services, tags, traffic,
+    registrars, selections, servers, services, traffic,
 };
 
 /// Problems listed of each kind and severity. The others are only counted.
@@ -52,7 +52,7 @@ pub(super) fn find_with_labels(facts: &ClusterFacts<'_>) -> (StatusReport, Vec<V
     }
     for service in &judged {
         services::examine(facts, &hosts, service, &mut report, &mut groups);
-        tags::examine(facts, service, &mut groups);
+        selections::examine(facts, service, &mut groups);
         traffic::examine(service, &mut groups);
     }
     for entry in &nodes {

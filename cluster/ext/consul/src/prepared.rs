@@ -230,6 +230,11 @@ async fn execute(name: String, request: RequestContext) -> Result<Reply, ApiErro
             }
         }
     }
+    // The ID of a query is a secret, and stays out of the statistics.
+    let public_name = if query.template.is_set() { name } else { &query.name };
+    if let Some(dns) = cx.dns.as_ref().filter(|_| !public_name.is_empty()) {
+        dns.record_execution(public_name, !instances.is_empty());
+    }
     let max = [query.service.limit, limit].into_iter().filter(|limit| *limit > 0).min();
     instances.truncate(max.map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX)));
     let is_small = list_read::are_small(instances.iter().map(|it| list_read::instance_size(it)));

@@ -20,6 +20,6 @@ mod tests;
 pub use self::{
     node_report::NodeReport,
     report::QueryReport,
-    summary::{QuerySubject, QuerySummary, failed_names},
+    summary::{FailedName, FailedNames, QuerySubject, QuerySummary, failed_names},
     table::QueryReportTable,
 };

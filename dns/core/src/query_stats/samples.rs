@@ -43,6 +43,13 @@ pub(crate) struct QuerySample {
     pub(crate) at: u32,
 }
 
+impl QuerySample {
+    /// One use of a name by no known client.
+    pub(super) fn single(outcome: QueryOutcome, at: u32) -> Self {
+        Self { end: 0, client: None, outcome, weight: 1, at }
+    }
+}
+
 impl QuerySamples {
     /// Counts a query received in the second `now`. Returns whether it is to be sampled.
     pub(crate) fn is_due(&mut self, now: u32) -> bool {

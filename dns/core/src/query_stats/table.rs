@@ -71,6 +71,14 @@ impl QueryStatsTable {
         });
     }
 
+    /// Counts a use of the instances of `name` (labels) that is no DNS query.
+    pub fn add_use(&self, name: &[u8], has_instances: bool, now: u32) {
+        let outcome = if has_instances { QueryOutcome::Answered } else { QueryOutcome::Failed };
+        let mut stats = self.0.lock();
+        let StatsByName { names, missing } = &mut *stats;
+        add(names, MAX_NAMES, missing, &name.to_ascii_lowercase(), QuerySample::single(outcome, now));
+    }
+
     /// The statistics of the hour before `now`, without the services of the names.
     pub fn stats_at(&self, now: SystemTime) -> QueryStats {
         let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();

@@ -22,6 +22,9 @@ pub trait DnsInspector: Send + Sync {
     /// The service that `name` refers to, if it is one in this datacenter.
     fn service_of(&self, name: &str) -> Option<String>;
 
+    /// Counts an execution of a prepared query as a query for its DNS name.
+    fn record_execution(&self, query_name: &str, has_instances: bool);
+
     /// `None` if `history` is off.
     fn query_stats(&self) -> Option<QueryStats>;
 

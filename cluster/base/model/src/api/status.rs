@@ -169,7 +169,7 @@ pub enum ProblemKind {
     /// The leader leaves silent hosts unmarked, because nearly all have fallen silent at once.
     HeldBack,
     NoHealthyInstance,
-    /// Clients query a tag whose instances have all failed, while their service has other ones.
+    /// Clients use a tag or a prepared query that has lost its last instance, while its service has other ones.
     FailedTag,
     FailsOpen,
     FailedHosts,
