@@ -6,4 +6,4 @@ pub use usher_dns_core::{
     answer::metadata::fuzzing::run as metadata, update::fuzzed as update, zone_transfer::fuzzed as transfer,
 };
 
-pub use crate::{recurse::fuzzing::run as recursor_reply, serve::fuzzed_frames as frames};
+pub use crate::recurse::fuzzing::run as recursor_reply;

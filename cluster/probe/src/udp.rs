@@ -69,7 +69,7 @@ impl ProbeRunner for UdpProbe {
 }
 
 /// A socket that receives only from `peer`, including ICMP errors.
-pub(super) async fn connected(peer: SocketAddr) -> std::io::Result<UdpSocket> {
+async fn connected(peer: SocketAddr) -> std::io::Result<UdpSocket> {
     let any = if peer.is_ipv4() { IpAddr::from(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(peer).await?;

@@ -19,14 +19,14 @@ use usher_dns_core::{
         rtype,
     },
 };
+use usher_net::dns::{is_answer, is_reply};
 
 use super::{
     cache::{CacheLimits, CacheLookup, RecursorCache},
-    exchange,
     record_frames::{FrameSection, RecordFrame, parse_frames},
     reply_rewrite::{EdnsRewrite, ReplySizeLimit, rewrite_for},
     upstream_query::UpstreamQuery,
-    upstream_reply::{self, CacheableReply, MAX_LIFE},
+    upstream_reply::{CacheableReply, MAX_LIFE},
 };
 
 /// The query's name if the reply has none.
@@ -56,13 +56,7 @@ pub fn run(bytes: &[u8]) {
     if let Some(cached) = CacheableReply::new(&reply, qtype) {
         check_ages(&cached, &reply);
     }
-    if !exchange::is_reply(&query.message, &reply) {
-        return;
-    }
-    let mut truncated = reply.clone();
-    exchange::truncate_reply(&mut truncated, &query.message);
-    assert!(truncated.len() <= reply.len() && upstream_reply::is_truncated(&truncated), "cut");
-    if !upstream_reply::is_answer(&reply) {
+    if !is_reply(&query.message, &reply) || !is_answer(&reply) {
         return;
     }
     check_responses(&reply, &request);
@@ -114,7 +108,7 @@ fn check_responses(message: &[u8], request: &DnsRequest) {
         let udp = rewrite(ReplySizeLimit { max_bytes: size, may_truncate: true });
         let tcp = rewrite(ReplySizeLimit { max_bytes: 65_535, may_truncate: false });
         assert!(udp.len() <= size, "{} bytes of {size}", udp.len());
-        assert!(!upstream_reply::is_truncated(&tcp) || upstream_reply::is_truncated(message), "whole over TCP");
+        assert!(!is_truncated(&tcp) || is_truncated(message), "whole over TCP");
         for response in [&udp, &tcp] {
             assert_eq!(response.get(..2), Some(&ID[..]), "the client's id");
             assert_eq!(read_u16(response, 2).map(|flags| flags & flag::QR), Some(flag::QR), "a reply");
@@ -122,7 +116,7 @@ fn check_responses(message: &[u8], request: &DnsRequest) {
                 check_edns(response, edns);
             }
         }
-        if upstream_reply::is_truncated(&udp) && !upstream_reply::is_truncated(message) {
+        if is_truncated(&udp) && !is_truncated(message) {
             // Another parser must read it: only the question, and at most an OPT record.
             let parsed =
                 Message::from_vec(&udp).unwrap_or_else(|error| panic!("{error}: {udp:02x?} of {message:02x?}"));
@@ -170,4 +164,8 @@ fn check_addresses(reply: &[u8]) {
     for record in super::records(reply) {
         assert!(record.owner.len() < 255, "an owner of {} bytes", record.owner.len());
     }
+}
+
+fn is_truncated(reply: &[u8]) -> bool {
+    read_u16(reply, 2).is_some_and(|flags| flags & flag::TC != 0)
 }

@@ -65,11 +65,11 @@ use usher_dns_core::{
         rcode,
     },
 };
+use usher_net::dns::{ExchangeError, is_answer};
 use usher_platform::supervisor;
 
 use self::{
     cache::{CacheLimits, CacheLookup, RecursorCache},
-    exchange::UpstreamError,
     inflight::{InflightQueries, InflightWaiter, SharedReply},
     loop_detection::LoopDetector,
     reply_rewrite::RecursorReply,
@@ -328,15 +328,15 @@ impl Inner {
             let result = exchange::exchange_messages(recursor, query, transport, self.settings.timeout).await;
             match &result {
                 Ok(_) => upstream.health.lock().on_reply(),
-                Err(UpstreamError::Timeout(_)) => upstream.health.lock().on_timeout(Instant::now()),
-                Err(UpstreamError::Io(_) | UpstreamError::Mismatch) => upstream.health.lock().on_error(Instant::now()),
+                Err(ExchangeError::Timeout(_)) => upstream.health.lock().on_timeout(Instant::now()),
+                Err(_) => upstream.health.lock().on_error(Instant::now()),
             }
             match result {
                 Ok(reply) if self.settings.retry_nxdomain && upstream_reply::rcode(&reply) == NXDOMAIN => {
                     denials.push(reply);
                     continue;
                 }
-                Ok(reply) if upstream_reply::is_answer(&reply) => return AskOutcome::Replied(reply),
+                Ok(reply) if is_answer(&reply) => return AskOutcome::Replied(reply),
                 Ok(reply) => {
                     refusals += usize::from(upstream_reply::rcode(&reply) == u16::from(rcode::REFUSED));
                     tracing::debug!(%recursor, code = upstream_reply::rcode(&reply), "recursor has no answer");

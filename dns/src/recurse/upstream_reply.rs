@@ -13,6 +13,7 @@
 use std::time::Duration;
 
 use usher_dns_core::wire::{HEADER, flag, rcode, read_u16, rtype};
+use usher_net::dns::is_answer;
 
 use super::record_frames::{FrameSection, RecordFrame, parse_frames, read_u32};
 
@@ -91,16 +92,6 @@ impl CacheableReply {
         }
         message
     }
-}
-
-/// Whether a recursor's reply is an answer. After other response codes the next recursor is tried.
-pub(super) fn is_answer(reply: &[u8]) -> bool {
-    [rcode::NOERROR, rcode::NXDOMAIN].map(u16::from).contains(&rcode(reply))
-}
-
-/// Whether the TC flag is set.
-pub(super) fn is_truncated(reply: &[u8]) -> bool {
-    read_u16(reply, 2).is_some_and(|flags| flags & flag::TC != 0)
 }
 
 /// The response code in the header.

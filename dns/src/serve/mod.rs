@@ -23,7 +23,6 @@ mod answer_snapshot;
 mod async_lookup;
 mod connection_limits;
 mod failover_prefetch;
-mod frames;
 mod handle;
 mod handover;
 mod instance_follower;
@@ -61,8 +60,6 @@ use socket2::{Socket, Type};
 use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle as TaskHandle};
 use usher_dns_core::policy::DnsPolicy;
 
-#[cfg(feature = "fuzzing")]
-pub use self::frames::fuzzed as fuzzed_frames;
 pub use self::{
     address_families::expand_wildcard,
     handle::DnsHandle,

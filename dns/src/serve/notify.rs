@@ -7,26 +7,27 @@
 use std::{
     collections::HashMap,
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use hickory_proto::{op::Message, rr::RData};
+use hickory_proto::{
+    op::{Message, OpCode, Query, ResponseCode},
+    rr::{RData, Record, RecordType},
+    serialize::binary::BinDecodable as _,
+};
 use tokio::{
     net::UdpSocket,
     sync::watch,
     time::{sleep, timeout},
 };
-use usher_dns_core::wire::{HEADER, IN, flag, name::display_name, read_u16, rtype};
+use usher_dns_core::wire::name::display_name;
+use usher_net::dns::DnsQuerier;
 use usher_platform::conditions::ConditionKind;
 
 use super::{secondaries::has_version, server_state::DnsServerState};
 
-/// The opcode NOTIFY, in its position in the header.
-const NOTIFY: u16 = 4 << 11;
-/// Maximum size of a response in bytes: these have no EDNS.
-const MAX_RESPONSE: usize = 512;
 /// How long a response is waited for.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause after the first failed attempt. Each further one is twice as long.
@@ -59,7 +60,7 @@ pub(super) async fn run(server: SocketAddr, state: Arc<DnsServerState>, mut publ
                 accepted.set(f64::from(serial));
                 accepted_serials.insert(zone.origin.clone(), serial);
             }
-            let copied = read_serial(server, &state, &zone.origin).await;
+            let copied = read_serial(server, &state, &zone.origin, version.soa()).await;
             is_behind |= !has_version(copied, serial);
             if was_notified && copied.is_some() && !has_version(copied, serial) {
                 // Its refresh may have failed. BIND then waits for minutes, unless it gets another NOTIFY.
@@ -88,10 +89,10 @@ pub(super) async fn run(server: SocketAddr, state: Arc<DnsServerState>, mut publ
 
 /// Sends one NOTIFY, and records the outcome.
 async fn notify(server: SocketAddr, state: &DnsServerState, origin: &[u8], soa: &[u8]) -> io::Result<()> {
-    let response = exchange(server, state.listening(), |id| notify_message(id, origin, soa)).await;
-    let outcome = response.and_then(|response| match read_u16(&response, 2).unwrap_or(0) & 15 {
-        0 => Ok(()),
-        code => Err(io::Error::other(format!("it responded with code {code}"))),
+    let response = exchange(server, state.listening(), OpCode::Notify, soa).await;
+    let outcome = response.and_then(|response| match response.metadata.response_code {
+        ResponseCode::NoError => Ok(()),
+        code => Err(io::Error::other(format!("it responded with code {}", u16::from(code)))),
     });
     let now = SystemTime::now();
     state.secondaries.update(server, origin, |copy| match &outcome {
@@ -102,13 +103,13 @@ async fn notify(server: SocketAddr, state: &DnsServerState, origin: &[u8], soa: 
 }
 
 /// The serial of the zone that a secondary answers with, if it has the zone. Records the outcome.
-async fn read_serial(server: SocketAddr, state: &DnsServerState, origin: &[u8]) -> Option<u32> {
+async fn read_serial(server: SocketAddr, state: &DnsServerState, origin: &[u8], soa: &[u8]) -> Option<u32> {
     let known = state.secondaries.status(server, origin).serial;
     let newest = state.zone_version(origin).map(|version| version.serial());
     if newest.is_some_and(|newest| has_version(known, newest)) {
         return known;
     }
-    let response = exchange(server, state.listening(), |id| soa_query(id, origin)).await;
+    let response = exchange(server, state.listening(), OpCode::Query, soa).await;
     let outcome = response.map_err(|error| error.to_string()).and_then(|response| serial_in(&response));
     let now = SystemTime::now();
     state.secondaries.update(server, origin, |copy| match &outcome {
@@ -119,8 +120,7 @@ async fn read_serial(server: SocketAddr, state: &DnsServerState, origin: &[u8]) 
 }
 
 /// The serial in the response to a query for an SOA record.
-fn serial_in(response: &[u8]) -> Result<u32, String> {
-    let response = Message::from_vec(response).map_err(|error| error.to_string())?;
+fn serial_in(response: &Message) -> Result<u32, String> {
     let soa = response.answers.iter().find_map(|record| match &record.data {
         RData::SOA(soa) => Some(soa.serial),
         _ => None,
@@ -128,24 +128,30 @@ fn serial_in(response: &[u8]) -> Result<u32, String> {
     soa.ok_or_else(|| format!("it has no such zone: {}", response.metadata.response_code))
 }
 
-/// Sends a message with a random id, and returns the response to it.
-async fn exchange(
-    server: SocketAddr,
-    listening: &[SocketAddr],
-    message: impl FnOnce(u16) -> Vec<u8>,
-) -> io::Result<Vec<u8>> {
-    let socket = connect(server, listening).await?;
-    let id = rand::random::<u16>();
-    socket.send(&message(id)).await?;
-    let response = timeout(RESPONSE_TIMEOUT, receive_response(&socket, id)).await;
-    response.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "no response")))
+/// Sends a NOTIFY or a query for the zone with this SOA record, and returns the response.
+async fn exchange(server: SocketAddr, listening: &[SocketAddr], op_code: OpCode, soa: &[u8]) -> io::Result<Message> {
+    let soa = Record::from_bytes(soa).map_err(io::Error::other)?;
+    let mut message = Message::query();
+    message.metadata.op_code = op_code;
+    message.add_query(Query::query(soa.name.clone(), RecordType::SOA));
+    if op_code == OpCode::Notify {
+        // The record is a hint (RFC 1996 3.7).
+        message.metadata.authoritative = true;
+        message.add_answer(soa);
+    }
+    let packet = message.to_vec().map_err(io::Error::other)?;
+    let querier = DnsQuerier::new(server);
+    let socket = connect(querier, listening).await?;
+    let response = timeout(RESPONSE_TIMEOUT, querier.ask_from(&socket, &packet)).await;
+    let response = response.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "no response"))??;
+    Message::from_vec(&response).map_err(io::Error::other)
 }
 
 /// A socket whose address is one that DNS listens on: secondaries accept NOTIFY only from the primary that they know
 /// (RFC 1996 3.10).
-async fn connect(server: SocketAddr, listening: &[SocketAddr]) -> io::Result<UdpSocket> {
-    let any: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = connect_from(any, server).await?;
+async fn connect(querier: DnsQuerier, listening: &[SocketAddr]) -> io::Result<UdpSocket> {
+    let server = querier.server;
+    let socket = connect_from(querier.local_address().ip(), server).await?;
     let own = socket.local_addr()?.ip();
     for address in source_addresses(own, server.ip(), listening) {
         if let Ok(socket) = connect_from(address, server).await {
@@ -181,37 +187,6 @@ fn common_bits(one: IpAddr, other: IpAddr) -> u32 {
         (IpAddr::V6(one), IpAddr::V6(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros(),
         _ => 0,
     }
-}
-
-async fn receive_response(socket: &UdpSocket, id: u16) -> io::Result<Vec<u8>> {
-    let mut reply = vec![0; MAX_RESPONSE];
-    loop {
-        let length = socket.recv(&mut reply).await?;
-        let response = reply.get(..length).unwrap_or_default();
-        if read_u16(response, 0) == Some(id) && read_u16(response, 2).unwrap_or(0) & flag::QR != 0 {
-            return Ok(response.to_vec());
-        }
-    }
-}
-
-/// The message: the zone's name in the question, and its SOA record as a hint (RFC 1996 3.7).
-fn notify_message(id: u16, origin: &[u8], soa: &[u8]) -> Vec<u8> {
-    [&question([id, NOTIFY | flag::AA, 1, 1, 0, 0], origin), soa].concat()
-}
-
-/// A query for the zone's SOA record.
-fn soa_query(id: u16, origin: &[u8]) -> Vec<u8> {
-    question([id, 0, 1, 0, 0, 0], origin)
-}
-
-/// A header, and the question for a zone's SOA record.
-fn question(header: [u16; 6], origin: &[u8]) -> Vec<u8> {
-    let mut message = Vec::with_capacity(HEADER + origin.len() + 5);
-    header.iter().for_each(|word| message.extend_from_slice(&word.to_be_bytes()));
-    message.extend_from_slice(origin);
-    message.push(0);
-    [rtype::SOA, IN].iter().for_each(|word| message.extend_from_slice(&word.to_be_bytes()));
-    message
 }
 
 #[cfg(test)]

@@ -44,12 +44,13 @@ use usher_dns_core::{
     policy::CompatMode,
     wire::request::{DnsRequest, RequestVerdict},
 };
+use usher_net::dns::frames;
 use usher_platform::supervisor;
 
 use super::{
     TlsIdentity,
     connection_limits::{BufferedBytes, ConnectionLimiter, ConnectionPermit, DRAIN, Eviction, IDLE},
-    frames, quic_socket,
+    quic_socket,
     server_state::DnsServerState,
     single_request,
 };

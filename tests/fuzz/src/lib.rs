@@ -16,6 +16,7 @@ mod archives;
 mod catalog;
 #[path = "../../../dns/tests/common/mod.rs"]
 mod common;
+mod dns_frames;
 #[path = "../../../dns/tests/common/fuzzing/mod.rs"]
 mod dns_packets;
 mod http;
@@ -61,7 +62,7 @@ pub static TARGETS: &[FuzzTarget] = &[
     target("rpc", messages::rpc, 64),
     target("zone_file", languages::zone_file, 16),
     // DNS messages
-    target("frames", usher_dns::fuzzing::frames, 1),
+    target("frames", dns_frames::frames, 1),
     target("limited", dns_packets::limited::run, 64),
     target("metadata", usher_dns::fuzzing::metadata, 1),
     target("question", dns_packets::question::run, 64),

@@ -238,8 +238,8 @@ fn the_layers_point_downwards() {
     ];
     for (directory, above) in layers {
         rule(&format!("{directory} knows nothing of what is above it"), |source| {
-            // Health checks query resolvers as clients do, independently of the DNS server.
-            let asks = ["cluster/probe/src/dns", "cluster/base/net/src/dial/resolver"];
+            // The DNS client, and the health checks that use it, are independent of the DNS server.
+            let asks = ["cluster/probe/src/dns", "cluster/base/net/src/dns"];
             let asks = asks.iter().any(|module| source.path.starts_with(module));
             // The simulation has a command line, the fuzz targets call parsers, emulated agents send the real messages,
             // and the log has a name for each crate.

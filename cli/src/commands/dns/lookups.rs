@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     time::Duration,
 };
 
@@ -11,15 +11,16 @@ use hickory_proto::{
     rr::{Name, RData, RecordType},
 };
 use serde_json::Value;
-use tokio::{net::UdpSocket, time::timeout};
+use tokio::time::timeout;
 use usher_client::{ApiClient, address::ApiAddress};
+use usher_net::dns::{DnsQuerier, ExchangeError, QueryTransport, ResendPauses};
 use usher_platform::net::resolver;
 
 /// Port of an agent that does not tell its settings.
 pub(super) const DEFAULT_PORT: u16 = 8600;
-/// Time to wait for a reply, and number of attempts.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-const QUERY_ATTEMPTS: usize = 3;
+/// A query is sent three times within its timeout.
+const RESEND: ResendPauses = ResendPauses::every(Duration::from_secs(2));
+const QUERY_TIMEOUT: Duration = Duration::from_secs(6);
 /// Maximum time for the system's resolver: glibc tries three servers twice, for 5 s each.
 const SYSTEM_TIMEOUT: Duration = Duration::from_secs(35);
 
@@ -100,18 +101,13 @@ async fn query(server: SocketAddr, name: &str, qtype: RecordType) -> io::Result<
     message.metadata.recursion_desired = true;
     message.add_query(Query::query(Name::from_ascii(format!("{name}.")).map_err(io::Error::other)?, qtype));
     let packet = message.to_vec().map_err(io::Error::other)?;
-    let any: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).await?;
-    socket.connect(server).await?;
-    let mut buffer = vec![0; usize::from(u16::MAX)];
-    for _ in 0..QUERY_ATTEMPTS {
-        socket.send(&packet).await?;
-        if let Ok(length) = timeout(QUERY_TIMEOUT, socket.recv(&mut buffer)).await {
-            buffer.truncate(length?);
-            return Message::from_vec(&buffer).map_err(io::Error::other);
-        }
-    }
-    Err(io::ErrorKind::TimedOut.into())
+    let reply = match DnsQuerier::new(server).resending(RESEND).ask(QueryTransport::Udp, &packet, QUERY_TIMEOUT).await {
+        // The records in a truncated reply show that the name resolves.
+        Ok(reply) | Err(ExchangeError::Truncated { reply, .. }) => reply,
+        Err(ExchangeError::Io(error)) => return Err(error),
+        Err(ExchangeError::Timeout(_)) => return Err(io::ErrorKind::TimedOut.into()),
+    };
+    Message::from_vec(&reply).map_err(io::Error::other)
 }
 
 /// Resolves a name as other applications do.

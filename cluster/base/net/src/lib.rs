@@ -1,12 +1,13 @@
-//! Connections: everything that crosses a network and is neither DNS nor gossip.
+//! Connections: everything that crosses a network, except for gossip and the DNS server.
 //!
-//! - [`dial`], [`http`]: connections and requests to other programs' servers. [`error_text`] words their errors.
+//! - [`dial`], [`dns`], [`http`]: connections and requests to other programs' servers. [`error_text`] words their errors.
 //! - [`tls`]: certificates and TLS configurations.
 //! - [`transport`]: connections to the server port, for Raft and RPCs.
 
 #![forbid(unsafe_code)]
 
 pub mod dial;
+pub mod dns;
 pub mod error_text;
 pub mod http;
 pub mod tls;

@@ -2,25 +2,18 @@
 
 use std::{io, net::SocketAddr, time::Duration};
 
-use hickory_proto::{
-    op::{Edns, Message, MessageType, Query},
-    rr::Name,
-};
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    time::{timeout, timeout_at},
-};
+use hickory_proto::op::{Edns, Message, Query};
+use tokio::time::timeout_at;
 use usher_net::{
     dial::{DialError, TimeLimit},
+    dns::{DnsQuerier, ExchangeError, QueryTransport, ResendPauses},
     error_text,
 };
-use usher_platform::net::receive_datagram;
 
 use super::DnsProbe;
-use crate::udp::connected;
 
-/// Pause before an unanswered query is sent again: a datagram may be lost.
-const RESEND_INTERVAL: Duration = Duration::from_secs(1);
+/// A datagram may be lost.
+const RESEND: ResendPauses = ResendPauses::every(Duration::from_secs(1));
 /// Size of a UDP response that no network has to fragment (RFC 9715 section 3.1).
 const MAX_UDP_PAYLOAD: u16 = 1232;
 
@@ -31,8 +24,6 @@ pub(super) enum DnsProbeError {
     Dial(#[from] DialError),
     #[error("{} {address}: {}", .network, error_text::io_error(source))]
     Network { network: &'static str, address: SocketAddr, source: io::Error },
-    #[error("{network}: {}", error_text::io_error(source))]
-    Stream { network: &'static str, source: io::Error },
     #[error("i/o timeout")]
     Timeout,
     #[error("the response cannot be parsed: {0}")]
@@ -51,68 +42,19 @@ impl DnsProbe {
         let packet = query.to_vec().map_err(|error| DnsProbeError::Malformed(error.to_string()))?;
         let mut failure = DnsProbeError::Timeout;
         for address in self.server.addresses("udp", limit).await? {
-            match timeout_at(limit.deadline, over_udp(address, &query, &packet)).await {
-                Ok(Ok(response)) if response.metadata.truncation => return self.over_tcp(&query, &packet, limit).await,
-                Ok(Ok(response)) => return Ok(response),
-                Ok(Err(source)) => failure = DnsProbeError::Network { network: "udp", address, source },
-                Err(_) => return Err(DnsProbeError::Timeout),
-            }
+            // The check's deadline is for both transports together.
+            let exchange = DnsQuerier::new(address).resending(RESEND).ask(QueryTransport::Udp, &packet, Duration::MAX);
+            failure = match timeout_at(limit.deadline, exchange).await {
+                Ok(Ok(reply)) => {
+                    return Message::from_vec(&reply).map_err(|error| DnsProbeError::Malformed(error.to_string()));
+                }
+                Ok(Err(ExchangeError::Io(source))) => DnsProbeError::Network { network: "udp", address, source },
+                Ok(Err(ExchangeError::Truncated { source, .. })) => {
+                    DnsProbeError::Network { network: "tcp", address, source }
+                }
+                Ok(Err(ExchangeError::Timeout(_))) | Err(_) => return Err(DnsProbeError::Timeout),
+            };
         }
         Err(failure)
     }
-
-    async fn over_tcp(&self, query: &Message, packet: &[u8], limit: TimeLimit) -> Result<Message, DnsProbeError> {
-        let mut stream = self.server.connect(limit).await?;
-        let exchanged = timeout_at(limit.deadline, async {
-            let length = u16::try_from(packet.len()).map_err(io::Error::other)?;
-            stream.write_all(&[&length.to_be_bytes(), packet].concat()).await?;
-            let length = stream.read_u16().await?;
-            let mut response = vec![0; usize::from(length)];
-            stream.read_exact(&mut response).await?;
-            Ok(response)
-        });
-        let response = exchanged
-            .await
-            .map_err(|_| DnsProbeError::Timeout)?
-            .map_err(|source| DnsProbeError::Stream { network: "tcp", source })?;
-        let message = Message::from_vec(&response).map_err(|error| DnsProbeError::Malformed(error.to_string()))?;
-        if !is_response_to(&message, query) {
-            return Err(DnsProbeError::Malformed("it does not match the query".to_owned()));
-        }
-        Ok(message)
-    }
-}
-
-/// Sends the query every [`RESEND_INTERVAL`] until its response arrives. Ignores all other datagrams.
-async fn over_udp(address: SocketAddr, query: &Message, packet: &[u8]) -> io::Result<Message> {
-    let socket = connected(address).await?;
-    let mut buffer = vec![0; usize::from(MAX_UDP_PAYLOAD).max(4096)];
-    loop {
-        socket.send(packet).await?;
-        let received = timeout(RESEND_INTERVAL, async {
-            loop {
-                let length = receive_datagram(&socket, &mut buffer).await?;
-                let response = Message::from_vec(buffer.get(..length).unwrap_or_default());
-                if let Ok(response) = response
-                    && is_response_to(&response, query)
-                {
-                    return Ok(response);
-                }
-            }
-        });
-        if let Ok(response) = received.await {
-            return response;
-        }
-    }
-}
-
-/// Whether a message is the response to this query (RFC 5452 section 9.1).
-fn is_response_to(message: &Message, query: &Message) -> bool {
-    let question_of = |message: &Message| -> Option<(Name, _)> {
-        message.queries.first().map(|question| (question.name().to_lowercase(), question.query_type()))
-    };
-    message.metadata.message_type == MessageType::Response
-        && message.metadata.id == query.metadata.id
-        // A server that cannot parse a query may respond without its question.
-        && (message.queries.is_empty() || question_of(message) == question_of(query))
 }

@@ -25,11 +25,11 @@ use tokio::{
     time::{Instant, Sleep, sleep_until},
 };
 use usher_dns_core::{client::DnsClient, responder::Responder};
+use usher_net::dns::frames;
 
 use crate::serve::{
     async_lookup,
     connection_limits::{ConnectionPermit, DRAIN, Eviction, IDLE},
-    frames,
     pipeline::{ClientQuery, PendingLookup, publish_all_counts},
     server_state::DnsServerState,
     zone_transfer,

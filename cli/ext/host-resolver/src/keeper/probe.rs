@@ -3,16 +3,22 @@
 use std::{fs::File, io, net::SocketAddr, time::Duration};
 
 use tokio::{net::UdpSocket, time::timeout};
+use usher_net::dns::{DnsQuerier, ResendPauses};
 use usher_platform::net::udp_socket_in;
 
 use crate::{
     detection::SHARED_ADDRESS,
-    relay::{any_source, empty_query, exchange_datagrams, probe_query},
+    relay::{empty_query, probe_query},
     route::DNS_PORT,
 };
 
-const ATTEMPTS: usize = 3;
-const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(350);
+/// A query is sent three times within its timeout.
+const RESEND: ResendPauses = ResendPauses::every(Duration::from_millis(350));
+const TIMEOUT: Duration = Duration::from_millis(1050);
+
+fn any_source(server: SocketAddr) -> SocketAddr {
+    DnsQuerier::new(server).local_address()
+}
 
 fn relay() -> SocketAddr {
     (SHARED_ADDRESS, DNS_PORT).into()
@@ -42,12 +48,7 @@ fn socket_in(namespace: &File, local: SocketAddr) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket)
 }
 
-/// All attempts have the same socket and ID, so a late response counts.
 async fn probe(socket: &UdpSocket, server: SocketAddr, query: &[u8]) -> io::Result<()> {
-    for _ in 0..ATTEMPTS {
-        if let Ok(result) = timeout(ATTEMPT_TIMEOUT, exchange_datagrams(socket, server, query)).await {
-            return result.map(drop);
-        }
-    }
-    Err(io::ErrorKind::TimedOut.into())
+    let exchange = DnsQuerier::new(server).resending(RESEND).ask_from(socket, query);
+    timeout(TIMEOUT, exchange).await.map_err(|_| io::ErrorKind::TimedOut)?.map(drop)
 }

@@ -10,12 +10,16 @@ use tokio::{
     sync::watch,
     time::{self, Instant},
 };
+use usher_net::dns::{DnsQuerier, QueryTransport};
 use usher_platform::{
     net::{HostRoute, route_to},
     tasks,
 };
 
-use super::{failure_log::FailureLog, query::empty_query, transport::RelayTransport};
+use super::{
+    failure_log::FailureLog,
+    query::{RESEND, empty_query},
+};
 
 /// After this time the agent is down, and not restarting. Its queries then fail at once.
 pub(super) const MAX_RESTART_TIME: Duration = Duration::from_secs(10);
@@ -41,7 +45,7 @@ impl AgentClient {
     pub(super) async fn ask(
         self: &Arc<Self>,
         query: &[u8],
-        transport: RelayTransport,
+        transport: QueryTransport,
         source: Option<IpAddr>,
         timeout: Duration,
     ) -> Option<Vec<u8>> {
@@ -58,11 +62,12 @@ impl AgentClient {
     async fn ask_until_down(
         self: &Arc<Self>,
         query: &[u8],
-        transport: RelayTransport,
+        transport: QueryTransport,
         source: Option<IpAddr>,
     ) -> Option<Vec<u8>> {
+        let querier = DnsQuerier { source, ..DnsQuerier::new(self.address) }.resending(RESEND);
         loop {
-            match transport.exchange_from(source, self.address, query).await {
+            match querier.ask_only(transport, query).await {
                 Ok(response) => return Some(response),
                 Err(error) => self.log.report(error),
             }
@@ -86,8 +91,8 @@ impl AgentClient {
             let is_restarting = since.elapsed() < self.max_restart_time;
             time::sleep(if is_restarting { RESTART_PROBE_INTERVAL } else { DOWN_PROBE_INTERVAL }).await;
             let query = empty_query();
-            let probe = time::timeout(DOWN_PROBE_INTERVAL, RelayTransport::Udp.exchange(self.address, &query));
-            if matches!(probe.await, Ok(Ok(_))) {
+            let probe = DnsQuerier::new(self.address).resending(RESEND).ask_only(QueryTransport::Udp, &query);
+            if matches!(time::timeout(DOWN_PROBE_INTERVAL, probe).await, Ok(Ok(_))) {
                 self.outage.send_replace(None);
                 return;
             }
@@ -110,7 +115,7 @@ mod tests {
         for _outage in 0..2 {
             for _query in 0..2 {
                 let query = empty_query();
-                let asked = client.ask(&query, RelayTransport::Udp, None, 2 * MAX_WAIT);
+                let asked = client.ask(&query, QueryTransport::Udp, None, 2 * MAX_WAIT);
                 assert_eq!(time::timeout(MAX_WAIT, asked).await, Ok(None));
                 starts.push(client.outage.borrow().unwrap());
             }
@@ -118,6 +123,8 @@ mod tests {
             let echo = tokio::spawn(async move {
                 let mut query = [0; 512];
                 while let Ok((length, relay)) = agent.recv_from(&mut query).await {
+                    // The flag QR.
+                    query[2] |= 0x80;
                     agent.send_to(&query[..length], relay).await.unwrap();
                 }
             });

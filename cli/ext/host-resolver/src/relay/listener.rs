@@ -15,6 +15,7 @@ use tokio::{
     net::{TcpListener, TcpStream, UdpSocket},
     time::{Instant, sleep, timeout},
 };
+use usher_net::dns::{QueryTransport, frames};
 use usher_platform::{
     net::{bind_tcp, bind_udp, force_receive_buffer},
     optional_call::SO_RCVBUF,
@@ -25,7 +26,6 @@ use super::{
     QueryRouter,
     admission::{ClientAdmission, RelayClient},
     failure_log::FailureLog,
-    transport::{MAX_MESSAGE_BYTES, RelayTransport, read_message, write_message},
 };
 
 /// Time for a former resolver to release the port.
@@ -100,14 +100,14 @@ impl RelayListener {
         router: Arc<QueryRouter>,
         queries: TaskSet,
     ) -> io::Result<Infallible> {
-        let mut buffer = Vec::with_capacity(MAX_MESSAGE_BYTES);
+        let mut buffer = Vec::with_capacity(u16::MAX.into());
         loop {
             buffer.clear();
             let (_, address) = self.udp.recv_buf_from(&mut buffer).await?;
             let Some(client) = self.admit(address) else { continue };
             let (listener, router, query) = (self.clone(), router.clone(), buffer.clone());
             queries.spawn(async move {
-                if let Some(response) = router.respond(query, client, RelayTransport::Udp).await {
+                if let Some(response) = router.respond(query, client, QueryTransport::Udp).await {
                     let _client_retries = listener.udp.send_to(&response, address).await;
                 }
             });
@@ -134,14 +134,14 @@ async fn serve_connection(router: &QueryRouter, stream: TcpStream, client: Relay
     stream.set_nodelay(true)?;
     let (reader, mut writer) = stream.into_split();
     let queries = stream::unfold(reader, |mut reader| async move {
-        let query = timeout(IDLE_TIMEOUT, read_message(&mut reader)).await.ok()?.ok()?;
+        let query = timeout(IDLE_TIMEOUT, frames::read(&mut reader)).await.ok()?.ok()?;
         Some((query, reader))
     });
-    let responses = queries.map(|query| router.respond(query, client, RelayTransport::Tcp));
+    let responses = queries.map(|query| router.respond(query, client, QueryTransport::Tcp));
     let mut responses = pin!(responses.buffer_unordered(MAX_PIPELINED));
     // A query without a response closes the connection, so that its client does not wait.
     while let Some(Some(response)) = responses.next().await {
-        timeout(IDLE_TIMEOUT, write_message(&mut writer, &response)).await??;
+        timeout(IDLE_TIMEOUT, frames::write(&mut writer, &response)).await??;
     }
     Ok(())
 }

@@ -1,11 +1,16 @@
 //! A query as the relay passes it on, and the responses that the relay makes itself. Pure.
 
+use std::time::Duration;
+
 use hickory_proto::{
     op::{Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode},
     rr::{Name, RecordType, rdata::opt::EdnsCode},
     serialize::binary::{BinDecodable as _, BinDecoder},
 };
+use usher_net::dns::ResendPauses;
 
+/// An agent that stops loses the queries that it has not read, and the client would wait for seconds.
+pub(super) const RESEND: ResendPauses = ResendPauses { first: Duration::from_millis(500), max: Duration::MAX };
 /// The byte of the header that has the flag RA and the response code (RFC 1035 4.1.1).
 const STATUS_BYTE: usize = 3;
 const RECURSION_AVAILABLE: u8 = 0x80;

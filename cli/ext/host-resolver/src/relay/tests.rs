@@ -19,12 +19,10 @@ use tokio::{
     net::{TcpListener, TcpStream, UdpSocket},
     time::sleep,
 };
+use usher_net::dns::{DnsQuerier, frames};
 use usher_tests::{poll::MAX_WAIT, ports::free_port};
 
-use super::{
-    transport::{read_message, write_message},
-    *,
-};
+use super::{query::RESEND, *};
 
 /// The last bytes of the addresses.
 const RELAY: u8 = 1;
@@ -34,7 +32,7 @@ const DENYING: u8 = 4;
 const REFUSING: u8 = 5;
 const SILENT: u8 = 6;
 const STOPPED: u8 = 7;
-const TRANSPORTS: [RelayTransport; 2] = [RelayTransport::Udp, RelayTransport::Tcp];
+const TRANSPORTS: [QueryTransport; 2] = [QueryTransport::Udp, QueryTransport::Tcp];
 const SERVICE: &str = "web.service.CONSUL.";
 /// A name that every fake server leaves unanswered, and one that takes longer than a silent server is waited for.
 const LOST_NAME: &str = "lost.";
@@ -115,8 +113,8 @@ impl TestRelay {
                         udp.send_to(&server.respond(&query, client).await, client).await.map(drop)
                     }),
                     Ok((mut stream, client)) = tcp.accept() => tokio::spawn(async move {
-                        let query = read_message(&mut stream).await?;
-                        write_message(&mut stream, &server.respond(&query, client).await).await
+                        let query = frames::read(&mut stream).await?;
+                        frames::write(&mut stream, &server.respond(&query, client).await).await
                     }),
                 };
             }
@@ -124,16 +122,17 @@ impl TestRelay {
         server
     }
 
-    async fn ask(&self, name: &str, transport: RelayTransport) -> Message {
+    async fn ask(&self, name: &str, transport: QueryTransport) -> Message {
         let query = query(name);
-        let response = in_time(transport.exchange(self.address(RELAY), &query.to_vec().unwrap())).await.unwrap();
+        let querier = DnsQuerier::new(self.address(RELAY)).resending(RESEND);
+        let response = in_time(querier.ask_only(transport, &query.to_vec().unwrap())).await.unwrap();
         let response = Message::from_vec(&response).unwrap();
         assert_eq!(response.queries, query.queries);
         response
     }
 
     async fn code_of(&self, name: &str) -> ResponseCode {
-        self.ask(name, RelayTransport::Udp).await.metadata.response_code
+        self.ask(name, QueryTransport::Udp).await.metadata.response_code
     }
 }
 
@@ -267,9 +266,9 @@ async fn a_held_query_delays_no_other_on_its_connection() {
     relay.set_servers(&[FIRST], 30);
     let mut stream = TcpStream::connect(relay.address(RELAY)).await.unwrap();
     for name in [SERVICE, "example."] {
-        write_message(&mut stream, &query(name).to_vec().unwrap()).await.unwrap();
+        frames::write(&mut stream, &query(name).to_vec().unwrap()).await.unwrap();
     }
-    let response = Message::from_vec(&in_time(read_message(&mut stream)).await.unwrap()).unwrap();
+    let response = Message::from_vec(&in_time(frames::read(&mut stream)).await.unwrap()).unwrap();
     assert_eq!(response.queries[0].name().to_string(), "example.");
 }
 

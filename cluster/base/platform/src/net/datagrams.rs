@@ -18,11 +18,24 @@ pub async fn receive_datagram(socket: &UdpSocket, buffer: &mut [u8]) -> io::Resu
     match socket.recv(buffer).await {
         // Windows fills the buffer, and reports the rest as an error.
         Err(error) if cfg!(windows) && crate::error_codes::is_too_large(&error) => Ok(buffer.len()),
-        Err(error) if cfg!(windows) && error.kind() == io::ErrorKind::ConnectionReset => {
-            Err(io::ErrorKind::ConnectionRefused.into())
-        }
-        received => received,
+        received => received.map_err(as_on_linux),
     }
+}
+
+/// The same for a datagram of any size.
+pub async fn receive_whole_datagram(socket: &UdpSocket) -> io::Result<Vec<u8>> {
+    // Not zeroed, so that thousands of waiting sockets do not occupy this much memory each.
+    let mut datagram = Vec::with_capacity(u16::MAX.into());
+    socket.recv_buf(&mut datagram).await.map_err(as_on_linux)?;
+    datagram.shrink_to_fit();
+    Ok(datagram)
+}
+
+fn as_on_linux(error: io::Error) -> io::Error {
+    if cfg!(windows) && error.kind() == io::ErrorKind::ConnectionReset {
+        return io::ErrorKind::ConnectionRefused.into();
+    }
+    error
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ pub use self::{
     between_agents::{TcpListener, TcpStream, UdpSocket, connect_from, listen, listen_udp, move_to_current_runtime},
     client_stream::{ClientStream, ClientTcpStream},
     connect::{ConnectFailure, connect_first, connect_host, connect_tcp},
-    datagrams::{allow_large_datagrams, receive_datagram},
+    datagrams::{allow_large_datagrams, receive_datagram, receive_whole_datagram},
     interface::{HostInterface, InterfaceFlags, RESOLVER_LINK, is_private},
     interface_changes::InterfaceChanges,
     linger::reset_on_close,

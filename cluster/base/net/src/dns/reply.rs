@@ -1,0 +1,114 @@
+//! Decides whether a message is the reply to a query (RFC 5452 9.1). Pure.
+//!
+//! Only the header and the question are parsed, so a record that hickory cannot read fails nothing.
+
+use hickory_proto::{
+    op::{Header, Message, MessageType, OpCode, Query, ResponseCode},
+    serialize::binary::{BinDecodable as _, BinDecoder},
+};
+
+/// The beginning of a message.
+struct MessageHead {
+    header: Header,
+    /// The first question, and the offset after it. A name that is compressed ends elsewhere than the one that was sent: its
+    /// pointer would lead into the header, and change its meaning with the ID.
+    question: Option<(Query, usize)>,
+}
+
+impl MessageHead {
+    fn read(message: &[u8]) -> Option<Self> {
+        let mut decoder = BinDecoder::new(message);
+        let header = Header::read(&mut decoder).ok()?;
+        let question = match header.counts.queries {
+            0 => None,
+            _ => Some((Query::read(&mut decoder).ok()?, decoder.index())),
+        };
+        Some(Self { header, question })
+    }
+
+    fn is_answer(&self) -> bool {
+        matches!(self.header.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain)
+    }
+}
+
+/// Whether `reply` has the ID and the question of `query`.
+pub fn is_reply(query: &[u8], reply: &[u8]) -> bool {
+    let (Some(query), Some(reply)) = (MessageHead::read(query), MessageHead::read(reply)) else { return false };
+    let metadata = reply.header.metadata;
+    if metadata.id != query.header.metadata.id || metadata.message_type != MessageType::Response {
+        return false;
+    }
+    if reply.header.counts.queries == query.header.counts.queries {
+        return reply.question == query.question;
+    }
+    // A server may fail before it has parsed the question, and need not repeat the zone of an update (RFC 2136 3.8).
+    let needs_question = reply.is_answer() && query.header.metadata.op_code == OpCode::Query;
+    reply.question.is_none() && !needs_question
+}
+
+/// Whether a reply has the records of a name or denies them, rather than reporting a failure of the server.
+pub fn is_answer(reply: &[u8]) -> bool {
+    MessageHead::read(reply).is_some_and(|head| head.is_answer())
+}
+
+pub(super) fn is_truncated(reply: &[u8]) -> bool {
+    MessageHead::read(reply).is_some_and(|head| head.header.metadata.truncation)
+}
+
+/// The reply as a server truncates it: the question with the flag TC.
+pub(super) fn truncated(reply: &[u8]) -> Option<Vec<u8>> {
+    let MessageHead { header, question } = MessageHead::read(reply)?;
+    let mut message = Message::query();
+    message.metadata = header.metadata;
+    message.metadata.truncation = true;
+    message.queries.extend(question.map(|(question, _)| question));
+    message.to_vec().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const QUERY: &[u8] = b"\x12\x34\x01\0\0\x01\0\0\0\0\0\0\x03wWw\x03com\0\0\x01\0\x01";
+
+    fn accepts_echo(change: fn(&mut Vec<u8>)) -> bool {
+        let mut reply = QUERY.to_vec();
+        reply[2] |= 0x80;
+        change(&mut reply);
+        is_reply(QUERY, &reply)
+    }
+
+    #[test]
+    fn a_reply_has_the_id_and_the_question() {
+        assert!(accepts_echo(|_| {}));
+        assert!(accepts_echo(|reply| reply[13..16].copy_from_slice(b"www")), "case does not matter");
+        assert!(accepts_echo(|reply| reply[7] = 1), "records are not parsed");
+        assert!(!accepts_echo(|reply| reply[0] = 0), "another ID");
+        assert!(!accepts_echo(|reply| reply[2] = 0), "a query");
+        assert!(!accepts_echo(|reply| reply[13] = b'x'), "another name");
+        assert!(!accepts_echo(|reply| reply[22] = 28), "another type");
+        assert!(!accepts_echo(|reply| reply[24] = 3), "another class");
+        assert!(!accepts_echo(|reply| reply.truncate(11)), "short");
+        assert!(!accepts_echo(|reply| reply[5] = 2), "two questions");
+        let root = b"\x12\x34\x01\0\0\x01\0\0\0\0\0\0\0\0\x02\0\x01";
+        assert!(is_reply(root, b"\x12\x34\x81\0\0\x01\0\0\0\0\0\0\0\0\x02\0\x01"));
+        assert!(!is_reply(root, b"\x12\x34\x81\0\0\x01\0\0\0\0\0\0\xc0\x04\0\x02\0\x01"), "a pointer");
+    }
+
+    #[test]
+    fn only_an_answer_to_a_query_needs_the_question() {
+        let header_only = |flags: u8, code: u8| [0x12, 0x34, flags, code, 0, 0, 0, 0, 0, 0, 0, 0];
+        for (code, is_accepted) in [(1, true), (2, true), (5, true), (0, false), (3, false)] {
+            assert_eq!(is_reply(QUERY, &header_only(0x81, code)), is_accepted, "code {code}");
+        }
+        let update = [&QUERY[..2], &[0x28], &QUERY[3..]].concat();
+        assert!(is_reply(&update, &header_only(0xa8, 0)));
+        assert!(is_reply(&header_only(0, 0), &header_only(0x80, 0)), "a query without a question");
+    }
+
+    #[test]
+    fn truncation_keeps_the_question_and_its_case() {
+        let reply = [b"\x12\x34\x81\x80\0\x01\0\x01", &QUERY[8..], b"any records"].concat();
+        assert_eq!(truncated(&reply).unwrap(), [b"\x12\x34\x83\x80", &QUERY[4..]].concat());
+    }
+}
