@@ -35,6 +35,7 @@ pub mod truncation;
 pub mod tsig;
 pub mod update;
 pub mod update_effect;
+pub mod whole_request;
 pub mod wire;
 pub mod zone_file;
 pub mod zone_transfer;

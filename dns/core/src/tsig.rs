@@ -12,7 +12,7 @@ use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use crate::wire::{
-    HEADER,
+    HEADER, count_additional_record,
     name::encoded_name,
     read_u16,
     tsig::{TsigRecord, error},
@@ -178,7 +178,7 @@ impl TsigSigner {
         }
         self.mac = hmac::sign(&self.key, &signed).as_ref().to_vec();
         tsig.write(&self.mac, error::NONE, &[], reply);
-        count_record(reply);
+        count_additional_record(reply);
     }
 
     /// The previous MAC with its length, and the message.
@@ -210,18 +210,12 @@ impl TsigSigner {
             }
         };
         tsig.write(&mac, self.error, other, reply);
-        count_record(reply);
+        count_additional_record(reply);
     }
 }
 
 fn message_id(message: &[u8]) -> u16 {
     read_u16(message, 0).unwrap_or_default()
-}
-
-/// Adds one to ARCOUNT.
-fn count_record(message: &mut [u8]) {
-    let records = read_u16(message, 10).unwrap_or(0).saturating_add(1);
-    message.iter_mut().skip(10).zip(records.to_be_bytes()).for_each(|(slot, byte)| *slot = byte);
 }
 
 /// Bytes of a time.

@@ -2,9 +2,12 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use hickory_proto::ProtoError;
+use hickory_server::server::Request;
 use usher_dns_core::{
     client::{DnsClient, TsigCredential},
     tsig::{SignedRequest, TsigSigner},
+    whole_request,
     wire::request::DnsRequest,
 };
 
@@ -14,9 +17,10 @@ use super::server_state::DnsServerState;
 pub(super) struct VerifiedRequest {
     /// The request without its TSIG record.
     pub(super) packet: Vec<u8>,
+    /// Its header, question and EDNS, as those of any query.
+    pub(super) head: DnsRequest,
     /// The client, with the key that it signs with.
     pub(super) client: DnsClient,
-    pub(super) is_signed: bool,
     /// Signs the response; `None` for an unsigned request, and for one with an unknown key.
     pub(super) signer: Option<TsigSigner>,
 }
@@ -25,17 +29,25 @@ impl VerifiedRequest {
     pub(super) fn new(state: &DnsServerState, packet: &[u8], client: &DnsClient) -> Self {
         let snapshot = state.snapshot();
         let config = snapshot.context().config;
-        let mut request = DnsRequest::default();
-        request.read(packet, config.policy.compat);
-        let is_signed = request.tsig.is_some();
-        let signed = request.tsig.as_deref().and_then(|tsig| config.tsig_keys.check(packet, tsig, unix_seconds()));
+        let mut head = DnsRequest::default();
+        head.read(packet, config.policy.compat);
+        let signed = head.tsig.as_deref().and_then(|tsig| config.tsig_keys.check(packet, tsig, unix_seconds()));
         match signed {
             Some(SignedRequest { packet, key_name: key, signer }) => {
                 let client = client.with_key(TsigCredential { key, signature_len: signer.signature_len() });
-                Self { packet, client, is_signed, signer: Some(signer) }
+                Self { packet, head, client, signer: Some(signer) }
             }
-            None => Self { packet: packet.to_vec(), client: client.clone(), is_signed, signer: None },
+            None => Self { packet: packet.to_vec(), head, client: client.clone(), signer: None },
         }
+    }
+
+    pub(super) fn is_signed(&self) -> bool {
+        self.head.tsig.is_some()
+    }
+
+    /// Parses all its records.
+    pub(super) fn parse(&self) -> Result<Request, ProtoError> {
+        whole_request::parse(self.packet.clone(), &self.client)
     }
 
     /// Why the signature is invalid.

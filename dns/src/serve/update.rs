@@ -6,19 +6,26 @@
 
 use std::time::Duration;
 
-use hickory_proto::rr::{Name, RecordType};
+use hickory_proto::{
+    ProtoError,
+    op::{MessageType, Metadata, OpCode, ResponseCode},
+    rr::{Name, RecordType},
+    serialize::binary::{BinDecoder, BinEncoder},
+};
+use hickory_server::zone_handler::{MessageResponseBuilder, Queries};
 use tokio::time::timeout;
 use usher_catalog::{authz::DnsClientMatcher, command::Command, condition::Condition};
 use usher_dns_core::{
     answer::AnswerContext,
     client::{DnsClient, DnsTransport},
+    policy::UDP_PAYLOAD_SIZE,
     responder::reply_opt,
     update::{
         DnsUpdate, LEASE_OPTION, LeaseSeconds, Prerequisite, UpdateOwner, UpdateRefusal, UpdateTarget, conditions,
         is_reverse_zone, plan,
     },
     update_effect::{self, answered_records},
-    wire::{HEADER, flag, rcode, request::DnsRequest},
+    wire::{HEADER, count_additional_record, qname::QName, rcode},
 };
 
 use super::{
@@ -32,32 +39,19 @@ const MAX_RECORDED_NAMES: usize = 16;
 /// How long a client agent waits for the response of a server. Clients repeat an update sooner.
 const MAX_FORWARDING_TIME: Duration = Duration::from_secs(15);
 
-/// An update that is accepted from its client.
-struct AcceptedUpdate {
-    update: DnsUpdate,
-    /// The owner name of the client.
-    owner: String,
-}
-
 /// Responds to an update.
 pub(super) async fn reply(state: &DnsServerState, packet: &[u8], client: &DnsClient) -> Vec<u8> {
     let request = VerifiedRequest::new(state, packet, client);
     let outcome = match state.update_route() {
         // The server verifies the signature, since the key may be known there alone.
-        Some(UpdateRoute::Server(servers)) => match forward(&**servers, packet, request.is_signed).await {
+        Some(UpdateRoute::Server(servers)) => match forward(&**servers, packet, request.is_signed()).await {
             Ok(reply) => {
                 metrics::counter!("dns.updates", "result" => "forwarded").increment(1);
                 return reply;
             }
             Err(refusal) => Err(refusal),
         },
-        Some(UpdateRoute::Catalog(writer)) => match accept_update(state, &request) {
-            Ok(accepted) => apply_update(state, &**writer, &request.packet, &request.client, accepted).await,
-            Err(refusal) => {
-                writer.record_refusal(&request.client, &changed_names(&request.packet), &refusal);
-                Err(refusal)
-            }
-        },
+        Some(UpdateRoute::Catalog(writer)) => apply_update(state, &**writer, &request).await,
         None => Err(UpdateRefusal::failed("this agent is starting")),
     };
     let result = if outcome.is_ok() { "done" } else { "refused" };
@@ -65,18 +59,12 @@ pub(super) async fn reply(state: &DnsServerState, packet: &[u8], client: &DnsCli
     if let Err(UpdateRefusal { rcode, reason }) = &outcome {
         tracing::debug!(client = ?client.address, rcode, words = reason, "a DNS update was refused");
     }
-    let mut reply = encode_reply(state, &request.packet, &request.client, outcome);
+    let mut reply = encode_reply(state, &request, outcome).unwrap_or_else(|error| {
+        tracing::debug!(client = ?client.address, %error, "cannot encode the response to a DNS update");
+        Vec::new()
+    });
     request.sign(&mut reply);
     reply
-}
-
-/// Checks that the client may send updates, and reads its update.
-fn accept_update(state: &DnsServerState, request: &VerifiedRequest) -> Result<AcceptedUpdate, UpdateRefusal> {
-    if let Some(reason) = request.verification_error() {
-        return Err(UpdateRefusal::new(rcode::NOTAUTH, reason));
-    }
-    let owner = check_client(state, &request.client)?;
-    Ok(AcceptedUpdate { update: DnsUpdate::read(&request.packet)?, owner })
 }
 
 /// Has a server respond.
@@ -90,22 +78,39 @@ async fn forward(servers: &dyn UpdateForwarder, packet: &[u8], is_signed: bool) 
     response.unwrap_or_else(|_| Err(UpdateRefusal::failed("no server has responded in time")))
 }
 
-/// Applies the update. Returns the lease granted, if the client requested one.
+/// Checks the client, and applies its update. Returns the lease granted, if the client requested one.
 async fn apply_update(
     state: &DnsServerState,
     writer: &dyn UpdateWriter,
-    packet: &[u8],
-    client: &DnsClient,
-    AcceptedUpdate { update, owner }: AcceptedUpdate,
+    request: &VerifiedRequest,
 ) -> Result<Option<LeaseSeconds>, UpdateRefusal> {
-    let derive = || derive_command(state, packet, client, &update, &owner);
+    let client = &request.client;
+    let (update, owner) = match (read_update(request), check_client(state, request)) {
+        (Ok(update), Ok(owner)) => (update, owner),
+        (Ok(update), Err(refusal)) => {
+            writer.record_refusal(client, &changed_names(&update), &refusal);
+            return Err(refusal);
+        }
+        // A client that may send no updates learns nothing else.
+        (Err(_), Err(refusal)) | (Err(refusal), Ok(_)) => {
+            writer.record_refusal(client, "", &refusal);
+            return Err(refusal);
+        }
+    };
+    let derive = || derive_command(state, request, &update, &owner);
     writer.write(client, &state.token_of(client), &derive).await?;
     Ok(update.lease)
 }
 
-/// The names that an update would change, for the record of its refusal; empty if it cannot be read.
-fn changed_names(packet: &[u8]) -> String {
-    let Ok(update) = DnsUpdate::read(packet) else { return String::new() };
+fn read_update(request: &VerifiedRequest) -> Result<DnsUpdate, UpdateRefusal> {
+    match request.parse() {
+        Ok(message) => DnsUpdate::read(&message),
+        Err(error) => Err(UpdateRefusal::new(rcode::FORMERR, format!("it cannot be read: {error}"))),
+    }
+}
+
+/// The names that an update would change, for the record of its refusal.
+fn changed_names(update: &DnsUpdate) -> String {
     let mut names: Vec<String> = update.changes.iter().map(|record| record.name.to_string()).collect();
     names.dedup();
     names.truncate(MAX_RECORDED_NAMES);
@@ -115,14 +120,13 @@ fn changed_names(packet: &[u8]) -> String {
 /// Checks the update against the newest catalog, and makes the command that carries it out.
 fn derive_command(
     state: &DnsServerState,
-    packet: &[u8],
-    client: &DnsClient,
+    request: &VerifiedRequest,
     update: &DnsUpdate,
     owner: &str,
 ) -> Result<Option<Command>, UpdateRefusal> {
     let snapshot = state.snapshot();
-    let context = snapshot.context_for(client);
-    check_zone(packet, &context)?;
+    let context = snapshot.context_for(&request.client);
+    check_zone(&request.head.qname, &context)?;
     if !context.catalog.is_complete() {
         return Err(UpdateRefusal::failed("the catalog of this server is out of date"));
     }
@@ -146,7 +150,11 @@ fn derive_command(
 }
 
 /// The owner name of a client that may send updates.
-fn check_client(state: &DnsServerState, client: &DnsClient) -> Result<String, UpdateRefusal> {
+fn check_client(state: &DnsServerState, request: &VerifiedRequest) -> Result<String, UpdateRefusal> {
+    if let Some(reason) = request.verification_error() {
+        return Err(UpdateRefusal::new(rcode::NOTAUTH, reason));
+    }
+    let client = &request.client;
     let allowed = state.updates();
     let is_key = |clients: &DnsClientMatcher| matches!(clients, DnsClientMatcher::TsigKey(_));
     let matcher = allowed.iter().find(|clients| client.is_among(clients));
@@ -169,11 +177,9 @@ fn check_client(state: &DnsServerState, client: &DnsClient) -> Result<String, Up
     })
 }
 
-fn check_zone(packet: &[u8], context: &AnswerContext<'_>) -> Result<(), UpdateRefusal> {
-    let mut request = DnsRequest::default();
-    request.read(packet, context.config.policy.compat);
-    let is_apex = context.config.is_apex(&request.qname) && context.config.match_domain(&request.qname).is_some();
-    if is_apex || is_reverse_zone(&request.qname.wire().to_ascii_lowercase()) {
+fn check_zone(zone: &QName, context: &AnswerContext<'_>) -> Result<(), UpdateRefusal> {
+    let is_apex = context.config.is_apex(zone) && context.config.match_domain(zone).is_some();
+    if is_apex || is_reverse_zone(&zone.wire().to_ascii_lowercase()) {
         return Ok(());
     }
     Err(UpdateRefusal::new(rcode::NOTAUTH, "this is not a zone of this server"))
@@ -195,35 +201,34 @@ fn is_met(prerequisite: &Prerequisite, context: &AnswerContext<'_>) -> bool {
 /// Encodes the response to an update.
 fn encode_reply(
     state: &DnsServerState,
-    packet: &[u8],
-    client: &DnsClient,
+    request: &VerifiedRequest,
     result: Result<Option<LeaseSeconds>, UpdateRefusal>,
-) -> Vec<u8> {
-    let snapshot = state.snapshot();
-    let context = snapshot.context_for(client);
-    let mut request = DnsRequest::default();
-    request.read(packet, context.config.policy.compat);
+) -> Result<Vec<u8>, ProtoError> {
     let (code, lease, reason) = match &result {
         Ok(lease) => (rcode::NOERROR, *lease, None),
         Err(refusal) => (refusal.rcode, None, Some((0, refusal.reason.as_bytes()))),
     };
-    let opt = reply_opt(request.edns, code, reason, client, &context);
-    let zone = packet.get(HEADER..HEADER + request.qname.wire().len() + 5).unwrap_or_default();
-    let mut reply = request.id.to_be_bytes().to_vec();
-    reply.extend((flag::QR | request.flags & flag::OPCODE | u16::from(code & 15)).to_be_bytes());
-    reply.extend([0, u8::from(!zone.is_empty()), 0, 0, 0, 0, 0, u8::from(opt.is_some())]);
-    reply.extend(zone);
-    if let Some(opt) = opt {
-        let lease_option = lease.map(|seconds| {
-            let [a, b, c, d] = seconds.to_be_bytes();
-            let [high, low] = LEASE_OPTION.to_be_bytes();
-            [high, low, 0, 4, a, b, c, d]
-        });
-        opt.write(
-            lease_option.as_ref().map_or(&[], |option| option),
-            usher_dns_core::policy::UDP_PAYLOAD_SIZE.into(),
-            &mut reply,
-        );
+    // Read by itself, since the records after it may be what is refused.
+    let mut decoder = BinDecoder::new(&request.packet);
+    decoder.read_slice(HEADER)?;
+    let zone = Queries::read(&mut decoder, 1)?;
+    let mut metadata = Metadata::new(request.head.id, MessageType::Response, OpCode::Update);
+    metadata.response_code = ResponseCode::from_low(code);
+    let mut reply = Vec::new();
+    let response = MessageResponseBuilder::new(&zone, None).build_no_records(metadata);
+    response.destructive_emit(&mut BinEncoder::new(&mut reply))?;
+
+    // The OPT record is that of every response, with its cookie and its padding.
+    let snapshot = state.snapshot();
+    let context = snapshot.context_for(&request.client);
+    if let Some(opt) = reply_opt(request.head.edns, code, reason, &request.client, &context) {
+        opt.write(&lease.map(lease_option).unwrap_or_default(), UDP_PAYLOAD_SIZE.into(), &mut reply);
+        count_additional_record(&mut reply);
     }
-    reply
+    Ok(reply)
+}
+
+/// The option's code, its length, and the lease (RFC 9664 4).
+fn lease_option(seconds: LeaseSeconds) -> Vec<u8> {
+    [&LEASE_OPTION.to_be_bytes()[..], &4_u16.to_be_bytes(), &seconds.to_be_bytes()].concat()
 }

@@ -43,7 +43,7 @@ pub(super) fn reply(state: &DnsServerState, packet: &[u8], client: &DnsClient) -
     let zone = context.config.transferable_zones.at(request.qname.wire())?;
     let verified = VerifiedRequest::new(state, packet, client);
     // Invalid signatures are handled like those of queries.
-    if verified.verification_error().is_some() || (verified.is_signed && verified.signer.is_none()) {
+    if verified.verification_error().is_some() || (verified.is_signed() && verified.signer.is_none()) {
         return None;
     }
     let refuse = |failure| {
@@ -60,6 +60,9 @@ pub(super) fn reply(state: &DnsServerState, packet: &[u8], client: &DnsClient) -
         );
         return refuse(LookupFailure::refused("this client may not transfer the zone"));
     }
+    let Ok(request) = verified.parse() else {
+        return refuse(LookupFailure::refused("the records of this request cannot be read"));
+    };
     // Versions made with a token that was deleted since have data that DNS does not answer any more.
     if matches!(context.read_scope, ReadScope::UnknownToken) {
         return refuse(LookupFailure::not_ready("the token of this agent's DNS does not exist"));
@@ -70,9 +73,8 @@ pub(super) fn reply(state: &DnsServerState, packet: &[u8], client: &DnsClient) -
     let Ok(permit) = state.transfers.clone().try_acquire_owned() else {
         return refuse(LookupFailure::refused("too many zone transfers: try again"));
     };
-    let is_incremental = request.qtype == rtype::IXFR;
-    let since = is_incremental.then(|| zone_transfer::requested_serial(&verified.packet)).flatten();
-    metrics::counter!("dns.transfers", "type" => if is_incremental { "ixfr" } else { "axfr" }).increment(1);
-    let VerifiedRequest { packet, signer, .. } = verified;
-    Some(TransferReply::Zone(Box::new(ZoneMessages::new(version, since, &packet, (signer, unix_seconds), permit))))
+    let kind = if verified.head.qtype == rtype::IXFR { "ixfr" } else { "axfr" };
+    metrics::counter!("dns.transfers", "type" => kind).increment(1);
+    let messages = ZoneMessages::new(version, &request, (verified.signer, unix_seconds), permit);
+    Some(TransferReply::Zone(Box::new(messages)))
 }

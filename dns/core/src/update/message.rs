@@ -1,11 +1,12 @@
-//! Parses an UPDATE message.
+//! Reads the prerequisites and changes of an UPDATE request.
 
 use std::collections::BTreeMap;
 
 use hickory_proto::{
-    op::{Message, ResponseCode},
+    op::ResponseCode,
     rr::{DNSClass, Name, RData, Record, RecordType, rdata::opt::EdnsOption},
 };
+use hickory_server::server::Request;
 
 use crate::wire::rcode;
 
@@ -111,15 +112,13 @@ impl Prerequisite {
 }
 
 impl DnsUpdate {
-    /// Parses a message whose TSIG record is removed.
-    pub fn read(packet: &[u8]) -> Result<Self, UpdateRefusal> {
+    pub fn read(message: &Request) -> Result<Self, UpdateRefusal> {
         let format_error = |reason: &str| UpdateRefusal::new(rcode::FORMERR, reason);
-        let message =
-            Message::from_vec(packet).map_err(|error| format_error(&format!("it cannot be read: {error}")))?;
         if message.metadata.response_code != ResponseCode::NoError {
             return Err(format_error("it is not a request"));
         }
-        let [zone] = &message.queries[..] else { return Err(format_error("it must have exactly one zone")) };
+        let [zone] = message.queries.queries() else { return Err(format_error("it must have exactly one zone")) };
+        let zone = zone.original();
         if zone.query_type != RecordType::SOA {
             return Err(format_error("the type of its zone section must be SOA"));
         }

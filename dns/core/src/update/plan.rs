@@ -546,7 +546,9 @@ pub fn fuzzed(packet: &[u8]) {
     for (index, registration) in (1..).zip(known) {
         state.apply(index, Command::Register(registration), &mut ChangeSet::default()).unwrap();
     }
-    let Ok(update) = DnsUpdate::read(packet) else { return };
+    let client = crate::client::DnsClient::by(crate::client::DnsTransport::Tcp);
+    let Ok(request) = crate::whole_request::parse(packet.to_vec(), &client) else { return };
+    let Ok(update) = DnsUpdate::read(&request) else { return };
     let Ok(operations) = plan(&update, &state, &config, &UpdateOwner { owner: "key:one", now: 1 }) else { return };
     for operation in &operations {
         let changed = match operation {

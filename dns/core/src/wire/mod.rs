@@ -151,6 +151,13 @@ pub const MAX_NAME: usize = 255;
 /// Maximum length of a label in bytes (RFC 1035 2.3.4).
 pub const MAX_LABEL: usize = 63;
 
+/// Adds one to ARCOUNT, for a record that is appended to a complete message.
+pub fn count_additional_record(message: &mut [u8]) {
+    if let Some([.., high, low]) = message.first_chunk_mut::<HEADER>() {
+        [*high, *low] = u16::from_be_bytes([*high, *low]).saturating_add(1).to_be_bytes();
+    }
+}
+
 /// The 16-bit number at offset `at`.
 pub fn read_u16(packet: &[u8], at: usize) -> Option<u16> {
     match packet.get(at..at.checked_add(2)?)? {

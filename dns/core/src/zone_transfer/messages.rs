@@ -6,16 +6,16 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
+use hickory_proto::rr::{RData, RecordType};
+use hickory_server::server::Request;
+
 use super::{
     records::{length, name, with_serial},
     zone_content::ZonePart,
     zone_diff::ZoneDiff,
     zone_version::{IxfrAnswer, ZoneVersion},
 };
-use crate::{
-    tsig::TsigSigner,
-    wire::{HEADER, flag},
-};
+use crate::{tsig::TsigSigner, wire::flag};
 
 /// Maximum size of a message in bytes, without its TSIG record: the reach of compression pointers.
 const MESSAGE: usize = 16 << 10;
@@ -42,18 +42,17 @@ pub struct TransferMessages<K> {
 }
 
 impl<K> TransferMessages<K> {
-    /// Answers `packet` with the whole zone, or with the changes since the serial `since`. `kept` is dropped at the end
-    /// of the transfer.
+    /// Answers with the whole zone, or with the changes since the serial of an IXFR. `kept` is dropped at the end of the
+    /// transfer.
     pub fn new(
         version: Arc<ZoneVersion>,
-        since: Option<u32>,
-        packet: &[u8],
+        request: &Request,
         (signer, now): (Option<TsigSigner>, fn() -> u64),
         kept: K,
     ) -> Self {
         let soa = |serial| PendingRecords::These(with_serial(version.soa(), serial).into(), 0);
         let newest = version.serial();
-        let records = match since.map(|since| (since, version.ixfr_since(since))) {
+        let records = match requested_serial(request).map(|since| (since, version.ixfr_since(since))) {
             None | Some((_, IxfrAnswer::WholeZone)) => vec![soa(newest), PendingRecords::Parts(None), soa(newest)],
             Some((_, IxfrAnswer::UpToDate)) => vec![soa(newest)],
             Some((old, IxfrAnswer::Diff(ZoneDiff { removed, added }))) => {
@@ -62,11 +61,10 @@ impl<K> TransferMessages<K> {
                 vec![soa(newest), soa(old), removed, soa(newest), added, soa(newest)]
             }
         };
-        let question = packet.get(HEADER..).and_then(|rest| rest.get(..name(rest)?.len() + 4)).unwrap_or_default();
         Self {
             records: records.into(),
-            id: packet.first_chunk().copied().unwrap_or_default(),
-            question: question.to_vec(),
+            id: request.metadata.id.to_be_bytes(),
+            question: request.queries.as_bytes().to_vec(),
             is_first: true,
             signer,
             now,
@@ -106,6 +104,17 @@ impl<K> TransferMessages<K> {
         }
         count
     }
+}
+
+/// The serial that the client has; `None` if it asks for the whole zone.
+fn requested_serial(request: &Request) -> Option<u32> {
+    if request.queries.queries().first()?.query_type() != RecordType::IXFR {
+        return None;
+    }
+    request.authorities.iter().find_map(|record| match &record.data {
+        RData::SOA(soa) => Some(soa.serial),
+        _ => None,
+    })
 }
 
 impl<K> Iterator for TransferMessages<K> {

@@ -26,7 +26,7 @@ mod zone_version;
 pub use self::request::fuzzed;
 pub use self::{
     messages::TransferMessages,
-    request::{is_transfer_request, requested_serial},
+    request::is_transfer_request,
     zone_builder::{ZoneBuilder, ZoneSource},
     zone_version::ZoneVersion,
 };

@@ -1,6 +1,4 @@
-//! Parses requests for a zone transfer.
-
-use hickory_proto::{op::Message, rr::RData};
+//! Recognises requests for a zone transfer.
 
 use crate::wire::{HEADER, flag, qname::QName, read_u16, rtype};
 
@@ -11,15 +9,6 @@ pub fn is_transfer_request(packet: &[u8]) -> bool {
         && rtype().is_some_and(|rtype| matches!(rtype, rtype::AXFR | rtype::IXFR))
 }
 
-/// The serial that the client of an IXFR has.
-pub fn requested_serial(packet: &[u8]) -> Option<u32> {
-    let message = Message::from_vec(packet).ok()?;
-    message.authorities.iter().find_map(|record| match &record.data {
-        RData::SOA(soa) => Some(soa.serial),
-        _ => None,
-    })
-}
-
 /// Fuzz target: every accepted request gets messages that can be parsed and have its id.
 #[cfg(feature = "fuzzing")]
 #[allow(unreachable_pub, reason = "for `tests/fuzz`")]
@@ -27,15 +16,20 @@ pub fn fuzzed(packet: &[u8]) {
     if !is_transfer_request(packet) {
         return;
     }
+    let client = crate::client::DnsClient::by(crate::client::DnsTransport::Tcp);
+    let Ok(request) = crate::whole_request::parse(packet.to_vec(), &client) else { return };
+    // Any other number of questions is refused earlier.
+    if request.queries.len() != 1 {
+        return;
+    }
     let version = std::sync::Arc::new(super::ZoneVersion::empty());
-    let messages: Vec<_> =
-        super::TransferMessages::new(version, requested_serial(packet), packet, (None, || 0), ()).collect();
+    let messages: Vec<_> = super::TransferMessages::new(version, &request, (None, || 0), ()).collect();
     assert!(!messages.is_empty());
     for message in messages {
         assert_eq!(message.get(..2), packet.get(..2), "its id");
-        // The question is copied, so its name may have pointers to anywhere. An incomplete question is refused earlier.
-        let is_complete = |rest: &[u8]| Some(super::records::name(rest)?.len() + 4 <= rest.len());
-        let is_plain = packet.get(HEADER..).and_then(is_complete).unwrap_or_default();
-        assert!(!is_plain || Message::from_vec(&message).is_ok(), "{message:?}");
+        // The question is copied, so its name may have a pointer into the header, which differs.
+        let is_plain = packet.get(HEADER..).and_then(super::records::name).map(|name| name.len() + 4)
+            == Some(request.queries.as_bytes().len());
+        assert!(!is_plain || hickory_proto::op::Message::from_vec(&message).is_ok(), "{message:?}");
     }
 }

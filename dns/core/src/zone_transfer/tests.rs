@@ -157,8 +157,13 @@ fn records(version: &ZoneVersion) -> BTreeSet<Vec<u8>> {
 
 /// The transferred records, parsed by hickory-proto.
 fn transferred_records(version: &Arc<ZoneVersion>, since: Option<u32>) -> Vec<String> {
-    let question = [&[1, 2, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0][..], ORIGIN, &[0, 0, 252, 0, 1]].concat();
-    let messages = TransferMessages::new(version.clone(), since, &question, (None, || 0), ());
+    let qtype = if since.is_some() { 251 } else { 252 };
+    let soa = since.map(|serial| super::records::with_serial(version.soa(), serial)).unwrap_or_default();
+    let header = [1, 2, 0, 0, 0, 1, 0, 0, 0, u8::from(since.is_some()), 0, 0];
+    let packet = [&header, ORIGIN, &[0, 0, qtype, 0, 1], &soa].concat();
+    let client = crate::client::DnsClient::by(crate::client::DnsTransport::Tcp);
+    let request = crate::whole_request::parse(packet, &client).unwrap();
+    let messages = TransferMessages::new(version.clone(), &request, (None, || 0), ());
     let read = messages.flat_map(|message| Message::from_vec(&message).expect("a message").answers);
     read.map(|record| record.to_string()).collect()
 }
