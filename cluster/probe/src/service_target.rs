@@ -40,7 +40,8 @@ impl CompletedCheck {
 fn without_host(spec: &CheckSpec, address: &str) -> Option<CheckSpec> {
     let host = format!("{}:", bracketed(address));
     let mut spec = spec.clone();
-    for target in [&mut spec.http, &mut spec.tcp, &mut spec.udp, &mut spec.h2ping, &mut spec.grpc] {
+    spec.http = spec.http.replacen(&host, ":", 1);
+    for target in spec.service_addresses_mut() {
         *target = target.replacen(&host, ":", 1);
     }
     hostless_target(&spec).is_some().then_some(spec)
@@ -53,8 +54,8 @@ fn bracketed(address: &str) -> String {
 
 /// The target without a host, from its port or path on.
 fn hostless_target(spec: &CheckSpec) -> Option<&str> {
-    let addresses = [&spec.tcp, &spec.udp, &spec.h2ping, &spec.grpc, &spec.dns_server].map(String::as_str);
-    addresses.into_iter().find(|address| address.starts_with(':')).or_else(|| Some(split_url(&spec.http)?.1))
+    let hostless = spec.addresses().map(|(_, address)| address).find(|address| address.starts_with(':'));
+    hostless.or_else(|| Some(split_url(&spec.http)?.1))
 }
 
 /// The port in a target without a host.
@@ -66,7 +67,7 @@ fn target_port(spec: &CheckSpec) -> Option<i64> {
 pub(crate) fn complete_target(spec: &CheckSpec, address: &str, port: i64) -> CheckSpec {
     let host = bracketed(address);
     let mut spec = spec.clone();
-    for address in [&mut spec.tcp, &mut spec.udp, &mut spec.h2ping, &mut spec.grpc, &mut spec.dns_server] {
+    for (_, address) in spec.addresses_mut() {
         if address.starts_with(':') {
             address.insert_str(0, &host);
         }

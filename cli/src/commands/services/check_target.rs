@@ -17,7 +17,7 @@ pub fn complete(service: &mut ServiceDefinition) -> Result<(), String> {
         if check.http.starts_with('/') {
             check.http = format!("http://{}{}", own_endpoint(&check.http)?, check.http);
         }
-        for target in [&mut check.tcp, &mut check.udp, &mut check.grpc, &mut check.h2ping] {
+        for target in check.service_addresses_mut() {
             if let Ok(port) = target.strip_prefix(':').unwrap_or(target).parse::<u16>() {
                 *target = format!("{host}:{port}");
             } else if target == "true" {

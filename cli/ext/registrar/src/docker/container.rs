@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 use usher_model::{
-    check::{CHECK_SETTINGS, CheckSetting, SettingType},
+    check::{AddressOf, CHECK_SETTINGS, CheckSetting, SettingType},
     service::{
         SERVICE_FIELDS, ServiceField,
         meta::{MAX_META_PAIRS, PUBLISH_META_KEY},
@@ -383,7 +383,7 @@ fn check_definition(port: &ContainerPort, take: &mut impl FnMut(&str) -> Option<
                 let https = take("check_https_method");
                 https.or(http).or(given).map(Value::from)
             }
-            "tcp" | "udp" | "grpc" | "h2ping" => given.map(|_| endpoint.as_str().into()),
+            _ if setting.address_of == Some(AddressOf::Service) => given.map(|_| endpoint.as_str().into()),
             "args" => {
                 let script = take("check_script").or(given)?;
                 let host = if host.is_empty() { "127.0.0.1" } else { host };

@@ -26,7 +26,7 @@ use self::{
 };
 pub use self::{
     definition::CheckDefinition,
-    setting::{AppliesTo, CheckSetting, SettingType},
+    setting::{AddressOf, AppliesTo, CheckSetting, SettingType},
     status::HealthStatus,
 };
 use crate::{CheckId, NodeName, ServiceId};
@@ -56,7 +56,8 @@ check_settings! {
         /// Runs a program in a Docker container.
         Docker = "docker" if args;
     }
-    // Settings, each with its type, its name in the HTTP API and in Consul's data, and the checks that have it.
+    // Settings, each with its type, its name in the HTTP API and in Consul's data, and the checks that have it. One
+    // that is a `HOST:PORT` says whose it is.
     settings {
         /// ID of the check, unique on this agent.
         id: CheckId = "CheckID", Every, default: "`service:ID`, or the name";
@@ -86,29 +87,29 @@ check_settings! {
         disable_redirects: bool = "DisableRedirects", Of(&[Http]);
 
         /// Address to connect to, `HOST:PORT`.
-        tcp: String = "TCP", Of(&[Tcp]);
+        tcp: String = "TCP", Of(&[Tcp]), address_of: Service;
         /// Connect over TLS.
         tcp_use_tls: bool = "TCPUseTLS", Of(&[Tcp]);
 
         /// Address to send a datagram to, `HOST:PORT`. The check passes unless the port is unreachable.
-        udp: String = "UDP", Of(&[Udp]);
+        udp: String = "UDP", Of(&[Udp]), address_of: Service;
 
         /// Address of an HTTP/2 server to ping, `HOST:PORT`.
-        h2ping: String = "H2PING", Of(&[H2Ping]);
+        h2ping: String = "H2PING", Of(&[H2Ping]), address_of: Service;
         /// Connect to the HTTP/2 server over TLS.
         h2ping_use_tls: Option<bool> = "H2PingUseTLS", Of(&[H2Ping]), default: "`true`";
 
         /// DNS name to query.
         dns: String = "DNS", Of(&[Dns]);
         /// Address of the DNS server to query, `HOST:PORT`.
-        dns_server: String = "DNSServer", Of(&[Dns]);
+        dns_server: String = "DNSServer", Of(&[Dns]), address_of: Resolver;
         /// Type of the DNS query.
         dns_type: String = "DNSType", Of(&[Dns]), default: "`A`";
         /// Records that the response must contain, in the format of a zone file.
         dns_expect: Vec<String> = "DNSExpect", Of(&[Dns]), default: "anything";
 
         /// Address of a gRPC health service, `HOST:PORT/SERVICE`.
-        grpc: String = "GRPC", Of(&[Grpc]);
+        grpc: String = "GRPC", Of(&[Grpc]), address_of: Service;
         /// Connect to the gRPC service over TLS.
         grpc_use_tls: bool = "GRPCUseTLS", Of(&[Grpc]);
 

@@ -18,6 +18,8 @@ pub struct CheckSetting {
     pub api_name: &'static str,
     pub value_type: SettingType,
     pub applies_to: AppliesTo,
+    /// Whose `HOST:PORT` it is, if it is an address.
+    pub address_of: Option<AddressOf>,
     /// The default in Markdown; empty for an empty value and `false`.
     pub default: &'static str,
     pub help: &'static str,
@@ -34,6 +36,15 @@ pub enum AppliesTo {
     Polled,
     /// Those of certain kinds.
     Of(&'static [CheckKind]),
+}
+
+/// The server at the address in a setting. An address without a host gets that of the check's service in either case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AddressOf {
+    /// The service that is checked, so flags and labels of containers can leave out its port, too.
+    Service,
+    /// A server that is asked about something.
+    Resolver,
 }
 
 /// The type of a setting's value.
@@ -189,12 +200,15 @@ fn to_duration(nanoseconds: i64) -> Duration {
 
 /// Declares [`CheckKind`], [`CheckSpec`] with a field for each setting, and the list of settings.
 macro_rules! check_settings {
+    (@address_of) => { None };
+    (@address_of $owner:ident) => { Some(AddressOf::$owner) };
     (
         kinds { $($(#[doc = $about:literal])+ $kind:ident = $kind_name:literal if $($target:ident),+;)+ }
         settings { $(
             $(#[doc = $help:literal])+
             $(#[serde($serde:ident)])?
-            $name:ident: $type:ty = $api_name:literal, $applies_to:expr $(, default: $default:literal)?;
+            $name:ident: $type:ty = $api_name:literal, $applies_to:expr
+                $(, address_of: $owner:ident)? $(, default: $default:literal)?;
         )+ }
     ) => {
         /// A kind of health check.
@@ -226,6 +240,22 @@ macro_rules! check_settings {
         #[serde(default)]
         pub struct CheckSpec { $($(#[doc = $help])+ $(#[serde($serde)])? pub $name: $type,)+ }
 
+        impl CheckSpec {
+            /// The settings that are addresses, whether they are set or not.
+            pub fn addresses(&self) -> impl Iterator<Item = (AddressOf, &str)> {
+                [$($((AddressOf::$owner, self.$name.as_str()),)?)+].into_iter()
+            }
+
+            /// The addresses of the checked service itself.
+            pub fn service_addresses_mut(&mut self) -> impl Iterator<Item = &mut String> {
+                self.addresses_mut().filter(|(owner, _)| *owner == AddressOf::Service).map(|(_, address)| address)
+            }
+
+            pub fn addresses_mut(&mut self) -> impl Iterator<Item = (AddressOf, &mut String)> {
+                [$($((AddressOf::$owner, &mut self.$name),)?)+].into_iter()
+            }
+        }
+
         /// Compares names with their case.
         impl PartialEq for CheckSpec {
             fn eq(&self, other: &Self) -> bool {
@@ -243,6 +273,7 @@ macro_rules! check_settings {
             api_name: $api_name,
             value_type: <$type as SettingField>::TYPE,
             applies_to: $applies_to,
+            address_of: check_settings!(@address_of $($owner)?),
             default: concat!($($default)?),
             help: concat!($($help),+).trim_ascii(),
             get: |spec| spec.$name.to_json(),
