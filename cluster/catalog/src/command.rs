@@ -167,13 +167,8 @@ impl Registration {
 }
 
 fn service_generation(service: &usher_model::Service) -> u32 {
-    if !service.private_meta.is_empty() {
-        8
-    } else if service.has_dotted_meta() {
-        5
-    } else {
-        1
-    }
+    let of_meta = if service.has_dotted_meta() { 5 } else { 1 };
+    service.fields_generation().max(of_meta)
 }
 
 impl Command {

@@ -245,7 +245,7 @@ macro_rules! service_fields {
     ($(
         $(#[doc = $help:literal])+
         $(#[serde($($serde:tt)+)])?
-        $name:ident: $type:ty = $api_name:literal, $presence:ident $(, $attribute:ident: $given:expr)*;
+        $name:ident: $type:ty = $api_name:literal, $presence:ident since $since:literal $(, $attribute:ident: $given:expr)*;
     )+) => {
         /// One instance of a service on a node. Consul accepts any integer as a port, and DNS answers its low 16 bits.
         #[derive(Clone, Debug, Default, Eq, Hash, Serialize, Deserialize)]
@@ -288,6 +288,12 @@ macro_rules! service_fields {
             /// Whether both are equal but for their indexes.
             pub fn has_fields_of(&self, other: &Self) -> bool {
                 self.id.is_spelled(&other.id) && self.name.is_spelled(&other.name) $(&& self.$name == other.$name)+
+            }
+
+            /// The lowest generation of commands that a server needs in order to keep all fields that are set.
+            pub fn fields_generation(&self) -> u32 {
+                let generations = [$(if $since > 1 && !is_unset(&self.$name) { $since } else { 1 }),+];
+                generations.into_iter().fold(1, u32::max)
             }
 
             /// Whether any field is set that replies have only then.
