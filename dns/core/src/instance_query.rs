@@ -9,6 +9,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use usher_model::NameKeyword;
 use usher_model::api::{InstanceList, ListedInstance, UnlistedInstance, UnlistedReason};
 
 use crate::{
@@ -63,8 +64,7 @@ impl InstanceQuery {
     pub fn new(text: &str, config: &AnswerConfig) -> Result<Self, InstanceQueryError> {
         let domain = &config.policy.domain;
         // The name of a service may have dots, but none of the words that DNS names are made of.
-        let is_word =
-            |label: &str| ["", "service", "node", "query", "addr"].iter().any(|it| it.eq_ignore_ascii_case(label));
+        let is_word = |label: &str| label.is_empty() || NameKeyword::of(label.to_ascii_lowercase()).is_some();
         let is_in_domain = ExplainQuery::new(text, "SRV").is_ok_and(|query| query.is_in_domain(config));
         let is_dns_name = text.contains('.') && (is_in_domain || text.split('.').any(is_word));
         let name = if is_dns_name { text.to_owned() } else { format!("{text}.service.{domain}") };

@@ -6,6 +6,7 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 use tokio::time::timeout;
 use usher_client::ApiClient;
+use usher_model::NameKeyword;
 use usher_model::api::AgentSelf;
 
 use crate::commands::typo::closest_name;
@@ -13,8 +14,6 @@ use crate::commands::typo::closest_name;
 pub(super) const DEFAULT_DOMAIN: &str = "consul";
 /// Maximum time to wait for the list of services, which an agent without servers does not get.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Labels of names that are not those of services.
-const OTHER_KINDS: [&str; 3] = ["node", "query", "addr"];
 
 /// The agent's domain without its last dot. The default one if the agent has not told it.
 pub(super) fn domain_of(agent: &AgentSelf) -> &str {
@@ -52,13 +51,13 @@ fn similar_name(name: &str, domain: &str, services: &[String]) -> Option<String>
     let name = name.trim_end_matches('.').to_ascii_lowercase();
     let mut labels: Vec<&str> = name.strip_suffix(domain)?.strip_suffix('.')?.split('.').collect();
     let similar = |label: &str| closest_name(label, services.iter().map(String::as_str));
-    match labels.iter().rposition(|label| *label == "service") {
+    match labels.iter().rposition(|label| NameKeyword::of(label) == Some(NameKeyword::Service)) {
         Some(keyword) => {
             let label = labels.get_mut(keyword.checked_sub(1)?)?;
             *label = similar(label).filter(|service| service != label)?;
             Some(format!("{}.{domain}", labels.join(".")))
         }
-        None if labels.iter().any(|label| OTHER_KINDS.contains(label) || label.starts_with('_')) => None,
+        None if labels.iter().any(|label| NameKeyword::of(label).is_some() || label.starts_with('_')) => None,
         None => Some(format!("{}.service.{domain}", labels.into_iter().find_map(similar)?)),
     }
 }

@@ -17,6 +17,7 @@ pub mod forward;
 pub mod limits;
 pub mod msgpack;
 pub mod name;
+mod name_keyword;
 pub mod permission;
 pub mod registrar;
 pub mod service;
@@ -31,6 +32,7 @@ use std::time::Duration;
 pub use self::{
     check::HealthStatus,
     name::{AnyCase, CheckId, FoldedName, NodeId, NodeName, PreparedQueryName, ServiceId, ServiceName, fold_case},
+    name_keyword::NameKeyword,
     service::{Locality, NamedPort, Service, ServiceAddress, ServiceDefinition, Weights},
 };
 

@@ -44,6 +44,8 @@ use std::{
     str,
 };
 
+use usher_model::NameKeyword;
+
 use crate::{
     answer_config::AnswerConfig,
     wire::{
@@ -244,8 +246,8 @@ fn parse_below_domain<'q>(name: &'q QName, labels: usize, qtype: u16, config: &A
     let scope_from = |first: usize| DatacenterScope::of(name, first, labels, config);
     for at in (0..labels).rev() {
         let label = name.label(at);
-        match label {
-            b"service" => {
+        match NameKeyword::of(label) {
+            Some(NameKeyword::Service) => {
                 let (port, next) = port(name, at + 1, labels, is_rfc_mode);
                 let target = match (parse_service(name, at, is_rfc_mode), port) {
                     (QueryTarget::Service { name, filter }, Some(port)) => {
@@ -257,19 +259,21 @@ fn parse_below_domain<'q>(name: &'q QName, labels: usize, qtype: u16, config: &A
                 };
                 return scope_from(next).with(target);
             }
-            b"node" => return scope_from(at + 1).with(parse_node(name, at, is_rfc_mode)),
+            Some(NameKeyword::Node) => return scope_from(at + 1).with(parse_node(name, at, is_rfc_mode)),
             // An address is the same in every datacenter.
-            b"addr" if is_rfc_mode && scope_from(at + 1) == DatacenterScope::Invalid => {
+            Some(NameKeyword::Addr) if is_rfc_mode && scope_from(at + 1) == DatacenterScope::Invalid => {
                 return QueryTarget::NoMatch(NoMatchReason::LabelsAfterKeyword).into();
             }
-            b"addr" => return parse_addr(name, at, is_rfc_mode).into(),
-            b"query" => return scope_from(at + 1).with(parse_prepared_query(name, at, is_rfc_mode)),
+            Some(NameKeyword::Addr) => return parse_addr(name, at, is_rfc_mode).into(),
+            Some(NameKeyword::Query) => return scope_from(at + 1).with(parse_prepared_query(name, at, is_rfc_mode)),
             // Keywords of Consul's service mesh, which Usher does not have.
-            b"connect" | b"ingress" => return QueryTarget::NoMatch(NoMatchReason::ServiceMesh).into(),
-            _ if label.starts_with(b"_") && (is_rfc_mode || qtype == rtype::SRV) => {
+            None if matches!(label, b"connect" | b"ingress") => {
+                return QueryTarget::NoMatch(NoMatchReason::ServiceMesh).into();
+            }
+            None if label.starts_with(b"_") && (is_rfc_mode || qtype == rtype::SRV) => {
                 return scope_from(at + 1).with(parse_service(name, at + 1, is_rfc_mode));
             }
-            _ => {}
+            None => {}
         }
     }
     if !is_rfc_mode {

@@ -15,6 +15,7 @@ use usher_http::{
     context::{AgentContext, ItemPermission},
     reply::{ApiError, Reply},
 };
+use usher_model::NameKeyword;
 use usher_model::{
     api::{CatalogNode, ClientsView, NameHistoryView, QueryCoverage, QueryStats, ServiceHistoryView, TopNamesView},
     permission::{Permission, Resource},
@@ -227,8 +228,11 @@ fn suggest_name<'n>(
     nodes: impl Iterator<Item = &'n str>,
 ) -> Option<String> {
     let labels: Vec<&str> = name.split('.').collect();
-    let kind = labels.iter().rposition(|label| matches!(*label, "service" | "node")).filter(|at| *at > 0)?;
-    let (before, rest) = labels.split_at_checked(kind)?;
+    let at = labels
+        .iter()
+        .rposition(|label| matches!(NameKeyword::of(label), Some(NameKeyword::Service | NameKeyword::Node)))?;
+    let (before, rest) = labels.split_at_checked(at).filter(|(before, _)| !before.is_empty())?;
+    let keyword = NameKeyword::of(rest.first()?)?;
     let find_nearest = |known: &mut dyn Iterator<Item = &'n str>, typed: &str| {
         let max_distance = match typed.chars().count() {
             0..=2 => 0,
@@ -241,7 +245,7 @@ fn suggest_name<'n>(
         near.filter(|(distance, _)| (1..=max_distance).contains(distance)).min().map(|(_, known)| known)
     };
     let rest = rest.join(".");
-    if rest.starts_with("node") {
+    if keyword == NameKeyword::Node {
         let mut nodes = nodes;
         return find_nearest(&mut nodes, &before.join(".")).map(|node| format!("{node}.{rest}"));
     }
