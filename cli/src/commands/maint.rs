@@ -197,6 +197,7 @@ mod tests {
             check_id: id.into(),
             service_id: service.into(),
             notes: notes.into(),
+            ..Default::default()
         };
         let checks = [
             check("_service_maintenance:w1", "w1", "new version"),

@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 use usher_client::{ApiClient, ClientError};
 use usher_model::{
     NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX,
-    api::{ActionKind, AgentCheck, InstanceReport, RemoteAction},
+    api::{ActionKind, AgentCheck, InstanceReport, NodeService, NodeServices, RemoteAction},
 };
 
 use super::error::{CommandError, ErrorContext};
@@ -25,12 +25,7 @@ const MAX_NAMED: usize = 10;
 pub(super) async fn perform(action: &RemoteAction, client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
     let node = action.node.as_str();
     let body = json!(action);
-    let sent = client.put_for_warnings(client.cluster_request("/v1/internal/ui/order"), Some(&body)).await;
-    if sent.as_ref().is_err_and(|error| error.to_string().contains("unknown variant")) {
-        return Err(CommandError::Other(
-            "This agent cannot drain the services of other nodes. Upgrade it first.".into(),
-        ));
-    }
+    let sent = client.put_for_warnings(client.cluster_request(RemoteAction::PATH), Some(&body)).await;
     sent.context(format!("Error changing node {node:?}"))?.into_iter().for_each(|warning| out.problem(warning));
     let deadline = Instant::now() + CONFIRMATION_TIME;
     let confirmation = async {
@@ -47,11 +42,10 @@ pub(super) async fn perform(action: &RemoteAction, client: &ApiClient, out: &mut
 
 /// Fails unless the catalog has the node, and the instance if there is an `id`.
 pub(super) async fn require_target(node: &str, id: &str, client: &ApiClient) -> Result<(), CommandError> {
-    let entry = fetch_node(node, client).await?;
-    let missing = match find_instance(&entry, id) {
-        _ if entry.is_null() => format!("The catalog has no node {node:?}"),
-        None if !id.is_empty() => format!("Node {node:?} has no service {id:?}"),
-        _ => return Ok(()),
+    let missing = match fetch_node(node, client).await? {
+        None => format!("The catalog has no node {node:?}"),
+        Some(entry) if id.is_empty() || find_instance(&entry, id).is_some() => return Ok(()),
+        Some(_) => format!("Node {node:?} has no service {id:?}"),
     };
     let hint = locate(id, client).await.unwrap_or_else(|| "'usher services list' shows all nodes and IDs.".to_owned());
     Err(CommandError::Other(format!("{missing}, or the token may not read it. {hint}")))
@@ -97,30 +91,33 @@ pub(super) async fn fetch_checks(node: &str, client: &ApiClient) -> Result<Vec<A
 }
 
 /// An instance in the catalog.
-pub(super) async fn fetch_instance(node: &str, id: &str, client: &ApiClient) -> Result<Option<Value>, CommandError> {
-    Ok(find_instance(&fetch_node(node, client).await?, id).cloned())
+pub(super) async fn fetch_instance(
+    node: &str,
+    id: &str,
+    client: &ApiClient,
+) -> Result<Option<NodeService>, CommandError> {
+    Ok(fetch_node(node, client).await?.and_then(|entry| find_instance(&entry, id).cloned()))
 }
 
-async fn fetch_node(node: &str, client: &ApiClient) -> Result<Value, CommandError> {
+async fn fetch_node(node: &str, client: &ApiClient) -> Result<Option<NodeServices>, CommandError> {
     client
         .get(client.cluster_request_for("/v1/catalog/node", node))
         .await
         .context(format!("Error reading node {node:?}"))
 }
 
-fn find_instance<'v>(node: &'v Value, id: &str) -> Option<&'v Value> {
-    let services = node.get("Services")?.as_object()?;
-    services.iter().find(|(own, _)| own.eq_ignore_ascii_case(id)).map(|(_, service)| service)
+fn find_instance<'n>(node: &'n NodeServices, id: &str) -> Option<&'n NodeService> {
+    node.services.iter().find(|(own, _)| own.eq_ignore_ascii_case(id)).map(|(_, service)| service)
 }
 
 async fn has_effect(action: &RemoteAction, client: &ApiClient) -> Result<bool, CommandError> {
     let RemoteAction { node, service_id: id, kind, .. } = action;
     Ok(match kind {
         ActionKind::Remove => fetch_instance(node, id, client).await?.is_none(),
-        ActionKind::Drain | ActionKind::Undrain => fetch_instance(node, id, client).await?.is_none_or(|instance| {
-            let is_draining = instance.get("Draining") == Some(&Value::Bool(true));
-            is_draining == (*kind == ActionKind::Drain)
-        }),
+        ActionKind::Drain | ActionKind::Undrain => {
+            let instance = fetch_instance(node, id, client).await?;
+            instance.is_none_or(|instance| instance.draining == (*kind == ActionKind::Drain))
+        }
         ActionKind::Maintain | ActionKind::Resume => {
             let check = if id.is_empty() { NODE_MAINTENANCE_ID } else { &format!("{SERVICE_MAINTENANCE_PREFIX}{id}") };
             let has_check = fetch_checks(node, client).await?.iter().any(|it| it.check_id.eq_ignore_ascii_case(check));

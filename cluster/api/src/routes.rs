@@ -126,7 +126,7 @@ fn catalog_routes(agentless: Option<AgentlessNode>) -> Vec<Route> {
         get("/v1/internal/ui/node/", Auth::Filtered, internal::node).by(Server),
         get("/v1/internal/ui/followers/", Auth::Filtered, remote_action::list_subscribers).by(Server),
         get("/v1/internal/ui/answering", Auth::InHandler, remote_action::answering_agents),
-        put("/v1/internal/ui/order", Auth::InHandler, move |cx: AgentContext| {
+        put(usher_model::api::RemoteAction::PATH, Auth::InHandler, move |cx: AgentContext| {
             remote_action::submit_action(cx, agentless)
         })
         .by(AnyAgent),

@@ -119,7 +119,7 @@ mod tests {
 
     fn instance(id: &str, service: &str, tags: &[&str]) -> (String, NodeService) {
         let tags = tags.iter().map(|tag| (*tag).to_owned()).collect();
-        (id.to_owned(), NodeService { service: service.into(), tags })
+        (id.to_owned(), NodeService { service: service.into(), tags, ..NodeService::default() })
     }
 
     // Consul's command prints the same services this way.

@@ -6,7 +6,7 @@ use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
-use usher_model::api::{ActionKind, RemoteAction};
+use usher_model::api::{ActionKind, NodeService, RemoteAction};
 use usher_syntax::{duration, values::go_duration};
 
 use super::{definition_files, drain::set_draining};
@@ -115,7 +115,7 @@ async fn deregister_at_agent(
         waiting_for("the end of the draining", sleep(time)).await;
     }
     for id in ids {
-        let known: Result<Value, _> = client.get(client.agent_request("/v1/agent/service").segment(&id)).await;
+        let known: Result<NodeService, _> = client.get(client.agent_request("/v1/agent/service").segment(&id)).await;
         // As in Consul, removing a service that does not exist is no error.
         let is_missing = matches!(known, Err(ClientError::Status { code: 404, .. }));
         let request =
@@ -142,8 +142,8 @@ async fn deregister_at_agent(
     Ok(())
 }
 
-fn warn_of_registrar(service: Option<Value>, out: &mut Output) {
-    if service.is_some_and(|service| service.pointer("/Meta/registrar").is_some()) {
+fn warn_of_registrar(service: Option<NodeService>, out: &mut Output) {
+    if service.is_some_and(|service| service.meta.contains_key("registrar")) {
         out.problem(
             "The registrar registers it again while its container runs. Stop that, or use 'usher services drain'.",
         );

@@ -15,7 +15,6 @@ use futures_util::future::BoxFuture;
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tokio::sync::broadcast::error::RecvError;
 use usher_catalog::{
     authz::{Authorizer, EntryPoint},
@@ -34,7 +33,7 @@ use usher_http::{
 };
 use usher_model::{
     CONSUL_SERVICE, NodeName, SERF_HEALTH,
-    api::{ActionKind, RemoteAction},
+    api::{ActionKind, AgentCheck, HealthEntry, RemoteAction},
     permission::{Permission, Resource},
 };
 use usher_platform::tasks;
@@ -135,18 +134,14 @@ async fn find_agent_of(cx: &AgentContext, node: &NodeName) -> Result<NodeAgent, 
     };
     let response = cx.api.agent.role().forward(request, Destination::Leader).await?;
     let status = response.status;
-    let checks: Vec<Value> = read_list(Some(response)).await.ok_or_else(|| {
+    let checks: Vec<AgentCheck> = read_list(Some(response)).await.ok_or_else(|| {
         ApiError::internal(format!("The leader does not tell whether {node} has an agent (status {status}): try again"))
     })?;
-    Ok(match checks.iter().find(|check| has_text(check, "/CheckID", SERF_HEALTH)) {
-        Some(check) if has_text(check, "/Status", "critical") => NodeAgent::Stopped,
+    Ok(match checks.iter().find(|check| check.check_id == SERF_HEALTH) {
+        Some(check) if check.is_critical() => NodeAgent::Stopped,
         Some(_) => NodeAgent::Running,
         None => NodeAgent::Absent,
     })
-}
-
-fn has_text(entry: &Value, pointer: &str, text: &str) -> bool {
-    entry.pointer(pointer).is_some_and(|value| value == text)
 }
 
 fn is_server(agent: &Agent, node: &NodeName) -> bool {
@@ -195,14 +190,11 @@ pub(crate) async fn answering_agents(cx: AgentContext) -> Result<Reply, ApiError
         ..ApiRequest::default()
     };
     let mut view = AnsweringAgentsView::default();
-    let is_it = |entry: &Value| has_text(entry, "/Node/Node", node) && has_text(entry, "/Service/ID", id);
-    let is_healthy = |entry: &Value| {
-        let checks = entry.get("Checks").and_then(Value::as_array).into_iter().flatten();
-        !checks.into_iter().any(|check| has_text(check, "/Status", "critical"))
-    };
+    let is_it = |entry: &HealthEntry| entry.node.node == node && entry.service.id == id;
+    let is_healthy = |entry: &HealthEntry| !entry.checks.iter().any(AgentCheck::is_critical);
     let mut servers: HashMap<String, bool> = HashMap::new();
     for (server, response) in cx.api.agent.pools().query_each_server(request("/v1/health/service/")).await {
-        let Some(known) = read_list::<Value>(response).await else {
+        let Some(known) = read_list::<HealthEntry>(response).await else {
             view.silent.push(server);
             continue;
         };

@@ -75,7 +75,7 @@ fn maintenance_command(action: &RemoteAction, service: &Service, state: &Catalog
 async fn ask_server(cx: &AgentContext, action: &RemoteAction) -> Result<Reply, ApiError> {
     let request = ApiRequest {
         method: "PUT".to_owned(),
-        uri: "/v1/internal/ui/order".to_owned(),
+        uri: RemoteAction::PATH.to_owned(),
         node: cx.source_node.clone(),
         token: cx.authorizer.secret().to_owned(),
         body: serde_json::to_vec(action).map_err(ApiError::failed)?,

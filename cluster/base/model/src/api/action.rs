@@ -38,6 +38,9 @@ pub enum ActionKind {
 }
 
 impl RemoteAction {
+    /// Its route, for `PUT`.
+    pub const PATH: &str = "/v1/internal/ui/order";
+
     pub fn new(kind: ActionKind, node: &str, service_id: &str) -> Self {
         Self { node: node.into(), service_id: service_id.to_owned(), kind, reason: String::new(), seconds: None }
     }

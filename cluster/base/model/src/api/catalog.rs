@@ -62,9 +62,21 @@ api_types! {
         services: BTreeMap<String, NodeService>,
     }
 
+    /// Also `/v1/agent/service/:id`.
     pub struct NodeService {
+        #[serde(rename = "ID")]
+        id: String,
         service: String,
         tags: Vec<String>,
+        meta: BTreeMap<String, String>,
+        draining: bool,
+    }
+
+    /// An entry of `/v1/health/service/:service`.
+    pub struct HealthEntry {
+        node: CatalogNode,
+        service: NodeService,
+        checks: Vec<AgentCheck>,
     }
 
     /// `/v1/agent/checks` and `/v1/health/…`.
@@ -72,9 +84,16 @@ api_types! {
         node: String,
         #[serde(rename = "CheckID")]
         check_id: String,
+        status: String,
         notes: String,
         /// Empty for a check of the node.
         #[serde(rename = "ServiceID")]
         service_id: String,
+    }
+}
+
+impl AgentCheck {
+    pub fn is_critical(&self) -> bool {
+        crate::HealthStatus::from(self.status.as_str()) == crate::HealthStatus::Critical
     }
 }
