@@ -95,7 +95,7 @@ impl Archive {
                 _ => write_portable_state(&mut hashing, self.term, index, &state)?,
             }
             let sum = hashing.sum.finalize();
-            sums.extend(sum.iter().map(|byte| format!("{byte:02x}")));
+            sums.push_str(&usher_syntax::hex(sum.as_ref()));
             sums.push_str(&format!("  {name}\n"));
             pad_tar_block(&mut output, length)?;
         }

@@ -37,7 +37,7 @@ impl Secret {
 
     /// The digest as text, by which others recognise a secret that they have.
     pub fn fingerprint(&self) -> String {
-        self.digest().0.iter().map(|byte| format!("{byte:02x}")).collect()
+        usher_syntax::hex(&self.digest().0)
     }
 }
 

@@ -248,7 +248,7 @@ fn corrupt(problem: String) -> io::Error {
 }
 
 fn name_of(key: &str) -> String {
-    Sha256::digest(fold_case(key).as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
+    usher_syntax::hex(&Sha256::digest(fold_case(key).as_bytes()))
 }
 
 fn is_name(name: &str) -> bool {

@@ -97,7 +97,9 @@ fn access_control(settings: &AclSettings) -> String {
 
 fn hash<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> String {
     let digest = parts.into_iter().fold(Sha256::new(), |digest, part| digest.chain_update(part)).finalize();
-    digest.iter().take(HASH_BYTES).map(|byte| format!("{byte:02x}")).collect()
+    let mut hash = usher_syntax::hex(&digest);
+    hash.truncate(2 * HASH_BYTES);
+    hash
 }
 
 fn milliseconds(duration: Duration) -> u64 {

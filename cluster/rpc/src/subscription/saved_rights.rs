@@ -27,6 +27,6 @@ impl SavedRights {
 
 /// The key of a caller's token in the file, from which the secret cannot be recovered.
 pub(super) fn rights_key(secret: &Secret) -> SubscriptionKey {
-    let digest: String = secret.digest().as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+    let digest = usher_syntax::hex(secret.digest().as_bytes());
     SubscriptionKey::Rights(Secret::new(digest))
 }

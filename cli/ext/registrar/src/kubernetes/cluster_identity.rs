@@ -27,7 +27,8 @@ struct AnyObject {
 impl ClusterIdentity {
     /// `server` is the URL and the CA of the API server.
     pub(super) fn new(server: &[String; 2]) -> Self {
-        let hash: String = Sha256::digest(server.join(" ")).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let mut hash = usher_syntax::hex(&Sha256::digest(server.join(" ")));
+        hash.truncate(16);
         Self { of_server: format!("api-{hash}"), uids: Vec::new() }
     }
 
