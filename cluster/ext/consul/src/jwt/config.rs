@@ -121,7 +121,7 @@ fn key(index: usize, pem: &str) -> Result<DecodingKey, String> {
         .or_else(|_| DecodingKey::from_ec_pem(pem))
         .or_else(|_| DecodingKey::from_ed_pem(pem))
         .map_err(|_| wrong("data does not contain any valid RSA, ECDSA, or ED25519 public keys"))?;
-    match (key.family(), key.as_bytes().len()) {
+    match (key.family(), key.try_get_as_bytes().map_or(0, <[u8]>::len)) {
         (AlgorithmFamily::Rsa, length) if length < MIN_RSA_KEY_SIZE => {
             Err(wrong("an RSA key needs at least 2048 bits"))
         }

@@ -119,7 +119,7 @@ fn extensions_that_must_be_understood_are_refused() {
 #[test]
 fn a_public_key_is_no_secret() {
     let claims = json!({"iat": 1_500_000_000, "exp": 4_102_444_800_i64});
-    let secret = EncodingKey::from_secret(known("keys", "ec.pub").as_bytes());
+    let secret = EncodingKey::from_secret(known("keys", "ec.pub").as_bytes()).unwrap();
     let token = jsonwebtoken::encode(&Header::new(Algorithm::HS256), &claims, &secret).unwrap();
     assert!(verify(&own(json!({})), &token, at(TODAY)).is_err());
     assert!(check_config(&own(json!({"JWTSupportedAlgs": ["HS256"]}))).is_err());
