@@ -29,15 +29,16 @@ pub(super) async fn hand_over_when_faulty(context: &LeaderContext, is_reachable:
     let consensus = &context.consensus;
     let connections = ServerConnections::with_short_timeouts(context.node.transport.clone());
     let mut surveyor = VoterSurveyor { consensus, connections, steady_since: BTreeMap::new() };
-    let mut calls_before_fault = None;
+    let mut reachability = Reachability::default();
     loop {
         let next_survey = Instant::now() + SURVEY_INTERVAL;
         let survey = surveyor.survey().await;
-        // If only servers cannot reach it, client agents come here with their renewals, provided that it works.
         let calls = context.node.received_calls.load(Ordering::Relaxed);
-        calls_before_fault.take_if(|_| !consensus.leadership().is_known);
-        calls_before_fault = calls_before_fault.or(Some(calls)).filter(|_| !survey.is_leader_reachable());
-        is_reachable.send_replace(calls_before_fault != Some(calls));
+        is_reachable.send_replace(reachability.observe(
+            survey.is_leader_reachable(),
+            consensus.leadership().is_known,
+            calls,
+        ));
         if let Some((fault, successors)) = survey.find_successors() {
             tracing::warn!(target: "agent.server", "{fault}: transferring leadership");
             if consensus.resign(&successors).await {
@@ -50,6 +51,25 @@ pub(super) async fn hand_over_when_faulty(context: &LeaderContext, is_reachable:
             // The rest of the log's file may last for less than the interval.
             () = consensus.wait_until_disk_full(), if !consensus.is_disk_full() => {}
         }
+    }
+}
+
+/// Whether requests reach this leader. If only servers cannot reach it, client agents come here with their renewals, provided
+/// that it works.
+#[derive(Default)]
+struct Reachability {
+    /// The count of calls from client agents when servers ceased to reach it, or when it last did not work.
+    calls_before_fault: Option<u64>,
+}
+
+impl Reachability {
+    fn observe(&mut self, is_reached_by_servers: bool, works: bool, calls: u64) -> bool {
+        if is_reached_by_servers {
+            self.calls_before_fault = None;
+        } else if self.calls_before_fault.is_none() || !works {
+            self.calls_before_fault = Some(calls);
+        }
+        self.calls_before_fault != Some(calls)
     }
 }
 
@@ -89,6 +109,29 @@ impl VoterSurveyor<'_> {
         match self.connections.call_aside(address, &RpcRequest::Identify, ANSWER_TIME).await {
             Ok(RpcResponse::Identity(identity)) if identity.server.raft_id == raft_id => Some(identity),
             _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_calls_during_the_present_fault_show_that_agents_reach_the_leader() {
+        let mut reachability = Reachability::default();
+        for (step, (by_servers, works, calls, expected)) in [
+            (true, true, 5, true),
+            (false, true, 6, false),
+            (false, true, 7, true),
+            (false, false, 8, false),
+            (true, true, 8, true),
+            (false, true, 9, false),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            assert_eq!(reachability.observe(by_servers, works, calls), expected, "step {step}");
         }
     }
 }

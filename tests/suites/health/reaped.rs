@@ -125,3 +125,31 @@ fn an_instance_of_another_node_at_the_same_address_and_port_ends_the_return() {
         wait_until_registered("returned", false);
     }
 }
+
+#[test]
+fn a_token_that_may_only_read_changes_no_service_in_any_state() {
+    let root = "11111111-1111-4111-8111-111111111111";
+    let tokens = json!({"initial_management": root, "default": root});
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
+    let agent = AgentBuilder::dev().config(json!({"acl": acl})).start();
+    let rules =
+        ["service", "node", "agent"].map(|kind| format!("{kind}_prefix \"\" {{ policy = \"read\" }}\n")).concat();
+    agent.put_ok("/v1/acl/policy", &json!({"Name": "reader", "Rules": rules}));
+    let token = agent.put("/v1/acl/token", &json!({"Policies": [{"Name": "reader"}]})).json();
+    let reader = token["SecretID"].as_str().unwrap();
+
+    let lasting = json!({"Name": "live", "Lease": "1h", "Check": {"CheckID": "live-check", "TTL": "1h"}});
+    agent.put_ok("/v1/agent/service/register", &lasting);
+    agent.put_ok("/v1/agent/service/register", &short_lived("reaped", "", 80));
+    is_gone(&agent, "reaped");
+    for name in ["live", "reaped"] {
+        let of_check =
+            ["pass", "warn", "fail", "update", "deregister"].map(|verb| format!("check/{verb}/{name}-check"));
+        let of_service = ["maintenance", "drain", "renew", "deregister"].map(|verb| format!("service/{verb}/{name}"));
+        for path in of_check.iter().chain(&of_service) {
+            let response =
+                agent.put(&format!("/v1/agent/{path}?enable=true&token={reader}"), &json!({"Status": "passing"}));
+            assert_eq!(response.status, 403, "{path}: {}", response.text());
+        }
+    }
+}

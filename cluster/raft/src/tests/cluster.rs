@@ -308,6 +308,26 @@ async fn another_leads_when_the_leader_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn servers_that_have_handed_over_lead_again_when_they_are_needed() {
+    let mut cluster = Cluster::found(3, false).await;
+    let mut former_leaders = std::collections::BTreeSet::new();
+    while former_leaders.len() < 3 {
+        let leader = cluster.hosts[cluster.leader().await].consensus();
+        former_leaders.insert(leader.raft_id());
+        let ids = cluster.hosts.iter().map(|host| host.consensus().raft_id());
+        let fresh: Vec<u64> = ids.filter(|id| !former_leaders.contains(id)).collect();
+        // The last one has nobody to hand over to, and goes on leading.
+        leader.transfer_leadership_to(&fresh).await;
+    }
+    cluster.register(0..5).await;
+    let leader = cluster.leader().await;
+    cluster.hosts.remove(leader).stop().await;
+    cluster.register(5..10).await;
+    cluster.all_show(0..10).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn all_come_back_after_all_were_stopped() {
     let mut cluster = Cluster::found(3, true).await;
     cluster.register(0..20).await;

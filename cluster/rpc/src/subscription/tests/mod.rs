@@ -496,6 +496,25 @@ async fn random_names_do_not_evict_used_subscriptions() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_list_of_names_outlasts_a_full_cache() {
+    let cluster = Cluster::default();
+    let server = cluster.add(1);
+    let names = Vec::from_iter((0..4200).map(|number| format!("n{number}")));
+    for node in &names {
+        server.register(node, "web");
+    }
+    let client = Client::of(cluster);
+    client.cache.subscribe(SubscriptionKey::Services).await.unwrap();
+    tokio::time::advance(Duration::from_secs(1)).await;
+    for node in &names {
+        client.cache.subscribe(SubscriptionKey::node(node)).await.unwrap();
+    }
+    assert!(client.cache.subscription_count() <= 4096);
+    assert!(client.cache.age(&SubscriptionKey::Services).is_some());
+    client.end().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn subscriptions_with_a_waiting_reader_are_not_evicted() {
     let cluster = Cluster::default();
     cluster.add(1);
