@@ -117,7 +117,7 @@ pub enum AsyncLookup {
     FollowAlias(Vec<u8>),
     /// Resolve the addresses of these names (labels), each with its qtype.
     ResolveNames(Vec<(Vec<u8>, u16)>),
-    /// The same for names of nodes that instances have registered. If such a lookup fails, the node's address is returned.
+    /// The same for names of nodes that instances have registered. Without an address, the node's is returned.
     ResolveNodeNames(Vec<(Vec<u8>, u16)>),
 }
 

@@ -29,6 +29,7 @@ use usher_dns_core::{
 
 use super::{
     answer_snapshot::LookupProgress,
+    node_names::MAX_GLUE_WAIT,
     pipeline::{ClientQuery, cut_off_failure, publish_all_counts},
     server_state::DnsServerState,
     signed_request::VerifiedRequest,
@@ -45,10 +46,6 @@ const MAX_NAMES: usize = 32;
 const MAX_ROUNDS: usize = 24;
 /// Maximum number of these that resolve external names.
 const MAX_NAME_ROUNDS: usize = 4;
-/// Maximum wait for the addresses of SRV targets, which clients can look up themselves. A nearby resolver responds in it.
-const MAX_GLUE_WAIT: Duration = Duration::from_millis(50);
-/// Maximum wait for the addresses of a node's name, before it counts as having none. It lets a second resolver respond.
-const MAX_NODE_NAME_WAIT: Duration = Duration::from_secs(3);
 
 /// Does the lookup, for which the caller has a permit. Returns the response, which is empty if there is to be none.
 pub(super) async fn run(query: ClientQuery<'_>, lookup: AsyncLookup) -> Vec<u8> {
@@ -304,63 +301,45 @@ impl<'q> LookupRounds<'q> {
 
     async fn resolve_aliases(&mut self, mut names: Vec<(Vec<u8>, u16)>) {
         names.retain(|name| self.resolved_names.len() < MAX_NAMES && self.resolved_names.insert(name.clone()));
-        if self.qtype() == Some(rtype::SRV) && self.with_context(|context| context.config.policy.is_rfc_mode()) {
-            return self.resolve_glue(names).await;
-        }
+        let is_glue =
+            self.qtype() == Some(rtype::SRV) && self.with_context(|context| context.config.policy.is_rfc_mode());
         let wants_recursion = read_u16(self.query.packet, 2).is_some_and(|flags| flags & flag::RD != 0);
         let state = self.query.state;
-        // Without recursion the alias alone is an answer.
-        let max_wait = |name: &[u8]| {
-            if wants_recursion && state.recursors_of_host(name).is_some() { MAX_TIME } else { MAX_OPTIONAL_WAIT }
-        };
-        self.resolve_or_fail(names, max_wait).await;
+        let lookups = names.into_iter().map(async |(name, qtype)| {
+            let max_wait = if is_glue {
+                MAX_GLUE_WAIT
+            } else if wants_recursion && state.recursors_of_host(&name).is_some() {
+                MAX_TIME
+            } else {
+                // Without recursion the alias alone is an answer.
+                MAX_OPTIONAL_WAIT
+            };
+            // After a timeout the query continues, and its reply is cached for the next client.
+            (timeout(max_wait, resolvers_of(state, &name).resolve_host(&name, qtype)).await, name, qtype)
+        });
+        self.name_rounds += 1;
+        let external_names = &mut self.progress.external_names;
+        for (found, name, qtype) in join_all(lookups).await {
+            match found {
+                Ok((code, records)) => external_names.add_with_rcode(&name, qtype, code, records),
+                Err(_) if is_glue => external_names.set_complete(),
+                Err(_) => external_names.add_with_rcode(&name, qtype, rcode::SERVFAIL, Vec::new()),
+            }
+        }
     }
 
     async fn resolve_node_names(&mut self, names: Vec<(Vec<u8>, u16)>) {
-        if !self.needs_targets && !matches!(self.qtype(), Some(rtype::A | rtype::AAAA | rtype::ANY)) {
-            return self.resolve_glue(names).await;
-        }
+        let is_glue = !self.needs_targets && !matches!(self.qtype(), Some(rtype::A | rtype::AAAA | rtype::ANY));
         let state = self.query.state;
-        let max_wait = |name: &[u8]| {
-            if resolvers_of(state, name).are_silent_for(name) { Duration::ZERO } else { MAX_NODE_NAME_WAIT }
-        };
-        self.resolve_or_fail(names, max_wait).await;
-    }
-
-    /// Resolves names for the additional section. Those that take longer stay unknown, and end the lookups.
-    async fn resolve_glue(&mut self, names: Vec<(Vec<u8>, u16)>) {
-        if !self.resolve_names(names, |_| MAX_GLUE_WAIT).await.is_empty() {
-            self.progress.external_names.set_complete();
-        }
-    }
-
-    /// Resolves names. Those that take longer than `max_wait` have failed.
-    async fn resolve_or_fail(&mut self, names: Vec<(Vec<u8>, u16)>, max_wait: impl Fn(&[u8]) -> Duration) {
-        for (name, qtype) in self.resolve_names(names, max_wait).await {
-            self.progress.external_names.add_with_rcode(&name, qtype, rcode::SERVFAIL, Vec::new());
-        }
-    }
-
-    /// Returns the names that have timed out. Their queries continue, and the replies are cached for the next client.
-    async fn resolve_names(
-        &mut self,
-        names: Vec<(Vec<u8>, u16)>,
-        max_wait: impl Fn(&[u8]) -> Duration,
-    ) -> Vec<(Vec<u8>, u16)> {
+        let lookups =
+            names.iter().map(|question| state.node_names.resolve(resolvers_of(state, &question.0), question, is_glue));
         self.name_rounds += 1;
-        let state = self.query.state;
-        let lookups = names.into_iter().map(|(name, qtype)| {
-            let (resolvers, max_wait) = (resolvers_of(state, &name), max_wait(&name));
-            async move { (timeout(max_wait, resolvers.resolve_host(&name, qtype)).await, name, qtype) }
-        });
-        let mut late = Vec::new();
-        for (found, name, qtype) in join_all(lookups).await {
+        for ((name, qtype), found) in names.iter().zip(join_all(lookups).await) {
             match found {
-                Ok((code, records)) => self.progress.external_names.add_with_rcode(&name, qtype, code, records),
-                Err(_) => late.push((name, qtype)),
+                Some(records) => self.progress.external_names.add(name, *qtype, records),
+                None => self.progress.external_names.set_complete(),
             }
         }
-        late
     }
 }
 

@@ -36,6 +36,7 @@ use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 
 use super::{
     answer_snapshot::{AclSnapshot, AnswerSnapshot, LookupProgress},
+    node_names::NodeNames,
     query_log::QueryLog,
     remote_datacenter::RemoteSources,
     secondaries::{SecondaryTable, has_version},
@@ -82,6 +83,7 @@ pub(crate) struct DnsServerState {
     recursors: ArcSwap<Recursors>,
     /// This host's own resolvers, for host names in the catalog without a recursor.
     host_resolvers: ArcSwap<Recursors>,
+    pub(super) node_names: NodeNames,
     listening: Vec<SocketAddr>,
     /// The secret of cookies if none is configured: random for each process.
     cookie_secret: [u8; 16],
@@ -149,6 +151,7 @@ impl DnsServerState {
             listening: listening.to_vec(),
             cookie_secret,
             runtime,
+            node_names: NodeNames::default(),
             no_progress: LookupProgress::default(),
             lookup_responder: Responder::new(0).into(),
             server_lookups: Arc::new(Semaphore::new(MAX_LOOKUPS as usize)),

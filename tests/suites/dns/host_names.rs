@@ -1,6 +1,14 @@
 //! Registered host names, and the resolvers that find their addresses.
 
-use hickory_proto::{op::ResponseCode, rr::Record};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use hickory_proto::{
+    op::{Message, ResponseCode},
+    rr::{RData, Record, RecordType},
+};
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
@@ -113,5 +121,63 @@ fn the_name_of_a_node_has_the_nodes_address_if_its_lookup_fails() {
         let agent = AgentBuilder::dev().config(settings).start();
         register_at_node_name(&agent, "app1.example", "10.0.0.1");
         assert_eq!(addresses(&agent.dns("web.service.consul A").answers), ["10.0.0.1"]);
+    }
+}
+
+/// A resolver with the address 192.0.2.1 for every name, which responds until the flag is set.
+fn resolver_with_switch(ttl: u32) -> (DnsBackend, Arc<AtomicBool>) {
+    let is_silent = Arc::new(AtomicBool::new(false));
+    let switch = is_silent.clone();
+    let resolver = DnsBackend::scripted(move |query| {
+        let query = Message::from_vec(&query.packet).ok().filter(|_| !is_silent.load(Ordering::Relaxed))?;
+        let mut reply = Message::response(query.metadata.id, query.metadata.op_code);
+        let question = query.queries.first()?;
+        if question.query_type() == RecordType::A {
+            let address = RData::A(std::net::Ipv4Addr::new(192, 0, 2, 1).into());
+            reply.add_answer(Record::from_rdata(question.name().clone(), ttl, address));
+        }
+        reply.add_query(question.clone()).to_vec().ok()
+    });
+    (resolver, switch)
+}
+
+#[test]
+fn the_name_of_a_node_keeps_its_addresses_while_the_resolver_is_silent() {
+    let (resolver, is_silent) = resolver_with_switch(0);
+    let [settings, _] = settings_with(&resolver, "1s");
+    let agent = AgentBuilder::dev().config(settings).start();
+    register_at_node_name(&agent, "app1.example", "10.0.0.1");
+    let answer = || addresses(&agent.dns("web.service.consul A").answers);
+    eventually("the name's address", || Some(answer()).filter(|found| *found == ["192.0.2.1"]).ok_or(()));
+    is_silent.store(true, Ordering::Relaxed);
+    for _ in 0..2 {
+        assert_eq!(answer(), ["192.0.2.1"]);
+        assert!(!addresses(&agent.dns("web.service.consul SRV").additionals).contains(&"10.0.0.1".to_owned()));
+    }
+}
+
+#[test]
+fn an_address_of_a_nodes_name_has_the_shorter_of_both_ttls() {
+    for (of_service, of_name, expected) in [("10s", 3600, 10..=10), ("1h", 600, 1..=600)] {
+        let (resolver, _) = resolver_with_switch(of_name);
+        let [settings, _] = settings_with(&resolver, "1m");
+        let ttl = json!({"dns_config": {"service_ttl": {"*": of_service}}});
+        let agent = AgentBuilder::dev().config(settings).config(ttl).start();
+        register_at_node_name(&agent, "app1.example", "10.0.0.1");
+        let record = eventually("the name's address", || {
+            let answers = agent.dns("web.service.consul A").answers;
+            if addresses(&answers) == ["192.0.2.1"] { Ok(answers[0].clone()) } else { Err(answers) }
+        });
+        assert!(expected.contains(&record.ttl), "{record}");
+    }
+}
+
+#[test]
+fn a_single_label_has_its_nodes_address_in_srv_answers_while_its_lookup_is_pending() {
+    let resolver = DnsBackend::scripted(|_| None);
+    for settings in settings_with(&resolver, "1m") {
+        let agent = AgentBuilder::dev().config(settings).start();
+        register_at_node_name(&agent, "app1", "10.0.0.1");
+        assert_eq!(addresses(&agent.dns("web.service.consul SRV").additionals), ["10.0.0.1"]);
     }
 }

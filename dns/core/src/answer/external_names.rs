@@ -151,6 +151,13 @@ impl ExternalRecord {
         }
     }
 
+    /// Whether it is an address for other hosts. The resolver of a host may have some for its own name that lead nowhere.
+    pub fn is_usable(&self) -> bool {
+        let Some(address) = self.address().map(|address| address.to_canonical()) else { return false };
+        let is_link_local = matches!(address, IpAddr::V6(address) if address.is_unicast_link_local());
+        !address.is_loopback() && !address.is_unspecified() && !is_link_local
+    }
+
     pub(super) fn is_loopback(&self) -> bool {
         self.address().is_some_and(|address| address.to_canonical().is_loopback())
     }

@@ -101,8 +101,8 @@ impl HostAddresses<'_> {
             Self::Resolved(records) => (records, [None; 2]),
             Self::OfNode(addresses) => ([&[][..]; 2], addresses),
         };
-        let resolved = records.into_iter().flatten().filter_map(ExternalRecord::address);
-        resolved.filter(|address| is_usable(*address)).chain(of_node.into_iter().flatten())
+        let resolved = records.into_iter().flatten().filter(|record| record.is_usable());
+        resolved.filter_map(ExternalRecord::address).chain(of_node.into_iter().flatten())
     }
 
     /// The shortest TTL of the external records.
@@ -110,11 +110,4 @@ impl HostAddresses<'_> {
         let Self::Resolved(records) = self else { return None };
         records.into_iter().flatten().map(|record| record.ttl).min()
     }
-}
-
-/// The resolver of a host may have addresses for its own name that lead nowhere from other hosts.
-fn is_usable(address: IpAddr) -> bool {
-    let address = address.to_canonical();
-    let is_link_local = matches!(address, IpAddr::V6(address) if address.is_unicast_link_local());
-    !address.is_loopback() && !address.is_unspecified() && !is_link_local
 }
