@@ -59,7 +59,7 @@ pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>, written:
     {
         match own.service(&known.id).filter(|service| has_endpoint_of(service, known)) {
             None => _ = unusable.insert(&known.id),
-            Some(service) if service.tags != known.tags && !service.enable_tag_override => {
+            Some(service) if is_retagged(service, known) => {
                 retagged.insert(known.id.as_str());
             }
             Some(_) => {}
@@ -77,14 +77,18 @@ pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>, written:
     }
 }
 
-/// The services of which the `own` node has a healthy instance that others do not know as healthy: it is new, or critical in
-/// the catalog. Without the `copied` entry, those that the catalog has accepted are taken for healthy.
+/// The services of which the `own` node has a healthy instance that others do not know as such: it is new, has new tags, or is
+/// critical in the catalog. Without the `copied` entry, those that the catalog has accepted are taken for healthy.
 pub(super) fn find_recovered(own: &NodeEntry, copied: Option<&NodeEntry>, written: &[Arc<Service>]) -> InstanceSet {
-    let is_known_as_healthy = |service: &Service| match copied {
-        Some(entry) => {
-            entry.service(&service.id).is_some() && checks_of(entry, service).all(|it| !it.counts_as_critical())
+    let is_known_as_healthy = |service: &Service| {
+        let is_same = |known: &Arc<Service>| known.id == service.id && !is_retagged(service, known);
+        match copied {
+            Some(entry) => {
+                entry.service(&service.id).is_some_and(is_same)
+                    && checks_of(entry, service).all(|it| !it.counts_as_critical())
+            }
+            None => written.iter().any(is_same),
         }
-        None => written.iter().any(|known| known.id == service.id),
     };
     let is_healthy = |service: &Service| checks_of(own, service).all(|check| check.status != HealthStatus::Critical);
     let recovered = own.services.iter().filter(|service| is_healthy(service) && !is_known_as_healthy(service));
@@ -104,6 +108,10 @@ fn find_doubtful(own: &NodeEntry, max: usize) -> InstanceSet {
         return InstanceSet::all();
     }
     InstanceSet::of(own.services.iter().map(|service| service.id.as_str()).filter(|id| is_doubtful(id)).take(max))
+}
+
+fn is_retagged(service: &Service, known: &Service) -> bool {
+    service.tags != known.tags && !service.enable_tag_override
 }
 
 fn has_endpoint_of(service: &Service, other: &Service) -> bool {
@@ -142,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_has_recovered_if_a_healthy_instance_is_new_or_critical_in_the_catalog() {
+    fn a_service_has_recovered_if_a_healthy_instance_is_new_retagged_or_critical_in_the_catalog() {
         let passing = node(&[("a", 1, "")]);
         let check =
             Check { id: "c".into(), service_id: "a".into(), status: HealthStatus::Critical, ..Check::default() };
@@ -151,6 +159,9 @@ mod tests {
         let cases = [(&passing, &failing), (&passing, &empty), (&passing, &passing), (&failing, &empty)];
         let listed = cases.map(|(own, copied)| find_recovered(own, Some(copied), &[]).contains("db"));
         assert_eq!(listed, [true, true, false, false]);
+        let promoted = node(&[("a", 1, "primary")]);
+        assert!(find_recovered(&promoted, Some(&passing), &[]).contains("db"));
+        assert!(find_recovered(&promoted, None, &Vec::from_iter(passing.services.iter().cloned())).contains("db"));
     }
 
     #[test]
