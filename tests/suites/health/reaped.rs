@@ -153,3 +153,44 @@ fn a_token_that_may_only_read_changes_no_service_in_any_state() {
         }
     }
 }
+
+#[test]
+fn a_return_lasts_beside_instances_that_have_taken_nothing() {
+    let agent = AgentBuilder::dev().start();
+    let elsewhere = |node: &str, name: &str, address: &str| {
+        let service = json!({"Service": name, "Address": address, "Port": 80});
+        agent.put_ok("/v1/catalog/register", &json!({"Node": node, "Address": "10.0.3.1", "Service": service}));
+    };
+    let sibling = json!({"Name": "sibling", "Address": "10.0.1.1", "Port": 80});
+    agent.put_ok("/v1/agent/service/register", &sibling);
+    elsewhere("a", "earlier", "10.0.1.2");
+    let services = [("shared", "10.0.1.1"), ("later", "10.0.1.2"), ("virtual", "10.0.1.3"), ("local", "127.0.0.1")];
+    for (name, address) in services {
+        let mut service = short_lived(name, address, 80);
+        service["Check"]["Status"] = json!("passing");
+        agent.put_ok("/v1/agent/service/register", &service);
+        report(&agent, name, "pass", "");
+        report(&agent, name, "fail", "");
+    }
+    services.iter().for_each(|(name, _)| is_gone(&agent, name));
+    agent.put_ok("/v1/agent/service/register", &sibling);
+    elsewhere("b", "virtual", "10.0.1.3");
+    elsewhere("c", "other", "127.0.0.1");
+    for (name, _) in services {
+        report(&agent, name, "pass", "");
+        eventually(name, || agent.get("/v1/agent/services").json().get(name).map(drop).ok_or(()));
+    }
+}
+
+#[test]
+fn a_service_that_registers_again_after_its_return_stays() {
+    let agent = AgentBuilder::dev().start();
+    agent.put_ok("/v1/agent/service/register", &short_lived("web", "", 80));
+    is_gone(&agent, "web");
+    report(&agent, "web", "pass", "");
+    answered(&agent, "web");
+    for name in ["web", "metrics"] {
+        agent.put_ok("/v1/agent/service/register", &json!({"Name": name, "Port": 80}));
+    }
+    assert!(agent.get("/v1/agent/services").json()["web"].is_object());
+}

@@ -50,7 +50,7 @@ use usher_probe::{CheckOutcome, CompletedCheck};
 use self::{
     inheritance::Downtime,
     outage_failures::OutageFailures,
-    reaper::Reaper,
+    reaper::{LastPass, Reaper},
     result_file::{ResultSaver, SavedResult},
     ttl_deadlines::TtlDeadlines,
     unserved_reads::UnservedReads,
@@ -304,7 +304,12 @@ impl HealthShared {
             return None;
         }
         if status != HealthStatus::Critical {
-            timers.reaper.on_pass(key, spec, registrations.registration_count());
+            let catalog_index = self.local.catalog().load().applied_index();
+            timers.reaper.on_pass(
+                key,
+                spec,
+                LastPass { registration_count: registrations.registration_count(), catalog_index },
+            );
         }
         self.track_critical(timers, key, spec, if failed_in_outage { &HealthStatus::Passing } else { &status });
         let has_failed = status == HealthStatus::Critical && self.local.latest(key).is_some_and(|(it, _)| it != status);

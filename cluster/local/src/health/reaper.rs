@@ -15,8 +15,15 @@ const RETURN_TIME: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(super) struct Reaper {
     due: DeadlineQueue<CheckId>,
-    /// The agent's count of registrations when each check that may deregister its service last passed.
-    passed_at: HashMap<CheckId, u64>,
+    /// For each check that may deregister its service.
+    last_passes: HashMap<CheckId, LastPass>,
+}
+
+/// What was registered when a check last passed. Those instances have not taken its address and port.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LastPass {
+    pub(super) registration_count: u64,
+    pub(super) catalog_index: u64,
 }
 
 impl Reaper {
@@ -37,19 +44,19 @@ impl Reaper {
         }
     }
 
-    pub(super) fn on_pass(&mut self, key: &CheckId, spec: &CheckSpec, registration_count: u64) {
+    pub(super) fn on_pass(&mut self, key: &CheckId, spec: &CheckSpec, pass: LastPass) {
         if reap_after(spec, Duration::ZERO).is_some() {
-            self.passed_at.insert(key.clone(), registration_count);
+            self.last_passes.insert(key.clone(), pass);
         }
     }
 
-    pub(super) fn passed_at(&self, key: &CheckId) -> Option<u64> {
-        self.passed_at.get(key).copied()
+    pub(super) fn last_pass(&self, key: &CheckId) -> Option<LastPass> {
+        self.last_passes.get(key).copied()
     }
 
     /// Removes a check.
     pub(super) fn remove(&mut self, key: &CheckId) {
-        self.passed_at.remove(key);
+        self.last_passes.remove(key);
         self.due.remove(key);
     }
 

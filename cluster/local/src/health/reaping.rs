@@ -30,7 +30,7 @@ pub(super) async fn deregister(shared: Arc<HealthShared>, key: CheckId, spec: Ar
 
 async fn deregister_and_expire(shared: &HealthShared, key: &CheckId, spec: &Arc<CheckSpec>) -> Result<(), LocalError> {
     let kept_until = reaper::time_to_return(spec, shared.options.deregister_min).map(|time| Instant::now() + time);
-    let passed_at = shared.timers.lock().reaper.passed_at(key);
+    let passed_at = shared.timers.lock().reaper.last_pass(key).map(|pass| pass.registration_count);
     if shared.local.reap(key, spec, kept_until.map(|until| ReturnTerms { until, passed_at })).await? {
         tracing::info!(
             target: "agent",
@@ -60,12 +60,13 @@ async fn revive_and_review(shared: &HealthShared, result: CheckResult) -> Result
     let spec = result.spec.clone();
     let service = &spec.service_id;
     let final_at = Instant::now() + PROBATION_TIME;
-    if !shared.local.review_return(service).await? || !shared.local.revive(result, final_at).await? {
+    let passed_index = shared.timers.lock().reaper.last_pass(&spec.id).map_or(0, |pass| pass.catalog_index);
+    if !shared.local.review_return(service, passed_index).await? || !shared.local.revive(result, final_at).await? {
         return Ok(());
     }
     shared.result_saver.mark_changed(&spec.id);
     tracing::info!(target: "agent", %service, check = %spec.id, "Check has recovered; registered service again");
-    while Instant::now() < final_at && shared.local.review_return(service).await? {
+    while Instant::now() < final_at && shared.local.review_return(service, passed_index).await? {
         sleep(REVIEW_INTERVAL).await;
     }
     shared.local.expire_reaped(service).await

@@ -168,7 +168,7 @@ struct LocalService {
     declares_draining: bool,
     /// Ids of its checks.
     checks: Vec<CheckId>,
-    /// The count of registrations at its last one; 0 if that was before the start.
+    /// The count of registrations when it got its endpoint; 0 if that was before the start.
     registration_number: u64,
 }
 
@@ -395,8 +395,9 @@ impl RegistrationTable {
         first_result: Option<&Check>,
         effect: &mut OperationEffect,
     ) {
+        let former = self.service(&definition.effective_id()).cloned();
         let key = self.put_service(definition, source, effect);
-        self.claim_endpoint(&key, effect);
+        self.claim_endpoint(&key, former.as_deref(), effect);
         let specs = from_definition::checks(definition);
         if replace {
             let declared: HashSet<CheckId> = specs.iter().map(|spec| spec.id.clone()).collect();
