@@ -53,6 +53,12 @@ impl QueryOptions {
         Ok(query)
     }
 
+    /// The lag up to which a follower answers. A short one must not move all blocking queries to the leader, where they would
+    /// stay.
+    fn max_lag(self, rpc_hold: Duration) -> Duration {
+        if self.index == 0 { MAX_LAG } else { self.wait.min(rpc_hold).max(MAX_LAG) }
+    }
+
     /// Parses the parameters common to all reads. The error texts are Consul's.
     fn parse(params: &QueryParams, cache_control: &str, options: &Options) -> Result<Self, ApiError> {
         let (index, wait) = blocking(params, options)?;
@@ -131,9 +137,7 @@ pub async fn read<T>(
     let query = QueryOptions::of(cx)?;
     let datacenter = cx.datacenter().map_err(|error| ApiError::from(error).with_read_headers())?;
     if cx.subscription.is_none() {
-        // A short lag must not move all blocking queries to the leader, where they would stay.
-        let blocking_time = if query.index > 0 { query.wait } else { Duration::ZERO };
-        let max_lag = blocking_time.min(datacenter.agent().options().rpc_hold).max(MAX_LAG);
+        let max_lag = query.max_lag(datacenter.agent().options().rpc_hold);
         ensure_consistency_within(datacenter, query.consistency, max_lag).await.map_err(ApiError::with_read_headers)?;
     }
 
@@ -354,6 +358,15 @@ mod tests {
         ] {
             let options = parse(query).unwrap();
             assert_eq!((options.index, options.wait), (index, Duration::from_secs(seconds)), "{query}");
+        }
+    }
+
+    #[test]
+    fn only_a_blocking_query_waits_long_for_a_follower() {
+        for (query, seconds) in
+            [("", 1), ("wait=5s", 1), ("index=5", 7), ("index=5&wait=3s", 3), ("index=5&wait=1ms", 1)]
+        {
+            assert_eq!(parse(query).unwrap().max_lag(Duration::from_secs(7)).as_secs(), seconds, "{query}");
         }
     }
 

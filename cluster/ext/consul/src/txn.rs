@@ -99,8 +99,7 @@ async fn read(
     operations: Vec<TxnOp>,
 ) -> Result<CommandOutcome, ApiError> {
     let options = QueryOptions::of(cx)?;
-    if datacenter.agent().is_server() {
-        query::ensure_consistency(datacenter, options.consistency).await?;
+    if is_readable_here(datacenter, options.consistency).await? {
         let state = datacenter.catalog().load();
         let command = Command::Transaction(operations);
         match cx.authorizer.authorize_command(&command, &state) {
@@ -117,8 +116,19 @@ async fn read(
             found
         }));
     }
-    // A client agent has no keys. Reads through the Raft log are atomic, too.
+    // Reads through the Raft log are atomic, too.
     Ok(datacenter.write(Command::Transaction(operations)).await?.outcome)
+}
+
+/// A client agent has no keys, and a follower that lags has old ones.
+async fn is_readable_here(datacenter: &Datacenter, consistency: Consistency) -> Result<bool, ApiError> {
+    if !datacenter.agent().is_server() {
+        return Ok(false);
+    }
+    match query::ensure_consistency(datacenter, consistency).await {
+        Err(error) if error.needs_leader => Ok(false),
+        result => result.map(|()| true),
+    }
 }
 
 /// A node without a datacenter belongs to this one.

@@ -105,6 +105,8 @@ fn a_follower_that_catches_up_keeps_working() {
     for path in ["/v1/kv/last?raw", "/v1/kv/last?raw&consistent", "/v1/kv/last?raw&index=1&wait=1s"] {
         assert_eq!(follower.json(path), 1, "{path}");
     }
+    let read = follower.send("PUT", "/v1/txn", &json!([{"KV": {"Verb": "get", "Key": "last"}}]));
+    assert_eq!(read["Results"][0]["KV"]["Key"], "last");
     assert_eq!(follower.cli(&["lock", "job", "true"]).code, 0);
     assert!(follower.cli(&["services", "traffic", "web", "typo=10"]).err().contains("typo"));
 
