@@ -257,10 +257,14 @@ fn a_selection_in_use_that_has_lost_its_last_instance_is_critical() {
     assert_eq!(agent.dns_answers("primary.web.service.consul A").len(), 1);
     ["cache", "db", "mail"].iter().for_each(|id| report(&agent, id, "critical", ""));
     agent.put_ok("/v1/agent/service/deregister/web", &Value::Null);
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "alone", "Port": 80}));
+    assert_eq!(agent.dns_answers("alone.service.consul A").len(), 1);
+    agent.put_ok("/v1/agent/service/deregister/alone", &Value::Null);
 
-    let expected = ["main-db.query", "main-mail.query", "primary.cache.service", "primary.web.service"];
+    let expected =
+        ["alone.service", "main-db.query", "main-mail.query", "primary.cache.service", "primary.web.service"];
     eventually("each selection is a problem", || {
-        for name in ["main-db.query", "primary.web.service", "typo.web.service"] {
+        for name in ["main-db.query", "primary.web.service", "typo.web.service", "alone.service", "typo.service"] {
             agent.dns(&format!("{name}.consul A"));
         }
         agent.get("/v1/query/main-mail/execute");

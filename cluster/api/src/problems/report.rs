@@ -55,6 +55,7 @@ pub(super) fn find_with_labels(facts: &ClusterFacts<'_>) -> (StatusReport, Vec<V
         selections::examine(facts, service, &mut groups);
         traffic::examine(service, &mut groups);
     }
+    selections::examine_removed(facts, &mut groups);
     for entry in &nodes {
         if facts.may_read_node(&entry.node.name) && hosts.state(&entry.node.name) != Some(HostState::Failed) {
             examine_node(entry, &hosts, &mut groups);

@@ -1,10 +1,11 @@
-//! Selections of a service, by tags or by a prepared query, that have lost their last instance while the service has others.
-//! Pure.
+//! Selections of a service, by tags or by a prepared query, that have lost their last instance while the service has others,
+//! and the names of services that have lost all. Pure.
 //!
 //! The tag of a standby or a canary may well have no healthy instance, so only names that clients use count. Forwards and
 //! executions of prepared queries are reported under their DNS names.
 
 use usher_catalog::{Lookup, ServiceInstance, in_service::ExclusionReason, prepared_query::ServiceQuery};
+use usher_http::context::ItemPermission;
 use usher_model::{
     ServiceName,
     api::{ProblemKind, ProblemSeverity},
@@ -40,6 +41,22 @@ pub(super) fn examine<'a>(facts: &ClusterFacts<'_>, service: &JudgedService<'a>,
     group.services.insert(service.name);
     for instance in failed.into_iter().flatten() {
         group.add_instance(service.name, instance);
+    }
+}
+
+/// Reports the services whose last instance was removed, while clients still use them.
+pub(super) fn examine_removed<'a>(facts: &'a ClusterFacts<'_>, groups: &mut ProblemGroups<'a>) {
+    for (service, names) in &*facts.failed_names {
+        let lost: Vec<_> =
+            names.iter().filter(|name| name.was_answered).map(|name| name.text.trim_end_matches('.')).collect();
+        if lost.is_empty() || !facts.state.service_entry(service).is_absent() {
+            continue;
+        }
+        if facts.caller.may_read(ItemPermission::service(service)) {
+            let group =
+                groups.entry(ProblemSeverity::Critical, ProblemKind::FailedTag, service, &listed(lost.into_iter()));
+            group.services.insert(service);
+        }
     }
 }
 

@@ -134,3 +134,13 @@ fn a_full_table_drops_the_oldest_reports() {
     let reports = table.reports_at(minute(6));
     assert_eq!(reports.iter().map(|report| report.node()).collect::<Vec<_>>(), ["2", "3", "4", "5"]);
 }
+
+#[test]
+fn a_failed_name_has_lost_its_instances_only_if_some_node_has_answered_it() {
+    let table = QueryReportTable::default();
+    insert(&table, "a", &[("lost.db", 2, Answered)], minute(0));
+    insert(&table, "b", &[("lost.db", 3, QueryOutcome::Failed), ("typo.db", 3, QueryOutcome::Failed)], minute(0));
+    let failed = failed_names(&table.reports_at(minute(1)), minute(0));
+    let names: Vec<_> = failed.values().flatten().map(|name| (name.text.as_str(), name.was_answered)).collect();
+    assert_eq!(names, [("lost.db", true), ("typo.db", false)]);
+}
