@@ -125,6 +125,24 @@ mod tests {
 
     use super::*;
 
+    #[tokio::test]
+    async fn a_query_that_is_lost_is_sent_again() {
+        let server = tokio::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let address = server.local_addr().unwrap();
+        let responding = async {
+            let mut packet = [0; 512];
+            server.recv_from(&mut packet).await.unwrap();
+            let (length, client) = server.recv_from(&mut packet).await.unwrap();
+            let reply = Message::from_vec(&packet[..length]).unwrap().into_response();
+            server.send_to(&reply.to_vec().unwrap(), client).await.unwrap();
+            std::future::pending().await
+        };
+        tokio::select! {
+            reply = query(address, "web.service.consul", RecordType::A) => assert!(reply.is_ok(), "{reply:?}"),
+            () = responding => {}
+        }
+    }
+
     #[test]
     fn the_agent_is_queried_where_it_listens() {
         let address = |settings: Value| dns_address(&settings, [10, 0, 0, 5].into()).map(|it| it.to_string());

@@ -78,19 +78,14 @@ impl DnsQuerier {
     /// Asks over `transport`, and over TCP after a truncated datagram (RFC 7766 5). Each of these may take `limit`.
     pub async fn ask(self, transport: QueryTransport, query: &[u8], limit: Duration) -> Result<Vec<u8>, ExchangeError> {
         let reply = timeout(limit, self.ask_only(transport, query)).await.map_err(|_| ExchangeError::Timeout(limit))?;
-        let mut reply = reply?;
+        let reply = reply?;
         if transport == QueryTransport::Tcp {
             return Ok(reply);
         }
-        if reply.len() > MAX_DATAGRAM_BYTES {
-            reply = reply::truncated(&reply).ok_or_else(mismatch)?;
-        }
-        if !reply::is_truncated(&reply) {
-            return Ok(reply);
-        }
+        let Some(reply) = reply::truncated(query, &reply, MAX_DATAGRAM_BYTES) else { return Ok(reply) };
         let source = match timeout(limit, self.ask_over_tcp(query)).await {
             Ok(Ok(complete)) if is_answer(&complete) => return Ok(complete),
-            Ok(Ok(_)) => io::Error::other("the server responds with an error"),
+            Ok(Ok(failure)) => io::Error::other(reply::code_name(&failure)),
             Ok(Err(error)) => error,
             Err(_) => io::ErrorKind::TimedOut.into(),
         };
@@ -188,9 +183,25 @@ mod tests {
     #[tokio::test]
     async fn only_an_answer_over_tcp_replaces_a_truncated_one() {
         assert_eq!(ask_with_tcp_reply(reply(RESPONSE, 0)).await.unwrap(), reply(RESPONSE, 0));
-        for useless in [reply(RESPONSE, 2), QUERY.to_vec()] {
-            let Err(ExchangeError::Truncated { reply: kept, .. }) = ask_with_tcp_reply(useless).await else { panic!() };
+        for (useless, reason) in [(reply(RESPONSE, 5), "REFUSED"), (QUERY.to_vec(), "does not match")] {
+            let Err(ExchangeError::Truncated { reply: kept, source }) = ask_with_tcp_reply(useless).await else {
+                panic!()
+            };
             assert_eq!(kept, reply(TRUNCATED, 0));
+            assert!(source.to_string().contains(reason), "{source}");
         }
+    }
+
+    #[tokio::test]
+    #[cfg(target_os = "linux")]
+    async fn both_transports_leave_from_the_source_address() {
+        let server = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
+        let (udp, tcp) = (UdpSocket::bind(server).await.unwrap(), TcpListener::bind(server).await.unwrap());
+        let source = IpAddr::from([127, 0, 0, 9]);
+        for transport in [QueryTransport::Udp, QueryTransport::Tcp] {
+            tokio::spawn(DnsQuerier { source: Some(source), ..DnsQuerier::new(server) }.ask_only(transport, QUERY));
+        }
+        assert_eq!(udp.recv_from(&mut [0; 512]).await.unwrap().1.ip(), source);
+        assert_eq!(tcp.accept().await.unwrap().1.ip(), source);
     }
 }

@@ -19,10 +19,11 @@ impl MessageHead {
     fn read(message: &[u8]) -> Option<Self> {
         let mut decoder = BinDecoder::new(message);
         let header = Header::read(&mut decoder).ok()?;
-        let question = match header.counts.queries {
-            0 => None,
-            _ => Some((Query::read(&mut decoder).ok()?, decoder.index())),
-        };
+        // Some servers cut an error off after the header, and leave its counts.
+        if header.counts.queries == 0 || decoder.is_empty() {
+            return Some(Self { header, question: None });
+        }
+        let question = Some((Query::read(&mut decoder).ok()?, decoder.index()));
         Some(Self { header, question })
     }
 
@@ -38,12 +39,13 @@ pub fn is_reply(query: &[u8], reply: &[u8]) -> bool {
     if metadata.id != query.header.metadata.id || metadata.message_type != MessageType::Response {
         return false;
     }
-    if reply.header.counts.queries == query.header.counts.queries {
-        return reply.question == query.question;
+    if reply.question.is_some() {
+        return reply.header.counts.queries == query.header.counts.queries && reply.question == query.question;
     }
-    // A server may fail before it has parsed the question, and need not repeat the zone of an update (RFC 2136 3.8).
-    let needs_question = reply.is_answer() && query.header.metadata.op_code == OpCode::Query;
-    reply.question.is_none() && !needs_question
+    // A server may fail before it has parsed the question, and need not repeat the zone of an update (RFC 2136 3.8). A
+    // truncated reply only sends the client to TCP.
+    let is_final_answer = reply.is_answer() && !metadata.truncation && query.header.metadata.op_code == OpCode::Query;
+    query.question.is_none() || !is_final_answer
 }
 
 /// Whether a reply has the records of a name or denies them, rather than reporting a failure of the server.
@@ -51,17 +53,26 @@ pub fn is_answer(reply: &[u8]) -> bool {
     MessageHead::read(reply).is_some_and(|head| head.is_answer())
 }
 
-pub(super) fn is_truncated(reply: &[u8]) -> bool {
-    MessageHead::read(reply).is_some_and(|head| head.header.metadata.truncation)
+/// The name of its response code, such as `REFUSED`.
+pub(super) fn code_name(reply: &[u8]) -> String {
+    let code = MessageHead::read(reply).map_or(ResponseCode::FormErr, |head| head.header.metadata.response_code);
+    format!("{code:?}").to_ascii_uppercase()
 }
 
-/// The reply as a server truncates it: the question with the flag TC.
-pub(super) fn truncated(reply: &[u8]) -> Option<Vec<u8>> {
-    let MessageHead { header, question } = MessageHead::read(reply)?;
+/// The reply as a server should truncate it, with the question and the flag TC; `None` if it is complete. One above
+/// `max_bytes` counts as truncated.
+pub(super) fn truncated(query: &[u8], reply: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
+    let head = MessageHead::read(reply)?;
+    if reply.len() <= max_bytes && !head.header.metadata.truncation {
+        return None;
+    }
+    if reply.len() <= max_bytes && head.question.is_some() {
+        return Some(reply.to_vec());
+    }
     let mut message = Message::query();
-    message.metadata = header.metadata;
+    message.metadata = head.header.metadata;
     message.metadata.truncation = true;
-    message.queries.extend(question.map(|(question, _)| question));
+    message.queries.extend(MessageHead::read(query)?.question.map(|(question, _)| question));
     message.to_vec().ok()
 }
 
@@ -101,6 +112,8 @@ mod tests {
         for (code, is_accepted) in [(1, true), (2, true), (5, true), (0, false), (3, false)] {
             assert_eq!(is_reply(QUERY, &header_only(0x81, code)), is_accepted, "code {code}");
         }
+        assert!(is_reply(QUERY, &header_only(0x83, 0)), "truncated");
+        assert!(is_reply(QUERY, &[&header_only(0x81, 5)[..4], &QUERY[4..12]].concat()), "the count of its query");
         let update = [&QUERY[..2], &[0x28], &QUERY[3..]].concat();
         assert!(is_reply(&update, &header_only(0xa8, 0)));
         assert!(is_reply(&header_only(0, 0), &header_only(0x80, 0)), "a query without a question");
@@ -109,6 +122,9 @@ mod tests {
     #[test]
     fn truncation_keeps_the_question_and_its_case() {
         let reply = [b"\x12\x34\x81\x80\0\x01\0\x01", &QUERY[8..], b"any records"].concat();
-        assert_eq!(truncated(&reply).unwrap(), [b"\x12\x34\x83\x80", &QUERY[4..]].concat());
+        let expected = Some([b"\x12\x34\x83\x80", &QUERY[4..]].concat());
+        assert_eq!(truncated(QUERY, &reply, reply.len()), None);
+        assert_eq!(truncated(QUERY, &reply, reply.len() - 1), expected);
+        assert_eq!(truncated(QUERY, b"\x12\x34\x83\x80\0\0\0\0\0\0\0\0", 512), expected);
     }
 }
