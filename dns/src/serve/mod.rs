@@ -13,7 +13,7 @@
 //! All sockets are bound before any is served, so an error leaves nothing half started. Listening on `::` includes IPv4
 //! ([`expand_wildcard`]).
 //!
-//! Every transport has its own loop; hickory-server only serves UDP where there are no batches. A task and a dozen
+//! Every transport has its own loop, except for UDP where there are no batches. In hickory-server's, a task and a dozen
 //! allocations cost more than the answer: over TCP hickory-server 0.26.3 takes 3.7 times the CPU time. Over TLS it
 //! answers queries one after the other. Over HTTPS it cannot set `Cache-Control` or any status but 200. Over QUIC one
 //! client that stalls in its handshake blocks all others.

@@ -45,9 +45,12 @@ impl VerifiedRequest {
         self.head.tsig.is_some()
     }
 
-    /// Parses all its records.
-    pub(super) fn parse(&self) -> Result<Request, ProtoError> {
-        whole_request::parse(self.packet.clone(), &self.client)
+    /// Parses all its records. If that fails, the request has only its question, beside the error. `None` without a question.
+    pub(super) fn parse(&self) -> Option<(Request, Option<ProtoError>)> {
+        match whole_request::parse(self.packet.clone(), &self.client) {
+            Ok(request) => Some((request, None)),
+            Err(error) => Some((whole_request::parse_question(&self.packet, &self.client).ok()?, Some(error))),
+        }
     }
 
     /// Why the signature is invalid.

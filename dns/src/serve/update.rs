@@ -10,9 +10,9 @@ use hickory_proto::{
     ProtoError,
     op::{MessageType, Metadata, OpCode, ResponseCode},
     rr::{Name, RecordType},
-    serialize::binary::{BinDecoder, BinEncoder},
+    serialize::binary::BinEncoder,
 };
-use hickory_server::zone_handler::{MessageResponseBuilder, Queries};
+use hickory_server::{server::Request, zone_handler::MessageResponseBuilder};
 use tokio::time::timeout;
 use usher_catalog::{authz::DnsClientMatcher, command::Command, condition::Condition};
 use usher_dns_core::{
@@ -25,7 +25,7 @@ use usher_dns_core::{
         is_reverse_zone, plan,
     },
     update_effect::{self, answered_records},
-    wire::{HEADER, count_additional_record, qname::QName, rcode},
+    wire::{count_additional_record, qname::QName, rcode},
 };
 
 use super::{
@@ -42,6 +42,7 @@ const MAX_FORWARDING_TIME: Duration = Duration::from_secs(15);
 /// Responds to an update.
 pub(super) async fn reply(state: &DnsServerState, packet: &[u8], client: &DnsClient) -> Vec<u8> {
     let request = VerifiedRequest::new(state, packet, client);
+    let Some((message, parse_error)) = request.parse() else { return Vec::new() };
     let outcome = match state.update_route() {
         // The server verifies the signature, since the key may be known there alone.
         Some(UpdateRoute::Server(servers)) => match forward(&**servers, packet, request.is_signed()).await {
@@ -51,7 +52,13 @@ pub(super) async fn reply(state: &DnsServerState, packet: &[u8], client: &DnsCli
             }
             Err(refusal) => Err(refusal),
         },
-        Some(UpdateRoute::Catalog(writer)) => apply_update(state, &**writer, &request).await,
+        Some(UpdateRoute::Catalog(writer)) => {
+            let update = match parse_error {
+                None => DnsUpdate::read(&message),
+                Some(error) => Err(UpdateRefusal::new(rcode::FORMERR, format!("it cannot be read: {error}"))),
+            };
+            apply_update(state, &**writer, &request, update).await
+        }
         None => Err(UpdateRefusal::failed("this agent is starting")),
     };
     let result = if outcome.is_ok() { "done" } else { "refused" };
@@ -59,7 +66,7 @@ pub(super) async fn reply(state: &DnsServerState, packet: &[u8], client: &DnsCli
     if let Err(UpdateRefusal { rcode, reason }) = &outcome {
         tracing::debug!(client = ?client.address, rcode, words = reason, "a DNS update was refused");
     }
-    let mut reply = encode_reply(state, &request, outcome).unwrap_or_else(|error| {
+    let mut reply = encode_reply(state, &request, &message, outcome).unwrap_or_else(|error| {
         tracing::debug!(client = ?client.address, %error, "cannot encode the response to a DNS update");
         Vec::new()
     });
@@ -83,9 +90,10 @@ async fn apply_update(
     state: &DnsServerState,
     writer: &dyn UpdateWriter,
     request: &VerifiedRequest,
+    update: Result<DnsUpdate, UpdateRefusal>,
 ) -> Result<Option<LeaseSeconds>, UpdateRefusal> {
     let client = &request.client;
-    let (update, owner) = match (read_update(request), check_client(state, request)) {
+    let (update, owner) = match (update, check_client(state, request)) {
         (Ok(update), Ok(owner)) => (update, owner),
         (Ok(update), Err(refusal)) => {
             writer.record_refusal(client, &changed_names(&update), &refusal);
@@ -100,13 +108,6 @@ async fn apply_update(
     let derive = || derive_command(state, request, &update, &owner);
     writer.write(client, &state.token_of(client), &derive).await?;
     Ok(update.lease)
-}
-
-fn read_update(request: &VerifiedRequest) -> Result<DnsUpdate, UpdateRefusal> {
-    match request.parse() {
-        Ok(message) => DnsUpdate::read(&message),
-        Err(error) => Err(UpdateRefusal::new(rcode::FORMERR, format!("it cannot be read: {error}"))),
-    }
 }
 
 /// The names that an update would change, for the record of its refusal.
@@ -202,20 +203,17 @@ fn is_met(prerequisite: &Prerequisite, context: &AnswerContext<'_>) -> bool {
 fn encode_reply(
     state: &DnsServerState,
     request: &VerifiedRequest,
+    message: &Request,
     result: Result<Option<LeaseSeconds>, UpdateRefusal>,
 ) -> Result<Vec<u8>, ProtoError> {
     let (code, lease, reason) = match &result {
         Ok(lease) => (rcode::NOERROR, *lease, None),
         Err(refusal) => (refusal.rcode, None, Some((0, refusal.reason.as_bytes()))),
     };
-    // Read by itself, since the records after it may be what is refused.
-    let mut decoder = BinDecoder::new(&request.packet);
-    decoder.read_slice(HEADER)?;
-    let zone = Queries::read(&mut decoder, 1)?;
-    let mut metadata = Metadata::new(request.head.id, MessageType::Response, OpCode::Update);
+    let mut metadata = Metadata::new(message.metadata.id, MessageType::Response, OpCode::Update);
     metadata.response_code = ResponseCode::from_low(code);
     let mut reply = Vec::new();
-    let response = MessageResponseBuilder::new(&zone, None).build_no_records(metadata);
+    let response = MessageResponseBuilder::from_message_request(message).build_no_records(metadata);
     response.destructive_emit(&mut BinEncoder::new(&mut reply))?;
 
     // The OPT record is that of every response, with its cookie and its padding.

@@ -60,9 +60,8 @@ pub(super) fn reply(state: &DnsServerState, packet: &[u8], client: &DnsClient) -
         );
         return refuse(LookupFailure::refused("this client may not transfer the zone"));
     }
-    let Ok(request) = verified.parse() else {
-        return refuse(LookupFailure::refused("the records of this request cannot be read"));
-    };
+    // Without its records an IXFR has no serial, and gets the whole zone.
+    let (request, _unreadable) = verified.parse()?;
     // Versions made with a token that was deleted since have data that DNS does not answer any more.
     if matches!(context.read_scope, ReadScope::UnknownToken) {
         return refuse(LookupFailure::not_ready("the token of this agent's DNS does not exist"));

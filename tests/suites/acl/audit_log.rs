@@ -1,12 +1,23 @@
 //! The audit log and its settings: the file, its permissions, and changes by a reload.
 
-use std::{fs, io::Write as _, net::TcpStream, os::unix::fs::PermissionsExt as _, path::Path};
+use std::{
+    fs,
+    io::Write as _,
+    net::{Ipv4Addr, TcpStream},
+    os::unix::fs::PermissionsExt as _,
+    path::Path,
+};
 
+use hickory_proto::{
+    op::OpCode,
+    rr::{RData, Record},
+};
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::usher,
     command::{self, RunOptions},
+    dns::{self, QuestionOptions},
     environment::clean_command,
     http::Request,
     poll::eventually,
@@ -159,6 +170,19 @@ fn dns_updates_are_recorded() {
     assert_ne!(refused.code, 0, "{refused:?}");
     let event = wait_for_event(&log, "UPDATE laptop.node.consul. REFUSED");
     assert_eq!(event["request"]["remote_addr"], "127.0.0.1");
+}
+
+#[test]
+fn a_refused_dns_update_is_recorded_with_its_names() {
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("audit.json");
+    let agent = start(&log);
+    let mut update = dns::query("consul SOA", &QuestionOptions::default()).unwrap();
+    update.metadata.op_code = OpCode::Update;
+    let address = RData::A(Ipv4Addr::new(10, 77, 0, 20).into());
+    update.add_authority(Record::from_rdata(dns::parse_name("laptop.node.consul.").unwrap(), 60, address));
+    dns::exchange(agent.ports.dns, &update.to_vec().unwrap(), false, dns::TIMEOUT).unwrap();
+    wait_for_event(&log, "UPDATE laptop.node.consul. REFUSED");
 }
 
 #[test]
