@@ -121,5 +121,7 @@ mod tests {
         }
         let spec = CheckSpec { grpc: ":9090/web".to_owned(), ..CheckSpec::default() };
         assert_eq!(complete_target(&spec, "10.0.0.1", 81).grpc, "10.0.0.1:9090/web");
+        let spec = CheckSpec { dns_server: ":8600".to_owned(), ..CheckSpec::default() };
+        assert_eq!(complete_target(&spec, "10.0.0.1", 81).dns_server, "10.0.0.1:8600");
     }
 }
