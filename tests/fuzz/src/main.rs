@@ -4,7 +4,7 @@
 
 use std::{env, process, sync::LazyLock};
 
-use self::{FuzzTarget, TARGETS};
+use usher_fuzz::{FuzzTarget, TARGETS};
 
 static TARGET: LazyLock<&FuzzTarget> = LazyLock::new(|| {
     let name = env::var("USHER_FUZZ_TARGET").unwrap_or_default();
