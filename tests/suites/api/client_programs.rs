@@ -114,5 +114,4 @@ fn a_client_agent_keeps_the_page_of_a_large_service_current() {
     let query = "/v1/internal/ui/answering?service=many&node=n7&id=many-7";
     let answering = cluster["c1"].json(query);
     assert_eq!((&answering["With"][0], &answering["Silent"]), (&json!("s1"), &json!([])), "{answering}");
-    assert_eq!(cluster["c1"].json(&query.replace("many-7", "many-8"))["With"], json!([]));
 }

@@ -237,6 +237,7 @@ fn who_still_answers_an_instance_is_known() {
         });
     };
     standing(&json!({"With": ["c1", "c2", "s1"], "Without": [], "Silent": []}));
+    assert_eq!(cluster["c1"].json("/v1/internal/ui/answering?service=web&node=c2&id=web")["With"], json!([]));
     let order = json!({"Node": "c1", "ServiceID": "web", "Do": "maintain"});
     cluster["c2"].put("/v1/internal/ui/order", &order);
     standing(&json!({"With": [], "Without": ["c1", "c2", "s1"], "Silent": []}));

@@ -505,7 +505,8 @@ async fn the_list_of_names_outlasts_a_full_cache() {
     }
     let client = Client::of(cluster);
     client.cache.subscribe(SubscriptionKey::Services).await.unwrap();
-    tokio::time::advance(Duration::from_secs(1)).await;
+    // After a sweep it is the least recently used.
+    tokio::time::sleep(Duration::from_secs(180)).await;
     for node in &names {
         client.cache.subscribe(SubscriptionKey::node(node)).await.unwrap();
     }
