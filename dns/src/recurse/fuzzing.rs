@@ -112,7 +112,8 @@ fn check_responses(message: &[u8], request: &DnsRequest) {
         for response in [&udp, &tcp] {
             assert_eq!(response.get(..2), Some(&ID[..]), "the client's id");
             assert_eq!(read_u16(response, 2).map(|flags| flags & flag::QR), Some(flag::QR), "a reply");
-            if parse_frames(message).is_some() {
+            // A truncated reply may lack the question. The client adds it to a datagram, and TCP has no such replies.
+            if parse_frames(message).is_some() && read_u16(message, 4) == Some(1) {
                 check_edns(response, edns);
             }
         }
