@@ -20,7 +20,7 @@ pub struct FailOpenFacts {
     /// Its SRV priority.
     pub priority: u16,
     is_in_maintenance: bool,
-    is_on_dead_host: bool,
+    pub is_on_dead_host: bool,
 }
 
 /// A name that fails open.

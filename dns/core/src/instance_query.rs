@@ -14,7 +14,7 @@ use usher_model::api::{InstanceList, ListedInstance, UnlistedInstance, UnlistedR
 
 use crate::{
     answer::{
-        Answer, AnswerContext, DatacenterResult, InstancePicker, NameResolution, answer,
+        Answer, AnswerContext, AnswerLimit, DatacenterResult, InstancePicker, NameResolution, answer,
         read_scope::DnsAuthorizer,
         registered_instances::{RegisteredInstance, registered_instances},
     },
@@ -63,8 +63,11 @@ impl InstanceQuery {
     /// The query for a DNS name of a service or of a prepared query, or for the name of a service alone.
     pub fn new(text: &str, config: &AnswerConfig) -> Result<Self, InstanceQueryError> {
         let domain = &config.policy.domain;
-        // The name of a service may have dots, but none of the words that DNS names are made of.
-        let is_word = |label: &str| label.is_empty() || NameKeyword::of(label.to_ascii_lowercase()).is_some();
+        // The name of a service may have dots, but none of the words that DNS names are made of, except `instance`.
+        let is_word = |label: &str| {
+            label.is_empty()
+                || NameKeyword::of(label.to_ascii_lowercase()).is_some_and(|it| it != NameKeyword::Instance)
+        };
         let is_in_domain = ExplainQuery::new(text, "SRV").is_ok_and(|query| query.is_in_domain(config));
         let is_dns_name = text.contains('.') && (is_in_domain || text.split('.').any(is_word));
         let name = if is_dns_name { text.to_owned() } else { format!("{text}.service.{domain}") };
@@ -98,7 +101,7 @@ impl InstanceQuery {
         let request = self.query.request(context);
         let mut found = Answer::default();
         let resolution =
-            answer(&request, client.address, usize::MAX, context, &mut InstancePicker::new(seed), &mut found);
+            answer(&request, client.address, AnswerLimit::NONE, context, &mut InstancePicker::new(seed), &mut found);
         let results = [&resolution.named].into_iter().chain(&resolution.failover);
         let source = InstanceSource {
             service: self.query.target_service(&resolution.named.context),

@@ -78,7 +78,10 @@ impl ResponseSigner {
         let is_answer = matches!(answer.rcode, rcode::NOERROR | rcode::NXDOMAIN);
         let Some(edns) = request.edns.filter(|edns| edns.dnssec_ok && is_answer) else { return };
         answer.additional.clear();
-        let is_service = std::mem::take(&mut answer.truncation_style) == TruncationStyle::Service;
+        let is_service = answer.truncation_style == TruncationStyle::Service;
+        if answer.truncation_style != TruncationStyle::Complete {
+            answer.truncation_style = TruncationStyle::Generic;
+        }
         if answer.answers.is_empty() {
             prepare_denial(request, context.config, edns.compact_ok, answer);
         } else {

@@ -13,9 +13,10 @@
 //! | Consul leaves 7 bytes free and ignores its own OPT record; in RFC mode the whole message is within the size | [`MessageLimit`] |
 //! | TC follows the settings, and is always set if no answer fits | [`TcPolicy`] |
 //! | other answers, which Consul sends at any length: additional records go first, then answers with TC, then all | [`TruncationStyle::Generic`] |
+//! | stable names: the same, and TC also over a stream, since a part of the members would pass for all | [`TruncationStyle::Complete`] |
 //! | TCP and the other streams: 65,523 bytes, 4,096 answers, 1,024 of SRV | [`MessageLimit`] |
 //! | resolvers, which set DO, get no more records of a type than they take | [`DnsPolicy::rrset_max`] |
-//! | over a stream TC is never set: there is no larger transport to retry with, and resolvers answer SERVFAIL | [`TruncationPlan`] |
+//! | otherwise TC is never set over a stream: there is no larger transport to retry with, and resolvers answer SERVFAIL | [`TruncationPlan`] |
 //!
 //! [`DnsPolicy::rrset_max`]: crate::policy::DnsPolicy::rrset_max
 //!
@@ -24,7 +25,7 @@
 
 use crate::{
     answer::{
-        Answer, TruncationStyle,
+        Answer, AnswerLimit, TruncationStyle,
         without_edns::{UDP_FREE, UDP_MIN, answers_max_without_edns, uncounted_aliases},
     },
     answer_config::AnswerConfig,
@@ -118,6 +119,10 @@ impl MessageLimit {
         Self { opt, max_without_opt: self.max_without_opt.min(self.max.saturating_sub(opt)), ..self }
     }
 
+    pub(crate) fn of_answers(&self) -> AnswerLimit {
+        AnswerLimit { answers_max: self.answers_max, records_max: self.max / ANSWER_MIN }
+    }
+
     /// Whether a message of `length` bytes before its OPT record is sent as it is.
     pub(crate) fn has_room_for(&self, length: usize) -> bool {
         length <= self.max_without_opt
@@ -161,7 +166,8 @@ impl TruncationPlan {
             answers: answer.answers.len(),
             authority: true,
             additional: AdditionalPlan::First(answer.additional.len()),
-            truncated: answer.needs_stream,
+            truncated: answer.needs_stream
+                || (answer.is_incomplete && answer.truncation_style == TruncationStyle::Complete),
         }
     }
 
@@ -210,7 +216,9 @@ pub fn truncate(
     match answer.truncation_style {
         TruncationStyle::Service => truncator.truncate_service(scratch, &mut measure),
         TruncationStyle::Whole if !limit.is_stream => truncator.all_or_nothing(|plan| measure(plan, scratch)),
-        TruncationStyle::Whole | TruncationStyle::Generic => truncator.truncate_generic(scratch, &mut measure),
+        TruncationStyle::Whole | TruncationStyle::Complete | TruncationStyle::Generic => {
+            truncator.truncate_generic(scratch, &mut measure)
+        }
     }
 }
 
@@ -324,7 +332,8 @@ impl Truncator<'_, '_> {
             let plan = |count| TruncationPlan { additional: AdditionalPlan::First(count), ..all };
             return write_largest(self.answer.additional.len(), max, plan, |plan| measure(plan, scratch));
         }
-        let plan = |count| TruncationPlan { answers: count, truncated: !self.limit.is_stream, ..bare };
+        let truncated = !self.limit.is_stream || self.answer.truncation_style == TruncationStyle::Complete;
+        let plan = |count| TruncationPlan { answers: count, truncated, ..bare };
         let best = write_largest(self.answer.answers.len(), max, plan, |plan| measure(plan, scratch));
         if best.answers > 0 { best } else { self.truncated_empty(|plan| measure(plan, scratch)) }
     }

@@ -53,6 +53,25 @@ fn record_types(message: &Message) -> Vec<String> {
 }
 
 #[test]
+fn a_signed_list_of_members_is_complete_or_has_tc() {
+    let mut fixture = fixture(DnsPolicy::default());
+    let mut registered = 4;
+    for (size, fits_datagram, fits_stream) in [(4, true, true), (150, false, true), (2000, false, false)] {
+        (registered + 1..=size)
+            .for_each(|number| fixture.add(&format!("w{number}"), "10.0.0.1", service("web", "", 80)));
+        registered = size;
+        for (transport, fits) in [("", fits_datagram), ("tcp", fits_stream)] {
+            let reply = ask(&fixture, &format!("web.instance.consul SRV {transport}"), DO);
+            assert_eq!(
+                (reply.answers.len() == size + 1, reply.metadata.truncation),
+                (fits, !fits),
+                "{size} {transport}"
+            );
+        }
+    }
+}
+
+#[test]
 fn without_do_there_are_no_signatures() {
     let fixture = fixture(DnsPolicy::default());
     let plain = ask(&fixture, "web.service.consul SRV", 0);

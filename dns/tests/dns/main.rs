@@ -32,6 +32,7 @@ mod recursors;
 mod secondary;
 mod selection;
 mod serving;
+mod stable_names;
 mod targets;
 mod tcp;
 mod upstream;

@@ -123,6 +123,11 @@ fn names_above_services_with_dots_exist_in_partial_catalogs() {
         ("eu.api.service.consul", "NO ERROR"),
         ("api.service.consul", "NO ERROR"),
         ("us.api.service.consul", "NON-EXISTENT DOMAIN"),
+        ("pay.eu.api.instance.consul", "NO ERROR aa rd\nan "),
+        ("n1.pay.eu.api.instance.consul", "NO ERROR aa rd\nan "),
+        ("eu.api.instance.consul", "NO ERROR"),
+        ("api.instance.consul", "NO ERROR"),
+        ("us.api.instance.consul", "NON-EXISTENT DOMAIN"),
     ] {
         let answer = fetch(&fixture, &format!("{name} A"));
         assert!(answer.starts_with(code), "{name}: {answer}");

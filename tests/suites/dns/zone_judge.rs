@@ -86,7 +86,9 @@ fn names_to_ask(records: &[Record]) -> BTreeSet<Name> {
     let mut names: BTreeSet<Name> =
         owners.flat_map(|name| (1..=name.num_labels()).map(|it| name.trim_to(it.into()))).collect();
     let services = SERVICES.into_iter().chain(["missing"]).flat_map(|service| {
-        TAGS.map(|tag| format!("{tag}.{service}.service")).into_iter().chain([format!("{service}.service")])
+        TAGS.map(|tag| format!("{tag}.{service}.service"))
+            .into_iter()
+            .chain(["service", "instance"].map(|keyword| format!("{service}.{keyword}")))
     });
     for name in services.chain(NODES.into_iter().chain(["missing"]).map(|node| format!("{node}.node"))) {
         names.extend(["consul.", "dc1.consul."].map(|zone| Name::from_ascii(format!("{name}.{zone}")).unwrap()));

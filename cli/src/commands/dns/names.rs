@@ -51,7 +51,8 @@ fn similar_name(name: &str, domain: &str, services: &[String]) -> Option<String>
     let name = name.trim_end_matches('.').to_ascii_lowercase();
     let mut labels: Vec<&str> = name.strip_suffix(domain)?.strip_suffix('.')?.split('.').collect();
     let similar = |label: &str| closest_name(label, services.iter().map(String::as_str));
-    match labels.iter().rposition(|label| NameKeyword::of(label) == Some(NameKeyword::Service)) {
+    let position_of = |keyword| labels.iter().rposition(|label| NameKeyword::of(label) == Some(keyword));
+    match position_of(NameKeyword::Service).or_else(|| position_of(NameKeyword::Instance)) {
         Some(keyword) => {
             let label = labels.get_mut(keyword.checked_sub(1)?)?;
             *label = similar(label).filter(|service| service != label)?;
@@ -73,6 +74,7 @@ mod tests {
             ("paymnets.service.consul.", Some("payments.service.consul")),
             ("v2.Paymnets.service.dc1.consul", Some("v2.payments.service.dc1.consul")),
             ("wbe.service.consul", Some("web.service.consul")),
+            ("web1.wbe.instance.consul", Some("web1.web.instance.consul")),
             ("web.consul", Some("web.service.consul")),
             ("web.services.consul", Some("web.service.consul")),
             ("web.service.consul", None),

@@ -9,6 +9,8 @@ pub enum NameKeyword {
     Query,
     /// An IP address in hex.
     Addr,
+    /// Stable names of a service's instances.
+    Instance,
 }
 
 impl NameKeyword {
@@ -20,6 +22,7 @@ impl NameKeyword {
             b"node" => Some(Self::Node),
             b"query" => Some(Self::Query),
             b"addr" => Some(Self::Addr),
+            b"instance" => Some(Self::Instance),
             _ => None,
         }
     }

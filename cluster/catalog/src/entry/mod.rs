@@ -10,6 +10,7 @@ mod node;
 mod service;
 mod service_instance;
 mod sorted_list;
+mod stable_label;
 
 use std::{
     any::Any,

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use usher_catalog::{KnownCatalog, SubscriptionKey, authz::AclResolver, prepared_query::PreparedQuery};
+use usher_model::NameKeyword;
 
 use super::{
     external_names::ExternalNames,
@@ -14,6 +15,8 @@ use crate::{
     answer_config::AnswerConfig,
     dnssec::ZoneSigner,
     lookup::{LookupFailure, MissingData},
+    query_target::{ParsedName, parse_name, parse_without_instance_datacenter},
+    wire::qname::QName,
 };
 
 /// Maximum TTL in seconds while the catalog may be stale.
@@ -111,6 +114,20 @@ impl<'a> AnswerContext<'a> {
     #[must_use]
     pub(crate) fn for_zone_content(self) -> Self {
         Self { remote: RemoteContext::default(), is_for_client: false, ..self }
+    }
+
+    /// Parses a query, with what is known of the other datacenters.
+    #[inline]
+    pub(crate) fn parse_name<'q>(&self, name: &'q QName, qtype: u16) -> ParsedName<'q> {
+        let parsed = parse_name(name, qtype, self.config);
+        if parsed.datacenter.and_then(NameKeyword::of) != Some(NameKeyword::Instance) {
+            return parsed;
+        }
+        let is_undiscovered = self.remote.views.is_some_and(|views| views.discovery() == DatacenterDiscovery::Needed);
+        if is_undiscovered || self.in_datacenter("instance").is_some() {
+            return parsed;
+        }
+        parse_without_instance_datacenter(name, self.config).unwrap_or(parsed)
     }
 
     /// The name of the datacenter, unless it is the agent's own.

@@ -7,7 +7,9 @@
 use usher_catalog::{Lookup, SubscriptionKey};
 use usher_model::discoverability::MAX_SERVICE_DOTS;
 
-use super::{context::AnswerContext, rendered_service::RenderedService, response::Answer};
+use super::{
+    context::AnswerContext, rendered_service::RenderedService, response::Answer, stable_instances::resolve_dots,
+};
 use crate::{
     query_target::{InstanceFilter, QueryTarget, TagFilter},
     wire::{qname::QName, rcode},
@@ -42,12 +44,15 @@ fn has_none_below(service: &str, context: &AnswerContext<'_>) -> bool {
     !context.catalog.has_services_below(service) && context.catalog.service_entry(service).is_loaded()
 }
 
-/// A target as [`find`] reads it, for explanations.
+/// A target as [`find`] or [`resolve_dots`] reads it, for explanations.
 pub(crate) fn resolve_target<'q>(
     target: QueryTarget<'q>,
     qname: &'q QName,
     context: &AnswerContext<'_>,
 ) -> QueryTarget<'q> {
+    if let QueryTarget::Stable(name) = target {
+        return QueryTarget::Stable(resolve_dots(name, qname, context).unwrap_or(name));
+    }
     let QueryTarget::Service { name: Some(service), filter } = target else { return target };
     match find(service, filter, qname, context).0 {
         Some((name, filter)) => QueryTarget::Service { name: Some(name), filter },

@@ -23,7 +23,7 @@ use crate::wire::{
 };
 
 /// Maximum number of host names followed for one answer. Further SRV targets are sent without addresses.
-const MAX_CHASED: usize = 32;
+pub(super) const MAX_CHASED: usize = 32;
 
 /// Upper bound for the additional records in a message: each takes at least 13 bytes.
 const MAX_ADDITIONAL: usize = 65_535 / 13;

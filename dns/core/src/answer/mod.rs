@@ -20,6 +20,7 @@
 //! | RFC mode: records from metadata, as HTTPS, TLSA and SSHFP | [`mod@metadata_records`] |
 //! | which instances are returned, and in which order: health, priority, weight, draining, zones | [`selection`] |
 //! | RFC mode: services with dots in their names | [`dotted_services`] |
+//! | RFC mode: stable names of instances, whatever their health | [`stable_instances`], [`stable_records`] |
 //! | prepared queries: selection, nearest first, limit | [`mod@prepared_query`] |
 //! | an address that is a host name: CNAME and the records of its target; in RFC mode own names give addresses | [`chase`] |
 //! | RFC mode: an address that is the name of the instance's node gives addresses | [`node_host_name`] |
@@ -69,6 +70,8 @@ pub(crate) mod selection;
 mod service;
 mod service_type;
 mod spelled_address;
+pub(crate) mod stable_instances;
+mod stable_records;
 mod tag_index;
 pub mod txt;
 mod visible_metadata;
@@ -82,6 +85,7 @@ pub use self::{
     context::{AnswerContext, DatacenterDiscovery, DatacenterView, DatacenterViews, RemoteContext},
     external_names::{AliasTarget, ExternalData, ExternalNames, ExternalRecord},
     instance_picker::InstancePicker,
+    record_query::AnswerLimit,
     resolve::NameResolution,
     response::{Answer, AnswerBuffer, TruncationStyle},
 };
@@ -99,10 +103,11 @@ pub(crate) use self::{
     rendered_service::RenderedInstance,
     resolve::DatacenterResult,
     response::{ShuffledInstances, buffered},
+    stable_instances::StableInstances,
 };
 use crate::{
     answer_config::AnswerConfig,
-    query_target::{QueryTarget, parse_name},
+    query_target::QueryTarget,
     wire::{
         IN, flag,
         name::{RecordBytes, RecordName},
@@ -114,12 +119,11 @@ use crate::{
     },
 };
 
-/// Answers `request` from `client` into `out`, which must be empty. Collects at most `max` answers, because more would
-/// not fit.
+/// Answers `request` from `client` into `out`, which must be empty.
 pub fn answer<'a>(
     request: &'a DnsRequest,
     client: Option<IpAddr>,
-    max: usize,
+    limit: AnswerLimit,
     context: &AnswerContext<'a>,
     picker: &mut InstancePicker,
     out: &mut Answer<'a>,
@@ -144,9 +148,10 @@ pub fn answer<'a>(
             && matches!(request.qtype, rtype::A | rtype::AAAA),
         has_edns: request.edns.is_some(),
         client_ip: request.edns.and_then(|edns| edns.subnet?.ip()).or(client),
-        answers_max: max,
+        answers_max: limit.answers_max,
+        records_max: limit.records_max,
     };
-    let parsed = parse_name(&request.qname, request.qtype, config);
+    let parsed = context.parse_name(&request.qname, request.qtype);
     let mut resolution = None;
     match parsed.target {
         QueryTarget::NsHost => apex::answer_ns_host(&query, context, picker, out),
@@ -203,7 +208,7 @@ fn resolve_alias<'a>(
     picker: &mut InstancePicker,
     out: &mut Answer<'a>,
 ) -> NameResolution<'a> {
-    let parsed = parse_name(name, query.qtype, context.config);
+    let parsed = context.parse_name(name, query.qtype);
     picker.nested(|picker| resolve::resolve(parsed, name, query, context, picker, out))
 }
 

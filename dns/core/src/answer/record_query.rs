@@ -31,8 +31,22 @@ pub(crate) struct RecordQuery<'a> {
     pub(crate) has_edns: bool,
     /// The client's subnet by EDNS, else its address, if known.
     pub(crate) client_ip: Option<IpAddr>,
-    /// Maximum number of answers to collect. More cannot be sent.
+    /// These two are those of [`AnswerLimit`].
     pub(crate) answers_max: usize,
+    pub(crate) records_max: usize,
+}
+
+/// How many answers are collected. More cannot be sent.
+#[derive(Clone, Copy, Debug)]
+pub struct AnswerLimit {
+    /// For an answer that may have only a part of the records.
+    pub(crate) answers_max: usize,
+    /// For one that must have all: no message has room for more.
+    pub(crate) records_max: usize,
+}
+
+impl AnswerLimit {
+    pub const NONE: Self = Self { answers_max: usize::MAX, records_max: usize::MAX };
 }
 
 /// Maximum length of a chain of own names.

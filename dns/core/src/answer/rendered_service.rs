@@ -22,7 +22,7 @@ use super::{
     tag_index::TagIndex,
     txt,
 };
-use crate::query_target::TagFilter;
+use crate::{query_target::TagFilter, wire::name::encoded_name};
 
 /// Maximum size of a service that is checked for duplicate records after each change. Larger services are deduplicated
 /// for each answer, and their answers are not cached.
@@ -55,7 +55,7 @@ impl InstanceLocation {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RenderedInstance<'a> {
     /// Its position in the service.
-    pub(super) index: u32,
+    pub(crate) index: u32,
     pub(super) location: InstanceLocation,
     pub(crate) rendering: &'a InstanceRendering,
 }
@@ -81,8 +81,11 @@ pub(super) struct RenderedChunk {
     pub(super) usable: u64,
     has_last_resort: bool,
     has_only_ips: bool,
-    /// Built on first use.
+    /// These three are built on first use.
     tags: OnceLock<TagIndex>,
+    port_names: OnceLock<TagIndex>,
+    /// The stable label of each instance, after its length byte.
+    stable_labels: OnceLock<Box<[Box<[u8]>]>>,
 }
 
 const _: () = assert!(InstanceChunk::CAPACITY <= u64::BITS as usize);
@@ -124,6 +127,8 @@ impl RenderedChunk {
             has_last_resort: answerable().any(|it| it.traits.readiness.is_last_resort()),
             has_only_ips: answerable().all(InstanceRendering::has_only_ips),
             tags: OnceLock::new(),
+            port_names: OnceLock::new(),
+            stable_labels: OnceLock::new(),
             instances,
         }
     }
@@ -143,6 +148,18 @@ impl RenderedChunk {
             TagFilter::Any => u64::MAX,
             _ => self.tags().map_or(0, |tags| tags.select(filter)),
         }
+    }
+
+    /// The set of the instances that have a port with this name.
+    pub(super) fn with_port(&self, name: &str) -> u64 {
+        let names = self.instances.iter().map(|it| it.instance.service.ports.iter().map(|port| &port.name));
+        get_or_set(&self.port_names, || TagIndex::new(names)).map_or(0, |index| index.select(TagFilter::One(name)))
+    }
+
+    fn stable_label(&self, slot: u32) -> Option<&[u8]> {
+        let encode = |it: &InstanceRendering| encoded_name(&it.instance.stable_label()).unwrap_or_default().into();
+        let labels = get_or_set(&self.stable_labels, || self.instances.iter().map(encode).collect())?;
+        labels.get(slot as usize).map(AsRef::as_ref)
     }
 }
 
@@ -195,6 +212,10 @@ impl<'a> RenderedChunkRef<'a> {
         passing.fold(0, |set, slot| set | 1 << slot)
     }
 
+    pub(super) fn members(self, set: u64) -> impl Iterator<Item = RenderedInstance<'a>> {
+        set_members(set).map_while(move |slot| self.get(slot))
+    }
+
     /// The bit of the instance at an index of the service; 0 if another chunk has it.
     pub(super) fn bit_of(self, index: u32) -> u64 {
         index.checked_sub(self.first).map_or(0, |slot| 1_u64.unbounded_shl(slot) & self.all())
@@ -226,6 +247,8 @@ pub(crate) struct RenderedService {
     pub(super) is_mongodb: bool,
     /// DNS-SD labels of the instances, built on first use.
     labels: OnceLock<InstanceLabels>,
+    /// The instances with usable addresses by stable label, those on live hosts first. Sorted on first use.
+    by_stable_label: OnceLock<Box<[InstanceLocation]>>,
     /// Records from the instances' metadata, parsed on first use.
     metadata_records: OnceLock<MetadataRecordCache>,
 }
@@ -253,6 +276,7 @@ impl RenderedService {
             // Clone the `Arc`s last, once they are in the CPU cache: an atomic increment stalls later loads.
             chunks: chunks.into_iter().map(|(first, chunk)| (first, chunk.clone())).collect(),
             labels: OnceLock::new(),
+            by_stable_label: OnceLock::new(),
             metadata_records: OnceLock::new(),
         }
     }
@@ -322,4 +346,48 @@ impl RenderedService {
         });
         get_or_set(&self.metadata_records, || MetadataRecordCache::new(metas))
     }
+}
+
+/// Stable labels.
+impl RenderedService {
+    /// The label of an instance, after its length byte.
+    pub(super) fn stable_label(&self, location: InstanceLocation) -> &[u8] {
+        self.chunks.get(location.chunk()).and_then(|(_, chunk)| chunk.stable_label(location.slot())).unwrap_or_default()
+    }
+
+    fn label_text(&self, location: InstanceLocation) -> &[u8] {
+        self.stable_label(location).get(1..).unwrap_or_default()
+    }
+
+    /// The instances that a label stands for. A member that has moved is still listed on its dead host, so such instances
+    /// count only if there are no others.
+    pub(super) fn holders_of(&self, label: &[u8]) -> impl Iterator<Item = RenderedInstance<'_>> {
+        let sort = || {
+            let usable = self.iter().filter(|it| it.has_usable_address);
+            let mut all: Vec<_> = usable.map(|it| (self.label_text(it.location), is_dead(&it), it.location)).collect();
+            all.sort();
+            all.into_iter().map(|(.., location)| location).collect()
+        };
+        let sorted = get_or_set(&self.by_stable_label, sort).map_or(&[][..], AsRef::as_ref);
+        let first = sorted.partition_point(|location| self.label_text(*location) < label);
+        let with_label = sorted.iter().skip(first).take_while(move |location| self.label_text(**location) == label);
+        let mut with_label = with_label.filter_map(|location| self.get(*location)).peekable();
+        let are_all_dead = with_label.peek().is_some_and(is_dead);
+        with_label.take_while(move |it| is_dead(it) == are_all_dead)
+    }
+
+    /// Whether the label of an instance stands for it.
+    pub(crate) fn holds_its_label(&self, instance: RenderedInstance<'_>) -> bool {
+        let are_all_dead = || self.holders_of(self.label_text(instance.location)).next().is_some_and(|it| is_dead(&it));
+        instance.has_usable_address && (!is_dead(&instance) || are_all_dead())
+    }
+
+    /// Whether the label of an instance stands for several.
+    pub(crate) fn is_label_shared(&self, instance: RenderedInstance<'_>) -> bool {
+        self.holders_of(self.label_text(instance.location)).nth(1).is_some()
+    }
+}
+
+fn is_dead(instance: &RenderedInstance<'_>) -> bool {
+    instance.traits.facts.is_on_dead_host
 }

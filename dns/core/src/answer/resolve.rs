@@ -1,7 +1,7 @@
 //! Resolves a parsed name under one of our domains, and adds its records.
 //!
 //! ```text
-//!   name ─► its datacenter ─► node, address, browsing ────────────────────────────────────────────► records
+//!   name ─► its datacenter ─► node, address, browsing, stable name ───────────────────────────────► records
 //!                 ▲        └► prepared query ─┐                                                     ▲
 //!                 │        └──────────────────┴► service ─► selection ─► none ready?  failover ─► draw
 //!                 └───────────────────────────── alias: an address that is a name of our own ◄──────┘
@@ -27,7 +27,7 @@ use super::{
     record_query::RecordQuery,
     response::Answer,
     service::ServiceName,
-    spelled_address,
+    spelled_address, stable_records,
 };
 use crate::{
     lookup::LookupFailure,
@@ -111,6 +111,7 @@ fn resolve_target<'a>(
                 return resolve_instances(&prepared, query, &context, picker, out);
             }
         }
+        QueryTarget::Stable(stable) => stable_records::answer(stable, name, query, &mut context, picker, out),
         QueryTarget::Node { name } => match name.map(|name| context.note_age_of(|| SubscriptionKey::node(name))) {
             Some(Err(failure)) => out.failure = Some(failure),
             Some(Ok(())) | None => node::answer(name, query, &context, picker, out),

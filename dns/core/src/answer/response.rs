@@ -16,6 +16,8 @@ pub enum TruncationStyle {
     Service,
     /// For zone files: over UDP all records, or none with TC. A delegation is of no use without its addresses (RFC 9471).
     Whole,
+    /// For stable names: as [`Self::Generic`], but with TC over every transport if an answer is missing.
+    Complete,
     /// For all others: additional records are removed first.
     #[default]
     Generic,

@@ -19,10 +19,11 @@ fn compare(one: &str, other: &str) -> Ordering {
 }
 
 impl TagIndex {
-    /// Takes the tags of each instance.
-    pub(super) fn new<'t>(instances: impl Iterator<Item = &'t [String]>) -> Self {
+    /// Takes the tags of each instance, or the names of its ports.
+    pub(super) fn new<'t>(instances: impl Iterator<Item = impl IntoIterator<Item = &'t String>>) -> Self {
         let numbered = instances.zip(0..u64::BITS);
-        let mut all: Vec<_> = numbered.flat_map(|(tags, at)| tags.iter().map(move |tag| (&**tag, 1 << at))).collect();
+        let mut all: Vec<_> =
+            numbered.flat_map(|(tags, at)| tags.into_iter().map(move |tag| (&**tag, 1 << at))).collect();
         all.sort_unstable_by(|one, other| compare(one.0, other.0));
         let merge = |same: &[(&str, u64)]| Some((same.first()?.0.into(), same.iter().fold(0, |set, it| set | it.1)));
         Self(all.chunk_by(|one, next| one.0.eq_ignore_ascii_case(next.0)).filter_map(merge).collect())

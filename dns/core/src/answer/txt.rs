@@ -31,6 +31,24 @@ pub(super) fn mongodb_options(meta: &BTreeMap<String, String>) -> BTreeMap<Strin
     (!options.is_empty()).then(|| (BARE.to_owned(), options)).into_iter().collect()
 }
 
+/// Appends TXT data with those options in the TXT data `encoded` that the drivers accept, if there are any.
+pub(super) fn encode_accepted_options(mut encoded: &[u8], out: &mut Vec<u8>) {
+    let mut text = Vec::new();
+    while let Some((length, rest)) = encoded.split_first() {
+        let Some((string, rest)) = rest.split_at_checked(usize::from(*length)) else { break };
+        text.extend_from_slice(string);
+        encoded = rest;
+    }
+    let is_accepted = |option: &&str| {
+        let (key, value) = option.split_once('=').unwrap_or_default();
+        !value.is_empty() && MONGODB_OPTIONS.iter().any(|it| it.eq_ignore_ascii_case(key))
+    };
+    let accepted = String::from_utf8_lossy(&text).split('&').filter(is_accepted).collect::<Vec<_>>().join("&");
+    if !accepted.is_empty() {
+        encode(&accepted, out);
+    }
+}
+
 /// The pairs of `meta` that the service has for the purpose of a TXT record.
 pub(super) fn published_pairs(service: &Service, meta: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let published = meta.iter().filter(|(key, _)| is_bare(key) || service.publishes_meta(key));

@@ -10,17 +10,18 @@ use usher_model::{
     permission::{Permission, Resource},
 };
 
+use super::stable_names;
 use crate::{
     answer::{
         AnswerContext, DatacenterResult, HostAddresses, NodeHostName, RenderedInstance, SelectedService, SrvRank,
-        matches_label,
+        StableInstances, matches_label,
         metadata::describe_errors,
         missing_metadata,
         read_scope::ReadScope,
         selection::{InstanceSelection, OmissionReason, ZoneShares},
     },
     locality::ZoneProximity,
-    query_target::InstanceFilter,
+    query_target::{InstanceFilter, StableName},
     wire::rtype,
 };
 
@@ -32,6 +33,7 @@ const MAX_INSTANCES: usize = 1000;
 pub(super) enum NameConditions<'e> {
     Filter(InstanceFilter<'e>),
     Query(&'e ServiceQuery),
+    Stable(StableName<'e>),
 }
 
 /// Explains a query for the instances of one service.
@@ -71,7 +73,10 @@ impl InstanceExplainer<'_> {
                 steps.extend(describe_shares(selected, context));
                 rendered.iter().map(|instance| self.verdict(instance, selection)).collect()
             }
-            None => entry.instances.iter().map(|instance| Err(self.describe_mismatch(instance))).collect(),
+            None => match self.stable_instances() {
+                Some(found) => stable_names::verdicts(found, |it| self.describe_hidden(&it.instance)),
+                None => entry.instances.iter().map(|instance| Err(self.describe_mismatch(instance))).collect(),
+            },
         };
         let answerable = verdicts.iter().filter(|verdict| verdict.is_ok()).count();
         let listed = entry.instances.iter().zip(verdicts).take(MAX_INSTANCES);
@@ -81,12 +86,17 @@ impl InstanceExplainer<'_> {
             steps.push(format!("the first {MAX_INSTANCES} are shown"));
         }
         let limit = context.config.policy.a_record_limit;
-        if limit > 0 && limit < answerable && self.qtype != rtype::SRV {
+        if limit > 0 && limit < answerable && self.qtype != rtype::SRV && self.found.service.is_some() {
             for instance in explanation.instances.iter_mut().filter(|it| it.answerable) {
                 instance.why.push_str(&format!("; each answer has {limit} of {answerable} (a_record_limit)"));
             }
             steps.push(format!("each answer has {limit} of them (a_record_limit)"));
         }
+    }
+
+    fn stable_instances(&self) -> Option<StableInstances<'_, '_>> {
+        let NameConditions::Stable(name) = self.conditions else { return None };
+        StableInstances::find(name, &self.found.context).ok()?
     }
 
     /// How an instance is returned, or the reason why it is not.
@@ -135,17 +145,23 @@ impl InstanceExplainer<'_> {
         self.found.context.config.policy.is_rfc_mode()
     }
 
-    /// The reason why the name does not stand for an instance.
-    fn describe_mismatch(&self, instance: &ServiceInstance) -> String {
+    /// The reason why no name stands for an instance, if there is one.
+    fn describe_hidden(&self, instance: &ServiceInstance) -> Option<String> {
         let ServiceInstance { node, service, .. } = instance;
         let permissions = [(Resource::Service, service.name.as_str()), (Resource::Node, node.name.as_str())];
         let denied = |(resource, name): (_, &str)| self.read_scope.explain_denial(&Permission::read(resource, name));
         if let Some(denial) = permissions.into_iter().find_map(denied) {
-            return denial;
+            return Some(denial);
         }
-        if self.is_rfc_mode() && !instance.has_usable_address() {
-            return describe_unusable(instance.dns_address());
+        (self.is_rfc_mode() && !instance.has_usable_address()).then(|| describe_unusable(instance.dns_address()))
+    }
+
+    /// The reason why the name does not stand for an instance.
+    fn describe_mismatch(&self, instance: &ServiceInstance) -> String {
+        if let Some(reason) = self.describe_hidden(instance) {
+            return reason;
         }
+        let ServiceInstance { node, service, .. } = instance;
         let tags = &service.tags;
         match self.conditions {
             NameConditions::Query(query) if query.connect => {
@@ -160,6 +176,7 @@ impl InstanceExplainer<'_> {
                 (_, Some(port)) => format!("it has no port {port:?}"),
                 _ => "the query has failed".to_owned(),
             },
+            NameConditions::Stable(_) => "the query has failed".to_owned(),
         }
     }
 
@@ -171,8 +188,8 @@ impl InstanceExplainer<'_> {
                 let only = if query.only_passing { "only passing instances are returned; " } else { "" };
                 format!("{only}{}: {checks}", instance.status.as_str())
             }
-            NameConditions::Filter(_) if instance.status == HealthStatus::Critical => format!("critical: {checks}"),
-            NameConditions::Filter(_) => format!("only_passing is set, and not passing: {checks}"),
+            _ if instance.status == HealthStatus::Critical => format!("critical: {checks}"),
+            _ => format!("only_passing is set, and not passing: {checks}"),
         }
     }
 }

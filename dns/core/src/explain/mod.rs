@@ -10,6 +10,7 @@
 //! The query takes the normal path, so the explanation cannot differ from the answer.
 
 mod instances;
+mod stable_names;
 
 use std::{borrow::Cow, fmt::Write as _};
 
@@ -26,12 +27,12 @@ use usher_model::api::Explanation;
 use self::instances::{InstanceExplainer, NameConditions};
 use crate::{
     answer::{
-        Answer, AnswerContext, InstancePicker, NameResolution, answer, dotted_services::resolve_target,
+        Answer, AnswerContext, AnswerLimit, InstancePicker, NameResolution, answer, dotted_services::resolve_target,
         metadata::describe_errors, read_scope::DnsAuthorizer,
     },
     answer_config::AnswerConfig,
     client::DnsClient,
-    query_target::{InstanceFilter, ParsedName, QueryTarget, ReverseTarget, TagFilter, parse_name},
+    query_target::{InstanceFilter, ParsedName, QueryTarget, ReverseTarget, TagFilter},
     record_types::{self, TypeName},
     wire::{
         HEADER, IN, flag,
@@ -80,8 +81,14 @@ impl ExplainQuery {
     /// Explains `reply`, the response that the query got, from the catalogs and the settings of `context`.
     pub fn explain(&self, client: &DnsClient, context: &AnswerContext<'_>, reply: &[u8]) -> Explanation {
         let request = self.request(context);
-        let resolution =
-            answer(&request, client.address, usize::MAX, context, &mut InstancePicker::new(0), &mut Answer::default());
+        let resolution = answer(
+            &request,
+            client.address,
+            AnswerLimit::NONE,
+            context,
+            &mut InstancePicker::new(0),
+            &mut Answer::default(),
+        );
         let found = resolution.answering();
         let ParsedName { datacenter, target } = self.parse(context);
         let target = resolve_target(target, &self.name, &found.context);
@@ -105,6 +112,12 @@ impl ExplainQuery {
                 let conditions = NameConditions::Filter(filter);
                 let read_scope = found.context.read_scope;
                 InstanceExplainer { service, conditions, qtype: self.qtype, read_scope, found }
+                    .explain(&mut explanation);
+            }
+            QueryTarget::Stable(name) => {
+                let conditions = NameConditions::Stable(name);
+                let read_scope = found.context.read_scope;
+                InstanceExplainer { service: name.service, conditions, qtype: self.qtype, read_scope, found }
                     .explain(&mut explanation);
             }
             QueryTarget::PreparedQuery { name: Some(name) } => {
@@ -136,7 +149,7 @@ impl ExplainQuery {
     }
 
     pub(crate) fn parse(&self, context: &AnswerContext<'_>) -> ParsedName<'_> {
-        parse_name(&self.name, self.qtype, context.config)
+        context.parse_name(&self.name, self.qtype)
     }
 
     /// Whether the name is in one of the agent's domains.
@@ -148,6 +161,7 @@ impl ExplainQuery {
     pub fn target_service(&self, context: &AnswerContext<'_>) -> Option<String> {
         match resolve_target(self.parse(context).local_target()?, &self.name, context) {
             QueryTarget::Service { name, .. } => name.map(str::to_owned),
+            QueryTarget::Stable(name) => Some(name.service.to_owned()),
             QueryTarget::PreparedQuery { .. } => {
                 Some(self.prepared_query(context)?.service.folded_service_name().into_owned())
             }
@@ -259,6 +273,7 @@ fn read_as(target: &QueryTarget<'_>, labels: &[u8], context: &AnswerContext<'_>)
         }
         QueryTarget::Service { name: None, .. } => "a service with an invalid name".into(),
         QueryTarget::Soa => "the apex of the zone".into(),
+        QueryTarget::Stable(name) => stable_names::describe(*name),
         QueryTarget::ZoneTransfer => "a transfer of the zone".into(),
         QueryTarget::NotAZone => "a transfer of a zone that this server does not have".into(),
     }

@@ -6,6 +6,7 @@
 //!   <query>.query[.<datacenter>].<domain>                <reversed address>.in-addr.arpa | ip6.arpa
 //!   _services | b | db | lb ._dns-sd._udp[.service][.<datacenter>].<domain>
 //!   <instance>._<service>._<tag>[.service][.<datacenter>].<domain>
+//!   [<label>. | _<name>._tcp. | _<name>._udp.]<service>.instance[.<datacenter>].<domain>
 //! ```
 //!
 //! The rightmost keyword (`service`, `node`, `addr`, `query`) decides. The labels before it are looked up. Those after
@@ -26,6 +27,8 @@
 //! [`InstanceFilter::label`] |
 //! | RFC mode: `_dns-sd._udp` has the names for browsing, and is not a service (RFC 6763) | [`QueryTarget::ServiceTypes`],
 //! [`QueryTarget::BrowsingDomain`] |
+//! | RFC mode: `instance` is a keyword only in names that have no other meaning, since a datacenter, a port or a service
+//! may have that name | [`QueryTarget::Stable`], [`parse_without_instance_datacenter`] |
 //! | a label that begins with `_` replaces the keyword `service`; in Consul mode for SRV only | [`QueryTarget::Service`] |
 //! | SOA and NS are answered at a zone apex, in Consul mode at every name; zone transfers at an apex only |
 //! [`QueryTarget::Soa`], [`QueryTarget::Ns`], [`QueryTarget::ZoneTransfer`], [`QueryTarget::NotAZone`] |
@@ -38,6 +41,8 @@
 //! [`QueryTarget::Addr`] |
 //! | the DS record of a zone is in its parent zone; elsewhere DS is a type like others | [`QueryTarget::ParentSideDs`] |
 
+mod stable_name;
+
 use std::{
     fmt,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -46,6 +51,7 @@ use std::{
 
 use usher_model::NameKeyword;
 
+pub use self::stable_name::{StableName, StableSelector};
 use crate::{
     answer_config::AnswerConfig,
     wire::{
@@ -119,6 +125,8 @@ pub enum QueryTarget<'q> {
         filter: InstanceFilter<'q>,
     },
     Soa,
+    /// Registered instances of a service, whatever their health.
+    Stable(StableName<'q>),
     ZoneTransfer,
     /// The list of service types (RFC 6763 section 9).
     ServiceTypes,
@@ -143,7 +151,9 @@ impl fmt::Display for NoMatchReason {
         out.write_str(match self {
             Self::LabelsAfterKeyword => "only a datacenter may follow the kind of name",
             Self::InvalidAddress => "the digits before \"addr\" are not an address",
-            Self::NoKeyword => "it has no label \"service\", \"node\", \"query\" or \"addr\" after a name",
+            Self::NoKeyword => {
+                "it has no label \"service\", \"instance\", \"node\", \"query\" or \"addr\" after a name"
+            }
             Self::ServiceMesh => "it is a name of the service mesh, which does not exist here",
             Self::UnknownBrowsingName => "below \"_dns-sd._udp\" are only \"_services\", \"b\", \"db\" and \"lb\"",
         })
@@ -226,8 +236,34 @@ pub fn parse_name<'q>(name: &'q QName, qtype: u16, config: &AnswerConfig) -> Par
         rtype::ANY if is_rfc_mode && domain_match.labels_before == 0 => QueryTarget::Soa.into(),
         rtype::NS if !is_rfc_mode || domain_match.labels_before == 0 => QueryTarget::Ns.into(),
         rtype::AXFR => QueryTarget::ZoneTransfer.into(),
-        _ => parse_below_domain(name, domain_match.labels_before, qtype, config),
+        _ => match parse_below_domain(name, domain_match.labels_before, qtype, config) {
+            invalid @ ParsedName { target: QueryTarget::NoMatch(_), .. } => {
+                stable_readings(name, config).next().unwrap_or(invalid)
+            }
+            parsed => parsed,
+        },
     }
+}
+
+/// Parses a name again whose datacenter is `instance`, where there is no such datacenter: `query.instance.consul` then has
+/// the stable names of the service `query`.
+pub fn parse_without_instance_datacenter<'q>(name: &'q QName, config: &AnswerConfig) -> Option<ParsedName<'q>> {
+    stable_readings(name, config).last()
+}
+
+/// The name as a stable one, for each label `instance` that at most a datacenter follows.
+fn stable_readings<'q>(name: &'q QName, config: &AnswerConfig) -> impl Iterator<Item = ParsedName<'q>> {
+    let labels = config.match_domain(name).filter(|_| config.policy.is_rfc_mode()).map_or(0, |it| it.labels_before);
+    let keywords = (0..labels).filter(|at| NameKeyword::of(name.label(*at)) == Some(NameKeyword::Instance));
+    keywords.filter_map(move |at| {
+        let target = match catalog_name(name, name.span(0, at)) {
+            Some("") => QueryTarget::EmptyNonTerminal,
+            Some(before) => QueryTarget::Stable(StableName::new(before)),
+            None => by_tags(None, TagFilter::Any),
+        };
+        let scope = DatacenterScope::of(name, at + 1, labels, config);
+        (scope != DatacenterScope::Invalid).then(|| scope.with(target))
+    })
 }
 
 /// Whether `name` exists because of names below it: a zone apex of ours, or reverse names. This holds whatever
@@ -266,6 +302,9 @@ fn parse_below_domain<'q>(name: &'q QName, labels: usize, qtype: u16, config: &A
             }
             Some(NameKeyword::Addr) => return parse_addr(name, at, is_rfc_mode).into(),
             Some(NameKeyword::Query) => return scope_from(at + 1).with(parse_prepared_query(name, at, is_rfc_mode)),
+            // It has names below it, also as a datacenter.
+            Some(NameKeyword::Instance) if is_rfc_mode && labels == 1 => return QueryTarget::EmptyNonTerminal.into(),
+            Some(NameKeyword::Instance) => {}
             // Keywords of Consul's service mesh, which Usher does not have.
             None if matches!(label, b"connect" | b"ingress") => {
                 return QueryTarget::NoMatch(NoMatchReason::ServiceMesh).into();

@@ -24,7 +24,7 @@ use self::{
     reply::{EmptyReply, WriteBuffers, has_bad_cookie, header_rcode, write_reply},
 };
 use crate::{
-    answer::{Answer, AnswerBuffer, AnswerContext, InstancePicker, answer},
+    answer::{Answer, AnswerBuffer, AnswerContext, AnswerLimit, InstancePicker, answer},
     client::DnsClient,
     counters::{QueryCounters, ServiceCounters},
     lookup::{AsyncLookup, LookupFailure},
@@ -231,7 +231,7 @@ impl Responder {
         let Self { request, picker, answer_buffer, cache, response_signer, write_buffers, exit } = self;
         let asked = ClientRequest { request, client, context };
         let mut response = answer_buffer.take();
-        answer(request, client.address, limit.answers_max, context, picker, &mut response);
+        answer(request, client.address, limit.of_answers(), context, picker, &mut response);
         // A forwarded query keeps its signature: the recursor may know the key (RFC 8945 5.5).
         let unknown_key = request.tsig.as_deref().filter(|_| !response.forward);
         let written = match (unknown_key, response.take_needed_lookup(), response.failure) {
@@ -264,7 +264,7 @@ impl Responder {
         if let Some(key) = key {
             // The cache gets all instances. `out` may have only some of them.
             let mut all = answer_buffer.take();
-            answer(request, client.address, usize::MAX, context, picker, &mut all);
+            answer(request, client.address, AnswerLimit::NONE, context, picker, &mut all);
             let opt = reply_opt(request.edns, rcode::NOERROR, None, client, context);
             let opt_len = opt.map_or(0, |opt| opt.encoded_len());
             if let Some(cached) = CachedAnswer::new(key, request, &all, out, opt_len, write_buffers) {

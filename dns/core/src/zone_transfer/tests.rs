@@ -484,3 +484,26 @@ fn after_missed_revisions_a_secondary_gets_the_whole_zone() {
         assert_eq!(next.unwrap().ixfr_since(before.serial()) == IxfrAnswer::WholeZone, missed);
     }
 }
+
+#[test]
+fn the_zone_has_stable_names_whatever_the_health() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    let ports = vec![usher_model::NamedPort { name: "peer".into(), port: 2380, ..Default::default() }];
+    let meta = BTreeMap::from([("replicaSet".to_owned(), "rs0".to_owned())]);
+    let member = Service { tags: vec!["mongodb".into()], ports, meta, ..service("d1", "db", "2001:db8::1") };
+    let failed = Check { id: "c".into(), service_id: "d1".into(), status: HealthStatus::Critical, ..Check::default() };
+    let node = Registration { node: "n2".into(), address: "10.0.0.2".into(), ..Registration::default() };
+    let registration = Registration { datacenter: "dc1".into(), service: Some(member), checks: vec![failed], ..node };
+    fixture.apply(Command::Register(registration));
+    fixture.publish();
+    for domain in ["consul.", "dc1.consul."] {
+        let suffix = format!("db.instance.{domain}");
+        let owner_and_type = |line: &String| {
+            let words: Vec<&str> = line.split(' ').collect();
+            Some(format!("{}{}", words[0].strip_suffix(&suffix)?, words[3]))
+        };
+        let found: BTreeSet<String> = fixture.text().iter().filter_map(owner_and_type).collect();
+        let expected = "AAAA SRV TXT _mongodb._tcp.SRV _mongodb._udp.SRV _peer._tcp.SRV _peer._udp.SRV d1.AAAA d1.SRV";
+        assert_eq!(Vec::from_iter(found).join(" "), expected);
+    }
+}

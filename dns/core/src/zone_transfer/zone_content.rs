@@ -3,6 +3,7 @@
 //! | entry | names |
 //! |---|---|
 //! | service | `S.service`, `TAG.S.service`, `S.service.PORT.port`; `_S._tcp.service`, `_S._TAG.service`; its DNS-SD instances; TLSA names of its ports |
+//! | its stable names | `S.instance`, `LABEL.S.instance`; `_NAME._tcp.S.instance` and `_udp`, for ports and tags |
 //! | node | `N.node` |
 //! | SRV target | `HEX.addr.DATACENTER`; TLSA names of its ports |
 //! | address | its reverse name |
@@ -36,7 +37,7 @@ use usher_model::FoldedName;
 
 use super::{records::SortedRecords, signed_names::NameKey};
 use crate::{
-    answer::{Answer, AnswerContext, InstancePicker, answer},
+    answer::{Answer, AnswerContext, AnswerLimit, InstancePicker, answer},
     record_types::TYPES,
     update::texts::{TEXTS_NODE, name_of_id},
     wire::{
@@ -208,6 +209,7 @@ impl<'v> ZoneContent<'v> {
                 self.add_names(&format!("_{port}._tcp.{name}.service"), form, &[rtype::TLSA], picker, found);
             }
         }
+        self.add_stable_names(name, entry, tags.union(&ports), picker, found);
         for labels in std::mem::take(&mut found.instances) {
             self.add_records_at(&labels, &[rtype::SRV, rtype::TXT], picker, found);
         }
@@ -216,6 +218,28 @@ impl<'v> ZoneContent<'v> {
             if in_zone && !self.answered_records(&labels, rtype::TLSA, picker, &mut FoundRecords::default()).is_empty()
             {
                 found.targets.insert(labels);
+            }
+        }
+    }
+
+    fn add_stable_names<'n>(
+        &mut self,
+        name: &str,
+        entry: &ServiceEntry,
+        tags_and_ports: impl Iterator<Item = &'n String> + Clone,
+        picker: &mut InstancePicker,
+        found: &mut FoundRecords,
+    ) {
+        let labels: BTreeSet<String> = entry.instances.iter().map(|it| it.stable_label()).collect();
+        let all = format!("{name}.instance");
+        for form in ["", "dc"] {
+            self.add_names(&all, form, &[rtype::A, rtype::AAAA, rtype::SRV, rtype::TXT], picker, found);
+            for label in &labels {
+                self.add_names(&format!("{label}.{all}"), form, &[rtype::A, rtype::AAAA, rtype::SRV], picker, found);
+            }
+            for selector in tags_and_ports.clone().filter(|selector| !selector.contains('.')) {
+                self.add_names(&format!("_{selector}._tcp.{all}"), form, &[rtype::SRV], picker, found);
+                self.add_names(&format!("_{selector}._udp.{all}"), form, &[rtype::SRV], picker, found);
             }
         }
     }
@@ -319,7 +343,7 @@ impl<'v> ZoneContent<'v> {
             return Vec::new();
         }
         let mut response = Answer::default();
-        answer(&request, None, usize::MAX, &self.context, picker, &mut response);
+        answer(&request, None, AnswerLimit::NONE, &self.context, picker, &mut response);
         let is_of_another = |name: &str| response.service.is_some_and(|service| !service.eq_ignore_ascii_case(name));
         if found.service.as_deref().is_some_and(is_of_another) {
             return Vec::new();

@@ -1,0 +1,45 @@
+//! Puts into words why a stable name stands for an instance, or does not.
+
+use std::collections::HashSet;
+
+use crate::{
+    answer::{RenderedInstance, StableInstances},
+    query_target::{StableName, StableSelector},
+};
+
+/// What the name stands for.
+pub(super) fn describe(StableName { service, selector }: StableName<'_>) -> String {
+    let instances = match selector {
+        StableSelector::All => "all instances".to_owned(),
+        StableSelector::Label(label) => format!("the instance with the label {label:?}"),
+        StableSelector::PortOrTag(name) => format!("the instances with the port {name:?}, or else with that tag,"),
+        StableSelector::Protocol => return "a name without records that has names below it".to_owned(),
+    };
+    format!("{instances} of service {service:?}, healthy or not")
+}
+
+/// For each instance of the service: how it is returned, or the reason why it is not. `hidden` gives the reason why DNS has
+/// no name at all for an instance.
+pub(super) fn verdicts(
+    found: StableInstances<'_, '_>,
+    hidden: impl Fn(RenderedInstance<'_>) -> Option<String>,
+) -> Vec<Result<String, String>> {
+    let selected: HashSet<u32> = found.iter().map(|instance| instance.index).collect();
+    let verdict = |instance: RenderedInstance<'_>| {
+        if let Some(reason) = hidden(instance) {
+            return Err(reason);
+        }
+        let label = instance.instance.stable_label();
+        if !found.rendered.holds_its_label(instance) {
+            return Err(format!("its host has failed, and an instance on a live host has its label {label:?}"));
+        }
+        if !selected.contains(&instance.index) {
+            return Err(format!("the name does not select it; its label is {label:?}"));
+        }
+        if found.rendered.is_label_shared(instance) {
+            return Ok(format!("it shares the label {label:?} with another instance: give each one its own ID"));
+        }
+        Ok(format!("its label is {label:?}"))
+    };
+    found.rendered.iter().map(verdict).collect()
+}
