@@ -3021,6 +3021,7 @@ components:
         Address: {type: string}
         Port: {type: integer}
         Tags: {type: array, items: {type: string}}
+        DNSName: {type: string, description: 'Its stable name, such as `db1.db.instance.consul`.'}
         Health: {type: string, description: 'A status, `maintenance` or `draining`.'}
         Flapping: {type: boolean}
         Reason: {type: string}

@@ -92,6 +92,14 @@ impl Default for Options {
     }
 }
 
+impl Options {
+    /// The domain of the stable names of instances; `None` if this agent's DNS has only Consul's names.
+    pub fn stable_domain(&self, datacenter: Option<&str>) -> Option<String> {
+        let labels = ["instance"].into_iter().chain(datacenter).chain([self.ui.domain.as_str()]);
+        (self.dotted_names == DottedNames::Found).then(|| labels.collect::<Vec<_>>().join("."))
+    }
+}
+
 /// Options of the UI.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UiOptions {

@@ -24,6 +24,7 @@ mod query_reports;
 mod query_stats;
 mod query_tail;
 #[cfg(target_os = "linux")]
+mod stable_names;
 mod traffic_rules;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod udp_backends;

@@ -49,6 +49,8 @@ pub struct ClusterFacts<'a> {
     /// Time since the catalog was last known to be current; `None` if it is.
     pub(super) age: Option<Duration>,
     pub(super) dns_criteria: DnsCriteria,
+    /// The domain of stable names, with the datacenter if the request names one.
+    pub(super) stable_domain: Option<String>,
     pub(super) members: Vec<Member>,
     /// Names of the client agents that gossip, but reach no server.
     pub(super) cut_off: Vec<String>,
@@ -187,6 +189,7 @@ impl<'a> ClusterFacts<'a> {
             age: known.age(),
             state: known,
             dns_criteria: dns_criteria(cx),
+            stable_domain: cx.options.stable_domain(Some(cx.params.datacenter()).filter(|name| !name.is_empty())),
             members: datacenter.agent().pools().members_lan(),
             cut_off: datacenter.agent().pools().cut_off_agents(),
             is_held_back: datacenter.agent().pools().is_held_back(),

@@ -52,7 +52,13 @@ pub fn list_instances(facts: &ClusterFacts<'_>, filter: InstanceFilter<'_>) -> I
             let since = timeline.since(instance).map(format_time).unwrap_or_default();
             let exclusion = verdict.judge(instance).err().filter(|reason| *reason != ExclusionReason::Unhealthy);
             let exclusion = exclusion.map(|reason| reason.describe(instance)).unwrap_or_default();
-            report.instances.push(InstanceStatus { since, exclusion, ..instance_status(instance, fault.as_ref()) });
+            let dns_name = facts.stable_domain.as_ref().map(|domain| instance.stable_name(domain)).unwrap_or_default();
+            report.instances.push(InstanceStatus {
+                dns_name,
+                since,
+                exclusion,
+                ..instance_status(instance, fault.as_ref())
+            });
         }
         if report.instances.len() > listed_before {
             report.traffic.extend(verdict.rule.map(|rule| rule.effect(name, &verdict.split(&instances))));

@@ -104,6 +104,7 @@ impl IncidentFixture {
             state: KnownCatalog::uncorrected(self.state.clone()),
             age: None,
             dns_criteria: Default::default(),
+            stable_domain: None,
             members: Vec::new(),
             cut_off: Vec::new(),
             is_held_back: false,

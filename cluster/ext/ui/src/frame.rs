@@ -137,13 +137,17 @@ impl<'a> Site<'a> {
         format!("{}names?name={}&type={kind}", self.root_path, encoded(name))
     }
 
-    /// The DNS name of a service. It has the datacenter if there are several, since the browser's agent may be in
-    /// another one.
+    /// The DNS name of a service.
     pub(super) fn dns_name(&self, service: &str, domain: &str) -> String {
-        match self.others.is_empty() {
-            true => format!("{service}.service.{domain}"),
-            false => format!("{service}.service.{}.{domain}", self.datacenter),
+        match self.datacenter_in_names() {
+            None => format!("{service}.service.{domain}"),
+            Some(datacenter) => format!("{service}.service.{datacenter}.{domain}"),
         }
+    }
+
+    /// DNS names have the datacenter if there are several, since the browser's agent may be in another one.
+    pub(super) fn datacenter_in_names(&self) -> Option<&str> {
+        (!self.others.is_empty()).then(|| self.datacenter())
     }
 
     /// The datacenter of the page.

@@ -152,6 +152,7 @@ fn instances(
     );
     let draining = report.instances.iter().filter(|it| it.health == "draining").count();
     let findings: HashMap<_, _> = report.instances.iter().map(|it| ((&*it.node, &*it.id), it)).collect();
+    let stable_domain = cx.options.stable_domain(site.datacenter_in_names());
     html! {
         @for traffic in &report.traffic { p.notice { "This service follows the " (traffic) "." } }
         section.card data-key="instances" {
@@ -165,7 +166,7 @@ fn instances(
             @if instances.is_empty() { (widgets::empty("No instance matches.")) }
             @for instance in query.page_of(&instances) {
                 @let finding = findings.get(&(&*instance.node.name, &*instance.service.id)).copied();
-                (instance_row(site, instance, finding, verdict, &removal_effect(instance, counts.healthy(), draining, verdict)))
+                (instance_row(site, instance, finding, verdict, stable_domain.as_deref(), &removal_effect(instance, counts.healthy(), draining, verdict)))
             }
             (query.pager(instances.len()))
         }
@@ -203,6 +204,7 @@ fn instance_row(
     instance: &ServiceInstance,
     finding: Option<&InstanceStatus>,
     verdict: &ServiceVerdict<'_>,
+    stable_domain: Option<&str>,
     effect: &str,
 ) -> Markup {
     let service = &*instance.service;
@@ -232,6 +234,9 @@ fn instance_row(
                 dl {
                     dt { "ID" } dd { code { (service.id) } }
                     dt { "Node" } dd { a href=(site.link(&["nodes", node])) { (node) } }
+                    @if let Some(name) = stable_domain.map(|domain| instance.stable_name(domain)) {
+                        dt { "DNS name" } dd { a href=(site.link_to_name(&name, "A")) { code { (name) } } }
+                    }
                     @if !service.tags.is_empty() { dt { "Tags" } dd { (widgets::tags(&service.tags)) } }
                     dt { "Priority" } dd { (service.srv_priority()) }
                     dt { "Weight" } dd {

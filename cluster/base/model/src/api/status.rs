@@ -100,6 +100,9 @@ api_types! {
         /// The address of the service, else that of its node.
         address: String,
         port: i64,
+        /// Its stable name; empty with `dns_config.compat = "consul"`.
+        #[serde(rename = "DNSName", skip_serializing_if = "String::is_empty")]
+        dns_name: String,
         tags: Vec<String>,
         /// `passing`, `warning`, `critical`, `maintenance`, `draining`, or the custom status of a check.
         health: String,
