@@ -2,6 +2,7 @@
 
 mod applications;
 mod dashboards;
+mod databases;
 mod deploys;
 mod eureka;
 mod guides;
