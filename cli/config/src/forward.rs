@@ -72,7 +72,7 @@ mod tests {
             ("forward { \"localhost:80\" = \"web\" }", "forward: cannot listen at \"localhost:80\": give"),
             (
                 "forward { \"127.0.0.1:80\" = \"db.service.other\" }",
-                "forward \"127.0.0.1:80\": \"db.service.other\" is neither a service nor a DNS name of instances: give NAME or \
+                "forward \"127.0.0.1:80\": \"db.service.other\" is neither a service nor a DNS name of its healthy instances: give NAME or \
                  NAME.service.consul",
             ),
             ("forward { \"80\" = \"n1.node.consul\" }", "forward \"80\": \"n1.node.consul\" is neither a service"),

@@ -32,7 +32,7 @@ use crate::{
 
 /// The name does not stand for instances.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{name:?} is neither a service nor a DNS name of instances: give NAME or NAME.service.{domain}")]
+#[error("{name:?} is neither a service nor a DNS name of its healthy instances: give NAME or NAME.service.{domain}")]
 pub struct InstanceQueryError {
     name: String,
     domain: String,

@@ -201,7 +201,14 @@ fn a_live_host_takes_the_name_from_a_dead_one() {
     assert_eq!(found.iter().map(|(is_returned, _)| *is_returned).collect::<Vec<_>>(), [false, false, false, true]);
     assert!(found[0].1.contains("its host has failed") && !found[3].1.contains("shares"), "{found:?}");
 
-    set_host_health(&mut fixture, 1, HealthStatus::Passing);
+    // The address that it has left does not return while its new host is down.
+    set_host_health(&mut fixture, 4, HealthStatus::Critical);
+    expect(
+        &fixture,
+        &[("d1.db.instance.consul A", "10.0.0.4"), ("db.instance.consul A", "10.0.0.2, 10.0.0.3, 10.0.0.4")],
+    );
+
+    [1, 4].into_iter().for_each(|node| set_host_health(&mut fixture, node, HealthStatus::Passing));
     assert_eq!(data(&fixture, "d1.db.instance.consul A"), "10.0.0.1, 10.0.0.4");
     let (_, shared) = fixture.message("d1.db.instance.consul SRV");
     assert_eq!((shared.answers.len(), shared.additionals.len()), (1, 0));
@@ -289,6 +296,8 @@ fn host_names_are_resolved() {
             ("db.instance.consul A", "10.0.0.1, 10.0.0.3, 192.0.2.8"),
         ],
     );
+    add(&mut fixture, 6, service("one", "gone.test", 1));
+    expect(&fixture, &[("n6.one.instance.consul A", "gone.test."), ("one.instance.consul A", "NoError")]);
     assert!(fixture.message("db.instance.consul A").1.answers.iter().all(|record| record.ttl == 5));
     add(&mut fixture, 4, Service { address: "ill.test".into(), ..member(4) });
     assert_eq!(data(&fixture, "db.instance.consul A"), "ServFail");

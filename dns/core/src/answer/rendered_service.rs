@@ -2,6 +2,7 @@
 //! changed are rendered again, and only their chunks are put together again.
 
 use std::{
+    cmp::Reverse,
     hint::black_box,
     ops::Deref,
     sync::{
@@ -247,7 +248,7 @@ pub(crate) struct RenderedService {
     pub(super) is_mongodb: bool,
     /// DNS-SD labels of the instances, built on first use.
     labels: OnceLock<InstanceLabels>,
-    /// The instances with usable addresses by stable label, those on live hosts first. Sorted on first use.
+    /// The instances with usable addresses by stable label and [`LabelClaim`]. Sorted on first use.
     by_stable_label: OnceLock<Box<[InstanceLocation]>>,
     /// Records from the instances' metadata, parsed on first use.
     metadata_records: OnceLock<MetadataRecordCache>,
@@ -359,12 +360,12 @@ impl RenderedService {
         self.stable_label(location).get(1..).unwrap_or_default()
     }
 
-    /// The instances that a label stands for. A member that has moved is still listed on its dead host, so such instances
-    /// count only if there are no others.
+    /// The instances that a label stands for: those with the best claim.
     pub(super) fn holders_of(&self, label: &[u8]) -> impl Iterator<Item = RenderedInstance<'_>> {
         let sort = || {
             let usable = self.iter().filter(|it| it.has_usable_address);
-            let mut all: Vec<_> = usable.map(|it| (self.label_text(it.location), is_dead(&it), it.location)).collect();
+            let mut all: Vec<_> =
+                usable.map(|it| (self.label_text(it.location), LabelClaim::of(&it), it.location)).collect();
             all.sort();
             all.into_iter().map(|(.., location)| location).collect()
         };
@@ -372,14 +373,15 @@ impl RenderedService {
         let first = sorted.partition_point(|location| self.label_text(*location) < label);
         let with_label = sorted.iter().skip(first).take_while(move |location| self.label_text(**location) == label);
         let mut with_label = with_label.filter_map(|location| self.get(*location)).peekable();
-        let are_all_dead = with_label.peek().is_some_and(is_dead);
-        with_label.take_while(move |it| is_dead(it) == are_all_dead)
+        let best = with_label.peek().map(LabelClaim::of);
+        with_label.take_while(move |it| Some(LabelClaim::of(it)) == best)
     }
 
     /// Whether the label of an instance stands for it.
     pub(crate) fn holds_its_label(&self, instance: RenderedInstance<'_>) -> bool {
-        let are_all_dead = || self.holders_of(self.label_text(instance.location)).next().is_some_and(|it| is_dead(&it));
-        instance.has_usable_address && (!is_dead(&instance) || are_all_dead())
+        let claim = LabelClaim::of(&instance);
+        let best = || self.holders_of(self.label_text(instance.location)).next().map(|it| LabelClaim::of(&it));
+        instance.has_usable_address && (claim == LabelClaim::LiveHost || best() == Some(claim))
     }
 
     /// Whether the label of an instance stands for several.
@@ -388,6 +390,21 @@ impl RenderedService {
     }
 }
 
-fn is_dead(instance: &RenderedInstance<'_>) -> bool {
-    instance.traits.facts.is_on_dead_host
+/// Ranks the instances with one label, the best first. A member that has moved is still listed on its dead host for days, and
+/// that address may be another machine's by then.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum LabelClaim {
+    LiveHost,
+    /// With the index of its last change, which is normally the failure of the host.
+    DeadHost(Reverse<u64>),
+}
+
+impl LabelClaim {
+    fn of(rendered: &RenderedInstance<'_>) -> Self {
+        if !rendered.traits.facts.is_on_dead_host {
+            return Self::LiveHost;
+        }
+        let of_checks = rendered.instance.checks.iter().map(|check| check.modify_index);
+        Self::DeadHost(Reverse(of_checks.fold(rendered.instance.service.modify_index, u64::max)))
+    }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::HashSet;
 
+use usher_model::discoverability::parse_address;
+
 use crate::{
     answer::{RenderedInstance, StableInstances},
     query_target::{StableName, StableSelector},
@@ -31,13 +33,16 @@ pub(super) fn verdicts(
         }
         let label = instance.instance.stable_label();
         if !found.rendered.holds_its_label(instance) {
-            return Err(format!("its host has failed, and an instance on a live host has its label {label:?}"));
+            return Err(format!("its host has failed, and an instance on another host has its label {label:?}"));
         }
         if !selected.contains(&instance.index) {
             return Err(format!("the name does not select it; its label is {label:?}"));
         }
         if found.rendered.is_label_shared(instance) {
             return Ok(format!("it shares the label {label:?} with another instance: give each one its own ID"));
+        }
+        if parse_address(instance.instance.dns_address()).is_none() {
+            return Ok(format!("its label is {label:?}; it has an address only if its host name resolves"));
         }
         Ok(format!("its label is {label:?}"))
     };

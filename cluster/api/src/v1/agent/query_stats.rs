@@ -228,9 +228,11 @@ fn suggest_name<'n>(
     nodes: impl Iterator<Item = &'n str>,
 ) -> Option<String> {
     let labels: Vec<&str> = name.split('.').collect();
-    let at = labels
-        .iter()
-        .rposition(|label| matches!(NameKeyword::of(label), Some(NameKeyword::Service | NameKeyword::Node)))?;
+    let position_of = |keywords: &[NameKeyword]| {
+        labels.iter().rposition(|label| NameKeyword::of(label).is_some_and(|it| keywords.contains(&it)))
+    };
+    let at =
+        position_of(&[NameKeyword::Service, NameKeyword::Node]).or_else(|| position_of(&[NameKeyword::Instance]))?;
     let (before, rest) = labels.split_at_checked(at).filter(|(before, _)| !before.is_empty())?;
     let keyword = NameKeyword::of(rest.first()?)?;
     let find_nearest = |known: &mut dyn Iterator<Item = &'n str>, typed: &str| {
@@ -267,6 +269,7 @@ mod tests {
         for (typed, expected) in [
             ("wbe.service.consul.", Some("web.service.consul.")),
             ("v2.biling.service.dc1.consul.", Some("v2.billing.service.dc1.consul.")),
+            ("w1.wbe.instance.consul.", Some("w1.web.instance.consul.")),
             ("db1.node.consul.", Some("db-1.node.consul.")),
             ("web.service.consul.", None),
             ("payments.service.consul.", None),
