@@ -123,12 +123,6 @@ pub(crate) fn encode_chunks(content: Pieces, encoder: BodyEncoder) -> impl Strea
     })
 }
 
-pub(crate) fn compress(bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let mut encoder = GzEncoder::new(Vec::with_capacity(bytes.len() / 4), Compression::fast());
-    encoder.write_all(bytes)?;
-    encoder.finish()
-}
-
 /// Indents compact JSON by four spaces per level and adds a final line feed, as Consul's `?pretty` does.
 pub(crate) fn pretty_print(json: &[u8]) -> Vec<u8> {
     let mut text = Vec::with_capacity(json.len() * 2);

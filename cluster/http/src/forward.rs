@@ -27,11 +27,13 @@ use usher_rpc::message::{ApiRequest, ApiResponse};
 use super::{
     cache_coverage,
     context::RequestContext,
+    list_read,
     params::QueryParams,
     pinned_subscription::PinnedSubscription,
     query::QueryOptions,
     reply::{ApiError, Reply, ReplyBody, SNAPSHOT},
     route::{AnsweredBy, Route, RouteHandler},
+    shared_replies::{ReplyKey, SharedReplies},
     state::ApiState,
     wan_addresses,
 };
@@ -53,6 +55,9 @@ pub(crate) const AUDIT_HEADER: &str = "x-usher-audit";
 
 /// Limit of a body sent to another datacenter, in bytes. Only a snapshot to restore can be larger.
 const MAX_CROSS_DATACENTER_BODY: u64 = 7 * 1024 * 1024;
+
+/// A forwarded response up to this size is received whole. As a stream it would take as much in buffers and a compressor.
+const MAX_COLLECTED_BYTES: usize = 1024 * 1024;
 
 /// The agent that answers a request.
 pub(crate) enum ForwardDecision {
@@ -224,6 +229,7 @@ pub(crate) struct OutgoingRequest {
     head: ApiRequest,
     body: Bytes,
     shutdown: CancellationToken,
+    shared: Option<(SharedReplies, ReplyKey)>,
 }
 
 impl OutgoingRequest {
@@ -245,18 +251,44 @@ impl OutgoingRequest {
             cache_control: cx.cache_control.clone(),
             body: Vec::new(),
         };
-        Self { head, body: cx.body.clone(), shutdown: cx.shutdown.clone() }
+        Self { head, body: cx.body.clone(), shutdown: cx.shutdown.clone(), shared: None }
     }
 
     /// Returns the other agent's reply. Dropping the future cancels the request there, too.
     pub(crate) async fn send(self, api: &ApiState, destination: Destination) -> Result<Reply, ApiError> {
         let request = ApiRequest { body: self.body.into(), ..self.head };
+        let forward = async { receive_whole(api.agent.role().forward(request, destination).await?).await };
         let result = tokio::select! {
-            result = api.agent.role().forward(request, destination) => result,
+            result = forward => result,
             () = self.shutdown.cancelled() => return Err(ended_early(api)),
         };
-        result.map(reply_from_agent).map_err(|error| ApiError::internal(error.to_string()).with_read_headers())
+        let reply = result.map_err(|error| ApiError::internal(error.to_string()).with_read_headers());
+        Ok(match (reply_from_agent(reply?), self.shared) {
+            (reply, Some((replies, key))) if reply.status == StatusCode::OK => replies.share_equal(key, reply).await,
+            (reply, _) => reply,
+        })
     }
+
+    /// Lets equal responses for one service or node share their compressed form, since applications ask their own agent.
+    pub(crate) fn shared_by_readers(self, route: &Route, cx: &RequestContext) -> Self {
+        let is_lookup = matches!(route.answered_by, AnsweredBy::Subscription(_));
+        Self { shared: is_lookup.then(|| (cx.shared_replies.clone(), list_read::forwarded_key(cx))), ..self }
+    }
+}
+
+/// Waits for all chunks of a response that is known to have at most [`MAX_COLLECTED_BYTES`].
+async fn receive_whole(mut response: ApiResponse) -> Result<ApiResponse, ClusterError> {
+    let length = response.headers.iter().find(|(name, _)| name == "content-length");
+    let length = length.and_then(|(_, value)| value.parse().ok()).filter(|length| *length <= MAX_COLLECTED_BYTES);
+    if let Some(length) = length
+        && let Some(mut chunks) = response.rest.take()
+    {
+        response.body.reserve_exact(length);
+        while let Some(chunk) = chunks.recv().await {
+            response.body.extend_from_slice(&chunk.map_err(ClusterError::refused)?);
+        }
+    }
+    Ok(response)
 }
 
 /// The error for a forwarded request that is given up: the agent stops, or the client has closed its connection.

@@ -21,6 +21,7 @@ pub mod context;
 pub mod forward;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod gzip;
 mod limits;
 pub mod list_read;
 pub mod options;

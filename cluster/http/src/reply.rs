@@ -85,7 +85,7 @@ pub enum ReplyBody {
     Json(Vec<u8>),
     /// Any other body, with its content type.
     Text(Cow<'static, str>, Vec<u8>),
-    /// A large body that other responses may send, too. It has a charge once it is admitted.
+    /// A body that other responses may send, too. A large one has a charge once it is admitted.
     Shared(Arc<SharedBody>, Option<Box<MemoryCharge>>),
     /// JSON or text that is too large to buffer, with its content type, as a stream.
     Pieces(Cow<'static, str>, mpsc::Receiver<io::Result<Bytes>>),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream, stream::BoxStream};
 use http::{
     HeaderMap, HeaderName, HeaderValue, Response, StatusCode,
-    header::{ACCEPT, ACCEPT_ENCODING, AGE, CONTENT_ENCODING, CONTENT_TYPE, VARY},
+    header::{ACCEPT, ACCEPT_ENCODING, AGE, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, VARY},
 };
 use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::Frame;
@@ -18,11 +18,12 @@ use usher_platform::blocking;
 use usher_rpc::message::ApiResponse;
 
 use super::{
-    body_encoding::{self, BodyEncoder, compress, pretty_print},
+    body_encoding::{self, BodyEncoder, pretty_print},
+    gzip::compress,
     limits::COMPRESS_INLINE,
     options::Options,
     reply::{ApiError, QueryMeta, Reply, ReplyBody},
-    response_memory::MemoryCharge,
+    response_memory::{MIN_LARGE_BYTES, MemoryCharge},
     shared_body::pieces_of,
 };
 
@@ -200,8 +201,13 @@ pub(crate) fn to_api_response(outcome: Result<Reply, ApiError>) -> ApiResponse {
         }
         ReplyBody::Shared(body, charge) => {
             insert(&mut headers, CONTENT_TYPE.as_str(), &body.content_type);
-            rest = Some(pieces_of(&charged_bytes(body.plain.clone(), charge)));
-            Vec::new()
+            if body.plain.len() < MIN_LARGE_BYTES {
+                body.plain.to_vec()
+            } else {
+                headers.insert(CONTENT_LENGTH, body.plain.len().into());
+                rest = Some(pieces_of(&charged_bytes(body.plain.clone(), charge)));
+                Vec::new()
+            }
         }
         ReplyBody::Pieces(content_type, content) | ReplyBody::Stream(content_type, content) => {
             insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);

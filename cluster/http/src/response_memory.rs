@@ -16,7 +16,7 @@ use super::shared_body::SharedBody;
 
 /// Memory of all large responses. Above it, readers of further ones get status 429.
 pub const MAX_BYTES: usize = 256 << 20;
-/// A smaller body is neither shared nor counted, and never refused.
+/// A smaller body is not charged, and never refused.
 pub const MIN_LARGE_BYTES: usize = 64 << 10;
 
 /// A party to which responses are charged.

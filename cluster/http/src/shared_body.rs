@@ -6,7 +6,11 @@ use bytes::Bytes;
 use tokio::sync::{OnceCell, mpsc};
 use usher_platform::blocking;
 
-use super::body_encoding::{PIECE_SIZE, compress, pretty_print};
+use super::{
+    body_encoding::{PIECE_SIZE, pretty_print},
+    gzip::compress,
+    limits::COMPRESS_INLINE,
+};
 
 pub struct SharedBody {
     pub content_type: Cow<'static, str>,
@@ -31,7 +35,7 @@ impl SharedBody {
         }
     }
 
-    /// The body in the requested form. Each form is computed once, on a blocking thread.
+    /// The body in the requested form. Each form is computed once, for a large body on a blocking thread.
     pub async fn encoded(&self, pretty: bool, gzip: bool) -> io::Result<Bytes> {
         let pretty = pretty && self.may_indent;
         let form = match (pretty, gzip) {
@@ -46,7 +50,11 @@ impl SharedBody {
             (true, false) => Ok(pretty_print(&plain)),
             (false, _) => compress(&plain),
         };
-        form.get_or_try_init(async || Ok(blocking::run(encode).await??.into_boxed_slice().into())).await.cloned()
+        let init = async || {
+            let encoded = if self.plain.len() <= COMPRESS_INLINE { encode()? } else { blocking::run(encode).await?? };
+            Ok(encoded.into_boxed_slice().into())
+        };
+        form.get_or_try_init(init).await.cloned()
     }
 
     /// Bytes of all its forms.

@@ -1,8 +1,8 @@
-//! Renders large responses once for all readers with the same request and permissions.
+//! Renders a response once for all readers with the same request and permissions: a service of any size, and any large list.
 //!
 //! ```text
 //!   reader ─► the slot of its key, one at a time ─► is the last rendering new enough? ─ yes ─► shared
-//!                                                    └ no ─► the render queue ─► rendered from the current data
+//!                                                    └ no ─► the render queue, if large ─► rendered from the current data
 //! ```
 //!
 //! A rendering is new enough if it has the version that the reader has seen, or began after the reader arrived. So however
@@ -10,7 +10,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
@@ -27,12 +30,16 @@ use super::{
 };
 
 /// Slots that are kept without a reader.
-const MAX_IDLE_SLOTS: usize = 1024;
+const MAX_IDLE_SLOTS: usize = 16 * 1024;
+/// Bytes of the small renderings and of their keys, without compressed and indented forms.
+const MAX_SMALL_BYTES: usize = MAX_BYTES / 16;
 /// Time that a rendering is kept without a reader.
 const KEEP: Duration = Duration::from_secs(30);
 /// A rendering that [may age](RenderedData::may_age) is reused for this multiple of the time that it took.
 const REUSE_FACTOR: u32 = 50;
 const MAX_REUSE: Duration = Duration::from_secs(20);
+
+const JSON: &str = "application/json";
 
 /// Everything that decides a response, apart from the data.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -85,38 +92,57 @@ struct SharedRendering {
     serves_until: Instant,
 }
 
-type RenderSlot = Arc<tokio::sync::Mutex<Option<SharedRendering>>>;
+/// The last rendering of a key.
+#[derive(Default)]
+struct RenderSlot {
+    last: Option<SharedRendering>,
+    /// Its part of [`MAX_SMALL_BYTES`].
+    _counted: Option<CountedBytes>,
+}
+
+/// Is part of a total until it is dropped.
+struct CountedBytes(usize, Arc<AtomicUsize>);
+
+impl Drop for CountedBytes {
+    fn drop(&mut self) {
+        self.1.fetch_sub(self.0, Ordering::Relaxed);
+    }
+}
+
+type SlotLock = Arc<tokio::sync::Mutex<RenderSlot>>;
 
 /// The last rendering of each key. Clones share them.
 #[derive(Clone, Default)]
 pub struct SharedReplies {
     /// Each slot with the arrival of its last reader.
-    slots: Arc<Mutex<HashMap<ReplyKey, (RenderSlot, Instant)>>>,
+    slots: Arc<Mutex<HashMap<ReplyKey, (SlotLock, Instant)>>>,
+    small_bytes: Arc<AtomicUsize>,
     pub queue: Arc<RenderQueue>,
     sending: ResponseMemory,
 }
 
 impl SharedReplies {
     /// A reply for `key` with the data of version `seen` or newer. `render` renders the data that is current when it runs.
-    /// Only its status and its body count.
+    /// Only its status and its body count. It waits for its `turn` in the queue, or runs at once without one.
     pub(crate) async fn get(
         &self,
-        turn: TurnKey,
+        turn: impl FnOnce() -> Option<TurnKey>,
         key: ReplyKey,
         seen: &DataVersion,
         render: Box<dyn FnOnce() -> Result<(Reply, RenderedData), ApiError> + Send>,
     ) -> Result<(Reply, RenderedData), ApiError> {
         let arrived = Instant::now();
         let deadline = arrived + MAX_WAIT;
-        let mut slot = timeout_at(deadline, self.slot_of(key).lock_owned()).await.map_err(|_| too_busy())?;
-        if let Some(last) = slot.as_ref().filter(|last| last.data.version.is_same(seen) || arrived < last.serves_until)
-        {
+        let key_bytes = key.request.len();
+        let mut slot = timeout_at(deadline, self.slot_of(key, arrived).lock_owned()).await.map_err(|_| too_busy())?;
+        let is_new_enough = |last: &&SharedRendering| last.data.version.is_same(seen) || arrived < last.serves_until;
+        if let Some(last) = slot.last.as_ref().filter(is_new_enough) {
             return Ok(last.share());
         }
-        *slot = None;
+        *slot = RenderSlot::default();
         let replies = self.clone();
         // The slot goes along, so that the result is kept even if this reader disconnects.
-        let rendering = self.queue.run(turn, deadline, move || {
+        let render_and_keep = move || {
             let began = Instant::now();
             let (reply, data) = render()?;
             // A stream has one reader.
@@ -125,10 +151,32 @@ impl SharedReplies {
             }
             let reuse = if data.may_age { (began.elapsed() * REUSE_FACTOR).min(MAX_REUSE) } else { Duration::ZERO };
             let body = Arc::new(shared_body(reply.body)?);
-            replies.make_room_for(&body);
-            Ok(slot.insert(SharedRendering { data, status: reply.status, body, serves_until: began + reuse }).share())
-        });
-        rendering.await
+            let rendering = SharedRendering { data, status: reply.status, body, serves_until: began + reuse };
+            let shared = rendering.share();
+            replies.keep(rendering, key_bytes, &mut slot);
+            Ok(shared)
+        };
+        match turn() {
+            Some(turn) => self.queue.run(turn, deadline, render_and_keep).await,
+            None => render_and_keep(),
+        }
+    }
+
+    /// Replaces JSON that another agent has rendered by an equal body that was sent for `key` before, whose compressed form
+    /// is known. Only the content decides, so a caller gets the very bytes that were rendered for it.
+    pub(crate) async fn share_equal(&self, key: ReplyKey, reply: Reply) -> Reply {
+        let ReplyBody::Json(json) = reply.body else { return reply };
+        let arrived = Instant::now();
+        let key_bytes = key.request.len();
+        let mut slot = self.slot_of(key, arrived).lock_owned().await;
+        if let Some(last) = slot.last.as_ref().filter(|last| last.body.plain == json) {
+            return Reply { body: ReplyBody::Shared(last.body.clone(), None), ..reply };
+        }
+        let body = Arc::new(SharedBody::new(JSON.into(), true, json));
+        let data = RenderedData { version: DataVersion::Unknown, index: 0, is_filtered: false, may_age: false };
+        let rendering = SharedRendering { data, status: reply.status, body: body.clone(), serves_until: arrived };
+        self.keep(rendering, key_bytes, &mut slot);
+        Reply { body: ReplyBody::Shared(body, None), ..reply }
     }
 
     /// Charges a large reply of any handler to the `holders` of its client. Only that of a read may be refused, since a
@@ -143,7 +191,7 @@ impl SharedReplies {
             ReplyBody::Json(ref bytes) | ReplyBody::Text(_, ref bytes) if bytes.len() >= MIN_LARGE_BYTES => {
                 self.sending.share(shared_body(reply.body)?)
             }
-            ReplyBody::Shared(body, None) => body,
+            ReplyBody::Shared(body, None) if body.plain.len() >= MIN_LARGE_BYTES => body,
             _ => return Ok(reply),
         };
         let charge = self.sending.charge(&body, holders());
@@ -163,36 +211,41 @@ impl SharedReplies {
         self.slots.lock().retain(|_, (slot, used)| Arc::strong_count(slot) > 1 || used.elapsed() < idle);
     }
 
-    fn slot_of(&self, key: ReplyKey) -> RenderSlot {
+    fn slot_of(&self, key: ReplyKey, now: Instant) -> SlotLock {
         if self.slots.lock().len() >= MAX_IDLE_SLOTS {
             self.drop_idle(Duration::ZERO);
         }
-        let now = Instant::now();
         let mut slots = self.slots.lock();
-        let (slot, used) = slots.entry(key).or_insert_with(|| (RenderSlot::default(), now));
+        let (slot, used) = slots.entry(key).or_insert_with(|| (SlotLock::default(), now));
         *used = now;
         slot.clone()
     }
 
-    /// Drops the renderings without a reader if they, the responses being sent and a new `body` exceed the limit together.
-    fn make_room_for(&self, body: &SharedBody) {
-        if body.size() < MIN_LARGE_BYTES {
-            return;
-        }
-        let idle_size = |(slot, _): &(RenderSlot, Instant)| {
-            let slot = slot.try_lock().ok()?;
-            slot.as_ref().filter(|last| Arc::strong_count(&last.body) == 1).map(|last| last.body.size())
-        };
-        let idle_bytes: usize = self.slots.lock().values().filter_map(idle_size).sum();
-        if idle_bytes + self.sending.used_bytes() + body.size() > MAX_BYTES {
+    /// Puts a rendering into its slot. At a limit, those without a reader are dropped first.
+    fn keep(&self, rendering: SharedRendering, key_bytes: usize, slot: &mut RenderSlot) {
+        let body_bytes = rendering.body.size();
+        let is_large = body_bytes >= MIN_LARGE_BYTES;
+        let counted = key_bytes + if is_large { 0 } else { body_bytes };
+        let small_bytes = self.small_bytes.fetch_add(counted, Ordering::Relaxed) + counted;
+        if small_bytes > MAX_SMALL_BYTES || is_large && self.used_bytes() + body_bytes > MAX_BYTES {
             self.drop_idle(Duration::ZERO);
         }
+        *slot = RenderSlot { last: Some(rendering), _counted: Some(CountedBytes(counted, self.small_bytes.clone())) };
+    }
+
+    /// Bytes of the renderings without a reader, and of the responses that are being sent.
+    fn used_bytes(&self) -> usize {
+        let idle_size = |(slot, _): &(SlotLock, Instant)| {
+            let slot = slot.try_lock().ok()?;
+            slot.last.as_ref().filter(|last| Arc::strong_count(&last.body) == 1).map(|last| last.body.size())
+        };
+        self.slots.lock().values().filter_map(idle_size).sum::<usize>() + self.sending.used_bytes()
     }
 }
 
 fn shared_body(body: ReplyBody) -> Result<SharedBody, ApiError> {
     match body {
-        ReplyBody::Json(json) => Ok(SharedBody::new("application/json".into(), true, json)),
+        ReplyBody::Json(json) => Ok(SharedBody::new(JSON.into(), true, json)),
         ReplyBody::Text(content_type, text) => Ok(SharedBody::new(content_type, false, text)),
         _ => Err(ApiError::internal("only a buffered body can be shared")),
     }
@@ -200,19 +253,14 @@ fn shared_body(body: ReplyBody) -> Result<SharedBody, ApiError> {
 
 impl SharedRendering {
     fn share(&self) -> (Reply, RenderedData) {
-        let SharedBody { content_type, may_indent, plain, .. } = &*self.body;
-        let body = match may_indent {
-            _ if plain.len() >= MIN_LARGE_BYTES => ReplyBody::Shared(self.body.clone(), None),
-            true => ReplyBody::Json(plain.to_vec()),
-            false => ReplyBody::Text(content_type.clone(), plain.to_vec()),
-        };
+        let body = ReplyBody::Shared(self.body.clone(), None);
         (Reply { status: self.status, body, ..Reply::empty() }, self.data.clone())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::sync::atomic::AtomicU64;
 
     use futures_util::future::join_all;
 
@@ -233,7 +281,7 @@ mod tests {
             Ok((Reply::bytes("text/plain", vec![0; bytes]), data))
         });
         let key = ReplyKey { route: "test", request: request.to_owned(), read_class };
-        let found = replies.get(TurnKey::default(), key, &DataVersion::Catalog(seen), render).await;
+        let found = replies.get(|| Some(TurnKey::default()), key, &DataVersion::Catalog(seen), render).await;
         found.map(|(reply, data)| (reply.body, data.index)).map_err(|error| error.status)
     }
 
@@ -277,6 +325,34 @@ mod tests {
         assert_eq!([index_of("c", 3).await, index_of("c", 3).await, index_of("a", 1).await], [3, 3, 4]);
         let _unread = replies.admit(Reply::bytes("", vec![0; MAX_BYTES / 2]), Vec::new, true);
         assert_eq!([index_of("c", 0).await, index_of("a", 4).await], [5, 6], "responses being sent count, too");
+    }
+
+    #[tokio::test]
+    async fn small_renderings_have_a_limit_of_their_own() {
+        let replies = SharedReplies::default();
+        let renderings = Arc::default();
+        let bytes = MIN_LARGE_BYTES - 1;
+        for request in 0..2 * MAX_SMALL_BYTES / bytes {
+            read(&replies, &renderings, (&request.to_string(), ReadClass::Everything), 0, bytes).await.unwrap();
+            assert!(replies.used_bytes() <= MAX_SMALL_BYTES);
+        }
+        assert!(replies.used_bytes() > 0);
+        replies.drop_idle(Duration::ZERO);
+        assert_eq!(replies.small_bytes.load(Ordering::Relaxed), 0);
+    }
+
+    #[tokio::test]
+    async fn forwarded_bodies_are_shared_only_if_they_are_equal() {
+        let replies = SharedReplies::default();
+        let share = async |text: &str| {
+            let key = ReplyKey { route: "test", request: String::new(), read_class: ReadClass::UnknownToken };
+            match replies.share_equal(key, Reply::json(&text).unwrap()).await.body {
+                ReplyBody::Shared(body, None) => body,
+                _ => panic!("it is not shared"),
+            }
+        };
+        let [first, second, other] = [share("one").await, share("one").await, share("two").await];
+        assert!(Arc::ptr_eq(&first, &second) && other.plain == r#""two""#);
     }
 
     #[tokio::test]

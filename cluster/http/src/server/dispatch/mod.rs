@@ -388,7 +388,7 @@ async fn forward_or_run(
         ForwardDecision::ForwardTo(destination) => {
             let own_page = route.protocol.reply_without_server(&cx);
             let is_cut_off = || api.agent.role().server_outage().is_some();
-            let request = OutgoingRequest::new(&cx, forwarded);
+            let request = OutgoingRequest::new(&cx, forwarded).shared_by_readers(route, &cx);
             return match own_page {
                 Some(page) if is_cut_off() => Ok(page),
                 Some(page) => request.send(api, destination).await.or(Ok(page)),
@@ -397,8 +397,9 @@ async fn forward_or_run(
         }
         ForwardDecision::ForwardUntilCutOff(subscription) => {
             if api.agent.role().server_outage().is_none() {
+                let request = OutgoingRequest::new(&cx, forwarded).shared_by_readers(route, &cx);
                 tokio::select! {
-                    reply = OutgoingRequest::new(&cx, forwarded).send(api, Destination::Any) => return reply,
+                    reply = request.send(api, Destination::Any) => return reply,
                     () = api.agent.catalog().wait_until_cut_off() => {}
                 }
                 // A second wait could outlast the client's timeout.
