@@ -309,6 +309,8 @@ async fn respond(
     let end_wait = server.shutdown.child_token();
     let mut answer = pin!(dispatch::answer_client(api, &server.cache_misses, peer, end_wait.clone(), request));
     let response = tokio::select! {
+        // Most responses are ready at once, and need no look at the socket.
+        biased;
         response = answer.as_mut() => response,
         () = wait_until_silent(&client) => {
             end_wait.cancel();

@@ -42,7 +42,14 @@ macro_rules! socket {
             }
 
             fn read(&self, into: &mut ReadBuf<'_>) -> io::Result<()> {
-                self.try_read_buf(into).map(drop)
+                let mut result = Err(io::ErrorKind::WouldBlock.into());
+                // With epoll a short read shows that the socket is empty. `WouldBlock` tells tokio, which saves the next read.
+                let _cleared = self.try_io(Interest::READABLE, || {
+                    result = self.try_read_buf(into).map(drop);
+                    let is_empty = cfg!(target_os = "linux") && result.is_ok() && into.remaining() > 0;
+                    if is_empty { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+                });
+                result
             }
 
             fn write(&self, buffers: &[io::IoSlice<'_>]) -> io::Result<usize> {
