@@ -71,6 +71,10 @@ struct RecentDelays(VecDeque<(Duration, Instant)>);
 
 impl RecentDelays {
     fn record(&mut self, delay: Duration, now: Instant) {
+        // Under load a follower has thousands of contacts a second, and none is late.
+        if delay.is_zero() {
+            return;
+        }
         self.0.retain(|(_, ended)| now < *ended + DELAY_MEMORY);
         self.0.push_back((delay, now));
     }
@@ -134,7 +138,7 @@ impl ElectionPace {
         self.open.lock().is_some_and(|open| Instant::now() < open.pause_until)
     }
 
-    /// Records the last contact. Called at the `interval` of heartbeats.
+    /// Records the last contact. Called at each one on a follower, and at least at the `interval` of heartbeats.
     pub(super) fn observe(&self, contact: Option<TermContact>, interval: Duration) {
         let now = Instant::now();
         let mut delays = self.delays.lock();

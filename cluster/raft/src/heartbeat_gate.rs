@@ -4,16 +4,17 @@
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use tokio::time::sleep;
+use tokio::{sync::watch, time::sleep};
 
 use super::{
-    Raft, RaftMetrics,
+    Raft, RaftMetrics, ServerState,
     election_pace::{ElectionPace, TermContact},
     telemetry,
 };
 
-/// Follows the Raft configuration until Raft stops. Also counts this server's changes of state.
-pub(super) async fn run(raft: Raft, pace: ElectionPace) {
+/// Follows the Raft configuration until Raft stops. Also counts this server's changes of state, and publishes whether it
+/// `leads`: a follower's metrics change with each message, which must not wake the tasks of other threads.
+pub(super) async fn run(raft: Raft, pace: ElectionPace, leads: watch::Sender<bool>) {
     let mut servers = raft.server_metrics();
     let mut before = None;
     telemetry::register_metrics();
@@ -24,6 +25,7 @@ pub(super) async fn run(raft: Raft, pace: ElectionPace) {
         };
         if before.replace(state) != Some(state) {
             telemetry::count_state_change(state);
+            leads.send_replace(state == ServerState::Leader);
         }
         raft.runtime_config().tick(has_peers);
         if !has_peers {

@@ -72,7 +72,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::future::BoxFuture;
 use openraft::{ServerState, async_runtime::watch::WatchReceiver as _, errors::Fatal};
 use tokio::sync::watch;
 use usher_catalog::{Catalog, proposal::ClusterError};
@@ -228,6 +228,8 @@ pub struct Consensus {
     progress: Arc<parking_lot::Mutex<ServerProgress>>,
     /// Maximum age of the last contact at which a leader still counts as known.
     max_silence: Duration,
+    /// Whether this server is the leader. The channel closes when Raft stops.
+    leads: watch::Receiver<bool>,
     /// Whether the applied state has access control.
     access_control: watch::Receiver<bool>,
     /// Memory budget for large messages from other servers.
@@ -292,26 +294,12 @@ impl Consensus {
     /// Waits until this server becomes the leader (`true`) or stops being it (`false`). `was_leader` is the state the
     /// caller knows.
     pub async fn leadership_changed(&self, was_leader: bool) -> bool {
-        let mut metrics = self.raft.server_metrics();
-        loop {
-            let state = metrics.borrow_and_update().state;
-            // After a stop the metrics keep their last value, which may say that this server leads.
-            let has_stopped = match metrics.changed().now_or_never() {
-                Some(Ok(())) => continue,
-                Some(Err(_)) => true,
-                None => false,
-            };
-            let leads = !has_stopped && state == ServerState::Leader;
-            if leads != was_leader {
-                return leads;
-            }
-            if has_stopped {
-                // The state cannot change any more.
-                return std::future::pending().await;
-            }
-            // The next round of the loop sees a closed channel.
-            let _ = metrics.changed().await;
+        let mut leads = self.leads.clone();
+        // After a stop the channel keeps its last value, which may say that this server leads.
+        if leads.has_changed().is_ok() && leads.wait_for(|leads| *leads != was_leader).await.is_ok() {
+            return !was_leader;
         }
+        if was_leader { false } else { std::future::pending().await }
     }
 
     /// Resolves with the reason when Raft has failed permanently (the disk refuses writes, or this version does not

@@ -80,7 +80,8 @@ async fn start_in_group(
     tasks::spawn(supervisor::essential("raft-watch", report_stop(raft.clone(), failure.clone())));
     tasks::spawn(supervisor::essential("raft-configuration", track_configuration(raft.clone(), addresses.clone())));
     tasks::spawn(supervisor::essential("raft-compaction", compaction::run(raft.clone(), log.shared().clone())));
-    tasks::spawn(supervisor::essential("raft-heartbeats", heartbeat_gate::run(raft.clone(), pace)));
+    let (leads_sender, leads) = watch::channel(false);
+    tasks::spawn(supervisor::essential("raft-heartbeats", heartbeat_gate::run(raft.clone(), pace, leads_sender)));
     let consensus = Consensus {
         proposals: ProposalQueue::start(raft.clone(), &proposers),
         threads: options.threads,
@@ -99,6 +100,7 @@ async fn start_in_group(
         leader_contact: LeaderContact::default(),
         progress: Arc::default(),
         max_silence,
+        leads,
         access_control: access_control.subscribe(),
         inbound: inbound::budget(),
     };

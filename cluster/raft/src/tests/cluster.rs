@@ -3,7 +3,7 @@
 
 use std::{io, ops::Range};
 
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, future::BoxFuture};
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;
 use tokio_util::sync::CancellationToken;

@@ -1,5 +1,6 @@
 //! Starts, writes, stops and restarts of a single server.
 
+use futures_util::FutureExt as _;
 use usher_catalog::proposal::ClusterError;
 
 use super::{cluster::until, *};
