@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use flate2::bufread::GzDecoder;
 use rustls::{ClientConfig, ClientConnection, StreamOwned, pki_types::ServerName};
 use serde_json::Value;
 
@@ -133,6 +134,14 @@ impl Response {
     /// The body as JSON, or `null` if it is not valid JSON.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or(Value::Null)
+    }
+
+    /// Decompresses the body, if it has `Content-Encoding: gzip`.
+    pub fn decoded(mut self) -> io::Result<Self> {
+        if self.header("Content-Encoding") == Some("gzip") {
+            GzDecoder::new(std::mem::take(&mut self.body).as_slice()).read_to_end(&mut self.body)?;
+        }
+        Ok(self)
     }
 
     /// The value of `X-Consul-Index`.

@@ -16,6 +16,7 @@ use tokio::{
     net::TcpStream,
     time::sleep,
 };
+use usher_tests::http::{Response, read_response};
 
 use crate::layout::{self, EUREKA_TOKEN, MANAGEMENT_TOKEN};
 
@@ -46,7 +47,7 @@ impl ApiClient {
 
     /// Sends a write with the management token. Returns the JSON of the response.
     pub(crate) async fn write(&mut self, method: &str, target: &str, body: &Value) -> Result<Value> {
-        let (_, body) = self.send(method, target, MANAGEMENT_TOKEN, &body.to_string()).await?;
+        let body = self.send(method, target, MANAGEMENT_TOKEN, &body.to_string()).await?.decoded()?.body;
         Ok(if body.is_empty() { Value::Null } else { serde_json::from_slice(&body)? })
     }
 
@@ -55,10 +56,7 @@ impl ApiClient {
         let mut index = String::new();
         loop {
             match self.send("GET", &format!("/v1/health/service/{service}?stale&index={index}"), &token, "").await {
-                Ok((head, _)) => {
-                    index =
-                        head.lines().find_map(|line| line.strip_prefix("x-consul-index: ")).unwrap_or("").to_owned();
-                }
+                Ok(response) => index = response.header("X-Consul-Index").unwrap_or_default().to_owned(),
                 Err(_) => sleep(RETRY_PAUSE).await,
             }
         }
@@ -84,13 +82,12 @@ impl ApiClient {
         }
     }
 
-    /// Returns the head in lower case and the body of a successful response.
-    async fn send(&mut self, method: &str, target: &str, token: &str, body: &str) -> Result<(String, Vec<u8>)> {
+    /// Returns a successful response, which may be compressed.
+    async fn send(&mut self, method: &str, target: &str, token: &str, body: &str) -> Result<Response> {
         let server = self.servers[self.current % self.servers.len()];
-        let encoding = if method == "GET" { "gzip" } else { "identity" };
         let request = format!(
             "{method} {target} HTTP/1.1\r\nHost: {server}\r\nX-Consul-Token: {token}\r\nAccept: application/json\r\n\
-             Accept-Encoding: {encoding}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
+             Accept-Encoding: gzip\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );
         let response = exchange(server, &request).await.with_context(|| format!("{method} {target} at {server}"));
@@ -102,14 +99,13 @@ impl ApiClient {
     }
 }
 
-async fn exchange(server: SocketAddr, request: &str) -> Result<(String, Vec<u8>)> {
+async fn exchange(server: SocketAddr, request: &str) -> Result<Response> {
     let mut stream = TcpStream::connect(server).await?;
     stream.write_all(request.as_bytes()).await?;
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response).await?;
-    let end = response.windows(4).position(|bytes| bytes == b"\r\n\r\n").context("no response")?;
-    let body = response.split_off(end + 4);
-    let head = String::from_utf8(response)?.to_ascii_lowercase();
-    ensure!(head.starts_with("http/1.1 2"), "{head}{}", String::from_utf8_lossy(&body));
-    Ok((head, body))
+    let mut received = Vec::new();
+    stream.read_to_end(&mut received).await?;
+    let response = read_response(&mut received.as_slice(), false)?;
+    let status = response.status;
+    ensure!((200..300).contains(&status), "{status}: {}", response.decoded()?.text());
+    Ok(response)
 }

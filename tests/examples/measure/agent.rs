@@ -152,6 +152,12 @@ impl Agent {
     }
 }
 
+/// A request that accepts gzip, as those of Consul's libraries do by default.
+pub(crate) fn request_text(method: &str, path: &str, body: &str) -> String {
+    let headers = format!("Host: localhost\r\nAccept-Encoding: gzip\r\nContent-Length: {}", body.len());
+    format!("{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}")
+}
+
 /// A persistent HTTP connection.
 pub(crate) struct Client {
     stream: BufReader<TcpStream>,
@@ -166,9 +172,7 @@ impl Client {
     }
 
     pub(crate) fn request(&mut self, method: &str, path: &str, body: &str) -> Result<String> {
-        let request =
-            format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        self.send(request.as_bytes())?;
+        self.send(request_text(method, path, body).as_bytes())?;
         self.answer()
     }
 
@@ -179,7 +183,7 @@ impl Client {
 
     /// Reads the next response and returns its body. An error unless it reports success.
     pub(crate) fn answer(&mut self) -> Result<String> {
-        let answer = http::read_response(&mut self.stream, false)?;
+        let answer = http::read_response(&mut self.stream, false)?.decoded()?;
         ensure!(answer.status == 200, "{}: {}", answer.status, answer.text());
         Ok(answer.text())
     }

@@ -15,7 +15,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::agent::{Agent, Client};
+use crate::agent::{Agent, Client, request_text};
 
 /// Pause between two batches of reports on one connection.
 const BATCH: Duration = Duration::from_millis(100);
@@ -53,9 +53,7 @@ impl Reporters {
 }
 
 fn batch(checks: &[String]) -> (Vec<u8>, usize) {
-    let line = |check: &String| {
-        format!("PUT /v1/agent/check/pass/{check} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n")
-    };
+    let line = |check: &String| request_text("PUT", &format!("/v1/agent/check/pass/{check}"), "");
     (checks.iter().map(line).collect::<String>().into_bytes(), checks.len())
 }
 

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::load::durable;
 use crate::{
-    agent::Client,
+    agent::{Client, request_text},
     figures::{Figure, figure, spread},
 };
 
@@ -39,8 +39,8 @@ pub(super) fn many(binary: &Path) -> Result<Vec<Figure>> {
     let mut watchers = Vec::with_capacity(WATCHERS);
     for (watcher, index) in indexes.iter().enumerate() {
         let mut client = agent.client()?;
-        let line = format!("GET /v1/kv/watched/{watcher}?index={index}&wait=10m HTTP/1.1\r\nHost: localhost\r\n\r\n");
-        client.send(line.as_bytes())?;
+        let path = format!("/v1/kv/watched/{watcher}?index={index}&wait=10m");
+        client.send(request_text("GET", &path, "").as_bytes())?;
         watchers.push(client);
     }
     thread::sleep(Duration::from_secs(2));

@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 use usher_tests::{cluster::ClusterHost, dns, poll::within};
 
+use crate::agent::request_text;
+
 /// The number of rounds whose objects exist at a time.
 pub(super) const POPULATION: usize = 30;
 /// External nodes and keys of a round that nobody asks for. So many fill the servers' tables within ten minutes.
@@ -167,8 +169,7 @@ impl RoundObjects {
             socket.bind(&SocketAddr::from((self.source(), 0)).into())?;
             socket.connect(&SocketAddr::from((host.address, 8500)).into())?;
             let mut stream = TcpStream::from(socket);
-            let request =
-                format!("GET {target}&index={index}&token={token} HTTP/1.1\r\nHost: {}\r\n\r\n", host.address);
+            let request = request_text("GET", &format!("{target}&index={index}&token={token}"), "");
             stream.write_all(request.as_bytes())?;
             self.waiting.push(stream);
         }
