@@ -9,4 +9,5 @@ mod diagnostic_pages;
 mod eureka_schema;
 mod limits;
 mod openapi;
+mod shared_responses;
 mod web_page;

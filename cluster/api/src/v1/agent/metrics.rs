@@ -15,7 +15,6 @@ use usher_http::{
     state::ApiState,
 };
 use usher_model::HealthStatus;
-use usher_platform::blocking;
 use usher_telemetry::metrics::{AgentMetrics, SEND_INTERVAL, wait_for_interval_end};
 
 use crate::problems;
@@ -25,14 +24,13 @@ const MAX_NAMED_SERVICES: usize = 500;
 
 /// `GET /v1/agent/metrics`: JSON, or Prometheus' text format with `?format=prometheus` or if the client accepts only
 /// text.
-pub(crate) async fn metrics(cx: AgentContext) -> Result<Reply, ApiError> {
+pub(crate) fn metrics(cx: &AgentContext) -> Result<Reply, ApiError> {
     if cx.params.value("format") == "prometheus" || (cx.wants_text && !cx.params.has("format")) {
         let mut text = current_metrics(&cx.api).render_prometheus();
         if cx.api.agent.is_server() {
             let datacenter = cx.api.agent.datacenter("", &cx.authorizer)?;
-            let flags =
-                blocking::run(move || render_down_services(&cx) + &render_critical_problems(&cx, &datacenter)).await;
-            text += &flags.map_err(|error| ApiError::internal(format!("cannot render the metrics: {error}")))?;
+            text += &render_down_services(cx);
+            text += &render_critical_problems(cx, &datacenter);
         }
         return Ok(Reply::text("text/plain; version=0.0.4; charset=utf-8", text));
     }

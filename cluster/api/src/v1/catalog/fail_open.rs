@@ -3,7 +3,7 @@
 use usher_catalog::{ServiceEntry, command::Command, fail_open::FailOpenRule, service_rules::ServiceRule as _};
 use usher_http::{
     body::{self, BodyError, BodyFields},
-    context::{ItemPermission, RequestContext},
+    context::{ItemPermission, RequestContext, render_in_queue},
     reply::{ApiError, Reply},
     warnings,
 };
@@ -14,6 +14,10 @@ use super::service_rules::{self, judge_service, unix_seconds};
 /// `GET /v1/catalog/fail-open`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     service_rules::ensure_consistency(&cx).await?;
+    render_in_queue(cx, render_list).await
+}
+
+fn render_list(cx: &RequestContext) -> Result<Reply, ApiError> {
     let state = cx.datacenter()?.catalog().state();
     let now = unix_seconds();
     let is_readable = |name: &str| cx.may_read_item(&ItemPermission::service(name));
@@ -23,7 +27,7 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
         until: rule.formatted_end(),
         open: Vec::new(),
     };
-    let mut views: Vec<_> = service_rules::readable(&cx, state.fail_open_rules()).into_iter().map(view).collect();
+    let mut views: Vec<_> = service_rules::readable(cx, state.fail_open_rules()).into_iter().map(view).collect();
     let fails_open = |entry: &ServiceEntry| judge_service(&cx.options, &state, entry).traffic.failing_open.is_some();
     for entry in state.service_entries().filter(|entry| fails_open(entry) && is_readable(entry.name())) {
         let position = |rule: &FailOpenRule| views.binary_search_by(|view| view.service.cmp(&rule.pattern)).ok();

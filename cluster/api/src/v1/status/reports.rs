@@ -27,15 +27,21 @@ const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `GET /v1/status/problems`.
 pub(crate) async fn problems(mut cx: AgentContext) -> Result<Reply, ApiError> {
-    let reply = match ask_better_informed(&mut cx, "/v1/status/problems").await? {
-        ReportSource::Other(reply) => reply,
-        ReportSource::Own { server_error } => Reply::json(&problems::find_problems(&own_facts(&cx, server_error)?))?,
+    let source = ask_better_informed(&mut cx, "/v1/status/problems").await?;
+    let has_conditions =
+        !cx.api.agent.is_remote_datacenter(cx.params.datacenter()) && !cx.api.agent.conditions().active().is_empty();
+    let conditions = if has_conditions {
+        problems::own_conditions(&ClusterFacts::gather(&cx, cx.datacenter()?))
+    } else {
+        Vec::new()
     };
-    if cx.api.agent.is_remote_datacenter(cx.params.datacenter()) || reply.status != StatusCode::OK {
-        return Ok(reply);
-    }
-    let conditions = problems::own_conditions(&ClusterFacts::gather(&cx, cx.datacenter()?));
-    if conditions.is_empty() {
+    let reply = match source {
+        ReportSource::Other(reply) => reply,
+        ReportSource::Own { server_error } => {
+            render_in_queue(cx, |cx| Reply::json(&problems::find_problems(&own_facts(cx, server_error)?))).await?
+        }
+    };
+    if conditions.is_empty() || reply.status != StatusCode::OK {
         return Ok(reply);
     }
     // Whoever has written the report, only this agent has the details of its conditions.
