@@ -20,7 +20,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{Origin, authz::Authorizer, proposal::ClusterError};
@@ -134,6 +134,24 @@ pub async fn render_in_queue<C: AsRef<RequestContext> + Send + 'static>(
     let (queue, key) = (cx.as_ref().shared_replies.queue.clone(), cx.as_ref().turn_key());
     let reply = queue.run(key, Instant::now() + MAX_WAIT, move || render(&cx)).await?;
     Ok(Reply { is_of_read: true, ..reply })
+}
+
+impl RequestContext {
+    /// Runs a part of the handler as [`render_in_queue`] does.
+    pub async fn run_in_queue<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        self.shared_replies.queue.run(self.turn_key(), Instant::now() + MAX_WAIT, move || Ok(work())).await
+    }
+
+    /// The same for work that rarely has to wait. If it does, it continues on the runtime, and leaves the queue to others.
+    pub async fn begin_in_queue<T: Send + 'static>(&self, mut work: BoxFuture<'static, T>) -> Result<T, ApiError> {
+        match self.run_in_queue(move || work.as_mut().now_or_never().ok_or(work)).await? {
+            Ok(result) => Ok(result),
+            Err(waiting) => Ok(waiting.await),
+        }
+    }
 }
 
 impl AgentContext {

@@ -71,12 +71,22 @@ fn a_write_overtakes_the_readers_of_a_report() {
     for node in 0..40 {
         let node = format!("n{node}");
         agent.put_ok("/v1/catalog/register", &json!({"Node": node, "Address": "10.0.0.1"}));
-        let set =
-            |number| json!({"Service": {"Verb": "set", "Node": node, "Service": {"Service": format!("s{number}")}}});
+        let set = |number| {
+            let name = if number < 8 { "web".to_owned() } else { format!("s{number}") };
+            let service = json!({"ID": format!("i{number}"), "Service": name, "Port": 8000 + number});
+            json!({"Service": {"Verb": "set", "Node": node, "Service": service}})
+        };
         agent.put_ok("/v1/txn", &(0..64).map(set).collect());
     }
     agent.put_ok("/v1/catalog/fail-open/*", &json!({"Below": 50}));
-    for report in ["/v1/status/problems", "/v1/agent/metrics?format=prometheus", "/v1/catalog/fail-open"] {
+    for report in [
+        "/v1/status/problems",
+        "/v1/agent/metrics?format=prometheus",
+        "/v1/catalog/fail-open",
+        "/v1/agent/dns/explain?name=web.service.consul",
+        "/v1/agent/dns/instances?name=web.service.consul",
+        "/ui/names?name=web.service.consul",
+    ] {
         let readers: Vec<_> = (0..150).map(|_| agent.http().open(&Request::new("GET", report)).unwrap()).collect();
         agent.put_ok("/v1/kv/key", &json!(report));
         assert!(readers.iter().any(|reader| !reader.readable().unwrap()), "{report}");

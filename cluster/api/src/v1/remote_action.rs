@@ -36,6 +36,7 @@ use usher_model::{
     api::{ActionKind, AgentCheck, HealthEntry, RemoteAction},
     permission::{Permission, Resource},
 };
+use usher_platform::blocking;
 use usher_platform::tasks;
 use usher_rpc::message::{ApiRequest, ApiResponse};
 
@@ -216,10 +217,10 @@ pub(crate) async fn answering_agents(cx: AgentContext) -> Result<Reply, ApiError
     Reply::json(&view)
 }
 
-/// Reads a server's response, which arrives in pieces if it is large.
-async fn read_list<T: for<'de> Deserialize<'de>>(response: Option<ApiResponse>) -> Option<Vec<T>> {
+/// Reads a server's response. A large one arrives in pieces, and takes too long to parse on the runtime.
+async fn read_list<T: for<'de> Deserialize<'de> + Send + 'static>(response: Option<ApiResponse>) -> Option<Vec<T>> {
     let body = forward::reply_from_agent(response?).body.collect().await?;
-    serde_json::from_slice(&body).ok()
+    blocking::run(move || serde_json::from_slice(&body).ok()).await.ok()?
 }
 
 /// Agents by whether they return an instance.

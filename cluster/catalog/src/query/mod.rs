@@ -93,9 +93,13 @@ impl CatalogState {
 
     /// All nodes with their services and checks, ordered by name (`Topic::Catalog`).
     pub fn node_dump(&self) -> Indexed<Vec<Arc<NodeEntry>>> {
-        let entries: Vec<_> = self.sorted_nodes().cloned().collect();
-        let newest = entries.iter().map(|entry| entry.index.max(entry.checks_index)).max().unwrap_or_default();
-        Indexed::new(newest.max(self.table_indexes.nodes), entries)
+        Indexed::new(self.node_dump_index(), self.sorted_nodes().cloned().collect())
+    }
+
+    /// The index of [`CatalogState::node_dump`].
+    pub fn node_dump_index(&self) -> u64 {
+        let newest = self.nodes.values().map(|entry| entry.index.max(entry.checks_index)).max().unwrap_or_default();
+        newest.max(self.table_indexes.nodes)
     }
 
     /// One node with its services and checks (`Topic::Node`).

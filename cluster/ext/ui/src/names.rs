@@ -9,7 +9,7 @@ use usher_api::v1::agent::{
     query_stats::{name_history, top_names},
 };
 use usher_http::{
-    context::AgentContext,
+    context::{AgentContext, render_in_queue},
     reply::{ApiError, Reply},
 };
 use usher_model::api::{
@@ -34,27 +34,45 @@ const MAX_NAMED_CLIENTS: usize = 3;
 
 /// `GET /ui/names?name=NAME&type=TYPE`, answered by this agent's own DNS.
 pub(crate) async fn names(cx: AgentContext) -> Result<Reply, ApiError> {
-    let name = cx.params.value("name").trim();
-    let kind = cx.params.value("type");
-    let kind = if kind.is_empty() { "SRV" } else { kind };
     let site = site_for(&cx, cx.api.agent.own_datacenter());
+    let (name, kind) = question(&cx);
     let found = match (cx.api.dns.as_deref(), name) {
         (None, _) => html! { p.notice { "This agent does not answer DNS." } },
         (Some(dns), "") => {
             let secondaries = dns.secondaries();
             html! { (top_names_tables(&cx, &site).await) (secondaries_table(&secondaries)) }
         }
-        (Some(dns), name) => match explain_to_caller(&cx, dns, name, kind, false).await {
+        (Some(_), name) => match explain_to_caller(&cx, name, kind, false).await {
             Err(failure) => html! { p.notice.critical role="alert" { (failure.message) } },
-            Ok(explanation) => match name_history(&cx, name).await {
-                Ok(history) => html! { (explained(&site, &explanation, &history.changes)) (last_hour(&site, history)) },
-                Err(denied) => html! {
-                    (explained(&site, &explanation, &[]))
-                    p.notice { "The history is not shown: " (denied.message) "." }
-                },
-            },
+            Ok(explanation) => {
+                let history = name_history(&cx, name).await;
+                return render_in_queue(cx, move |cx| Ok(name_page(cx, &explanation, history))).await;
+            }
         },
     };
+    Ok(page(&cx, &site, &found))
+}
+
+/// The name and the record type in the form.
+fn question(cx: &AgentContext) -> (&str, &str) {
+    let kind = cx.params.value("type");
+    (cx.params.value("name").trim(), if kind.is_empty() { "SRV" } else { kind })
+}
+
+fn name_page(cx: &AgentContext, explanation: &Explanation, history: Result<NameHistoryView, ApiError>) -> Reply {
+    let site = site_for(cx, cx.api.agent.own_datacenter());
+    let found = match history {
+        Ok(history) => html! { (explained(&site, explanation, &history.changes)) (last_hour(&site, history)) },
+        Err(denied) => html! {
+            (explained(&site, explanation, &[]))
+            p.notice { "The history is not shown: " (denied.message) "." }
+        },
+    };
+    page(cx, &site, &found)
+}
+
+fn page(cx: &AgentContext, site: &Site<'_>, found: &Markup) -> Reply {
+    let (name, kind) = question(cx);
     let content = html! {
         form.filter.lookup role="search" data-keep {
             input type="search" name="name" value=(name) aria-label="DNS name" placeholder={ "web.service." (cx.options.ui.domain) };
@@ -65,7 +83,7 @@ pub(crate) async fn names(cx: AgentContext) -> Result<Reply, ApiError> {
         }
         (found)
     };
-    Ok(site.page(UiSection::Names, "Names", &content))
+    site.page(UiSection::Names, "Names", &content)
 }
 
 /// Tables of the names that the cluster was queried for most.

@@ -1,9 +1,11 @@
 //! This agent's DNS and forwarded ports: how it answers a query and why, the instances of a name, and the secondaries that
 //! it notifies. Consul has none of these routes.
 
+use std::sync::Arc;
+
 use http::StatusCode;
 use usher_http::{
-    context::{AgentContext, ItemPermission},
+    context::{AgentContext, ItemPermission, render_in_queue},
     reply::{ApiError, Reply},
 };
 use usher_model::api::{DnsInspector, Explanation};
@@ -15,10 +17,10 @@ pub(crate) async fn secondaries(cx: AgentContext) -> Result<Reply, ApiError> {
 }
 
 /// The handle to this agent's DNS.
-pub(crate) fn own_dns(cx: &AgentContext) -> Result<&dyn DnsInspector, ApiError> {
+pub(crate) fn own_dns(cx: &AgentContext) -> Result<&Arc<dyn DnsInspector>, ApiError> {
     cx.api
         .dns
-        .as_deref()
+        .as_ref()
         .ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "This agent does not answer DNS (ports.dns is -1)"))
 }
 
@@ -29,19 +31,21 @@ pub(crate) async fn explain(cx: AgentContext) -> Result<Reply, ApiError> {
         return Err(ApiError::new(StatusCode::BAD_REQUEST, "Missing name: ?name=web.service.consul&type=SRV"));
     }
     let kind = Some(cx.params.value("type")).filter(|kind| !kind.is_empty()).unwrap_or("A");
-    Reply::json(&explain_to_caller(&cx, own_dns(&cx)?, name, kind, cx.params.has("tcp")).await?)
+    let explanation = explain_to_caller(&cx, name, kind, cx.params.has("tcp")).await?;
+    render_in_queue(cx, move |_| Reply::json(&explanation)).await
 }
 
 /// Explains an answer without the instances that the caller may not read. Without permission to read the service there
 /// is only what any DNS client gets.
 pub async fn explain_to_caller(
     cx: &AgentContext,
-    dns: &dyn DnsInspector,
     name: &str,
     kind: &str,
     over_tcp: bool,
 ) -> Result<Explanation, ApiError> {
-    let mut explanation = dns.explain(name, kind, over_tcp).await?;
+    let (dns, name, kind) = (own_dns(cx)?.clone(), name.to_owned(), kind.to_owned());
+    let explain = Box::pin(async move { dns.explain(&name, &kind, over_tcp).await });
+    let mut explanation = cx.begin_in_queue(explain).await??;
     explanation.instances.retain(|instance| cx.may_read_item(&ItemPermission::node(&instance.node)));
     if explanation.service.as_ref().is_some_and(|service| !cx.may_read_item(&ItemPermission::service(service))) {
         explanation.instances.clear();
@@ -52,13 +56,13 @@ pub async fn explain_to_caller(
 
 /// `GET /v1/agent/dns/instances?name=NAME`.
 pub(crate) async fn instances(cx: AgentContext) -> Result<Reply, ApiError> {
-    let dns = own_dns(&cx)?;
-    let mut found = dns.instances(cx.params.value("name")).await?;
+    let (dns, name) = (own_dns(&cx)?.clone(), cx.params.value("name").to_owned());
+    let mut found = cx.begin_in_queue(Box::pin(async move { dns.instances(&name).await })).await??;
     // Every DNS client gets the rest.
     if !cx.may_read_item(&ItemPermission::service(&found.service)) {
         (found.critical, found.unlisted, found.service) = Default::default();
     }
-    Reply::json(&found)
+    render_in_queue(cx, move |_| Reply::json(&found)).await
 }
 
 /// `GET /v1/agent/forwards`.

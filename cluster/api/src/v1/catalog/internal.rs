@@ -18,7 +18,7 @@ const SOURCE: &str = "external-source";
 
 /// `GET /v1/internal/ui/services`: each service with its number of checks per status.
 pub(crate) async fn services(cx: RequestContext) -> Result<Reply, ApiError> {
-    let reply = list_read::read(cx, Topic::Catalog, catalog_index, |cx, state| {
+    let reply = list_read::read(cx, Topic::Catalog, CatalogState::node_dump_index, |cx, state| {
         let listed = state.services(&[]).value;
         let entries = listed.iter().filter_map(|(name, _)| state.stored_service(name));
         let readable = entries.filter(|entry| cx.may_read_item(&ItemPermission::service(entry.name())));
@@ -29,16 +29,12 @@ pub(crate) async fn services(cx: RequestContext) -> Result<Reply, ApiError> {
 
 /// `GET /v1/internal/ui/nodes`: each node with its services and checks.
 pub(crate) async fn nodes(cx: RequestContext) -> Result<Reply, ApiError> {
-    let reply = list_read::read(cx, Topic::Catalog, catalog_index, |cx, state| {
+    let reply = list_read::read(cx, Topic::Catalog, CatalogState::node_dump_index, |cx, state| {
         let mut entries = state.node_dump().value;
         cx.retain_readable(&mut entries, |entry| ItemPermission::node(&entry.node.name));
         Reply::json(&entries.iter().map(|entry| NodeInfo::new(cx, entry)).collect::<Vec<_>>())
     });
     Ok(reply.await?.without_cache())
-}
-
-fn catalog_index(state: &CatalogState) -> u64 {
-    state.node_dump().index
 }
 
 /// `GET /v1/internal/ui/node/:node`: one node with its services and checks.

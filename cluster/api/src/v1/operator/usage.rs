@@ -19,7 +19,9 @@ const MESH: [&str; 5] = ["connect-native", "connect-proxy", "ingress-gateway", "
 /// `GET /v1/operator/usage`. With `?global` it fails unless every datacenter responds: a sum without one would be
 /// mistaken for the total.
 pub(crate) async fn usage(cx: RequestContext) -> Result<Reply, ApiError> {
-    let (counted, meta) = query::read(&cx, Topic::Catalog, count_usage).await?;
+    let read = |state: &CatalogState| Indexed { index: state.node_dump_index(), value: state.clone() };
+    let (state, meta) = query::read(&cx, Topic::Catalog, read).await?;
+    let counted = cx.run_in_queue(move || count_usage(&state)).await?;
     let datacenter = cx.datacenter()?;
     let mut usage = BTreeMap::from([(datacenter.name().to_owned(), counted)]);
     if cx.params.has("global") {
@@ -32,18 +34,17 @@ pub(crate) async fn usage(cx: RequestContext) -> Result<Reply, ApiError> {
 }
 
 /// Counts objects. Consul's billable instances are all except those of the servers.
-fn count_usage(state: &CatalogState) -> Indexed<DatacenterUsage> {
-    let Indexed { index, value: nodes } = state.node_dump();
+fn count_usage(state: &CatalogState) -> DatacenterUsage {
+    let nodes = state.node_dump().value;
     let instances = nodes.iter().map(|entry| entry.services.len()).sum::<usize>();
     let servers = state.stored_service("consul").map_or(0, |entry| entry.instances.len());
-    let value = DatacenterUsage {
+    DatacenterUsage {
         nodes: nodes.len(),
         services: state.services(&[]).value.len(),
         service_instances: instances,
         connect_service_instances: MESH.map(|kind| (kind.to_owned(), 0)).into(),
         billable_service_instances: instances - servers,
-    };
-    Indexed { index, value }
+    }
 }
 
 /// Parses the reply of another datacenter.
