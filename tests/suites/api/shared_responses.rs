@@ -64,9 +64,9 @@ fn each_reader_gets_the_current_instances_that_it_may_read() {
     expect(&["n1"], &["n1"]);
 }
 
-/// With one thread for requests, a report that occupies it would make the write wait for all readers.
+/// With one thread for requests, a report that occupies it would make writes wait for all readers.
 #[test]
-fn a_write_overtakes_the_readers_of_a_report() {
+fn writes_overtake_the_readers_of_a_report() {
     let agent = AgentBuilder::dev().env("TOKIO_WORKER_THREADS", "1").start();
     for node in 0..40 {
         let node = format!("n{node}");
@@ -88,7 +88,10 @@ fn a_write_overtakes_the_readers_of_a_report() {
         "/ui/names?name=web.service.consul",
     ] {
         let readers: Vec<_> = (0..150).map(|_| agent.http().open(&Request::new("GET", report)).unwrap()).collect();
-        agent.put_ok("/v1/kv/key", &json!(report));
+        // tokio looks for new events after every few dozen tasks, so a single write could overtake them by chance.
+        for number in 0..5 {
+            agent.put_ok("/v1/kv/key", &json!(number));
+        }
         assert!(readers.iter().any(|reader| !reader.readable().unwrap()), "{report}");
         assert!(readers.into_iter().all(|reader| reader.response().unwrap().status == 200), "{report}");
     }
