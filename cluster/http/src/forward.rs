@@ -56,9 +56,6 @@ pub(crate) const AUDIT_HEADER: &str = "x-usher-audit";
 /// Limit of a body sent to another datacenter, in bytes. Only a snapshot to restore can be larger.
 const MAX_CROSS_DATACENTER_BODY: u64 = 7 * 1024 * 1024;
 
-/// A forwarded response up to this size is received whole. As a stream it would take as much in buffers and a compressor.
-const MAX_COLLECTED_BYTES: usize = 1024 * 1024;
-
 /// The agent that answers a request.
 pub(crate) enum ForwardDecision {
     /// This agent.
@@ -257,16 +254,18 @@ impl OutgoingRequest {
     /// Returns the other agent's reply. Dropping the future cancels the request there, too.
     pub(crate) async fn send(self, api: &ApiState, destination: Destination) -> Result<Reply, ApiError> {
         let request = ApiRequest { body: self.body.into(), ..self.head };
-        let forward = async { receive_whole(api.agent.role().forward(request, destination).await?).await };
+        let forward = async {
+            let response = api.agent.role().forward(request, destination).await?;
+            match self.shared {
+                Some((replies, key)) if response.status == StatusCode::OK => share(&replies, key, response).await,
+                _ => Ok(reply_from_agent(response)),
+            }
+        };
         let result = tokio::select! {
             result = forward => result,
             () = self.shutdown.cancelled() => return Err(ended_early(api)),
         };
-        let reply = result.map_err(|error| ApiError::internal(error.to_string()).with_read_headers());
-        Ok(match (reply_from_agent(reply?), self.shared) {
-            (reply, Some((replies, key))) if reply.status == StatusCode::OK => replies.share_equal(key, reply).await,
-            (reply, _) => reply,
-        })
+        result.map_err(|error| ApiError::internal(error.to_string()).with_read_headers())
     }
 
     /// Lets equal responses for one service or node share their compressed form, since applications ask their own agent.
@@ -276,19 +275,19 @@ impl OutgoingRequest {
     }
 }
 
-/// Waits for all chunks of a response that is known to have at most [`MAX_COLLECTED_BYTES`].
-async fn receive_whole(mut response: ApiResponse) -> Result<ApiResponse, ClusterError> {
+/// Receives a response whole, and shares it with its equals. It stays a stream if its length is unknown, or finds no room.
+async fn share(replies: &SharedReplies, key: ReplyKey, mut response: ApiResponse) -> Result<Reply, ClusterError> {
     let length = response.headers.iter().find(|(name, _)| name == "content-length");
-    let length = length.and_then(|(_, value)| value.parse().ok()).filter(|length| *length <= MAX_COLLECTED_BYTES);
-    if let Some(length) = length
+    let room = length.and_then(|(_, value)| replies.room_to_receive(value.parse().ok()?));
+    if let Some(room) = &room
         && let Some(mut chunks) = response.rest.take()
     {
-        response.body.reserve_exact(length);
+        response.body.reserve_exact(room.num_permits());
         while let Some(chunk) = chunks.recv().await {
             response.body.extend_from_slice(&chunk.map_err(ClusterError::refused)?);
         }
     }
-    Ok(response)
+    Ok(replies.share_equal(key, reply_from_agent(response)).await)
 }
 
 /// The error for a forwarded request that is given up: the agent stops, or the client has closed its connection.
@@ -329,7 +328,32 @@ pub fn reply_from_agent(response: ApiResponse) -> Reply {
 
 #[cfg(test)]
 mod tests {
+    use usher_catalog::authz::ReadClass;
+
     use super::*;
+
+    /// The body that a reader gets for a response of two chunks.
+    async fn received(replies: &SharedReplies, last: std::io::Result<Bytes>) -> Result<ReplyBody, ClusterError> {
+        let (sender, chunks) = tokio::sync::mpsc::channel(2);
+        sender.send(Ok(Bytes::from("["))).await.unwrap();
+        sender.send(last).await.unwrap();
+        drop(sender);
+        let headers = [("content-type", "application/json"), ("content-length", "2")];
+        let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let response = ApiResponse { status: 200, headers, rest: Some(chunks), ..ApiResponse::default() };
+        let key = ReplyKey { route: "test", request: String::new(), read_class: ReadClass::UnknownToken };
+        Ok(share(replies, key, response).await?.body)
+    }
+
+    #[tokio::test]
+    async fn a_response_is_received_whole_while_there_is_room() {
+        let replies = SharedReplies::default();
+        let end = || Ok(Bytes::from("]"));
+        assert!(matches!(received(&replies, end()).await, Ok(ReplyBody::Shared(body, _)) if body.plain == "[]"));
+        assert!(received(&replies, Err(std::io::ErrorKind::BrokenPipe.into())).await.is_err());
+        let _others: Vec<_> = std::iter::from_fn(|| replies.room_to_receive(1024)).collect();
+        assert!(matches!(received(&replies, end()).await, Ok(ReplyBody::Pieces(..))));
+    }
 
     #[test]
     fn forwarded_replies_keep_consuls_headers() {

@@ -19,7 +19,10 @@ use std::{
 
 use http::StatusCode;
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::{Instant, timeout_at},
+};
 use usher_catalog::{ServiceEntry, authz::ReadClass};
 
 use super::{
@@ -31,8 +34,12 @@ use super::{
 
 /// Slots that are kept without a reader.
 const MAX_IDLE_SLOTS: usize = 16 * 1024;
-/// Bytes of the small renderings and of their keys, without compressed and indented forms.
+/// Bytes of the small renderings, of the responses of other agents, and of all keys. Without compressed and indented forms.
 const MAX_SMALL_BYTES: usize = MAX_BYTES / 16;
+/// Bytes of the responses of other agents that are being received whole.
+const MAX_RECEIVING_BYTES: usize = MAX_BYTES / 4;
+/// The largest such response.
+const MAX_RECEIVED_BYTES: u32 = 1 << 20;
 /// Time that a rendering is kept without a reader.
 const KEEP: Duration = Duration::from_secs(30);
 /// A rendering that [may age](RenderedData::may_age) is reused for this multiple of the time that it took.
@@ -112,13 +119,27 @@ impl Drop for CountedBytes {
 type SlotLock = Arc<tokio::sync::Mutex<RenderSlot>>;
 
 /// The last rendering of each key. Clones share them.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct SharedReplies {
     /// Each slot with the arrival of its last reader.
     slots: Arc<Mutex<HashMap<ReplyKey, (SlotLock, Instant)>>>,
     small_bytes: Arc<AtomicUsize>,
+    /// A permit for each of [`MAX_RECEIVING_BYTES`].
+    receiving: Arc<Semaphore>,
     pub queue: Arc<RenderQueue>,
     sending: ResponseMemory,
+}
+
+impl Default for SharedReplies {
+    fn default() -> Self {
+        Self {
+            slots: Arc::default(),
+            small_bytes: Arc::default(),
+            receiving: Arc::new(Semaphore::new(MAX_RECEIVING_BYTES)),
+            queue: Arc::default(),
+            sending: ResponseMemory::default(),
+        }
+    }
 }
 
 impl SharedReplies {
@@ -153,13 +174,18 @@ impl SharedReplies {
             let body = Arc::new(shared_body(reply.body)?);
             let rendering = SharedRendering { data, status: reply.status, body, serves_until: began + reuse };
             let shared = rendering.share();
-            replies.keep(rendering, key_bytes, &mut slot);
+            replies.keep_own(rendering, key_bytes, &mut slot);
             Ok(shared)
         };
         match turn() {
             Some(turn) => self.queue.run(turn, deadline, render_and_keep).await,
             None => render_and_keep(),
         }
+    }
+
+    /// Reserves memory to receive a response of another agent whole; `None` if it is too large, or too many others arrive.
+    pub(crate) fn room_to_receive(&self, bytes: u32) -> Option<SemaphorePermit<'_>> {
+        if bytes > MAX_RECEIVED_BYTES { None } else { self.receiving.try_acquire_many(bytes).ok() }
     }
 
     /// Replaces JSON that another agent has rendered by an equal body that was sent for `key` before, whose compressed form
@@ -175,7 +201,7 @@ impl SharedReplies {
         let body = Arc::new(SharedBody::new(JSON.into(), true, json));
         let data = RenderedData { version: DataVersion::Unknown, index: 0, is_filtered: false, may_age: false };
         let rendering = SharedRendering { data, status: reply.status, body: body.clone(), serves_until: arrived };
-        self.keep(rendering, key_bytes, &mut slot);
+        self.keep(rendering, key_bytes + body.size(), &mut slot);
         Reply { body: ReplyBody::Shared(body, None), ..reply }
     }
 
@@ -221,13 +247,21 @@ impl SharedReplies {
         slot.clone()
     }
 
-    /// Puts a rendering into its slot. At a limit, those without a reader are dropped first.
-    fn keep(&self, rendering: SharedRendering, key_bytes: usize, slot: &mut RenderSlot) {
+    /// Keeps a rendering of this agent. A large one counts towards [`MAX_BYTES`].
+    fn keep_own(&self, rendering: SharedRendering, key_bytes: usize, slot: &mut RenderSlot) {
         let body_bytes = rendering.body.size();
-        let is_large = body_bytes >= MIN_LARGE_BYTES;
-        let counted = key_bytes + if is_large { 0 } else { body_bytes };
-        let small_bytes = self.small_bytes.fetch_add(counted, Ordering::Relaxed) + counted;
-        if small_bytes > MAX_SMALL_BYTES || is_large && self.used_bytes() + body_bytes > MAX_BYTES {
+        if body_bytes < MIN_LARGE_BYTES {
+            return self.keep(rendering, key_bytes + body_bytes, slot);
+        }
+        if self.used_bytes() + body_bytes > MAX_BYTES {
+            self.drop_idle(Duration::ZERO);
+        }
+        self.keep(rendering, key_bytes, slot);
+    }
+
+    /// Puts a rendering into its slot, as `counted` bytes of [`MAX_SMALL_BYTES`]. At the limit, those without a reader go first.
+    fn keep(&self, rendering: SharedRendering, counted: usize, slot: &mut RenderSlot) {
+        if self.small_bytes.fetch_add(counted, Ordering::Relaxed) + counted > MAX_SMALL_BYTES {
             self.drop_idle(Duration::ZERO);
         }
         *slot = RenderSlot { last: Some(rendering), _counted: Some(CountedBytes(counted, self.small_bytes.clone())) };
@@ -353,6 +387,16 @@ mod tests {
         };
         let [first, second, other] = [share("one").await, share("one").await, share("two").await];
         assert!(Arc::ptr_eq(&first, &second) && other.plain == r#""two""#);
+    }
+
+    #[tokio::test]
+    async fn forwarded_bodies_of_any_size_stay_within_the_limit_of_small_ones() {
+        let replies = SharedReplies::default();
+        for request in 0..40 {
+            let key = ReplyKey { route: "test", request: request.to_string(), read_class: ReadClass::UnknownToken };
+            replies.share_equal(key, Reply { body: ReplyBody::Json(vec![0; 1 << 20]), ..Reply::empty() }).await;
+            assert!((1..=MAX_SMALL_BYTES).contains(&replies.used_bytes()));
+        }
     }
 
     #[tokio::test]
