@@ -64,6 +64,23 @@ fn each_reader_gets_the_current_instances_that_it_may_read() {
     expect(&["n1"], &["n1"]);
 }
 
+#[test]
+fn without_enforcement_the_denials_of_each_reader_are_recorded() {
+    let acl =
+        json!({"enabled": true, "default_policy": "deny", "enforce": false, "tokens": {"initial_management": ROOT}});
+    let agent = AgentBuilder::dev().config(json!({"acl": acl})).start();
+    agent.put_ok(&format!("/v1/catalog/register?token={ROOT}"), &instance("n1", "v1", 0));
+    for _ in 0..2 {
+        let token = agent.http().put(&format!("/v1/acl/token?token={ROOT}"), &json!({})).unwrap().json();
+        let [accessor, secret] = ["AccessorID", "SecretID"].map(|field| token[field].as_str().unwrap());
+        assert_eq!(nodes(&agent.http(), &format!("/v1/health/service/web?token={secret}")).unwrap(), ["n1"]);
+        eventually("the denial is listed", || {
+            let denials = agent.get(&format!("/v1/acl/refused?token={ROOT}")).text();
+            if denials.contains(accessor) { Ok(()) } else { Err(denials) }
+        });
+    }
+}
+
 /// With one thread for requests, a report that occupies it would make writes wait for all readers.
 #[test]
 fn writes_overtake_the_readers_of_a_report() {

@@ -307,6 +307,23 @@ async fn another_leads_when_the_leader_stops() {
     cluster.stop().await;
 }
 
+#[tokio::test]
+async fn a_candidate_without_votes_does_not_count_as_the_leader() {
+    let mut cluster = Cluster::found(3, false).await;
+    let leader = cluster.leader().await;
+    let alone = cluster.hosts.remove((leader + 1) % 3);
+    cluster.stop().await;
+    let consensus = alone.consensus();
+    // After the second election, the tasks that follow the state have seen the first.
+    for _ in 0..2 {
+        let before = consensus.raft.metrics().borrow_watched().current_term;
+        consensus.raft.trigger().elect(false).await.unwrap();
+        consensus.raft.wait(Some(HOLD)).metrics(|it| it.current_term > before, "an election").await.unwrap();
+    }
+    assert!(consensus.leadership_changed(false).now_or_never().is_none());
+    alone.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_that_have_handed_over_lead_again_when_they_are_needed() {
     let mut cluster = Cluster::found(3, false).await;

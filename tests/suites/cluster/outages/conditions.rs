@@ -112,6 +112,7 @@ fn an_agent_whose_token_is_unknown_is_reported_to_those_who_may_see_it() {
     let summaries = ["A token of the agent does not exist on c1", "The servers refuse registrations on c1"];
     wait_for_command(&cluster["s1"], &status, 2, &summaries);
     wait_for_command(&cluster["c1"], &status, 2, &["acl.tokens: agent", "service=pay"]);
+    wait_for_command(&cluster["c1"], &format!("{status} -datacenter=dc1"), 2, &["acl.tokens: agent"]);
     for host in cluster.hosts() {
         let report = host.json("/v1/status/problems");
         assert_eq!(
