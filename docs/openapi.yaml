@@ -7,7 +7,7 @@ info:
     The HTTP API of an agent. http-api.md introduces it.
 
     `x-permission` is what a token needs if access control is on. A list has only what the token may read.
-    Switches such as `stale` count by their presence: leave them out instead of sending `false`.
+    Switches such as `recurse` count by their presence, so they allow only `true`. Not every generated client checks that.
     Not described are the web page, Eureka's API, `/debug/pprof/` and `/v1/internal/`.
   license: {name: MIT OR Apache-2.0, identifier: MIT OR Apache-2.0}
 servers:
@@ -35,7 +35,7 @@ paths:
       parameters:
         - name: replace-existing-checks
           in: query
-          schema: {type: boolean}
+          schema: {$ref: '#/components/schemas/Switch'}
           description: Remove its checks that the body lacks.
       requestBody:
         content:
@@ -306,7 +306,10 @@ paths:
       summary: The instances of a service, with their nodes and checks
       x-permission: service:read, node:read
       parameters:
-        - {name: passing, in: query, schema: {type: boolean}, description: Only those whose checks all pass.}
+        - name: passing
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Only those whose checks all pass.
         - name: tag
           in: query
           schema: {type: array, items: {type: string}}
@@ -708,7 +711,7 @@ paths:
       parameters:
         - {name: name, in: query, required: true, schema: {type: string}, description: A DNS name.}
         - {name: type, in: query, schema: {type: string}, description: The type of the query; `A` by default.}
-        - {name: tcp, in: query, schema: {type: boolean}, description: As over TCP.}
+        - {name: tcp, in: query, schema: {$ref: '#/components/schemas/Switch'}, description: As over TCP.}
       responses:
         '200':
           description: OK.
@@ -766,11 +769,11 @@ paths:
       parameters:
         - name: current
           in: query
-          schema: {type: boolean}
+          schema: {$ref: '#/components/schemas/Switch'}
           description: Also require a leader, or a reachable server, at this moment.
         - name: rollout
           in: query
-          schema: {type: boolean}
+          schema: {$ref: '#/components/schemas/Switch'}
           description: Also require that this process has caught up with its cluster once, a server as a voter.
       responses:
         '200':
@@ -807,7 +810,10 @@ paths:
       parameters:
         - {name: service, in: query, schema: {type: string}, description: Only those of this service.}
         - {name: id, in: query, schema: {type: string}, description: Only those with this ID.}
-        - {name: failing, in: query, schema: {type: boolean}, description: Only those with a reason.}
+        - name: failing
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Only those with a reason.
         - {$ref: '#/components/parameters/dc'}
       responses:
         '200':
@@ -858,7 +864,10 @@ paths:
       x-permission: agent:read
       parameters:
         - {name: limit, in: query, schema: {type: integer}, description: Names in each list; 20 by default.}
-        - {name: cluster, in: query, schema: {type: boolean}, description: For the whole datacenter.}
+        - name: cluster
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: For the whole datacenter.
         - {name: node, in: query, schema: {type: string}, description: Only the queries at this node.}
       responses:
         '200':
@@ -875,7 +884,10 @@ paths:
       x-permission: agent:read
       parameters:
         - {name: name, in: query, required: true, schema: {type: string}, description: A service or a DNS name.}
-        - {name: cluster, in: query, schema: {type: boolean}, description: For the whole datacenter.}
+        - name: cluster
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: For the whole datacenter.
       responses:
         '200':
           description: OK.
@@ -891,7 +903,10 @@ paths:
       x-permission: agent:read
       parameters:
         - {name: name, in: query, schema: {type: string}, description: Only names that contain this.}
-        - {name: failed, in: query, schema: {type: boolean}, description: Only queries that failed.}
+        - name: failed
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Only queries that failed.
       responses:
         '200':
           description: One JSON object on each line.
@@ -909,9 +924,15 @@ paths:
       description: A key may have slashes.
       x-permission: key:read
       parameters:
-        - {name: raw, in: query, schema: {type: boolean}, description: Only the value.}
-        - {name: recurse, in: query, schema: {type: boolean}, description: All keys with this prefix.}
-        - {name: keys, in: query, schema: {type: boolean}, description: Only the names of the keys with this prefix.}
+        - {name: raw, in: query, schema: {$ref: '#/components/schemas/Switch'}, description: Only the value.}
+        - name: recurse
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: All keys with this prefix.
+        - name: keys
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Only the names of the keys with this prefix.
         - {name: separator, in: query, schema: {type: string}, description: 'With `keys`: cut the names after this.'}
         - {$ref: '#/components/parameters/dc'}
         - {$ref: '#/components/parameters/index'}
@@ -951,7 +972,10 @@ paths:
       summary: Delete a key
       x-permission: key:write
       parameters:
-        - {name: recurse, in: query, schema: {type: boolean}, description: All keys with this prefix.}
+        - name: recurse
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: All keys with this prefix.
         - {name: cas, in: query, schema: {type: integer}, description: Only if `ModifyIndex` is this.}
         - {$ref: '#/components/parameters/dc'}
       responses:
@@ -1308,7 +1332,10 @@ paths:
       summary: The members that it knows by gossip
       x-permission: node:read
       parameters:
-        - {name: wan, in: query, schema: {type: boolean}, description: The servers of all datacenters.}
+        - name: wan
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: The servers of all datacenters.
       responses:
         '200':
           description: OK.
@@ -1352,7 +1379,7 @@ paths:
       x-permission: agent:read
       parameters:
         - {name: loglevel, in: query, schema: {type: string}, description: '`info` by default.'}
-        - {name: logjson, in: query, schema: {type: boolean}, description: Each line as JSON.}
+        - {name: logjson, in: query, schema: {$ref: '#/components/schemas/Switch'}, description: Each line as JSON.}
       responses:
         '200': {description: 'Lines, until the client closes the connection.', content: {text/plain: {}}}
         default: {$ref: '#/components/responses/Error'}
@@ -1366,7 +1393,10 @@ paths:
       summary: Join the cluster of another agent
       x-permission: agent:write
       parameters:
-        - {name: wan, in: query, schema: {type: boolean}, description: In the pool of the servers of all datacenters.}
+        - name: wan
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: In the pool of the servers of all datacenters.
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -1390,8 +1420,14 @@ paths:
       summary: Mark a failed member as left
       x-permission: operator:write
       parameters:
-        - {name: prune, in: query, schema: {type: boolean}, description: Remove it from the list at once.}
-        - {name: wan, in: query, schema: {type: boolean}, description: In the pool of the servers of all datacenters.}
+        - name: prune
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Remove it from the list at once.
+        - name: wan
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: In the pool of the servers of all datacenters.
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -1403,7 +1439,10 @@ paths:
       summary: Reload its configuration
       x-permission: agent:write
       parameters:
-        - {name: changes, in: query, schema: {type: boolean}, description: Respond with what has changed.}
+        - name: changes
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Respond with what has changed.
       responses:
         '200':
           description: Done. The body is empty without `changes`.
@@ -1656,7 +1695,7 @@ paths:
       summary: The numbers of nodes, services and instances
       x-permission: operator:read
       parameters:
-        - {name: global, in: query, schema: {type: boolean}, description: For all datacenters.}
+        - {name: global, in: query, schema: {$ref: '#/components/schemas/Switch'}, description: For all datacenters.}
         - {$ref: '#/components/parameters/dc'}
       responses:
         '200':
@@ -1672,7 +1711,10 @@ paths:
       summary: The gossip keys, with the number of members that have each
       x-permission: keyring:read
       parameters:
-        - {name: local-only, in: query, schema: {type: boolean}, description: Only this datacenter.}
+        - name: local-only
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Only this datacenter.
       responses:
         '200':
           description: A list with an entry for each pool.
@@ -1783,7 +1825,7 @@ paths:
       summary: The same rotation without the gossip key
       x-permission: acl:write
       parameters:
-        - {name: finish, in: query, schema: {type: boolean}, description: End the former secrets.}
+        - {name: finish, in: query, schema: {$ref: '#/components/schemas/Switch'}, description: End the former secrets.}
       responses:
         '200':
           description: The agents that it waits for.
@@ -1909,7 +1951,10 @@ paths:
       summary: A token, by its accessor ID
       x-permission: acl:read
       parameters:
-        - {name: expanded, in: query, schema: {type: boolean}, description: With its policies and roles.}
+        - name: expanded
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: With its policies and roles.
       responses:
         '200':
           description: The token.
@@ -2503,12 +2548,12 @@ components:
     stale:
       name: stale
       in: query
-      schema: {type: boolean}
+      schema: {$ref: '#/components/schemas/Switch'}
       description: Any server may answer, also without a leader.
     consistent:
       name: consistent
       in: query
-      schema: {type: boolean}
+      schema: {$ref: '#/components/schemas/Switch'}
       description: The leader confirms with a majority that it still leads.
     filter:
       name: filter
@@ -2530,6 +2575,9 @@ components:
       description: The reason, as text.
       content: {text/plain: {}}
   schemas:
+    Switch:
+      const: true
+      description: A parameter that counts by its presence, whatever its value. Leave it out for false.
     ServiceDefinition:
       type: object
       description: An instance to register. registration.md describes the fields.

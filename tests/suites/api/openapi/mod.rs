@@ -12,7 +12,7 @@ use regex::Regex;
 use usher_model::{check::CHECK_SETTINGS, service::SERVICE_FIELDS};
 use usher_tests::workspace;
 
-use self::document::{OpenApiDocument, entries, json_schema};
+use self::document::{OpenApiDocument, entries, items, json_schema};
 
 /// Methods and patterns of the public routes. These tests link no crate of the product, so the sources are read.
 fn public_routes() -> BTreeSet<(String, String)> {
@@ -51,6 +51,18 @@ fn it_has_every_field_of_services_and_checks() {
         SERVICE_FIELDS.iter().map(|field| if field.api_name == "Service" { "Name" } else { field.api_name });
     let others = ["Check", "Checks", "Lease", "LeaseDeregisterAfter"];
     assert_eq!(fields("ServiceDefinition"), of_services.chain(others).collect());
+}
+
+/// A client would send `recurse=false`, which the agent takes for true.
+#[test]
+fn no_optional_parameter_is_a_plain_boolean() {
+    let document = OpenApiDocument::read();
+    let shared = entries(&document.0["components"]["parameters"]).map(|(_, parameter)| parameter);
+    let own = document.operations().flat_map(|operation| items(&operation.description["parameters"]));
+    for parameter in shared.chain(own) {
+        assert!(parameter["required"] == true || parameter["schema"]["type"] != "boolean", "use Switch: {parameter}");
+    }
+    assert_eq!(document.0["components"]["schemas"]["Switch"]["const"], true);
 }
 
 #[test]
