@@ -19,8 +19,8 @@ use usher_dns_core::{
 use super::{catalog, memory};
 use crate::common::DnsFixture;
 
-/// Maximum number of bytes that a responder and its output buffer may hold.
-const MAX_HELD: isize = 4 << 20;
+/// Maximum number of bytes that a responder and its output buffer may hold. Its caches may take 10 MiB.
+const MAX_HELD: isize = 12 << 20;
 /// A response over a stream may have TC only if it is larger than this.
 const STREAM_FULL: usize = 32 << 10;
 
