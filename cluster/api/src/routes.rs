@@ -27,7 +27,7 @@ fn agent_routes(agentless: Option<AgentlessNode>) -> Vec<Route> {
         get("/v1/agent/self", Auth::AgentRead, agent::self_info::read_self),
         get("/v1/agent/version", Auth::Public, agent::self_info::version),
         get("/v1/agent/host", Auth::OperatorRead, agent::host::host),
-        get("/v1/agent/metrics", Auth::AgentRead, queued(agent::metrics::metrics)),
+        get("/v1/agent/metrics", Auth::AgentRead, agent::metrics::metrics),
         get("/v1/agent/metrics/stream", Auth::AgentRead, agent::metrics::stream),
         get("/v1/agent/monitor", Auth::AgentRead, agent::monitor::monitor),
         get("/v1/agent/dns/explain", Auth::AgentRead, agent::dns::explain),

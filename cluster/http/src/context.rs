@@ -136,18 +136,27 @@ pub async fn render_in_queue<C: AsRef<RequestContext> + Send + 'static>(
     Ok(Reply { is_of_read: true, ..reply })
 }
 
+/// The same for a report that an operator needs in an overload. It waits only for other such reports.
+pub async fn render_report<C: AsRef<RequestContext> + Send + 'static>(
+    cx: C,
+    render: impl FnOnce(&C) -> Result<Reply, ApiError> + Send + 'static,
+) -> Result<Reply, ApiError> {
+    let (queue, key) = (cx.as_ref().shared_replies.report_queue.clone(), cx.as_ref().turn_key());
+    queue.run(key, Instant::now() + MAX_WAIT, move || render(&cx)).await
+}
+
 impl RequestContext {
-    /// Runs a part of the handler as [`render_in_queue`] does.
-    pub async fn run_in_queue<T: Send + 'static>(
+    /// Runs a part of the handler as [`render_report`] does.
+    pub async fn run_report<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        self.shared_replies.queue.run(self.turn_key(), Instant::now() + MAX_WAIT, move || Ok(work())).await
+        self.shared_replies.report_queue.run(self.turn_key(), Instant::now() + MAX_WAIT, move || Ok(work())).await
     }
 
     /// The same for work that rarely has to wait. If it does, it continues on the runtime, and leaves the queue to others.
-    pub async fn begin_in_queue<T: Send + 'static>(&self, mut work: BoxFuture<'static, T>) -> Result<T, ApiError> {
-        match self.run_in_queue(move || work.as_mut().now_or_never().ok_or(work)).await? {
+    pub async fn begin_report<T: Send + 'static>(&self, mut work: BoxFuture<'static, T>) -> Result<T, ApiError> {
+        match self.run_report(move || work.as_mut().now_or_never().ok_or(work)).await? {
             Ok(result) => Ok(result),
             Err(waiting) => Ok(waiting.await),
         }

@@ -127,6 +127,8 @@ pub struct SharedReplies {
     /// A permit for each of [`MAX_RECEIVING_BYTES`].
     receiving: Arc<Semaphore>,
     pub queue: Arc<RenderQueue>,
+    /// For what an operator needs in an overload, when `queue` is full.
+    pub(crate) report_queue: Arc<RenderQueue>,
     sending: ResponseMemory,
 }
 
@@ -137,6 +139,7 @@ impl Default for SharedReplies {
             small_bytes: Arc::default(),
             receiving: Arc::new(Semaphore::new(MAX_RECEIVING_BYTES)),
             queue: Arc::default(),
+            report_queue: Arc::default(),
             sending: ResponseMemory::default(),
         }
     }
@@ -231,6 +234,7 @@ impl SharedReplies {
     pub(crate) fn sweep(&self) {
         self.drop_idle(KEEP);
         self.queue.sweep();
+        self.report_queue.sweep();
     }
 
     fn drop_idle(&self, idle: Duration) {

@@ -9,7 +9,7 @@ use usher_api::v1::agent::{
     query_stats::{name_history, top_names},
 };
 use usher_http::{
-    context::{AgentContext, render_in_queue},
+    context::{AgentContext, render_report},
     reply::{ApiError, Reply},
 };
 use usher_model::api::{
@@ -46,7 +46,7 @@ pub(crate) async fn names(cx: AgentContext) -> Result<Reply, ApiError> {
             Err(failure) => html! { p.notice.critical role="alert" { (failure.message) } },
             Ok(explanation) => {
                 let history = name_history(&cx, name).await;
-                return render_in_queue(cx, move |cx| Ok(name_page(cx, &explanation, history))).await;
+                return render_report(cx, move |cx| Ok(name_page(cx, &explanation, history))).await;
             }
         },
     };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use usher_http::{
-    context::{AgentContext, ItemPermission, render_in_queue},
+    context::{AgentContext, ItemPermission, render_report},
     reply::{ApiError, Reply},
 };
 use usher_model::api::{DnsInspector, Explanation};
@@ -32,7 +32,7 @@ pub(crate) async fn explain(cx: AgentContext) -> Result<Reply, ApiError> {
     }
     let kind = Some(cx.params.value("type")).filter(|kind| !kind.is_empty()).unwrap_or("A");
     let explanation = explain_to_caller(&cx, name, kind, cx.params.has("tcp")).await?;
-    render_in_queue(cx, move |_| Reply::json(&explanation)).await
+    render_report(cx, move |_| Reply::json(&explanation)).await
 }
 
 /// Explains an answer without the instances that the caller may not read. Without permission to read the service there
@@ -45,7 +45,7 @@ pub async fn explain_to_caller(
 ) -> Result<Explanation, ApiError> {
     let (dns, name, kind) = (own_dns(cx)?.clone(), name.to_owned(), kind.to_owned());
     let explain = Box::pin(async move { dns.explain(&name, &kind, over_tcp).await });
-    let mut explanation = cx.begin_in_queue(explain).await??;
+    let mut explanation = cx.begin_report(explain).await??;
     explanation.instances.retain(|instance| cx.may_read_item(&ItemPermission::node(&instance.node)));
     if explanation.service.as_ref().is_some_and(|service| !cx.may_read_item(&ItemPermission::service(service))) {
         explanation.instances.clear();
@@ -57,12 +57,12 @@ pub async fn explain_to_caller(
 /// `GET /v1/agent/dns/instances?name=NAME`.
 pub(crate) async fn instances(cx: AgentContext) -> Result<Reply, ApiError> {
     let (dns, name) = (own_dns(&cx)?.clone(), cx.params.value("name").to_owned());
-    let mut found = cx.begin_in_queue(Box::pin(async move { dns.instances(&name).await })).await??;
+    let mut found = cx.begin_report(Box::pin(async move { dns.instances(&name).await })).await??;
     // Every DNS client gets the rest.
     if !cx.may_read_item(&ItemPermission::service(&found.service)) {
         (found.critical, found.unlisted, found.service) = Default::default();
     }
-    render_in_queue(cx, move |_| Reply::json(&found)).await
+    render_report(cx, move |_| Reply::json(&found)).await
 }
 
 /// `GET /v1/agent/forwards`.

@@ -9,7 +9,7 @@ use usher_catalog::{CatalogState, ServiceEntry};
 use usher_cluster::agent::{ClusterHealth, Datacenter, ServerRole};
 use usher_gossip::membership::API_VERSION;
 use usher_http::{
-    context::{AgentContext, ItemPermission},
+    context::{AgentContext, ItemPermission, render_report},
     options::Options,
     reply::{ApiError, Reply, ReplyBody},
     state::ApiState,
@@ -24,7 +24,11 @@ const MAX_NAMED_SERVICES: usize = 500;
 
 /// `GET /v1/agent/metrics`: JSON, or Prometheus' text format with `?format=prometheus` or if the client accepts only
 /// text.
-pub(crate) fn metrics(cx: &AgentContext) -> Result<Reply, ApiError> {
+pub(crate) async fn metrics(cx: AgentContext) -> Result<Reply, ApiError> {
+    render_report(cx, render_metrics).await
+}
+
+fn render_metrics(cx: &AgentContext) -> Result<Reply, ApiError> {
     if cx.params.value("format") == "prometheus" || (cx.wants_text && !cx.params.has("format")) {
         let mut text = current_metrics(&cx.api).render_prometheus();
         if cx.api.agent.is_server() {

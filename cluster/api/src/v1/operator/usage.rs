@@ -21,7 +21,7 @@ const MESH: [&str; 5] = ["connect-native", "connect-proxy", "ingress-gateway", "
 pub(crate) async fn usage(cx: RequestContext) -> Result<Reply, ApiError> {
     let read = |state: &CatalogState| Indexed { index: state.node_dump_index(), value: state.clone() };
     let (state, meta) = query::read(&cx, Topic::Catalog, read).await?;
-    let counted = cx.run_in_queue(move || count_usage(&state)).await?;
+    let counted = cx.run_report(move || count_usage(&state)).await?;
     let datacenter = cx.datacenter()?;
     let mut usage = BTreeMap::from([(datacenter.name().to_owned(), counted)]);
     if cx.params.has("global") {

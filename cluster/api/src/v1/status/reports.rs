@@ -11,7 +11,7 @@ use std::time::Duration;
 use http::StatusCode;
 use usher_cluster::agent::Destination;
 use usher_http::{
-    context::{AgentContext, render_in_queue},
+    context::{AgentContext, render_in_queue, render_report},
     forward::{self, ForwardedRequest},
     reply::{ApiError, Reply},
 };
@@ -38,7 +38,7 @@ pub(crate) async fn problems(mut cx: AgentContext) -> Result<Reply, ApiError> {
     let reply = match source {
         ReportSource::Other(reply) => reply,
         ReportSource::Own { server_error } => {
-            render_in_queue(cx, |cx| Reply::json(&problems::find_problems(&own_facts(cx, server_error)?))).await?
+            render_report(cx, |cx| Reply::json(&problems::find_problems(&own_facts(cx, server_error)?))).await?
         }
     };
     if conditions.is_empty() || reply.status != StatusCode::OK {
