@@ -361,7 +361,11 @@ fn negative_answers_have_a_reason() {
         ("n1.node.consul AAAA", 0, "node \"n1\" has no record of this type"),
         ("web.service.dc2.consul A", 0, "datacenter \"dc2\" is not known"),
         ("x.consul A", 0, "datacenter \"x\" is not known"),
-        ("web.bogus.consul A", 0, "it has no label \"service\", \"node\", \"query\" or \"addr\" after a name"),
+        (
+            "web.bogus.consul A",
+            0,
+            "it has no label \"service\", \"instance\", \"node\", \"query\" or \"addr\" after a name",
+        ),
         ("service.consul A", 0, "there are names below this one, but it has no records"),
         ("9.9.9.10.in-addr.arpa PTR", 0, "no node and no service has the address 10.9.9.9"),
         ("example.com A", 20, "not a name under \"consul\", and there are no recursors"),
