@@ -60,9 +60,9 @@ fn no_optional_parameter_is_a_plain_boolean() {
     let shared = entries(&document.0["components"]["parameters"]).map(|(_, parameter)| parameter);
     let own = document.operations().flat_map(|operation| items(&operation.description["parameters"]));
     for parameter in shared.chain(own) {
-        assert!(parameter["required"] == true || parameter["schema"]["type"] != "boolean", "use Switch: {parameter}");
+        assert!(parameter["required"] == "true" || parameter["schema"]["type"] != "boolean", "use Switch: {parameter}");
     }
-    assert_eq!(document.0["components"]["schemas"]["Switch"]["const"], true);
+    assert_eq!(document.0["components"]["schemas"]["Switch"]["const"], "true");
 }
 
 #[test]
