@@ -382,7 +382,7 @@ settings! {
         min: Some(UDP_PAYLOAD_MIN as i64), max: Some(MAX_UDP_PAYLOAD as i64), reload: Now,
         help: "Maximum size of a UDP response in bytes, 512 to 65467." }
     enable_truncate: Option<bool> { default_text: "unset", reload: Now, debug: "DNSEnableTruncate",
-        help: "Use of the TC flag. Unset: if the size limit has shortened the response. `true`: also if another limit has. `false`: never." }
+        help: "Use of the TC flag. Unset: if the size limit has shortened the response. `true`: also if a record limit drops records. `false`: never." }
     disable_compression: bool => DnsPolicy.disable_compression { reload: Now, debug: "DNSDisableCompression",
         help: "Do not compress names in responses." }
     enable_additional_node_meta_txt: bool => DnsPolicy.node_meta_txt { reload: Now,
