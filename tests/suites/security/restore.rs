@@ -38,6 +38,21 @@ fn a_restore_keeps_the_members_and_lists_the_tokens_that_come_back() {
 }
 
 #[test]
+fn a_restore_names_the_tokens_that_it_removes() {
+    let cluster = ClosedCluster::start();
+    let [kept, _] = cluster.user_token("backups");
+    let file = save(&cluster);
+    let _host = cluster.join("c1", &cluster.ticket(&[]));
+    let token = json!({"Description": "deploy", "ServiceIdentities": [{"ServiceName": "shop"}]});
+    let token = cluster.server.put(&format!("/v1/acl/token?token={}", cluster.token()), &token).json();
+
+    let said = cluster.run_at(&cluster.server, &["snapshot", "restore", &file]).err();
+    let lost = format!("    token {} \"deploy\" of service shop", token["AccessorID"].as_str().unwrap());
+    assert!(said.contains("can be missing from DNS") && !said.contains(&kept), "{said}");
+    assert_eq!(said.lines().skip(1).collect::<Vec<_>>(), [lost], "the host keeps its token");
+}
+
+#[test]
 fn a_new_cluster_says_what_it_takes() {
     let first = ClosedCluster::start();
     drop(first.join("c1", &first.ticket(&[])));

@@ -1,5 +1,5 @@
 //! Access control after a restore. Who belongs to a secured cluster never goes back in time, so those tokens stay the running
-//! cluster's. All else is the snapshot's, and the operator is told which credentials come back.
+//! cluster's. All else is the snapshot's, and the operator is told which credentials come back and which are lost.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -31,6 +31,7 @@ pub(crate) fn after_restore(
     if is_same_cluster {
         notes.extend(describe_revived(running, &restored));
     }
+    notes.extend(describe_lost(running, &restored));
     (restored, notes)
 }
 
@@ -108,15 +109,35 @@ fn describe_revived(running: &AclTables, restored: &AclTables) -> Vec<String> {
     let methods = restored.auth_methods.keys().filter(|name| !running.auth_methods.contains_key(*name));
     let methods = methods.map(|name| format!("auth method {name:?}"));
     let revived = tokens(restored).filter(|token| !running.tokens.contains_key(&token.accessor));
-    let mut all = methods.chain(revived.map(|token| format!("token {} {:?}", token.accessor, token.description)));
-    let mut notes: Vec<String> = all.by_ref().take(MAX_LISTED).map(|it| format!("    {it}")).collect();
+    let heading = "These were deleted since the snapshot, and have been restored. Delete them again if necessary:";
+    list(heading, methods.chain(revived.map(|token| describe_token(token))))
+}
+
+/// The tokens of membership are kept, or created again by the leader, or have a note of their own.
+fn describe_lost(running: &AclTables, restored: &AclTables) -> Vec<String> {
+    let is_users = |token: &&Arc<AclToken>| token.accessor != AclToken::ANONYMOUS && !token.is_of_membership();
+    let mut lost: Vec<_> =
+        tokens(running).filter(is_users).filter(|token| restored.by_secret(&token.secret).is_none()).collect();
+    // Those that name a service are the most useful ones in a list that is cut.
+    lost.sort_by_key(|token| token.services.is_empty());
+    let heading = "These tokens are not in the snapshot, and have been removed. Services that were registered with them \
+                   can be missing from DNS until you register them with a valid token:";
+    list(heading, lost.into_iter().map(|token| describe_token(token)))
+}
+
+fn describe_token(token: &AclToken) -> String {
+    let services: Vec<&str> = token.services.iter().map(|identity| identity.name.as_str()).collect();
+    let owner = if services.is_empty() { String::new() } else { format!(" of service {}", services.join(", ")) };
+    format!("token {} {:?}{owner}", token.accessor, token.description)
+}
+
+/// The heading and the first credentials below it; nothing if there are none.
+fn list(heading: &str, mut credentials: impl Iterator<Item = String>) -> Vec<String> {
+    let mut notes: Vec<String> = credentials.by_ref().take(MAX_LISTED).map(|it| format!("    {it}")).collect();
     if !notes.is_empty() {
-        notes.insert(
-            0,
-            "These were deleted since the snapshot, and have been restored. Delete them again if necessary:".into(),
-        );
+        notes.insert(0, heading.to_owned());
     }
-    let others = all.count();
-    notes.extend((others > 0).then(|| format!("    and {others} more (usher acl token list)")));
+    let others = credentials.count();
+    notes.extend((others > 0).then(|| format!("    and {others} more")));
     notes
 }
