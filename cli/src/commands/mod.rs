@@ -190,7 +190,8 @@ fn report_result(result: Result<ExitCode, CommandError>, out: &mut Output) -> Ex
         Err(CommandError::Request { context, source: ClientError::Status { code, text } })
             if out.is_terminal() && !text.trim().is_empty() =>
         {
-            out.problem(format!("{context}: {} (HTTP status {code})", usher_syntax::one_line(&text)));
+            let reason = usher_syntax::one_line(&usher_model::permission::PermissionDenied::for_people(&text));
+            out.problem(format!("{context}: {reason} (HTTP status {code})"));
             ExitCode::FAILURE
         }
         Err(error) => {

@@ -24,8 +24,8 @@ use usher_platform::datadir::{
 };
 
 use super::{AclReplicationStatus, Agent, Datacenter, Inner};
-use crate::context::NodeContext;
 pub use crate::options::AclOptions as Options;
+use crate::{context::NodeContext, role::AgentRole};
 
 /// File that keeps the tokens set by the API. Consul's name.
 const TOKENS: &str = "acl-tokens.json";
@@ -244,8 +244,19 @@ impl Inner {
             {
                 authorizer
             }
-            _ => acl_resolver.resolve_token_offline(token, entry_point),
+            _ => match self.pending_initial_token() {
+                Some(initial) => acl_resolver.resolve_token_before_first_leader(token, entry_point, initial),
+                None => acl_resolver.resolve_token_offline(token, entry_point),
+            },
         }
+    }
+
+    /// The token `initial_management` of a server whose log no leader has written to. Later it may have been deleted.
+    fn pending_initial_token(&self) -> Option<&Secret> {
+        let AgentRole::Server(server) = &self.role else { return None };
+        let status = server.consensus.status();
+        let is_new = status.last_log_term == 0 && status.last_snapshot_index == 0;
+        self.node.options.acl.initial_management.as_ref().filter(|_| is_new)
     }
 
     /// Whether the permissions were current within [`MAX_ACL_AGE`].

@@ -188,3 +188,24 @@ fn a_host_joins_the_successor_of_the_server_that_admitted_it() {
     stop(host);
     cluster.host("c1", "").spawn().wait_for_output("Join cluster completed");
 }
+
+#[test]
+#[ignore = "needs time"]
+fn a_server_that_waits_for_its_peers_tells_only_its_operator() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    let server = agent(&data, json!({"secure": true})).flag("-bootstrap-expect=3").spawn();
+    let token = eventually("the token and the API", || {
+        server.http().get("/v1/status/peers?stale").map_err(|error| error.to_string())?;
+        fs::read_to_string(data.join("secure/token")).map_err(|error| error.to_string())
+    });
+    let token = format!("-token={token}");
+    let [status, stranger, change] = std::thread::scope(|scope| {
+        let commands = [vec!["status", &token], vec!["status", "-token=other"], vec!["maint", "-enable", &token]];
+        let server = &server;
+        commands.map(|words| scope.spawn(move || server.cli(&words))).map(|it| it.join().unwrap())
+    });
+    assert!(status.code == 2 && status.out().contains("waits for 3 servers"), "{status:?}");
+    assert!(stranger.code == 1 && stranger.err().contains("403"), "{stranger:?}");
+    assert!(change.code == 1 && change.err().contains("403"), "{change:?}");
+}

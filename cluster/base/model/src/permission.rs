@@ -195,6 +195,13 @@ impl PermissionDenied {
     const PERMISSION_DENIED: &'static str = "Permission denied";
     /// Text if no token has the secret.
     const ACL_NOT_FOUND: &'static str = "ACL not found";
+    /// Stands for a caller without a token. Clients of the API may match these words.
+    pub const ANONYMOUS_CALLER: &'static str = "the anonymous token, which counts without another,";
+
+    /// The text of a refusal in the words for a terminal or the UI.
+    pub fn for_people(text: &str) -> String {
+        text.replace(Self::ANONYMOUS_CALLER, "no token was sent, and the anonymous token")
+    }
 
     /// No token has the secret.
     pub fn token_not_found() -> Self {

@@ -167,19 +167,13 @@ impl fmt::Debug for AclResolver {
 impl AclResolver {
     /// A resolver with these settings and tokens.
     pub fn new(settings: AclSettings, tokens: AgentTokens) -> Self {
-        let compile = |rules: Vec<AclRule>, description: &str| {
-            let sourced = |rule| SourcedRule { rule, source: description.to_owned(), datacenters: Vec::new() };
-            let rules = rules.into_iter().map(sourced).collect();
-            let token_rules = TokenRules { description: description.to_owned(), rules, ..TokenRules::default() };
-            Arc::new(CompiledRules::new(Arc::new(token_rules), "", AccessLevel::Deny))
-        };
         let recovery = vec![
             AclRule::exact(Resource::Agent, &settings.node, AccessLevel::Write),
             AclRule::all(Resource::Node, AccessLevel::Read),
         ];
         Self {
-            recovery_rules: compile(recovery, "the agent's recovery token"),
-            unknown_token_rules: compile(Vec::new(), "an unknown token"),
+            recovery_rules: compile_built_in(recovery, "the agent's recovery token"),
+            unknown_token_rules: compile_built_in(Vec::new(), "an unknown token"),
             agent_tokens: ArcSwap::from_pointee(tokens),
             token_changes: watch::Sender::new(()),
             denials: DenialLog::default(),
@@ -333,6 +327,35 @@ impl AclResolver {
         let secret = self.effective_secret(secret, entry_point);
         Authorizer::new(self, &self.settings.datacenter, secret, entry_point, status)
     }
+
+    /// Resolves a secret on a server that waits for its first leader, which will create the token `initial`. Until then
+    /// that token may read this agent and the nodes, so that the operator sees what the server waits for.
+    pub fn resolve_token_before_first_leader(
+        self: &Arc<Self>,
+        secret: &str,
+        entry_point: EntryPoint,
+        initial: &Secret,
+    ) -> Authorizer {
+        let given = Secret::new(secret);
+        let is_initial = entry_point == EntryPoint::AgentHttp && given.digest() == initial.digest();
+        if !is_initial || self.settings.down_policy == DownPolicy::Allow {
+            return self.resolve_token_offline(secret, entry_point);
+        }
+        let rules = vec![
+            AclRule::exact(Resource::Agent, &self.settings.node, AccessLevel::Read),
+            AclRule::all(Resource::Node, AccessLevel::Read),
+        ];
+        let status = TokenStatus::Known(compile_built_in(rules, "the initial token before the first leader"));
+        Authorizer::new(self, &self.settings.datacenter, given, entry_point, status)
+    }
+}
+
+/// Compiles the rules of a token that is not in the catalog.
+fn compile_built_in(rules: Vec<AclRule>, description: &str) -> Arc<CompiledRules> {
+    let sourced = |rule| SourcedRule { rule, source: description.to_owned(), datacenters: Vec::new() };
+    let rules = rules.into_iter().map(sourced).collect();
+    let token_rules = TokenRules { description: description.to_owned(), rules, ..TokenRules::default() };
+    Arc::new(CompiledRules::new(Arc::new(token_rules), "", AccessLevel::Deny))
 }
 
 fn has_expired(rules: &CompiledRules) -> bool {
@@ -543,9 +566,7 @@ impl Authorizer {
 
 fn missing_permission(token_rules: &TokenRules, permission: &Permission<'_>) -> PermissionDenied {
     PermissionDenied::with_reason(&match token_rules.accessor {
-        AclToken::ANONYMOUS => {
-            format!("the anonymous token, which counts without another, lacks permission {permission}")
-        }
+        AclToken::ANONYMOUS => format!("{} lacks permission {permission}", PermissionDenied::ANONYMOUS_CALLER),
         accessor => format!("token with AccessorID '{accessor}' lacks permission {permission}"),
     })
 }

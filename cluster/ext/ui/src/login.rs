@@ -16,6 +16,7 @@ use usher_http::{
     params::QueryParams,
     reply::{ApiError, Reply, ReplyBody},
 };
+use usher_model::permission::PermissionDenied;
 use usher_telemetry::audit::AuditCaller;
 
 use super::{Logins, PATH, frame::UiSection, is_ui_view, link_root, site_for};
@@ -135,7 +136,7 @@ pub(crate) fn explain_refusal(
     let at = options.ui.path.as_deref().unwrap_or(PATH);
     let site = super::frame::Site::new(at, datacenter).with_user(Some("Log in".to_owned()));
     let content = html! {
-        p.notice.warning { (reason.trim_end()) "." }
+        p.notice.warning { (PermissionDenied::for_people(reason.trim_end())) "." }
         p { a href={ (at) "login" } { "Log in" } " with a token that has this permission." }
     };
     Ok(site.page(UiSection::None, "Not allowed", &content).with_status(StatusCode::FORBIDDEN))

@@ -43,6 +43,26 @@ fn without_servers_the_down_policy_decides() {
 }
 
 #[test]
+fn before_the_first_leader_only_the_initial_token_reads_the_agent() {
+    let initial = Secret::from("first");
+    let resolve = |down_policy, secret, entry_point| {
+        let resolver = resolver_with(|it| it.down_policy = down_policy, tokens());
+        resolver.resolve_token_before_first_leader(secret, entry_point, &initial)
+    };
+    let nodes = Permission::read(Resource::Node, "n");
+    let operator = resolve(DownPolicy::Extend, "first", EntryPoint::AgentHttp);
+    let own_node = &operator.settings().node;
+    assert!(operator.may(&nodes) && operator.may(&Permission::read(Resource::Agent, own_node)));
+    assert!(!operator.may(&Permission::write(Resource::Agent, own_node)));
+    for (secret, entry_point) in
+        [("other", EntryPoint::AgentHttp), ("", EntryPoint::AgentHttp), ("first", EntryPoint::Rpc)]
+    {
+        assert!(!resolve(DownPolicy::Extend, secret, entry_point).may(&nodes), "{secret:?} by {entry_point:?}");
+    }
+    assert!(resolve(DownPolicy::Allow, "first", EntryPoint::AgentHttp).may(&Permission::write(Resource::Key, "k")));
+}
+
+#[test]
 fn without_enforcement_an_unknown_token_may_do_all_but_access_control() {
     let resolver = resolver(false);
     let unknown = resolver.resolve_token(&state(), "unknown", EntryPoint::Http).unwrap();
