@@ -155,9 +155,7 @@ impl RunningAgent {
             debug_config: config.debug_config(agent.node_id()),
             stopping: stop_http.clone(),
         });
-        if let Some(dns) = &api.dns {
-            agent.start_query_reports(dns.clone());
-        }
+        agent.start_query_reports(api.dns.clone());
         let routed = Arc::new(ApiExtensions::default().start(api.clone()));
         let serving = usher_http::serve(http_sockets.listeners, server_port, routed, stop_http.clone());
         let http = tasks::spawn(essential("http-server", serving));

@@ -48,14 +48,16 @@ struct SentReport {
 
 impl Agent {
     /// Reports the statistics of `dns` periodically, until the agent stops. Without statistics it reports nothing.
-    pub fn start_query_reports(&self, dns: Arc<dyn DnsInspector>) {
+    /// An agent without DNS reports that it has no queries, so that the servers do not miss its report.
+    pub fn start_query_reports(&self, dns: Option<Arc<dyn DnsInspector>>) {
         let state = (self.inner.clone(), dns);
         self.inner.node.spawn(supervisor::restarting("query-reports", state, |(inner, dns)| async move {
             // Agents that start together do not report together.
             let mut pause = limits::MIN_INTERVAL.mul_f64(rand::random());
             loop {
                 tokio::time::sleep(pause).await;
-                let Some(stats) = dns.query_stats() else { return };
+                let stats = dns.as_ref().map_or_else(|| Some(QueryStats::default()), |dns| dns.query_stats());
+                let Some(stats) = stats else { return };
                 let result = inner.report_queries(stats).await;
                 let bytes = inner.query_reporting.last_sent.lock().map_or(0, |sent| sent.bytes);
                 pause = limits::interval(inner.node.servers.agent_count(), bytes);
