@@ -1,9 +1,10 @@
 //! `usher status`, `usher services list`, readiness and their metrics, on one agent.
 
 use serde_json::{Value, json};
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::{HostRole, TestCluster};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    cluster::{HostRole, TestCluster},
     environment::clean_command,
     poll::eventually,
 };
@@ -25,6 +26,23 @@ fn wait_for_status(agent: &TestAgent, code: i32, texts: &[&str]) {
         let is_expected = status.code == code && texts.iter().all(|text| status.out().contains(text));
         if is_expected { Ok(()) } else { Err(format!("{}: {}{}", status.code, status.out(), status.err())) }
     });
+}
+
+#[test]
+fn a_drain_is_a_notice_in_the_status_and_on_the_first_page() {
+    let agent = AgentBuilder::dev().config(json!({"node_name": "n1"})).start();
+    for id in ["s1", "s2", "s3"] {
+        register(&agent, "shop", id);
+    }
+    assert_eq!(agent.cli(&["services", "drain", "-id=s1"]).code, 0);
+    assert_eq!(agent.cli(&["services", "drain", "-id=s2"]).code, 0);
+    wait_for_status(&agent, 0, &["all is well", "notice    2 instances of shop are draining\n          shop on n1\n"]);
+    assert!(agent.get("/ui/dc1/services").text().contains("2 instances of shop are draining"));
+
+    report(&agent, "s1", "critical", "stopped");
+    wait_for_status(&agent, 2, &["1 instance of shop is draining"]);
+    assert_eq!(agent.cli(&["services", "drain", "-id=s2", "-off"]).code, 0);
+    assert!(!agent.cli(&["status"]).out().contains("draining"));
 }
 
 #[test]
@@ -182,6 +200,7 @@ fn a_rule_that_overloads_an_instance_is_a_warning() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 #[ignore = "needs time"]
 fn a_failed_host_does_not_hide_a_failed_server() {
     let mut cluster = TestCluster::loopback().servers(3).clients(1);
@@ -201,6 +220,7 @@ fn a_failed_host_does_not_hide_a_failed_server() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn the_report_follows_only_passing_of_the_agent_that_is_asked() {
     let mut cluster = TestCluster::loopback().servers(1);
     cluster.add("c1", HostRole::Client, json!({"dns_config": {"only_passing": true}}));

@@ -196,6 +196,7 @@ impl<'a> ProblemGroup<'a> {
             ),
             ProblemKind::InvalidDefinition => format!("{hosts} left out an invalid definition"),
             ProblemKind::Maintenance => format!("{members} {} in maintenance", by_members("is", "are")),
+            ProblemKind::Draining => format!("{instances} {} draining", by_members("is", "are")),
             ProblemKind::UnevenTraffic => format!("The traffic of {services} is uneven"),
             ProblemKind::FailingChecks
             | ProblemKind::UnusableAddress
@@ -255,6 +256,9 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::InvalidDefinition => ("Correct the file there, and run usher reload.", Vec::new()),
             ProblemKind::Maintenance => {
                 ("usher maint -disable -node=NAME ends it, with -id=ID for an instance.", Vec::new())
+            }
+            ProblemKind::Draining => {
+                ("usher services drain -off -id=ID -node=NAME ends it.", vec![for_service("services list")])
             }
             ProblemKind::UnusableAddress => {
                 ("Register an IP address or a host name, without a port.", vec![for_service("services list")])

@@ -39,6 +39,9 @@ pub(super) fn examine<'a>(
             is_flapping |= matches!(fault, InstanceFault::Flapping(_));
             add_instance(name, severity, instance, &fault, hosts, &timeline, groups);
         }
+        if instance.service.draining && *effective_status(instance) != HealthStatus::Critical {
+            groups.entry(Notice, ProblemKind::Draining, "", "").add_instance(name, instance);
+        }
     }
     match (is_down, counts.passing == counts.total()) {
         (true, _) => report.services.critical += 1,

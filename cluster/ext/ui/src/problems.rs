@@ -50,6 +50,7 @@ pub(super) fn row(site: &Site<'_>, problem: &ProblemView) -> Markup {
     let state = match (problem.kind, problem.severity) {
         (ProblemKind::FailedHosts, _) => "failed",
         (ProblemKind::Maintenance, _) => "maintenance",
+        (ProblemKind::Draining, _) => "draining",
         (_, severity) => severity.as_str(),
     };
     let links = |section: &str, names: &[String], all: usize| {

@@ -195,6 +195,8 @@ pub enum ProblemKind {
     Flapping,
     InvalidDefinition,
     Maintenance,
+    /// Healthy instances get no new clients.
+    Draining,
     /// Agents have announced their stop, and are within their restart grace.
     RestartingHosts,
     /// A kind of a later version.
