@@ -20,7 +20,7 @@ use super::{
 };
 use crate::output::{
     Output,
-    columns::styled_columns,
+    fitted_table::fit_table_without,
     style::{StyledText, TextStyle, paint_state},
 };
 
@@ -92,7 +92,8 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         access_hint::explain_empty(client, out).await;
         return Ok(ExitCode::from(NO_MATCH));
     }
-    out.styled(&if args.detailed { detailed(&rows) } else { standard(&rows, TableColumns::from_env()?) })?;
+    let table = if args.detailed { detailed(&rows) } else { standard(&rows, TableColumns::from_env()?) };
+    out.styled(&format_table(table, out.width()))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -141,7 +142,7 @@ fn address_of(member: &AgentMember) -> String {
     }
 }
 
-fn standard(rows: &[MemberRow], table_columns: TableColumns) -> StyledText {
+fn standard(rows: &[MemberRow], table_columns: TableColumns) -> Vec<Vec<String>> {
     let header = ["Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Partition", "Segment"];
     let mut table = vec![header.map(String::from).to_vec()];
     table.extend(rows.iter().map(|row| standard_row(row).to_vec()));
@@ -153,7 +154,7 @@ fn standard(rows: &[MemberRow], table_columns: TableColumns) -> StyledText {
     if clusters(rows).len() > 1 {
         add_column(&mut table, "Cluster", rows.iter().map(cluster_of));
     }
-    painted(table)
+    table
 }
 
 fn add_column<'a>(table: &mut [Vec<String>], header: &'a str, cells: impl Iterator<Item = &'a str>) {
@@ -165,14 +166,16 @@ fn version_of(row: &MemberRow) -> Option<&str> {
 }
 
 /// A table with its header in bold, and the statuses in their colours.
-fn painted(table: impl IntoIterator<Item = impl IntoIterator<Item = String>>) -> StyledText {
-    styled_columns(table.into_iter().enumerate().map(|(line, row)| {
-        row.into_iter().enumerate().map(move |(column, cell)| match (line, column) {
-            (0, _) => TextStyle::Strong.paint(cell),
-            (_, STATUS) => paint_state(&cell),
-            _ => cell.trim().into(),
-        })
-    }))
+fn format_table(table: Vec<Vec<String>>, width: Option<usize>) -> StyledText {
+    let paint = |line, (column, cell): (usize, String)| match (line, column) {
+        (0, _) => TextStyle::Strong.paint(cell),
+        (_, STATUS) => paint_state(&cell),
+        _ => cell.trim().into(),
+    };
+    let rows = table.into_iter().enumerate();
+    let rows = rows.map(|(line, row)| row.into_iter().enumerate().map(|cell| paint(line, cell)).collect());
+    // These columns have the same values in every cluster.
+    fit_table_without(&["Protocol", "Partition", "Segment"], rows.collect(), width)
 }
 
 /// Cluster IDs of the servers that are alive.
@@ -211,9 +214,9 @@ fn standard_row(row: &MemberRow) -> [String; 9] {
     [name, address, status, kind.into(), build, tag("vsn"), tag("dc"), "default".into(), segment]
 }
 
-fn detailed(rows: &[MemberRow]) -> StyledText {
+fn detailed(rows: &[MemberRow]) -> Vec<Vec<String>> {
     let header = ["Node", "Address", "Status", "Tags"].map(String::from);
-    painted(std::iter::once(header).chain(rows.iter().map(detailed_row)))
+    std::iter::once(header).chain(rows.iter().map(detailed_row)).map(Vec::from).collect()
 }
 
 fn detailed_row(row: &MemberRow) -> [String; 4] {
@@ -264,12 +267,12 @@ mod tests {
             "zeta   10.0.0.1:8301       alive    client   1.8.7  2         dc1  <default>",
             "delta  10.0.0.4:8301       leaving  client   < 0.3                 s1",
         ];
-        assert_eq!(lines(&standard(&rows, TableColumns::Consul18)), expected);
+        assert_eq!(lines(&format_table(standard(&rows, TableColumns::Consul18), None)), expected);
         let expected = [
             "Node   Address             Status   Type     Build  Protocol  DC   Partition  Segment",
             "alpha  [2001:db8::1]:8301  failed   server   1.8.7  2              default    <all>",
         ];
-        assert_eq!(lines(&standard(&rows, TableColumns::Current))[..2], expected);
+        assert_eq!(lines(&format_table(standard(&rows, TableColumns::Current), None))[..2], expected);
     }
 
     #[test]
@@ -278,7 +281,8 @@ mod tests {
             let members = [("new", 1, VERSION), ("old", status_of_old, "0.3.0")].map(|(name, status, version)| {
                 member(name, "10.0.0.1", status, &[("role", "node"), ("build", &format!("1.22.0:usher-{version}"))])
             });
-            let table = standard(&rows(members.to_vec(), &Regex::new(".*").unwrap()), table_columns);
+            let table =
+                format_table(standard(&rows(members.to_vec(), &Regex::new(".*").unwrap()), table_columns), None);
             lines(&table).iter().map(|line| line.split(' ').next_back().unwrap().to_owned()).collect()
         };
         let [alive, left, failed] = [1, 3, 4];
@@ -294,7 +298,7 @@ mod tests {
             member(name, "10.0.0.1", 1, &[("role", "consul"), ("vsn", "2"), ("dc", "dc1"), ("cluster", cluster)])
         };
         let shown = |members: Vec<AgentMember>| {
-            standard(&rows(members, &Regex::new(".*").unwrap()), TableColumns::Consul18).to_string()
+            format_table(standard(&rows(members, &Regex::new(".*").unwrap()), TableColumns::Consul18), None).to_string()
         };
         let client = member("c1", "10.0.0.3", 1, &[("role", "node"), ("vsn", "2"), ("dc", "dc1"), ("cluster", "7a")]);
         assert!(!shown(vec![server("s1", "7a"), server("s2", "7a"), server("s3", ""), client.clone()]).contains("7a"));
@@ -315,6 +319,6 @@ mod tests {
             "alpha  [2001:db8::1]:8301  failed   build=1.8.7:ab,role=consul,segment=<all>,vsn=2",
             "delta  10.0.0.4:8301       leaving  role=node,segment=s1",
         ];
-        assert_eq!(lines(&detailed(&rows)), expected);
+        assert_eq!(lines(&format_table(detailed(&rows), None)), expected);
     }
 }

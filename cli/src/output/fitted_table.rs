@@ -1,4 +1,4 @@
-//! Tables that fit a terminal. The widest columns move to lines of their own below each row, so that no text is lost. Pure.
+//! Tables and labelled lines that fit a terminal. The widest columns move to lines of their own below each row. Pure.
 
 use super::{
     columns::{GAP, styled_columns},
@@ -27,13 +27,28 @@ where
                 line = line + " ".repeat(padding) + cell.clone();
                 padding = column_width - cell.width() + GAP;
             } else if number > 0 && !matches!(cell.to_string().as_str(), "" | "-") {
-                details.extend(format_detail(title, cell, width));
+                let label = TextStyle::Faint.paint(format!("{INDENT}{title}: "));
+                details.push(labelled(label, TextStyle::Plain, &cell.to_string(), Some(width)));
             }
         }
         lines.push(line);
         lines.append(&mut details);
     }
     StyledText::from_lines(lines)
+}
+
+/// Like [`fit_table`], but a table that is too wide first loses the columns with the titles in `optional`.
+pub fn fit_table_without(optional: &[&str], mut rows: Vec<Vec<StyledText>>, width: Option<usize>) -> StyledText {
+    let whole = styled_columns(rows.clone());
+    if width.is_none_or(|width| whole.to_string().lines().all(|line| line.chars().count() <= width)) {
+        return whole;
+    }
+    for title in optional {
+        if let Some(column) = rows.first().and_then(|head| head.iter().position(|it| it.to_string() == *title)) {
+            rows.iter_mut().for_each(|row| _ = row.remove(column));
+        }
+    }
+    fit_table(rows, width)
 }
 
 /// The widths of the columns that stay in the table. The first one always does.
@@ -47,13 +62,13 @@ fn select_columns(widths: impl Iterator<Item = usize>, max_width: usize) -> Vec<
     kept
 }
 
-/// The lines of a cell below its row.
-fn format_detail(title: &StyledText, cell: &StyledText, width: usize) -> impl Iterator<Item = StyledText> {
-    let label = format!("{INDENT}{title}: ");
-    let margin = " ".repeat(label.len());
-    let lines = wrap(&cell.to_string(), ' ', width.saturating_sub(label.len()));
+/// A text after its label. Within a `width`, further lines are indented to the start of the text.
+pub fn labelled(label: StyledText, style: TextStyle, text: &str, width: Option<usize>) -> StyledText {
+    let Some(width) = width else { return label + style.paint(text) };
+    let lines = wrap(text, ' ', width.saturating_sub(label.width()));
+    let margin = StyledText::from(" ".repeat(label.width()));
     let labels = std::iter::once(label).chain(std::iter::repeat(margin));
-    labels.zip(lines).map(|(label, line)| TextStyle::Faint.paint(label) + line)
+    StyledText::from_lines(labels.zip(lines).map(|(label, line)| label + style.paint(line)))
 }
 
 /// Breaks a text into lines, after a `separator` if possible.
@@ -94,5 +109,13 @@ b     1
   ID: x";
         assert_eq!(fitted(Some(20)), narrow);
         assert!(fitted(Some(1)).starts_with("Node\na\n"));
+    }
+
+    #[test]
+    fn optional_columns_go_only_if_there_is_no_room() {
+        let rows = [["Node", "Protocol", "Port"], ["a", "2", "80"]].map(|row| row.map(StyledText::from).to_vec());
+        let fitted = |width| fit_table_without(&["Protocol", "Other"], rows.to_vec(), width).to_string();
+        assert_eq!([fitted(None), fitted(Some(20))], ["Node  Protocol  Port\na     2         80"; 2]);
+        assert_eq!(fitted(Some(19)), "Node  Port\na     80");
     }
 }

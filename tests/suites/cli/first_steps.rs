@@ -136,13 +136,23 @@ fn tables_with_long_ids_fit_a_terminal() {
     let service = serde_json::json!({"Name": "shop", "ID": id, "Tags": tags, "Check": {"TTL": "1h"}});
     agent.put_ok("/v1/agent/service/register", &service);
     assert!(agent.cli(&["services", "list"]).out().contains(&format!("  {id}  ")));
-    for words in ["services list", "dns explain shop", "catalog services -tags"] {
+    assert!(!agent.cli(&["services", "list"]).out().contains("Tags"));
+    let failure = serde_json::json!({"Status": "critical", "Output": "the disk is full, ".repeat(6)});
+    agent.put_ok(&format!("/v1/agent/check/update/service:{id}"), &failure);
+    for (words, expected) in [
+        ("services list", "Tags: traefik"),
+        ("dns explain shop", "shop"),
+        ("catalog services -tags", "shop"),
+        ("status", "shop"),
+        ("members", "alive"),
+        ("operator raft list-peers", "leader"),
+    ] {
         let mut command = clean_command(find_program("script"));
         command.args(["-qc", &format!("stty rows 24 cols 80; \"$USHER\" {words}"), "/dev/null"]);
         command.env("USHER", usher()).env("SHELL", "/bin/sh").env("NO_COLOR", "1");
         command.env("USHER_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
         let shown = String::from_utf8(command.output().unwrap().stdout).unwrap();
-        let table = shown.split("Reply:").next().unwrap();
-        assert!(table.contains("shop") && table.split(['\r', '\n']).all(|line| line.chars().count() <= 80), "{shown}");
+        assert!(shown.contains(expected), "{shown}");
+        assert!(shown.split(['\r', '\n']).all(|line| line.chars().count() <= 80), "{shown}");
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     },
     output::{
         Output,
-        fitted_table::fit_table,
+        fitted_table::{fit_table, labelled},
         style::{StyledText, TextStyle},
     },
 };
@@ -82,8 +82,9 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
 }
 
 fn render_explanation(explanation: &Explanation, has_record: bool, width: Option<usize>) -> StyledText {
-    let mut lines = vec![format!("Query:     {}", explanation.question), format!("Read as:   {}", explanation.read_as)];
-    lines.extend(explanation.steps.iter().map(|step| format!("           {}", plain_step(step))));
+    let line = |label: &str, text: &str| labelled(label.into(), TextStyle::Plain, text, width);
+    let mut lines = vec![line("Query:     ", &explanation.question), line("Read as:   ", &explanation.read_as)];
+    lines.extend(explanation.steps.iter().map(|step| line("           ", &plain_step(step))));
     let mut text = StyledText::from_lines(lines);
     if !explanation.instances.is_empty() {
         let header = ["Node", "ID", "Address", "Returned", "Details"].map(|it| TextStyle::Strong.paint(it));
@@ -93,10 +94,10 @@ fn render_explanation(explanation: &Explanation, has_record: bool, width: Option
     if let Some((head, records)) = explanation.reply.split_first() {
         let style = if has_record { TextStyle::Good } else { TextStyle::Bad };
         text += StyledText::from("\n\nReply:     ") + style.paint(plain_head(head));
-        records.iter().for_each(|record| text += format!("\n    {record}"));
+        records.iter().for_each(|record| text += StyledText::from("\n") + line("    ", record));
     }
     if let Some(reason) = &explanation.reason {
-        text += format!("\nReason:    {}", plain_reason(reason));
+        text += StyledText::from("\n") + line("Reason:    ", &plain_reason(reason));
     }
     text
 }

@@ -13,7 +13,7 @@ use crate::{
         error::ErrorContext,
         format::{FormatFlags, TableColumns},
     },
-    output::{Output, columns::columns},
+    output::{Output, fitted_table::fit_table_without},
 };
 
 /// List the Raft servers, change them or transfer leadership
@@ -120,7 +120,7 @@ async fn list_peers(args: &ListPeers, client: &ApiClient, out: &mut Output) -> R
     let request = client.cluster_request("/v1/operator/raft/configuration");
     let response = client.get(request).await.context("Error getting peers: Failed to retrieve raft configuration")?;
     if let Some(configuration) = args.format.print_or_parse::<RaftConfiguration>(out, response)? {
-        out.line(render_peers(&configuration.servers, TableColumns::from_env()?))?;
+        out.line(render_peers(&configuration.servers, TableColumns::from_env()?, out.width()))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -155,7 +155,7 @@ async fn remove_peer(args: &RemovePeer, client: &ApiClient, out: &mut Output) ->
     Ok(ExitCode::SUCCESS)
 }
 
-fn render_peers(servers: &[RaftServer], table_columns: TableColumns) -> String {
+fn render_peers(servers: &[RaftServer], table_columns: TableColumns, width: Option<usize>) -> String {
     let header = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol", "Commit Index", "Trails Leader By"];
     let newest = servers.iter().find(|server| server.leader).map_or(0, |leader| leader.last_index);
     let rows = servers.iter().map(|server| {
@@ -173,7 +173,9 @@ fn render_peers(servers: &[RaftServer], table_columns: TableColumns) -> String {
     });
     // Consul has the last two columns since 1.16.
     let shown = if table_columns == TableColumns::Consul18 { header.len() - 2 } else { header.len() };
-    columns(std::iter::once(header.map(String::from)).chain(rows).map(|row| row.into_iter().take(shown)))
+    let table = std::iter::once(header.map(String::from)).chain(rows);
+    let table = table.map(|row| row.iter().take(shown).map(|cell| cell.trim().into()).collect());
+    fit_table_without(&["RaftProtocol"], table.collect(), width).to_string()
 }
 
 #[cfg(test)]
@@ -197,11 +199,11 @@ mod tests {
             Node  ID  Address  State     Voter  RaftProtocol\n\
             n1    i1  a:1      follower  true   3\n      \
                   i2  a:1      leader    false  <=1";
-        assert_eq!(render_peers(&servers, TableColumns::Consul18), expected);
+        assert_eq!(render_peers(&servers, TableColumns::Consul18, None), expected);
         let expected = "\
             Node  ID  Address  State     Voter  RaftProtocol  Commit Index  Trails Leader By\n\
             n1    i1  a:1      follower  true   3             8             1 commit\n      \
                   i2  a:1      leader    false  <=1           9             -";
-        assert_eq!(render_peers(&servers, TableColumns::Current), expected);
+        assert_eq!(render_peers(&servers, TableColumns::Current, None), expected);
     }
 }

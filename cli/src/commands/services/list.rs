@@ -20,6 +20,9 @@ use crate::{
     },
 };
 
+/// The position of the tags, after the ID.
+const TAGS_COLUMN: usize = 2;
+
 /// List instances with their address, port and health
 ///
 /// Lists the instances of a service on all hosts, or those of all services, and shows why an instance is unhealthy. It
@@ -52,10 +55,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let report: InstanceReport =
         fetch(client, if args.failing { request.with_flag("failing") } else { request }).await?;
     if !args.format.print_if_json(out, &report)? && !report.instances.is_empty() {
-        let head =
-            ["Service", "ID", "Node", "Address", "Port", "Health", "For", "Reason"].map(StyledText::from).to_vec();
-        let rows = report.instances.iter().map(|instance| row(instance, &report.source, out.is_terminal()));
-        out.styled(&fit_table(std::iter::once(head).chain(rows), out.width()))?;
+        out.styled(&fit_table(table(&report, out.is_terminal()), out.width()))?;
         for traffic in &report.traffic {
             out.line(format!("\n{} follows the {traffic}.", one_line(&traffic.service)))?;
         }
@@ -79,9 +79,26 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     Ok(if is_missing { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
+/// Scripts rely on the columns, so only a terminal gets the tags.
+fn table(report: &InstanceReport, is_terminal: bool) -> Vec<Vec<StyledText>> {
+    let head = ["Service", "ID", "Node", "Address", "Port", "Health", "For", "Reason"].map(StyledText::from).to_vec();
+    let rows = report.instances.iter().map(|instance| row(instance, &report.source, is_terminal));
+    let mut table: Vec<_> = std::iter::once(head).chain(rows).collect();
+    if is_terminal && report.instances.iter().any(|instance| !instance.tags.is_empty()) {
+        let tags = report.instances.iter().map(|instance| cell(&instance.tags.join(", ")));
+        for (row, tags) in table.iter_mut().zip(std::iter::once("Tags".into()).chain(tags)) {
+            row.insert(TAGS_COLUMN, tags);
+        }
+    }
+    table
+}
+
+fn cell(text: &str) -> StyledText {
+    if text.is_empty() { "-".into() } else { one_line(text).into() }
+}
+
 /// Scripts take any reason for a failure, so only a terminal gets those of healthy instances.
 fn row(instance: &InstanceStatus, source: &StatusSource, is_terminal: bool) -> Vec<StyledText> {
-    let cell = |text: &str| StyledText::from(if text.is_empty() { "-".to_owned() } else { one_line(text) });
     let mut row = [&instance.service, &instance.id, &instance.node, &instance.address].map(|text| cell(text)).to_vec();
     row.push(instance.port.to_string().into());
     row.push(paint_state(&one_line(&instance.health)));

@@ -28,8 +28,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// command. It also works without a leader, and on an agent that reaches no server.
 ///
 /// The exit code is 0 if the cluster is healthy, 2 if there are problems, and 1 if
-/// the agent is unreachable. Maintenance is a problem only if it leaves a service
-/// without a healthy instance.
+/// the agent is unreachable. Maintenance and draining are notices, which leave the
+/// exit code at 0 while the service has a healthy instance.
 ///
 /// Examples:
 ///     usher status
@@ -65,7 +65,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         (false, false, false) => {
             let report = fetch_report(client).await?;
             if !args.format.print_if_json(out, &report)? {
-                out.styled(&render::render(&report))?;
+                out.styled(&render::render(&report, out.width()))?;
             }
             Ok(if report.healthy { ExitCode::SUCCESS } else { ExitCode::from(HAS_PROBLEMS) })
         }
@@ -113,7 +113,8 @@ async fn watch(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Exit
             match &result {
                 Ok(report) if args.format.is_json() => out.line(serde_json::json!(report).to_string())?,
                 Ok(report) => {
-                    out.styled(&(TextStyle::Faint.paint(&*report.source.time) + "\n" + render::render(report) + "\n"))?;
+                    let time = TextStyle::Faint.paint(&*report.source.time);
+                    out.styled(&(time + "\n" + render::render(report, out.width()) + "\n"))?;
                 }
                 Err(error) => out.problem(usher_syntax::one_line(&error.to_string())),
             }

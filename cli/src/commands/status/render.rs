@@ -5,7 +5,10 @@ use usher_model::api::{
 };
 use usher_syntax::one_line;
 
-use crate::output::style::{StyledText, TextStyle, counted};
+use crate::output::{
+    fitted_table::labelled,
+    style::{StyledText, TextStyle, counted},
+};
 
 /// Width of the first column, which has labels and severities.
 const LABEL_WIDTH: usize = 10;
@@ -14,14 +17,16 @@ const MAX_OF_KIND: usize = 4;
 /// Names shown of the services and of the nodes of a problem.
 const MAX_NAMES: usize = 4;
 
-/// The summary, then the problems.
-pub(super) fn render(report: &StatusReport) -> StyledText {
+/// The summary, then the problems. Sentences are broken to fit a `width`; commands are not.
+pub(super) fn render(report: &StatusReport, width: Option<usize>) -> StyledText {
     let mut lines = vec![headline(report)];
     lines.extend(servers(report).map(|text| label("Servers") + text));
     lines.push(label("Hosts") + counts(&report.hosts, ["alive", "cut off", "failed"]));
     lines.push(label("Services") + counts(&report.services, ["passing", "degraded", "down"]));
     lines.push(label("Instances") + counts(&report.instances, ["passing", "warning", "critical"]));
-    lines.extend(describe_source(&report.source).into_iter().map(|note| label("Note") + note));
+    lines.extend(
+        describe_source(&report.source).iter().map(|note| labelled(label("Note"), TextStyle::Plain, note, width)),
+    );
     if !report.problems.is_empty() {
         lines.push("".into());
     }
@@ -29,11 +34,11 @@ pub(super) fn render(report: &StatusReport) -> StyledText {
     for problems in report.problems.chunk_by(|one, other| (one.kind, one.severity) == (other.kind, other.severity)) {
         omitted += problems.len().saturating_sub(MAX_OF_KIND);
         for (position, problem) in problems.iter().take(MAX_OF_KIND).enumerate() {
-            lines.push(problem_line(problem, &report.source));
-            lines.extend(affected(problem).map(|text| label("") + TextStyle::Faint.paint(text)));
+            lines.push(problem_line(problem, &report.source, width));
+            lines.extend(affected(problem).map(|text| labelled(label(""), TextStyle::Faint, &text, width)));
             // The others of the kind would repeat it with another name.
             if position == 0 {
-                lines.extend(next_steps(problem).map(|text| label("") + text));
+                lines.extend(next_steps(problem, width));
             }
         }
     }
@@ -131,12 +136,12 @@ fn counts(counts: &HealthCounts, [good, warning, bad]: [&str; 3]) -> StyledText 
     text
 }
 
-fn problem_line(problem: &ProblemView, source: &StatusSource) -> StyledText {
+fn problem_line(problem: &ProblemView, source: &StatusSource, width: Option<usize>) -> StyledText {
     let cause = if problem.cause.is_empty() { String::new() } else { format!(": {}", problem.cause) };
     let more = if problem.began_earlier { "more than " } else { "" };
     let time = time_since(&problem.since, source).map(|time| format!(", for {more}{time}")).unwrap_or_default();
     let severity = style_of(problem.severity).paint(format!("{:LABEL_WIDTH$}", problem.severity.as_str()));
-    severity + one_line(&format!("{}{cause}{time}", problem.summary))
+    labelled(severity, TextStyle::Plain, &one_line(&format!("{}{cause}{time}", problem.summary)), width)
 }
 
 /// The services and nodes of a problem whose summary only counts its instances.
@@ -146,16 +151,20 @@ fn affected(problem: &ProblemView) -> Option<String> {
         let others = count.saturating_sub(shown.len());
         if others == 0 { shown.join(", ") } else { format!("{} and {others} more", shown.join(", ")) }
     };
-    let is_counted =
-        matches!(problem.kind, ProblemKind::FailingChecks | ProblemKind::Flapping | ProblemKind::Maintenance);
+    let is_counted = matches!(
+        problem.kind,
+        ProblemKind::FailingChecks | ProblemKind::Flapping | ProblemKind::Maintenance | ProblemKind::Draining
+    );
     (is_counted && problem.instance_count > 0).then(|| {
         format!("{} on {}", names(&problem.services, problem.service_count), names(&problem.nodes, problem.node_count))
     })
 }
 
-fn next_steps(problem: &ProblemView) -> impl Iterator<Item = StyledText> {
-    let advice = (!problem.advice.is_empty()).then(|| one_line(&problem.advice).into());
-    let commands = problem.commands.iter().map(|command| TextStyle::Strong.paint(format!("$ {}", one_line(command))));
+fn next_steps(problem: &ProblemView, width: Option<usize>) -> impl Iterator<Item = StyledText> {
+    let advice = one_line(&problem.advice);
+    let advice = (!advice.is_empty()).then(|| labelled(label(""), TextStyle::Plain, &advice, width));
+    let commands = problem.commands.iter();
+    let commands = commands.map(|command| label("") + TextStyle::Strong.paint(format!("$ {}", one_line(command))));
     advice.into_iter().chain(commands)
 }
 
@@ -181,10 +190,12 @@ mod tests {
         };
         let source = StatusSource { time: "2026-01-02T03:03:10Z".into(), complete: true, ..StatusSource::default() };
         let report = StatusReport { source, problems: vec![problem; 10], omitted: 90, ..StatusReport::default() };
-        let text = render(&report).to_string();
+        let text = render(&report, None).to_string();
         let first = "warning   9 instances of web: refused, for more than 3 min\n          \
                      web on a critical and 8 more\n          $ usher services list web\n";
         assert!(text.contains(first) && text.contains("96 more problems not shown"), "{text}");
         assert!(text.lines().count() < 24, "{text}");
+        let narrow = render(&report, Some(44)).to_string();
+        assert!(narrow.contains("warning   9 instances of web: refused, for\n          more than 3 min\n"), "{narrow}");
     }
 }
