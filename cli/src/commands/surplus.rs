@@ -87,7 +87,9 @@ pub(super) fn suggestion(command: &Command, argv: &[String], word: &str) -> Opti
         return Some(format!("-{flag}{value}"));
     }
     let is_id = word.len() >= 8 && word.chars().all(|it| it.is_ascii_hexdigit() || it == '-');
-    let mut candidates = is_id.then_some("id").into_iter().chain(TARGET_FLAGS);
+    let required = command.get_arguments().filter(|argument| argument.is_required_set()).filter_map(Arg::get_long);
+    let missing = required.filter(|flag| TARGET_FLAGS.contains(flag) && !has_flag(argv, flag));
+    let mut candidates = missing.chain(is_id.then_some("id")).chain(TARGET_FLAGS);
     let flag = candidates.find(|candidate| flags().any(|flag| flag == *candidate))?;
     (!has_flag(argv, flag)).then(|| format!("-{flag}={word}"))
 }

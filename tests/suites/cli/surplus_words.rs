@@ -71,3 +71,10 @@ fn no_command_drops_a_word() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
+
+#[test]
+fn a_word_is_taken_for_the_flag_that_the_command_requires() {
+    let hint = |line| run_usher("127.0.0.1:1", line).err();
+    assert!(hint("services drain web-3").contains("(did you mean -id=web-3?)"));
+    assert!(hint("services drain -id=web-3 app1").contains("(did you mean -node=app1?)"));
+}

@@ -3,9 +3,10 @@
 use std::net::TcpStream;
 
 use serde_json::json;
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::TestCluster;
 use usher_tests::{
-    agent::AgentBuilder, backends::http::HttpBackend, cluster::TestCluster, http::HttpClient, poll::eventually,
-    ports::free_port,
+    agent::AgentBuilder, backends::http::HttpBackend, http::HttpClient, poll::eventually, ports::free_port,
 };
 
 const WEB: &str = "web.service.consul A";
@@ -13,6 +14,7 @@ const OLD: &str = "10.0.0.1";
 const NEW: &str = "10.0.0.2";
 
 #[test]
+#[cfg(target_os = "linux")]
 fn every_agent_follows_a_rule_until_it_ends() {
     let cluster = TestCluster::loopback().with(json!({"ui": true})).servers(1).clients(1);
     cluster.wait_until_formed();
@@ -60,7 +62,7 @@ fn mistakes_are_refused_or_get_a_warning() {
         ("web a=b=10", true, "follow only shares of 0 and 100 %"),
         ("web v2=0", true, "No instance with the tag \"v2\""),
         ("wbe v2=10", true, "no service \"wbe\""),
-        ("web", false, "TAG=PERCENT"),
+        ("web -for=1h", false, "TAG=PERCENT"),
         ("web v2=10 -off", false, "TAG=PERCENT"),
         ("web v2=0.5", false, "whole percentage"),
         ("web =5", false, "a tag must have"),
@@ -73,6 +75,9 @@ fn mistakes_are_refused_or_get_a_warning() {
         assert_eq!((ended.code == 0, ended.err().is_empty()), (is_stored, message.is_empty()), "{words}: {ended:?}");
         assert!(ended.err().contains(message), "{words}: {}", ended.err());
     }
+    let shown = agent.cli(&["services", "traffic", "web"]).out();
+    assert!(shown.contains("web      v2=0") && !shown.contains("wbe"), "{shown}");
+    assert_eq!(agent.cli(&["services", "traffic", "db"]).out().trim(), "\"db\" has no traffic rule.");
 }
 
 #[test]
@@ -112,6 +117,7 @@ fn a_forward_keeps_the_shares_beside_idle_connections_and_falls_back_to_any_grou
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_rule_ends_blocking_queries_and_shortens_the_ttl() {
     let settings = json!({"dns_config": {"service_ttl": {"*": "30s"}}});
     let cluster = TestCluster::loopback().with(settings).servers(1).clients(1);

@@ -153,8 +153,7 @@ async fn leader_hint(client: &ApiClient, error: Option<ClientError>) -> String {
     }
     // An empty list only says that the token may not see members.
     if members.is_empty() || members.iter().any(is_server) {
-        "The cluster has no leader. The logs of its servers contain the reason (is -bootstrap-expect missing?)."
-            .to_owned()
+        "The cluster has no leader. 'usher status' shows the reason.".to_owned()
     } else {
         "This agent has not found a server. Set retry_join (-retry-join) in its configuration.".to_owned()
     }

@@ -18,13 +18,15 @@ use crate::{
 /// Each tag gets its percentage of the DNS answers and forwarded connections, and the instances without any of these tags
 /// get the rest. If a tag has no instance in service, the others get its share. Clients of the HTTP API and of Eureka,
 /// and names with another tag, follow only shares of 0 and 100 %. The rule is stored in the catalog, applies to every
-/// agent, and replaces the service's former rule. Without arguments, lists the rules.
+/// agent, and replaces the service's former rule. With only a service, shows the rule that applies to it. Without
+/// arguments, lists all rules.
 ///
 /// Examples:
 ///     usher services traffic web v2=10
 ///     usher services traffic web v2=100
 ///     usher services traffic 'web*' -addresses=1
 ///     usher services traffic web -off
+///     usher services traffic web
 ///     usher services traffic
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
@@ -54,7 +56,13 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let endpoint = RuleEndpoint { kind: "traffic", client };
     let has_settings = !args.shares.is_empty() || args.addresses.is_some();
     match (&args.service, has_settings, args.time, args.off) {
-        (None, false, None, false) => print_rules(&endpoint.list().await?, args.format, out)?,
+        (None, false, None, false) => {
+            print_rules(&endpoint.list().await?, "No service has a traffic rule.", args.format, out)?;
+        }
+        (Some(service), false, None, false) => {
+            let rule = applicable_rule(endpoint.list().await?, service);
+            print_rules(rule.as_slice(), &format!("{service:?} has no traffic rule."), args.format, out)?;
+        }
         (Some(service), true, time, false) => {
             let rule = TrafficRuleView {
                 shares: args.shares.iter().map(|text| parse_share(text)).collect::<Result<_, _>>()?,
@@ -71,19 +79,35 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         }
         (Some(service), false, None, true) => endpoint.remove(service, out).await?,
         _ => {
-            let usage = "Give a service with TAG=PERCENT, with -addresses or with -off, or nothing for a list.";
+            let usage =
+                "Give a service with TAG=PERCENT, with -addresses or with -off. Without flags, rules are shown.";
             return Err(CommandError::Usage(usage.into()));
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_rules(rules: &[TrafficRuleView], format: FormatFlags, out: &mut Output) -> Result<(), CommandError> {
+/// The rule with the name of the service, or else that with its longest prefix.
+fn applicable_rule(rules: Vec<TrafficRuleView>, service: &str) -> Option<TrafficRuleView> {
+    let service = service.to_ascii_lowercase();
+    let specificity = |rule: &TrafficRuleView| match rule.service.to_ascii_lowercase() {
+        name if name == service => Some(usize::MAX),
+        pattern => pattern.strip_suffix('*').filter(|prefix| service.starts_with(prefix)).map(str::len),
+    };
+    rules.into_iter().filter(|rule| specificity(rule).is_some()).max_by_key(specificity)
+}
+
+fn print_rules(
+    rules: &[TrafficRuleView],
+    if_none: &str,
+    format: FormatFlags,
+    out: &mut Output,
+) -> Result<(), CommandError> {
     if format.print_if_json(out, &rules)? {
         return Ok(());
     }
     if rules.is_empty() {
-        return Ok(out.line("No service has a traffic rule.")?);
+        return Ok(out.line(if_none)?);
     }
     let row = |rule: &TrafficRuleView| {
         vec![one_line(&rule.service), rule.to_string(), rule.until.as_deref().unwrap_or("-").to_owned()]
@@ -101,4 +125,20 @@ fn parse_share(text: &str) -> Result<TrafficShareView, CommandError> {
     parsed.ok_or_else(|| {
         CommandError::Usage(format!("{text:?} is not a tag with a whole percentage from 0 to 100, such as v2=10."))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_most_specific_rule_applies() {
+        let rule = |service: &str| TrafficRuleView { service: service.to_owned(), ..TrafficRuleView::default() };
+        let rules = ["w*", "Web", "web*", "web-admin"].map(rule);
+        for (service, expected) in
+            [("WEB", Some("Web")), ("web2", Some("web*")), ("www", Some("w*")), ("w*", Some("w*")), ("db", None)]
+        {
+            assert_eq!(applicable_rule(rules.to_vec(), service).map(|rule| rule.service).as_deref(), expected);
+        }
+    }
 }
