@@ -1,10 +1,11 @@
 //! The UI in a real browser, operated as by a user.
 
 use serde_json::json;
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::{HostRole, TestCluster};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     browser::Browser,
-    cluster::{HostRole, TestCluster},
     http::Request,
     poll::eventually,
 };
@@ -92,6 +93,7 @@ fn an_update_keeps_rows_typed_text_and_what_was_unfolded() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 #[ignore = "needs chromium and chromedriver"]
 fn an_instance_is_taken_out_by_the_agent_that_registered_it() {
     let browser = Browser::start();
@@ -171,7 +173,7 @@ fn in_a_closed_cluster_a_person_logs_in() {
     assert!(!browser.text().contains("web"), "{}", browser.text());
     browser.follow("Cluster");
     browser.wait_for_text(
-        "Permission denied: the anonymous token, which counts without another, lacks permission 'operator:read'",
+        "Permission denied: no token was sent, and the anonymous token lacks permission 'operator:read'",
     );
     browser.follow("Log in");
     browser.wait_for_text("Not logged in: pages show only public data.");
@@ -350,9 +352,9 @@ fn a_person_drains_an_instance_and_shifts_traffic() {
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "ID": "w2", "Tags": ["v=2"]}));
     let answers = || agent.dns_answers("web.service.consul A").len();
     browser.open(&url(&agent, "/ui/dc1/services/web"));
-    browser.click("//summary[contains(., 'w1')]");
-    browser.click("//details[contains(., 'w1')]//button[.='Drain']");
-    browser.answer_dialog("Drain");
+    let drain_w1 = || browser.click("//form[@data-id='w1']/button[.='Drain']");
+    drain_w1();
+    assert!(browser.answer_dialog("Drain").contains("One other healthy instance remains in service."));
     browser.wait_for_text("w1 is out of DNS on one.");
     assert_eq!(answers(), 1);
     browser.press("End draining");
@@ -369,6 +371,8 @@ fn a_person_drains_an_instance_and_shifts_traffic() {
     browser.wait_for_text("no share");
     assert_eq!(answers(), 1);
     browser.press("Close");
+    drain_w1();
+    assert!(browser.answer_dialog("Cancel").contains("Its clients will go to instances that have a share of 0"));
     browser.press("Remove rule");
     browser.answer_dialog("Remove");
     browser.wait_until_gone("no share");

@@ -1,9 +1,10 @@
 //! The UI as HTML: its contents, its paths, and the escaping of user data.
 
 use serde_json::{Value, json};
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::{ClusterHost, HostRole, TestCluster};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    cluster::{ClusterHost, HostRole, TestCluster},
     http::{Request, Response},
     poll::eventually,
 };
@@ -60,6 +61,7 @@ fn a_reader_finds_a_broken_service_and_why_it_is_not_answered() {
 }
 
 /// Waits until the first page of a host has all these parts.
+#[cfg(target_os = "linux")]
 fn wait_for_problems(host: &ClusterHost, parts: &[&str]) {
     eventually(&format!("{parts:?}"), || {
         let page = host.try_get("/ui/dc1/services")?.text();
@@ -314,4 +316,29 @@ fn services_and_instances_are_found_by_address() {
             assert_eq!(text.contains(" matches."), !is_found, "{page} {filter}");
         }
     }
+}
+
+#[test]
+fn a_page_offers_and_claims_only_what_its_token_allows() {
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": "root"}});
+    let agent = AgentBuilder::dev().config(json!({"acl": acl})).spawn();
+    let check = json!({"TTL": "1h", "Status": "critical"});
+    let service = json!({"Name": "web", "Tags": ["blue"], "Check": check});
+    eventually("the first token", || match agent.http().put("/v1/agent/service/register?token=root", &service) {
+        Ok(done) if done.status == 200 => Ok(()),
+        other => Err(other),
+    });
+    agent.put_ok("/v1/kv/secret?token=root", &json!(1));
+    let reader = json!({"TemplatedPolicies": [{"TemplateName": "builtin/dns"}]});
+    let reader = agent.put("/v1/acl/token?token=root", &reader).json()["SecretID"].as_str().unwrap().to_owned();
+    let page = |path: &str, token: &str| agent.get(&format!("/ui/dc1/{path}?token={token}")).text();
+
+    for control in ["value=\"drain\"", "value=\"maintain\"", "value=\"remove\"", "data-traffic"] {
+        assert!(page("services/web", "root").contains(control), "{control}");
+        assert!(!page("services/web", &reader).contains(control), "{control}");
+    }
+    let shown = page("services/web", &reader);
+    assert!(shown.split("</summary>").next().unwrap().contains(">blue<"), "a failing instance has its tags: {shown}");
+    assert!(page("kv/", &reader).contains("no keys here that this token may read"));
+    assert!(page("kv/empty/", "root").contains("There are no keys here.<"));
 }

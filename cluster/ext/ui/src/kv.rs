@@ -4,10 +4,11 @@ use maud::{Markup, html};
 use usher_catalog::CatalogState;
 use usher_consul::kv::authorize_listing;
 use usher_http::{context::RequestContext, reply::Reply};
-use usher_model::permission::{Permission, Resource};
+use usher_model::permission::{Permission, PermissionDenied, Resource};
 use uuid::Uuid;
 
 use super::{
+    actions::is_permitted,
     frame::{Site, UiSection},
     listing::ListQuery,
     widgets,
@@ -52,6 +53,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, p
     let mut names =
         if permitted.is_ok() { state.key_names(path, separator, is_listed, varies_in).value } else { Vec::new() };
     names.sort_by_key(|name| !name.ends_with('/'));
+    let reads_all = is_permitted(cx, &Permission::read(Resource::Key, path)) && !varies_in(path);
     let content = html! {
         @if !path.is_empty() { (breadcrumbs(site, path)) }
         section.card {
@@ -60,7 +62,8 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, p
                 (widgets::filter_form(Some(("Part of a key", query.filter)), "", &[]))
             }
             @match &permitted {
-                Err(denied) => p.empty { "The keys cannot be listed: " (denied.message) "." },
+                Err(denied) => p.empty { "The keys cannot be listed: " (PermissionDenied::for_people(&denied.message)) "." },
+                Ok(()) if names.is_empty() && !reads_all => (widgets::empty("There are no keys here that this token may read.")),
                 Ok(()) if names.is_empty() && query.filter.is_empty() => (widgets::empty("There are no keys here.")),
                 Ok(()) if names.is_empty() => (widgets::empty("No key matches.")),
                 Ok(()) => ul.keys {

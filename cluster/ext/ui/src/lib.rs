@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod acls;
+mod actions;
 mod changes;
 mod chart;
 mod clients;

@@ -14,6 +14,7 @@ use usher_model::{
 };
 
 use super::{
+    actions::Actions,
     frame::{self, Site, UiSection},
     health::{NodeState, instance_state, instances_on},
     widgets,
@@ -43,7 +44,7 @@ pub(super) fn view(
     let beside_title = html! {
         (widgets::status(node_state.as_str()))
         @if !matches!(node_state, NodeState::Failed | NodeState::External) {
-            (widgets::action_buttons([site.datacenter(), &node.name], ["", ""], in_maintenance, false, "DNS stops returning all instances on this node."))
+            (Actions::on_node(cx, site.datacenter(), &node.name, in_maintenance).buttons())
         }
     };
     let facts = html! {

@@ -21,12 +21,13 @@ use usher_http::{
     reply::Reply,
 };
 use usher_model::{
-    HealthStatus,
     api::{InstanceStatus, format_time, parse_time},
+    permission::{Permission, Resource},
 };
 use usher_rpc::query_reports::QuerySubject;
 
 use super::{
+    actions::{self, Actions, ServiceSupply},
     changes,
     chart::ChartWindow,
     clients,
@@ -117,7 +118,9 @@ pub(super) fn view(
             p.notice.warning { "This server's own checks and gossip override its cached state of this service." }
         }
         (instances(cx, site, datacenter, entry, counts, &verdict))
-        (traffic_form::card(site, name, verdict.rule))
+        @if actions::is_permitted(cx, &Permission::write(Resource::Service, name)) {
+            (traffic_form::card(site, name, verdict.rule, SystemTime::now()))
+        }
         (past(cx, site, datacenter, name, counts, changes))
     };
     site.page_with(UiSection::Services, name, &beside_title, &content)
@@ -150,7 +153,7 @@ fn instances(
         &ClusterFacts::gather(cx, datacenter),
         InstanceFilter { service: entry.name(), ..InstanceFilter::default() },
     );
-    let draining = report.instances.iter().filter(|it| it.health == "draining").count();
+    let supply = ServiceSupply::of(cx, entry, verdict);
     let findings: HashMap<_, _> = report.instances.iter().map(|it| ((&*it.node, &*it.id), it)).collect();
     let stable_domain = cx.options.stable_domain(site.datacenter_in_names());
     html! {
@@ -166,7 +169,9 @@ fn instances(
             @if instances.is_empty() { (widgets::empty("No instance matches.")) }
             @for instance in query.page_of(&instances) {
                 @let finding = findings.get(&(&*instance.node.name, &*instance.service.id)).copied();
-                (instance_row(site, instance, finding, verdict, stable_domain.as_deref(), &removal_effect(instance, counts.healthy(), draining, verdict)))
+                @let effect = supply.removal_effect(instance, verdict);
+                @let actions = Actions::on_instance(cx, site.datacenter(), instance, &effect);
+                (instance_row(site, instance, finding, verdict, stable_domain.as_deref(), &actions))
             }
             (query.pager(instances.len()))
         }
@@ -182,22 +187,6 @@ fn address_of(instance: &ServiceInstance) -> &String {
     if instance.service.address.is_empty() { &instance.node.address } else { &instance.service.address }
 }
 
-/// The warning before an instance is taken out. Of the `healthy` instances of its service, some are `draining`.
-fn removal_effect(instance: &ServiceInstance, healthy: usize, draining: usize, verdict: &ServiceVerdict<'_>) -> String {
-    let is_failing = instance.status == HealthStatus::Critical;
-    let others_draining = draining.saturating_sub(instance.service.draining.into());
-    match healthy.saturating_sub(1) {
-        _ if verdict.judge(instance).is_err() => "DNS does not return this instance at the moment.".to_owned(),
-        _ if is_failing => "DNS returns this instance although it is unhealthy.".to_owned(),
-        0 => format!("It is the last healthy instance of {}.", instance.service.name),
-        others if others_draining > 0 => {
-            format!("Other healthy instances: {others}, of which draining: {others_draining}.")
-        }
-        1 => "One other healthy instance remains.".to_owned(),
-        others => format!("{others} other healthy instances remain."),
-    }
-}
-
 /// An instance in one line, which unfolds to its checks and settings.
 fn instance_row(
     site: &Site<'_>,
@@ -205,48 +194,51 @@ fn instance_row(
     finding: Option<&InstanceStatus>,
     verdict: &ServiceVerdict<'_>,
     stable_domain: Option<&str>,
-    effect: &str,
+    actions: &Actions<'_>,
 ) -> Markup {
     let service = &*instance.service;
     let node = &instance.node.name;
     let state = instance_state(instance);
     let reason = finding.map_or("", |it| &it.reason);
     html! {
-        details.row.instance data-key={ (node) " " (service.id) } {
-            summary {
-                (widgets::status(state)) " "
-                span { b { (node) } " " small { (widgets::instance_id(&service.id)) } } " "
-                (widgets::endpoint(address_of(instance), service.port)) " "
-                span.reason {
-                    @if finding.is_some_and(|it| it.flapping) { (widgets::status("flapping")) " " }
-                    @if service.draining { (widgets::status("draining")) " " }
-                    @match verdict.judge(instance) {
-                        Err(ExclusionReason::NoShare) => { (widgets::status("no share")) " " }
-                        Err(ExclusionReason::Standby) => { (widgets::status("standby")) " " }
-                        _ => {}
-                    }
-                    @if reason.is_empty() { (widgets::first_tags(&service.tags)) } @else { (reason) }
-                } " "
-                @if let Some(since) = finding.and_then(|it| parse_time(&it.since)) { span.since.quiet { "for " (time::since(since, "")) } }
-            }
-            div.body {
-                (widgets::checks(instance.checks.iter().map(AsRef::as_ref)))
-                dl {
-                    dt { "ID" } dd { code { (service.id) } }
-                    dt { "Node" } dd { a href=(site.link(&["nodes", node])) { (node) } }
-                    @if let Some(name) = stable_domain.map(|domain| instance.stable_name(domain)) {
-                        dt { "DNS name" } dd { a href=(site.link_to_name(&name, "A")) { code { (name) } } }
-                    }
-                    @if !service.tags.is_empty() { dt { "Tags" } dd { (widgets::tags(&service.tags)) } }
-                    dt { "Priority" } dd { (service.srv_priority()) }
-                    dt { "Weight" } dd {
-                        (service.weights.passing)
-                        @if service.weights.warning != service.weights.passing { ", or " (service.weights.warning) " while a check warns" }
-                    }
-                    (widgets::pairs(service.meta.iter()))
+        div.row.with-action data-key={ (node) " " (service.id) } {
+            details.instance {
+                summary {
+                    (widgets::status(state)) " "
+                    span { b { (node) } " " small { (widgets::instance_id(&service.id)) } } " "
+                    (widgets::endpoint(address_of(instance), service.port)) " "
+                    span.reason {
+                        @if finding.is_some_and(|it| it.flapping) { (widgets::status("flapping")) " " }
+                        @if service.draining { (widgets::status("draining")) " " }
+                        @match verdict.judge(instance) {
+                            Err(ExclusionReason::NoShare) => { (widgets::status("no share")) " " }
+                            Err(ExclusionReason::Standby) => { (widgets::status("standby")) " " }
+                            _ => {}
+                        }
+                        (widgets::first_tags(&service.tags)) " " span { (reason) }
+                    } " "
+                    @if let Some(since) = finding.and_then(|it| parse_time(&it.since)) { span.since.quiet { "for " (time::since(since, "")) } }
                 }
-                (widgets::action_buttons([site.datacenter(), node], [&service.name, &service.id], state == "maintenance", service.draining, effect))
+                div.body {
+                    (widgets::checks(instance.checks.iter().map(AsRef::as_ref)))
+                    dl {
+                        dt { "ID" } dd { code { (service.id) } }
+                        dt { "Node" } dd { a href=(site.link(&["nodes", node])) { (node) } }
+                        @if let Some(name) = stable_domain.map(|domain| instance.stable_name(domain)) {
+                            dt { "DNS name" } dd { a href=(site.link_to_name(&name, "A")) { code { (name) } } }
+                        }
+                        @if !service.tags.is_empty() { dt { "Tags" } dd { (widgets::tags(&service.tags)) } }
+                        dt { "Priority" } dd { (service.srv_priority()) }
+                        dt { "Weight" } dd {
+                            (service.weights.passing)
+                            @if service.weights.warning != service.weights.passing { ", or " (service.weights.warning) " while a check warns" }
+                        }
+                        (widgets::pairs(service.meta.iter()))
+                    }
+                    (actions.buttons())
+                }
             }
+            (actions.drain_button())
         }
     }
 }

@@ -28,7 +28,7 @@ pub(super) fn tiles(site: &Site<'_>, report: &StatusReport, services: &[(Service
             @if hosts.total() > 0 {
                 (tile(&site.link(&["nodes"]), "Hosts alive", Some(hosts.passing + hosts.warning), hosts.total(), &remarks(silent)))
             }
-            (tile(&site.link(&["overview"]), "Voting servers", report.living_voters, report.voters, &leader(report)))
+            (tile(&site.link(&["overview"]), "Voting servers", report.living_voters, report.voters, &servers(report)))
         }
     }
 }
@@ -53,9 +53,29 @@ fn remarks(states: impl IntoIterator<Item = (&'static str, usize)>) -> Markup {
     }
 }
 
+fn servers(report: &StatusReport) -> Markup {
+    let failed = report.living_voters.map_or(0, |living| report.voters.saturating_sub(living));
+    html! { @if failed > 0 { (widgets::state_count("failed", failed)) " " } (leader(report)) }
+}
+
 fn leader(report: &StatusReport) -> Markup {
     match report.leader.as_str() {
         "" => widgets::marked("critical", "no leader"),
         leader => widgets::marked("passing", &format!("{leader} leads")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_voter_is_shown_beside_the_leader() {
+        let shown = |living_voters| {
+            servers(&StatusReport { leader: "s1".into(), voters: 3, living_voters, ..StatusReport::default() })
+                .into_string()
+        };
+        assert!(shown(Some(2)).contains("1 failed") && shown(Some(2)).contains("s1 leads"));
+        assert!(!shown(Some(3)).contains("failed") && !shown(None).contains("failed"));
     }
 }

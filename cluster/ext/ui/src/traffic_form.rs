@@ -1,12 +1,14 @@
 //! The form that sets and removes the traffic rule of a service. The script shows and sends it. Pure.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use maud::{Markup, html};
 use usher_catalog::traffic::TrafficRule;
 
 use super::frame::Site;
 
 /// Renders the form with the `rule` in force, which may be that of a prefix.
-pub(super) fn card(site: &Site<'_>, service: &str, rule: Option<&TrafficRule>) -> Markup {
+pub(super) fn card(site: &Site<'_>, service: &str, rule: Option<&TrafficRule>, now: SystemTime) -> Markup {
     // A rule with such a name would match other services.
     if service.contains('*') {
         return html! {};
@@ -14,16 +16,43 @@ pub(super) fn card(site: &Site<'_>, service: &str, rule: Option<&TrafficRule>) -
     let shares = rule.iter().flat_map(|rule| &rule.shares);
     let shares: Vec<_> = shares.map(|share| format!("{}={}", share.tag, share.percent)).collect();
     let addresses = rule.map(|rule| rule.addresses).filter(|addresses| *addresses > 0);
+    let remaining = rule.and_then(|rule| rule.until).map(|until| remaining_time(until, now));
     html! {
         form.card.traffic hidden data-dc=(site.datacenter()) data-traffic=(service) {
             h2 { "Traffic rule" }
             label { "Shares" input name="shares" value=(shares.join(" ")) placeholder="TAG=PERCENT"; }
             label { "Addresses in an answer" input name="addresses" type="number" min="1" max="65535" value=[addresses] placeholder="any"; }
-            label { "Expires after" input name="time" placeholder="never"; }
+            label { "Expires after" input name="time" value=[remaining] placeholder="never"; }
             button { "Set rule" }
             @if rule.is_some_and(|rule| rule.pattern.eq_ignore_ascii_case(service)) {
                 button.danger name="remove" { "Remove rule" }
             }
+        }
+    }
+}
+
+/// The time until a number of seconds since 1970, in the syntax of the form. Whole minutes keep a live page calm.
+fn remaining_time(until: u64, now: SystemTime) -> String {
+    let left = Duration::from_secs(until).saturating_sub(now.duration_since(UNIX_EPOCH).unwrap_or_default());
+    let minutes = left.as_secs().div_ceil(60).max(1);
+    match (minutes / 60, minutes % 60) {
+        (0, minutes) => format!("{minutes}m"),
+        (hours, 0) => format!("{hours}h"),
+        (hours, minutes) => format!("{hours}h{minutes}m"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_form_has_the_time_that_a_rule_has_left() {
+        let now = UNIX_EPOCH + Duration::from_secs(1_000);
+        for (until, expected) in [(1_001, "1m"), (1_061, "2m"), (8_200, "2h"), (8_100, "1h59m")] {
+            let rule = TrafficRule { until: Some(until), ..TrafficRule::default() };
+            let form = card(&Site::new("/ui/", "dc1"), "web", Some(&rule), now).into_string();
+            assert!(form.contains(&format!("name=\"time\" value=\"{expected}\"")), "{form}");
         }
     }
 }

@@ -107,33 +107,6 @@ pub(super) fn filter_form(search: Option<(&str, &str)>, selected: &str, statuses
     }
 }
 
-/// Buttons for actions on an instance, or on a node if `id` is empty. The script shows them, with `effect` as the
-/// warning.
-pub(super) fn action_buttons(
-    [datacenter, node]: [&str; 2],
-    [service, id]: [&str; 2],
-    in_maintenance: bool,
-    is_draining: bool,
-    effect: &str,
-) -> Markup {
-    html! {
-        form.orders hidden data-dc=(datacenter) data-node=(node)
-            data-service=(service) data-id=(id) data-effect=(effect) {
-            @if is_draining {
-                button name="do" value="undrain" { "End draining" }
-            } @else if !id.is_empty() {
-                button name="do" value="drain" { "Drain" }
-            }
-            @if in_maintenance {
-                button name="do" value="resume" { "End maintenance" }
-            } @else {
-                button name="do" value="maintain" { "Maintenance" }
-            }
-            @if !id.is_empty() { button.danger name="do" value="remove" { "Remove" } }
-        }
-    }
-}
-
 /// The order of states in lists: the worst comes first.
 pub(super) fn severity(state: &str) -> u8 {
     match state {

@@ -1,0 +1,135 @@
+//! Buttons that change an instance or a node, and the warnings before such a change. The script shows and sends them.
+
+use maud::{Markup, html};
+use usher_catalog::{
+    ServiceEntry, ServiceInstance, in_service::ExclusionReason, service_verdict::ServiceVerdict,
+    virtual_node::VirtualNode,
+};
+use usher_http::context::{ItemPermission, RequestContext};
+use usher_model::{
+    HealthStatus,
+    permission::{Permission, Resource},
+};
+
+use super::health::instance_state;
+
+/// Whether a request that needs this permission would pass. A button that is merely shown is no refused request, so this
+/// adds nothing to the log of those.
+pub(super) fn is_permitted(cx: &RequestContext, permission: &Permission<'_>) -> bool {
+    !cx.authorizer.settings().enforce || cx.authorizer.explain(permission).allowed
+}
+
+/// The actions that the caller may take on an instance or a node.
+#[derive(Default)]
+pub(super) struct Actions<'a> {
+    datacenter: &'a str,
+    node: &'a str,
+    /// Empty for a node, like `id`.
+    service: &'a str,
+    id: &'a str,
+    /// The warning before the instance or node is taken out.
+    effect: &'a str,
+    in_maintenance: bool,
+    is_draining: bool,
+    may_change: bool,
+    may_remove: bool,
+}
+
+impl<'a> Actions<'a> {
+    pub(super) fn on_node(cx: &RequestContext, datacenter: &'a str, node: &'a str, in_maintenance: bool) -> Self {
+        let effect = "DNS stops returning all instances on this node.";
+        let may_change = is_permitted(cx, &Permission::write(Resource::Node, node));
+        Self { datacenter, node, effect, in_maintenance, may_change, ..Self::default() }
+    }
+
+    pub(super) fn on_instance(
+        cx: &RequestContext,
+        datacenter: &'a str,
+        instance: &'a ServiceInstance,
+        effect: &'a str,
+    ) -> Self {
+        let ServiceInstance { node, service, .. } = instance;
+        let may_write_node = is_permitted(cx, &Permission::write(Resource::Node, &node.name));
+        // Eureka's instances have no agent, and belong to their service alone.
+        let may_change = match node.name == VirtualNode::EUREKA.name() {
+            true => is_permitted(cx, &Permission::write(Resource::Service, &service.name)),
+            false => may_write_node,
+        };
+        Self {
+            datacenter,
+            node: &node.name,
+            service: &service.name,
+            id: &service.id,
+            effect,
+            in_maintenance: instance_state(instance) == "maintenance",
+            is_draining: service.draining,
+            may_change,
+            may_remove: may_write_node,
+        }
+    }
+
+    /// The button for the most common action, which is seen without unfolding an instance.
+    pub(super) fn drain_button(&self) -> Markup {
+        let (action, label) = if self.is_draining { ("undrain", "End draining") } else { ("drain", "Drain") };
+        html! { @if self.may_change { (self.form(&html! { button name="do" value=(action) { (label) } })) } }
+    }
+
+    /// The buttons for maintenance and removal.
+    pub(super) fn buttons(&self) -> Markup {
+        let (action, label) =
+            if self.in_maintenance { ("resume", "End maintenance") } else { ("maintain", "Maintenance") };
+        let buttons = html! {
+            @if self.may_change { button name="do" value=(action) { (label) } }
+            @if self.may_remove { button.danger name="do" value="remove" { "Remove" } }
+        };
+        html! { @if self.may_change || self.may_remove { (self.form(&buttons)) } }
+    }
+
+    fn form(&self, buttons: &Markup) -> Markup {
+        html! {
+            form.orders hidden data-dc=(self.datacenter) data-node=(self.node)
+                data-service=(self.service) data-id=(self.id) data-effect=(self.effect) { (buttons) }
+        }
+    }
+}
+
+/// The healthy instances of a service that the caller may read, by the verdict of DNS.
+#[derive(Default)]
+pub(super) struct ServiceSupply {
+    returned: usize,
+    /// Those that drain, are on standby or have a share of 0. They get the clients once no other instance does.
+    in_reserve: usize,
+}
+
+impl ServiceSupply {
+    pub(super) fn of(cx: &RequestContext, entry: &ServiceEntry, verdict: &ServiceVerdict<'_>) -> Self {
+        let mut supply = Self::default();
+        let readable = entry.instances.iter().filter(|it| cx.may_read_item(&ItemPermission::node(&it.node.name)));
+        for instance in readable.filter(|it| it.status != HealthStatus::Critical) {
+            match verdict.judge(instance) {
+                Ok(()) => supply.returned += 1,
+                Err(ExclusionReason::Unhealthy) => {}
+                Err(_) => supply.in_reserve += 1,
+            }
+        }
+        supply
+    }
+
+    /// The warning before an instance is taken out.
+    pub(super) fn removal_effect(&self, instance: &ServiceInstance, verdict: &ServiceVerdict<'_>) -> String {
+        let service = &instance.service.name;
+        match self.returned.saturating_sub(1) {
+            _ if verdict.judge(instance).is_err() => "DNS does not return this instance at the moment.".to_owned(),
+            _ if instance.status == HealthStatus::Critical => {
+                "DNS returns this instance although it is unhealthy.".to_owned()
+            }
+            0 if self.in_reserve == 0 => format!("It is the last healthy instance of {service}."),
+            0 => format!(
+                "It is the last instance of {service} in service. Its clients will go to instances that have a share of \
+                 0, are draining, or are on standby."
+            ),
+            1 => "One other healthy instance remains in service.".to_owned(),
+            others => format!("{others} other healthy instances remain in service."),
+        }
+    }
+}
