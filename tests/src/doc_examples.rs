@@ -13,7 +13,8 @@
 //! matches, since earlier changes may take time to take effect. `cargo run -q --` runs the binary under test.
 //!
 //! Four-digit ports from 8000 are replaced by free ones in commands, files and output, so that documents can run in
-//! parallel. In `kill`, the process IDs that the demo is shown to print are replaced by the real ones.
+//! parallel. In `kill`, the process IDs that the demo is shown to print are replaced by the real ones. A block that
+//! shows the demo restart a process stands for the Enter key in its terminal.
 
 use std::{
     collections::BTreeMap,
@@ -41,6 +42,10 @@ use crate::{
 /// Marks the end of a command's output.
 const END: &str = "=== typed ===";
 const DEMO: &str = "usher demo";
+/// Runs the demo on a terminal, whose keyboard is the file `keys`.
+const DEMO_IN_TERMINAL: &str =
+    "env SHELL=/bin/sh script -qfc 'exec usher demo' /dev/null < <(touch keys; tail -f keys)";
+const ENTER_KEY: &str = "echo >> keys";
 /// The agent's ports with their default numbers.
 const PORTS: [(&str, u16); 5] =
     [("dns", 8600), ("http", 8500), ("serf_lan", 8301), ("serf_wan", 8302), ("server", 8300)];
@@ -113,6 +118,9 @@ pub fn type_pages(mut pages: BTreeMap<String, Vec<DocStep>>) {
 
 /// The commands of a code block, each with the lines that follow it.
 fn parse_steps(block: &str) -> Vec<DocStep> {
+    if block.starts_with("Restarted ") {
+        return vec![DocStep { command: ENTER_KEY.to_owned(), promised: Vec::new() }];
+    }
     let mut lines = block.lines().filter(|line| !line.is_empty());
     let mut steps: Vec<DocStep> = Vec::new();
     while let Some(line) = lines.next() {
@@ -250,7 +258,9 @@ impl Terminal {
     /// Starts the demo, compares its introduction, and notes the process IDs in it.
     fn start_demo(&mut self, promised: &[String]) {
         let promised: Vec<String> = promised.iter().map(|line| with_single_blanks(line)).collect();
-        let demo = self.another_terminal(DEMO, &promised[promised.len() - 1..]);
+        let uses_keyboard = promised.iter().any(|line| line.starts_with("Press Enter"));
+        let command = if uses_keyboard { DEMO_IN_TERMINAL } else { DEMO };
+        let demo = self.another_terminal(command, &promised[promised.len() - 1..]);
         let printed: Vec<String> =
             demo.output().lines().map(with_single_blanks).filter(|line| !line.is_empty()).collect();
         let id_in = |line: &String| Some(PROCESS_ID.captures(line)?[1].to_owned());

@@ -47,9 +47,39 @@ impl Demo {
         let mut command = demo_command(&directory, http_port, dns_port);
         // The settings of the user's own agent do not concern the demo.
         command.env("CONSUL_LOCAL_CONFIG", r#"{"datacenter": "production"}"#).env("USHER_HTTP_ADDR", "127.0.0.1:1");
-        let process = ChildProcess::spawn(&mut command, &directory.path().join("log")).unwrap();
+        Self::spawn(&mut command, directory, http_port, dns_port)
+    }
+
+    /// Starts the demo as `$DEMO` of a shell script on a terminal, whose keyboard is the file `keys`.
+    #[cfg(target_os = "linux")]
+    fn start_in_terminal(script: &str) -> Self {
+        let (directory, http_port, dns_port) = (tempfile::tempdir().unwrap(), free_port(), free_port());
+        fs::write(directory.path().join("keys"), "").unwrap();
+        let mut command = clean_command("/bin/sh");
+        command.args(["-c", r#"tail -f keys | "$SCRIPT" -qfc "$0" /dev/null"#, script]).current_dir(directory.path());
+        command.env("SCRIPT", usher_tests::programs::find_program("script")).env("SHELL", "/bin/sh");
+        command.env("DEMO", format!("{} demo -http-port={http_port} -dns-port={dns_port}", usher().display()));
+        command.env("TMPDIR", directory.path());
+        Self::spawn(&mut command, directory, http_port, dns_port)
+    }
+
+    fn spawn(command: &mut Command, directory: TempDir, http_port: u16, dns_port: u16) -> Self {
+        let process = ChildProcess::spawn(command, &directory.path().join("log")).unwrap();
         process.wait_for_output("Press Ctrl-C");
         Self { introduction: process.output(), process, http_port, dns_port, directory }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn press_enter(&self) {
+        let mut keys = fs::File::options().append(true).open(self.directory.path().join("keys")).unwrap();
+        std::io::Write::write_all(&mut keys, b"\n").unwrap();
+    }
+
+    fn wait_for_output_of(&self, arguments: &[&str], text: &str) {
+        eventually(text, || {
+            let output = self.cli(arguments).out();
+            if output.contains(text) { Ok(()) } else { Err(output) }
+        });
     }
 
     /// The process IDs in the introduction's table, by the rest of their rows.
@@ -106,10 +136,7 @@ fn the_demo_survives_its_suggestions_and_ctrl_c_leaves_nothing() {
     demo.signal("web-1", Signal::KILL);
     demo.process.wait_for_output("web-1 has exited");
     demo.wait_for_responses(&["web-2 v1", "web-3 v2"]);
-    eventually("the cause in the status", || {
-        let status = demo.cli(&["status"]).out();
-        if status.contains("1 instance of web: connection refused") { Ok(()) } else { Err(status) }
-    });
+    demo.wait_for_output_of(&["status"], "1 instance of web: connection refused");
     eventually("a write without the first leader", || {
         let shifted = demo.cli(&["services", "traffic", "web", "v2=100"]);
         if shifted.code == 0 { Ok(()) } else { Err(shifted.err()) }
@@ -121,6 +148,38 @@ fn the_demo_survives_its_suggestions_and_ctrl_c_leaves_nothing() {
     assert!(demo.process.wait(MAX_WAIT).unwrap().success(), "{}", demo.process.output());
     assert_eq!(demo.processes().into_values().find(|id| is_running(*id)), None);
     assert_eq!(temporary_files(&demo.directory), 0);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "needs script"]
+fn enter_restarts_what_was_killed() {
+    let demo = Demo::start_in_terminal("exec $DEMO");
+    demo.press_enter();
+    demo.process.wait_for_output("No process has exited.");
+    for name in ["server-1", "server-2", "server-3", "web-1"] {
+        demo.signal(name, Signal::KILL);
+        demo.process.wait_for_output(&format!("{name} has exited"));
+    }
+    demo.press_enter();
+    demo.process.wait_for_output("Restarted web-1 with PID");
+    demo.wait_for_output_of(&["status"], "all is well");
+    demo.wait_for_responses(&["web-1 v1", "web-2 v1", "web-3 v2"]);
+    // Four of the agents have no DNS port.
+    demo.wait_for_output_of(&["dns", "top"], "Counted at 5 nodes in the last hour.\n");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "needs script"]
+fn a_demo_in_the_background_keeps_running_and_gets_the_keyboard_in_the_foreground() {
+    let demo = Demo::start_in_terminal("set -m; $DEMO & read line; fg");
+    demo.signal("web-1", Signal::KILL);
+    demo.process.wait_for_output("web-1 has exited");
+    demo.wait_for_responses(&["web-2 v1", "web-3 v2"]);
+    demo.press_enter();
+    demo.press_enter();
+    demo.process.wait_for_output("Restarted web-1");
 }
 
 #[test]

@@ -203,7 +203,7 @@ fn the_reader_finds_help_and_the_version() {
 
 /// Runs all shell examples of the documentation.
 #[test]
-#[ignore = "needs bash, curl, jq, python3, openssl, dig, kdig, delv and nsupdate"]
+#[ignore = "needs bash, script, curl, jq, python3, openssl, dig, kdig, delv and nsupdate"]
 fn the_documentation_is_typed_as_it_stands() {
     let pages = super::documents();
     let steps = pages.iter().map(|(path, text)| (path.display().to_string(), doc_examples::parse_page(text)));

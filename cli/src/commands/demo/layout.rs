@@ -102,8 +102,7 @@ impl DemoLayout {
         let steps = columns(steps.map(|(command, purpose)| [command, format!("# {purpose}")])).replace('\n', "\n  ");
         format!(
             "The demo cluster is ready.\n\n{table}\n\nUI:   http://{address}/ui/\nLogs: {}\n\n\
-             Try these in another terminal:\n\n{setting}  {steps}\n\n\
-             Press Ctrl-C to stop all processes and remove their data.",
+             Try these in another terminal:\n\n{setting}  {steps}\n",
             logs.display()
         )
     }

@@ -1,13 +1,17 @@
 //! `usher demo`: a cluster on loopback, in which every agent and application is a child process of this binary.
 
 mod application;
+mod keyboard;
 mod layout;
 mod ports;
 mod processes;
 
 use std::{process::ExitCode, time::Duration};
 
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::mpsc::Receiver,
+    time::{sleep, timeout},
+};
 use usher_client::{ApiClient, flags::HttpFlags, settings::ClientSettings};
 use usher_model::api::StatusReport;
 use usher_platform::process::{Signal, SignalListener, is_ignored};
@@ -19,13 +23,15 @@ use crate::output::Output;
 /// Longest time that the cluster may take to start. It usually takes less than a second.
 const MAX_START_TIME: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const CTRL_C_HINT: &str = "Press Ctrl-C to stop all processes and remove their data.";
 
 /// Run a small cluster on this machine, to try failures and deploys
 ///
 /// Starts three servers, two client agents and four HTTP services with health
 /// checks, each as a process on 127.0.0.1. The first client agent serves DNS,
-/// the HTTP API and the UI, so every other command works with it. Ctrl-C stops
-/// all processes and removes their data.
+/// the HTTP API and the UI, so every other command works with it. In a terminal,
+/// Enter restarts the processes that have exited. Ctrl-C stops all processes and
+/// removes their data.
 ///
 /// Examples:
 ///     usher demo
@@ -64,7 +70,7 @@ pub async fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError
     result.and(stopped).map(|()| ExitCode::SUCCESS)
 }
 
-/// Starts all processes, and reports on them until none is left.
+/// Starts all processes, and reports on them. Without a terminal it ends when none is left.
 async fn supervise(layout: &DemoLayout, processes: &mut DemoProcesses, out: &mut Output) -> Result<(), CommandError> {
     let flags = HttpFlags { http_addr: Some(layout.http_address()), ..HttpFlags::default() };
     let client = new_client(ClientSettings::from_flags(&flags, &|_| None))?;
@@ -83,8 +89,45 @@ async fn supervise(layout: &DemoLayout, processes: &mut DemoProcesses, out: &mut
     let is_default = ClientSettings::from_flags(&HttpFlags::default(), &process_environment)
         .is_ok_and(|settings| settings.address == *client.address());
     out.step(layout.describe(&leader, |name| processes.id_of(name), processes.directory(), is_default))?;
+    if let Some(enter_key) = keyboard::enter_key() {
+        out.step("Press Enter to restart what you have killed.")?;
+        out.step(CTRL_C_HINT)?;
+        return restart_on_enter(enter_key, layout, processes, out).await;
+    }
+    out.step(CTRL_C_HINT)?;
     while let Some((name, status)) = processes.next_exit().await {
         out.step(format!("{name} has exited ({status})."))?;
+    }
+    Ok(())
+}
+
+async fn restart_on_enter(
+    mut enter_key: Receiver<()>,
+    layout: &DemoLayout,
+    processes: &mut DemoProcesses,
+    out: &mut Output,
+) -> Result<(), CommandError> {
+    loop {
+        tokio::select! {
+            // A process that has exited before the key was pressed is restarted by it.
+            biased;
+            Some((name, status)) = processes.next_exit() => {
+                out.step(format!("{name} has exited ({status}). Press Enter to restart it."))?;
+            }
+            Some(()) = enter_key.recv() => restart_exited(layout, processes, out)?,
+            else => return Ok(()),
+        }
+    }
+}
+
+fn restart_exited(layout: &DemoLayout, processes: &mut DemoProcesses, out: &mut Output) -> Result<(), CommandError> {
+    let exited: Vec<_> = layout.members.iter().filter(|member| processes.id_of(member.name) == 0).collect();
+    if exited.is_empty() {
+        out.step("No process has exited.")?;
+    }
+    for member in exited {
+        processes.start(member)?;
+        out.step(format!("Restarted {} with PID {}.", member.name, processes.id_of(member.name)))?;
     }
     Ok(())
 }

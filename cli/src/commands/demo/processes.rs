@@ -43,7 +43,7 @@ impl DemoProcesses {
     }
 
     fn spawn(&self, member: &DemoMember) -> io::Result<ChildProcess> {
-        let log = File::create(self.log_path(member.name))?;
+        let log = File::options().create(true).append(true).open(self.log_path(member.name))?;
         let mut child = command(env::current_exe()?);
         child.args(&member.arguments).current_dir(self.directory());
         child.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);

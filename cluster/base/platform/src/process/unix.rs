@@ -56,6 +56,17 @@ pub fn is_ignored(signal: Signal) -> bool {
     }
 }
 
+/// Lets this thread's reads of the terminal fail while the process is a background job. Otherwise they stop the job.
+pub fn fail_reads_in_background() {
+    // SAFETY: the set is initialised before its use. The calls fail only for an invalid signal or operation.
+    unsafe {
+        let mut signals: libc::sigset_t = std::mem::zeroed();
+        libc::sigemptyset(&raw mut signals);
+        libc::sigaddset(&raw mut signals, libc::SIGTTIN);
+        libc::pthread_sigmask(libc::SIG_BLOCK, &raw const signals, std::ptr::null_mut());
+    }
+}
+
 /// Listens for signals.
 pub struct SignalListener(Vec<(Signal, unix::Signal)>);
 

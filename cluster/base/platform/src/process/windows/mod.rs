@@ -37,6 +37,9 @@ pub(crate) fn raise(signal: Signal) {
     if signal == Signal::Hangup { &RELOAD } else { &STOP }.notify_one();
 }
 
+/// There are no background jobs here.
+pub fn fail_reads_in_background() {}
+
 /// No process inherits ignored signals here.
 pub fn is_ignored(_: Signal) -> bool {
     false
