@@ -7,12 +7,14 @@ info:
     The HTTP API of an agent. http-api.md introduces it.
 
     `x-permission` is what a token needs if access control is on. A list has only what the token may read.
-    Switches such as `recurse` count by their presence, so they allow only `true`. Not every generated client checks that.
+    Switches such as `recurse` count by their presence, so they allow only `true`. Leave them out for false: a client
+    that checks its types only statically, as in Python, still sends `recurse=false`, and the agent takes that for true.
+    A list from which the token's permissions have removed entries has the header `X-Consul-Results-Filtered-By-ACLs`.
     Not described are the web page, Eureka's API, `/debug/pprof/` and `/v1/internal/`.
   license: {name: MIT OR Apache-2.0, identifier: MIT OR Apache-2.0}
 servers:
   - {url: 'http://127.0.0.1:8500'}
-security: [{}, {bearer: []}, {header: []}]
+security: [{}, {bearer: []}, {header: []}, {query: []}]
 tags:
   - {name: registration, description: Services and checks of the agent that gets the request.}
   - {name: discovery, description: 'Services, nodes and health in the whole datacenter.'}
@@ -37,11 +39,23 @@ paths:
           in: query
           schema: {$ref: '#/components/schemas/Switch'}
           description: Remove its checks that the body lacks.
+        - {$ref: '#/components/parameters/ns'}
+        - name: report-changes
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Warn if the registration replaces or keeps parts of an instance with this ID.
+        - name: keep-other
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Fail if an instance with another name, address or port has this ID.
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/ServiceDefinition'}}
       responses:
-        '200': {description: Done.}
+        '200':
+          description: Done.
+          headers:
+            X-Usher-Warning: {$ref: '#/components/headers/X-Usher-Warning'}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/service/deregister/{id}:
@@ -52,8 +66,13 @@ paths:
       operationId: deregisterService
       summary: Remove an instance with its checks
       x-permission: service:write
+      parameters:
+        - {$ref: '#/components/parameters/ns'}
       responses:
-        '200': {description: Done.}
+        '200':
+          description: Done.
+          headers:
+            X-Usher-Warning: {$ref: '#/components/headers/X-Usher-Warning'}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/service/renew/{id}:
@@ -64,6 +83,8 @@ paths:
       operationId: renewLease
       summary: Renew the lease of an instance
       x-permission: service:write
+      parameters:
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200': {description: Done.}
         '400': {description: It has no lease., content: {text/plain: {}}}
@@ -82,8 +103,12 @@ paths:
       parameters:
         - {name: enable, in: query, required: true, schema: {type: boolean}}
         - {name: ttl, in: query, schema: {type: string}, description: 'Time after which the draining ends, such as `30s`.'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
-        '200': {description: Done.}
+        '200':
+          description: Done.
+          headers:
+            X-Usher-Warning: {$ref: '#/components/headers/X-Usher-Warning'}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/service/maintenance/{id}:
@@ -97,8 +122,12 @@ paths:
       parameters:
         - {name: enable, in: query, required: true, schema: {type: boolean}}
         - {name: reason, in: query, schema: {type: string}}
+        - {$ref: '#/components/parameters/ns'}
       responses:
-        '200': {description: Done.}
+        '200':
+          description: Done.
+          headers:
+            X-Usher-Warning: {$ref: '#/components/headers/X-Usher-Warning'}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/maintenance:
@@ -111,7 +140,10 @@ paths:
         - {name: enable, in: query, required: true, schema: {type: boolean}}
         - {name: reason, in: query, schema: {type: string}}
       responses:
-        '200': {description: Done.}
+        '200':
+          description: Done.
+          headers:
+            X-Usher-Warning: {$ref: '#/components/headers/X-Usher-Warning'}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/services:
@@ -122,6 +154,7 @@ paths:
       x-permission: service:read
       parameters:
         - {$ref: '#/components/parameters/filter'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
@@ -140,9 +173,12 @@ paths:
       parameters:
         - {name: hash, in: query, schema: {type: string}, description: Wait until `ContentHash` differs from this.}
         - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-ContentHash: {$ref: '#/components/headers/X-Consul-ContentHash'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Service'}}
         '404': {description: There is none., content: {text/plain: {}}}
@@ -156,6 +192,7 @@ paths:
       x-permission: service:read, node:read
       parameters:
         - {$ref: '#/components/parameters/filter'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
@@ -173,20 +210,27 @@ paths:
       x-permission: service:read
       parameters:
         - {name: format, in: query, schema: {type: string, enum: [text]}, description: 'Only the status, as text.'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: Passing.
           content:
             application/json: {schema: {$ref: '#/components/schemas/LocalHealth'}}
-        '404': {description: There is none.}
+            text/plain: {schema: {type: string}}
+        '404':
+          description: There is none. With `format` the reason is a JSON string.
+          content:
+            application/json: {schema: {anyOf: [{type: object, additionalProperties: true}, {type: string}]}}
         '429':
           description: A warning.
           content:
             application/json: {schema: {$ref: '#/components/schemas/LocalHealth'}}
+            text/plain: {schema: {type: string}}
         '503':
           description: Critical, or in maintenance.
           content:
             application/json: {schema: {$ref: '#/components/schemas/LocalHealth'}}
+            text/plain: {schema: {type: string}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/health/service/name/{service}:
@@ -199,20 +243,28 @@ paths:
       x-permission: service:read
       parameters:
         - {name: format, in: query, schema: {type: string, enum: [text]}, description: 'Only the status, as text.'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: Passing.
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/LocalHealth'}}}
-        '404': {description: There is none.}
+            text/plain: {schema: {type: string}}
+        '404':
+          description: There is none.
+          content:
+            application/json: {schema: {type: array, items: {$ref: '#/components/schemas/LocalHealth'}}}
+            text/plain: {schema: {type: string}}
         '429':
           description: A warning.
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/LocalHealth'}}}
+            text/plain: {schema: {type: string}}
         '503':
           description: Critical, or in maintenance.
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/LocalHealth'}}}
+            text/plain: {schema: {type: string}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/check/register:
@@ -221,11 +273,16 @@ paths:
       operationId: registerCheck
       summary: Register a check of the node or of an instance
       x-permission: service:write, or node:write for a check of the node
+      parameters:
+        - {$ref: '#/components/parameters/ns'}
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/CheckDefinition'}}
       responses:
-        '200': {description: Done.}
+        '200':
+          description: Done.
+          headers:
+            X-Usher-Warning: {$ref: '#/components/headers/X-Usher-Warning'}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/check/deregister/{id}:
@@ -236,6 +293,8 @@ paths:
       operationId: deregisterCheck
       summary: Remove a check
       x-permission: service:write, or node:write for a check of the node
+      parameters:
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -250,6 +309,7 @@ paths:
       x-permission: service:write, or node:write for a check of the node
       parameters:
         - {name: note, in: query, schema: {type: string}, description: Becomes its output.}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -264,6 +324,7 @@ paths:
       x-permission: service:write, or node:write for a check of the node
       parameters:
         - {name: note, in: query, schema: {type: string}, description: Becomes its output.}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -278,6 +339,7 @@ paths:
       x-permission: service:write, or node:write for a check of the node
       parameters:
         - {name: note, in: query, schema: {type: string}, description: Becomes its output.}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200': {description: Done.}
         default: {$ref: '#/components/responses/Error'}
@@ -290,6 +352,8 @@ paths:
       operationId: updateCheck
       summary: Report the status and the output of a TTL check
       x-permission: service:write, or node:write for a check of the node
+      parameters:
+        - {$ref: '#/components/parameters/ns'}
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/CheckUpdate'}}
@@ -322,9 +386,17 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/cached'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/ServiceInstance'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -346,9 +418,17 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/cached'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Check'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -368,9 +448,17 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/cached'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Check'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -392,9 +480,17 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/cached'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Check'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -413,9 +509,17 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/cached'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: object, additionalProperties: {type: array, items: {type: string}}}}
         default: {$ref: '#/components/responses/Error'}
@@ -441,9 +545,17 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/cached'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/CatalogInstance'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -463,9 +575,16 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/cached'}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Node'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -485,9 +604,17 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/cached'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: '`null` if there is no such node.'
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {anyOf: [{$ref: '#/components/schemas/NodeWithServices'}, {type: 'null'}]}}
         default: {$ref: '#/components/responses/Error'}
@@ -507,9 +634,17 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/cached'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/NodeWithServiceList'}}
         default: {$ref: '#/components/responses/Error'}
@@ -533,12 +668,16 @@ paths:
       operationId: registerInCatalog
       summary: Register a node without an agent, with an instance and checks
       x-permission: node:write, service:write
+      parameters:
+        - {$ref: '#/components/parameters/ns'}
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/CatalogRegistration'}}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Usher-Warning: {$ref: '#/components/headers/X-Usher-Warning'}
           content:
             application/json: {schema: {type: boolean}}
         default: {$ref: '#/components/responses/Error'}
@@ -549,6 +688,8 @@ paths:
       operationId: deregisterFromCatalog
       summary: Remove a node, or one of its instances or checks
       x-permission: node:write, or service:write for an instance
+      parameters:
+        - {$ref: '#/components/parameters/ns'}
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/CatalogDeregistration'}}
@@ -607,6 +748,8 @@ paths:
       responses:
         '200':
           description: OK.
+          headers:
+            X-Usher-Warning: {$ref: '#/components/headers/X-Usher-Warning'}
           content:
             application/json: {schema: {type: boolean}}
         default: {$ref: '#/components/responses/Error'}
@@ -655,6 +798,8 @@ paths:
       responses:
         '200':
           description: OK.
+          headers:
+            X-Usher-Warning: {$ref: '#/components/headers/X-Usher-Warning'}
           content:
             application/json: {schema: {type: boolean}}
         default: {$ref: '#/components/responses/Error'}
@@ -924,7 +1069,7 @@ paths:
       description: A key may have slashes.
       x-permission: key:read
       parameters:
-        - {name: raw, in: query, schema: {$ref: '#/components/schemas/Switch'}, description: Only the value.}
+        - {name: raw, in: query, schema: {$ref: '#/components/schemas/Switch'}, description: See `getRawKey`.}
         - name: recurse
           in: query
           schema: {$ref: '#/components/schemas/Switch'}
@@ -939,12 +1084,25 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: With `keys` a list of names; with `raw` the bytes of the value.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/KeyList'}}
-        '404': {description: There is none.}
+            text/plain: {schema: {type: string}}
+        '404':
+          description: There is none.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
         default: {$ref: '#/components/responses/Error'}
     put:
       tags: [keys]
@@ -957,6 +1115,7 @@ paths:
         - {name: acquire, in: query, schema: {type: string}, description: Lock the key for this session.}
         - {name: release, in: query, schema: {type: string}, description: Unlock it.}
         - {$ref: '#/components/parameters/dc'}
+        - {$ref: '#/components/parameters/ns'}
       requestBody:
         description: The value.
         content: {application/octet-stream: {schema: {type: string, format: binary}}}
@@ -978,11 +1137,48 @@ paths:
           description: All keys with this prefix.
         - {name: cas, in: query, schema: {type: integer}, description: Only if `ModifyIndex` is this.}
         - {$ref: '#/components/parameters/dc'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
           content:
             application/json: {schema: {type: boolean}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /v1/kv/{key}?raw=true:
+    parameters:
+      - {name: key, in: path, required: true, schema: {type: string}}
+    get:
+      tags: [keys]
+      operationId: getRawKey
+      summary: Read the value of a key
+      description: The same route as `getKey`. A generated client parses one content type for each operation.
+      x-permission: key:read
+      parameters:
+        - {name: raw, in: query, required: true, schema: {$ref: '#/components/schemas/Switch'}}
+        - {$ref: '#/components/parameters/dc'}
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/stale'}
+        - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/ns'}
+      responses:
+        '200':
+          description: The bytes of the value.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
+          content:
+            text/plain: {schema: {type: string}}
+        '404':
+          description: There is none.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/txn:
@@ -1001,10 +1197,17 @@ paths:
       responses:
         '200':
           description: OK.
+          headers:
+            X-Usher-Warning: {$ref: '#/components/headers/X-Usher-Warning'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/TxnResponse'}}
         '409':
           description: '`Errors`, each with `OpIndex` and `What`. Nothing was changed.'
+          headers:
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/TxnResponse'}}
         default: {$ref: '#/components/responses/Error'}
@@ -1017,6 +1220,7 @@ paths:
       x-permission: session:write
       parameters:
         - {$ref: '#/components/parameters/dc'}
+        - {$ref: '#/components/parameters/ns'}
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/SessionRequest'}}
@@ -1037,6 +1241,7 @@ paths:
       x-permission: session:write
       parameters:
         - {$ref: '#/components/parameters/dc'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
@@ -1055,6 +1260,7 @@ paths:
       x-permission: session:write
       parameters:
         - {$ref: '#/components/parameters/dc'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
@@ -1076,9 +1282,16 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Session'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -1097,9 +1310,16 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Session'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -1116,9 +1336,16 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Session'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -1165,6 +1392,8 @@ paths:
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Event'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -1181,9 +1410,15 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
       responses:
         '200':
           description: A list of queries.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/PreparedQuery'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -1219,9 +1454,16 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/cached'}
       responses:
         '200':
           description: A list of one query.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/PreparedQuery'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -1265,6 +1507,10 @@ paths:
       responses:
         '200':
           description: '`Nodes` has the instances, `Datacenter` and `Failovers` say where they were found.'
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/QueryResult'}}
         default: {$ref: '#/components/responses/Error'}
@@ -1282,6 +1528,10 @@ paths:
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/QueryExplanation'}}
         default: {$ref: '#/components/responses/Error'}
@@ -1336,6 +1586,7 @@ paths:
           in: query
           schema: {$ref: '#/components/schemas/Switch'}
           description: The servers of all datacenters.
+        - {$ref: '#/components/parameters/segment'}
       responses:
         '200':
           description: OK.
@@ -1356,6 +1607,7 @@ paths:
           description: OK.
           content:
             application/json: {schema: {$ref: '#/components/schemas/Metrics'}}
+            text/plain: {schema: {type: string}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/metrics/stream:
@@ -1478,9 +1730,16 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/segment'}
       responses:
         '200':
           description: A list with `Node` and `Coord`.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/NodeCoordinate'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -1499,11 +1758,24 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
+        - {$ref: '#/components/parameters/segment'}
       responses:
         '200':
           description: A list with `Node` and `Coord`.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/NodeCoordinate'}}}
+        '404':
+          description: It has none.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/coordinate/datacenters:
@@ -1544,7 +1816,13 @@ paths:
         - {$ref: '#/components/parameters/dc'}
         - {$ref: '#/components/parameters/stale'}
       responses:
-        '200': {description: The archive., content: {application/octet-stream: {}}}
+        '200':
+          description: The archive.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
+          content: {application/x-gzip: {schema: {type: string, format: binary}}}
         default: {$ref: '#/components/responses/Error'}
     put:
       tags: [operator]
@@ -1557,7 +1835,7 @@ paths:
         description: The archive.
         content: {application/octet-stream: {schema: {type: string, format: binary}}}
       responses:
-        '200': {description: Done.}
+        '200': {description: 'Notes on tokens that have returned or are lost, if any.', content: {text/plain: {}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/operator/raft/configuration:
@@ -1700,6 +1978,10 @@ paths:
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Usage'}}
         default: {$ref: '#/components/responses/Error'}
@@ -1715,6 +1997,7 @@ paths:
           in: query
           schema: {$ref: '#/components/schemas/Switch'}
           description: Only this datacenter.
+        - {$ref: '#/components/parameters/relay-factor'}
       responses:
         '200':
           description: A list with an entry for each pool.
@@ -1726,6 +2009,8 @@ paths:
       operationId: installGossipKey
       summary: Install a gossip key on all members
       x-permission: keyring:write
+      parameters:
+        - {$ref: '#/components/parameters/relay-factor'}
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/GossipKey'}}
@@ -1737,6 +2022,8 @@ paths:
       operationId: useGossipKey
       summary: Have all members encrypt with an installed key
       x-permission: keyring:write
+      parameters:
+        - {$ref: '#/components/parameters/relay-factor'}
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/GossipKey'}}
@@ -1748,6 +2035,8 @@ paths:
       operationId: removeGossipKey
       summary: Remove a gossip key from all members
       x-permission: keyring:write
+      parameters:
+        - {$ref: '#/components/parameters/relay-factor'}
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/GossipKey'}}
@@ -1906,9 +2195,15 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
       responses:
         '200':
           description: A list of tokens.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Token'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -1938,6 +2233,10 @@ paths:
       responses:
         '200':
           description: OK.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Token'}}
         default: {$ref: '#/components/responses/Error'}
@@ -1958,6 +2257,10 @@ paths:
       responses:
         '200':
           description: The token.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Token'}}
         default: {$ref: '#/components/responses/Error'}
@@ -2017,9 +2320,15 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
       responses:
         '200':
           description: A list.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Policy'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -2052,6 +2361,10 @@ paths:
       responses:
         '200':
           description: The policy.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Policy'}}
         default: {$ref: '#/components/responses/Error'}
@@ -2093,6 +2406,10 @@ paths:
       responses:
         '200':
           description: The policy.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Policy'}}
         default: {$ref: '#/components/responses/Error'}
@@ -2109,9 +2426,15 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
       responses:
         '200':
           description: A list.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Role'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -2143,6 +2466,10 @@ paths:
       responses:
         '200':
           description: The role.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Role'}}
         default: {$ref: '#/components/responses/Error'}
@@ -2183,6 +2510,10 @@ paths:
       responses:
         '200':
           description: The role.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Role'}}
         default: {$ref: '#/components/responses/Error'}
@@ -2199,9 +2530,15 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
       responses:
         '200':
           description: A list.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/AuthMethod'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -2233,6 +2570,10 @@ paths:
       responses:
         '200':
           description: The auth method.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/AuthMethod'}}
         default: {$ref: '#/components/responses/Error'}
@@ -2274,9 +2615,15 @@ paths:
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/stale'}
         - {$ref: '#/components/parameters/consistent'}
+        - {$ref: '#/components/parameters/max_stale'}
+        - {$ref: '#/components/parameters/leader'}
       responses:
         '200':
           description: A list.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/BindingRule'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -2308,6 +2655,10 @@ paths:
       responses:
         '200':
           description: The binding rule.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/BindingRule'}}
         default: {$ref: '#/components/responses/Error'}
@@ -2439,6 +2790,10 @@ paths:
       responses:
         '200':
           description: A list.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/TicketEntry'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -2466,9 +2821,15 @@ paths:
       operationId: listMeshInstances
       summary: Always empty
       x-permission: any token
+      parameters:
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: An empty list.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/ServiceInstance'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -2481,9 +2842,15 @@ paths:
       operationId: listIngressInstances
       summary: Always empty
       x-permission: any token
+      parameters:
+        - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
           description: An empty list.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/ServiceInstance'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -2499,6 +2866,10 @@ paths:
       responses:
         '200':
           description: An empty list.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/CatalogInstance'}}}
         default: {$ref: '#/components/responses/Error'}
@@ -2512,6 +2883,10 @@ paths:
       responses:
         '200':
           description: An empty list.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {type: object, additionalProperties: true}}}
         default: {$ref: '#/components/responses/Error'}
@@ -2525,6 +2900,10 @@ paths:
       responses:
         '200':
           description: An empty list.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
+            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
+            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {type: array, items: {type: object, additionalProperties: true}}}
         default: {$ref: '#/components/responses/Error'}
@@ -2533,6 +2912,7 @@ components:
   securitySchemes:
     bearer: {type: http, scheme: bearer}
     header: {type: apiKey, in: header, name: X-Consul-Token}
+    query: {type: apiKey, in: query, name: token, description: Prefer a header. Proxies log the query.}
   parameters:
     dc: {name: dc, in: query, schema: {type: string}, description: Another datacenter than that of the agent.}
     index:
@@ -2555,6 +2935,28 @@ components:
       in: query
       schema: {$ref: '#/components/schemas/Switch'}
       description: The leader confirms with a majority that it still leads.
+    max_stale:
+      name: max_stale
+      in: query
+      schema: {type: string}
+      description: Like `stale`, if the agent's data was current within this time, such as `10s`.
+    leader:
+      name: leader
+      in: query
+      schema: {$ref: '#/components/schemas/Switch'}
+      description: The default mode, even if the agent has `discovery_max_stale`.
+    cached:
+      name: cached
+      in: query
+      schema: {$ref: '#/components/schemas/Switch'}
+      description: Like `stale`. The response has the headers `X-Cache` and `Age`.
+    ns: {name: ns, in: query, schema: {type: string, enum: [default]}, description: The only namespace.}
+    segment: {name: segment, in: query, schema: {type: string}, description: 'For Consul''s clients. There are no network segments.'}
+    relay-factor:
+      name: relay-factor
+      in: query
+      schema: {type: integer, minimum: 0, maximum: 5}
+      description: For Consul's clients. It has no effect.
     filter:
       name: filter
       in: query
@@ -2570,6 +2972,12 @@ components:
       in: query
       schema: {type: array, items: {type: string}}
       description: '`KEY:VALUE` that the node must have.'
+  headers:
+    X-Consul-Index: {schema: {type: integer}, description: The `index` for the next blocking query.}
+    X-Consul-KnownLeader: {schema: {type: boolean}, description: Whether the responding server knows a leader.}
+    X-Consul-LastContact: {schema: {type: integer}, description: Milliseconds since that server has heard from the leader.}
+    X-Consul-ContentHash: {schema: {type: string}, description: The `hash` for the next blocking query.}
+    X-Usher-Warning: {schema: {type: string}, description: 'Why the change may not have the intended effect, if there is a reason.'}
   responses:
     Error:
       description: The reason, as text.

@@ -44,8 +44,13 @@ impl<'a> CheckingClient<'a> {
         self.operations.insert(format!("{} {}", operation.method, operation.path));
         let described = &operation.description["responses"][response.status.to_string()];
         assert!(described.is_object(), "{line}: status {} is not described: {}", response.status, response.text());
-        let Some(schema) = json_schema(described) else {
-            assert!(described.get("content").is_some() || response.body.is_empty(), "{line}: {}", response.text());
+        for name in self.document.header_names().filter(|name| response.header(name).is_some()) {
+            assert!(described["headers"].get(name).is_some(), "{line}: the header {name} is not described");
+        }
+        let content_type = response.header("Content-Type").and_then(|it| it.split(';').next()).unwrap_or_default();
+        let is_described = response.body.is_empty() || described["content"].get(content_type).is_some();
+        assert!(is_described, "{line}: the content type {content_type} is not described");
+        let Some(schema) = json_schema(described).filter(|_| content_type.ends_with("json")) else {
             return Value::Null;
         };
         let reply = response.json();

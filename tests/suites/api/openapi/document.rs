@@ -62,6 +62,11 @@ impl OpenApiDocument {
         (reference.rsplit('/').next().unwrap(), target)
     }
 
+    /// The headers that an operation has to describe if it sends them.
+    pub(super) fn header_names(&self) -> impl Iterator<Item = &String> {
+        entries(&self.0["components"]["headers"]).map(|(name, _)| name)
+    }
+
     pub(super) fn has_parameter(&self, operation: &ApiOperation<'_>, name: &str) -> bool {
         items(&operation.description["parameters"]).any(|parameter| self.resolve(parameter).1["name"] == name)
     }

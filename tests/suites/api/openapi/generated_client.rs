@@ -14,25 +14,34 @@ use usher_tests::{
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 const PROGRAM: &str = r#"
-import io, sys
+import io, sys, threading
 from generated import Client
 from generated.api.discovery import list_instances
-from generated.api.keys import create_session, put_key
+from generated.api.keys import create_session, get_raw_key, put_key
 from generated.api.registration import register_service
 from generated.models import ServiceDefinition, SessionRequest
 from generated.types import File
 
 client = Client(base_url=sys.argv[1], raise_on_unexpected_status=True)
 register_service.sync_detailed(client=client, body=ServiceDefinition(name="web", port=8080))
-print("port", list_instances.sync("web", client=client, passing=True)[0].service.port)
+found = list_instances.sync_detailed("web", client=client, passing=True)
+print("port", found.parsed[0].service.port)
+moved = ServiceDefinition(name="web", port=8081)
+threading.Timer(0.2, lambda: register_service.sync_detailed(client=client, body=moved)).start()
+while found.parsed[0].service.port == 8080:
+    index = int(found.headers["X-Consul-Index"])
+    found = list_instances.sync_detailed("web", client=client, passing=True, index=index, wait="5m")
+    assert int(found.headers["X-Consul-Index"]) > index
+print("port", found.parsed[0].service.port)
 for holder in "first", "second":
     session = create_session.sync(client=client, body=SessionRequest(name=holder))
     print(holder, put_key.sync("lock", client=client, acquire=session.id, body=File(payload=io.BytesIO(b"me"))))
+print("value", get_raw_key.sync("lock", client=client, raw=True))
 "#;
 
 #[test]
 #[ignore = "needs python3, and openapi-python-client in USHER_CLIENTS/openapi"]
-fn it_registers_a_service_finds_it_and_takes_a_lock() {
+fn it_follows_a_service_takes_a_lock_and_reads_a_raw_key() {
     let directory = tempfile::tempdir().unwrap();
     let libraries = PathBuf::from(env::var_os("USHER_CLIENTS").unwrap_or_default()).join("openapi");
     let python = |arguments: &[&str]| {
@@ -49,5 +58,6 @@ fn it_registers_a_service_finds_it_and_takes_a_lock() {
     let report = python(&[&["-m", "openapi_python_client", "generate", &document][..], &options].concat());
     assert!(!report.contains("Unable to process"), "{report}");
     let agent = AgentBuilder::dev().start();
-    assert_eq!(python(&["-c", PROGRAM, &format!("http://{}", agent.http())]), "port 8080\nfirst True\nsecond False\n");
+    let printed = python(&["-c", PROGRAM, &format!("http://{}", agent.http())]);
+    assert_eq!(printed, "port 8080\nport 8081\nfirst True\nsecond False\nvalue me\n");
 }

@@ -180,6 +180,10 @@ fn use_services(client: &mut CheckingClient<'_>, agent: &TestAgent) {
          GET /v1/agent/checks
          GET /v1/agent/health/service/id/web1
          GET /v1/agent/health/service/name/web
+         GET /v1/agent/health/service/id/web1?format=text
+         GET /v1/agent/health/service/name/web?format=text
+         GET /v1/agent/health/service/name/none
+         GET /v1/health/service/web?cached&ns=default
          GET /v1/health/service/web
          GET /v1/health/service/web?passing&tag=a&near=_agent&stale
          GET /v1/health/checks/web
@@ -232,6 +236,8 @@ fn use_keys(client: &mut CheckingClient<'_>) {
          GET /v1/kv/?recurse
          GET /v1/kv/?keys&separator=/
          GET /v1/kv/none
+         GET /v1/kv/locked?raw&max_stale=1s
+         GET /v1/snapshot
          DELETE /v1/kv/empty
          GET /v1/event/list
          GET /v1/session/list
@@ -275,6 +281,7 @@ fn use_operator_routes(client: &mut CheckingClient<'_>) {
     client.wait_for("GET /v1/coordinate/nodes", "/0");
     client.wait_for("GET /v1/agent/dns/secondaries", "/0");
     client.wait_for("GET /v1/agent/metrics", "/Samples/0");
+    client.send_all("GET /v1/agent/metrics?format=prometheus");
     client.read_stream("/v1/agent/metrics/stream", || ());
     client.send("PUT /v1/operator/autopilot/configuration", &json!({"MinQuorum": 1}));
     for (method, key) in [("POST", 2), ("PUT", 2), ("DELETE", 1)] {
