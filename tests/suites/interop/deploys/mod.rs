@@ -23,12 +23,12 @@ fn has_only(page: &str) -> impl Fn(&PageCounts) -> bool {
 fn the_deploys_of_the_manual_lose_no_request() {
     let site = BalancedSite::start();
     let block = |heading, index| code_blocks::of_section("deploys.md", heading).remove(index);
-    let functions = block("Start and stop an instance", 0);
+    let functions = block("Try the examples on one machine", 0);
     let type_in = |heading, index| site.run(&format!("{functions}\n{}", block(heading, index)));
     let wait_for_version = |version| {
         ROUTES.into_iter().for_each(|route| site.wait_for(route, has_only(version)));
     };
-    type_in("Start and stop an instance", 1);
+    type_in("Try the examples on one machine", 1);
     wait_for_version("v1");
     site.assert_loses_no_request(&ROUTES, || {
         type_in("Rolling deploy", 0);
