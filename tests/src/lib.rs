@@ -17,6 +17,8 @@ pub mod agent_launcher;
 pub mod backends;
 pub mod binary;
 pub mod browser;
+// Its hosts need all of 127.0.0.0/8, or network namespaces.
+#[cfg(target_os = "linux")]
 pub mod cluster;
 pub mod code_blocks;
 pub mod command;

@@ -13,9 +13,10 @@ use std::{
 use rand::RngExt as _;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::{HostRole, TestCluster};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    cluster::{HostRole, TestCluster},
     http::Request,
     poll::eventually,
     ports::Ports,

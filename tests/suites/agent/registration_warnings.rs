@@ -4,10 +4,11 @@
 use std::fs;
 
 use serde_json::{Value, json};
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::TestCluster;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::usher,
-    cluster::TestCluster,
     command::{RunOptions, run},
     environment::clean_command,
     poll::eventually,

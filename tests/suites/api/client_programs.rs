@@ -4,9 +4,10 @@
 use std::io::{BufRead, BufReader};
 
 use serde_json::{Value, json};
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::TestCluster;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    cluster::TestCluster,
     http::{Connection, Request, Response},
     poll::eventually,
 };

@@ -13,9 +13,10 @@ use hickory_proto::{
 };
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::TestCluster;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    cluster::TestCluster,
     dns,
     http::Request,
     poll::eventually,

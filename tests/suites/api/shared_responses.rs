@@ -1,9 +1,10 @@
 //! Responses that readers share, and reports that take long.
 
 use serde_json::{Value, json};
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::TestCluster;
 use usher_tests::{
     agent::AgentBuilder,
-    cluster::TestCluster,
     http::{HttpClient, Request},
     poll::eventually,
 };
@@ -26,6 +27,7 @@ fn instance(node: &str, tag: &str, padding: usize) -> Value {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn each_reader_gets_the_current_instances_that_it_may_read() {
     let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": ROOT, "agent": ROOT}});
     let cluster = TestCluster::loopback().with(json!({"acl": acl})).servers(1).clients(1);

@@ -5,10 +5,11 @@ use std::fs;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::json;
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::{HostRole, TestCluster};
 use usher_tests::{
     agent::AgentBuilder,
     binary::usher,
-    cluster::{HostRole, TestCluster},
     command::{RunOptions, run},
     environment::clean_command,
     http::Request,

@@ -9,6 +9,7 @@ mod first_steps;
 mod follow;
 mod input;
 mod kv_and_locks;
+#[cfg(target_os = "linux")]
 mod other_nodes;
 mod registrar;
 mod registrar_kubernetes;

@@ -2,9 +2,10 @@
 //! client agents.
 
 use serde_json::{Value, json};
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::TestCluster;
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    cluster::TestCluster,
     poll::eventually,
 };
 

@@ -1,11 +1,9 @@
 //! Alias checks: they take the status of another service or node, of this agent or elsewhere.
 
 use serde_json::json;
-use usher_tests::{
-    agent::AgentBuilder,
-    cluster::{ClusterHost, TestCluster},
-    poll::eventually,
-};
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::{ClusterHost, TestCluster};
+use usher_tests::{agent::AgentBuilder, poll::eventually};
 
 use crate::health::checks::{answered, becomes, definition, id, long_ttl, not_answered, register, report};
 
@@ -28,6 +26,7 @@ fn a_service_follows_another_of_its_agent() {
     answered(&agent, "web");
 }
 
+#[cfg(target_os = "linux")]
 fn status(host: &ClusterHost, service: &str, expected: &str) {
     eventually(&format!("{service} {expected}"), || {
         let checks = host.try_json(&format!("/v1/health/checks/{service}"))?;
