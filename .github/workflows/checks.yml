@@ -49,6 +49,9 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - name: A release does not depend on a random seed
+        if: github.ref_type == 'tag'
+        run: echo USHER_TEST_SEED=1 >>"$GITHUB_ENV"
       - run: .ci/run ${{ inputs.tier }}
   systems:
     if: ${{ !inputs.tier }}

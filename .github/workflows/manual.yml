@@ -1,4 +1,4 @@
-# Publishes the manual with GitHub Pages. In the repository's settings, the source of Pages must be "GitHub Actions".
+# Builds the manual as a site, and publishes it if the source of Pages in the repository's settings is "GitHub Actions".
 name: manual
 on:
   push:
@@ -12,10 +12,27 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
+    permissions:
+      contents: read
+      pages: read
+    outputs:
+      source: ${{ steps.pages.outputs.source }}
     steps:
+      - name: Find out whether Pages is on
+        id: pages
+        run: |
+          source=$(gh api "repos/$GITHUB_REPOSITORY/pages" --jq .build_type) || source=none
+          echo "source=$source" >>"$GITHUB_OUTPUT"
+          if [[ $source != workflow ]]; then
+            echo "::notice::The site is not published. To publish it, choose GitHub Actions under Settings > Pages."
+          fi
+        env:
+          GH_TOKEN: ${{ github.token }}
       - uses: actions/checkout@v6
       - run: cargo install --locked mdbook@0.5.2
       - run: mdbook build
+        env:
+          MDBOOK_OUTPUT__HTML__GIT_REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
       - name: Links to files outside the manual lead to the repository
         run: |
           source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_SHA
@@ -25,6 +42,7 @@ jobs:
           path: site
   publish:
     needs: build
+    if: needs.build.outputs.source == 'workflow'
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

@@ -1,5 +1,5 @@
-# Creates a release with all its files for each tag such as v0.1.0. It is published once the full tier has passed, and
-# the program of each archive has passed the tests on its own system.
+# Creates a release for each tag such as v0.1.0. The files and the container image for Linux are published once the full tier
+# and the tests of these programs have passed. macOS and Windows each add their archive afterwards, if it passes their tests.
 name: release
 on:
   push:
@@ -41,50 +41,27 @@ jobs:
         with:
           name: linux
           path: release/*
-  archive:
-    strategy:
-      matrix:
-        include:
-          - { runner: macos-15, system: darwin_arm64, program: usher }
-          - { runner: macos-15-intel, system: darwin_amd64, program: usher }
-          - { runner: windows-2025, system: windows_amd64, program: usher.exe, flags: -C target-feature=+crt-static }
-    runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
-    steps:
-      - uses: actions/checkout@v6
-      - run: rustup toolchain install 1.95 --profile minimal
-      - run: cargo build --locked --profile dist --package usher
-        env:
-          RUSTFLAGS: -C strip=symbols ${{ matrix.flags }}
-      - run: packages/archive target/dist/${{ matrix.program }} ${{ matrix.system }} release
-      - uses: actions/upload-artifact@v4
-        with:
-          name: ${{ matrix.system }}
-          path: release/*
   test:
-    needs: [linux, archive]
+    needs: linux
     strategy:
       fail-fast: false
       matrix:
         include:
-          - { runner: ubuntu-24.04, system: linux_amd64, program: usher, unpack: tar -xzf }
-          - { runner: ubuntu-24.04-arm, system: linux_arm64, program: usher, unpack: tar -xzf }
-          - { runner: macos-15, system: darwin_arm64, program: usher, unpack: tar -xzf }
-          - { runner: macos-15-intel, system: darwin_amd64, program: usher, unpack: tar -xzf }
-          - { runner: windows-2025, system: windows_amd64, program: usher.exe, unpack: 7z x }
+          - { runner: ubuntu-24.04, system: linux_amd64 }
+          - { runner: ubuntu-24.04-arm, system: linux_arm64 }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
       - uses: actions/download-artifact@v4
         with:
+          name: linux
           path: release
-          merge-multiple: true
       - run: rustup toolchain install 1.95 --profile minimal
       - run: |
           name=usher_${GITHUB_REF_NAME#v}_${{ matrix.system }}
-          ${{ matrix.unpack }} "release/$name".*
-          USHER_BIN=$name/${{ matrix.program }} cargo test --locked --test binary systems::
+          tar -xzf "release/$name.tar.gz"
+          USHER_BIN=$name/usher cargo test --locked --test binary systems::
   publish:
     needs: [full, test]
     runs-on: ubuntu-24.04
@@ -94,9 +71,61 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
-          merge-multiple: true
-      - run: sha256sum usher_*_darwin_* usher_*_windows_* >>SHA256SUMS
+          name: linux
       - run: gh release create "$GITHUB_REF_NAME" --generate-notes ./*
         env:
           GH_REPO: ${{ github.repository }}
+          GH_TOKEN: ${{ github.token }}
+  image:
+    needs: [full, test]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      packages: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: linux
+      - run: buildah login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$TOKEN"
+        env:
+          TOKEN: ${{ github.token }}
+      - name: Push one image for both architectures, under the name of the repository
+        run: |
+          buildah manifest create usher-all
+          for file in usher_*_image_*.tar; do buildah manifest add usher-all "docker-archive:$file"; done
+          buildah manifest push --all usher-all "docker://ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
+  # No other job needs this one.
+  other-systems:
+    needs: publish
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { runner: macos-15, system: darwin_arm64, program: usher, unpack: tar -xzf }
+          - { runner: macos-15-intel, system: darwin_amd64, program: usher, unpack: tar -xzf }
+          - { runner: windows-2025, system: windows_amd64, program: usher.exe, unpack: 7z x, flags: -C target-feature=+crt-static }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 180
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false # the token may write, and the build runs the scripts of dependencies
+      - run: rustup toolchain install 1.95 --profile minimal
+      - run: cargo build --locked --profile dist --package usher
+        env:
+          RUSTFLAGS: -C strip=symbols ${{ matrix.flags }}
+      - run: packages/archive target/dist/${{ matrix.program }} ${{ matrix.system }} release
+      - run: |
+          name=usher_${GITHUB_REF_NAME#v}_${{ matrix.system }}
+          ${{ matrix.unpack }} "release/$name".*
+          USHER_BIN=$name/${{ matrix.program }} cargo test --locked --test binary systems::
+      - name: Add the archive and its checksum to the release
+        working-directory: release
+        run: |
+          archive=$(echo usher_*)
+          openssl dgst -sha256 -r "$archive" >"$archive.sha256"
+          gh release upload "$GITHUB_REF_NAME" "$archive" "$archive.sha256"
+        env:
           GH_TOKEN: ${{ github.token }}
