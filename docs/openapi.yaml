@@ -7,8 +7,8 @@ info:
     The HTTP API of an agent. http-api.md introduces it.
 
     `x-permission` is what a token needs if access control is on. A list has only what the token may read.
-    Switches such as `recurse` count by their presence, so they allow only `true`. Leave them out for false: a client
-    that checks its types only statically, as in Python, still sends `recurse=false`, and the agent takes that for true.
+    Switches such as `recurse` count by their presence, so they allow only `true`. Leave them out for false.
+    A generated client parses only the first content type of a response, so send `format=text` and `format=prometheus` without it.
     A list from which the token's permissions have removed entries has the header `X-Consul-Results-Filtered-By-ACLs`.
     Not described are the web page, Eureka's API, `/debug/pprof/` and `/v1/internal/`.
   license: {name: MIT OR Apache-2.0, identifier: MIT OR Apache-2.0}
@@ -37,7 +37,7 @@ paths:
       parameters:
         - name: replace-existing-checks
           in: query
-          schema: {$ref: '#/components/schemas/Switch'}
+          schema: {$ref: '#/components/schemas/RemovalSwitch'}
           description: Remove its checks that the body lacks.
         - {$ref: '#/components/parameters/ns'}
         - name: report-changes
@@ -1066,10 +1066,9 @@ paths:
       tags: [keys]
       operationId: getKey
       summary: Read a key, or all keys with a prefix
-      description: A key may have slashes.
+      description: A key may have slashes. `getRawKey` reads only the value.
       x-permission: key:read
       parameters:
-        - {name: raw, in: query, schema: {$ref: '#/components/schemas/Switch'}, description: See `getRawKey`.}
         - name: recurse
           in: query
           schema: {$ref: '#/components/schemas/Switch'}
@@ -1089,14 +1088,13 @@ paths:
         - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
-          description: With `keys` a list of names; with `raw` the bytes of the value.
+          description: With `keys` a list of names.
           headers:
             X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
             X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
             X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/KeyList'}}
-            text/plain: {schema: {type: string}}
         '404':
           description: There is none.
           headers:
@@ -1133,7 +1131,7 @@ paths:
       parameters:
         - name: recurse
           in: query
-          schema: {$ref: '#/components/schemas/Switch'}
+          schema: {$ref: '#/components/schemas/RemovalSwitch'}
           description: All keys with this prefix.
         - {name: cas, in: query, schema: {type: integer}, description: Only if `ModifyIndex` is this.}
         - {$ref: '#/components/parameters/dc'}
@@ -1152,7 +1150,7 @@ paths:
       tags: [keys]
       operationId: getRawKey
       summary: Read the value of a key
-      description: The same route as `getKey`. A generated client parses one content type for each operation.
+      description: For a binary value, take the bytes of the response. A generated client decodes them as text.
       x-permission: key:read
       parameters:
         - {name: raw, in: query, required: true, schema: {$ref: '#/components/schemas/Switch'}}
@@ -1674,7 +1672,7 @@ paths:
       parameters:
         - name: prune
           in: query
-          schema: {$ref: '#/components/schemas/Switch'}
+          schema: {$ref: '#/components/schemas/RemovalSwitch'}
           description: Remove it from the list at once.
         - name: wan
           in: query
@@ -2114,7 +2112,7 @@ paths:
       summary: The same rotation without the gossip key
       x-permission: acl:write
       parameters:
-        - {name: finish, in: query, schema: {$ref: '#/components/schemas/Switch'}, description: End the former secrets.}
+        - {name: finish, in: query, schema: {$ref: '#/components/schemas/RemovalSwitch'}, description: End the former secrets.}
       responses:
         '200':
           description: The agents that it waits for.
@@ -2986,6 +2984,10 @@ components:
     Switch:
       const: true
       description: A parameter that counts by its presence, whatever its value. Leave it out for false.
+    RemovalSwitch:
+      type: string
+      enum: ['true']
+      description: A switch that removes something. It is no boolean, so that a generated client cannot send `false`.
     ServiceDefinition:
       type: object
       description: An instance to register. registration.md describes the fields.

@@ -29,8 +29,8 @@ impl<'a> CheckingClient<'a> {
     /// Sends a request such as `GET /v1/kv/a?raw`, and returns its JSON, or `null`. Its status must be described.
     pub(super) fn send(&mut self, line: &str, body: &Value) -> Value {
         let mut request = Request::from_line(line);
-        let (path, query) = request.target.split_once('?').unwrap_or((&request.target, ""));
-        let operation = self.document.operation(&request.method, path);
+        let (_, query) = request.target.split_once('?').unwrap_or_default();
+        let operation = self.document.operation(&request.method, &request.target);
         for name in query.split_terminator('&').filter_map(|pair| pair.split('=').next()) {
             assert!(self.document.has_parameter(&operation, name), "{line}: {name} is not described");
         }

@@ -17,9 +17,9 @@ const PROGRAM: &str = r#"
 import io, sys, threading
 from generated import Client
 from generated.api.discovery import list_instances
-from generated.api.keys import create_session, get_raw_key, put_key
+from generated.api.keys import create_session, delete_key, get_raw_key, put_key
 from generated.api.registration import register_service
-from generated.models import ServiceDefinition, SessionRequest
+from generated.models import RemovalSwitch, ServiceDefinition, SessionRequest
 from generated.types import File
 
 client = Client(base_url=sys.argv[1], raise_on_unexpected_status=True)
@@ -36,6 +36,12 @@ print("port", found.parsed[0].service.port)
 for holder in "first", "second":
     session = create_session.sync(client=client, body=SessionRequest(name=holder))
     print(holder, put_key.sync("lock", client=client, acquire=session.id, body=File(payload=io.BytesIO(b"me"))))
+try:
+    delete_key.sync("lo", client=client, recurse=False)
+except AttributeError:
+    pass
+print("value", get_raw_key.sync("lock", client=client, raw=True))
+delete_key.sync("lo", client=client, recurse=RemovalSwitch.TRUE)
 print("value", get_raw_key.sync("lock", client=client, raw=True))
 "#;
 
@@ -59,5 +65,5 @@ fn it_follows_a_service_takes_a_lock_and_reads_a_raw_key() {
     assert!(!report.contains("Unable to process"), "{report}");
     let agent = AgentBuilder::dev().start();
     let printed = python(&["-c", PROGRAM, &format!("http://{}", agent.http())]);
-    assert_eq!(printed, "port 8080\nport 8081\nfirst True\nsecond False\nvalue me\n");
+    assert_eq!(printed, "port 8080\nport 8081\nfirst True\nsecond False\nvalue me\nvalue None\n");
 }

@@ -236,7 +236,7 @@ fn use_keys(client: &mut CheckingClient<'_>) {
          GET /v1/kv/?recurse
          GET /v1/kv/?keys&separator=/
          GET /v1/kv/none
-         GET /v1/kv/locked?raw&max_stale=1s
+         GET /v1/kv/locked?raw=true&max_stale=1s
          GET /v1/snapshot
          DELETE /v1/kv/empty
          GET /v1/event/list
