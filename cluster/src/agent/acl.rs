@@ -18,6 +18,7 @@ use usher_catalog::{
     command::Command,
     proposal::{AppliedCommand, ClusterError},
 };
+use usher_gossip::membership::CLUSTER_TAG;
 use usher_local::Proposer as _;
 use usher_platform::datadir::{
     DataDirError, create_directory, data_dir_error, read_optional, remove_durably, write_atomically,
@@ -251,12 +252,13 @@ impl Inner {
         }
     }
 
-    /// The token `initial_management` of a server whose log no leader has written to. Later it may have been deleted.
+    /// The token `initial_management` of a server that waits to found a cluster. One that exists may have deleted it.
     fn pending_initial_token(&self) -> Option<&Secret> {
         let AgentRole::Server(server) = &self.role else { return None };
-        let status = server.consensus.status();
-        let is_new = status.last_log_term == 0 && status.last_snapshot_index == 0;
-        self.node.options.acl.initial_management.as_ref().filter(|_| is_new)
+        let initial = self.node.options.acl.initial_management.as_ref()?;
+        let knows_cluster = !server.consensus.status().peers.is_empty()
+            || self.pools.members_lan().iter().any(|member| member.tags.contains_key(CLUSTER_TAG));
+        (self.node.options.bootstrap_expect > 0 && !knows_cluster).then_some(initial)
     }
 
     /// Whether the permissions were current within [`MAX_ACL_AGE`].

@@ -207,5 +207,36 @@ fn a_server_that_waits_for_its_peers_tells_only_its_operator() {
     });
     assert!(status.code == 2 && status.out().contains("waits for 3 servers"), "{status:?}");
     assert!(stranger.code == 1 && stranger.err().contains("403"), "{stranger:?}");
-    assert!(change.code == 1 && change.err().contains("403"), "{change:?}");
+    assert!(change.code == 1 && change.err().contains("until the cluster has its first leader"), "{change:?}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "needs time"]
+fn a_deleted_initial_token_does_not_return_at_a_replacement_server() {
+    use usher_tests::cluster::{HostRole, TestCluster};
+
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": "first"}});
+    let mut cluster = TestCluster::loopback().with(json!({"acl": acl}));
+    cluster.add("s1", HostRole::Server { bootstrap_expect: 1 }, json!({}));
+    cluster.add("c1", HostRole::Client, json!({}));
+    let sees = |cluster: &TestCluster, host: &str, member: &str| {
+        let members = cluster[host].try_json("/v1/agent/members?token=first")?;
+        let tags = members.as_array().into_iter().flatten().find(|it| it["Name"] == member).map(|it| &it["Tags"]);
+        if tags.is_some_and(|tags| tags["cluster"].is_string()) { Ok(()) } else { Err(members.to_string()) }
+    };
+    eventually("the client agent is in the cluster", || sees(&cluster, "c1", "c1"));
+    let own = cluster["s1"].try_json("/v1/acl/token/self?token=first").unwrap();
+    let other = json!({"SecretID": "22222222-2222-4222-8222-222222222222", "Policies": own["Policies"]});
+    cluster["s1"].try_send("PUT", "/v1/acl/token?token=first", &other).unwrap();
+    let path =
+        format!("/v1/acl/token/{}?token={}", own["AccessorID"].as_str().unwrap(), other["SecretID"].as_str().unwrap());
+    cluster["s1"].try_send("DELETE", &path, &Value::Null).unwrap();
+    cluster["s1"].kill();
+
+    let join = json!({"retry_join": [cluster["c1"].address.to_string()]});
+    cluster.add("s2", HostRole::Server { bootstrap_expect: 3 }, join);
+    let request = || cluster["s2"].http().get("/v1/agent/members?token=first");
+    let response = eventually("the replacement responds", request);
+    assert!(!response.text().contains("c1"), "{}", response.text());
 }

@@ -345,7 +345,8 @@ impl AclResolver {
             AclRule::exact(Resource::Agent, &self.settings.node, AccessLevel::Read),
             AclRule::all(Resource::Node, AccessLevel::Read),
         ];
-        let status = TokenStatus::Known(compile_built_in(rules, "the initial token before the first leader"));
+        let status =
+            TokenStatus::Known(compile_built_in(rules, "the initial token, until the cluster has its first leader,"));
         Authorizer::new(self, &self.settings.datacenter, given, entry_point, status)
     }
 }
@@ -567,6 +568,8 @@ impl Authorizer {
 fn missing_permission(token_rules: &TokenRules, permission: &Permission<'_>) -> PermissionDenied {
     PermissionDenied::with_reason(&match token_rules.accessor {
         AclToken::ANONYMOUS => format!("{} lacks permission {permission}", PermissionDenied::ANONYMOUS_CALLER),
+        // A token that is not in the catalog.
+        accessor if accessor.is_nil() => format!("{} lacks permission {permission}", token_rules.description),
         accessor => format!("token with AccessorID '{accessor}' lacks permission {permission}"),
     })
 }
