@@ -43,13 +43,17 @@ fn a_restore_names_the_tokens_that_it_removes() {
     let [kept, _] = cluster.user_token("backups");
     let file = save(&cluster);
     let _host = cluster.join("c1", &cluster.ticket(&[]));
+    let [other, _] = cluster.user_token("reports");
     let token = json!({"Description": "deploy", "ServiceIdentities": [{"ServiceName": "shop"}]});
     let token = cluster.server.put(&format!("/v1/acl/token?token={}", cluster.token()), &token).json();
 
     let said = cluster.run_at(&cluster.server, &["snapshot", "restore", &file]).err();
-    let lost = format!("    token {} \"deploy\" of service shop", token["AccessorID"].as_str().unwrap());
-    assert!(said.contains("can be missing from DNS") && !said.contains(&kept), "{said}");
-    assert_eq!(said.lines().skip(1).collect::<Vec<_>>(), [lost], "the host keeps its token");
+    let lost = [
+        format!("    token {} \"deploy\", service shop", token["AccessorID"].as_str().unwrap()),
+        format!("    token {other} \"reports\", policy global-management"),
+    ];
+    assert!(said.contains("missing from DNS") && !said.contains(&kept), "{said}");
+    assert_eq!(said.lines().skip(2).collect::<Vec<_>>(), lost, "the host keeps its token");
 }
 
 #[test]

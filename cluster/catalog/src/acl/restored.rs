@@ -110,7 +110,7 @@ fn describe_revived(running: &AclTables, restored: &AclTables) -> Vec<String> {
     let methods = methods.map(|name| format!("auth method {name:?}"));
     let revived = tokens(restored).filter(|token| !running.tokens.contains_key(&token.accessor));
     let heading = "These were deleted since the snapshot, and have been restored. Delete them again if necessary:";
-    list(heading, methods.chain(revived.map(|token| describe_token(token))))
+    list(heading, methods.chain(revived.map(|token| describe_token(restored, token))))
 }
 
 /// The tokens of membership are kept, or created again by the leader, or have a note of their own.
@@ -120,15 +120,16 @@ fn describe_lost(running: &AclTables, restored: &AclTables) -> Vec<String> {
         tokens(running).filter(is_users).filter(|token| restored.by_secret(&token.secret).is_none()).collect();
     // Those that name a service are the most useful ones in a list that is cut.
     lost.sort_by_key(|token| token.services.is_empty());
-    let heading = "These tokens are not in the snapshot, and have been removed. Services that were registered with them \
-                   can be missing from DNS until you register them with a valid token:";
-    list(heading, lost.into_iter().map(|token| describe_token(token)))
+    let heading = "These tokens are not in the snapshot, and have been removed. Their services can\n\
+                   be missing from DNS until you register them with a valid token:";
+    list(heading, lost.into_iter().map(|token| describe_token(running, token)))
 }
 
-fn describe_token(token: &AclToken) -> String {
-    let services: Vec<&str> = token.services.iter().map(|identity| identity.name.as_str()).collect();
-    let owner = if services.is_empty() { String::new() } else { format!(" of service {}", services.join(", ")) };
-    format!("token {} {:?}{owner}", token.accessor, token.description)
+fn describe_token(acl: &AclTables, token: &AclToken) -> String {
+    let services = token.services.iter().map(|identity| format!(", service {}", identity.name));
+    let policies = token.policies.iter().filter_map(|id| acl.policy_set.policies.get(id));
+    let links: String = services.chain(policies.map(|policy| format!(", policy {}", policy.name))).collect();
+    format!("token {} {:?}{links}", token.accessor, token.description)
 }
 
 /// The heading and the first credentials below it; nothing if there are none.
