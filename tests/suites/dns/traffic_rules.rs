@@ -63,6 +63,8 @@ fn mistakes_are_refused_or_get_a_warning() {
         ("web v2=0", true, "No instance with the tag \"v2\""),
         ("wbe v2=10", true, "no service \"wbe\""),
         ("web -for=1h", false, "TAG=PERCENT"),
+        ("v2=0", false, "TAG=PERCENT"),
+        ("", false, "TAG=PERCENT"),
         ("web v2=10 -off", false, "TAG=PERCENT"),
         ("web v2=0.5", false, "whole percentage"),
         ("web =5", false, "a tag must have"),

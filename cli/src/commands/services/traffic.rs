@@ -9,7 +9,7 @@ use usher_syntax::{duration, one_line, values::go_duration};
 
 use super::rule_endpoint::RuleEndpoint;
 use crate::{
-    commands::{error::CommandError, format::FormatFlags},
+    commands::{access_hint, error::CommandError, format::FormatFlags},
     output::{Output, columns::columns},
 };
 
@@ -59,9 +59,13 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         (None, false, None, false) => {
             print_rules(&endpoint.list().await?, "No service has a traffic rule.", args.format, out)?;
         }
-        (Some(service), false, None, false) => {
+        // A share in the place of the service is a change whose service was left out.
+        (Some(service), false, None, false) if !service.is_empty() && !service.contains('=') => {
             let rule = applicable_rule(endpoint.list().await?, service);
             print_rules(rule.as_slice(), &format!("{service:?} has no traffic rule."), args.format, out)?;
+            if rule.is_none() {
+                access_hint::explain_empty(client, out).await;
+            }
         }
         (Some(service), true, time, false) => {
             let rule = TrafficRuleView {
