@@ -341,4 +341,38 @@ fn a_page_offers_and_claims_only_what_its_token_allows() {
     assert!(shown.split("</summary>").next().unwrap().contains(">blue<"), "a failing instance has its tags: {shown}");
     assert!(page("kv/", &reader).contains("no keys here that this token may read"));
     assert!(page("kv/empty/", "root").contains("There are no keys here.<"));
+    assert!(page("kv/", "root").contains("New key") && !page("kv/", &reader).contains("New key"));
+
+    let instance =
+        json!({"instance": {"instanceId": "i1", "app": "SHOP", "hostName": "10.0.0.1", "ipAddr": "10.0.0.1"}});
+    let mut request = Request::new("POST", "/eureka/apps/SHOP?token=root").body(instance.to_string());
+    request.headers.push(("Content-Type".to_owned(), "application/json".to_owned()));
+    assert_eq!(agent.http().send(&request).unwrap().status, 204);
+    let owner = agent.put("/v1/acl/token?token=root", &json!({"ServiceIdentities": [{"ServiceName": "shop"}]})).json();
+    let as_owner = page("services/shop", owner["SecretID"].as_str().unwrap());
+    assert!(as_owner.contains("value=\"drain\"") && !as_owner.contains("value=\"remove\""), "{as_owner}");
+    assert!(!page("services/shop", &reader).contains("value=\"drain\""));
+}
+
+#[test]
+fn the_warning_before_a_removal_counts_only_instances_in_service() {
+    let agent = AgentBuilder::dev().start();
+    for (id, tag) in [("a", "v1"), ("b", "v2"), ("c", "v2")] {
+        agent.put_ok("/v1/agent/service/register", &json!({"Name": "shop", "ID": id, "Tags": [tag]}));
+    }
+    let expect = |command: &str, id: &str, effect: &str| {
+        assert_eq!(agent.cli(&command.split(' ').collect::<Vec<_>>()).code, 0);
+        eventually(&format!("after {command}: {effect}"), || {
+            let page = agent.get("/ui/dc1/services/shop").text();
+            if page.contains(&format!("data-id=\"{id}\" data-effect=\"{effect}")) { Ok(()) } else { Err(page) }
+        });
+    };
+    expect("services drain -id=c", "a", "One other healthy instance");
+    expect("services drain -id=c -off", "a", "2 other healthy instances");
+    expect("services traffic shop v2=0", "a", "No other instance");
+    expect("maint -enable -service=a", "b", "No other instance");
+    expect("services traffic shop -off", "b", "One other healthy instance");
+    expect("services drain -id=b", "c", "No other instance");
+    expect("services drain -id=c", "b", "No other instance");
+    expect("services deregister -id=c", "b", "It is the last healthy instance");
 }

@@ -96,8 +96,8 @@ impl<'a> Actions<'a> {
 /// The healthy instances of a service that the caller may read, by the verdict of DNS.
 #[derive(Default)]
 pub(super) struct ServiceSupply {
-    returned: usize,
-    /// Those that drain, are on standby or have a share of 0. They get the clients once no other instance does.
+    in_service: usize,
+    /// Those that drain, are on standby or have a share of 0. They get clients only for lack of others.
     in_reserve: usize,
 }
 
@@ -107,9 +107,9 @@ impl ServiceSupply {
         let readable = entry.instances.iter().filter(|it| cx.may_read_item(&ItemPermission::node(&it.node.name)));
         for instance in readable.filter(|it| it.status != HealthStatus::Critical) {
             match verdict.judge(instance) {
-                Ok(()) => supply.returned += 1,
                 Err(ExclusionReason::Unhealthy) => {}
-                Err(_) => supply.in_reserve += 1,
+                Ok(()) if is_meant_to_serve(instance, verdict) => supply.in_service += 1,
+                Ok(()) | Err(_) => supply.in_reserve += 1,
             }
         }
         supply
@@ -117,19 +117,26 @@ impl ServiceSupply {
 
     /// The warning before an instance is taken out.
     pub(super) fn removal_effect(&self, instance: &ServiceInstance, verdict: &ServiceVerdict<'_>) -> String {
+        if verdict.judge(instance).is_err() {
+            return "DNS does not return this instance at the moment.".to_owned();
+        }
+        if instance.status == HealthStatus::Critical {
+            return "DNS returns this instance although it is unhealthy.".to_owned();
+        }
         let service = &instance.service.name;
-        match self.returned.saturating_sub(1) {
-            _ if verdict.judge(instance).is_err() => "DNS does not return this instance at the moment.".to_owned(),
-            _ if instance.status == HealthStatus::Critical => {
-                "DNS returns this instance although it is unhealthy.".to_owned()
-            }
-            0 if self.in_reserve == 0 => format!("It is the last healthy instance of {service}."),
+        match self.in_service.saturating_sub(is_meant_to_serve(instance, verdict).into()) {
+            _ if self.in_service + self.in_reserve <= 1 => format!("It is the last healthy instance of {service}."),
             0 => format!(
-                "It is the last instance of {service} in service. Its clients will go to instances that have a share of \
-                 0, are draining, or are on standby."
+                "No other instance of {service} is in service. Its clients will go to instances that have a share of 0, \
+                 are draining, or are on standby."
             ),
             1 => "One other healthy instance remains in service.".to_owned(),
             others => format!("{others} other healthy instances remain in service."),
         }
     }
+}
+
+/// Whether an instance that DNS returns is more than a last resort.
+fn is_meant_to_serve(instance: &ServiceInstance, verdict: &ServiceVerdict<'_>) -> bool {
+    !instance.service.draining && !verdict.traffic.is_taken_over()
 }

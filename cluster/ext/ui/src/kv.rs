@@ -25,6 +25,7 @@ const MAX_BYTES: usize = 256;
 /// `?filter=` has words to find in the keys in and below a folder.
 pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, path: &str) -> Reply {
     let may = |key: &str| cx.may_see(&Permission::read(Resource::Key, key));
+    let may_write = |key: &str| is_permitted(cx, &Permission::write(Resource::Key, key));
     // A key may have the name of a folder. Its value is at `FOLDER//edit`.
     let names = [Some(path).filter(|path| !path.ends_with('/')), path.strip_suffix("/edit")];
     let key = names.into_iter().flatten().find_map(|key| state.key(key).value);
@@ -35,7 +36,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, p
                 @if let Some(session) = pair.session { (holder(cx, site, state, &session)) }
                 (value(&pair.value))
             }))
-            @if let Some((value, windows)) = editable(&pair.value) {
+            @if let Some((value, windows)) = editable(&pair.value).filter(|_| may_write(&pair.key)) {
                 (editor(site, &KvEdit { key: &pair.key, value, windows, index: pair.modify_index, flags: pair.flags }))
             }
         };
@@ -84,7 +85,9 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, p
             }
             (query.pager(names.len()))
         }
-        (editor(site, &KvEdit { key: path, value: "", windows: false, index: 0, flags: 0 }))
+        @if may_write(path) || varies_in(path) {
+            (editor(site, &KvEdit { key: path, value: "", windows: false, index: 0, flags: 0 }))
+        }
     };
     site.page(UiSection::Keys, if path.is_empty() { "Keys" } else { path }, &content)
 }

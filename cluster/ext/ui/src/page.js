@@ -247,7 +247,7 @@ function readRule({ shares, addresses, time }) {
 
 function describeRule({ Shares, For }) {
   const shares = Shares.map(({ Tag, Percent }) => `${Tag} gets ${Percent} %. `).join("");
-  const end = For ? `The rule expires after ${For}.` : "The rule does not expire.";
+  const end = For ? `The rule expires after ${For}, and then every version gets traffic again.` : "The rule does not expire.";
   return `${shares}${end} Clients of the HTTP API follow only shares of 0 and 100 %.`;
 }
 

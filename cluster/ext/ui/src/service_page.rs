@@ -215,7 +215,8 @@ fn instance_row(
                             Err(ExclusionReason::Standby) => { (widgets::status("standby")) " " }
                             _ => {}
                         }
-                        (widgets::first_tags(&service.tags)) " " span { (reason) }
+                        (widgets::first_tags(&service.tags))
+                        @if !reason.is_empty() { span.cause { (reason) } }
                     } " "
                     @if let Some(since) = finding.and_then(|it| parse_time(&it.since)) { span.since.quiet { "for " (time::since(since, "")) } }
                 }
