@@ -165,6 +165,9 @@ fn enter_restarts_what_was_killed() {
     demo.process.wait_for_output("Restarted web-1 with PID");
     demo.wait_for_output_of(&["status"], "all is well");
     demo.wait_for_responses(&["web-1 v1", "web-2 v1", "web-3 v2"]);
+    let logs = demo.introduction.lines().find_map(|line| line.strip_prefix("Logs: ")).unwrap().trim();
+    let log = fs::read_to_string(format!("{logs}/server-1.log")).unwrap();
+    assert_eq!(log.matches("Starting Usher agent").count(), 2, "{log}");
     // Four of the agents have no DNS port.
     demo.wait_for_output_of(&["dns", "top"], "Counted at 5 nodes in the last hour.\n");
 }

@@ -39,6 +39,8 @@ fn a_drain_is_a_notice_in_the_status_and_on_the_first_page() {
     wait_for_status(&agent, 0, &["all is well", "notice    2 instances of shop are draining\n          shop on n1\n"]);
     assert!(agent.get("/ui/dc1/services").text().contains("2 instances of shop are draining"));
 
+    report(&agent, "s1", "warning", "slow");
+    wait_for_status(&agent, 2, &["slow", "2 instances of shop are draining"]);
     report(&agent, "s1", "critical", "stopped");
     wait_for_status(&agent, 2, &["1 instance of shop is draining"]);
     assert_eq!(agent.cli(&["services", "drain", "-id=s2", "-off"]).code, 0);

@@ -15,8 +15,8 @@ use crate::{
     },
     output::{
         Output,
-        fitted_table::fit_table,
-        style::{StyledText, counted, paint_state},
+        fitted_table::{fit_table, labelled},
+        style::{StyledText, TextStyle, counted, paint_state},
     },
 };
 
@@ -57,7 +57,8 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     if !args.format.print_if_json(out, &report)? && !report.instances.is_empty() {
         out.styled(&fit_table(table(&report, out.is_terminal()), out.width()))?;
         for traffic in &report.traffic {
-            out.line(format!("\n{} follows the {traffic}.", one_line(&traffic.service)))?;
+            let sentence = format!("{} follows the {traffic}.", one_line(&traffic.service));
+            out.styled(&(StyledText::from("\n") + labelled("".into(), TextStyle::Plain, &sentence, out.width())))?;
         }
     }
     describe_source(&report.source).into_iter().for_each(|note| out.problem(note));

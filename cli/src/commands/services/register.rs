@@ -149,7 +149,7 @@ async fn leader_hint(client: &ApiClient, error: Option<ClientError>) -> String {
     };
     let is_server = |member: &AgentMember| member.tags.get("role").is_some_and(|role| role == "consul");
     if let Some(error) = error.filter(|_| members.iter().any(is_server)) {
-        return format!("This agent cannot ask its servers for the leader: {error}");
+        return format!("This agent cannot ask its servers for the leader: {error}. 'usher status' shows the reason.");
     }
     // An empty list only says that the token may not see members.
     if members.is_empty() || members.iter().any(is_server) {

@@ -227,6 +227,9 @@ impl<'a> ProblemGroup<'a> {
                 "Check retry_join, and the firewall and TLS of the server port. DNS answers from this agent's cache.",
                 vec![plain("members")],
             ),
+            ProblemKind::NoLeader if facts.raft.as_ref().is_some_and(|raft| raft.peers.is_empty()) => {
+                ("Start the other servers, and check their retry_join.", vec![plain("members")])
+            }
             ProblemKind::NoLeader => (
                 "Start servers until there is a quorum. DNS answers from the last known state, and writes fail.",
                 vec![plain("members"), plain("operator raft list-peers -stale")],
@@ -257,9 +260,11 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::Maintenance => {
                 ("usher maint -disable -node=NAME ends it, with -id=ID for an instance.", Vec::new())
             }
-            ProblemKind::Draining => {
-                ("usher services drain -off -id=ID -node=NAME ends it.", vec![for_service("services list")])
-            }
+            ProblemKind::Draining => (
+                "These get new clients only if no other instance is healthy. usher services drain -off -id=ID \
+                 -node=NAME ends it.",
+                vec![for_service("services list")],
+            ),
             ProblemKind::UnusableAddress => {
                 ("Register an IP address or a host name, without a port.", vec![for_service("services list")])
             }
