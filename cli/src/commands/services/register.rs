@@ -152,8 +152,11 @@ async fn leader_hint(client: &ApiClient, error: Option<ClientError>) -> String {
         return format!("This agent cannot ask its servers for the leader: {error}. 'usher status' shows the reason.");
     }
     // An empty list only says that the token may not see members.
-    if members.is_empty() || members.iter().any(is_server) {
+    if members.is_empty() || members.iter().any(|member| member.tags.contains_key("cluster")) {
         "The cluster has no leader. 'usher status' shows the reason.".to_owned()
+    } else if members.iter().any(is_server) {
+        "The cluster has no leader. The logs of its servers contain the reason (is -bootstrap-expect missing?)."
+            .to_owned()
     } else {
         "This agent has not found a server. Set retry_join (-retry-join) in its configuration.".to_owned()
     }
