@@ -28,6 +28,23 @@ fn impatient_cluster(clients: usize) -> TestCluster {
     TestCluster::loopback().with(json!({"performance": {"rpc_hold_timeout": "1s"}})).servers(1).clients(clients)
 }
 
+/// Kills the only server, once each agent's copy of its own node has its checks. An instance that is healthy only since
+/// that copy counts as a successor, and ends the excuses of its service.
+fn begin_outage(cluster: &mut TestCluster) {
+    for host in cluster.hosts() {
+        eventually(&format!("{} has a current copy of its node", host.name), || {
+            let own = host.try_json("/v1/agent/checks")?;
+            let copy = host.try_json(&format!("/v1/health/node/{}?stale", host.name))?;
+            let is_copied = |check: &Value| {
+                let mut copied = copy.as_array().into_iter().flatten();
+                copied.any(|it| it["CheckID"] == check["CheckID"] && it["Status"] == check["Status"])
+            };
+            if own.as_object().unwrap().values().all(is_copied) { Ok(()) } else { Err(copy.to_string()) }
+        });
+    }
+    cluster["s1"].kill();
+}
+
 /// Lets a health endpoint depend on a read at the agent, as Spring's does.
 fn depend_on_agent(backend: &HttpBackend, host: &ClusterHost) {
     let HttpClient::Tcp(address) = host.http() else { panic!("the API is at a TCP port") };
@@ -55,7 +72,7 @@ fn an_outage_does_not_excuse_a_check_whose_run_reads_nothing() {
     let check = json!({"HTTP": backend.url("/"), "Interval": "200ms"});
     cluster["c1"].put("/v1/agent/service/register", &json!({"Name": "web", "Port": 80, "Check": check}));
     cluster.hosts().iter().for_each(|host| wait_for_reply(host, WEB, (NoError, 1), ""));
-    cluster["s1"].kill();
+    begin_outage(&mut cluster);
     wait_for_reply(&cluster["c1"], WEB, (NoError, 1), OLD);
     assert_eq!(cluster["c1"].http().get("/v1/catalog/services").unwrap().status, 500);
     backend.status(503);
@@ -76,7 +93,7 @@ fn an_excused_instance_does_not_stand_in_for_one_that_has_become_healthy() {
         }
     };
     wait_for_both(&cluster, "");
-    cluster["s1"].kill();
+    begin_outage(&mut cluster);
     wait_for_both(&cluster, OLD);
     ["db", "web"].iter().for_each(|service| fail_check_after_read(&cluster["c1"], service));
     wait_for_both(&cluster, OLD);
@@ -109,7 +126,7 @@ fn checks_that_fail_in_an_outage_do_not_remove_the_last_instances() {
         }
     };
     wait_for_instances(&cluster, &clients, "");
-    cluster["s1"].kill();
+    begin_outage(&mut cluster);
     wait_for_instances(&cluster, &clients, OLD);
 
     depend_on_agent(&first, &cluster["c1"]);
@@ -130,9 +147,11 @@ fn checks_that_fail_in_an_outage_do_not_remove_the_last_instances() {
 #[test]
 fn a_failure_in_an_outage_keeps_its_rank_through_a_restart() {
     let mut cluster = with_web(impatient_cluster(1));
-    cluster["s1"].kill();
+    begin_outage(&mut cluster);
     let client = &mut cluster["c1"];
     wait_for_reply(client, WEB, (NoError, 1), OLD);
+    let hint = client.cli(&["services", "register", "-name=late"]).err();
+    assert!(hint.contains("'usher status' shows the reason") && !hint.contains("bootstrap"), "{hint}");
     fail_check_after_read(client, "web");
     client.stop(Signal::TERM);
     client.start();
