@@ -131,7 +131,8 @@ fn assert_reports_agree_with_dns(agent: &TestAgent, service: &DrawnService, only
         "{shares}"
     );
     let page = agent.get("/ui/dc1/services/web").text();
-    assert_eq!(page.matches("DNS does not return this instance").count(), service.instances.len() - answered.len());
+    let is_omitted = |port: &u64| page.contains(&format!(r#"data-id="{port}" data-effect="DNS does not return"#));
+    assert_eq!(service.instances.iter().map(|it| it.port).filter(|it| !is_omitted(it)).collect::<PortSet>(), answered);
 
     let report = get("/v1/status/problems");
     let metrics = agent.get("/v1/agent/metrics?format=prometheus").text();
