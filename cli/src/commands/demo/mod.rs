@@ -60,7 +60,8 @@ pub async fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError
     }
     let mut signals = SignalListener::listen(&signals)
         .map_err(|error| CommandError::Other(format!("Cannot listen for signals: {error}")))?;
-    let layout = DemoLayout::new(args.http_port, args.dns_port, ports::find(args.http_port, args.dns_port)?);
+    let (ports, _claim) = ports::find(args.http_port, args.dns_port)?;
+    let layout = DemoLayout::new(args.http_port, args.dns_port, ports);
     let mut processes = DemoProcesses::new()?;
     let result = tokio::select! {
         result = supervise(&layout, &mut processes, out) => result,

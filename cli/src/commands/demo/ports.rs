@@ -3,43 +3,49 @@
 use std::{
     io,
     net::{Ipv4Addr, TcpListener, UdpSocket},
+    ops::Range,
 };
 
 use super::{CommandError, layout::FreePorts};
 
-/// Ports that are tried for each one that has to be free for both TCP and UDP.
-const MAX_ATTEMPTS: usize = 100;
+/// These are below the ephemeral ports of every system, which an outgoing connection could take before a process has
+/// bound its port, or while it is down.
+const PORTS: Range<u16> = 32_000..32_768;
+/// The ports of one demo. The first one only keeps other demos out.
+const BLOCK_SIZE: u16 = 16;
 
-/// Checks the ports that the user has chosen, and finds the others. All are held until the last is found.
-pub(super) fn find(http_port: u16, dns_port: u16) -> Result<FreePorts, CommandError> {
+/// Checks the ports that the user has chosen, and finds the others. The listener claims these for as long as it lives.
+pub(super) fn find(http_port: u16, dns_port: u16) -> Result<(FreePorts, TcpListener), CommandError> {
     if http_port == dns_port {
         return Err(CommandError::Usage("-http-port and -dns-port must differ.".to_owned()));
     }
     let _http =
         TcpListener::bind((Ipv4Addr::LOCALHOST, http_port)).map_err(|it| unusable(http_port, "-http-port", it))?;
     let _dns = reserve(dns_port).map_err(|error| unusable(dns_port, "-dns-port", error))?;
+    let mut blocks = PORTS.step_by(BLOCK_SIZE.into());
+    blocks.find_map(|first| claim_block(first).ok()).ok_or_else(|| {
+        CommandError::Other(format!(
+            "Cannot find {BLOCK_SIZE} free ports in a row between {} and {}. Stop another demo.",
+            PORTS.start, PORTS.end
+        ))
+    })
+}
+
+fn claim_block(first: u16) -> io::Result<(FreePorts, TcpListener)> {
+    let claim = TcpListener::bind((Ipv4Addr::LOCALHOST, first))?;
     let mut ports = FreePorts { server_gossip: [0; _], server_rpc: [0; _], client_gossip: [0; _], instances: [0; _] };
     let FreePorts { server_gossip, server_rpc, client_gossip, instances } = &mut ports;
-    let mut held = Vec::new();
-    for port in server_gossip.iter_mut().chain(server_rpc).chain(client_gossip).chain(instances) {
-        let found = (1..MAX_ATTEMPTS).fold(reserve(0), |found, _| found.or_else(|_| reserve(0)));
-        let found = found.map_err(|error| CommandError::Other(format!("Cannot find a free port: {error}")))?;
-        *port = found.port;
-        held.push(found);
+    let wanted = server_gossip.iter_mut().chain(server_rpc).chain(client_gossip).chain(instances);
+    for (port, number) in wanted.zip(first + 1..first + BLOCK_SIZE) {
+        reserve(number)?;
+        *port = number;
     }
-    Ok(ports)
+    Ok((ports, claim))
 }
 
-struct ReservedPort {
-    port: u16,
-    _sockets: (TcpListener, UdpSocket),
-}
-
-/// Binds a port for TCP and UDP; any port for 0.
-fn reserve(port: u16) -> io::Result<ReservedPort> {
-    let tcp = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
-    let address = tcp.local_addr()?;
-    Ok(ReservedPort { port: address.port(), _sockets: (tcp, UdpSocket::bind(address)?) })
+/// Binds a port for TCP and UDP.
+fn reserve(port: u16) -> io::Result<(TcpListener, UdpSocket)> {
+    Ok((TcpListener::bind((Ipv4Addr::LOCALHOST, port))?, UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?))
 }
 
 fn unusable(port: u16, flag: &str, error: io::Error) -> CommandError {
@@ -50,4 +56,17 @@ fn unusable(port: u16, flag: &str, error: io::Error) -> CommandError {
         ),
         _ => format!("Cannot listen at 127.0.0.1:{port}: {error}. Choose another port with {flag}."),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_claimed_block_is_left_to_its_demo_although_its_ports_are_unbound() {
+        let claim = || PORTS.step_by(BLOCK_SIZE.into()).find_map(|first| claim_block(first).ok()).unwrap();
+        let ((one, _held), (other, _)) = (claim(), claim());
+        assert!(one.server_gossip[0].abs_diff(other.server_gossip[0]) >= BLOCK_SIZE);
+        assert!(one.instances.iter().all(|port| PORTS.contains(port)), "a block has room for all processes");
+    }
 }
