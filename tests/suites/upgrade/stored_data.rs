@@ -16,6 +16,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::usher,
     conformance::{case::RecordedCase, pending::PendingSteps, run::run},
+    dns::{self, QuestionOptions},
     http::Request,
     poll::eventually,
     ports::free_port,
@@ -82,6 +83,11 @@ fn response(agent: &TestAgent, target: &str, token: Option<&str>) -> Value {
         let mut keys: Vec<String> = records.iter().filter_map(|record| rdata_hex(&record.data)).collect();
         keys.sort();
         return json!(keys);
+    }
+    if let Some((qtype, name)) = target.split_once(" of ") {
+        let over_tcp = QuestionOptions { tcp: true, ..QuestionOptions::default() };
+        let reply = dns::ask_with(agent.ports.dns, &format!("{name} {qtype}"), &over_tcp).unwrap();
+        return dns::lines(&reply.answers).iter().filter_map(|line| line.splitn(4, ' ').nth(3)).collect();
     }
     let mut request = Request::new("GET", target);
     request.headers.extend(token.map(|token| ("X-Consul-Token".to_owned(), token.to_owned())));
