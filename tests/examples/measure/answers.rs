@@ -1,4 +1,4 @@
-//! Measures what a large catalog, access control and DNSSEC add to the CPU time of a DNS answer:
+//! Measures what a large catalog, access control, DNSSEC and host names add to the CPU time of a DNS answer:
 //!
 //!     cargo run --release -p usher-tests --example measure -- answers target/release/usher [OTHER-BINARY ...]
 //!
@@ -8,6 +8,7 @@ use std::{fmt::Write as _, path::Path};
 
 use anyhow::{Context, Result};
 use serde_json::json;
+use usher_tests::backends::dns::DnsBackend;
 
 use crate::{
     agent::Agent,
@@ -19,7 +20,11 @@ use crate::{
 /// The subcommand of this measurement.
 pub(crate) const PART: &str = "answers";
 
-const PARTS: [(&str, Measure); 3] = [("large", large_catalog), ("acl", with_access_control), ("dnssec", signed)];
+/// Instances of each service in the part with host names.
+const NAMED_HOSTS: usize = 20;
+
+const PARTS: [(&str, Measure); 4] =
+    [("large", large_catalog), ("acl", with_access_control), ("dnssec", signed), ("names", at_node_names)];
 
 /// Measures every binary, part by part, and prints each figure with its ratio to the last binary's.
 pub(crate) fn compare(binaries: &[String]) -> Result<()> {
@@ -66,13 +71,39 @@ fn signed(binary: &Path) -> Result<Vec<Figure>> {
     beside_plain_agent(binary, &agent, "with DNSSEC", &["-D", "-e"])
 }
 
-/// The agent's CPU time for a query, as a multiple of that of an agent with default settings. They take turns.
+/// Instances have registered the names of their nodes, which the resolver does not know. Those of the other agent have
+/// registered the nodes' addresses.
+fn at_node_names(binary: &Path) -> Result<Vec<Figure>> {
+    let resolver = DnsBackend::start();
+    let settings = format!(r#"dns_config {{ host_resolvers = ["{}"] }}"#, resolver.udp().address());
+    let with_instances = |uses_names: bool| {
+        let agent = with_services(binary, 0, &["-hcl", &settings])?;
+        let mut client = agent.client()?;
+        for (service, host) in (0..SERVICES).flat_map(|service| (1..=NAMED_HOSTS).map(move |host| (service, host))) {
+            let name = if host % 2 == 0 { format!("app{host}") } else { format!("app{host}.example") };
+            let address = format!("10.0.0.{host}");
+            let registered = if uses_names { &name } else { &address };
+            let service = json!({"Service": format!("svc{service}"), "Address": registered, "Port": 8000});
+            let body = json!({"Node": name, "Address": address, "Service": service});
+            client.request("PUT", "/v1/catalog/register", &body.to_string())?;
+        }
+        anyhow::Ok(agent)
+    };
+    let mut figures = time_ratios(&with_instances(true)?, &with_instances(false)?, "with host names", &["-e"])?;
+    figures.push(figure("with host names: upstream queries in all", "", resolver.udp().count() as f64));
+    Ok(figures)
+}
+
 fn beside_plain_agent(binary: &Path, agent: &Agent, name: &str, flags: &[&str]) -> Result<Vec<Figure>> {
-    let plain = with_services(binary, 3, &[])?;
+    time_ratios(agent, &with_services(binary, 3, &[])?, name, flags)
+}
+
+/// The agent's CPU time for a query, as a multiple of that of the `plain` one. They take turns.
+fn time_ratios(agent: &Agent, plain: &Agent, name: &str, flags: &[&str]) -> Result<Vec<Figure>> {
     let mut figures = Vec::new();
     for kind in ["A", "SRV"] {
         let time = |agent: &Agent| dnsperf::run(agent.id(), agent.dns, kind, flags).map(|cost| cost.microseconds);
-        let ratios: Vec<f64> = (0..ROUNDS).map(|_| Ok(time(agent)? / time(&plain)?)).collect::<Result<_>>()?;
+        let ratios: Vec<f64> = (0..ROUNDS).map(|_| Ok(time(agent)? / time(plain)?)).collect::<Result<_>>()?;
         figures.push(figure(format!("processor time of an {kind} query {name}"), "x", median(&ratios)));
     }
     Ok(figures)
