@@ -11,3 +11,5 @@
 pub mod fuzzing;
 mod recurse;
 pub mod serve;
+
+pub use recurse::name_resolver::NameResolver;

@@ -21,6 +21,7 @@ pub mod forwards;
 mod free_memory;
 mod host_address;
 mod listeners;
+mod node_names;
 pub mod open_files;
 mod pid_file;
 mod process_conditions;

@@ -39,6 +39,7 @@ use super::{
     free_memory,
     host_address::HostAddresses,
     listeners,
+    node_names::NodeNameResolver,
     pid_file::PidFile,
     print_error, process_conditions, ready_socket, reload_socket,
     service_manager::{self, ServiceManager},
@@ -72,6 +73,7 @@ pub(crate) struct RunningAgent {
     secrets_changed: watch::Receiver<()>,
     /// `None` if DNS is disabled.
     dns: Option<DnsServer>,
+    node_names: NodeNameResolver,
     forwards: AgentForwards,
     certificates: AgentCertificates,
     api: Arc<ApiState>,
@@ -139,6 +141,7 @@ impl RunningAgent {
         };
         let dns = start_dns(&config, certificates.dns_identity(), inherited, &agent, &log).await?;
         resolver::set_own_domain(dns.as_ref().map(|dns| Arc::new(dns.handle()) as _));
+        let node_names = NodeNameResolver::start(&agent, &config);
         forwards.replace(&config, forward_sockets, dns.as_ref().map(DnsServer::handle).as_ref(), conditions)?;
         let (control_sender, control) = mpsc::channel(CONTROL_QUEUE);
         let stop_http = CancellationToken::new();
@@ -185,6 +188,7 @@ impl RunningAgent {
             agent,
             secrets_changed,
             dns,
+            node_names,
             forwards,
             certificates,
             api,
@@ -424,6 +428,7 @@ impl RunningAgent {
         if let Some(dns) = &self.dns {
             dns.reconfigure(next.dns.policy.clone());
         }
+        self.node_names.reconfigure(&next);
         let dns = self.dns.as_ref().map(DnsServer::handle);
         self.forwards.replace(&next, forward_sockets, dns.as_ref(), self.agent.conditions())?;
         self.certificates.activate(certificates);

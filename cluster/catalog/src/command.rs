@@ -64,6 +64,7 @@ pub struct CommandTooLarge(pub usize);
 
 /// One change of the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "most commands are registrations")]
 pub enum Command {
     /// Adds or replaces a node, with at most one service instance and any number of checks.
     Register(Registration),
@@ -155,7 +156,9 @@ impl fmt::Display for Command {
 
 impl Registration {
     fn generation(&self) -> u32 {
-        let of_node = if self.stop.is_some() {
+        let of_node = if self.resolved_names.is_some() {
+            Self::RESOLVED_NAMES_SINCE
+        } else if self.stop.is_some() {
             Self::STOPS_SINCE
         } else if self.keeps_sessions {
             Self::KEEPS_SESSIONS_SINCE
@@ -173,7 +176,7 @@ fn service_generation(service: &usher_model::Service) -> u32 {
 
 impl Command {
     /// Version of the command set that this build reads. Agents announce it to each other; it grows with every new kind.
-    pub const GENERATION: u32 = 8;
+    pub const GENERATION: u32 = 9;
 
     /// The lowest [`Command::GENERATION`] of a server that can have this command in its log.
     pub fn generation(&self) -> u32 {
@@ -241,6 +244,7 @@ mod tests {
             (TxnOp::Key(KvOperation::default()), 1),
             (TxnOp::Key(KvOperation { verb: KvVerb::GetOrEmpty, ..KvOperation::default() }), 2),
             (unchanged, 2),
+            (TxnOp::Register(Box::new(Registration { resolved_names: Some(Box::default()), ..Default::default() })), 9),
         ] {
             assert_eq!(Command::Transaction(vec![operation.clone()]).generation(), generation, "{operation:?}");
         }

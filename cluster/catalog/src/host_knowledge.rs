@@ -72,7 +72,7 @@ impl HostKnowledge {
 
 /// The node with `address` wherever it had its former one.
 fn moved_to(node: &Node, address: IpAddr) -> Node {
-    let mut moved = Node { address: address.to_string(), ..node.clone() };
+    let mut moved = Node { address: address.to_string(), resolved_names: None, ..node.clone() };
     for tagged in moved.tagged_addresses.values_mut().filter(|tagged| **tagged == node.address) {
         tagged.clone_from(&moved.address);
     }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
-use usher_model::{Check, CheckId, Node, NodeId, NodeName, Service, ServiceId};
+use usher_model::{Check, CheckId, Node, NodeId, NodeName, Service, ServiceId, node_name::ResolvedNames};
 
 /// A node with a service and checks on it, registered in one step (Consul's `/v1/catalog/register`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +28,9 @@ pub struct Registration {
     /// The last word of the node's agent. It is stored, since gossip is lost when all agents stop.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop: Option<StopNotice>,
+    /// Replaces [`Node::resolved_names`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resolved_names: Option<Box<ResolvedNames>>,
 }
 
 /// A change of [`CatalogState::announced_stop`](crate::CatalogState::announced_stop).
@@ -44,6 +47,8 @@ impl Registration {
     pub const KEEPS_SESSIONS_SINCE: u32 = 6;
     /// The generation of commands that has [`Registration::stop`].
     pub const STOPS_SINCE: u32 = 7;
+    /// The generation of commands that has [`Registration::resolved_names`].
+    pub const RESOLVED_NAMES_SINCE: u32 = 9;
 
     /// Whether the registration leaves `node` as it is, to the letter. Without an id the node keeps its own.
     pub(super) fn leaves_unchanged(&self, node: &Node) -> bool {

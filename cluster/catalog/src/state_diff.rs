@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 use imbl::HashMap;
 use usher_model::FoldedName;
 
-use super::state::CatalogState;
+use super::{entry::NodeEntry, state::CatalogState};
 
 /// Folded names of entries that differ between two states: added, changed or removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +33,11 @@ impl CatalogState {
     /// Folded names of all nodes.
     pub fn folded_node_names(&self) -> impl Iterator<Item = FoldedName> {
         self.nodes.keys().cloned()
+    }
+
+    /// All nodes that it holds, in no particular order.
+    pub fn node_entries(&self) -> impl Iterator<Item = &Arc<NodeEntry>> {
+        self.nodes.values()
     }
 
     /// Addresses of all nodes and instances, possibly with duplicates.

@@ -60,7 +60,7 @@ impl OwnNode {
     /// The node without indexes.
     pub(crate) fn to_node(&self) -> Node {
         let Self { name, id, address, datacenter, tagged_addresses, meta, .. } = self.clone();
-        Node { id, name, address, datacenter, tagged_addresses, meta, create_index: 0, modify_index: 0 }
+        Node { id, name, address, datacenter, tagged_addresses, meta, ..Node::default() }
     }
 
     /// Whether the catalog's entry has the same attributes.

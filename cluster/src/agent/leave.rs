@@ -53,11 +53,7 @@ async fn record_stop(inner: &Inner, grace: Duration) -> bool {
         stop: Some(StopNotice::Announced(grace)),
         ..Registration::default()
     };
-    // Only servers have the secret with which they write in their own right.
-    let forwarder = match node.options.server {
-        true => inner.role.forwarder(),
-        false => inner.role.forwarder().on_behalf(node.acl_resolver.agent_tokens().agent_token().reveal()),
-    };
+    let forwarder = inner.role.node_forwarder();
     let error = match timeout(LEADER_TIME, forwarder.propose(Command::Register(notice))).await {
         Ok(Ok(applied)) => match applied.outcome {
             Ok(_) => return true,

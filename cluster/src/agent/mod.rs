@@ -26,6 +26,7 @@ mod gossip_pools;
 mod identity;
 mod leave;
 mod listen;
+mod node_names;
 mod pool_join;
 mod query_reporting;
 mod registrations;
@@ -61,6 +62,7 @@ pub use self::{
     datacenter::{CommandObserver, Datacenter, PeerChangeError},
     expiry::{ApiNameLister, CertificateLister, EXPIRY_NOTICE},
     gossip_pools::{GossipPools, PoolKeyReport},
+    node_names::HostNameResolver,
     registrations::{Registrations, ReloadableConfig},
     rpc_handler::ServerPort,
     self_check::{CONDITIONS_TAG, published_conditions},

@@ -90,6 +90,17 @@ impl AgentRole {
         LeaderForwarder { role: self.clone(), caller: CommandCaller::Agent, client: None }
     }
 
+    /// Forwards the commands that change this agent's node. Only servers have the secret with which they write in their own
+    /// right; a client agent uses its agent token.
+    pub(crate) fn node_forwarder(&self) -> LeaderForwarder {
+        match self {
+            Self::Server(_) => self.forwarder(),
+            Self::Client(_) => {
+                self.forwarder().on_behalf(self.node().acl_resolver.agent_tokens().agent_token().reveal())
+            }
+        }
+    }
+
     /// Forwards a request of the HTTP API to a server. Waits up to `rpc_hold` for one, or for a leader.
     pub fn forward(&self, request: ApiRequest, to: Destination) -> BoxFuture<'_, Result<ApiResponse, ClusterError>> {
         let leader_only = to == Destination::Leader;

@@ -109,7 +109,7 @@ impl InstanceQuery {
         };
         let list = match (found.take_needed_lookup(), found.failure) {
             (_, Some(failure)) => Err(InstanceListError::Failed(failure)),
-            // External host names, except those of nodes, are resolved when somebody connects.
+            // External host names are resolved when somebody connects.
             (None | Some(AsyncLookup::ResolveNames(_)), None) => {
                 let service = source.service.clone().unwrap_or_default();
                 Ok(InstanceList { service, ..self.list_of(&found, &resolution) })

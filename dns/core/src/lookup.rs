@@ -117,8 +117,6 @@ pub enum AsyncLookup {
     FollowAlias(Vec<u8>),
     /// Resolve the addresses of these names (labels), each with its qtype.
     ResolveNames(Vec<(Vec<u8>, u16)>),
-    /// The same for names of nodes that instances have registered. Without an address, the node's is returned.
-    ResolveNodeNames(Vec<(Vec<u8>, u16)>),
 }
 
 /// A part of a catalog that is not held here.

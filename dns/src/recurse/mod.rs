@@ -32,6 +32,7 @@ pub(crate) mod fuzzing;
 mod inflight;
 mod loop_detection;
 mod loop_probe;
+pub(crate) mod name_resolver;
 mod record_frames;
 pub(crate) mod reply_rewrite;
 pub(crate) mod self_detection;
@@ -208,13 +209,6 @@ impl Recursors {
             .flatten()
             .map(|upstream| upstream.address)
             .collect()
-    }
-
-    /// Whether a query for a name (labels) can only be expected to time out or fail.
-    pub(crate) fn are_silent_for(&self, name: &[u8]) -> bool {
-        let Some(domain) = self.inner.domain_of(name) else { return false };
-        let mut upstreams = self.inner.upstreams.iter().filter(|upstream| upstream.domain == domain.name);
-        upstreams.all(|upstream| upstream.health.lock().has_stopped_replying())
     }
 
     /// Whether the policy has the same settings for recursors.

@@ -70,11 +70,6 @@ impl UpstreamHealth {
         }
     }
 
-    /// Whether several queries in a row have timed out or failed.
-    pub(super) fn has_stopped_replying(&self) -> bool {
-        self.failures >= MAX_SILENT
-    }
-
     /// Whether the recursor is to be tried last. After [`LAST`] this is false once, for one query, and true again until
     /// that query has a result.
     pub(super) fn is_demoted(&mut self, now: Instant) -> bool {

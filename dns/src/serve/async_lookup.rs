@@ -29,7 +29,6 @@ use usher_dns_core::{
 
 use super::{
     answer_snapshot::LookupProgress,
-    node_names::MAX_GLUE_WAIT,
     pipeline::{ClientQuery, cut_off_failure, publish_all_counts},
     server_state::DnsServerState,
     signed_request::VerifiedRequest,
@@ -46,6 +45,8 @@ const MAX_NAMES: usize = 32;
 const MAX_ROUNDS: usize = 24;
 /// Maximum number of these that resolve external names.
 const MAX_NAME_ROUNDS: usize = 4;
+/// Maximum wait for the addresses of SRV targets, which clients can look up themselves. A nearby resolver responds in it.
+const MAX_GLUE_WAIT: Duration = Duration::from_millis(50);
 
 /// Does the lookup, for which the caller has a permit. Returns the response, which is empty if there is to be none.
 pub(super) async fn run(query: ClientQuery<'_>, lookup: AsyncLookup) -> Vec<u8> {
@@ -108,8 +109,6 @@ pub(super) struct LookupRounds<'q> {
     progress: LookupProgress,
     resolved_names: HashSet<(Vec<u8>, u16)>,
     name_rounds: usize,
-    /// Whether the addresses of SRV targets are the result, and no addition to it.
-    needs_targets: bool,
     /// Whether the servers of the agent's own datacenter have failed to send something.
     has_failed: bool,
     /// Keeps the subscriptions alive until the request is answered.
@@ -129,7 +128,6 @@ impl<'q> LookupRounds<'q> {
             progress: LookupProgress::default(),
             resolved_names: HashSet::new(),
             name_rounds: 0,
-            needs_targets: false,
             has_failed: false,
             subscriptions: Vec::new(),
             needs_permit: false,
@@ -140,11 +138,6 @@ impl<'q> LookupRounds<'q> {
     /// For a query of the agent itself, which takes a permit if it has to wait.
     pub(super) fn internal(query: ClientQuery<'q>) -> Self {
         Self { needs_permit: true, ..Self::new(query) }
-    }
-
-    /// The same for a list of instances to connect to.
-    pub(super) fn for_instances(query: ClientQuery<'q>) -> Self {
-        Self { needs_targets: true, ..Self::internal(query) }
     }
 
     /// Calls `read` with the current data and the lookup results.
@@ -241,11 +234,10 @@ impl<'q> LookupRounds<'q> {
                 let reply = Box::pin(rounds.reply(None)).await;
                 self.progress.external_names.set_alias_target(AliasTarget::read(&reply).unwrap_or_default());
             }
-            AsyncLookup::ResolveNames(_) | AsyncLookup::ResolveNodeNames(_) if self.name_rounds >= MAX_NAME_ROUNDS => {
+            AsyncLookup::ResolveNames(_) if self.name_rounds >= MAX_NAME_ROUNDS => {
                 self.progress.external_names.set_complete();
             }
-            AsyncLookup::ResolveNames(names) => self.resolve_aliases(names).await,
-            AsyncLookup::ResolveNodeNames(names) => self.resolve_node_names(names).await,
+            AsyncLookup::ResolveNames(names) => self.resolve_names(names).await,
             // The settings have changed since the request was read.
             AsyncLookup::CheckTsig | AsyncLookup::Update | AsyncLookup::AskServer | AsyncLookup::Forward => {
                 return Err(LookupFailure::NO_RECURSOR);
@@ -299,7 +291,7 @@ impl<'q> LookupRounds<'q> {
         read_u16(self.query.packet, skip_name(self.query.packet, HEADER)?)
     }
 
-    async fn resolve_aliases(&mut self, mut names: Vec<(Vec<u8>, u16)>) {
+    async fn resolve_names(&mut self, mut names: Vec<(Vec<u8>, u16)>) {
         names.retain(|name| self.resolved_names.len() < MAX_NAMES && self.resolved_names.insert(name.clone()));
         let is_glue =
             self.qtype() == Some(rtype::SRV) && self.with_context(|context| context.config.policy.is_rfc_mode());
@@ -324,20 +316,6 @@ impl<'q> LookupRounds<'q> {
                 Ok((code, records)) => external_names.add_with_rcode(&name, qtype, code, records),
                 Err(_) if is_glue => external_names.set_complete(),
                 Err(_) => external_names.add_with_rcode(&name, qtype, rcode::SERVFAIL, Vec::new()),
-            }
-        }
-    }
-
-    async fn resolve_node_names(&mut self, names: Vec<(Vec<u8>, u16)>) {
-        let is_glue = !self.needs_targets && !matches!(self.qtype(), Some(rtype::A | rtype::AAAA | rtype::ANY));
-        let state = self.query.state;
-        let lookups =
-            names.iter().map(|question| state.node_names.resolve(resolvers_of(state, &question.0), question, is_glue));
-        self.name_rounds += 1;
-        for ((name, qtype), found) in names.iter().zip(join_all(lookups).await) {
-            match found {
-                Some(records) => self.progress.external_names.add(name, *qtype, records),
-                None => self.progress.external_names.set_complete(),
             }
         }
     }

@@ -116,7 +116,7 @@ pub(super) async fn find_instances(
             Err(InstanceListError::NeedsLookup(lookup)) => Err(lookup),
         }
     };
-    let mut rounds = LookupRounds::for_instances(ClientQuery { state, packet: query.packet(), client: &client });
+    let mut rounds = LookupRounds::internal(ClientQuery { state, packet: query.packet(), client: &client });
     let list = rounds.until_complete(None, attempt).await.flatten();
     if let Ok(list) = &list {
         state.query_stats.add_use(query.name(), !list.instances.is_empty(), state.snapshot().context().now);

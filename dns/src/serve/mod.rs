@@ -26,7 +26,6 @@ mod failover_prefetch;
 mod handle;
 mod handover;
 mod instance_follower;
-mod node_names;
 mod notify;
 mod pipeline;
 mod query_log;

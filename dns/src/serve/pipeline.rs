@@ -41,14 +41,6 @@ pub(super) struct PendingLookup {
     pub(super) permit: OwnedSemaphorePermit,
 }
 
-/// Whether host names alone are an answer without the lookup.
-fn is_optional(lookup: &AsyncLookup, context: &AnswerContext<'_>) -> bool {
-    match lookup {
-        AsyncLookup::ResolveNames(_) => !context.config.has_recursors(),
-        lookup => matches!(lookup, AsyncLookup::ResolveNodeNames(_)),
-    }
-}
-
 impl ClientQuery<'_> {
     /// Writes the response into `reply`, unless there is to be none or the request has to wait. Requests that need not wait
     /// take no permit, so they are answered even while slow lookups hold all of them.
@@ -64,7 +56,8 @@ impl ClientQuery<'_> {
             Some(source) => source,
             None => match self.state.permit_for(&lookup) {
                 Some(permit) => return Some(PendingLookup { lookup, permit }),
-                None if is_optional(&lookup, context) => {
+                // The host's resolvers only add to an answer.
+                None if matches!(lookup, AsyncLookup::ResolveNames(_)) && !context.config.has_recursors() => {
                     let mut external_names = ExternalNames::default();
                     external_names.set_complete();
                     let context = AnswerContext { external_names: &external_names, ..*context };

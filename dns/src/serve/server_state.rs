@@ -36,7 +36,6 @@ use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 
 use super::{
     answer_snapshot::{AclSnapshot, AnswerSnapshot, LookupProgress},
-    node_names::NodeNames,
     query_log::QueryLog,
     remote_datacenter::RemoteSources,
     secondaries::{SecondaryTable, has_version},
@@ -83,7 +82,6 @@ pub(crate) struct DnsServerState {
     recursors: ArcSwap<Recursors>,
     /// This host's own resolvers, for host names in the catalog without a recursor.
     host_resolvers: ArcSwap<Recursors>,
-    pub(super) node_names: NodeNames,
     listening: Vec<SocketAddr>,
     /// The secret of cookies if none is configured: random for each process.
     cookie_secret: [u8; 16],
@@ -151,7 +149,6 @@ impl DnsServerState {
             listening: listening.to_vec(),
             cookie_secret,
             runtime,
-            node_names: NodeNames::default(),
             no_progress: LookupProgress::default(),
             lookup_responder: Responder::new(0).into(),
             server_lookups: Arc::new(Semaphore::new(MAX_LOOKUPS as usize)),
@@ -355,10 +352,7 @@ impl DnsServerState {
     /// nor dead recursors those of the catalog.
     pub(crate) fn permit_for(&self, lookup: &AsyncLookup) -> Option<OwnedSemaphorePermit> {
         let permits = match lookup {
-            AsyncLookup::Forward
-            | AsyncLookup::FollowAlias(_)
-            | AsyncLookup::ResolveNames(_)
-            | AsyncLookup::ResolveNodeNames(_) => &self.recursor_lookups,
+            AsyncLookup::Forward | AsyncLookup::FollowAlias(_) | AsyncLookup::ResolveNames(_) => &self.recursor_lookups,
             AsyncLookup::Subscribe(_)
             | AsyncLookup::DiscoverDatacenters
             | AsyncLookup::AskServer

@@ -202,53 +202,14 @@ fn minimal_any_returns_the_alias() {
 }
 
 #[test]
-fn without_resolvers_the_name_of_a_node_stands_for_its_address() {
-    let with_instances = |compat| {
-        let mut fixture = DnsFixture::new(DnsPolicy { compat, ..DnsPolicy::default() });
-        fixture.add("app1", "10.0.0.1", service("one", "app1", 80));
-        for (number, address) in [(1, "APP1.corp."), (2, "app2"), (3, "10.0.0.3"), (4, "app4.elsewhere")] {
-            fixture.add(&format!("app{number}.corp"), &format!("10.0.0.{number}"), service("web", address, 80));
-        }
-        fixture
-    };
-    let fixture = with_instances(CompatMode::Rfc);
-    let (_, reply) = fixture.message("web.service.consul A edns=1232");
-    let mut addresses: Vec<_> = reply.answers.iter().map(|record| record.data.to_string()).collect();
-    addresses.sort();
-    assert_eq!(addresses, ["10.0.0.1", "10.0.0.2", "10.0.0.3"]);
-    let reply = fixture.ask("one.service.consul SRV");
-    assert!(reply.contains("SRV 1 1 80 app1.\n") && reply.contains("app1. 0 A 10.0.0.1"), "{reply}");
-    assert!(!fixture.ask("one.service.consul AAAA").contains("CNAME"));
-    let reply = with_instances(CompatMode::Consul).ask("one.service.consul A");
-    assert!(reply.contains("CNAME app1.") && !reply.contains("10.0.0.1"), "{reply}");
-}
-
-#[test]
 fn instances_at_their_nodes_names_share_the_answers_with_other_names() {
     let mut fixture = fixture(CompatMode::Rfc);
     fixture.add("app1", "10.0.0.7", service("web", "app1", 80));
     fixture.add("app2", "10.0.0.8", service("web", "good.example.com", 80));
-    for qtype in [rtype::A, rtype::AAAA] {
-        fixture.external_names.add_with_rcode(&encoded_name("app1").unwrap(), qtype, rcode::NXDOMAIN, Vec::new());
-    }
     let (packet, transport) = query("web.service.consul A");
     let replies = (0..200).map(|seed| Message::from_vec(&fixture.packet(seed, &packet, transport).1).unwrap());
     let first: Vec<String> = replies.map(|reply| reply.answers[0].data.to_string()).collect();
     for address in ["10.0.0.7", "192.0.2.80"] {
         assert!(first.iter().filter(|it| *it == address).count() > 70, "{address}");
     }
-}
-
-#[test]
-fn an_address_of_a_nodes_name_in_either_family_rules_out_the_nodes_own() {
-    let mut fixture = fixture(CompatMode::Rfc);
-    fixture.add("app1", "10.0.0.7", service("web", "app1", 80));
-    let owner = encoded_name("app1").unwrap();
-    let record =
-        ExternalRecord { owner: owner.clone(), ttl: 5, data: ExternalData::Aaaa("2001:db8::7".parse().unwrap()) };
-    fixture.external_names.add(&owner, rtype::A, Vec::new());
-    fixture.external_names.add(&owner, rtype::AAAA, vec![record]);
-    assert!(fixture.message("web.service.consul A").1.answers.is_empty());
-    let reply = fixture.ask("web.service.consul AAAA");
-    assert!(reply.contains("web.service.consul. 5 AAAA 2001:db8::7"), "{reply}");
 }

@@ -24,6 +24,7 @@ mod fitting;
 mod hostile;
 mod identities;
 mod large_sets;
+mod node_names;
 mod outages;
 mod parts;
 mod queries;

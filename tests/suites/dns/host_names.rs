@@ -1,15 +1,12 @@
 //! Registered host names, and the resolvers that find their addresses.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
-
 use hickory_proto::{
     op::{Message, ResponseCode},
-    rr::{RData, Record, RecordType},
+    rr::Record,
 };
 use serde_json::{Value, json};
+#[cfg(target_os = "linux")]
+use usher_tests::cluster::{HostRole, TestCluster};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     backends::dns::DnsBackend,
@@ -69,27 +66,39 @@ fn addresses(records: &[Record]) -> Vec<String> {
     addresses
 }
 
+fn wait_for_addresses(agent: &TestAgent, expected: &[&str]) {
+    eventually("the addresses of web", || {
+        let found = addresses(&ask_with_edns(agent, "web.service.consul A").answers);
+        if found == expected { Ok(()) } else { Err(found) }
+    });
+}
+
+fn srv_addresses(agent: &TestAgent) -> Vec<String> {
+    addresses(&ask_with_edns(agent, "web.service.consul SRV").additionals)
+}
+
+fn ask_with_edns(agent: &TestAgent, question: &str) -> Message {
+    dns::ask_with(agent.ports.dns, question, &QuestionOptions { edns: Some(1232), ..Default::default() }).unwrap()
+}
+
 #[test]
 fn the_name_of_a_node_has_the_nodes_address_only_if_dns_has_no_usable_one() {
     let resolver = DnsBackend::start();
     resolver.set("known.example.", &[[192, 0, 2, 1].into()]);
     resolver.set("loopback.example.", &[[127, 0, 1, 1].into()]);
-    let expected = ["10.0.0.2", "10.0.0.3", "192.0.2.1"];
-    for settings in settings_with(&resolver, "2s") {
+    // Another datacenter may have a host with this short name.
+    resolver.set("app1.", &[[192, 0, 2, 99].into()]);
+    let expected = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "192.0.2.1"];
+    for settings in settings_with(&resolver, "1m") {
         let agent = AgentBuilder::dev().config(settings).start();
-        for (node, number) in ["known.example", "loopback.example", "unknown"].into_iter().zip(1..) {
+        for (node, number) in ["app1", "loopback.example", "unknown.example", "known.example"].into_iter().zip(1..) {
             register_at_node_name(&agent, node, &format!("10.0.0.{number}"));
         }
-        assert_eq!(addresses(&agent.dns("web.service.consul A").answers), expected);
-        eventually("the targets have their addresses", || {
-            let options = QuestionOptions { edns: Some(1232), ..Default::default() };
-            let found =
-                addresses(&dns::ask_with(agent.ports.dns, "web.service.consul SRV", &options).unwrap().additionals);
-            if found == expected { Ok(()) } else { Err(found) }
-        });
+        wait_for_addresses(&agent, &expected);
+        assert_eq!(srv_addresses(&agent), expected);
         let for_forwards = agent.get("/v1/agent/dns/instances?name=web").text();
         assert!(
-            expected.iter().all(|it| for_forwards.contains(it)) && !for_forwards.contains("10.0.0.1"),
+            expected.iter().all(|it| for_forwards.contains(it)) && !for_forwards.contains("10.0.0.4"),
             "{for_forwards}"
         );
         let explained = agent.cli(&["dns", "explain", "web.service.consul"]).out();
@@ -101,83 +110,66 @@ fn the_name_of_a_node_has_the_nodes_address_only_if_dns_has_no_usable_one() {
 }
 
 #[test]
+fn answers_for_the_names_of_nodes_need_no_resolver() {
+    let resolver = DnsBackend::scripted(|_| None);
+    for settings in settings_with(&resolver, "1m") {
+        let agent = AgentBuilder::dev().config(settings).start();
+        register_at_node_name(&agent, "app1.example", "10.0.0.1");
+        register_at_node_name(&agent, "app2", "10.0.0.2");
+        assert_eq!(addresses(&agent.dns("web.service.consul A").answers), ["10.0.0.1", "10.0.0.2"]);
+        assert_eq!(srv_addresses(&agent), ["10.0.0.1", "10.0.0.2"]);
+    }
+}
+
+#[test]
 fn srv_answers_neither_wait_for_a_silent_resolver_nor_guess_addresses() {
     let resolver = DnsBackend::scripted(|_| None);
     for settings in settings_with(&resolver, "1m") {
         let agent = AgentBuilder::dev().config(settings).start();
-        register_at_node_name(&agent, "app1.example", "10.0.0.1");
         agent.put_ok("/v1/agent/service/register", &json!({"Name": "db", "Address": "db.example", "Port": 80}));
-        for service in ["db", "web"] {
-            let reply = agent.dns(&format!("{service}.service.consul SRV"));
-            assert_eq!((reply.answers.len(), addresses(&reply.additionals)), (1, Vec::new()));
-        }
+        let reply = agent.dns("db.service.consul SRV");
+        assert_eq!((reply.answers.len(), addresses(&reply.additionals)), (1, Vec::new()));
     }
 }
 
 #[test]
-fn the_name_of_a_node_has_the_nodes_address_if_its_lookup_fails() {
-    let resolver = DnsBackend::scripted(|_| None);
-    for settings in settings_with(&resolver, "100ms") {
-        let agent = AgentBuilder::dev().config(settings).start();
-        register_at_node_name(&agent, "app1.example", "10.0.0.1");
-        assert_eq!(addresses(&agent.dns("web.service.consul A").answers), ["10.0.0.1"]);
-    }
-}
-
-/// A resolver with the address 192.0.2.1 for every name, which responds until the flag is set.
-fn resolver_with_switch(ttl: u32) -> (DnsBackend, Arc<AtomicBool>) {
-    let is_silent = Arc::new(AtomicBool::new(false));
-    let switch = is_silent.clone();
-    let resolver = DnsBackend::scripted(move |query| {
-        let query = Message::from_vec(&query.packet).ok().filter(|_| !is_silent.load(Ordering::Relaxed))?;
-        let mut reply = Message::response(query.metadata.id, query.metadata.op_code);
-        let question = query.queries.first()?;
-        if question.query_type() == RecordType::A {
-            let address = RData::A(std::net::Ipv4Addr::new(192, 0, 2, 1).into());
-            reply.add_answer(Record::from_rdata(question.name().clone(), ttl, address));
-        }
-        reply.add_query(question.clone()).to_vec().ok()
+fn the_name_of_a_node_keeps_its_address_across_a_restart_and_follows_the_resolver() {
+    let [resolver, later] = [1, 2].map(|host| {
+        let resolver = DnsBackend::start();
+        resolver.set("app1.example.", &[[192, 0, 2, host].into()]);
+        resolver
     });
-    (resolver, switch)
-}
-
-#[test]
-fn the_name_of_a_node_keeps_its_addresses_while_the_resolver_is_silent() {
-    let (resolver, is_silent) = resolver_with_switch(0);
-    let [settings, _] = settings_with(&resolver, "1s");
-    let agent = AgentBuilder::dev().config(settings).start();
+    let data = tempfile::tempdir().unwrap();
+    let start = |resolver: &DnsBackend| {
+        let [settings, _] = settings_with(resolver, "1m");
+        AgentBuilder::server(data.path()).config(settings).start()
+    };
+    let mut agent = start(&resolver);
     register_at_node_name(&agent, "app1.example", "10.0.0.1");
-    let answer = || addresses(&agent.dns("web.service.consul A").answers);
-    eventually("the name's address", || Some(answer()).filter(|found| *found == ["192.0.2.1"]).ok_or(()));
-    is_silent.store(true, Ordering::Relaxed);
-    for _ in 0..2 {
-        assert_eq!(answer(), ["192.0.2.1"]);
-        assert!(!addresses(&agent.dns("web.service.consul SRV").additionals).contains(&"10.0.0.1".to_owned()));
-    }
+    wait_for_addresses(&agent, &["192.0.2.1"]);
+    agent.kill();
+
+    let silent = DnsBackend::scripted(|_| None);
+    let mut agent = start(&silent);
+    eventually("a lookup", || if silent.udp().count() > 0 { Ok(()) } else { Err("none") });
+    wait_for_addresses(&agent, &["192.0.2.1"]);
+    agent.kill();
+
+    wait_for_addresses(&start(&later), &["192.0.2.2"]);
 }
 
+/// Only the instance's host has a resolver, and only its agent token may write its node.
 #[test]
-fn an_address_of_a_nodes_name_has_the_shorter_of_both_ttls() {
-    for (of_service, of_name, expected) in [("10s", 3600, 10..=10), ("1h", 600, 1..=600)] {
-        let (resolver, _) = resolver_with_switch(of_name);
-        let [settings, _] = settings_with(&resolver, "1m");
-        let ttl = json!({"dns_config": {"service_ttl": {"*": of_service}}});
-        let agent = AgentBuilder::dev().config(settings).config(ttl).start();
-        register_at_node_name(&agent, "app1.example", "10.0.0.1");
-        let record = eventually("the name's address", || {
-            let answers = agent.dns("web.service.consul A").answers;
-            if addresses(&answers) == ["192.0.2.1"] { Ok(answers[0].clone()) } else { Err(answers) }
-        });
-        assert!(expected.contains(&record.ttl), "{record}");
-    }
-}
-
-#[test]
-fn a_single_label_has_its_nodes_address_in_srv_answers_while_its_lookup_is_pending() {
-    let resolver = DnsBackend::scripted(|_| None);
-    for settings in settings_with(&resolver, "1m") {
-        let agent = AgentBuilder::dev().config(settings).start();
-        register_at_node_name(&agent, "app1", "10.0.0.1");
-        assert_eq!(addresses(&agent.dns("web.service.consul SRV").additionals), ["10.0.0.1"]);
-    }
+#[cfg(target_os = "linux")]
+fn every_agent_returns_the_address_that_the_nodes_agent_has_found() {
+    const ROOT: &str = "11111111-1111-4111-8111-111111111111";
+    let resolver = DnsBackend::start();
+    resolver.set("app1.example.", &[[192, 0, 2, 1].into()]);
+    let tokens = json!({"initial_management": ROOT, "agent": ROOT, "dns": ROOT});
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
+    let mut cluster = TestCluster::loopback().with(json!({"acl": acl})).servers(1).clients(1);
+    let host = cluster.add("app1.example", HostRole::Client, json!({"recursors": [resolver.udp().address()]}));
+    let service = json!({"Name": "web", "Address": "app1.example", "Port": 80});
+    eventually("the registration", || host.try_put(&format!("/v1/agent/service/register?token={ROOT}"), &service));
+    cluster.wait_for_answer_everywhere("web.service.consul A", &["192.0.2.1"]);
 }

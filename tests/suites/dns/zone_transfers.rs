@@ -10,6 +10,7 @@ use std::{
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
+    backends::dns::DnsBackend,
     http::Request,
     poll::eventually,
     ports::free_port,
@@ -42,6 +43,21 @@ fn a_server_whose_name_has_a_domain_has_a_zone() {
         let agent = primary(json!({"node_name": node}));
         let zone = zone_with(&agent, &format!("consul. 0 IN NS {server}"));
         assert!(zone.contains(&format!("{server} 0 IN A 127.0.0.1")), "{zone:?}");
+    }
+}
+
+#[test]
+#[ignore = "needs dig"]
+fn a_zone_has_every_instance_at_the_name_of_its_node() {
+    let resolver = DnsBackend::start();
+    resolver.set("app1.example.", &[[192, 0, 2, 1].into()]);
+    let agent = primary(json!({"recursors": [resolver.udp().address()]}));
+    for (node, address) in [("app2.example", "10.0.0.2"), ("app3", "10.0.0.3"), ("app1.example", "10.0.0.1")] {
+        register(&agent, node, address, &json!({"Service": "web", "Address": node}));
+    }
+    let zone = zone_with(&agent, "web.service.consul. 0 IN A 192.0.2.1");
+    for address in ["10.0.0.2", "10.0.0.3"] {
+        assert!(zone.contains(&format!("web.service.consul. 0 IN A {address}")), "{zone:?}");
     }
 }
 

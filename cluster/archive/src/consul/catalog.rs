@@ -28,6 +28,7 @@ pub(super) fn node(fields: &RecordFields<'_>, index: u64) -> SnapshotRecord {
         datacenter: fields.text("Datacenter"),
         tagged_addresses: fields.pairs("TaggedAddresses"),
         meta: fields.pairs("NodeMeta"),
+        resolved_names: None,
         create_index: fields.number("CreateIndex"),
         modify_index: fields.number("ModifyIndex"),
     };

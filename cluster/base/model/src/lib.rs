@@ -18,17 +18,21 @@ pub mod limits;
 pub mod msgpack;
 pub mod name;
 mod name_keyword;
+pub mod node_name;
 pub mod permission;
 pub mod registrar;
 pub mod service;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    hash::{Hash, Hasher},
+    sync::Arc,
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
-use self::check::CheckDefinition;
-use std::time::Duration;
-
+use self::{check::CheckDefinition, node_name::ResolvedNames};
 pub use self::{
     check::HealthStatus,
     name::{AnyCase, CheckId, FoldedName, NodeId, NodeName, PreparedQueryName, ServiceId, ServiceName, fold_case},
@@ -77,8 +81,7 @@ pub fn is_maintenance(check_id: &str) -> bool {
 }
 
 /// A host that runs services.
-#[derive(Clone, Debug, Default, Eq, Hash, Serialize, Deserialize)]
-#[allow(clippy::derived_hash_with_manual_eq, reason = "equality only adds the case of names")]
+#[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Node {
     /// The agent's UUID, or empty for a node that was registered without one.
@@ -92,6 +95,9 @@ pub struct Node {
     pub tagged_addresses: BTreeMap<String, String>,
     /// User-defined metadata.
     pub meta: BTreeMap<String, String>,
+    /// The addresses that DNS has for its name. They are dropped when its own address changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resolved_names: Option<Box<ResolvedNames>>,
     pub create_index: u64,
     /// The Raft index that last changed the node.
     pub modify_index: u64,
@@ -100,15 +106,29 @@ pub struct Node {
 /// Compares names with their case.
 impl PartialEq for Node {
     fn eq(&self, other: &Self) -> bool {
-        let Self { id, name, address, datacenter, tagged_addresses, meta, create_index, modify_index } = self;
+        let Self { id, name, address, datacenter, tagged_addresses, meta, resolved_names, create_index, modify_index } =
+            self;
         id.is_spelled(&other.id)
             && name.is_spelled(&other.name)
             && *address == other.address
             && *datacenter == other.datacenter
             && *tagged_addresses == other.tagged_addresses
             && *meta == other.meta
+            && *resolved_names == other.resolved_names
             && *create_index == other.create_index
             && *modify_index == other.modify_index
+    }
+}
+
+/// A field that is not set adds nothing, so that agents without that field get the same digest of a service.
+impl Hash for Node {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        let Self { id, name, address, datacenter, tagged_addresses, meta, resolved_names, create_index, modify_index } =
+            self;
+        (id, name, address, datacenter, tagged_addresses, meta, create_index, modify_index).hash(hasher);
+        if let Some(names) = resolved_names {
+            names.hash(hasher);
+        }
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use usher_model::{Check, FoldedName, HealthStatus, Node, Service, ServiceId, ServiceName};
+use usher_model::{Check, FoldedName, HealthStatus, Node, Service, ServiceId, ServiceName, node_name::ResolvedNames};
 
 use super::{node_coordinates, session};
 use crate::{
@@ -58,7 +58,9 @@ impl<'a> NodeWriter<'a> {
     /// Adds or replaces the node. Its instances and checks stay.
     pub(super) fn put_node(&mut self, registration: Registration, create_index: Option<u64>) {
         let old = self.state.nodes.get(&self.node).map(|entry| entry.node.clone());
+        let unmoved = old.as_ref().filter(|old| old.address == registration.address);
         let mut node = Node {
+            resolved_names: unmoved.and_then(|old| old.resolved_names.clone()),
             id: registration.node_id,
             name: registration.node,
             address: registration.address,
@@ -97,6 +99,18 @@ impl<'a> NodeWriter<'a> {
             self.state.node_tombstones.remove(&self.node);
             self.changes.add(Topic::NodeChecks(self.node.clone()));
         }
+        self.touch_node_list();
+        self.touch_node();
+        self.rebuild = RebuildSet::All;
+    }
+
+    /// Replaces the addresses that DNS has for the node's name.
+    pub(super) fn put_resolved_names(&mut self, names: ResolvedNames) {
+        let Some(entry) = self.state.nodes.get_mut(&self.node) else { return };
+        let entry = NodeEntry::make_mut(entry);
+        let resolved_names = (names != ResolvedNames::default()).then(|| Box::new(names));
+        entry.node = Arc::new(Node { resolved_names, modify_index: self.index, ..Node::clone(&entry.node) });
+        entry.index = self.index;
         self.touch_node_list();
         self.touch_node();
         self.rebuild = RebuildSet::All;

@@ -21,6 +21,7 @@ pub(crate) fn register(
     let service = registration.service.take();
     let checks = std::mem::take(&mut registration.checks);
     let stop = registration.stop;
+    let resolved_names = registration.resolved_names.take();
     let mut writer = NodeWriter::new(state, index, changes, registration.node.folded());
     writer.keeps_sessions = registration.keeps_sessions;
     match action {
@@ -33,6 +34,9 @@ pub(crate) fn register(
     }
     if let Some(stop) = stop {
         writer.put_stop(stop);
+    }
+    if let Some(names) = resolved_names {
+        writer.put_resolved_names(*names);
     }
     if let Some(service) = service {
         writer.put_service(service);

@@ -87,6 +87,7 @@ impl ReferenceCatalog {
             datacenter: registration.datacenter.clone(),
             tagged_addresses: registration.tagged_addresses.clone(),
             meta: registration.node_meta.clone(),
+            resolved_names: None,
             create_index: by_name.as_ref().map_or(index, |node| node.create_index),
             modify_index: index,
         };

@@ -15,7 +15,7 @@ use super::{
     node,
     read_scope::ReadScope,
     record_query::{MAX_CHASES, RecordQuery, matches_qtype},
-    rendered::{RenderedNode, node_ips},
+    rendered::RenderedNode,
     response::{Answer, buffered},
 };
 use crate::wire::{
@@ -100,7 +100,7 @@ fn add_ns_host<'a>(
     let name = RecordName::lent(NS_HOST, query.domain.wire());
     let ttl = context.config.node_ttl();
     for_each_server(context, picker, out, |node, _, _, out| {
-        for address in node_ips(node) {
+        for address in node.ip_addresses().iter() {
             if !out.additional.iter().any(|record| record.data.is_address(address)) {
                 out.additional.push(ResourceRecord { owner: name, ttl, data: RecordData::address(address) });
             }
@@ -119,7 +119,7 @@ pub(super) fn answer_ns_host<'a>(
     out: &mut Answer<'a>,
 ) {
     for_each_server(context, picker, out, |node, context, _, out| {
-        for address in node_ips(node).filter(|ip| matches_qtype(*ip, query.qtype, context.config)) {
+        for address in node.ip_addresses().iter().filter(|ip| matches_qtype(*ip, query.qtype, context.config)) {
             let repeated = out.answers.iter().any(|record| record.data.is_address(address));
             if !repeated {
                 let data = RecordData::address(address);

@@ -135,8 +135,12 @@ impl<'a> AnswerContext<'a> {
         self.remote.is_remote.then_some(self.config.policy.datacenter.as_str())
     }
 
-    pub(super) fn address_style(&self) -> AddressStyle {
-        AddressStyle { uses_wan: self.remote.is_remote && self.config.policy.translate_wan_addrs }
+    pub(crate) fn address_style(&self) -> AddressStyle {
+        let policy = &self.config.policy;
+        AddressStyle {
+            uses_wan: self.remote.is_remote && policy.translate_wan_addrs,
+            resolves_node_names: policy.is_rfc_mode(),
+        }
     }
 
     /// The context of the agent's own datacenter.

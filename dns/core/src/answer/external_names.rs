@@ -115,10 +115,6 @@ impl ExternalNames {
         self.is_complete = true;
     }
 
-    pub(super) fn is_complete(&self) -> bool {
-        self.is_complete
-    }
-
     pub fn set_alias_target(&mut self, target: AliasTarget) {
         self.alias_target = Some(target);
     }
@@ -129,33 +125,21 @@ impl ExternalNames {
 
     pub(super) fn get(&self, name: &[u8], qtype: u16) -> Option<(&[ExternalRecord], u8)> {
         let nothing = self.is_complete.then_some((&[][..], rcode::NOERROR));
-        self.answer(name, qtype).map(|answer| (answer.records.as_slice(), answer.rcode)).or(nothing)
-    }
-
-    /// The records of a name that was really looked up.
-    pub(super) fn records(&self, name: &[u8], qtype: u16) -> Option<&[ExternalRecord]> {
-        Some(&self.answer(name, qtype)?.records)
-    }
-
-    fn answer(&self, name: &[u8], qtype: u16) -> Option<&RecursorAnswer> {
-        if self.names.is_empty() { None } else { self.names.get(&(name.to_ascii_lowercase(), qtype)) }
+        if self.names.is_empty() {
+            return nothing;
+        }
+        let answer = self.names.get(&(name.to_ascii_lowercase(), qtype));
+        answer.map(|answer| (answer.records.as_slice(), answer.rcode)).or(nothing)
     }
 }
 
 impl ExternalRecord {
-    pub(super) fn address(&self) -> Option<IpAddr> {
+    pub fn address(&self) -> Option<IpAddr> {
         match self.data {
             ExternalData::A(address) => Some(address.into()),
             ExternalData::Aaaa(address) => Some(address.into()),
             ExternalData::Cname(_) => None,
         }
-    }
-
-    /// Whether it is an address for other hosts. The resolver of a host may have some for its own name that lead nowhere.
-    pub fn is_usable(&self) -> bool {
-        let Some(address) = self.address().map(|address| address.to_canonical()) else { return false };
-        let is_link_local = matches!(address, IpAddr::V6(address) if address.is_unicast_link_local());
-        !address.is_loopback() && !address.is_unspecified() && !is_link_local
     }
 
     pub(super) fn is_loopback(&self) -> bool {

@@ -7,9 +7,9 @@ use super::{
     InstancePicker,
     chase::{self, ChaseResult},
     context::AnswerContext,
-    node_host_name::{HostAddresses, NodeHostName},
+    node_host_name::{NodeHostName, name_form},
     record_query::{MAX_CHASES, RecordQuery, matches_qtype},
-    rendered::{AddressFamily, RenderedAddress, SRV_KEY, SrvRank, low_word, node_ip, node_ips, record_key},
+    rendered::{AddressFamily, RenderedAddress, SRV_KEY, SrvRank, low_word, node_ip, record_key},
     rendered_service::{RenderedInstance, RenderedService},
     response::{Answer, DeadHost},
     selection::{InstanceSelection, SelectedInstance},
@@ -106,61 +106,57 @@ impl<'a> ServiceLookup<'a, '_> {
         if repeats {
             picker.seen.clear();
         }
-        let records_max = [self.records_max, limit].into_iter().filter(|limit| *limit > 0).min().unwrap_or(usize::MAX);
-        if records_max.min(self.drawable).min(self.query.answers_max) >= self.rendered_service.len / 2 {
+        let limits = [self.records_max, limit].into_iter().filter(|limit| *limit > 0);
+        let wanted = limits.fold(self.drawable.min(self.query.answers_max), usize::min);
+        if wanted >= self.rendered_service.len / 2 {
             self.rendered_service.preload_addresses(family);
         }
         let is_rfc_mode = self.context.config.policy.is_rfc_mode();
         let mut first_priority = None;
         // Whether a host name is drawn first, and all further instances have registered names, too.
         let mut is_turn_of_alias = false;
-        let mut external_ttl = None;
         for at in 0.. {
             let Some(DrawnInstance { rendered, rank }) = self.pick(at, picker) else { break };
             // Selections for other types have all priorities.
             if is_rfc_mode && *first_priority.get_or_insert(rank.priority) != rank.priority {
                 break;
             }
-            let mut add = |address, key, out: &mut Answer<'a>| {
-                has_address = true;
-                let is_wanted = out.answers.len() < records_max
-                    && matches_qtype(address, self.query.qtype, self.context.config)
-                    && (!repeats || picker.seen.insert(key));
-                if is_wanted && out.answers.len() >= self.query.answers_max {
-                    out.is_incomplete = true;
-                } else if is_wanted {
-                    let data = RecordData::address(address);
-                    out.answers.push(ResourceRecord { owner: self.query.owner, ttl: self.ttl, data });
-                }
-            };
-            match rendered.address(family) {
+            let (address, key) = match rendered.address(family) {
                 RenderedAddress::Node(address) | RenderedAddress::Other(address) => {
-                    is_turn_of_alias = false;
-                    add(address, rendered.record_keys.get(family as usize).copied().unwrap_or(0), out);
+                    (address, rendered.record_keys.get(family as usize).copied().unwrap_or(0))
                 }
-                RenderedAddress::Invalid => {}
+                RenderedAddress::Invalid => continue,
                 RenderedAddress::HostName(host) => {
                     let host = rendered.rendering.bytes(host);
-                    if let Some(address) = self.address_at_own_name(host, rendered, family) {
-                        is_turn_of_alias = false;
-                        add(address, record_key(address), out);
-                    } else if let Some(addresses) = self.addresses_at_node_name(rendered, out) {
-                        external_ttl = chase::min_ttl(external_ttl, addresses.external_ttl());
-                        addresses.iter().for_each(|address| add(address, record_key(address), out));
-                    } else {
+                    let at_own_name = self.address_at_own_name(host, rendered, family);
+                    let Some(address) = at_own_name.or_else(|| self.loopback_of_named_node(rendered)) else {
                         is_turn_of_alias |= at == 0;
                         alias = alias.or(Some(host));
-                    }
+                        continue;
+                    };
+                    (address, record_key(address))
                 }
+            };
+            has_address = true;
+            is_turn_of_alias = is_turn_of_alias && name_form(&rendered.instance).is_some();
+            if !matches_qtype(address, self.query.qtype, self.context.config) {
+                continue;
             }
-            if out.is_incomplete || out.answers.len() >= records_max {
+            if repeats && !picker.seen.insert(key) {
+                continue;
+            }
+            if out.answers.len() >= self.query.answers_max {
+                out.is_incomplete = true;
                 break;
             }
-        }
-        // All records of an RRset have the same TTL (RFC 2181 5.2).
-        if let Some(max) = external_ttl {
-            out.answers.iter_mut().for_each(|record| record.ttl = record.ttl.min(max));
-            out.external_ttl = chase::min_ttl(out.external_ttl, external_ttl);
+            out.answers.push(ResourceRecord {
+                owner: self.query.owner,
+                ttl: self.ttl,
+                data: RecordData::address(address),
+            });
+            if (limit > 0 && out.answers.len() >= limit) || self.has_enough(out) {
+                break;
+            }
         }
         match alias {
             Some(host) if is_turn_of_alias && is_rfc_mode && self.context.is_for_client && !out.answers.is_empty() => {
@@ -229,7 +225,7 @@ impl<'a> ServiceLookup<'a, '_> {
         for at in 1..MAX_CHASED {
             let Some(drawn) = self.pick(at, picker) else { break };
             let RenderedAddress::HostName(host) = drawn.address(AddressFamily::Any) else { continue };
-            if self.node_host_name(drawn.rendered).is_some() {
+            if self.loopback_of_named_node(drawn.rendered).is_some() {
                 continue;
             }
             let host = drawn.rendered.rendering.bytes(host);
@@ -336,7 +332,8 @@ impl<'a> ServiceLookup<'a, '_> {
                     .rfc_target()
                     .filter(|_| is_rfc_mode)
                     .and_then(|head| RecordName::joined(head, dc_domain));
-                if let Some(target) = rfc_target {
+                let host_target = rendered.rendering.host_target().map(|host| RecordName::lent(host, &[]));
+                if let Some(target) = host_target.or(rfc_target) {
                     self.add_srv_with(rendered, target, with_other(address, rendered.ip_addresses()), out);
                 } else {
                     let srv_target =
@@ -350,16 +347,13 @@ impl<'a> ServiceLookup<'a, '_> {
                 if let Some(address) = self.address_at_own_name(host, *rendered, AddressFamily::Any) {
                     let node = rendered.rendering.node_name().and_then(|head| RecordName::joined(head, dc_domain));
                     let Some(node) = node else { return false };
-                    let node_addresses = node_ips(&rendered.instance.node).filter(|_| is_rfc_mode);
+                    let node_addresses = rendered.instance.node.ip_addresses().iter().filter(|_| is_rfc_mode);
                     self.add_srv_with(rendered, node, with_other(address, node_addresses), out);
                     return false;
                 }
-                // Clients may check certificates for the registered name, so it is the target.
-                let target = RecordName::lent(host, &[]);
-                out.answers.push(self.srv(rendered, target));
-                if let Some(name) = self.node_host_name(*rendered) {
-                    self.add_addresses_of_target(name, out);
-                } else if out.chased_names < MAX_CHASED {
+                let loopback = self.loopback_of_named_node(*rendered);
+                self.add_srv_with(rendered, RecordName::lent(host, &[]), [loopback, None], out);
+                if loopback.is_none() && out.chased_names < MAX_CHASED {
                     out.chased_names += 1;
                     let chased = chase::chase(host, self.query, self.context, picker, out);
                     // After a mere failure the client's own resolver may find the target.
@@ -425,30 +419,8 @@ impl<'a> ServiceLookup<'a, '_> {
         node_ip(&rendered.instance.node, family)
     }
 
-    fn node_host_name(&self, rendered: RenderedInstance<'a>) -> Option<NodeHostName<'a>> {
-        NodeHostName::of(rendered.rendering, self.context, self.query.is_from_this_host())
-    }
-
-    /// The addresses of an instance that has registered the name of its node, if they are known.
-    fn addresses_at_node_name(
-        &self,
-        rendered: RenderedInstance<'a>,
-        out: &mut Answer<'a>,
-    ) -> Option<HostAddresses<'a>> {
-        let name = self.node_host_name(rendered)?;
-        match self.query.qtype {
-            rtype::A | rtype::AAAA | rtype::ANY => name.addresses_for(self.context, out),
-            // Other types only need to know that there is some address.
-            _ => Some(name.node_addresses()),
-        }
-    }
-
-    /// Adds the addresses of an SRV target that is the name of a node, if they are known.
-    fn add_addresses_of_target(&self, name: NodeHostName<'a>, out: &mut Answer<'a>) {
-        let Some(addresses) = name.addresses_for(self.context, out) else { return };
-        let owner = RecordName::lent(name.host, &[]);
-        let ttl = addresses.external_ttl().map_or(self.ttl, |max| max.min(self.ttl));
-        out.additional.extend(addresses.iter().map(|it| ResourceRecord { owner, ttl, data: RecordData::address(it) }));
+    fn loopback_of_named_node(&self, rendered: RenderedInstance<'_>) -> Option<IpAddr> {
+        NodeHostName::loopback_for(&rendered.instance, self.query, self.context)
     }
 
     /// The records that a name leads to, with this service's TTL. In Consul mode clients without EDNS get only a few.

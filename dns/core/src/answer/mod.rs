@@ -98,7 +98,7 @@ pub(crate) use self::{
     instance_labels::matches_label,
     instance_name::SelectedService,
     metadata_records::missing_metadata,
-    node_host_name::{HostAddresses, NodeHostName},
+    node_host_name::NodeHostName,
     rendered::SrvRank,
     rendered_service::RenderedInstance,
     resolve::DatacenterResult,
@@ -251,7 +251,6 @@ fn minimize_any(config: &AnswerConfig, out: &mut Answer<'_>) {
     out.answers.clear();
     out.additional.clear();
     out.unresolved_names.clear();
-    out.unresolved_node_names.clear();
     // The one record is the complete answer, so TC must not be set.
     out.is_incomplete = false;
     if alias_target.is_some() {

@@ -15,9 +15,10 @@ use usher_catalog::{NodeEntry, ReaderCache, ServiceInstance, fail_open::FailOpen
 use usher_model::{
     HealthStatus, LAN_IPV4, LAN_IPV6, Node, Service,
     discoverability::{are_host_labels, parse_address},
+    node_name::AddressPair,
 };
 
-use super::{txt, wan_addresses};
+use super::{node_host_name::NodeHostName, txt, wan_addresses};
 use crate::{
     locality::LocalityId,
     wire::{name::encode_name, rtype},
@@ -54,6 +55,12 @@ impl AddressFamily {
 
     const ALL: [Self; 3] = [Self::V4, Self::V6, Self::Any];
 
+    /// The address of this family, or else the other one.
+    fn select_address(self, AddressPair { v4, v6 }: AddressPair) -> RenderedAddress {
+        let (v4, v6) = (v4.map(IpAddr::V4), v6.map(IpAddr::V6));
+        self.select([v4.or(v6), v6.or(v4), v6.or(v4)]).map_or(RenderedAddress::Invalid, RenderedAddress::Other)
+    }
+
     /// The value for this family.
     fn select<T>(self, [v4, v6, any]: [T; 3]) -> T {
         match self {
@@ -89,8 +96,6 @@ pub(super) enum AddressKind {
     Matching,
     OtherFamily,
     HostName,
-    /// The name of its node, which RFC mode replaces by addresses.
-    NodeName,
 }
 
 /// The priority and the weight of an SRV record.
@@ -114,13 +119,13 @@ pub(crate) struct InstanceTraits {
 }
 
 impl InstanceTraits {
-    fn new(instance: &ServiceInstance, addresses: [RenderedAddress; 3]) -> Self {
+    fn new(instance: &ServiceInstance, addresses: [RenderedAddress; 3], has_node_host_name: bool) -> Self {
         let kind = |family: AddressFamily| match family.select(addresses) {
             RenderedAddress::Node(address) | RenderedAddress::Other(address) => match (family, address) {
                 (AddressFamily::V4, IpAddr::V6(_)) | (AddressFamily::V6, IpAddr::V4(_)) => AddressKind::OtherFamily,
                 _ => AddressKind::Matching,
             },
-            RenderedAddress::HostName(_) if named_node_ip(instance).is_some() => AddressKind::NodeName,
+            RenderedAddress::HostName(_) if has_node_host_name => AddressKind::Matching,
             RenderedAddress::HostName(_) | RenderedAddress::Invalid => AddressKind::HostName,
         };
         let locality = instance.service.locality.as_ref();
@@ -161,6 +166,8 @@ pub(crate) struct InstanceRendering {
     /// The head of its SRV target in RFC mode, if that is another: one with its addresses of both families, or one that is a
     /// host name although the name of its node is not.
     rfc_target: Option<ByteRange>,
+    /// The whole SRV target, if it has registered the name of its node. Clients may check certificates for that name.
+    host_target: Option<ByteRange>,
     /// `<node>.node`, if that is a valid name.
     node_name: Option<ByteRange>,
     /// The TXT records of its node's metadata, which neighbours on one node share.
@@ -181,12 +188,14 @@ pub(crate) struct InstanceRendering {
 
 /// The settings that a rendering depends on.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct AddressStyle {
+pub(crate) struct AddressStyle {
     pub(super) uses_wan: bool,
+    /// Whether an instance that has registered the name of its node has [addresses](NodeHostName).
+    pub(super) resolves_node_names: bool,
 }
 
 /// A rendered entry in each [`AddressStyle`]. Most entries have only one.
-pub(super) struct RenderCache<T>([OnceLock<T>; 2]);
+pub(super) struct RenderCache<T>([[OnceLock<T>; 2]; 2]);
 
 impl<T> Default for RenderCache<T> {
     fn default() -> Self {
@@ -201,7 +210,8 @@ impl<T> RenderCache<T> {
 
     pub(super) fn cell(&self, style: AddressStyle) -> &OnceLock<T> {
         let [lan, wan] = &self.0;
-        if style.uses_wan { wan } else { lan }
+        let [resolved, literal] = if style.uses_wan { wan } else { lan };
+        if style.resolves_node_names { resolved } else { literal }
     }
 }
 
@@ -234,11 +244,19 @@ impl InstanceRendering {
         let bytes = &mut Vec::with_capacity(128);
         let at_wan = style.uses_wan.then(|| wan_addresses::service_at_wan(&instance.service, &instance.node));
         let service = at_wan.as_ref().unwrap_or(&instance.service);
-        let addresses = if service.tagged_addresses.is_empty() && instance.node.tagged_addresses.is_empty() {
+        let mut addresses = if service.tagged_addresses.is_empty() && instance.node.tagged_addresses.is_empty() {
             [render_address(&instance.node, Some(service), AddressFamily::Any, bytes); 3]
         } else {
             AddressFamily::ALL.map(|family| render_address(&instance.node, Some(service), family, bytes))
         };
+        let node_host_name = NodeHostName::of(instance, style);
+        let mut host_target = None;
+        if let (Some(name), RenderedAddress::HostName(host)) = (node_host_name, AddressFamily::Any.select(addresses))
+            && !name.is_loopback()
+        {
+            host_target = Some(host);
+            addresses = AddressFamily::ALL.map(|family| family.select_address(name.addresses));
+        }
         let node_name = render_name_head(bytes, &instance.node.name, "node");
         let [v4, v6, any] = addresses;
         let srv_target = match any {
@@ -291,6 +309,7 @@ impl InstanceRendering {
             addresses,
             srv_target,
             rfc_target,
+            host_target,
             node_name,
             node_txt,
             txt,
@@ -298,7 +317,7 @@ impl InstanceRendering {
             mongodb_txt,
             has_usable_address: matches!(any, RenderedAddress::Node(_) | RenderedAddress::Other(_))
                 || instance.has_usable_address(),
-            traits: InstanceTraits::new(instance, addresses),
+            traits: InstanceTraits::new(instance, addresses, node_host_name.is_some()),
             port: low_word(service.port),
             passing: instance.status == HealthStatus::Passing,
             is_critical: instance.status == HealthStatus::Critical,
@@ -319,6 +338,11 @@ impl InstanceRendering {
     /// The head of its SRV target in RFC mode, if that is another.
     pub(super) fn rfc_target(&self) -> Option<&[u8]> {
         Some(self.bytes(self.rfc_target?))
+    }
+
+    /// Its SRV target, if that is the name of its node as it has registered it.
+    pub(super) fn host_target(&self) -> Option<&[u8]> {
+        Some(self.bytes(self.host_target?))
     }
 
     /// The head of its node's name.
@@ -384,7 +408,7 @@ impl RenderedNode {
     /// The rendered entry, created on first use.
     pub(super) fn of(entry: &NodeEntry, style: AddressStyle) -> Option<&Self> {
         let cache: &RenderCache<Self> = get_or_cache(&entry.reader_cache, RenderCache::default)?;
-        cache.get(style, || {
+        cache.get(AddressStyle { resolves_node_names: true, ..style }, || {
             if style.uses_wan { Self::new(&wan_addresses::node_at_wan(&entry.node)) } else { Self::new(&entry.node) }
         })
     }
@@ -421,21 +445,6 @@ impl RenderedNode {
 /// The node's own IP address of a family. It replaces a service address that is the query's name itself.
 pub(super) fn node_ip(node: &Node, family: AddressFamily) -> Option<IpAddr> {
     parse_ip(node_address(node, family))
-}
-
-/// The node's address, if the instance has registered the node's name, or the first label of that.
-pub(super) fn named_node_ip(ServiceInstance { node, service, .. }: &ServiceInstance) -> Option<IpAddr> {
-    let address = service_address(service, AddressFamily::Any);
-    let name = address.strip_suffix('.').unwrap_or(address);
-    let short_name = node.name.split('.').next().unwrap_or_default();
-    let is_named = name.eq_ignore_ascii_case(&node.name) || name.eq_ignore_ascii_case(short_name);
-    if is_named && address == service.address && parse_ip(name).is_none() { parse_ip(&node.address) } else { None }
-}
-
-/// The node's own IP addresses, at most one of each family.
-pub(super) fn node_ips(node: &Node) -> impl Iterator<Item = IpAddr> {
-    let v4 = node_ip(node, AddressFamily::V4).filter(IpAddr::is_ipv4);
-    v4.into_iter().chain(node_ip(node, AddressFamily::V6).filter(IpAddr::is_ipv6))
 }
 
 pub(super) fn get_or_cache<T: Any + Send + Sync>(cache: &ReaderCache, make: impl FnOnce() -> T) -> Option<&T> {

@@ -16,9 +16,10 @@ use usher_catalog::{InstanceChunk, ServiceEntry};
 use super::{
     instance_labels::InstanceLabels,
     metadata::MetadataRecordCache,
+    node_host_name::name_form,
     rendered::{
         AddressFamily, AddressStyle, InstanceRendering, InstanceTraits, RenderCache, RenderedAddress, get_or_cache,
-        get_or_set, named_node_ip,
+        get_or_set,
     },
     tag_index::TagIndex,
     txt,
@@ -342,7 +343,7 @@ impl RenderedService {
     pub(super) fn metadata_records(&self) -> Option<&MetadataRecordCache> {
         let metas = self.iter().map(|RenderedInstance { index, rendering, .. }| {
             let is_node = matches!(rendering.address(AddressFamily::Any), RenderedAddress::Node(_))
-                || named_node_ip(&rendering.instance).is_some();
+                || name_form(&rendering.instance).is_some();
             (index, &rendering.instance.service.meta, is_node.then_some(&rendering.instance.node.meta))
         });
         get_or_set(&self.metadata_records, || MetadataRecordCache::new(metas))

@@ -85,10 +85,6 @@ pub struct Answer<'a> {
     pub alias_target: Option<Vec<u8>>,
     /// External names (labels) and types that the answer needs and that are not resolved yet.
     pub unresolved_names: Vec<(&'a [u8], u16)>,
-    /// The same for the names of nodes that instances have registered.
-    pub(super) unresolved_node_names: Vec<(&'a [u8], u16)>,
-    /// The number of those names that need a lookup, resolved or not.
-    pub(super) node_names: usize,
     /// The shortest TTL of the external records that the answer was made from.
     pub(super) external_ttl: Option<u32>,
     /// Whether the answer is valid only for the client's subnet.
@@ -132,7 +128,6 @@ impl<'a> Answer<'a> {
         self.is_incomplete = false;
         self.fails_open = false;
         self.chased_names = 0;
-        self.node_names = 0;
     }
 
     /// Notes that the permissions of a token are not held here. They are in the agent's own datacenter.
@@ -141,8 +136,7 @@ impl<'a> Answer<'a> {
     }
 
     /// Notes what the answer for another name lacks.
-    pub(super) fn take_needs_of(&mut self, other: &mut Answer<'a>) {
-        self.unresolved_node_names.append(&mut other.unresolved_node_names);
+    pub(super) fn take_needs_of(&mut self, other: &mut Answer<'_>) {
         other.missing_data.drain(..).for_each(|missing| self.add_missing(missing));
         self.needs_datacenters |= other.needs_datacenters;
     }
@@ -175,11 +169,11 @@ impl<'a> Answer<'a> {
         if self.forward {
             return Some(AsyncLookup::Forward);
         }
-        let owned = |names: &[(&[u8], u16)]| names.iter().map(|(name, qtype)| (name.to_vec(), *qtype)).collect();
-        if !self.unresolved_node_names.is_empty() {
-            return Some(AsyncLookup::ResolveNodeNames(owned(&self.unresolved_node_names)));
+        if self.unresolved_names.is_empty() {
+            return None;
         }
-        (!self.unresolved_names.is_empty()).then(|| AsyncLookup::ResolveNames(owned(&self.unresolved_names)))
+        let names = self.unresolved_names.iter().map(|(name, qtype)| (name.to_vec(), *qtype));
+        Some(AsyncLookup::ResolveNames(names.collect()))
     }
 }
 

@@ -13,8 +13,8 @@ use usher_model::{
 use super::stable_names;
 use crate::{
     answer::{
-        AnswerContext, DatacenterResult, HostAddresses, NodeHostName, RenderedInstance, SelectedService, SrvRank,
-        StableInstances, matches_label,
+        AnswerContext, DatacenterResult, NodeHostName, RenderedInstance, SelectedService, SrvRank, StableInstances,
+        matches_label,
         metadata::describe_errors,
         missing_metadata,
         read_scope::ReadScope,
@@ -132,12 +132,11 @@ impl InstanceExplainer<'_> {
 
     /// The addresses of an instance that has registered the name of its node, as a further clause.
     fn describe_node_name(&self, rendered: RenderedInstance<'_>) -> Option<String> {
-        let context = &self.found.context;
-        let addresses = NodeHostName::of(rendered.rendering, context, true)?.addresses(context)?;
-        let list = addresses.iter().map(|address| address.to_string()).collect::<Vec<_>>().join(", ");
-        Some(match addresses {
-            HostAddresses::Resolved(_) => format!("; its host name resolves to {list}"),
-            HostAddresses::OfNode(_) => format!("; its host name has no usable address, so it has its node's: {list}"),
+        let name = NodeHostName::of(&rendered.instance, self.found.context.address_style())?;
+        let list = name.addresses.iter().map(|address| address.to_string()).collect::<Vec<_>>().join(", ");
+        Some(match name.is_resolved {
+            true => format!("; its host name resolves to {list}"),
+            false => format!("; no other address is known for its host name, so it has its node's: {list}"),
         })
     }
 

@@ -136,7 +136,7 @@ impl FuzzedServer {
         };
         assert!(!context.config.policy.recursors.is_empty(), "{lookup:?} without recursors");
         let mut external_names = ExternalNames::default();
-        if let AsyncLookup::ResolveNames(names) | AsyncLookup::ResolveNodeNames(names) = lookup {
+        if let AsyncLookup::ResolveNames(names) = lookup {
             names.iter().for_each(|(name, qtype)| external_names.add(name, *qtype, resolved_records(name)));
             external_names.set_complete();
             let context = AnswerContext { external_names: &external_names, ..context };

@@ -157,6 +157,7 @@ fn decode_registration(bytes: &[u8]) -> Result<(Registration, Option<String>), B
         checks,
         keeps_sessions: false,
         stop: None,
+        resolved_names: None,
     };
     fields.ignore(&["WriteRequest", "Locality"]);
     fields.finish()?;

@@ -230,6 +230,10 @@ fn commands_need_permission_for_all_they_touch() {
             Command::Register(Registration { service: service("t"), ..registration.clone() }),
             vec!["service s write", "service t write"],
         ),
+        (
+            Command::Register(Registration { resolved_names: Some(Box::default()), ..registration.clone() }),
+            vec!["node n write"],
+        ),
         (Command::Deregister(removal.clone()), vec!["node n write"]),
         (Command::Deregister(Deregistration { service_id: "s".into(), ..removal.clone() }), vec!["service s write"]),
         (Command::Deregister(Deregistration { service_id: "s".into(), ..removal }), vec!["node n write"]),

@@ -56,7 +56,6 @@ pub(crate) enum OmissionReason {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SelectionRules {
     purpose: SelectionPurpose,
-    is_rfc_mode: bool,
     pub(crate) verdict: TrafficVerdict,
     /// Among the instances with a record in the answer. Empty without shares.
     pub(crate) split: TrafficSplit,
@@ -102,7 +101,6 @@ impl SelectionRules {
         };
         self.verdict = TrafficVerdict::new(groups.iter().map(|group| (group.facts(), group.len())), rules);
         self.purpose = inputs.purpose;
-        self.is_rfc_mode = inputs.config.policy.is_rfc_mode();
         self.draws_group = inputs.draws_group && matches!(inputs.purpose, SelectionPurpose::Addresses(_));
         let has_other_family =
             self.in_service(groups).any(|it| self.address_kind(&it.traits) == AddressKind::OtherFamily);
@@ -145,7 +143,8 @@ impl SelectionRules {
         let with =
             |kind| self.in_service(groups).filter(move |it| is_member(it) && self.address_kind(&it.traits) == kind);
         // A name with an address of either family cannot be an alias for the other.
-        let is_alias = !(self.has_other_family && self.is_rfc_mode) && with(AddressKind::Matching).next().is_none();
+        let is_alias = !(self.has_other_family && inputs.config.policy.is_rfc_mode())
+            && with(AddressKind::Matching).next().is_none();
         let address_kind = if is_alias { AddressKind::HostName } else { AddressKind::Matching };
         // No zone preference while failing open: check results then say nothing about a zone's capacity.
         let own_zone =
@@ -243,11 +242,7 @@ impl SelectionRules {
 
     fn address_kind(&self, traits: &InstanceTraits) -> AddressKind {
         match self.purpose {
-            SelectionPurpose::Addresses(family) => match traits.address_kind(family) {
-                AddressKind::NodeName if self.is_rfc_mode => AddressKind::Matching,
-                AddressKind::NodeName => AddressKind::HostName,
-                kind => kind,
-            },
+            SelectionPurpose::Addresses(family) => traits.address_kind(family),
             SelectionPurpose::Metadata | SelectionPurpose::Listing => AddressKind::Matching,
         }
     }
