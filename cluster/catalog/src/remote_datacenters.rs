@@ -35,7 +35,7 @@ pub struct PinnedState {
     _pin: SubscriptionPin,
 }
 
-/// The partial catalog of another datacenter, and the source of what it lacks.
+/// The partial catalog of another datacenter or of the leader, and the source of what it lacks.
 #[derive(Clone)]
 pub struct RemoteCatalog {
     pub catalog: Arc<Catalog>,

@@ -267,8 +267,9 @@ impl<'q> LookupRounds<'q> {
                 }
             }
         }
-        // This host's own knowledge may answer by now.
-        let may_retry = self.query.state.catalog().staleness().is_some() && !self.has_failed;
+        // This host's own knowledge may answer by now, or the catalog of a server that has caught up.
+        let catalog = self.query.state.catalog();
+        let may_retry = (catalog.staleness().is_some() || catalog.load().is_complete()) && !self.has_failed;
         self.has_failed |= has_own_failed;
         if has_own_failed && !may_retry {
             return Err(self.cut_off_failure().unwrap_or(LookupFailure::NO_SERVER_REACHABLE));
@@ -279,7 +280,8 @@ impl<'q> LookupRounds<'q> {
     fn source_of(&self, datacenter: Option<&str>) -> Option<Arc<dyn SubscriptionSource>> {
         match datacenter {
             Some(name) => Some(self.query.state.datacenters()?.catalog(name)?.source),
-            None => self.query.state.source().filter(|_| self.cut_off_failure().is_none()),
+            None if self.cut_off_failure().is_some() => None,
+            None => self.query.state.source().or_else(|| self.query.state.catalog().leader_source()),
         }
     }
 

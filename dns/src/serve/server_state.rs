@@ -298,6 +298,12 @@ impl DnsServerState {
         self.snapshot_of(catalog.age(), catalog, config)
     }
 
+    /// A snapshot with this agent's own catalog, whatever its age.
+    pub(crate) fn last_known_snapshot(&self) -> AnswerSnapshot<'_> {
+        let catalog = self.sources.catalog.last_known();
+        self.snapshot_of(catalog.age(), catalog, self.config.load())
+    }
+
     /// A snapshot with an earlier state of the catalog.
     pub(crate) fn snapshot_at(&self, state: Arc<CatalogState>) -> AnswerSnapshot<'_> {
         let age = self.sources.catalog.staleness().and_then(|staleness| staleness.age);

@@ -14,7 +14,7 @@ use hickory_proto::{
 };
 use hickory_server::{server::Request, zone_handler::MessageResponseBuilder};
 use tokio::time::timeout;
-use usher_catalog::{authz::DnsClientMatcher, command::Command, condition::Condition};
+use usher_catalog::{authz::DnsClientMatcher, command::Command, condition::Condition, knowledge::Backlog};
 use usher_dns_core::{
     answer::AnswerContext,
     client::{DnsClient, DnsTransport},
@@ -125,10 +125,12 @@ fn derive_command(
     update: &DnsUpdate,
     owner: &str,
 ) -> Result<Option<Command>, UpdateRefusal> {
-    let snapshot = state.snapshot();
+    // The leader refuses the command if this catalog lacks a change of the same names.
+    let snapshot = state.last_known_snapshot();
     let context = snapshot.context_for(&request.client);
     check_zone(&request.head.qname, &context)?;
-    if !context.catalog.is_complete() {
+    let is_stuck = state.catalog().staleness().is_some_and(|staleness| staleness.backlog == Backlog::Stuck);
+    if is_stuck || !context.catalog.is_complete() {
         return Err(UpdateRefusal::failed("the catalog of this server is out of date"));
     }
     if let Some(unmet) = update.prerequisites.iter().find(|prerequisite| !is_met(prerequisite, &context)) {

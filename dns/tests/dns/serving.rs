@@ -502,6 +502,8 @@ async fn an_outdated_server_does_not_report_a_removal_as_done() {
         Message::from_vec(&reply).unwrap().response_code
     };
     assert_eq!(rcode().await, ResponseCode::NoError);
+    catalog.set_staleness(Some(CatalogStaleness { backlog: Backlog::CatchingUp, ..CatalogStaleness::default() }));
+    assert_eq!(rcode().await, ResponseCode::NoError, "a follower accepts updates during an import");
     catalog.set_staleness(Some(CatalogStaleness { backlog: Backlog::Stuck, ..CatalogStaleness::default() }));
     assert_eq!(rcode().await, ResponseCode::ServFail);
     server.shutdown().await;

@@ -226,7 +226,7 @@ impl NamespaceNetwork {
     /// Limits the traffic to a host to a rate such as `2mbit`, for as long as the network exists.
     pub fn limit_rate(&self, address: Ipv4Addr, rate: &str) {
         let number = self.hosts.iter().position(|(_, other)| *other == address).expect("it is one of the hosts") + 1;
-        let words = format!("qdisc add dev {}v{number} root tbf rate {rate} burst 32k latency 30ms", self.id);
+        let words = format!("qdisc replace dev {}v{number} root tbf rate {rate} burst 32k latency 30ms", self.id);
         run("tc", &Vec::from_iter(words.split(' '))).unwrap_or_else(|error| panic!("{error}"));
     }
 

@@ -182,6 +182,13 @@ impl SubscriptionCache {
             .any(|it| it.is_moving)
     }
 
+    /// The age of the oldest of all parts that it has.
+    pub fn max_age(&self) -> Duration {
+        let SubscriptionContext { catalog, servers, .. } = &*self.context;
+        let since = catalog.first_stale_since().into_iter().chain(servers.leaderless_since()).min();
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     /// Waits until the agent has left `server` for one that works.
     pub async fn wait_until_abandoned(&self, server: SocketAddr) {
         self.context.servers.wait_until_abandoned(server).await;
@@ -301,6 +308,7 @@ impl SubscriptionSource for SubscriptionCache {
             tokio::select! {
                 _ended = progress.wait_for(|progress| progress.filled) => {}
                 () = catalog.published().wait_until_cut_off() => {}
+                () = self.stop.cancelled() => {}
                 () = tokio::time::sleep(SUBSCRIBE_DEADLINE) => {}
             }
             catalog.published().load().pin_subscription(&key).map_or_else(|| self.pin_saved_rights(&key), Ok)

@@ -3,7 +3,8 @@
 //! ```text
 //!   client_contact | server_contact: the age of the copy ─┐
 //!   local registrations and check results ────────────────┼─► CatalogStaleness ─► Catalog::known ─► DNS, forwards, page
-//!   gossip ─► dead_hosts, host_records ───────────────────┘
+//!   gossip ─► dead_hosts, host_records ───────────────────┤
+//!   leader_copy, on a follower that catches up ───────────┘
 //!
 //!   local registrations × the copy ─► unreported ─► gossip, and the end of the phase `Starting`
 //! ```
@@ -11,6 +12,7 @@
 mod client_contact;
 mod dead_hosts;
 mod host_records;
+mod leader_copy;
 mod outage_file;
 mod server_contact;
 mod unreported;
@@ -125,14 +127,18 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             FreshnessTracker { records, agent: &agent, outage: None, own_node: None, joined: None, is_up: false };
         loop {
             let current = members.borrow_and_update().clone();
-            let contact = match &mut source {
-                ContactSource::Client(client) => client.look(&agent),
-                ContactSource::Server(server) => server.look(),
+            let (contact, leader_copy) = match &mut source {
+                ContactSource::Client(client) => (client.look(&agent), None),
+                ContactSource::Server(server) => (server.look(&agent), server.leader_copy()),
             };
             agent.registrations.health.set_outage(contact.is_outage()).await;
             let local = agent.local.state();
             let dead = dead_nodes.borrow_and_update().clone();
-            agent.node.catalog.set_staleness(tracker.staleness(contact, &current, &local, &dead));
+            let mut staleness = tracker.staleness(contact, &current, &local, &dead);
+            if leader_copy.is_some() {
+                staleness.get_or_insert_default().leader_copy = leader_copy;
+            }
+            agent.node.catalog.set_staleness(staleness);
             agent.registrations.health.end_excuses_of(tracker.records.recovered_services.values());
             let reported = match &source {
                 ContactSource::Client(client) => client.reported_before_start(),
@@ -215,7 +221,8 @@ impl FreshnessTracker<'_> {
             }
             knowledge.own_node = Some(self.own_node(local));
         }
-        Some(CatalogStaleness { age: contact.age, backlog: contact.backlog, knowledge: Arc::new(knowledge) })
+        let knowledge = Arc::new(knowledge);
+        Some(CatalogStaleness { age: contact.age, backlog: contact.backlog, knowledge, leader_copy: None })
     }
 
     /// Lists in gossip what this agent cannot report. `reported` are its services in the catalog before the start.

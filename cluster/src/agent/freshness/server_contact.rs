@@ -4,10 +4,11 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::time::Instant;
+use usher_catalog::RemoteCatalog;
 use usher_platform::{clock, datadir::StateFile};
 use usher_raft::Consensus;
 
-use super::LeaderContact;
+use super::{LeaderContact, leader_copy::LeaderCopy};
 use crate::agent::Inner;
 
 /// File with the time of the last contact, in seconds since 1970.
@@ -25,6 +26,7 @@ pub(super) struct ServerContact {
     saved: Option<Instant>,
     /// Whether there was a contact since then.
     has_news: bool,
+    leader_copy: Option<LeaderCopy>,
 }
 
 impl ServerContact {
@@ -33,11 +35,17 @@ impl ServerContact {
         let seconds = if consensus.is_pristine() { None } else { file.read().await };
         let time = seconds.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
         let age = time.and_then(|time| clock::now().duration_since(time).ok()).unwrap_or_default();
-        Self { consensus, file, known: (Instant::now(), age), saved: None, has_news: false }
+        Self { consensus, file, known: (Instant::now(), age), saved: None, has_news: false, leader_copy: None }
     }
 
-    pub(super) fn look(&mut self) -> LeaderContact {
+    pub(super) fn look(&mut self, agent: &Inner) -> LeaderContact {
         let leadership = self.consensus.leadership();
+        let is_copy_ahead = self.leader_copy.as_ref().is_some_and(|copy| copy.is_ahead_of(&agent.node.catalog));
+        if !LeaderCopy::is_needed(&leadership, is_copy_ahead) {
+            self.leader_copy = None;
+        } else if self.leader_copy.is_none() {
+            self.leader_copy = Some(LeaderCopy::start(&agent.node, self.consensus.clone()));
+        }
         if leadership.is_known {
             (self.known, self.has_news) = ((Instant::now(), Duration::ZERO), true);
             return LeaderContact::default();
@@ -49,6 +57,11 @@ impl ServerContact {
         // The file has to give the same age after a restart.
         self.known = (Instant::now(), age);
         LeaderContact { age: Some(age), backlog: leadership.backlog, ..LeaderContact::default() }
+    }
+
+    /// The data that DNS uses in place of this server's own.
+    pub(super) fn leader_copy(&self) -> Option<RemoteCatalog> {
+        self.leader_copy.as_ref()?.if_current()
     }
 
     pub(super) async fn save_if_due(&mut self) {

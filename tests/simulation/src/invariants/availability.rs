@@ -3,10 +3,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
-use usher_catalog::{Lookup, knowledge::Backlog};
+use usher_catalog::{Lookup, knowledge::CatalogStaleness};
 use usher_cluster::agent::Agent;
 use usher_gossip::membership::MemberStatus;
 
@@ -86,9 +87,9 @@ impl AvailabilityCheck {
             let has_started = now >= self.running[&asked] + STARTING;
             let deadline = if asked == host { OWN_DEADLINE } else { OTHERS_DEADLINE };
             let is_overdue = self.known_dead.get(&(asked, host)).is_some_and(|since| now >= *since + deadline);
-            // A server that cannot get the newer data of the others leaves the answer to them.
-            let is_behind = agent.is_server()
-                && agent.catalog().staleness().is_none_or(|staleness| staleness.backlog == Backlog::Stuck);
+            // A server that lacks the newer data of the others asks the leader, or leaves the answer to them.
+            let uses_own_data = |it: Arc<CatalogStaleness>| !it.backlog.is_long() && it.leader_copy.is_none();
+            let is_behind = agent.is_server() && !agent.catalog().staleness().is_some_and(uses_own_data);
             let wrong = match answer(agent, host) {
                 InstanceAnswer::Denied if is_working => "denies the working",
                 InstanceAnswer::Unknown if is_working && has_started && !is_behind => "has forgotten the working",

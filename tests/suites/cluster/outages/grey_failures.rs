@@ -2,7 +2,7 @@
 
 use std::{net::Ipv4Addr, time::Duration};
 
-use hickory_proto::op::ResponseCode::{NoError, ServFail};
+use hickory_proto::op::ResponseCode::{NXDomain, NoError, ServFail};
 use serde_json::{Value, json};
 use usher_tests::{
     cluster::{HostRole, TestCluster},
@@ -116,7 +116,44 @@ fn a_follower_that_catches_up_keeps_working() {
         if lag >= 7000 { Ok(()) } else { Err(format!("{lag} ms")) }
     });
     assert_eq!(ask(follower, WEB).unwrap().code, NoError);
-    assert_eq!(follower.try_get("/v1/status/ready").unwrap().status, 200);
+    assert_eq!(follower.try_get("/v1/status/ready").unwrap().status, 503);
+}
+
+#[test]
+#[ignore = "needs root, ip, tc and nft"]
+fn a_follower_that_catches_up_answers_dns_with_the_leaders_data() {
+    const ROOT: &str = "11111111-1111-4111-8111-111111111111";
+    const DNS: &str = "22222222-2222-4222-8222-222222222222";
+    let tokens = json!({"initial_management": ROOT, "agent": ROOT, "dns": DNS});
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
+    let cluster = TestCluster::namespaces().with(json!({"acl": acl})).servers(3);
+    let (leader, follower) = cluster.wait_for_roles();
+    let (leader, follower) = (&cluster[&leader], &cluster[&follower]);
+    let put = |path: &str, body: Value| eventually(path, || leader.try_put(&format!("{path}?token={ROOT}"), &body));
+    let place = |service: &str, address: &str| {
+        put("/v1/catalog/register", json!({"Node": service, "Address": address, "Service": {"Service": service}}));
+    };
+    let rules = r#"node_prefix "" { policy = "read" } service "web" { policy = "read" }"#;
+    put("/v1/acl/policy", json!({"Name": "dns", "Rules": rules}));
+    put("/v1/acl/token", json!({"SecretID": DNS, "Policies": [{"Name": "dns"}]}));
+    place("hidden", "10.9.0.9");
+    place("web", "10.9.0.1");
+    follower.wait_for_answer(WEB, &["10.9.0.1"]);
+
+    // Longer than any wait of this test.
+    cluster.network().limit_rate(follower.address, "1mbit");
+    (0..100).for_each(|number| put(&format!("/v1/kv/import/{number}"), json!("x".repeat(400_000))));
+    for address in ["10.9.0.2", "10.9.0.3"] {
+        place("web", address);
+        follower.wait_for_answer(WEB, &[address]);
+    }
+    assert_eq!(follower.json(&format!("/v1/catalog/service/web?stale&token={ROOT}"))[0]["Address"], "10.9.0.1");
+    wait_for_reply(follower, "hidden.service.consul A", (NXDomain, 0), "");
+
+    cluster.network().limit_rate(follower.address, "1gbit");
+    eventually("the follower has caught up", || follower.try_json("/v1/status/ready?current"));
+    place("web", "10.9.0.4");
+    follower.wait_for_answer(WEB, &["10.9.0.4"]);
 }
 
 #[test]

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use usher_catalog::knowledge::Backlog;
 use usher_cluster::agent::Agent;
 use usher_http::{
     context::AgentContext,
@@ -43,7 +42,7 @@ pub fn readiness(agent: &Agent, max_stale: Duration) -> ReadinessView {
     if agent.is_server() && (!state.is_complete() || state.agent_nodes().next().is_none()) {
         return view(false, "this server has no catalog yet: it waits for a leader");
     }
-    if staleness.backlog == Backlog::Stuck {
+    if staleness.backlog.is_long() {
         return view(false, "this server lacks changes that the other servers have");
     }
     match staleness.age {
