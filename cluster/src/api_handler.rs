@@ -3,13 +3,14 @@
 use std::{net::IpAddr, sync::Arc};
 
 use futures_util::{FutureExt, future::BoxFuture};
-use usher_catalog::acl::AclToken;
+use usher_catalog::{acl::AclToken, proposal::ClusterError};
 use usher_rpc::message::{ApiRequest, ApiResponse};
 
 /// Handles requests of clients that other agents forwarded.
 pub trait ApiHandler: Send + Sync + 'static {
-    /// Responds as if the request had come to this agent, but never forwards it again.
-    fn handle(&self, request: ApiRequest) -> BoxFuture<'_, ApiResponse>;
+    /// Responds as if the request had come to this agent, but never forwards it again. After an error the caller asks
+    /// another server.
+    fn handle(&self, request: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, ClusterError>>;
 
     /// Counts a write of the program `client` at a client agent. Returns whether the rate limits admit it.
     fn admit_write(&self, _client: &str) -> bool {

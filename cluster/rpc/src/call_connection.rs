@@ -21,6 +21,7 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     task::{AbortHandle, JoinSet},
 };
+use tokio_util::task::TaskTracker;
 use usher_catalog::{SubscriptionKey, SubscriptionSnapshot, proposal::ClusterError};
 use usher_net::transport::{
     CallerPrivilege,
@@ -72,6 +73,8 @@ pub(super) struct SharedLimits {
     pub(crate) requests: MemoryBudget,
     pub(super) subscribers: SubscriberRegistry,
     pub(super) updates: SharedUpdates,
+    /// The responses that callers have received in part. They cannot repeat these elsewhere, so a stop waits for them.
+    pub(super) partly_sent: TaskTracker,
 }
 
 impl Default for SharedLimits {
@@ -83,6 +86,7 @@ impl Default for SharedLimits {
             requests: MemoryBudget::of_kib(REQUESTS_KIB),
             subscribers: SubscriberRegistry::default(),
             updates: SharedUpdates::default(),
+            partly_sent: TaskTracker::new(),
         }
     }
 }
@@ -119,7 +123,11 @@ where
         calls: Arc::new(Semaphore::new(CALLS)),
         watches: Arc::new(Semaphore::new(CALLS)),
         exchanges: Arc::default(),
-        outbox: FrameOutbox { frames: outbox, accepts_chunks: caller.accepts_chunks },
+        outbox: FrameOutbox {
+            frames: outbox,
+            accepts_chunks: caller.accepts_chunks,
+            partly_sent: capacity.partly_sent.clone(),
+        },
         tasks: JoinSet::new(),
     };
     tokio::select! {
@@ -222,7 +230,6 @@ impl CallConnection {
         let call = async move {
             let _held = (permit, shared_permit, incoming._taken);
             let last = outbox.send_response(id, handler.call(request).await, &window).await;
-            // Removed before the caller can read the last frame, so that it may reuse the id.
             open.lock().remove(&id);
             if let Some(last) = last {
                 let _ = outbox.send(last).await;
@@ -315,10 +322,11 @@ struct FrameOutbox {
     frames: mpsc::Sender<RpcFrame>,
     /// Whether the caller accepts a large response in several frames.
     accepts_chunks: bool,
+    partly_sent: TaskTracker,
 }
 
 impl FrameOutbox {
-    /// Sends a response except for its last frame, which it returns. `None`: the connection has ended.
+    /// Returns the frame with a response or its failure; `None` if it was sent in chunks, or the connection has ended.
     async fn send_response(
         &self,
         id: u64,
@@ -327,7 +335,7 @@ impl FrameOutbox {
     ) -> Option<RpcFrame> {
         let answer = match answer {
             Ok(RpcResponse::Api(response)) if self.accepts_chunks && chunked_response::needs_chunks(&response) => {
-                return chunked_response::send(id, response, credit, &self.frames).await;
+                return self.partly_sent.track_future(chunked_response::send(id, response, credit, &self.frames)).await;
             }
             Ok(RpcResponse::Api(response)) => chunked_response::collect(response).await,
             answer => answer,

@@ -51,7 +51,8 @@ pub(super) fn needs_chunks(response: &ApiResponse) -> bool {
     response.rest.is_some() || response.body.len() > MAX_CHUNK_BYTES
 }
 
-/// Sends a response as fast as the caller takes it. Returns the last frame, which the caller of this function sends.
+/// Sends a response as fast as the caller takes it, and returns once the caller has taken all of it. Returns the frame that
+/// reports a failure, which the caller of this function sends.
 pub(super) async fn send(
     id: u64,
     mut response: ApiResponse,
@@ -76,7 +77,9 @@ pub(super) async fn send(
             Err(error) => return Some(wire::failure_frame(id, &ClusterError::Refused(error.to_string()))),
         }
     }
-    Some(RpcFrame::empty(END, id))
+    outbox.send(RpcFrame::empty(END, id)).await.ok()?;
+    let _all_taken = credit.acquire_many(CHUNK_WINDOW as u32).await;
+    None
 }
 
 /// Collects the whole response, for callers that do not accept chunks.

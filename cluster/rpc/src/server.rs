@@ -42,6 +42,8 @@ const CONNECTIONS: usize = 20 * 1024;
 const CONNECTIONS_OF_ADDRESS: usize = 1024;
 /// Deadline for a caller's handshake, and for a refused caller to read the reason.
 const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
+/// Time that a stopping server has to finish the responses that it has begun to send.
+const DRAIN_TIME: Duration = Duration::from_secs(3);
 /// Pause after the system could not accept a connection.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -91,8 +93,14 @@ pub fn serve(
             let port = port.clone();
             let stop = stop.clone();
             tracker.spawn(async move {
+                let partly_sent = port.capacity.partly_sent.clone();
+                let stopped = async {
+                    stop.cancelled().await;
+                    partly_sent.close();
+                    let _in_time = timeout(DRAIN_TIME, partly_sent.wait()).await;
+                };
                 tokio::select! {
-                    () = stop.cancelled() => {}
+                    () = stopped => {}
                     () = port.handle_connection(stream, address) => {}
                 }
             });

@@ -336,7 +336,7 @@ impl ServerRpcHandler {
         if leader && !self.server.consensus.status().is_leader {
             return Err(ClusterError::NotLeader(None));
         }
-        Ok(RpcResponse::Api(self.api.handle(request).await))
+        self.api.handle(request).await.map(RpcResponse::Api)
     }
 }
 

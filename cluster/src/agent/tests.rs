@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use usher_catalog::Topic;
+use usher_catalog::{Topic, proposal::ClusterError};
 use usher_model::{ServiceDefinition, check::CheckSpec};
 use usher_rpc::message::{ApiRequest, ApiResponse};
 
@@ -42,8 +42,8 @@ pub(crate) fn options(name: &str) -> Options {
 struct NoApi;
 
 impl ApiHandler for NoApi {
-    fn handle(&self, _: ApiRequest) -> BoxFuture<'_, ApiResponse> {
-        Box::pin(std::future::ready(ApiResponse { status: 501, ..ApiResponse::default() }))
+    fn handle(&self, _: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, ClusterError>> {
+        Box::pin(std::future::ready(Ok(ApiResponse { status: 501, ..ApiResponse::default() })))
     }
 }
 

@@ -308,7 +308,7 @@ struct FakeApi {
 }
 
 impl ApiHandler for FakeApi {
-    fn handle(&self, request: ApiRequest) -> BoxFuture<'_, ApiResponse> {
+    fn handle(&self, request: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, ClusterError>> {
         // Looked up at each request, since the agent owns this handler.
         let agent = board(|board| board.agents.get(&self.position).cloned());
         let own = name(self.position.0);
@@ -340,6 +340,7 @@ impl ApiHandler for FakeApi {
                 Err(error) => respond(500, error.to_string().into_bytes()),
             }
         }
+        .map(Ok)
         .boxed()
     }
 }

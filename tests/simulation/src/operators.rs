@@ -261,8 +261,8 @@ pub(super) fn stranger(options: Options) -> Options {
 struct NoApi;
 
 impl ApiHandler for NoApi {
-    fn handle(&self, _: ApiRequest) -> BoxFuture<'_, ApiResponse> {
-        Box::pin(std::future::ready(ApiResponse { status: 501, ..ApiResponse::default() }))
+    fn handle(&self, _: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, usher_catalog::proposal::ClusterError>> {
+        Box::pin(std::future::ready(Ok(ApiResponse { status: 501, ..ApiResponse::default() })))
     }
 }
 

@@ -220,7 +220,7 @@ struct RegisterApi {
 }
 
 impl ApiHandler for RegisterApi {
-    fn handle(&self, request: ApiRequest) -> BoxFuture<'_, ApiResponse> {
+    fn handle(&self, request: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, ClusterError>> {
         // Looked up at each request, since the agent owns this handler.
         let agent = super::board::agent_of(self.host);
         let key = request.uri.parse();
@@ -240,6 +240,7 @@ impl ApiHandler for RegisterApi {
             };
             ApiResponse { status, body: body.into_bytes(), ..ApiResponse::default() }
         }
+        .map(Ok)
         .boxed()
     }
 

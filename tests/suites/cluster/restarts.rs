@@ -1,6 +1,7 @@
 //! Planned restarts: one server after another under load, and recovery of a cluster that has lost its quorum.
 
 use std::{
+    io,
     sync::atomic::{AtomicBool, Ordering},
     thread,
     time::Duration,
@@ -11,6 +12,7 @@ use usher_tests::{
     binary,
     cluster::{ClusterHost, HostRole, TestCluster},
     dns,
+    http::Response,
     poll::{SetOnDrop, eventually},
     process::Signal,
 };
@@ -60,6 +62,39 @@ fn a_rolling_restart_loses_no_answer() {
     if binary::is_ours() {
         assert_eq!(bad, Vec::<String>::new());
     }
+}
+
+/// A read in progress is repeated at another server, or finished if its response has begun.
+#[test]
+fn a_rolling_restart_fails_no_read() {
+    let mut cluster = TestCluster::loopback().with(json!({"leave_on_terminate": false})).servers(3).clients(1);
+    cluster.wait_until_formed();
+    for number in 0..8 {
+        cluster["c1"].put(&format!("/v1/kv/large/{number}"), &json!("x".repeat(200_000)));
+    }
+    let (client, end) = (cluster["c1"].http(), AtomicBool::new(false));
+    let read_until_end = |target: &str| {
+        let results = std::iter::repeat_with(|| client.get(target)).take_while(|_| !end.load(Ordering::Relaxed));
+        let failure = |result: io::Result<Response>| match result {
+            Ok(response) if response.status == 200 => None,
+            Ok(response) => Some(format!("{target}: {}", response.text())),
+            Err(error) => Some(format!("{target}: {error}")),
+        };
+        results.filter_map(failure).collect::<Vec<_>>()
+    };
+    let failures: Vec<String> = thread::scope(|scope| {
+        let targets = ["/v1/health/service/consul", "/v1/kv/large?recurse", "/v1/operator/autopilot/configuration"];
+        let readers = targets.map(|target| scope.spawn(move || read_until_end(target)));
+        let ending = SetOnDrop(&end);
+        for name in ["s1", "s2", "s3"] {
+            cluster[name].stop(Signal::TERM);
+            cluster[name].start();
+            cluster.wait_until_formed();
+        }
+        drop(ending);
+        readers.into_iter().flat_map(|reader| reader.join().unwrap()).collect()
+    });
+    assert_eq!(failures, Vec::<String>::new());
 }
 
 /// As a pod does. With ACLs the leader waits for the agent to register its new address.

@@ -46,7 +46,8 @@ fn a_catalog_with_a_long_backlog_neither_answers_nor_denies_and_ends_blocking_qu
 fn the_copy_of_the_leader_takes_the_place_of_the_own_data() {
     let catalog = catalog_with("old");
     let copy = RemoteCatalog { catalog: Arc::new(catalog_with("new")), source: Arc::new(NoSource) };
-    for (backlog, is_held_back) in [(Backlog::CatchingUp, true), (Backlog::CatchingUp, false), (Backlog::Short, false)] {
+    for (backlog, is_held_back) in [(Backlog::CatchingUp, true), (Backlog::CatchingUp, false), (Backlog::Short, false)]
+    {
         let forwards = catalog.watch(Topic::Knowledge);
         let knowledge = Arc::new(HostKnowledge { is_held_back, ..HostKnowledge::default() });
         let age = Some(Duration::from_secs(30));

@@ -9,7 +9,7 @@ use super::start_server;
 
 async fn receive(handler: &ForwardedRequestHandler, method: &str, uri: &str) -> (u16, String, Vec<(String, String)>) {
     let request = ApiRequest { method: method.to_owned(), uri: uri.to_owned(), ..ApiRequest::default() };
-    let response = handler.handle(request).await;
+    let response = handler.handle(request).await.unwrap();
     (response.status, String::from_utf8(response.body).unwrap(), response.headers)
 }
 
@@ -49,4 +49,17 @@ async fn blocking_queries_end_when_the_server_stops() {
     let waiting = receive(&handler, "GET", "/v1/catalog/service/nosuch?index=1&wait=10m");
     let (response, ()) = tokio::join!(waiting, async { stop.cancel() });
     assert_eq!(response.0, 200);
+}
+
+#[tokio::test]
+async fn a_read_that_fails_while_the_server_stops_is_left_to_another_server() {
+    let server = start_server(Options::default(), None).await;
+    let stop = CancellationToken::new();
+    let handler = ForwardedRequestHandler::new(&server.api, &stop);
+    let (read, write) = ("/v1/catalog/nodes?dc=elsewhere", "/v1/kv/key?dc=elsewhere");
+    assert_eq!(receive(&handler, "GET", read).await.0, 500);
+    stop.cancel();
+    let request = ApiRequest { method: "GET".to_owned(), uri: read.to_owned(), ..ApiRequest::default() };
+    assert!(handler.handle(request).await.is_err_and(|error| error.is_transient()));
+    assert_ne!(receive(&handler, "PUT", write).await.0, 200, "a write is never repeated");
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use http::{Request, header::CACHE_CONTROL};
 use tokio_util::sync::CancellationToken;
-use usher_catalog::acl::AclToken;
+use usher_catalog::{acl::AclToken, proposal::ClusterError};
 use usher_cluster::agent::{ApiHandler, HostJoin};
 use usher_rpc::message::{ApiRequest, ApiResponse};
 use usher_telemetry::audit::{AuditCaller, AuditEvent, AuditInterface};
@@ -21,6 +21,9 @@ use crate::{
     response,
     routed_api::RoutedApi,
 };
+
+/// The error of a server that is stopping. Callers of every version repeat the request until another server has it.
+const STOPPING: ClusterError = ClusterError::Busy;
 
 /// Characters of a host's name that the audit log has.
 const MAX_NAME_CHARS: usize = 512;
@@ -40,16 +43,20 @@ impl ForwardedRequestHandler {
 }
 
 impl ApiHandler for ForwardedRequestHandler {
-    fn handle(&self, request: ApiRequest) -> BoxFuture<'_, ApiResponse> {
+    fn handle(&self, request: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, ClusterError>> {
         async move {
-            let outcome = match (self.api.upgrade(), head(&request)) {
-                (Some(api), Some(head)) => {
-                    answer_agent(api, self.shutdown.clone(), head.map(|()| Bytes::from(request.body))).await
-                }
-                (None, _) => Err(ApiError::internal("the agent is stopping")),
-                (_, None) => Err(ApiError::plain_bad_request("400 Bad Request")),
+            let api = self.api.upgrade().ok_or(STOPPING)?;
+            let is_read = request.method == "GET";
+            let outcome = match head(&request) {
+                Some(head) => answer_agent(api, self.shutdown.clone(), head.map(|()| Bytes::from(request.body))).await,
+                None => Err(ApiError::plain_bad_request("400 Bad Request")),
             };
-            response::to_api_response(outcome)
+            let response = response::to_api_response(outcome);
+            // The stop ends a read that this server has passed on. A write may have taken effect.
+            if is_read && response.status >= 500 && self.shutdown.is_cancelled() {
+                return Err(STOPPING);
+            }
+            Ok(response)
         }
         .boxed()
     }
@@ -121,8 +128,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stopped_api_answers_with_an_error() {
+    async fn a_stopped_api_leaves_a_request_to_another_server() {
         let stopped = ForwardedRequestHandler { api: Weak::new(), shutdown: CancellationToken::new() };
-        assert_eq!(stopped.handle(ApiRequest::default()).await.status, 500);
+        let error = stopped.handle(ApiRequest::default()).await.unwrap_err();
+        assert!(error.is_transient() && !error.may_have_happened());
     }
 }
