@@ -14,6 +14,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use tempfile::TempDir;
+use usher_catalog::proposal::ClusterError;
 use usher_cluster::agent::{Agent, ApiHandler, Options, PoolOptions};
 use usher_net::tls::TlsConfigurator;
 use usher_raft::simulated::SimulatedDisk;
@@ -261,7 +262,7 @@ pub(super) fn stranger(options: Options) -> Options {
 struct NoApi;
 
 impl ApiHandler for NoApi {
-    fn handle(&self, _: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, usher_catalog::proposal::ClusterError>> {
+    fn handle(&self, _: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, ClusterError>> {
         Box::pin(std::future::ready(Ok(ApiResponse { status: 501, ..ApiResponse::default() })))
     }
 }

@@ -248,13 +248,15 @@ fn a_failed_tag_is_critical_while_clients_query_it() {
     );
     let metrics = || agent.get("/v1/agent/metrics?format=prometheus").text();
     assert!(!metrics().contains("problem_critical"));
-    assert!(agent.dns_answers("primary.db.service.consul A").is_empty());
+    eventually("clients have kept asking", || {
+        assert!(agent.dns_answers("primary.db.service.consul A").is_empty());
+        Some(metrics()).filter(|metrics| metrics.contains("problem_critical{kind=\"failed-tag\"} 1")).ok_or(())
+    });
     wait_for_status(
         &agent,
         2,
         &["critical  db has no healthy instance for a name that clients use: primary.db.service.consul\n"],
     );
-    assert!(metrics().contains("problem_critical{kind=\"failed-tag\"} 1"));
     report(&agent, "service:db", "passing", "");
     wait_for_status(&agent, 0, &["all is well"]);
 }
@@ -279,9 +281,13 @@ fn a_selection_in_use_that_has_lost_its_last_instance_is_critical() {
     assert_eq!(agent.dns_answers("primary.web.service.consul A").len(), 1);
     ["cache", "db", "mail"].iter().for_each(|id| report(&agent, id, "critical", ""));
     agent.put_ok("/v1/agent/service/deregister/web", &Value::Null);
-    agent.put_ok("/v1/agent/service/register", &json!({"Name": "alone", "Port": 80}));
-    assert_eq!(agent.dns_answers("alone.service.consul A").len(), 1);
-    agent.put_ok("/v1/agent/service/deregister/alone", &Value::Null);
+    for service in ["alone", "retired"] {
+        agent.put_ok("/v1/agent/service/register", &json!({"Name": service, "Port": 80}));
+        assert_eq!(agent.dns_answers(&format!("{service}.service.consul A")).len(), 1);
+        agent.put_ok(&format!("/v1/agent/service/deregister/{service}"), &Value::Null);
+    }
+    // One query is no use of a name.
+    assert!(agent.dns_answers("retired.service.consul A").is_empty());
 
     let expected =
         ["alone.service", "main-db.query", "main-mail.query", "primary.cache.service", "primary.web.service"];

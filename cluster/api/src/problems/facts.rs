@@ -27,7 +27,7 @@ use usher_rpc::query_reports::{FailedNames, failed_names};
 
 /// Time for which servers keep the changes of instances.
 const HISTORY_SPAN: Duration = Duration::from_secs(3600);
-/// Time for which a failed query shows that its name is in use.
+/// Longest time for which failed queries show that their name is in use.
 const USAGE_SPAN: Duration = Duration::from_secs(300);
 
 /// Query parameter with `only_passing` of the agent that forwards a request for a report.

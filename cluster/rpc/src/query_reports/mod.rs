@@ -8,6 +8,7 @@
 //! server has everything after one round, and nothing depends on Raft or on a leader. `agent::query_reporting` sends them;
 //! all that is here is pure.
 
+mod failed_names;
 pub mod limits;
 mod node_report;
 mod packed;
@@ -18,8 +19,9 @@ mod table;
 mod tests;
 
 pub use self::{
+    failed_names::{FailedName, FailedNames, failed_names},
     node_report::NodeReport,
     report::QueryReport,
-    summary::{FailedName, FailedNames, QuerySubject, QuerySummary, failed_names},
+    summary::{QuerySubject, QuerySummary},
     table::QueryReportTable,
 };

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use usher_model::api::QueryOutcome;
+use usher_model::api::{FailureStreak, QueryOutcome};
 
 use super::report::{ReportedClient, ReportedName};
 
@@ -29,6 +29,7 @@ struct PackedName {
     failed_minutes: Span,
     age: u32,
     last_outcome: QueryOutcome,
+    failures: FailureStreak,
     clients: Span,
 }
 
@@ -70,6 +71,7 @@ impl PackedNames {
             failed_minutes: self.push_counts(&name.failed_minutes),
             age: name.age,
             last_outcome: name.last_outcome,
+            failures: name.failure_streak(),
             clients: Span::of_last(name.clients.len(), self.clients.len()),
         }
     }
@@ -127,6 +129,10 @@ impl<'r> NameRef<'r> {
 
     pub(super) fn last_outcome(self) -> QueryOutcome {
         self.packed.last_outcome
+    }
+
+    pub(super) fn failures(self) -> FailureStreak {
+        self.packed.failures
     }
 
     pub(super) fn clients(self) -> impl Iterator<Item = ReportedClient<&'r str>> {

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, time::SystemTime};
 
 use serde::{Deserialize, Serialize};
-use usher_model::api::{ClientStats, NameStats, QueryOutcome, QueryStats};
+use usher_model::api::{ClientStats, FailureStreak, NameStats, QueryOutcome, QueryStats};
 use usher_platform::clock::since_1970;
 
 /// The names that one agent was queried for.
@@ -27,6 +27,9 @@ pub(super) struct ReportedName {
     /// Seconds from the last query to the report.
     pub(super) age: u32,
     pub(super) last_outcome: QueryOutcome,
+    /// `None` if the last query was answered, and from agents up to 0.6.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) failures: Option<FailureStreak>,
     pub(super) clients: Vec<ReportedClient>,
 }
 
@@ -97,8 +100,18 @@ impl ReportedName {
             failed_minutes: backwards(&stats.failed_minutes),
             age: age(stats.last),
             last_outcome: stats.last_outcome,
+            failures: Some(stats.failures).filter(|failures| failures.attempts > 0),
             clients: stats.clients.iter().map(client).collect(),
         }
+    }
+
+    /// Its failures. If they are not reported, each of the last minutes in a row with failures counts as one attempt.
+    pub(super) fn failure_streak(&self) -> FailureStreak {
+        self.failures.unwrap_or_else(|| {
+            let minutes = self.failed_minutes.iter().skip_while(|count| **count == 0).take_while(|count| **count > 0);
+            let attempts = u32::try_from(minutes.count()).unwrap_or(u32::MAX);
+            FailureStreak { attempts, seconds: attempts.saturating_sub(1).saturating_mul(60) }
+        })
     }
 
     fn bytes(&self) -> usize {

@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -33,35 +33,6 @@ pub enum QuerySubject<'a> {
     Name(&'a str),
     /// Those for any name of a service.
     Service(&'a str),
-}
-
-/// A name of a service whose last query at a node has failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FailedName {
-    pub text: String,
-    /// Whether any node has answered it within the hour of its report.
-    pub was_answered: bool,
-}
-
-/// By service, in alphabetical order.
-pub type FailedNames = HashMap<ServiceName, Vec<FailedName>>;
-
-/// The names that have failed `since` that time or later.
-pub fn failed_names(reports: &[Arc<NodeReport>], since: SystemTime) -> FailedNames {
-    let all = || reports.iter().flat_map(|report| report.names.iter().map(move |name| (report, name)));
-    let recent = all().filter(|(report, name)| report.time_of(name.age()) >= since).map(|(_, name)| name);
-    let failed = recent.filter(|name| !name.service().is_empty() && name.last_outcome() != QueryOutcome::Answered);
-    let failed: BTreeMap<&str, &str> = failed.map(|name| (name.text(), name.service())).collect();
-    let sum = |minutes: &[u32]| minutes.iter().copied().map(u64::from).sum::<u64>();
-    let was_answered =
-        |name: &NameRef<'_>| failed.contains_key(name.text()) && sum(name.minutes()) > sum(name.failed_minutes());
-    let answered: HashSet<&str> = all().map(|(_, name)| name).filter(was_answered).map(|name| name.text()).collect();
-    let mut by_service = FailedNames::new();
-    for (text, service) in &failed {
-        let name = FailedName { text: (*text).to_owned(), was_answered: answered.contains(text) };
-        by_service.entry((*service).into()).or_default().push(name);
-    }
-    by_service
 }
 
 /// The reports that one caller may read, at one time.

@@ -1,9 +1,12 @@
 //! Reports from statistics to sums, as time passes and in large clusters.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use usher_model::api::{
-    ClientStats, MINUTES, NameStats, NameStatsView,
+    ClientStats, FailureStreak, MINUTES, NameStats, NameStatsView,
     QueryOutcome::{self, Answered, Failed, Missing},
     QueryStats,
 };
@@ -33,6 +36,10 @@ fn queried(name: &str, queries: u32, outcome: QueryOutcome, at: SystemTime) -> N
         failed_minutes: newest(failed),
         last: at,
         last_outcome: outcome,
+        failures: FailureStreak {
+            attempts: failed,
+            seconds: failed.saturating_sub(1) * FailureStreak::ATTEMPT_SECONDS,
+        },
         clients: vec![client],
     }
 }
@@ -143,4 +150,42 @@ fn a_failed_name_has_lost_its_instances_only_if_some_node_has_answered_it() {
     let failed = failed_names(&table.reports_at(minute(1)), minute(0));
     let names: Vec<_> = failed.values().flatten().map(|name| (name.text.as_str(), name.was_answered)).collect();
     assert_eq!(names, [("lost.db", true), ("typo.db", false)]);
+}
+
+/// Whether a name is in use, given at each node its attempts, their seconds, and the seconds since the last.
+fn is_in_use(nodes: &[(u32, u32, u64)]) -> bool {
+    let now = minute(60);
+    let report = |&(attempts, seconds, silence): &(u32, u32, u64)| {
+        let failures = FailureStreak { attempts, seconds };
+        let name = NameStats { failures, ..queried("db", attempts, Missing, now - Duration::from_secs(silence)) };
+        Arc::new(NodeReport::own("node", QueryStats { names: Vec::new(), missing: vec![name] }, now))
+    };
+    !failed_names(&nodes.iter().map(report).collect::<Vec<_>>(), minute(55)).is_empty()
+}
+
+#[test]
+fn a_name_is_in_use_only_while_clients_keep_asking() {
+    for (who, nodes, expected) in [
+        ("one command", &[(1, 2, 0)][..], false),
+        ("two commands", &[(2, 200, 0)], false),
+        ("one command at each agent", &[(1, 0, 3), (1, 0, 2), (1, 0, 1), (1, 0, 0)], false),
+        ("three commands, a minute ago", &[(3, 40, 60)], false),
+        ("a busy client", &[(3, 10, 0)], true),
+        ("a client with a cache", &[(3, 60, 29)], true),
+        ("clients that ask once each", &[(1, 0, 40), (1, 0, 20), (1, 0, 5)], true),
+        ("a client that has stopped", &[(300, 1500, 301)], false),
+        ("one command after it", &[(300, 1500, 301), (1, 0, 0)], false),
+    ] {
+        assert_eq!(is_in_use(nodes), expected, "{who}");
+    }
+}
+
+#[test]
+fn without_a_reported_streak_each_minute_with_failures_is_an_attempt() {
+    for (failed_minutes, expected) in [(vec![9], false), (vec![1, 1, 0, 1], false), (vec![0, 1, 1, 1], true)] {
+        let mut report = report_of(&[("db", 1, Missing)], minute(5));
+        (report.names[0].failures, report.names[0].failed_minutes) = (None, failed_minutes);
+        let reports = [Arc::new(NodeReport::new("old".to_owned(), &report, minute(5)))];
+        assert_eq!(!failed_names(&reports, minute(0)).is_empty(), expected, "{report:?}");
+    }
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use usher_model::api::{ClientStats, MINUTES, NameStats, QueryOutcome, QueryStats};
+use usher_model::api::{ClientStats, FailureStreak, MINUTES, NameStats, QueryOutcome, QueryStats};
 
 use super::{QuerySamples, samples::QuerySample};
 use crate::wire::name::display_name;
@@ -44,7 +44,28 @@ struct NameEntry {
     /// The time of the last query, in seconds since 1970.
     last: u32,
     last_outcome: QueryOutcome,
+    /// `None` if the last query was answered.
+    failures: Option<FailedAttempts>,
     clients: Vec<ClientEntry>,
+}
+
+/// The attempts of a [`FailureStreak`], with the times at which the first and the last began, in seconds since 1970.
+#[derive(Clone, Copy, Debug)]
+struct FailedAttempts {
+    count: u32,
+    first: u32,
+    last: u32,
+}
+
+impl FailedAttempts {
+    /// The attempts after a query that has failed `at` that time.
+    fn after(before: Option<Self>, at: u32) -> Self {
+        match before {
+            None => Self { count: 1, first: at, last: at },
+            Some(before) if at.saturating_sub(before.last) < FailureStreak::ATTEMPT_SECONDS => before,
+            Some(before) => Self { count: before.count.saturating_add(1), last: at, ..before },
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -132,6 +153,7 @@ impl NameEntry {
             minute: sample.at / 60,
             last: sample.at,
             last_outcome: sample.outcome,
+            failures: None,
             clients: Vec::new(),
         }
     }
@@ -145,6 +167,7 @@ impl NameEntry {
             }
         }
         (self.last, self.last_outcome) = (self.last.max(sample.at), sample.outcome);
+        self.failures = (failed > 0).then(|| FailedAttempts::after(self.failures, sample.at));
         let Some(client) = sample.client.and_then(|address| self.client_entry(address)) else { return };
         client.queries += u64::from(sample.weight);
         client.last = sample.at;
@@ -211,7 +234,20 @@ impl NameEntry {
         let name = display_name(name);
         let last = time(self.last);
         let last_outcome = self.last_outcome;
-        NameStats { name, service: String::new(), queries, minutes, failed_minutes, last, last_outcome, clients }
+        let streak =
+            |it: FailedAttempts| FailureStreak { attempts: it.count, seconds: self.last.saturating_sub(it.first) };
+        let failures = self.failures.map(streak).unwrap_or_default();
+        NameStats {
+            name,
+            service: String::new(),
+            queries,
+            minutes,
+            failed_minutes,
+            last,
+            last_outcome,
+            failures,
+            clients,
+        }
     }
 }
 
@@ -296,6 +332,24 @@ mod tests {
         assert_eq!(clients, [(2, 2, Some(time(HOUR + 61))), (1, 0, None)]);
         ask(&table, HOUR + 62, "web", 1, Missing);
         assert_eq!(names(&table.stats_at(time(HOUR + 62)).missing), [("web.", 4)], "a removed name keeps its past");
+    }
+
+    #[test]
+    fn failed_queries_in_quick_succession_are_one_attempt() {
+        let table = QueryStatsTable::default();
+        for (at, outcome, attempts, seconds) in [
+            (0, Failed, 1, 0),
+            (4, Missing, 1, 4),
+            (5, Missing, 2, 5),
+            (9, Failed, 2, 9),
+            (70, Failed, 3, 70),
+            (71, Answered, 0, 0),
+            (72, Failed, 1, 0),
+        ] {
+            ask(&table, HOUR + at, "web", 1, outcome);
+            let QueryStats { names, missing } = table.stats_at(time(HOUR + at));
+            assert_eq!([names, missing].concat()[0].failures, FailureStreak { attempts, seconds }, "{at}");
+        }
     }
 
     #[test]

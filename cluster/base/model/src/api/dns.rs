@@ -6,6 +6,8 @@ use std::{
     time::SystemTime,
 };
 
+use serde::{Deserialize, Serialize};
+
 /// An agent's DNS, as its API sees it.
 pub trait DnsInspector: Send + Sync {
     /// Runs a query as from a client on this host, and explains the answer.
@@ -351,8 +353,24 @@ pub struct NameStats {
     pub failed_minutes: [u32; MINUTES],
     pub last: SystemTime,
     pub last_outcome: QueryOutcome,
+    pub failures: FailureStreak,
     /// Clients by number of queries, the most active first. If a name has many, some are missing.
     pub clients: Vec<ClientStats>,
+}
+
+/// The failed queries for a name since the last one that was answered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FailureStreak {
+    /// Their number, in which those of [`Self::ATTEMPT_SECONDS`] count as one.
+    pub attempts: u32,
+    /// Time from the first to the last.
+    pub seconds: u32,
+}
+
+impl FailureStreak {
+    /// One lookup or command may send several queries: for each type, and again after a timeout.
+    pub const ATTEMPT_SECONDS: u32 = 5;
 }
 
 /// Queries of one client. After the first hour its numbers are its share of the name's.
