@@ -8,7 +8,7 @@ info:
 
     `x-permission` is what a token needs if access control is on. A list has only what the token may read.
     Switches such as `recurse` count by their presence, so they allow only `true`. Leave them out for false.
-    A generated client parses only the first content type of a response, so send `format=text` and `format=prometheus` without it.
+    A generated client parses only the first content type of a response, so send `raw`, `format=text` and `format=prometheus` without it.
     A list from which the token's permissions have removed entries has the header `X-Consul-Results-Filtered-By-ACLs`.
     Not described are the web page, Eureka's API, `/debug/pprof/` and `/v1/internal/`.
   license: {name: MIT OR Apache-2.0, identifier: MIT OR Apache-2.0}
@@ -1066,12 +1066,13 @@ paths:
       tags: [keys]
       operationId: getKey
       summary: Read a key, or all keys with a prefix
-      description: A key may have slashes. `getRawKey` reads only the value.
+      description: A key may have slashes.
       x-permission: key:read
       parameters:
+        - {name: raw, in: query, schema: {$ref: '#/components/schemas/Switch'}, description: Only the bytes of the value.}
         - name: recurse
           in: query
-          schema: {$ref: '#/components/schemas/Switch'}
+          schema: {$ref: '#/components/schemas/PrefixSwitch'}
           description: All keys with this prefix.
         - name: keys
           in: query
@@ -1088,13 +1089,14 @@ paths:
         - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
-          description: With `keys` a list of names.
+          description: With `keys` a list of names, and with `raw` the value.
           headers:
             X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
             X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
             X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/KeyList'}}
+            text/plain: {schema: {type: string}}
         '404':
           description: There is none.
           headers:
@@ -1141,42 +1143,6 @@ paths:
           description: OK.
           content:
             application/json: {schema: {type: boolean}}
-        default: {$ref: '#/components/responses/Error'}
-
-  /v1/kv/{key}?raw=true:
-    parameters:
-      - {name: key, in: path, required: true, schema: {type: string}}
-    get:
-      tags: [keys]
-      operationId: getRawKey
-      summary: Read the value of a key
-      description: For a binary value, take the bytes of the response. A generated client decodes them as text.
-      x-permission: key:read
-      parameters:
-        - {name: raw, in: query, required: true, schema: {$ref: '#/components/schemas/Switch'}}
-        - {$ref: '#/components/parameters/dc'}
-        - {$ref: '#/components/parameters/index'}
-        - {$ref: '#/components/parameters/wait'}
-        - {$ref: '#/components/parameters/stale'}
-        - {$ref: '#/components/parameters/consistent'}
-        - {$ref: '#/components/parameters/max_stale'}
-        - {$ref: '#/components/parameters/leader'}
-        - {$ref: '#/components/parameters/ns'}
-      responses:
-        '200':
-          description: The bytes of the value.
-          headers:
-            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
-            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
-            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
-          content:
-            text/plain: {schema: {type: string}}
-        '404':
-          description: There is none.
-          headers:
-            X-Consul-Index: {$ref: '#/components/headers/X-Consul-Index'}
-            X-Consul-KnownLeader: {$ref: '#/components/headers/X-Consul-KnownLeader'}
-            X-Consul-LastContact: {$ref: '#/components/headers/X-Consul-LastContact'}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/txn:
@@ -2982,8 +2948,13 @@ components:
       content: {text/plain: {}}
   schemas:
     Switch:
+      type: boolean
       const: true
       description: A parameter that counts by its presence, whatever its value. Leave it out for false.
+    PrefixSwitch:
+      type: string
+      enum: ['true']
+      description: A switch that extends a read to all keys with a prefix. It is no boolean, so that a generated client cannot send `false`.
     RemovalSwitch:
       type: string
       enum: ['true']

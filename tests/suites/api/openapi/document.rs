@@ -45,22 +45,20 @@ impl OpenApiDocument {
         })
     }
 
-    /// The operation of a request. A fixed segment wins over a parameter, and a template with a query over one without.
+    /// The operation of a request. A fixed segment wins over a parameter.
     pub(super) fn operation(&self, method: &str, target: &str) -> ApiOperation<'_> {
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let (path, _) = target.split_once('?').unwrap_or((target, ""));
         let matches = |template: &str| {
-            let (template, fixed_query) = template.split_once('?').unwrap_or((template, ""));
-            query.starts_with(fixed_query)
-                && template.split('/').count() == path.split('/').count()
+            template.split('/').count() == path.split('/').count()
                 && template.split('/').zip(path.split('/')).all(|(part, given)| part == given || part.starts_with('{'))
         };
         let matching = self.operations().filter(|it| it.method == method && matches(it.path));
-        let best = matching.min_by_key(|it| (it.path.contains('{'), !it.path.contains('?')));
+        let best = matching.min_by_key(|it| it.path.contains('{'));
         best.unwrap_or_else(|| panic!("{method} {path} is not described"))
     }
 
     /// The target of a `$ref` with its name, or else the value itself.
-    fn resolve<'a>(&'a self, value: &'a Value) -> (&'a str, &'a Value) {
+    pub(super) fn resolve<'a>(&'a self, value: &'a Value) -> (&'a str, &'a Value) {
         let Some(reference) = value["$ref"].as_str() else { return ("", value) };
         let target = self.0.pointer(&reference[1..]).unwrap_or_else(|| panic!("{reference} leads nowhere"));
         (reference.rsplit('/').next().unwrap(), target)

@@ -1,4 +1,4 @@
-//! A client that openapi-python-client generates from the document works against an agent.
+//! Other projects' tools accept the document, and a client that is generated from it works against an agent.
 
 use std::{env, path::PathBuf, time::Duration};
 
@@ -14,12 +14,12 @@ use usher_tests::{
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 const PROGRAM: &str = r#"
-import io, sys, threading
+import base64, io, sys, threading
 from generated import Client
 from generated.api.discovery import list_instances
-from generated.api.keys import create_session, delete_key, get_raw_key, put_key
+from generated.api.keys import create_session, delete_key, get_key, put_key
 from generated.api.registration import register_service
-from generated.models import RemovalSwitch, ServiceDefinition, SessionRequest
+from generated.models import PrefixSwitch, RemovalSwitch, ServiceDefinition, SessionRequest
 from generated.types import File
 
 client = Client(base_url=sys.argv[1], raise_on_unexpected_status=True)
@@ -36,18 +36,20 @@ print("port", found.parsed[0].service.port)
 for holder in "first", "second":
     session = create_session.sync(client=client, body=SessionRequest(name=holder))
     print(holder, put_key.sync("lock", client=client, acquire=session.id, body=File(payload=io.BytesIO(b"me"))))
-try:
-    delete_key.sync("lo", client=client, recurse=False)
-except AttributeError:
-    pass
-print("value", get_raw_key.sync("lock", client=client, raw=True))
+for operation in delete_key, get_key:
+    try:
+        operation.sync("lo", client=client, recurse=False)
+        print("false is sent")
+    except AttributeError:
+        pass
+print("value", base64.b64decode(get_key.sync("lo", client=client, recurse=PrefixSwitch.TRUE)[0].value).decode())
 delete_key.sync("lo", client=client, recurse=RemovalSwitch.TRUE)
-print("value", get_raw_key.sync("lock", client=client, raw=True))
+print("value", get_key.sync("lock", client=client))
 "#;
 
 #[test]
 #[ignore = "needs python3, and openapi-python-client in USHER_CLIENTS/openapi"]
-fn it_follows_a_service_takes_a_lock_and_reads_a_raw_key() {
+fn it_follows_a_service_takes_a_lock_and_reads_a_key() {
     let directory = tempfile::tempdir().unwrap();
     let libraries = PathBuf::from(env::var_os("USHER_CLIENTS").unwrap_or_default()).join("openapi");
     let python = |arguments: &[&str]| {
@@ -66,4 +68,20 @@ fn it_follows_a_service_takes_a_lock_and_reads_a_raw_key() {
     let agent = AgentBuilder::dev().start();
     let printed = python(&["-c", PROGRAM, &format!("http://{}", agent.http())]);
     assert_eq!(printed, "port 8080\nport 8081\nfirst True\nsecond False\nvalue me\nvalue None\n");
+}
+
+#[test]
+#[ignore = "needs node, and Redocly's CLI in USHER_CLIENTS/redocly"]
+fn it_passes_the_default_rules_of_redocly() {
+    let directory = tempfile::tempdir().unwrap();
+    let program = PathBuf::from(env::var_os("USHER_CLIENTS").unwrap_or_default())
+        .join("redocly/node_modules/@redocly/cli/bin/cli.js");
+    let mut command = clean_command(find_program("node"));
+    run_in(&mut command, directory.path())
+        .envs([("REDOCLY_TELEMETRY", "off"), ("REDOCLY_SUPPRESS_UPDATE_NOTICE", "true")])
+        .arg(program)
+        .args(["lint", "--format=summary"])
+        .arg(workspace().join("docs/openapi.yaml"));
+    let ended = run(&mut command, &RunOptions { timeout: Some(TIMEOUT), ..RunOptions::default() }).unwrap();
+    assert_eq!(ended.code, 0, "{}\n{}", ended.out(), ended.err());
 }

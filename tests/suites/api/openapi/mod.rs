@@ -9,6 +9,7 @@ mod replies;
 use std::{collections::BTreeSet, fs};
 
 use regex::Regex;
+use serde_json::json;
 use usher_model::{check::CHECK_SETTINGS, service::SERVICE_FIELDS};
 use usher_tests::workspace;
 
@@ -31,6 +32,7 @@ fn it_has_every_public_route_and_no_other() {
     let mut undescribed = routes.clone();
     for operation in document.operations() {
         let (method, path) = (operation.method, operation.path);
+        assert!(!path.contains('?'), "{path} has a query, which validators reject");
         let patterns = routes.iter().map(|(_, pattern)| pattern);
         let matching = patterns.filter(|it| *it == path || (it.ends_with('/') && path.starts_with(*it)));
         let route = (method.clone(), matching.max_by_key(|it| it.len()).cloned().unwrap_or_default());
@@ -53,16 +55,19 @@ fn it_has_every_field_of_services_and_checks() {
     assert_eq!(fields("ServiceDefinition"), of_services.chain(others).collect());
 }
 
-/// A client would send `recurse=false`, which the agent takes for true.
+/// The agent takes `recurse=false` for true. Generators do not enforce `const`, and need `type` for a typed parameter.
 #[test]
-fn no_optional_parameter_is_a_plain_boolean() {
+fn switches_have_a_type_and_allow_only_true() {
     let document = OpenApiDocument::read();
     let shared = entries(&document.0["components"]["parameters"]).map(|(_, parameter)| parameter);
     let own = document.operations().flat_map(|operation| items(&operation.description["parameters"]));
-    for parameter in shared.chain(own) {
-        assert!(parameter["required"] == "true" || parameter["schema"]["type"] != "boolean", "use Switch: {parameter}");
+    for parameter in shared.chain(own).filter(|parameter| parameter.get("name").is_some()) {
+        let (_, schema) = document.resolve(&parameter["schema"]);
+        assert!(schema.get("type").is_some(), "no type: {parameter}");
+        let allows_false = schema["type"] == "boolean" && schema["const"] != "true";
+        assert!(parameter["required"] == "true" || !allows_false, "use Switch: {parameter}");
+        assert!(parameter["name"] != "recurse" || schema["enum"] == json!(["true"]), "use an enum: {parameter}");
     }
-    assert_eq!(document.0["components"]["schemas"]["Switch"]["const"], "true");
 }
 
 #[test]
