@@ -128,7 +128,7 @@ pub struct SharedReplies {
     receiving: Arc<Semaphore>,
     pub queue: Arc<RenderQueue>,
     /// For what an operator needs in an overload, when `queue` is full.
-    pub(crate) report_queue: Arc<RenderQueue>,
+    pub report_queue: Arc<RenderQueue>,
     sending: ResponseMemory,
 }
 

@@ -1,4 +1,4 @@
-//! Responses that readers share, and reports that take long.
+//! Responses that readers share.
 
 use serde_json::{Value, json};
 #[cfg(target_os = "linux")]
@@ -80,38 +80,5 @@ fn without_enforcement_the_denials_of_each_reader_are_recorded() {
             let denials = agent.get(&format!("/v1/acl/refused?token={ROOT}")).text();
             if denials.contains(accessor) { Ok(()) } else { Err(denials) }
         });
-    }
-}
-
-/// With one thread for requests, a report that occupies it would make writes wait for all readers.
-#[test]
-fn writes_overtake_the_readers_of_a_report() {
-    let agent = AgentBuilder::dev().env("TOKIO_WORKER_THREADS", "1").start();
-    for node in 0..40 {
-        let node = format!("n{node}");
-        agent.put_ok("/v1/catalog/register", &json!({"Node": node, "Address": "10.0.0.1"}));
-        let set = |number| {
-            let name = if number < 8 { "web".to_owned() } else { format!("s{number}") };
-            let service = json!({"ID": format!("i{number}"), "Service": name, "Port": 8000 + number});
-            json!({"Service": {"Verb": "set", "Node": node, "Service": service}})
-        };
-        agent.put_ok("/v1/txn", &(0..64).map(set).collect());
-    }
-    agent.put_ok("/v1/catalog/fail-open/*", &json!({"Below": 50}));
-    for report in [
-        "/v1/status/problems",
-        "/v1/agent/metrics?format=prometheus",
-        "/v1/catalog/fail-open",
-        "/v1/agent/dns/explain?name=web.service.consul",
-        "/v1/agent/dns/instances?name=web.service.consul",
-        "/ui/names?name=web.service.consul",
-    ] {
-        let readers: Vec<_> = (0..150).map(|_| agent.http().open(&Request::new("GET", report)).unwrap()).collect();
-        // tokio looks for new events after every few dozen tasks, so a single write could overtake them by chance.
-        for number in 0..5 {
-            agent.put_ok("/v1/kv/key", &json!(number));
-        }
-        assert!(readers.iter().any(|reader| !reader.readable().unwrap()), "{report}");
-        assert!(readers.into_iter().all(|reader| reader.response().unwrap().status == 200), "{report}");
     }
 }

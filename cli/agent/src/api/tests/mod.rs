@@ -6,6 +6,7 @@ mod forwarded;
 mod large_responses;
 mod outdated_server;
 mod permissions;
+mod reports;
 mod routing;
 
 use std::{net::Ipv4Addr, path::Path, sync::Arc, time::Duration};
@@ -21,6 +22,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use usher_cluster::agent::{Agent, ServerPort};
 use usher_http::{ApiState, Control, ListenSocket, Options, RequestLimiter, RoutedApi, Router, SharedReplies};
+use usher_model::api::DnsInspector;
 use usher_platform::net::{ClientTcpStream, connect_tcp, local};
 use usher_telemetry::{
     logging::{self, LogHub},
@@ -48,7 +50,7 @@ pub(crate) async fn start_server(options: Options, socket: Option<&Path>) -> Tes
 }
 
 pub(crate) async fn serve_agent(agent: (Agent, ServerPort), options: Options, socket: Option<&Path>) -> TestServer {
-    serve_routes(agent, options, socket, None).await
+    serve_routes(agent, options, socket, None, None).await
 }
 
 async fn serve_routes(
@@ -56,12 +58,13 @@ async fn serve_routes(
     options: Options,
     socket: Option<&Path>,
     router: Option<Router>,
+    dns: Option<Arc<dyn DnsInspector>>,
 ) -> TestServer {
     let (control, commands) = mpsc::channel(1);
     let shutdown = CancellationToken::new();
     let api = Arc::new(ApiState {
         agent,
-        dns: None,
+        dns,
         forwards: Box::new(Vec::new),
         log: LogHub::open(logging::Options { level: tracing::Level::ERROR, json: false, file: None, syslog: None })
             .unwrap(),

@@ -126,7 +126,7 @@ fn patterns_are_distinct_and_well_formed() {
 #[tokio::test]
 async fn the_core_serves_discovery_without_the_routes_of_extensions() {
     let agent = Agent::start(agent_options()).await.unwrap();
-    let server = serve_routes(agent, Options::default(), None, Some(Router::new(usher_api::routes(None)))).await;
+    let server = serve_routes(agent, Options::default(), None, Some(Router::new(usher_api::routes(None))), None).await;
     server.register("web").await;
     assert_eq!(server.ask("GET", "/v1/health/service/web", "").await.json()[0]["Node"]["Node"], "x");
     assert_eq!(server.ask("PUT", "/v1/kv/a", "").await.status, 404);
@@ -136,7 +136,7 @@ async fn the_core_serves_discovery_without_the_routes_of_extensions() {
 async fn a_handler_that_panics_costs_its_own_request() {
     let agent = Agent::start(agent_options()).await.unwrap();
     let router = Router::new([get("/v1/broken", Auth::Public, |_: RequestContext| async { panic!("on purpose") })]);
-    let server = serve_routes(agent, Options::default(), None, Some(router)).await;
+    let server = serve_routes(agent, Options::default(), None, Some(router), None).await;
     assert_eq!(server.ask("GET", "/v1/broken", "").await.status, 500);
     assert_eq!(server.ask("GET", "/", "").await.status, 200);
 }
@@ -152,6 +152,6 @@ async fn the_leader_gets_a_request_whose_server_lags() {
     };
     let agent = Agent::start(agent_options()).await.unwrap();
     let router = Router::new([put("/v1/read", Auth::Public, lags_once).by(AnsweredBy::Server)]);
-    let server = serve_routes(agent, Options::default(), None, Some(router)).await;
+    let server = serve_routes(agent, Options::default(), None, Some(router), None).await;
     assert_eq!(server.ask("PUT", "/v1/read?a=query", "body").await.json(), serde_json::json!(["query", "body"]));
 }
