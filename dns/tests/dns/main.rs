@@ -26,6 +26,7 @@ mod identities;
 mod large_sets;
 mod node_names;
 mod outages;
+mod partial_data;
 mod parts;
 mod queries;
 mod quic;

@@ -1,12 +1,10 @@
 //! Stable names: `SERVICE.instance.consul` and those below it.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use hickory_proto::op::ResponseCode;
 use usher_catalog::{
-    NodeEntry,
     command::{Command, Registration},
-    knowledge::HostKnowledge,
     service_rules::RuleChange,
     traffic::{TrafficRule, TrafficShare},
 };
@@ -15,7 +13,6 @@ use usher_dns_core::{
     client::{DnsClient, DnsTransport},
     explain::ExplainQuery,
     policy::{DnsPolicy, TcPolicy},
-    responder::ResponderOutcome,
     wire::{name::encoded_name, rcode, rtype},
 };
 use usher_model::{
@@ -23,7 +20,7 @@ use usher_model::{
     permission::{AccessLevel, AclRule, Resource},
 };
 
-use crate::common::{DnsFixture, instance, pairs, query, service, tagged};
+use crate::common::{DnsFixture, instance, pairs, service, tagged};
 
 /// `db` with the instances d1 to d3 on the nodes n1 to n3.
 fn fixture(policy: DnsPolicy) -> DnsFixture {
@@ -305,17 +302,4 @@ fn host_names_are_resolved() {
     (10..50).for_each(|number| add(&mut fixture, number, Service { address: "good.test".into(), ..member(number) }));
     let (_, reply) = fixture.message("db.instance.consul A tcp");
     assert!(reply.metadata.truncation && reply.metadata.response_code == ResponseCode::NoError);
-}
-
-#[test]
-fn an_agent_that_knows_only_its_own_instance_gives_no_list() {
-    let mut fixture = fixture(DnsPolicy::default());
-    let own = fixture.state.node_entry("n1").loaded().unwrap().unwrap().clone();
-    let own_node = Some(Arc::new(NodeEntry::new(own.node.clone(), own.services.iter().cloned(), [])));
-    fixture.state = fixture.state.overruled_by(&Arc::new(HostKnowledge { own_node, ..HostKnowledge::default() }), true);
-    assert_eq!(data(&fixture, "d1.db.instance.consul A"), "10.0.0.1");
-    for name in ["db.instance.consul SRV", "d2.db.instance.consul A"] {
-        let (packet, transport) = query(name);
-        assert!(matches!(fixture.packet(1, &packet, transport).0, ResponderOutcome::NeedsLookup(_)), "{name}");
-    }
 }

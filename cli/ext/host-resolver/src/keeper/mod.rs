@@ -70,6 +70,16 @@ impl KeeperState {
         is_decided && self.is_relay_responding.replace(has_responded) != Some(has_responded)
     }
 
+    /// Whether the namespaces are to be probed. A relay that is down would seem unreachable from all of them.
+    fn needs_scan(&self) -> bool {
+        self.is_relay_responding == Some(true) && self.has_obstacle != Some(true)
+    }
+
+    /// An obstacle that was found meanwhile stays.
+    fn record_clear_scan(&mut self) {
+        self.has_obstacle.get_or_insert(false);
+    }
+
     /// `None` while it is not known.
     fn may_hide(self) -> Option<bool> {
         match (self.is_relay_responding, self.has_obstacle) {
@@ -165,10 +175,9 @@ async fn watch_namespaces(state: &watch::Sender<KeeperState>, path: &Path) -> In
     let mut namespaces = NamespaceWatch::default();
     let mut changes = state.subscribe();
     loop {
-        let is_due = |it: &KeeperState| it.is_relay_responding == Some(true) && it.has_obstacle != Some(true);
-        let _sender_lives = changes.wait_for(is_due).await.is_ok();
+        let _sender_lives = changes.wait_for(KeeperState::needs_scan).await.is_ok();
         match namespaces.scan(&fs::read(path).unwrap_or_default()).await {
-            ScanResult::Clear => state.send_modify(|state| state.has_obstacle = state.has_obstacle.or(Some(false))),
+            ScanResult::Clear => state.send_modify(KeeperState::record_clear_scan),
             ScanResult::Suspicious => {}
             ScanResult::CutOff(name) => {
                 record_obstacle(state, &format!("{name} reaches the name servers, but not the relay"))
@@ -207,6 +216,19 @@ mod tests {
             (false, _) => '.',
         };
         assert_eq!("--++--+----+---".chars().map(&mut verdict_after).collect::<String>(), "..R......F.R..F");
+    }
+
+    #[test]
+    fn namespaces_are_scanned_while_the_relay_responds_and_no_scan_ends_an_obstacle() {
+        let mut state = KeeperState::default();
+        assert!(!state.needs_scan());
+        state.record_probe(true);
+        state.record_clear_scan();
+        assert!(state.needs_scan() && state.may_hide() == Some(true));
+        assert!(!KeeperState { is_relay_responding: Some(false), ..state }.needs_scan());
+        state.has_obstacle = Some(true);
+        state.record_clear_scan();
+        assert!(!state.needs_scan() && state.may_hide() == Some(false));
     }
 
     #[test]

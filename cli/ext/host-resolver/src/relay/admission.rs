@@ -38,18 +38,14 @@ struct LinkList {
 }
 
 impl ClientAdmission {
+    /// The admission for a listener's address; `None` on loopback, which only this host reaches.
+    pub(super) fn for_listener(address: IpAddr) -> Option<Self> {
+        (!address.is_loopback()).then(Self::default)
+    }
+
     /// `None` for another host.
     pub(super) fn identify(&self, client: IpAddr) -> io::Result<Option<RelayClient>> {
-        let route = match client {
-            _ if client.is_loopback() => HostRoute::Local,
-            IpAddr::V4(address) => route_to(address)?,
-            IpAddr::V6(_) => HostRoute::Unreachable,
-        };
-        Ok(match route {
-            HostRoute::Local => Some(RelayClient::ThisHost),
-            HostRoute::Link(index) => self.is_internal(index)?.then_some(RelayClient::Container),
-            HostRoute::Unreachable => None,
-        })
+        identify_by_route(client, route_to, |index| self.is_internal(index))
     }
 
     fn is_internal(&self, index: u32) -> io::Result<bool> {
@@ -64,6 +60,23 @@ impl ClientAdmission {
         };
         Ok(cached.insert(list).internal.contains(&index))
     }
+}
+
+fn identify_by_route(
+    client: IpAddr,
+    route_to: impl FnOnce(Ipv4Addr) -> io::Result<HostRoute>,
+    is_internal: impl FnOnce(u32) -> io::Result<bool>,
+) -> io::Result<Option<RelayClient>> {
+    let route = match client {
+        _ if client.is_loopback() => HostRoute::Local,
+        IpAddr::V4(address) => route_to(address)?,
+        IpAddr::V6(_) => HostRoute::Unreachable,
+    };
+    Ok(match route {
+        HostRoute::Local => Some(RelayClient::ThisHost),
+        HostRoute::Link(index) => is_internal(index)?.then_some(RelayClient::Container),
+        HostRoute::Unreachable => None,
+    })
 }
 
 /// The links that lead only to namespaces of this host: pairs, and bridges that have no other ports.
@@ -81,6 +94,29 @@ fn internal_links(links: &[NetworkLink], default_route: HostRoute) -> HashSet<u3
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::detection::{FORWARDER, SHARED_ADDRESS};
+
+    #[test]
+    fn only_the_shared_address_needs_an_admission() {
+        assert!(ClientAdmission::for_listener(SHARED_ADDRESS.into()).is_some());
+        assert!(ClientAdmission::for_listener(FORWARDER).is_none());
+    }
+
+    #[test]
+    fn a_client_is_judged_by_the_route_of_its_response() {
+        const INTERNAL: u32 = 1;
+        for (client, route, expected) in [
+            ("127.0.0.1", HostRoute::Unreachable, Some(RelayClient::ThisHost)),
+            ("10.0.0.5", HostRoute::Local, Some(RelayClient::ThisHost)),
+            ("172.17.0.2", HostRoute::Link(INTERNAL), Some(RelayClient::Container)),
+            ("10.0.0.6", HostRoute::Link(2), None),
+            ("10.9.0.1", HostRoute::Unreachable, None),
+            ("fd00::2", HostRoute::Link(INTERNAL), None),
+        ] {
+            let found = identify_by_route(client.parse().unwrap(), |_| Ok(route), |index| Ok(index == INTERNAL));
+            assert_eq!(found.unwrap(), expected, "{client}");
+        }
+    }
 
     #[test]
     fn only_links_to_namespaces_are_internal() {

@@ -43,7 +43,6 @@ const MAX_PIPELINED: usize = 64;
 pub(super) struct RelayListener {
     udp: UdpSocket,
     tcp: TcpListener,
-    /// `None` on loopback, which only this host reaches.
     admission: Option<ClientAdmission>,
     log: FailureLog,
 }
@@ -78,7 +77,7 @@ impl RelayListener {
         Ok(Self {
             udp,
             tcp: TcpListener::from_std(StdListener::from(tcp))?,
-            admission: (!address.ip().is_loopback()).then(ClientAdmission::default),
+            admission: ClientAdmission::for_listener(address.ip()),
             log: FailureLog::new("A client gets no response", address),
         })
     }
@@ -144,4 +143,20 @@ async fn serve_connection(router: &QueryRouter, stream: TcpStream, client: Relay
         timeout(IDLE_TIMEOUT, frames::write(&mut writer, &response)).await??;
     }
     Ok(())
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use usher_tests::ports::free_port;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_listener_with_an_admission_turns_other_hosts_away() {
+        let listener = RelayListener::bind(([127, 0, 0, 1], free_port()).into()).await.unwrap();
+        let listener = RelayListener { admission: Some(ClientAdmission::default()), ..listener };
+        let admit = |client: &str| listener.admit(client.parse().unwrap());
+        assert_eq!([admit("127.0.0.1:53"), admit("[2001:db8::1]:53")], [Some(RelayClient::ThisHost), None]);
+    }
 }

@@ -278,7 +278,10 @@ async fn the_agent_does_not_take_a_container_for_its_own_host() {
     let agent = relay.start_server(AGENT, YXDomain).await;
     relay.set_servers(&[], 30);
     let of_containers = IpAddr::from([127, 0, 0, 53]);
-    let router = QueryRouter { container_source: of_containers, ..relay.router(MAX_QUERIES) };
+    let router = relay.router(MAX_QUERIES);
+    // Only root can give this host the shared address, so another one stands in for it below.
+    assert_eq!(router.container_source, IpAddr::from(SHARED_ADDRESS));
+    let router = QueryRouter { container_source: of_containers, ..router };
     for transport in TRANSPORTS {
         for client in [RelayClient::ThisHost, RelayClient::Container] {
             in_time(router.respond(query(SERVICE).to_vec().unwrap(), client, transport)).await.unwrap();
