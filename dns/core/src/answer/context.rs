@@ -6,9 +6,9 @@ use usher_catalog::{KnownCatalog, SubscriptionKey, authz::AclResolver, prepared_
 use usher_model::NameKeyword;
 
 use super::{
+    address_style::AddressStyle,
     external_names::ExternalNames,
     read_scope::{DnsAuthorizer, ReadScope},
-    rendered::AddressStyle,
     response::Answer,
 };
 use crate::{

@@ -3,6 +3,8 @@
 
 use std::{net::IpAddr, ops::Deref};
 
+use usher_catalog::ServiceInstance;
+
 use super::{
     InstancePicker,
     chase::{self, ChaseResult},
@@ -420,7 +422,7 @@ impl<'a> ServiceLookup<'a, '_> {
     }
 
     fn loopback_of_named_node(&self, rendered: RenderedInstance<'_>) -> Option<IpAddr> {
-        NodeHostName::loopback_for(&rendered.instance, self.query, self.context)
+        loopback_at_node_name(&rendered.instance, self.query, self.context)
     }
 
     /// The records that a name leads to, with this service's TTL. In Consul mode clients without EDNS get only a few.
@@ -451,4 +453,15 @@ impl<'a> ServiceLookup<'a, '_> {
 /// An address, and the first one of the other family.
 fn with_other(address: IpAddr, mut addresses: impl Iterator<Item = IpAddr>) -> [Option<IpAddr>; 2] {
     [Some(address), addresses.find(|other| other.is_ipv4() != address.is_ipv4())]
+}
+
+/// The loopback address of an instance at the name of its node, for a client on this host. Any other address is in its
+/// rendering.
+pub(super) fn loopback_at_node_name(
+    instance: &ServiceInstance,
+    query: &RecordQuery<'_>,
+    context: &AnswerContext<'_>,
+) -> Option<IpAddr> {
+    let name = NodeHostName::of(instance, context.address_style())?;
+    if query.is_from_this_host() { name.addresses.iter().next() } else { None }
 }

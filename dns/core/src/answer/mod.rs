@@ -38,6 +38,7 @@
 //! Whether a name exists does not depend on the queried type: after NXDOMAIN, resolvers conclude that no name exists
 //! below it (RFC 8020).
 
+mod address_style;
 mod apex;
 mod chase;
 mod context;

@@ -2,15 +2,13 @@
 //! that the catalog has for this name, or else their node's. They are not returned as aliases, so that one answer has
 //! several of them.
 
-use std::net::IpAddr;
-
 use usher_catalog::ServiceInstance;
 use usher_model::{
     LAN_IPV4, LAN_IPV6,
     node_name::{AddressPair, NodeNameForm},
 };
 
-use super::{context::AnswerContext, record_query::RecordQuery, rendered::AddressStyle, wan_addresses};
+use super::{address_style::AddressStyle, wan_addresses};
 
 /// The name of a node as the address of an instance.
 #[derive(Clone, Copy, Debug)]
@@ -45,16 +43,6 @@ impl NodeHostName {
     pub(super) fn is_loopback(self) -> bool {
         self.addresses.iter().all(|address| address.is_loopback())
     }
-
-    /// The loopback address of an instance at such a name, for a client on this host. Any other address is in its rendering.
-    pub(super) fn loopback_for(
-        instance: &ServiceInstance,
-        query: &RecordQuery<'_>,
-        context: &AnswerContext<'_>,
-    ) -> Option<IpAddr> {
-        let name = Self::of(instance, context.address_style())?;
-        if query.is_from_this_host() { name.addresses.iter().next() } else { None }
-    }
 }
 
 /// The form in which an instance has registered the name of its node, unless a tagged address overrules that.
@@ -66,7 +54,7 @@ pub(super) fn name_form(ServiceInstance { node, service, .. }: &ServiceInstance)
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::{net::IpAddr, sync::Arc};
 
     use usher_catalog::{
         CatalogState, ChangeSet,
@@ -82,7 +70,7 @@ mod tests {
     /// An instance at the name of a node that has the address 10.0.0.1, and 203.0.113.1 for other datacenters.
     fn instance(resolved: &[&str]) -> Arc<ServiceInstance> {
         let addresses = resolved.iter().map(|address| address.parse().unwrap()).collect();
-        let whole = (!resolved.is_empty()).then_some(ResolvedName { addresses, is_from_leader: false });
+        let whole = (!resolved.is_empty()).then_some(ResolvedName { addresses, ..ResolvedName::default() });
         let registration = Registration {
             node: "app1".into(),
             address: "10.0.0.1".to_owned(),

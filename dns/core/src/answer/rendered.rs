@@ -18,7 +18,7 @@ use usher_model::{
     node_name::AddressPair,
 };
 
-use super::{node_host_name::NodeHostName, txt, wan_addresses};
+use super::{address_style::AddressStyle, node_host_name::NodeHostName, txt, wan_addresses};
 use crate::{
     locality::LocalityId,
     wire::{name::encode_name, rtype},
@@ -184,14 +184,6 @@ pub(crate) struct InstanceRendering {
     pub(super) port: u16,
     pub(super) passing: bool,
     pub(super) is_critical: bool,
-}
-
-/// The settings that a rendering depends on.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct AddressStyle {
-    pub(super) uses_wan: bool,
-    /// Whether an instance that has registered the name of its node has [addresses](NodeHostName).
-    pub(super) resolves_node_names: bool,
 }
 
 /// A rendered entry in each [`AddressStyle`]. Most entries have only one.

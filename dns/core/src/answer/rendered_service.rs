@@ -14,12 +14,12 @@ use std::{
 use usher_catalog::{InstanceChunk, ServiceEntry};
 
 use super::{
+    address_style::AddressStyle,
     instance_labels::InstanceLabels,
     metadata::MetadataRecordCache,
     node_host_name::name_form,
     rendered::{
-        AddressFamily, AddressStyle, InstanceRendering, InstanceTraits, RenderCache, RenderedAddress, get_or_cache,
-        get_or_set,
+        AddressFamily, InstanceRendering, InstanceTraits, RenderCache, RenderedAddress, get_or_cache, get_or_set,
     },
     tag_index::TagIndex,
     txt,
