@@ -4,7 +4,11 @@ use std::{net::SocketAddr, pin::pin, time::Duration};
 
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
-use usher_catalog::proposal::{AppliedCommand, ClusterError};
+use usher_catalog::{
+    command::Command,
+    proposal::{AppliedCommand, ClusterError},
+    transaction::TxnOp,
+};
 use usher_platform::backoff::{Backoff, Retries};
 use usher_rpc::{
     message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse},
@@ -56,6 +60,15 @@ pub(super) enum RepetitionSafety {
     Harmless,
     /// Never retry: a repeated write could overwrite a concurrent one.
     Unsafe,
+}
+
+impl RepetitionSafety {
+    pub(super) fn of(command: &Command) -> Self {
+        match command {
+            Command::Transaction(operations) if operations.iter().all(TxnOp::is_read_only) => Self::Harmless,
+            _ => Self::Unsafe,
+        }
+    }
 }
 
 /// The attempts of one request, which begin within its hold time.

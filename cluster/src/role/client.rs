@@ -81,7 +81,7 @@ impl ClientRole {
     ) -> Result<AppliedCommand, ClusterError> {
         let command = Box::new(command);
         let _pending = self.pending_writes.begin();
-        let mut attempts = RequestAttempts::within(hold, RepetitionSafety::Unsafe);
+        let mut attempts = RequestAttempts::within(hold, RepetitionSafety::of(&command));
         loop {
             let Some(server) = self.pick_server() else {
                 attempts.after(NO_SERVER, self).await?;

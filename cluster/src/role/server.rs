@@ -130,7 +130,7 @@ impl ServerRole {
         command: Command,
         hold: Duration,
     ) -> Result<AppliedCommand, ClusterError> {
-        let mut attempts = RequestAttempts::within(hold, RepetitionSafety::Unsafe);
+        let mut attempts = RequestAttempts::within(hold, RepetitionSafety::of(&command));
         let authorizer = match self.authorize(caller, &command).await? {
             Ok(authorizer) => authorizer,
             Err(refusal) => return Ok(refused(refusal)),

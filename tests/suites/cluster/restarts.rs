@@ -73,8 +73,12 @@ fn a_rolling_restart_fails_no_read() {
         cluster["c1"].put(&format!("/v1/kv/large/{number}"), &json!("x".repeat(200_000)));
     }
     let (client, end) = (cluster["c1"].http(), AtomicBool::new(false));
+    let read = |target: &str| match target {
+        "/v1/txn" => client.put(target, &json!([{"KV": {"Verb": "get-tree", "Key": "small"}}])),
+        _ => client.get(target),
+    };
     let read_until_end = |target: &str| {
-        let results = std::iter::repeat_with(|| client.get(target)).take_while(|_| !end.load(Ordering::Relaxed));
+        let results = std::iter::repeat_with(|| read(target)).take_while(|_| !end.load(Ordering::Relaxed));
         let failure = |result: io::Result<Response>| match result {
             Ok(response) if response.status == 200 => None,
             Ok(response) => Some(format!("{target}: {}", response.text())),
@@ -83,7 +87,8 @@ fn a_rolling_restart_fails_no_read() {
         results.filter_map(failure).collect::<Vec<_>>()
     };
     let failures: Vec<String> = thread::scope(|scope| {
-        let targets = ["/v1/health/service/consul", "/v1/kv/large?recurse", "/v1/operator/autopilot/configuration"];
+        let targets =
+            ["/v1/health/service/consul", "/v1/kv/large?recurse", "/v1/operator/autopilot/configuration", "/v1/txn"];
         let readers = targets.map(|target| scope.spawn(move || read_until_end(target)));
         let ending = SetOnDrop(&end);
         for name in ["s1", "s2", "s3"] {
