@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use super::*;
 use crate::{
     Catalog, NoServers, RemoteCatalog, SubscriptionKey, SubscriptionPin, SubscriptionSource, Topic,
-    knowledge::{Backlog, CatalogStaleness, HostKnowledge},
+    knowledge::{Backlog, CatalogStaleness},
 };
 
 struct NoSource;
@@ -46,15 +46,13 @@ fn a_catalog_with_a_long_backlog_neither_answers_nor_denies_and_ends_blocking_qu
 fn the_copy_of_the_leader_takes_the_place_of_the_own_data() {
     let catalog = catalog_with("old");
     let copy = RemoteCatalog { catalog: Arc::new(catalog_with("new")), source: Arc::new(NoSource) };
-    for (backlog, is_held_back) in [(Backlog::CatchingUp, true), (Backlog::CatchingUp, false), (Backlog::Short, false)]
-    {
+    for backlog in [Backlog::CatchingUp, Backlog::CatchingUp, Backlog::Short] {
         let forwards = catalog.watch(Topic::Knowledge);
-        let knowledge = Arc::new(HostKnowledge { is_held_back, ..HostKnowledge::default() });
+        let knowledge = Arc::default();
         let age = Some(Duration::from_secs(30));
         catalog.set_staleness(Some(CatalogStaleness { age, backlog, knowledge, leader_copy: Some(copy.clone()) }));
         let known = catalog.known(Duration::from_secs(1));
         assert!(known.node_entry("new").is_found() && known.age().is_none() && catalog.leader_source().is_some());
-        assert_eq!(known.is_held_back(), is_held_back);
         assert!(catalog.last_known().stored_node("old").is_some() && forwards.has_changed());
     }
 }

@@ -1,16 +1,19 @@
 //! The leader's data for the DNS of a follower that catches up. The follower subscribes to the queried parts of the leader's
 //! catalog, as a client agent does, so its answers keep its own settings and the permissions of its clients.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
 use tokio_util::sync::DropGuard;
-use usher_catalog::{Catalog, RemoteCatalog, knowledge::Backlog};
+use usher_catalog::{
+    Catalog, RemoteCatalog,
+    knowledge::{Backlog, CatalogStaleness, HostKnowledge},
+};
 use usher_model::STALL_TIME;
-use usher_raft::{Consensus, Leadership};
+use usher_raft::Consensus;
 use usher_rpc::subscription::{LocalCacheOptions, SubscriptionCache, server_selector::ServerSelector};
 
 use crate::context::NodeContext;
@@ -23,17 +26,6 @@ pub(super) struct LeaderCopy {
 }
 
 impl LeaderCopy {
-    /// Whether a server needs a copy. `is_copy_ahead` if it has one that is newer than its own catalog: an answer must not
-    /// go back to older data when the backlog becomes short.
-    pub(super) fn is_needed(leadership: &Leadership, is_copy_ahead: bool) -> bool {
-        match leadership.backlog {
-            Backlog::Short => is_copy_ahead && leadership.has_leader() && !leadership.is_leader,
-            Backlog::CatchingUp => true,
-            // What keeps the log from arriving is likely to hold up the subscriptions, and each query with them.
-            Backlog::Stuck => false,
-        }
-    }
-
     pub(super) fn start(node: &NodeContext, consensus: Consensus) -> Self {
         tracing::info!(target: "agent.server", "This server lags behind the leader: its DNS uses the leader's data");
         let catalog = Arc::new(Catalog::partial());
@@ -49,15 +41,34 @@ impl LeaderCopy {
         Self { catalog, cache: SubscriptionCache::new(options, &node.tasks, &stop), _subscriptions: stop.drop_guard() }
     }
 
+    /// Whether it is newer than the server's own catalog. It is needed until then, even without a leader: an answer must not
+    /// go back to older data.
     pub(super) fn is_ahead_of(&self, own: &Catalog) -> bool {
         self.catalog.load().applied_index() > own.load().applied_index()
     }
 
-    /// The copy, unless a part of it has lost the leader for longer than an election takes.
-    pub(super) fn if_current(&self) -> Option<RemoteCatalog> {
-        let copy = || RemoteCatalog { catalog: self.catalog.clone(), source: self.cache.clone() };
-        (self.cache.max_age() < STALL_TIME).then(copy)
+    /// The copy, if it can take the place of the server's `own` catalog.
+    pub(super) fn in_place_of(&self, own: &CatalogStaleness) -> Option<RemoteCatalog> {
+        let staleness = staleness_of_copy(own, self.cache.max_age())?;
+        let is_current = staleness.age.is_none() && !staleness.knowledge.is_held_back;
+        self.catalog.set_staleness((!is_current).then_some(staleness));
+        Some(RemoteCatalog { catalog: self.catalog.clone(), source: self.cache.clone() })
     }
+}
+
+/// The state of a copy that has lost the leader `age` ago; `None` if clients are better served by another server.
+fn staleness_of_copy(own: &CatalogStaleness, age: Duration) -> Option<CatalogStaleness> {
+    let (age, knowledge) = match own.backlog {
+        // What keeps the log from arriving is likely to hold up the subscriptions, and each query with them.
+        Backlog::Stuck => return None,
+        Backlog::CatchingUp | Backlog::Short if age < STALL_TIME => {
+            (None, Arc::new(HostKnowledge { is_held_back: own.knowledge.is_held_back, ..HostKnowledge::default() }))
+        }
+        Backlog::CatchingUp => return None,
+        // No leader is heard: an outage, which this server bridges as a client agent does.
+        Backlog::Short => (Some(age), own.knowledge.clone()),
+    };
+    Some(CatalogStaleness { age, knowledge, ..CatalogStaleness::default() })
 }
 
 /// Selects only the leader, since other followers may lag as well.
@@ -95,25 +106,22 @@ impl ServerSelector for LeaderSelector {
 
 #[cfg(test)]
 mod tests {
-    use usher_raft::StallCause;
-
     use super::*;
 
     #[test]
-    fn a_copy_stays_until_the_server_has_caught_up_with_it() {
-        let lagging = |backlog| Leadership { stall: Some(StallCause::Lagging), backlog, ..Leadership::default() };
-        let working = Leadership { is_known: true, ..Leadership::default() };
-        for (leadership, is_copy_ahead, expected) in [
-            (lagging(Backlog::Short), false, false),
-            (lagging(Backlog::CatchingUp), false, true),
-            (lagging(Backlog::Stuck), true, false),
-            (lagging(Backlog::Short), true, true),
-            (working, true, true),
-            (working, false, false),
-            (Leadership { is_leader: true, ..working }, true, false),
-            (Leadership::default(), true, false),
+    fn a_copy_that_has_lost_the_leader_serves_only_in_an_outage() {
+        let knowledge = Arc::new(HostKnowledge { is_held_back: true, is_old_file: true, ..HostKnowledge::default() });
+        for (backlog, age, expected) in [
+            (Backlog::CatchingUp, Duration::ZERO, Some(None)),
+            (Backlog::Short, Duration::ZERO, Some(None)),
+            (Backlog::Stuck, Duration::ZERO, None),
+            (Backlog::CatchingUp, STALL_TIME, None),
+            (Backlog::Short, STALL_TIME, Some(Some(STALL_TIME))),
         ] {
-            assert_eq!(LeaderCopy::is_needed(&leadership, is_copy_ahead), expected, "{leadership:?} {is_copy_ahead}");
+            let own = CatalogStaleness { backlog, knowledge: knowledge.clone(), ..CatalogStaleness::default() };
+            let copy = staleness_of_copy(&own, age);
+            assert_eq!(copy.as_ref().map(|copy| copy.age), expected, "{backlog:?} {age:?}");
+            assert!(copy.is_none_or(|it| it.knowledge.is_held_back && it.knowledge.is_old_file == it.age.is_some()));
         }
     }
 }

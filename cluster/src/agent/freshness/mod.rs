@@ -135,8 +135,9 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             let local = agent.local.state();
             let dead = dead_nodes.borrow_and_update().clone();
             let mut staleness = tracker.staleness(contact, &current, &local, &dead);
-            if leader_copy.is_some() {
-                staleness.get_or_insert_default().leader_copy = leader_copy;
+            if let Some(copy) = leader_copy {
+                let own = staleness.get_or_insert_default();
+                own.leader_copy = copy.in_place_of(own);
             }
             agent.node.catalog.set_staleness(staleness);
             agent.registrations.health.end_excuses_of(tracker.records.recovered_services.values());

@@ -4,7 +4,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::time::Instant;
-use usher_catalog::RemoteCatalog;
+use usher_catalog::knowledge::Backlog;
 use usher_platform::{clock, datadir::StateFile};
 use usher_raft::Consensus;
 
@@ -41,7 +41,7 @@ impl ServerContact {
     pub(super) fn look(&mut self, agent: &Inner) -> LeaderContact {
         let leadership = self.consensus.leadership();
         let is_copy_ahead = self.leader_copy.as_ref().is_some_and(|copy| copy.is_ahead_of(&agent.node.catalog));
-        if !LeaderCopy::is_needed(&leadership, is_copy_ahead) {
+        if leadership.backlog != Backlog::CatchingUp && !is_copy_ahead {
             self.leader_copy = None;
         } else if self.leader_copy.is_none() {
             self.leader_copy = Some(LeaderCopy::start(&agent.node, self.consensus.clone()));
@@ -59,9 +59,8 @@ impl ServerContact {
         LeaderContact { age: Some(age), backlog: leadership.backlog, ..LeaderContact::default() }
     }
 
-    /// The data that DNS uses in place of this server's own.
-    pub(super) fn leader_copy(&self) -> Option<RemoteCatalog> {
-        self.leader_copy.as_ref()?.if_current()
+    pub(super) fn leader_copy(&self) -> Option<&LeaderCopy> {
+        self.leader_copy.as_ref()
     }
 
     pub(super) async fn save_if_due(&mut self) {

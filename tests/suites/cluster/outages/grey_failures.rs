@@ -157,6 +157,31 @@ fn a_follower_that_catches_up_answers_dns_with_the_leaders_data() {
 }
 
 #[test]
+#[ignore = "needs root, ip, tc and nft"]
+fn a_follower_that_catches_up_does_not_go_back_to_its_own_data_without_a_leader() {
+    let mut cluster = TestCluster::namespaces().servers(3);
+    let (leader, follower) = cluster.wait_for_roles();
+    let put = |path: &str, body: Value| eventually(path, || cluster[&leader].try_put(path, &body));
+    let place = |address: &str| {
+        put("/v1/catalog/register", json!({"Node": "app", "Address": address, "Service": {"Service": "web"}}));
+        cluster[&follower].wait_for_answer(WEB, &[address]);
+    };
+    place("10.9.0.1");
+    cluster.network().limit_rate(cluster.address(&follower), "1mbit");
+    (0..100).for_each(|number| put(&format!("/v1/kv/import/{number}"), json!("x".repeat(400_000))));
+    place("10.9.0.2");
+
+    ["s1", "s2", "s3"].into_iter().filter(|name| *name != follower).for_each(|name| cluster[name].kill());
+    let follower = &cluster[&follower];
+    eventually("a stale answer", || match ask(follower, WEB)? {
+        reply if reply.code == NoError && !reply.reason.is_empty() => Ok(()),
+        reply => Err(format!("{reply:?}")),
+    });
+    assert_eq!(follower.answers(WEB).unwrap(), ["web.service.consul. 0 A 10.9.0.2"]);
+    assert_eq!(follower.try_get("/v1/status/ready").unwrap().status, 503);
+}
+
+#[test]
 #[ignore = "needs root, ip and nft"]
 fn a_leader_ends_sessions_only_while_agents_reach_it() {
     let mut cluster = TestCluster::namespaces().with(json!({"session_ttl_min": "1s"})).servers(2);

@@ -42,7 +42,7 @@ pub fn readiness(agent: &Agent, max_stale: Duration) -> ReadinessView {
     if agent.is_server() && (!state.is_complete() || state.agent_nodes().next().is_none()) {
         return view(false, "this server has no catalog yet: it waits for a leader");
     }
-    if staleness.backlog.is_long() {
+    if staleness.backlog.is_long() || staleness.leader_copy.is_some() && staleness.age.is_some() {
         return view(false, "this server lacks changes that the other servers have");
     }
     match staleness.age {
