@@ -173,6 +173,7 @@ fn a_name_is_in_use_only_while_clients_keep_asking() {
         ("a busy client", &[(3, 10, 0)], true),
         ("a client with a cache", &[(3, 60, 29)], true),
         ("clients that ask once each", &[(1, 0, 40), (1, 0, 20), (1, 0, 5)], true),
+        ("a client that has moved to another agent", &[(2, 5, 100), (1, 0, 30)], true),
         ("a client that has stopped", &[(300, 1500, 301)], false),
         ("one command after it", &[(300, 1500, 301), (1, 0, 0)], false),
     ] {
