@@ -19,7 +19,7 @@ fn fixture() -> DnsFixture {
 /// Stores the addresses of a node's whole name.
 fn resolve(fixture: &mut DnsFixture, node: &str, addresses: &[&str]) {
     let addresses = addresses.iter().map(|address| address.parse().unwrap()).collect();
-    let names = ResolvedNames { whole: Some(ResolvedName { addresses, is_from_leader: false }), short: None };
+    let names = ResolvedNames { whole: Some(ResolvedName { addresses, ..ResolvedName::default() }), short: None };
     let resolved_names = Some(Box::new(names));
     fixture.register(Registration { node: node.into(), skip_node_update: true, resolved_names, ..Default::default() });
 }
@@ -68,6 +68,16 @@ fn a_name_with_only_ipv6_lacks_the_nodes_address() {
     resolve(&mut fixture, "app1", &["2001:db8::7"]);
     assert!(data(&fixture, "web.service.consul A").is_empty());
     assert_eq!(data(&fixture, "web.service.consul AAAA"), ["2001:db8::7"]);
+}
+
+#[test]
+fn the_stored_address_is_no_change_for_a_check_and_set() {
+    let mut fixture = fixture();
+    fixture.add("app1", "10.0.0.7", service("web", "app1", 80));
+    let modify_index = |fixture: &DnsFixture| fixture.state.stored_node("app1").unwrap().node.modify_index;
+    let before = modify_index(&fixture);
+    resolve(&mut fixture, "app1", &["10.88.0.7"]);
+    assert_eq!(modify_index(&fixture), before);
 }
 
 #[test]

@@ -173,3 +173,27 @@ fn every_agent_returns_the_address_that_the_nodes_agent_has_found() {
     eventually("the registration", || host.try_put(&format!("/v1/agent/service/register?token={ROOT}"), &service));
     cluster.wait_for_answer_everywhere("web.service.consul A", &["192.0.2.1"]);
 }
+
+/// Each host finds another address for its own name than the others do, whichever of them leads.
+#[test]
+#[cfg(target_os = "linux")]
+fn another_hosts_view_of_a_name_overrules_the_hosts_own() {
+    let names = ["a.example", "b.example"];
+    let resolvers = names.map(|own| {
+        let resolver = DnsBackend::start();
+        for (name, number) in names.into_iter().zip(1..) {
+            let address = if name == own { [172, 18, 0, number] } else { [192, 0, 2, number] };
+            resolver.set(&format!("{name}."), &[address.into()]);
+        }
+        resolver
+    });
+    let mut cluster = TestCluster::loopback();
+    for (name, resolver) in names.into_iter().zip(&resolvers) {
+        cluster.add(name, HostRole::Server { bootstrap_expect: 2 }, json!({"recursors": [resolver.udp().address()]}));
+    }
+    for name in names {
+        let service = json!({"Name": "web", "Address": name, "Port": 80});
+        eventually("the registration", || cluster[name].try_put("/v1/agent/service/register", &service));
+    }
+    cluster.wait_for_answer_everywhere("web.service.consul A", &["192.0.2.1", "192.0.2.2"]);
+}

@@ -4,7 +4,8 @@ use std::fs;
 
 use serde_json::json;
 use usher_tests::{
-    cluster::{ClusterHost, TestCluster},
+    backends::dns::DnsBackend,
+    cluster::{ClusterHost, HostRole, TestCluster},
     poll::eventually,
     process::Signal,
 };
@@ -51,6 +52,26 @@ fn agents_go_back_one_by_one() {
         cluster[name].start();
         assert_works(&cluster, &format!("after-{name}"));
     }
+}
+
+/// Agents store that address unasked, so it must not close the way back.
+#[test]
+#[ignore = "needs the release before in USHER_BEFORE"]
+fn a_server_goes_back_with_the_address_of_a_nodes_name_in_its_log() {
+    let resolver = DnsBackend::start();
+    resolver.set("app1.example.", &[[192, 0, 2, 1].into()]);
+    let settings = json!({"recursors": [resolver.udp().address()], "leave_on_terminate": false});
+    let mut cluster = TestCluster::loopback().with(settings).servers(1);
+    let host = cluster.add("app1.example", HostRole::Client, json!({}));
+    let service = json!({"Name": "web", "Address": "app1.example", "Port": 80});
+    eventually("the registration", || host.try_put("/v1/agent/service/register", &service));
+    cluster.wait_for_answer_everywhere("web.service.consul A", &["192.0.2.1"]);
+
+    cluster["s1"].stop(Signal::TERM);
+    cluster["s1"].run_binary(Some(release_before()));
+    cluster["s1"].start();
+    assert_reaches_all(&cluster, "app1.example", "after");
+    cluster.wait_for_answer_everywhere("web.service.consul A", &["192.0.2.1"]);
 }
 
 #[test]

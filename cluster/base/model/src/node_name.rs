@@ -48,8 +48,19 @@ impl FromIterator<IpAddr> for AddressPair {
 #[serde(default)]
 pub struct ResolvedName {
     pub addresses: AddressPair,
-    /// Whether the leader has looked it up, and not the node's agent.
-    pub is_from_leader: bool,
+    pub source: NameSource,
+}
+
+/// The origin of a [`ResolvedName`]. A later one overrules an earlier one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum NameSource {
+    /// The node's agent, whose resolver may have a private view of its own host.
+    #[default]
+    Agent,
+    /// A server on another host, which sees the name as clients do.
+    Server,
+    /// The node's agent, which has recognised a server's result as an address that only its host reaches.
+    Correction,
 }
 
 /// The results for each form of a node's name. A name that has no other addresses than the node's own needs none.

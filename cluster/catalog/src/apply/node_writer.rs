@@ -104,12 +104,13 @@ impl<'a> NodeWriter<'a> {
         self.rebuild = RebuildSet::All;
     }
 
-    /// Replaces the addresses that DNS has for the node's name.
+    /// Replaces the addresses that DNS has for the node's name. The node keeps its modify index, so that a check-and-set has
+    /// the same outcome at a downgraded server, which ignores this change.
     pub(super) fn put_resolved_names(&mut self, names: ResolvedNames) {
         let Some(entry) = self.state.nodes.get_mut(&self.node) else { return };
         let entry = NodeEntry::make_mut(entry);
         let resolved_names = (names != ResolvedNames::default()).then(|| Box::new(names));
-        entry.node = Arc::new(Node { resolved_names, modify_index: self.index, ..Node::clone(&entry.node) });
+        entry.node = Arc::new(Node { resolved_names, ..Node::clone(&entry.node) });
         entry.index = self.index;
         self.touch_node_list();
         self.touch_node();

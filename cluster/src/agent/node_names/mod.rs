@@ -5,17 +5,22 @@
 //!   catalog ─► names in use ─► schedule ─► resolver ─► choice ─► the node's `resolved_names`, if they change
 //! ```
 //!
-//! Each agent looks up the name of its own node. The leader looks up the others for which no agent has stored a result:
-//! a node may have no agent, or an old one, or a resolver that knows it only as 127.0.1.1. It skips single labels, which
-//! only their own host can verify.
+//! Each agent looks up the name of its own node. So does a server on another host, because a node may have no agent, or a
+//! resolver with a private view of it: the followers for the leader's node, and the leader for all others. Servers look up a
+//! single label only to check a result of the node's agent.
 
 mod choice;
 mod schedule;
 
-use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use usher_catalog::{
     CatalogState, Lookup, NodeEntry, Topic,
     command::{Command, CommandRefusal, Registration},
@@ -25,13 +30,14 @@ use usher_catalog::{
 use usher_local::Proposer as _;
 use usher_model::{
     NodeName,
-    node_name::{NodeNameForm, ResolvedName},
+    node_name::{NameSource, NodeNameForm, ResolvedName},
 };
 use usher_platform::{net::interfaces, supervisor::restarting};
 use usher_raft::Consensus;
 
 use self::{choice::LookupResult, schedule::LookupSchedule};
 use super::{Agent, Inner};
+use crate::server_member::all_know;
 
 /// Maximum number of lookups in progress.
 const MAX_LOOKUPS: usize = 16;
@@ -40,6 +46,8 @@ const MAX_WRITES: usize = 4;
 /// Pause after a search for the names in use: at least the first, and the second for each node and instance that was read.
 const MIN_SEARCH_PAUSE: Duration = Duration::from_millis(10);
 const SEARCH_PAUSE_PER_ITEM: Duration = Duration::from_micros(20);
+/// Pause of a follower whose leader is not among the members.
+const UNKNOWN_LEADER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Returns the IPv4 and the IPv6 addresses of a host name, each `None` if the lookup has failed.
 pub type HostNameResolver = Arc<dyn Fn(String) -> BoxFuture<'static, [Option<Vec<IpAddr>>; 2]> + Send + Sync>;
@@ -50,57 +58,74 @@ struct UsedName {
     node: NodeName,
     form: NodeNameForm,
     node_address: String,
-    has_result_of_leader: bool,
+    /// Whether the other of agent and servers has stored a result.
+    has_result_of_other: bool,
 }
 
-/// Why a result is not in the catalog.
+/// Why the catalog may lack the current result.
 #[derive(Debug, thiserror::Error)]
-enum StoreError {
+enum RenewalError {
+    #[error("no resolver has answered")]
+    NoAnswer,
     #[error(transparent)]
     Cluster(#[from] ClusterError),
     #[error(transparent)]
     Refused(#[from] CommandRefusal),
 }
 
-/// The lookups of an agent for its own node, or those of the leader for the others.
+/// The lookups of an agent for its own node, or those of a server for other nodes.
 #[derive(Clone)]
 struct NodeNameLookups {
     agent: Arc<Inner>,
     resolver: HostNameResolver,
-    is_leader: bool,
+    is_from_outside: bool,
 }
 
 impl Agent {
     /// Looks up the names of nodes that instances have registered, until the agent stops.
     pub fn start_node_name_lookups(&self, resolver: HostNameResolver) {
-        let own = NodeNameLookups { agent: self.inner.clone(), resolver, is_leader: false };
+        let own = NodeNameLookups { agent: self.inner.clone(), resolver, is_from_outside: false };
         if let Some(consensus) = self.inner.role.consensus() {
-            let state = (NodeNameLookups { is_leader: true, ..own.clone() }, consensus.clone());
-            self.inner.node.spawn(restarting("node-names", state, |(lookups, raft)| lookups.run_while_leading(raft)));
+            let state = (NodeNameLookups { is_from_outside: true, ..own.clone() }, consensus.clone());
+            self.inner.node.spawn(restarting("node-names", state, |(lookups, raft)| lookups.run_at_server(raft)));
         }
-        self.inner.node.spawn(restarting("own-name", own, |lookups| async move { lookups.run().await }));
+        let run = |lookups: NodeNameLookups| async move { lookups.run(Some(lookups.own_node())).await };
+        self.inner.node.spawn(restarting("own-name", own, run));
     }
 }
 
 impl NodeNameLookups {
-    async fn run_while_leading(self, consensus: Consensus) {
-        let mut leads = false;
+    async fn run_at_server(self, consensus: Consensus) {
+        let (mut leads, mut leader) = (false, None);
         loop {
             tokio::select! {
                 changed = consensus.leadership_changed(leads) => leads = changed,
-                () = self.run(), if leads => {}
+                other = consensus.wait_for_other_leader(leader), if !leads => leader = Some(other),
+                () = self.run(None), if leads => {}
+                () = self.run_for_server(leader), if !leads => {}
             }
         }
     }
 
-    /// Runs until it is dropped.
-    async fn run(&self) {
+    /// Runs for the node of another server, once gossip knows its name.
+    async fn run_for_server(&self, address: Option<SocketAddr>) {
+        let server = self.agent.node.servers.all().into_iter().find(|server| Some(server.address) == address);
+        match server.filter(|server| server.name != self.own_node()) {
+            Some(server) => self.run(Some(&server.name)).await,
+            None => sleep(UNKNOWN_LEADER_PAUSE).await,
+        }
+    }
+
+    /// Runs until it is dropped, for `only` one node, or else for all but this agent's.
+    async fn run(&self, only: Option<&str>) {
         let catalog = &self.agent.node.catalog;
-        let topic = if self.is_leader { Topic::Instances } else { Topic::NodeServices(self.own_node().into()) };
+        let topic = only.map_or(Topic::Instances, |node| Topic::NodeServices(node.into()));
         let mut changes = catalog.watch(topic);
         let mut schedule = LookupSchedule::default();
         let mut lookups = FuturesUnordered::new();
-        let mut next_search = self.search(&catalog.state(), &mut schedule);
+        // The names whose last write has failed.
+        let mut unwritten = BTreeSet::new();
+        let mut next_search = self.search(&catalog.state(), only, &mut schedule);
         loop {
             let due = schedule.next_due(Instant::now()).filter(|_| lookups.len() < MAX_LOOKUPS);
             let changed = async {
@@ -108,11 +133,28 @@ impl NodeNameLookups {
                 changes.changed().await;
             };
             tokio::select! {
-                () = changed => next_search = self.search(&catalog.state(), &mut schedule),
-                () = sleep_until(due.unwrap_or(next_search)), if due.is_some() => {
-                    lookups.extend(schedule.begin_next().map(async |name| (self.renew(&name).await, name)));
+                () = changed => {
+                    next_search = self.search(&catalog.state(), only, &mut schedule);
+                    unwritten.retain(|name| schedule.is_in_use(name));
                 }
-                Some((has_succeeded, name)) = lookups.next() => schedule.end(name, has_succeeded, Instant::now()),
+                () = sleep_until(due.unwrap_or(next_search)), if due.is_some() => {
+                    let next = schedule.begin_next().map(|name| (unwritten.remove(&name), name));
+                    lookups.extend(next.map(async |(must_write, name)| (self.renew(&name, must_write).await, name)));
+                }
+                Some((outcome, name)) = lookups.next() => {
+                    let node = name.node.as_str();
+                    match &outcome {
+                        Ok(()) => {}
+                        Err(error @ RenewalError::NoAnswer) => {
+                            tracing::debug!(target: "agent", node, %error, "cannot look up the name of a node");
+                        }
+                        Err(error) => {
+                            tracing::warn!(target: "agent", node, %error, "cannot store the addresses of a node's name yet");
+                            unwritten.insert(name.clone());
+                        }
+                    }
+                    schedule.end(name, outcome.is_ok(), Instant::now());
+                }
             }
         }
     }
@@ -122,40 +164,34 @@ impl NodeNameLookups {
     }
 
     /// Gives the schedule the names in use. Returns the earliest time of the next search.
-    fn search(&self, state: &CatalogState, schedule: &mut LookupSchedule<UsedName>) -> Instant {
-        let entries: Vec<&Arc<NodeEntry>> = if self.is_leader {
-            state.node_entries().filter(|entry| entry.node.name != self.own_node()).collect()
-        } else {
-            held_node(state, self.own_node()).into_iter().collect()
+    fn search(&self, state: &CatalogState, only: Option<&str>, schedule: &mut LookupSchedule<UsedName>) -> Instant {
+        let entries: Vec<&Arc<NodeEntry>> = match only {
+            Some(node) => held_node(state, node).into_iter().collect(),
+            None => state.node_entries().filter(|entry| entry.node.name != self.own_node()).collect(),
         };
-        schedule.set_names(entries.iter().flat_map(|entry| used_names(entry, self.is_leader)).collect());
+        schedule.set_names(entries.iter().flat_map(|entry| used_names(entry, self.is_from_outside)).collect());
         let items: usize = entries.iter().map(|entry| 1 + entry.services.len()).sum();
         Instant::now() + MIN_SEARCH_PAUSE.max(SEARCH_PAUSE_PER_ITEM.mul_f64(items as f64))
     }
 
-    /// Looks up a name, and stores the result if it has changed. Returns whether that has succeeded.
-    async fn renew(&self, name: &UsedName) -> bool {
-        let Some(entry) = self.entry_of(name) else { return true };
-        let host_name = entry.node.name_in(name.form);
-        let found = (self.resolver)(host_name.to_owned()).await;
-        if found == [None, None] {
-            tracing::debug!(target: "agent", host_name, "no resolver has answered for the name of a node");
-            return false;
-        }
-        let result = LookupResult { form: name.form, found, interfaces: interfaces(), is_from_leader: self.is_leader };
-        let stored = self.store(name, &result).await;
-        if let Err(error) = &stored {
-            tracing::warn!(target: "agent", host_name, %error, "cannot store the addresses of a node's name yet");
-        }
-        stored.is_ok()
+    /// Looks up a name, and stores the result if it has changed, or if it `must_write`.
+    async fn renew(&self, name: &UsedName, must_write: bool) -> Result<(), RenewalError> {
+        let Some(entry) = self.entry_of(name) else { return Ok(()) };
+        let found = (self.resolver)(entry.node.name_in(name.form).to_owned()).await;
+        let result =
+            LookupResult { form: name.form, found, interfaces: interfaces(), is_from_outside: self.is_from_outside };
+        // A server that was downgraded drops the results. The write fails until it is upgraded, and then restores them.
+        let has_old_server = !all_know(Registration::RESOLVED_NAMES_SINCE, &self.agent.node.servers.all());
+        self.store(name, &result, must_write || has_old_server).await?;
+        if result.found == [None, None] { Err(RenewalError::NoAnswer) } else { Ok(()) }
     }
 
-    async fn store(&self, name: &UsedName, result: &LookupResult) -> Result<(), StoreError> {
+    async fn store(&self, name: &UsedName, result: &LookupResult, must_write: bool) -> Result<(), RenewalError> {
         let forwarder = self.agent.role.node_forwarder();
         for _ in 0..MAX_WRITES {
             let Some(entry) = self.entry_of(name) else { return Ok(()) };
             let next = result.choose(&entry.node);
-            if next == entry.node.resolved_name(name.form) {
+            if next == entry.node.resolved_name(name.form) && !(must_write && next.is_some()) {
                 return Ok(());
             }
             let applied = forwarder.propose(replacement(&entry, name.form, next)).await?;
@@ -165,7 +201,7 @@ impl NodeNameLookups {
                 Ok(_) => {
                     let addresses: Vec<_> = next.iter().flat_map(|next| next.addresses.iter()).collect();
                     let host_name = entry.node.name_in(name.form);
-                    tracing::info!(target: "agent", host_name, ?addresses, "The name of a node has other addresses");
+                    tracing::info!(target: "agent", host_name, ?addresses, "Stored the addresses of a node's name");
                     return Ok(());
                 }
             }
@@ -187,19 +223,23 @@ fn held_node<'s>(state: &'s CatalogState, name: &str) -> Option<&'s Arc<NodeEntr
     }
 }
 
-/// The forms of a node's name that its instances have registered, and that its agent or the leader looks up.
-fn used_names(entry: &NodeEntry, is_leader: bool) -> BTreeSet<UsedName> {
+/// The forms of a node's name that its instances have registered, and that its agent or a server looks up.
+fn used_names(entry: &NodeEntry, is_from_outside: bool) -> BTreeSet<UsedName> {
     let node = &entry.node;
-    let is_for_leader =
-        |form| node.name_in(form).contains('.') && node.resolved_name(form).is_none_or(|stored| stored.is_from_leader);
+    let source = |form| node.resolved_name(form).map(|stored| stored.source);
+    let is_for_servers = |form| match source(form) {
+        Some(source) => source <= NameSource::Server,
+        None => node.name_in(form).contains('.'),
+    };
+    let other = if is_from_outside { NameSource::Agent } else { NameSource::Server };
     let forms: BTreeSet<_> = entry.services.iter().filter_map(|service| node.name_form_of(&service.address)).collect();
     let used = |form| UsedName {
         node: node.name.clone(),
         form,
         node_address: node.address.clone(),
-        has_result_of_leader: node.resolved_name(form).is_some_and(|stored| stored.is_from_leader),
+        has_result_of_other: source(form) == Some(other),
     };
-    forms.into_iter().filter(|form| !is_leader || is_for_leader(*form)).map(used).collect()
+    forms.into_iter().filter(|form| !is_from_outside || is_for_servers(*form)).map(used).collect()
 }
 
 /// Replaces the result for one form of a node's name, unless the node has changed since it was read.

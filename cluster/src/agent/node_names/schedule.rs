@@ -32,6 +32,10 @@ impl<Name: Clone + Ord> LookupSchedule<Name> {
         self.in_use = in_use;
     }
 
+    pub(super) fn is_in_use(&self, name: &Name) -> bool {
+        self.in_use.contains(name)
+    }
+
     /// The time of the next lookup; `None` if no name waits.
     pub(super) fn next_due(&self, now: Instant) -> Option<Instant> {
         self.waiting.first().map(|(due, _)| due.unwrap_or(now))
