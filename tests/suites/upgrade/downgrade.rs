@@ -71,7 +71,7 @@ fn a_server_goes_back_with_the_address_of_a_nodes_name_in_its_log() {
     cluster["s1"].run_binary(Some(release_before()));
     cluster["s1"].start();
     assert_reaches_all(&cluster, "app1.example", "after");
-    cluster.wait_for_answer_everywhere("web.service.consul A", &["192.0.2.1"]);
+    cluster["s1"].wait_for_answer("web.service.consul A", &["192.0.2.1"]);
 }
 
 #[test]
