@@ -55,4 +55,6 @@ fn the_copy_of_the_leader_takes_the_place_of_the_own_data() {
         assert!(known.node_entry("new").is_found() && known.age().is_none() && catalog.leader_source().is_some());
         assert!(catalog.last_known().stored_node("old").is_some() && forwards.has_changed());
     }
+    copy.set_staleness(Some(CatalogStaleness { age: Some(Duration::from_secs(3)), ..CatalogStaleness::default() }));
+    assert!(catalog.leader_source().is_none(), "no query waits for a leader that is gone");
 }
