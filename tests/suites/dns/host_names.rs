@@ -174,15 +174,15 @@ fn every_agent_returns_the_address_that_the_nodes_agent_has_found() {
     cluster.wait_for_answer_everywhere("web.service.consul A", &["192.0.2.1"]);
 }
 
-/// Each host finds another address for its own name than the others do, whichever of them leads.
+/// Each host finds only a loopback address for its own name, whichever of them leads.
 #[test]
 #[cfg(target_os = "linux")]
-fn another_hosts_view_of_a_name_overrules_the_hosts_own() {
+fn a_server_looks_up_the_name_of_another_hosts_node() {
     let names = ["a.example", "b.example"];
     let resolvers = names.map(|own| {
         let resolver = DnsBackend::start();
         for (name, number) in names.into_iter().zip(1..) {
-            let address = if name == own { [172, 18, 0, number] } else { [192, 0, 2, number] };
+            let address = if name == own { [127, 0, 1, 1] } else { [192, 0, 2, number] };
             resolver.set(&format!("{name}."), &[address.into()]);
         }
         resolver

@@ -44,27 +44,18 @@ impl FromIterator<IpAddr> for AddressPair {
 }
 
 /// The addresses that DNS has for the name of a node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ResolvedName {
     pub addresses: AddressPair,
-    pub source: NameSource,
-}
-
-/// The origin of a [`ResolvedName`]. A later one overrules an earlier one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum NameSource {
-    /// The node's agent, whose resolver may have a private view of its own host.
-    #[default]
-    Agent,
-    /// A server on another host, which sees the name as clients do.
-    Server,
-    /// The node's agent, which has recognised a server's result as an address that only its host reaches.
-    Correction,
+    /// Whether a server on another host has looked them up, and not the node's agent.
+    pub is_from_outside: bool,
+    /// Addresses that servers have found, and at which the node's agent denies that clients reach it.
+    pub rejected: Vec<IpAddr>,
 }
 
 /// The results for each form of a node's name. A name that has no other addresses than the node's own needs none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ResolvedNames {
     pub whole: Option<ResolvedName>,
@@ -98,11 +89,11 @@ impl Node {
         }
     }
 
-    pub fn resolved_name(&self, form: NodeNameForm) -> Option<ResolvedName> {
+    pub fn resolved_name(&self, form: NodeNameForm) -> Option<&ResolvedName> {
         let names = self.resolved_names.as_deref()?;
         match form {
-            NodeNameForm::Whole => names.whole,
-            NodeNameForm::Short => names.short,
+            NodeNameForm::Whole => names.whole.as_ref(),
+            NodeNameForm::Short => names.short.as_ref(),
         }
     }
 

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Each agent looks up the name of its own node. So does a server on another host, because a node may have no agent, or a
-//! resolver with a private view of it: the followers for the leader's node, and the leader for all others. Servers look up a
+//! resolver with a private view of it: one follower for the leader's node, and the leader for all others. Servers look up a
 //! single label only to check a result of the node's agent.
 
 mod choice;
@@ -27,17 +27,18 @@ use usher_catalog::{
     proposal::ClusterError,
     transaction::TxnOp,
 };
+use usher_gossip::membership::MemberStatus;
 use usher_local::Proposer as _;
 use usher_model::{
     NodeName,
-    node_name::{NameSource, NodeNameForm, ResolvedName},
+    node_name::{NodeNameForm, ResolvedName},
 };
 use usher_platform::{net::interfaces, supervisor::restarting};
 use usher_raft::Consensus;
 
 use self::{choice::LookupResult, schedule::LookupSchedule};
 use super::{Agent, Inner};
-use crate::server_member::all_know;
+use crate::server_member::{ServerMember, all_know};
 
 /// Maximum number of lookups in progress.
 const MAX_LOOKUPS: usize = 16;
@@ -176,7 +177,7 @@ impl NodeNameLookups {
 
     /// Looks up a name, and stores the result if it has changed, or if it `must_write`.
     async fn renew(&self, name: &UsedName, must_write: bool) -> Result<(), RenewalError> {
-        let Some(entry) = self.entry_of(name) else { return Ok(()) };
+        let Some(entry) = self.entry_of(name).filter(|_| !self.is_left_to_other_follower(name)) else { return Ok(()) };
         let found = (self.resolver)(entry.node.name_in(name.form).to_owned()).await;
         let result =
             LookupResult { form: name.form, found, interfaces: interfaces(), is_from_outside: self.is_from_outside };
@@ -186,15 +187,24 @@ impl NodeNameLookups {
         if result.found == [None, None] { Err(RenewalError::NoAnswer) } else { Ok(()) }
     }
 
+    /// Only the first follower looks up the leader's node, since two whose resolvers differ would overwrite each other.
+    fn is_left_to_other_follower(&self, name: &UsedName) -> bool {
+        let is_follower = self.agent.role.consensus().is_some_and(|consensus| !consensus.status().is_leader);
+        let comes_first = |server: &ServerMember| {
+            server.status == MemberStatus::Alive && name.node != *server.name && *server.name < *self.own_node()
+        };
+        self.is_from_outside && is_follower && self.agent.node.servers.all().iter().any(comes_first)
+    }
+
     async fn store(&self, name: &UsedName, result: &LookupResult, must_write: bool) -> Result<(), RenewalError> {
         let forwarder = self.agent.role.node_forwarder();
         for _ in 0..MAX_WRITES {
             let Some(entry) = self.entry_of(name) else { return Ok(()) };
             let next = result.choose(&entry.node);
-            if next == entry.node.resolved_name(name.form) && !(must_write && next.is_some()) {
+            if next.as_ref() == entry.node.resolved_name(name.form) && !(must_write && next.is_some()) {
                 return Ok(());
             }
-            let applied = forwarder.propose(replacement(&entry, name.form, next)).await?;
+            let applied = forwarder.propose(replacement(&entry, name.form, next.clone())).await?;
             match applied.outcome {
                 Err(refusal) if refusal.is_stale() => forwarder.refresh_own_node(applied.index).await?,
                 Err(refusal) => return Err(refusal.into()),
@@ -226,18 +236,13 @@ fn held_node<'s>(state: &'s CatalogState, name: &str) -> Option<&'s Arc<NodeEntr
 /// The forms of a node's name that its instances have registered, and that its agent or a server looks up.
 fn used_names(entry: &NodeEntry, is_from_outside: bool) -> BTreeSet<UsedName> {
     let node = &entry.node;
-    let source = |form| node.resolved_name(form).map(|stored| stored.source);
-    let is_for_servers = |form| match source(form) {
-        Some(source) => source <= NameSource::Server,
-        None => node.name_in(form).contains('.'),
-    };
-    let other = if is_from_outside { NameSource::Agent } else { NameSource::Server };
+    let is_for_servers = |form| node.name_in(form).contains('.') || node.resolved_name(form).is_some();
     let forms: BTreeSet<_> = entry.services.iter().filter_map(|service| node.name_form_of(&service.address)).collect();
     let used = |form| UsedName {
         node: node.name.clone(),
         form,
         node_address: node.address.clone(),
-        has_result_of_other: source(form) == Some(other),
+        has_result_of_other: node.resolved_name(form).is_some_and(|it| it.is_from_outside != is_from_outside),
     };
     forms.into_iter().filter(|form| !is_from_outside || is_for_servers(*form)).map(used).collect()
 }
@@ -245,7 +250,7 @@ fn used_names(entry: &NodeEntry, is_from_outside: bool) -> BTreeSet<UsedName> {
 /// Replaces the result for one form of a node's name, unless the node has changed since it was read.
 fn replacement(entry: &NodeEntry, form: NodeNameForm, result: Option<ResolvedName>) -> Command {
     let node = &entry.node;
-    let stored = node.resolved_names.as_deref().copied().unwrap_or_default();
+    let stored = node.resolved_names.as_deref().cloned().unwrap_or_default();
     let registration = Registration {
         node: node.name.clone(),
         skip_node_update: true,
