@@ -66,7 +66,8 @@ fn a_secured_cluster_runs_for_30_years_without_an_operator() {
     let others = ["s2", "s3"].map(|node| date.apply_to(cluster.other_server(node)));
     let mut servers = others.each_ref().map(AgentBuilder::spawn);
     cluster.wait_for_voters(3);
-    let host = |node| date.apply_to(cluster.host(node, &cluster.ticket(&[])).ports(Ports::free()));
+    // The ticket outlasts a step of two days, which the leader may see only after it has issued it.
+    let host = |node| date.apply_to(cluster.host(node, &cluster.ticket(&["-ttl=72h"])).ports(Ports::free()));
     let (steady, sleeper) = (host("steady").spawn(), host("sleeper"));
     let mut sleeping = sleeper.spawn();
     cluster.wait_until_all_agree(5);
