@@ -94,8 +94,9 @@ impl ClientContact {
         let copy_age = self.client.cache.copy_age();
         let lacks_updates = copy_age.is_none_or(|age| !age.is_zero()) && !is_moving;
         let is_cut_off = has_started && (!has_server || is_failing && lacks_updates);
-        let age =
-            copy_age.or(is_cut_off.then(|| self.started.elapsed())).filter(|age| is_cut_off || *age >= RECONNECT_TIME);
+        let was_stale = self.is_stale || self.client.cache.keeps_former_data();
+        let age = copy_age.or(is_cut_off.then(|| self.started.elapsed()));
+        let age = age.filter(|age| is_cut_off || is_stale_at(*age, was_stale));
         if let Some(file) = self.file.as_mut().filter(|_| copy_age == Some(Duration::ZERO)) {
             file.mark_current();
             self.is_from_file = false;
@@ -173,5 +174,23 @@ impl ClientContact {
         if let Some(file) = &mut self.file {
             file.save(ReportedNode::of(agent).services()).await;
         }
+    }
+}
+
+/// A copy gets time to move to another server. Once it is stale, it stays so until all its parts are current: a cluster that has
+/// not accepted this agent renews some, and hides the agent's own node.
+fn is_stale_at(age: Duration, was_stale: bool) -> bool {
+    age >= RECONNECT_TIME || was_stale && !age.is_zero()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stale_copy_stays_so_until_it_is_current() {
+        let ages = [Duration::ZERO, RECONNECT_TIME / 2, RECONNECT_TIME];
+        assert_eq!(ages.map(|age| is_stale_at(age, false)), [false, false, true]);
+        assert_eq!(ages.map(|age| is_stale_at(age, true)), [false, true, true]);
     }
 }
