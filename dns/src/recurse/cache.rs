@@ -10,6 +10,7 @@
 //! | a failure is cached for 5 s, so that a query nobody can answer is not repeated each time | RFC 9520 section 3.2 |
 //! | an expired answer is kept for another `recursor_stale_max`, and served if no recursor answers | RFC 8767 section 5 |
 //! | a stale answer is refreshed at most every 30 s | RFC 8767 section 5 |
+//! | a reload expires all entries | |
 //! | at either limit the least recently used entry is evicted | |
 //!
 //! Pure: time is passed in.
@@ -18,11 +19,12 @@ use std::time::Duration;
 
 use hashlink::LinkedHashMap;
 use tokio::time::Instant;
+use usher_net::dns::upstream::FAILURE_TTL;
 
 use super::{upstream_query::CacheKey, upstream_reply::CacheableReply};
 
 /// How long a failure is cached.
-const FAILURE: Duration = Duration::from_secs(5);
+const FAILURE: Duration = Duration::from_secs(FAILURE_TTL as u64);
 /// How long it is cached if there is a stale answer to serve.
 const FAILURE_STALE: Duration = Duration::from_secs(30);
 /// Average size of an entry in bytes that the size limit allows: 10,000 entries have 8 MB.
@@ -68,6 +70,8 @@ struct RecursorCacheEntry {
 struct CachedReply {
     reply: CacheableReply,
     since: Instant,
+    /// Its TTL, or less after a reload.
+    life: Duration,
 }
 
 impl CachedReply {
@@ -77,7 +81,7 @@ impl CachedReply {
 
     /// Whether it may be served, fresh or stale.
     fn is_usable(&self, now: Instant, max_stale: Duration) -> bool {
-        self.age(now) < self.reply.life().saturating_add(max_stale)
+        self.age(now) < self.life.saturating_add(max_stale)
     }
 }
 
@@ -93,9 +97,7 @@ impl RecursorCache {
         let Some(entry) = self.entries.to_back(key) else { return CacheLookup::Miss };
         let failed = entry.failed_until.is_some_and(|until| now < until);
         match entry.cached.as_ref().filter(|cached| cached.is_usable(now, max_stale)) {
-            Some(cached) if cached.age(now) < cached.reply.life() => {
-                CacheLookup::Fresh(cached.reply.aged(cached.age(now)))
-            }
+            Some(cached) if cached.age(now) < cached.life => CacheLookup::Fresh(cached.reply.aged(cached.age(now))),
             Some(cached) if failed => CacheLookup::StaleFailed(cached.reply.stale()),
             Some(cached) => CacheLookup::Stale(cached.reply.stale()),
             None if failed => CacheLookup::Failed,
@@ -110,10 +112,8 @@ impl RecursorCache {
     pub(super) fn insert_reply(&mut self, key: &CacheKey, reply: &[u8], now: Instant) {
         self.remove(key);
         if let Some(reply) = CacheableReply::new(reply, key.qtype()) {
-            self.insert(
-                key,
-                RecursorCacheEntry { cached: Some(CachedReply { reply, since: now }), failed_until: None },
-            );
+            let cached = Some(CachedReply { life: reply.life(), reply, since: now });
+            self.insert(key, RecursorCacheEntry { cached, failed_until: None });
         }
     }
 
@@ -124,6 +124,16 @@ impl RecursorCache {
         let cached = previous.cached.filter(|cached| cached.is_usable(now, max_stale));
         let lifetime = if cached.is_some() { FAILURE_STALE } else { FAILURE };
         self.insert(key, RecursorCacheEntry { cached, failed_until: Some(now + lifetime) });
+    }
+
+    /// Ends the TTLs of all answers and failures.
+    pub(super) fn expire_all(&mut self, now: Instant) {
+        for entry in self.entries.values_mut() {
+            entry.failed_until = None;
+            if let Some(cached) = &mut entry.cached {
+                cached.life = cached.life.min(cached.age(now));
+            }
+        }
     }
 
     fn insert(&mut self, key: &CacheKey, entry: RecursorCacheEntry) {
@@ -216,6 +226,11 @@ mod tests {
             (3658, "", "miss", "miss"),
             (3659, "keep", "fresh 10", "fresh 10"),
             (3660, "keep 0", "miss", "miss"),
+            (3661, "keep", "fresh 10", "fresh 10"),
+            (3662, "expire", "miss", "stale 30"),
+            (3663, "fail", "failed", "stale, failed 30"),
+            (3664, "expire", "miss", "stale 30"),
+            (7262, "", "miss", "miss"),
         ];
         for (with_stale, mut cache) in [(false, cache(10, Duration::ZERO)), (true, cache(10, HOUR))] {
             for (seconds, event, without, with) in cases {
@@ -224,6 +239,7 @@ mod tests {
                     "keep" => cache.insert_reply(&key(1), &reply(1, 10, 0), now),
                     "keep 0" => cache.insert_reply(&key(1), &reply(1, 0, 0), now),
                     "fail" => cache.insert_failure(&key(1), now),
+                    "expire" => cache.expire_all(now),
                     _ => {}
                 }
                 let want = if with_stale { with } else { without };

@@ -16,10 +16,14 @@ pub(super) async fn exchange_messages(
     if let Some(id) = query.first_chunk_mut::<2>() {
         *id = rand::random();
     }
-    let transport = if transport == DnsTransport::Udp { QueryTransport::Udp } else { QueryTransport::Tcp };
-    match DnsQuerier::new(server).ask(transport, &query, wait).await {
+    match DnsQuerier::new(server).ask(transport_for(transport), &query, wait).await {
         // The client may get further with its own attempt over TCP.
         Err(ExchangeError::Truncated { reply, .. }) => Ok(reply),
         result => result,
     }
+}
+
+/// The transport to a recursor, for a client that uses this one.
+pub(super) fn transport_for(client: DnsTransport) -> QueryTransport {
+    if client == DnsTransport::Udp { QueryTransport::Udp } else { QueryTransport::Tcp }
 }

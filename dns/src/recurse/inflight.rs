@@ -11,9 +11,6 @@ use usher_dns_core::client::DnsTransport;
 
 use super::upstream_query::UpstreamQuery;
 
-/// Maximum number of different queries in flight; further ones fail.
-const MAX_INFLIGHT: usize = 1024;
-
 /// A reply shared by all waiting callers; `None` if there is none.
 pub(super) type SharedReply = Option<Arc<[u8]>>;
 
@@ -34,26 +31,23 @@ pub(super) struct InflightGuard {
 pub(super) struct InflightWaiter(watch::Receiver<Option<SharedReply>>);
 
 impl InflightQueries {
-    /// Joins the query if it is in flight, else calls `start`, which has to send it. `None` if too many are in flight.
+    /// Joins the query if it is in flight, else calls `start`, which has to send it.
     pub(super) fn join(
         self: &Arc<Self>,
         query: &UpstreamQuery,
         transport: DnsTransport,
         start: impl FnOnce(InflightGuard),
-    ) -> Option<InflightWaiter> {
+    ) -> InflightWaiter {
         let key = (query.inflight_key(), transport);
         let mut queries = self.0.lock();
         if let Some(receiver) = queries.get(&key) {
-            return Some(InflightWaiter(receiver.clone()));
-        }
-        if queries.len() >= MAX_INFLIGHT {
-            return None;
+            return InflightWaiter(receiver.clone());
         }
         let (sender, receiver) = watch::channel(None);
         queries.insert(key.clone(), receiver.clone());
         drop(queries);
         start(InflightGuard { inflight: self.clone(), key, reply: sender });
-        Some(InflightWaiter(receiver))
+        InflightWaiter(receiver)
     }
 }
 
@@ -92,33 +86,18 @@ mod tests {
     async fn equal_queries_are_sent_once() {
         let inflight = Arc::new(InflightQueries::default());
         let mut guard = None;
-        let first = inflight.join(&query(b"\x03www"), DnsTransport::Udp, |new_guard| guard = Some(new_guard)).unwrap();
+        let first = inflight.join(&query(b"\x03www"), DnsTransport::Udp, |new_guard| guard = Some(new_guard));
         let must_not_start = |_| panic!("it is under way");
-        let second = inflight.join(&query(b"\x03WWW"), DnsTransport::Udp, must_not_start).unwrap();
+        let second = inflight.join(&query(b"\x03WWW"), DnsTransport::Udp, must_not_start);
         let mut others = Vec::new();
-        inflight.join(&query(b"\x03www"), DnsTransport::Tcp, |new_guard| others.push(new_guard)).unwrap();
-        inflight.join(&query(b"\x03ftp"), DnsTransport::Udp, |new_guard| others.push(new_guard)).unwrap();
+        inflight.join(&query(b"\x03www"), DnsTransport::Tcp, |new_guard| others.push(new_guard));
+        inflight.join(&query(b"\x03ftp"), DnsTransport::Udp, |new_guard| others.push(new_guard));
         assert_eq!(others.len(), 2, "another transport, another name");
         guard.take().unwrap().complete(Some(Arc::from(&b"reply"[..])));
         assert_eq!(first.reply().await.as_deref(), Some(&b"reply"[..]));
         assert_eq!(second.reply().await.as_deref(), Some(&b"reply"[..]));
-        let third = inflight.join(&query(b"\x03www"), DnsTransport::Udp, |new_guard| guard = Some(new_guard)).unwrap();
+        let third = inflight.join(&query(b"\x03www"), DnsTransport::Udp, |new_guard| guard = Some(new_guard));
         drop(guard);
         assert_eq!(third.reply().await, None, "given up");
-    }
-
-    #[test]
-    fn the_number_in_flight_is_limited() {
-        let inflight = Arc::new(InflightQueries::default());
-        let mut guards = Vec::new();
-        for number in 0..MAX_INFLIGHT {
-            let text = format!("\x06{number:06}");
-            assert!(inflight.join(&query(text.as_bytes()), DnsTransport::Udp, |guard| guards.push(guard)).is_some());
-        }
-        assert!(inflight.join(&query(b"\x01x"), DnsTransport::Udp, |guard| guards.push(guard)).is_none());
-        assert!(inflight.join(&query(b"\x06000001"), DnsTransport::Udp, |guard| guards.push(guard)).is_some());
-        assert_eq!(guards.len(), MAX_INFLIGHT);
-        guards.pop();
-        assert!(inflight.join(&query(b"\x01x"), DnsTransport::Udp, |guard| guards.push(guard)).is_some());
     }
 }

@@ -55,9 +55,9 @@ async fn send_probe(inner: Arc<Inner>, at: usize) {
     upstream.loop_detector.lock().on_probe_sent(token, Instant::now());
     let query = UpstreamQuery::for_probe(&loop_detection::probe_name(token, &upstream.domain)).message;
     let wait = inner.settings.timeout.min(MAX_WAIT);
-    let recursor = upstream.address;
+    let recursor = upstream.server.address;
     let result = exchange::exchange_messages(recursor, &query, DnsTransport::Udp, wait).await;
-    upstream.health.lock().on_probe(result.is_ok());
+    upstream.server.record_probe(result.is_ok());
     if let Err(error) = result {
         tracing::debug!(%recursor, %error, "no reply to the probe whether this recursor forwards to this agent");
     }

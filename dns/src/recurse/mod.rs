@@ -11,9 +11,9 @@
 //! | rule | here |
 //! |---|---|
 //! | a domain may have recursors of its own | `Inner::upstreams_in_order` |
-//! | recursors are tried in order, or in random order; each has `recursor_timeout` | `Inner::ask_in_turn` |
-//! | a recursor that timed out three times in a row is tried last for 10 s | [`upstream_health`] |
-//! | NOERROR and NXDOMAIN are passed on; after other codes and timeouts the next recursor is tried, with `recursor_retry_nxdomain` also after NXDOMAIN, which then counts only if no recursor has failed | `Inner::ask_in_turn` |
+//! | recursors are tried in order, or in random order, by the policy of [`usher_net::dns::upstream`]; each has `recursor_timeout` | `Inner::ask_in_turn` |
+//! | NOERROR and NXDOMAIN are passed on; with `recursor_retry_nxdomain` NXDOMAIN counts only if no recursor may have the name | `Inner::ask_in_turn` |
+//! | at the limit of queries in flight the oldest is dropped | `Inner::ask_once` |
 //! | queries use the client's transport, unencrypted; truncated replies over UDP are fetched over TCP | [`exchange`] |
 //! | id, size and EDNS are rewritten for the client; a reply that is too large becomes the question with TC | [`reply_rewrite`] |
 //! | if all recursors fail, the response is SERVFAIL with RA | `serve::async_lookup` |
@@ -36,21 +36,21 @@ pub(crate) mod name_resolver;
 mod record_frames;
 pub(crate) mod reply_rewrite;
 pub(crate) mod self_detection;
-mod upstream_health;
 mod upstream_query;
 mod upstream_reply;
 
 use std::{cmp::Reverse, collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use hickory_proto::{
-    op::Message,
+    op::{Message, Query},
     rr::{Name as HickoryName, RData},
+    serialize::binary::BinDecodable as _,
 };
 use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use tokio::{
     runtime::Handle,
-    sync::{Notify, Semaphore},
+    sync::Notify,
     time::{Instant, timeout},
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -66,24 +66,24 @@ use usher_dns_core::{
         rcode,
     },
 };
-use usher_net::dns::{ExchangeError, is_answer};
+use usher_net::dns::{
+    is_answer,
+    upstream::{InflightLimit, ReplyKind, UpstreamSearch, UpstreamServer},
+};
 use usher_platform::supervisor;
 
 use self::{
     cache::{CacheLimits, CacheLookup, RecursorCache},
-    inflight::{InflightQueries, InflightWaiter, SharedReply},
+    inflight::{InflightQueries, SharedReply},
     loop_detection::LoopDetector,
     reply_rewrite::RecursorReply,
-    upstream_health::UpstreamHealth,
     upstream_query::UpstreamQuery,
 };
 
-/// Maximum number of queries in flight to one recursor. Beyond it, the next recursor is tried.
-const MAX_QUERIES_PER_RECURSOR: usize = 512;
+/// Maximum number of different queries in flight.
+pub(crate) const MAX_QUERIES: usize = 1024;
 /// How long a client waits for a new answer if there is a stale one (RFC 8767 section 5).
 const CLIENT_RESPONSE_TIMEOUT: Duration = Duration::from_millis(1800);
-/// The response code for a name that does not exist, as it is in a message.
-const NXDOMAIN: u16 = rcode::NXDOMAIN as u16;
 /// Maximum duration of a query, whatever the recursors' timeouts. No client waits longer.
 const MAX_RESOLVE_TIME: Duration = Duration::from_secs(15);
 
@@ -125,6 +125,7 @@ struct Inner {
     domains: Vec<RecursorDomain>,
     cache: Mutex<RecursorCache>,
     inflight: Arc<InflightQueries>,
+    inflight_limit: InflightLimit,
     ending: CancellationToken,
     /// Wakes up the probe task when a probe is due.
     due: Notify,
@@ -156,10 +157,14 @@ impl RecursorDomain {
 struct Upstream {
     /// The labels of the domain that it is used for.
     domain: Vec<u8>,
-    address: SocketAddr,
-    permits: Semaphore,
+    server: Arc<UpstreamServer>,
     loop_detector: Mutex<LoopDetector>,
-    health: Mutex<UpstreamHealth>,
+}
+
+impl AsRef<Arc<UpstreamServer>> for Upstream {
+    fn as_ref(&self) -> &Arc<UpstreamServer> {
+        &self.server
+    }
 }
 
 impl Recursors {
@@ -169,10 +174,8 @@ impl Recursors {
         let now = Instant::now();
         let upstream = |(domain, address): (&Vec<u8>, &SocketAddr)| Upstream {
             domain: domain.clone(),
-            address: *address,
-            permits: Semaphore::new(MAX_QUERIES_PER_RECURSOR),
+            server: UpstreamServer::new(*address),
             loop_detector: Mutex::new(LoopDetector::new(now)),
-            health: Mutex::default(),
         };
         let ending = ending.child_token();
         let domains = RecursorDomain::all(&settings);
@@ -183,6 +186,7 @@ impl Recursors {
             domains,
             cache: Mutex::new(RecursorCache::new(settings.limits)),
             inflight: Arc::default(),
+            inflight_limit: InflightLimit::new(MAX_QUERIES, "queries to recursors"),
             ending: ending.clone(),
             due: Notify::new(),
             runtime,
@@ -200,20 +204,23 @@ impl Recursors {
 
     /// The recursors of those domains of which none is usable.
     pub(crate) fn unreachable(&self) -> Vec<SocketAddr> {
-        let now = Instant::now();
-        let is_unusable =
-            |upstream: &Upstream| upstream.health.lock().is_down(now) || upstream.loop_detector.lock().is_looping();
+        let is_unusable = |upstream: &Upstream| upstream.server.is_down() || upstream.loop_detector.lock().is_looping();
         let domains = self.inner.upstreams.chunk_by(|one, other| one.domain == other.domain);
         domains
             .filter(|upstreams| upstreams.iter().all(is_unusable))
             .flatten()
-            .map(|upstream| upstream.address)
+            .map(|upstream| upstream.server.address)
             .collect()
     }
 
     /// Whether the policy has the same settings for recursors.
     pub(crate) fn has_settings_of(&self, policy: &DnsPolicy) -> bool {
         self.inner.settings == RecursorSettings::of(policy)
+    }
+
+    /// Has all cached answers fetched again. They can still be served stale.
+    pub(crate) fn expire_cache(&self) {
+        self.inner.cache.lock().expire_all(Instant::now());
     }
 
     /// The cached reply to a client's query, or the cached failure. Does not wait.
@@ -285,13 +292,15 @@ impl Inner {
             self.runtime.spawn(async move {
                 let sending = timeout(MAX_RESOLVE_TIME, inner.ask_in_turn(&sent_query.message, transport));
                 let outcome = tokio::select! {
-                    outcome = sending => outcome.unwrap_or(AskOutcome::Failed),
-                    () = inner.ending.cancelled() => AskOutcome::NotAsked,
+                    outcome = inner.inflight_limit.run(sending) => {
+                        outcome.map_or(AskOutcome::Abandoned, |in_time| in_time.unwrap_or(AskOutcome::Failed))
+                    }
+                    () = inner.ending.cancelled() => AskOutcome::Abandoned,
                 };
                 guard.complete(inner.cache_outcome(&sent_query, outcome));
             });
         });
-        waiter.map(InflightWaiter::reply)?.await
+        waiter.reply().await
     }
 
     /// Caches the outcome of a query.
@@ -306,72 +315,64 @@ impl Inner {
                 query.cache_key.iter().for_each(|key| self.cache.lock().insert_failure(key, now));
                 None
             }
-            AskOutcome::NotAsked => None,
+            AskOutcome::Abandoned => None,
         }
     }
 
     /// Tries one recursor after the other.
     async fn ask_in_turn(&self, query: &[u8], transport: DnsTransport) -> AskOutcome {
-        let mut outcome = AskOutcome::NotAsked;
-        let mut denials = Vec::new();
-        let mut refusals = 0;
         let upstreams = self.upstreams_in_order(query);
-        for upstream in &upstreams {
-            let Ok(_permit) = upstream.permits.try_acquire() else { continue };
-            let recursor = upstream.address;
-            let result = exchange::exchange_messages(recursor, query, transport, self.settings.timeout).await;
-            match &result {
-                Ok(_) => upstream.health.lock().on_reply(),
-                Err(ExchangeError::Timeout(_)) => upstream.health.lock().on_timeout(Instant::now()),
-                Err(_) => upstream.health.lock().on_error(Instant::now()),
-            }
-            match result {
-                Ok(reply) if self.settings.retry_nxdomain && upstream_reply::rcode(&reply) == NXDOMAIN => {
-                    denials.push(reply);
-                    continue;
-                }
-                Ok(reply) if is_answer(&reply) => return AskOutcome::Replied(reply),
-                Ok(reply) => {
-                    refusals += usize::from(upstream_reply::rcode(&reply) == u16::from(rcode::REFUSED));
-                    tracing::debug!(%recursor, code = upstream_reply::rcode(&reply), "recursor has no answer");
-                }
-                Err(error) => {
-                    let mut name = QName::default();
-                    name.read(query, HEADER);
-                    upstream.health.lock().on_failed_name(&name);
-                    tracing::debug!(%recursor, %error, "recursor failed");
-                }
-            }
-            outcome = AskOutcome::Failed;
-            metrics::counter!("dns.recursor.failed", "recursor" => recursor.to_string()).increment(1);
-            if upstream.loop_detector.lock().on_query_failed(Instant::now()) {
-                self.due.notify_one();
-            }
+        if upstreams.is_empty() {
+            return AskOutcome::Abandoned;
         }
-        // A recursor that was silent, busy or failing may have the name.
-        let have_all_replied = denials.len() + refusals == upstreams.len();
-        denials.into_iter().next().filter(|_| have_all_replied).map_or(outcome, AskOutcome::Replied)
+        let Ok(question) = Query::from_bytes(query.get(HEADER..).unwrap_or_default()) else {
+            return AskOutcome::Failed;
+        };
+        let search = UpstreamSearch {
+            question,
+            transport: exchange::transport_for(transport),
+            patience: self.settings.timeout,
+            min_silence: self.settings.timeout,
+            least_final: if self.settings.retry_nxdomain { ReplyKind::Answer } else { ReplyKind::Denial },
+            has_client_more_servers: false,
+        };
+        let result = search.run(&upstreams, |upstream| self.ask_one(upstream, query, transport)).await;
+        result.map_or(AskOutcome::Failed, AskOutcome::Replied)
+    }
+
+    /// The reply of one recursor, whatever its response code.
+    async fn ask_one(&self, upstream: &Upstream, query: &[u8], transport: DnsTransport) -> Option<Vec<u8>> {
+        let recursor = upstream.server.address;
+        let result = exchange::exchange_messages(recursor, query, transport, self.settings.timeout).await;
+        match &result {
+            Ok(reply) if is_answer(reply) => return result.ok(),
+            Ok(reply) => tracing::debug!(%recursor, code = upstream_reply::rcode(reply), "recursor has no answer"),
+            Err(error) => tracing::debug!(%recursor, %error, "recursor failed"),
+        }
+        metrics::counter!("dns.recursor.failed", "recursor" => recursor.to_string()).increment(1);
+        if upstream.loop_detector.lock().on_query_failed(Instant::now()) {
+            self.due.notify_one();
+        }
+        result.ok()
     }
 
     fn domain_of(&self, name: &[u8]) -> Option<&RecursorDomain> {
         self.domains.iter().find(|domain| is_at_or_below(name, &domain.name))
     }
 
-    /// The recursors for the name of a query in the order to try them: without those that loop, and those that time out
-    /// last.
+    /// The recursors for the name of a query in the order to try them, without those that loop.
     fn upstreams_in_order(&self, query: &[u8]) -> Vec<&Upstream> {
         let mut name = QName::default();
         name.read(query, HEADER);
         let Some(domain) = self.domain_of(name.wire()) else { return Vec::new() };
-        let upstream =
-            |address: &SocketAddr| self.upstreams.iter().find(|it| it.address == *address && it.domain == domain.name);
+        let upstream = |address: &SocketAddr| {
+            self.upstreams.iter().find(|it| it.server.address == *address && it.domain == domain.name)
+        };
         let mut upstreams: Vec<&Upstream> = domain.recursors.iter().filter_map(upstream).collect();
         upstreams.retain(|upstream| !upstream.loop_detector.lock().is_looping());
         if self.settings.random {
             upstreams.shuffle(&mut rand::rng());
         }
-        let now = Instant::now();
-        upstreams.sort_by_cached_key(|upstream| upstream.health.lock().is_demoted(now));
         upstreams
     }
 
@@ -388,7 +389,7 @@ impl Inner {
         if is_new {
             self.due.notify_one();
             tracing::warn!(
-                recursor = %upstream.address,
+                recursor = %upstream.server.address,
                 "recursor forwards queries back to this agent, not using it until that ends"
             );
         }
@@ -401,8 +402,8 @@ enum AskOutcome {
     Replied(Vec<u8>),
     /// No recursor answered.
     Failed,
-    /// No recursor was tried: all were busy or left out, or the server is shutting down.
-    NotAsked,
+    /// Nothing is known: all recursors are left out, newer queries have displaced this one, or the server is shutting down.
+    Abandoned,
 }
 
 /// The reply must be fetched from a recursor.

@@ -203,7 +203,7 @@ impl<'q> LookupRounds<'q> {
         let ClientQuery { state, packet, client } = self.query;
         let forwarding = async {
             self.take_permit(&AsyncLookup::Forward)?;
-            state.recursors().forward(packet, client.transport).await
+            state.lookup_limits.wait_for_recursors(state.recursors().forward(packet, client.transport)).await?
         };
         let result = timeout(MAX_TIME, forwarding).await.unwrap_or(Err(LookupFailure::NO_RECURSOR));
         self.with_context(|context| self.query.recursor_source(result, context))
@@ -211,7 +211,8 @@ impl<'q> LookupRounds<'q> {
 
     fn take_permit(&mut self, lookup: &AsyncLookup) -> Result<(), LookupFailure> {
         if self.needs_permit && self.permit.is_none() {
-            self.permit = Some(self.query.state.permit_for(lookup).ok_or(LookupFailure::TOO_MANY_LOOKUPS)?);
+            self.permit =
+                Some(self.query.state.lookup_limits.permit_for(lookup).ok_or(LookupFailure::TOO_MANY_LOOKUPS)?);
         }
         Ok(())
     }
@@ -309,15 +310,17 @@ impl<'q> LookupRounds<'q> {
                 MAX_OPTIONAL_WAIT
             };
             // After a timeout the query continues, and its reply is cached for the next client.
-            (timeout(max_wait, resolvers_of(state, &name).resolve_host(&name, qtype)).await, name, qtype)
+            let resolvers = resolvers_of(state, &name);
+            let lookup = state.lookup_limits.wait_for_recursors(resolvers.resolve_host(&name, qtype));
+            (timeout(max_wait, lookup).await.ok().and_then(Result::ok), name, qtype)
         });
         self.name_rounds += 1;
         let external_names = &mut self.progress.external_names;
         for (found, name, qtype) in join_all(lookups).await {
             match found {
-                Ok((code, records)) => external_names.add_with_rcode(&name, qtype, code, records),
-                Err(_) if is_glue => external_names.set_complete(),
-                Err(_) => external_names.add_with_rcode(&name, qtype, rcode::SERVFAIL, Vec::new()),
+                Some((code, records)) => external_names.add_with_rcode(&name, qtype, code, records),
+                None if is_glue => external_names.set_complete(),
+                None => external_names.add_with_rcode(&name, qtype, rcode::SERVFAIL, Vec::new()),
             }
         }
     }

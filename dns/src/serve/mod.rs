@@ -26,6 +26,7 @@ mod failover_prefetch;
 mod handle;
 mod handover;
 mod instance_follower;
+mod lookup_limits;
 mod notify;
 mod pipeline;
 mod query_log;

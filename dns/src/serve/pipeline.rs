@@ -54,7 +54,7 @@ impl ClientQuery<'_> {
         let lookup = self.respond(ResponseSource::Context, responder, context, reply)?;
         let source = match self.source_without_waiting(&lookup, context) {
             Some(source) => source,
-            None => match self.state.permit_for(&lookup) {
+            None => match self.state.lookup_limits.permit_for(&lookup) {
                 Some(permit) => return Some(PendingLookup { lookup, permit }),
                 // The host's resolvers only add to an answer.
                 None if matches!(lookup, AsyncLookup::ResolveNames(_)) && !context.config.has_recursors() => {

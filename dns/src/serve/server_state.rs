@@ -11,7 +11,7 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use tokio::{
     runtime::Handle,
-    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    sync::{Semaphore, watch},
 };
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
@@ -23,7 +23,6 @@ use usher_dns_core::{
     answer_config::{AnswerConfig, AnswerConfigError},
     client::{DnsClient, DnsTransport},
     dnssec::ZoneSigner,
-    lookup::AsyncLookup,
     policy::DnsPolicy,
     query_stats::QueryStatsTable,
     responder::Responder,
@@ -36,6 +35,7 @@ use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 
 use super::{
     answer_snapshot::{AclSnapshot, AnswerSnapshot, LookupProgress},
+    lookup_limits::LookupLimits,
     query_log::QueryLog,
     remote_datacenter::RemoteSources,
     secondaries::{SecondaryTable, has_version},
@@ -44,9 +44,6 @@ use super::{
 };
 use crate::recurse::{Recursors, self_detection};
 
-/// Maximum number of concurrent lookups that wait for servers, and of those that wait for recursors. Further requests get
-/// SERVFAIL.
-const MAX_LOOKUPS: u32 = 1024;
 /// Maximum number of concurrent zone transfers, as in BIND. Further ones are refused, and the client retries.
 const MAX_TRANSFERS: usize = 10;
 
@@ -89,8 +86,7 @@ pub(crate) struct DnsServerState {
     no_progress: LookupProgress,
     /// Makes the responses of all lookups, so that one rate limit applies to them. Never locked across an await.
     pub(super) lookup_responder: parking_lot::Mutex<Responder>,
-    server_lookups: Arc<Semaphore>,
-    recursor_lookups: Arc<Semaphore>,
+    pub(super) lookup_limits: LookupLimits,
     /// Cancelled when lookups have to stop.
     pub(crate) ending: CancellationToken,
     /// Counters of all transports but UDP.
@@ -151,8 +147,7 @@ impl DnsServerState {
             runtime,
             no_progress: LookupProgress::default(),
             lookup_responder: Responder::new(0).into(),
-            server_lookups: Arc::new(Semaphore::new(MAX_LOOKUPS as usize)),
-            recursor_lookups: Arc::new(Semaphore::new(MAX_LOOKUPS as usize)),
+            lookup_limits: LookupLimits::default(),
             ending,
             stream_counters: SharedCounters::default(),
             udp_lookup_counters: Arc::default(),
@@ -170,21 +165,25 @@ impl DnsServerState {
     pub(crate) fn reconfigure(&self, policy: DnsPolicy) -> Result<(), AnswerConfigError> {
         let config = compile_config(policy, &self.listening, self.cookie_secret)?;
         config.transferable_zones.adopt_serials(&self.config.load().transferable_zones);
-        // The recursors and their cache are kept if their settings have not changed.
-        if !self.recursors.load().has_settings_of(&config.policy) {
-            let recursors = Recursors::new(&config.policy, &self.ending, self.runtime.clone());
-            recursors.start_loop_probes();
-            self.recursors.store(Arc::new(recursors));
+        if let Some(new) = self.renew_recursors(&self.recursors, &config.policy) {
+            new.start_loop_probes();
         }
-        let host_policy = host_resolver_policy(&config.policy);
-        if !self.host_resolvers.load().has_settings_of(&host_policy) {
-            let resolvers = Recursors::new(&host_policy, &self.ending, self.runtime.clone());
-            self.host_resolvers.store(Arc::new(resolvers));
-        }
+        self.renew_recursors(&self.host_resolvers, &host_resolver_policy(&config.policy));
         self.query_log.set_logging(config.policy.log_queries);
         self.config.store(Arc::new(config));
         self.reloads.send_replace(());
         Ok(())
+    }
+
+    /// Recursors whose settings have not changed stay, with an expired cache. Returns those that replace others.
+    fn renew_recursors(&self, current: &ArcSwap<Recursors>, policy: &DnsPolicy) -> Option<Arc<Recursors>> {
+        if current.load().has_settings_of(policy) {
+            current.load().expire_cache();
+            return None;
+        }
+        let new = Arc::new(Recursors::new(policy, &self.ending, self.runtime.clone()));
+        current.store(new.clone());
+        Some(new)
     }
 
     /// The zones that may be transferred.
@@ -350,22 +349,7 @@ impl DnsServerState {
     /// Cancels all lookups and waits until they have ended, because they hold sockets.
     pub(crate) async fn cancel_lookups(&self) {
         self.ending.cancel();
-        let _for_servers = self.server_lookups.acquire_many(MAX_LOOKUPS).await;
-        let _for_recursors = self.recursor_lookups.acquire_many(MAX_LOOKUPS).await;
-    }
-
-    /// A permit for a lookup; `None` if too many of its kind are in progress. Dead servers must not hold up external names,
-    /// nor dead recursors those of the catalog.
-    pub(crate) fn permit_for(&self, lookup: &AsyncLookup) -> Option<OwnedSemaphorePermit> {
-        let permits = match lookup {
-            AsyncLookup::Forward | AsyncLookup::FollowAlias(_) | AsyncLookup::ResolveNames(_) => &self.recursor_lookups,
-            AsyncLookup::Subscribe(_)
-            | AsyncLookup::DiscoverDatacenters
-            | AsyncLookup::AskServer
-            | AsyncLookup::Update
-            | AsyncLookup::CheckTsig => &self.server_lookups,
-        };
-        permits.clone().try_acquire_owned().ok()
+        self.lookup_limits.wait_until_idle().await;
     }
 
     /// The counters for requests that are not answered in a batch.

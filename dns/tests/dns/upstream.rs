@@ -54,10 +54,10 @@ impl ScriptedUpstream {
         self.backend.udp().reply_late(|packet| script(&ReceivedQuery { packet: packet.to_vec(), tcp: false }));
     }
 
-    /// The names queried so far. Those over TCP are followed by `tcp`.
+    /// The names queried so far, without the root of probes. Those over TCP are followed by `tcp`.
     pub fn received_names(&self) -> Vec<String> {
         let name = |query: &ReceivedQuery| if query.tcp { format!("{} tcp", query.name()) } else { query.name() };
-        self.received.lock().unwrap().iter().map(name).collect()
+        self.received.lock().unwrap().iter().filter(|query| !query.name().is_empty()).map(name).collect()
     }
 
     /// The last query.
@@ -78,7 +78,7 @@ pub fn reply(packet: &[u8], code: u8, answers: &[Vec<u8>]) -> Vec<u8> {
 
 /// The same with records in the authority section.
 pub fn sections(packet: &[u8], code: u8, answers: &[Vec<u8>], authority: &[Vec<u8>]) -> Vec<u8> {
-    let name: usize = name(packet).split('.').map(|label| label.len() + 1).sum();
+    let name: usize = name(packet).split_terminator('.').map(|label| label.len() + 1).sum();
     let (question, opt) = packet.split_at(12 + name + 1 + 4);
     let mut reply = question.to_vec();
     reply[2] |= 0x80;

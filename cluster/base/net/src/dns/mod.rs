@@ -6,6 +6,7 @@
 
 pub mod frames;
 mod reply;
+pub mod upstream;
 
 use std::{
     io,
@@ -19,7 +20,7 @@ use tokio::{
 };
 use usher_platform::net::receive_whole_datagram;
 
-pub use self::reply::{is_answer, is_reply};
+pub use self::reply::{code_name, is_answer, is_reply};
 
 /// Size in bytes above which a datagram counts as truncated, because its fragments are easy to forge. This is more than
 /// servers are told, since they may ignore the limit.

@@ -1,9 +1,10 @@
-//! Decides whether a message is the reply to a query (RFC 5452 9.1). Pure.
+//! Decides whether a message is the reply to a query (RFC 5452 9.1), and what kind of reply it is. Pure.
 //!
-//! Only the header and the question are parsed, so a record that hickory cannot read fails nothing.
+//! The data of records is not parsed, so a record that hickory cannot read fails nothing.
 
 use hickory_proto::{
-    op::{Header, Message, MessageType, OpCode, Query, ResponseCode},
+    op::{Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode},
+    rr::RecordType,
     serialize::binary::{BinDecodable as _, BinDecoder},
 };
 
@@ -53,8 +54,64 @@ pub fn is_answer(reply: &[u8]) -> bool {
     MessageHead::read(reply).is_some_and(|head| head.is_answer())
 }
 
+/// The header of a reply whose question can be read.
+pub(super) fn metadata(reply: &[u8]) -> Option<Metadata> {
+    MessageHead::read(reply).map(|head| head.header.metadata)
+}
+
+/// Whether a reply comes from a server that does not resolve the name: it has no answer, no authority and no denial, although the
+/// query asks for recursion. Resolver libraries go on to the next server.
+pub(super) fn is_referral(reply: &[u8]) -> bool {
+    let Some(MessageHead { header: Header { metadata, counts }, .. }) = MessageHead::read(reply) else { return false };
+    metadata.response_code == ResponseCode::NoError
+        && counts.answers == 0
+        && metadata.recursion_desired
+        && !(metadata.recursion_available || metadata.authoritative || metadata.truncation)
+        && record_heads(reply).is_some_and(|records| records.iter().all(|it| it.record_type != RecordType::SOA))
+}
+
+/// Limits the time for which a denial is cached, which is the TTL of its SOA record (RFC 2308 5). A signed message stays as it is.
+pub(super) fn limit_denial_ttl(reply: &mut [u8], max_seconds: u32) {
+    let records = record_heads(reply).unwrap_or_default();
+    if records.iter().any(|it| matches!(it.record_type, RecordType::TSIG | RecordType::SIG)) {
+        return;
+    }
+    for soa in records.iter().filter(|it| it.record_type == RecordType::SOA) {
+        if let Some(ttl) = reply.get_mut(soa.ttl_offset..).and_then(<[u8]>::first_chunk_mut) {
+            *ttl = u32::from_be_bytes(*ttl).min(max_seconds).to_be_bytes();
+        }
+    }
+}
+
+struct RecordHead {
+    record_type: RecordType,
+    ttl_offset: usize,
+}
+
+/// Those of the records after the answer section. `None` if the message is malformed.
+fn record_heads(message: &[u8]) -> Option<Vec<RecordHead>> {
+    let mut decoder = BinDecoder::new(message);
+    let counts = Header::read(&mut decoder).ok()?.counts;
+    for _ in 0..counts.queries {
+        Query::read(&mut decoder).ok()?;
+    }
+    let mut read_record = || {
+        // A record begins like a question.
+        let record_type = Query::read(&mut decoder).ok()?.query_type();
+        let ttl_offset = decoder.index();
+        decoder.read_u32().ok()?;
+        let length = decoder.read_u16().ok()?.unverified();
+        decoder.read_slice(length.into()).ok()?;
+        Some(RecordHead { record_type, ttl_offset })
+    };
+    for _ in 0..counts.answers {
+        read_record()?;
+    }
+    (0..counts.authorities).chain(0..counts.additionals).map(|_| read_record()).collect()
+}
+
 /// The name of its response code, such as `REFUSED`.
-pub(super) fn code_name(reply: &[u8]) -> String {
+pub fn code_name(reply: &[u8]) -> String {
     let code = MessageHead::read(reply).map_or(ResponseCode::FormErr, |head| head.header.metadata.response_code);
     format!("{code:?}").to_ascii_uppercase()
 }

@@ -1,12 +1,12 @@
 //! Recursors: scripted ones that answer, fail, truncate, time out, disappear and loop, used by a server with real
 //! sockets.
 
+mod loops;
+
 use std::{
+    collections::BTreeSet,
     net::{Ipv4Addr, SocketAddr},
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -145,8 +145,8 @@ async fn recursors_are_tried_in_order() {
     let agent =
         RecursingAgent::start(policy_with_short_timeout(&[silent.address, failing.address, good.address])).await;
     assert_eq!(agent.ask("www.example.com A").await, www(300));
-    let query_counts =
-        || [silent.received_names(), failing.received_names(), good.received_names()].map(|received| received.len());
+    // A silent recursor gets a question twice.
+    let query_counts = || [&silent, &failing, &good].map(|it| BTreeSet::from_iter(it.received_names()).len());
     assert_eq!(query_counts(), [1, 1, 1]);
     good.set_script(self::failing);
     assert_eq!(agent.ask("ftp.example.com A").await, FAILED);
@@ -154,15 +154,69 @@ async fn recursors_are_tried_in_order() {
     agent.server.shutdown().await;
 }
 
+fn denying(received: &ReceivedQuery) -> Option<Vec<u8>> {
+    Some(sections(&received.packet, 3, &[], &[soa(900, 900)]))
+}
+
+/// Leaves reverse names unanswered.
+fn slow_for_a_domain(received: &ReceivedQuery) -> Option<Vec<u8>> {
+    if received.name().ends_with(".arpa") { None } else { good(received) }
+}
+
 #[tokio::test]
-async fn silent_recursors_are_tried_last() {
-    let (silent, good) = (ScriptedUpstream::new(silent), ScriptedUpstream::new(good));
-    let agent = RecursingAgent::start(policy_with_short_timeout(&[silent.address, good.address])).await;
-    for number in 0..20 {
-        assert_eq!(agent.ask(&format!("n{number}.example.com A")).await.lines().count(), 2);
+async fn a_silent_recursor_is_not_waited_for_and_the_denials_of_the_next_are_brief() {
+    let (first, second) = (ScriptedUpstream::new(silent), ScriptedUpstream::new(denying));
+    let agent = RecursingAgent::start(policy_with_short_timeout(&[first.address, second.address])).await;
+    let denial = agent.ask("www.example.com A").await;
+    assert!(denial.starts_with("NON-EXISTENT DOMAIN rd ra\nau . 5 SOA"), "{denial}");
+    // Only a demoted recursor gets a question again.
+    let end = Instant::now() + MAX_TEST_WAIT;
+    for number in 0.. {
+        let name = format!("n{number}.example.com");
+        agent.ask(&format!("{name} A")).await;
+        if first.received_names().iter().filter(|received| **received == name).count() > 1 {
+            break;
+        }
+        assert!(Instant::now() < end, "it is not demoted");
     }
-    // It takes three queries to detect it, and another one every ten seconds if the machine is that slow.
-    assert!((3..8).contains(&silent.received_names().len()), "{:?}", silent.received_names());
+    first.set_script(good);
+    agent.server.reconfigure(policy_with_short_timeout(&[first.address, second.address]));
+    assert_eq!(agent.ask_until("www.example.com A", |reply| reply == www(300)).await, www(300));
+    agent.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_recursor_that_is_slow_for_one_domain_keeps_its_place() {
+    let (first, second) = (ScriptedUpstream::new(slow_for_a_domain), ScriptedUpstream::new(denying));
+    let recursors = [first.address, second.address];
+    let agent =
+        RecursingAgent::start(DnsPolicy { recursor_timeout: Duration::from_secs(3), ..policy(&recursors) }).await;
+    let questions: Vec<_> = (0..10).map(|number| format!("{number}.0.18.198.in-addr.arpa PTR")).collect();
+    futures_util::future::join_all(questions.iter().map(|question| agent.ask(question))).await;
+    assert_eq!(agent.ask("www.example.com A").await, www(300));
+    assert_eq!(second.received_names().len(), questions.len());
+    agent.server.shutdown().await;
+}
+
+/// All slow queries have the same name, so that they need one socket.
+#[tokio::test]
+async fn slow_queries_do_not_starve_other_names() {
+    let upstream = ScriptedUpstream::new(slow_for_a_domain);
+    let agent = RecursingAgent::start(policy(&[upstream.address])).await;
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let (mut packet, _) = query("1.0.18.198.in-addr.arpa PTR");
+    let mut reply = [0; 512];
+    let mut id = 0_u16;
+    while socket.try_recv(&mut reply).is_err() {
+        packet[..2].copy_from_slice(&id.to_be_bytes());
+        socket.send_to(&packet, agent.address).await.unwrap();
+        // An answer shows that the agent has read the query.
+        agent.ask("h1.node.consul A").await;
+        id += 1;
+    }
+    let first_failed = u16::from_be_bytes([reply[0], reply[1]]);
+    assert!(first_failed < id / 2, "the oldest gives way, not {first_failed} of {id}");
+    assert_eq!(agent.ask("www.example.com A").await, www(300));
     agent.server.shutdown().await;
 }
 
@@ -472,39 +526,6 @@ async fn equal_queries_are_sent_once() {
 }
 
 #[tokio::test]
-#[ignore = "needs 4,096 open files"]
-async fn cached_answers_need_no_permit() {
-    usher_tests::open_files::require_open_files(4096);
-    // Enough to hold all lookups that may be in progress.
-    let mut upstreams = Vec::new();
-    for _ in 0..3 {
-        upstreams.push(ScriptedUpstream::new(good));
-    }
-    let addresses: Vec<SocketAddr> = upstreams.iter().map(|upstream| upstream.address).collect();
-    let agent = RecursingAgent::start(policy(&addresses)).await;
-    agent.ask("www.example.com A").await;
-    upstreams.iter().for_each(|upstream| upstream.set_script(silent));
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let mut number = 0;
-    // When all permits for lookups are taken, the next query fails at once.
-    let mut reply = [0; 512];
-    let length = loop {
-        if let Ok(length) = socket.try_recv(&mut reply) {
-            break length;
-        }
-        let (packet, _) = query(&format!("n{number}.example.com A"));
-        socket.send_to(&packet, agent.address).await.unwrap();
-        number += 1;
-        tokio::task::yield_now().await;
-    };
-    assert_eq!(render(&Message::from_vec(&reply[..length]).unwrap()), FAILED);
-    assert!(number > 1000, "after {number}");
-    assert_eq!(agent.ask("www.example.com A").await.lines().count(), 2);
-    assert_eq!(agent.ask_tcp("www.example.com A").await.lines().count(), 2);
-    agent.server.shutdown().await;
-}
-
-#[tokio::test]
 async fn the_cache_evicts_the_oldest() {
     let upstream = ScriptedUpstream::new(good);
     let agent = RecursingAgent::start(DnsPolicy { recursor_cache_size: 20, ..policy(&[upstream.address]) }).await;
@@ -521,159 +542,16 @@ async fn the_cache_evicts_the_oldest() {
 }
 
 #[tokio::test]
-async fn new_recursors_start_with_an_empty_cache() {
+async fn a_reload_expires_the_cache_and_new_recursors_start_with_an_empty_one() {
     let (one, other) = (ScriptedUpstream::new(good), ScriptedUpstream::new(good));
-    let agent = RecursingAgent::start(policy(&[one.address])).await;
+    let with_stale = |recursor| DnsPolicy { recursor_stale_max: Duration::from_secs(3600), ..policy(&[recursor]) };
+    let agent = RecursingAgent::start(with_stale(one.address)).await;
     agent.ask("www.example.com A").await;
-    agent.server.reconfigure(DnsPolicy { node_ttl: Duration::from_secs(1), ..policy(&[one.address]) });
-    agent.ask("www.example.com A").await;
-    assert_eq!(one.received_names().len(), 1, "known as before");
-    agent.server.reconfigure(policy(&[other.address]));
-    agent.ask("www.example.com A").await;
-    assert_eq!((one.received_names().len(), other.received_names().len()), (1, 1));
-    agent.server.shutdown().await;
-}
-
-/// A resolver that forwards queries to the agent, or answers them. It counts the queries received.
-struct TestForwarder {
-    address: SocketAddr,
-    received: Arc<AtomicUsize>,
-    serving: tokio::task::JoinHandle<()>,
-}
-
-impl TestForwarder {
-    /// Forwards the queries selected by `back` to `agent`.
-    async fn new(agent: SocketAddr, forwards_back: fn(&str) -> bool) -> Self {
-        let socket = Arc::new(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap());
-        let address = socket.local_addr().unwrap();
-        let received = Arc::<AtomicUsize>::default();
-        let counter = received.clone();
-        let serving = tokio::spawn(async move {
-            let mut passing = JoinSet::new();
-            let mut packet = vec![0; 65_535];
-            while let Ok((length, from)) = socket.recv_from(&mut packet).await {
-                counter.fetch_add(1, Ordering::SeqCst);
-                let packet = packet[..length].to_vec();
-                if !forwards_back(&upstream::name(&packet)) {
-                    let code = if upstream::is_probe(&packet) { 3 } else { 0 };
-                    socket.send_to(&reply(&packet, code, &[a(80, 300)]), from).await.unwrap();
-                    continue;
-                }
-                let socket = socket.clone();
-                passing.spawn(async move {
-                    let client_socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-                    client_socket.connect(agent).await.unwrap();
-                    client_socket.send(&packet).await.unwrap();
-                    let mut reply = vec![0; 65_535];
-                    // The agent may be gone at the end of the test.
-                    if let Ok(length) = client_socket.recv(&mut reply).await {
-                        socket.send_to(&reply[..length], from).await.unwrap();
-                    }
-                });
-            }
-        });
-        Self { address, received, serving }
-    }
-
-    fn received(&self) -> usize {
-        self.received.load(Ordering::SeqCst)
-    }
-}
-
-impl Drop for TestForwarder {
-    fn drop(&mut self) {
-        self.serving.abort();
-    }
-}
-
-/// Queries different names until one causes no datagram at the forwarder. Returns how many it took. Every query must
-/// fail.
-async fn names_until_left_out(agent: &RecursingAgent, forwarder: &TestForwarder) -> usize {
-    for attempt in 0..50 {
-        let before = forwarder.received();
-        assert_eq!(agent.ask(&format!("n{attempt}.example.com A")).await, FAILED);
-        // The loop probe comes first.
-        if before > 0 && forwarder.received() == before {
-            return attempt;
-        }
-    }
-    panic!("it is never left out");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn looping_recursors_are_left_out() {
-    let address = free_address().await;
-    let looping = TestForwarder::new(address, |_| true).await;
-    let agent = RecursingAgent::start_at(address, policy_with_short_timeout(&[looping.address])).await;
-    let attempts = names_until_left_out(&agent, &looping).await;
-    let received = looping.received();
-    assert!(received <= 1 + 2 * attempts, "{received} datagrams for {attempts} names and a probe");
-    for number in 0..50 {
-        assert_eq!(agent.ask(&format!("later{number}.example.com A")).await, FAILED);
-    }
-    assert_eq!(looping.received(), received, "left out");
-    let good = ScriptedUpstream::new(good);
-    agent.server.reconfigure(policy_with_short_timeout(&[looping.address, good.address]));
-    assert_eq!(agent.ask("www.example.com A").await, www(300), "others are asked");
-    agent.server.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_recursor_loops_only_for_the_domain_whose_names_it_sends_back() {
-    let address = free_address().await;
-    let router = TestForwarder::new(address, |name| !name.ends_with(".lan")).await;
-    let domain_recursors = vec![("lan".to_owned(), vec![router.address])];
-    let policy = DnsPolicy { domain_recursors, ..policy_with_short_timeout(&[router.address]) };
-    let agent = RecursingAgent::start_at(address, policy).await;
-    names_until_left_out(&agent, &router).await;
-    assert!(agent.ask("printer.lan A").await.starts_with("NO ERROR"));
-    agent.server.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn partial_loops_cost_one_round_per_name() {
-    let address = free_address().await;
-    let looping = TestForwarder::new(address, |name| name.ends_with(".arpa")).await;
-    let agent = RecursingAgent::start_at(address, policy_with_short_timeout(&[looping.address])).await;
-    assert_eq!(agent.ask("www.example.com A").await, www(300), "it is in order otherwise");
-    let before = looping.received();
-    let mut clients = JoinSet::new();
-    let agent = Arc::new(agent);
-    for _ in 0..20 {
-        let agent = agent.clone();
-        clients.spawn(async move { agent.ask("9.2.0.192.in-addr.arpa PTR").await });
-    }
-    while let Some(reply) = clients.join_next().await {
-        assert_eq!(reply.unwrap(), FAILED);
-    }
-    assert_eq!(agent.ask("9.2.0.192.in-addr.arpa PTR").await, FAILED);
-    let received = looping.received() - before;
-    // The query itself, and a loop probe, which is answered because only this name loops.
-    assert!(received <= 3, "{received} datagrams for one question");
-    assert_eq!(agent.ask("ftp.example.com A").await.lines().count(), 2, "and it is not left out");
-    Arc::into_inner(agent).unwrap().server.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn mutual_recursors_are_detected() {
-    let (one, other) = (free_address().await, free_address().await);
-    let forwarder = TestForwarder::new(other, |_| true).await;
-    let other = RecursingAgent::start_at(other, policy_with_short_timeout(&[one])).await;
-    let one = RecursingAgent::start_at(one, policy_with_short_timeout(&[forwarder.address])).await;
-    // Either one may leave out the other. Then queries to `other` no longer reach the forwarder.
-    let attempts = names_until_left_out(&other, &forwarder).await;
-    assert!(forwarder.received() <= 2 + 2 * attempts, "{} datagrams for {attempts} names", forwarder.received());
-    one.server.shutdown().await;
-    other.server.shutdown().await;
-}
-
-#[tokio::test]
-async fn an_agent_does_not_query_itself() {
-    let port = free_address().await.port();
-    let wildcard = (Ipv4Addr::UNSPECIFIED, port).into();
-    let own = (Ipv4Addr::new(127, 0, 0, 77), port).into();
-    let mut agent = RecursingAgent::start_at(wildcard, policy(&[own])).await;
-    agent.address = (Ipv4Addr::LOCALHOST, port).into();
-    assert_eq!(agent.ask("www.example.com A").await, "QUERY REFUSED rd", "as without recursors");
+    one.set_script(failing);
+    agent.server.reconfigure(with_stale(one.address));
+    assert_eq!(agent.ask("www.example.com A").await, www(30), "it is stale");
+    assert_eq!(one.received_names().len(), 2);
+    agent.server.reconfigure(with_stale(other.address));
+    assert_eq!(agent.ask("www.example.com A").await, www(300));
     agent.server.shutdown().await;
 }

@@ -1,0 +1,292 @@
+//! Asks a list of upstream servers, for the relay and for the agent's recursors. [`policy`] has the rules.
+//!
+//! Clients such as musl and c-ares do not wait for a dead server. But a server that is silent for one name may be the only one that
+//! has the next. So a late server is probed with queries of its own, and even a silent one gets each query first.
+
+mod inflight_limit;
+mod log_throttle;
+mod policy;
+
+use std::{
+    net::SocketAddr,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use futures_util::{
+    StreamExt as _,
+    future::{join, pending},
+    stream::FuturesUnordered,
+};
+use hickory_proto::{
+    op::{Message, Query},
+    rr::{Name, RecordType},
+};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+use usher_platform::tasks;
+
+use self::policy::{PROBE_COUNT, PROBE_INTERVAL, ReplyChoice, UpstreamHealth};
+pub use self::{
+    inflight_limit::InflightLimit,
+    log_throttle::LogThrottle,
+    policy::{FAILURE_TTL, ReplyKind, UpstreamFailure},
+};
+use super::{DnsQuerier, QueryTransport, ResendPauses};
+
+const PROBE_RESEND: ResendPauses = ResendPauses { first: Duration::from_millis(500), max: Duration::MAX };
+
+/// One question for a list of servers.
+#[derive(Clone, Debug)]
+pub struct UpstreamSearch {
+    pub question: Query,
+    /// That of the caller's exchanges. Probes use it, too.
+    pub transport: QueryTransport,
+    /// Longest time for which the next server waits.
+    pub patience: Duration,
+    /// Shortest time without any response after which a server is silent.
+    pub min_silence: Duration,
+    /// The least useful kind of reply that ends the search.
+    pub least_final: ReplyKind,
+    /// Whether the client goes on to other servers after a failure, so that it need not wait for the last one either.
+    pub has_client_more_servers: bool,
+}
+
+impl UpstreamSearch {
+    /// Asks the servers in their order. `exchange` sends the query to one, and returns `None` at its own timeout.
+    pub async fn run<'s, S, F>(
+        &self,
+        servers: &'s [S],
+        exchange: impl Fn(&'s S) -> F,
+    ) -> Result<Vec<u8>, UpstreamFailure>
+    where
+        S: AsRef<Arc<UpstreamServer>>,
+        F: Future<Output = Option<Vec<u8>>>,
+    {
+        let mut choice = ReplyChoice::new(servers.len(), self.least_final);
+        let mut exchanges = FuturesUnordered::new();
+        for (position, entry) in servers.iter().enumerate() {
+            let server = entry.as_ref();
+            let reply = server.observe(&self.question, exchange(entry));
+            exchanges.push(async move { (position, reply.await) });
+            let has_next = position + 1 < servers.len() || self.has_client_more_servers;
+            let mut given_up = pin!(timeout(self.patience, server.wait_for_demotion(self)));
+            loop {
+                tokio::select! {
+                    biased;
+                    finished = exchanges.next() => {
+                        let Some((replier, reply)) = finished else { break };
+                        if let Some(chosen) = reply.and_then(|reply| choice.offer(replier, reply)) {
+                            return Ok(chosen);
+                        }
+                        if replier == position && has_next {
+                            break;
+                        }
+                    }
+                    _ = &mut given_up, if has_next => break,
+                }
+            }
+        }
+        choice.finish()
+    }
+}
+
+/// A server, with what is known of it.
+pub struct UpstreamServer {
+    pub address: SocketAddr,
+    /// Receivers are woken when the server becomes or ceases to be demoted.
+    health: watch::Sender<UpstreamHealth>,
+    is_probed: AtomicBool,
+}
+
+impl UpstreamServer {
+    pub fn new(address: SocketAddr) -> Arc<Self> {
+        Arc::new(Self { address, health: watch::Sender::default(), is_probed: AtomicBool::new(false) })
+    }
+
+    /// Whether the recent queries have all failed, and one slow domain does not explain that.
+    pub fn is_down(&self) -> bool {
+        self.health.borrow().is_down(Instant::now())
+    }
+
+    /// Records the result of a probe that the caller has sent.
+    pub fn record_probe(&self, has_replied: bool) {
+        self.update(|health, _| health.has_failed_probe = !has_replied);
+    }
+
+    fn is_demoted(&self) -> bool {
+        self.health.borrow().is_demoted(Instant::now())
+    }
+
+    fn update(&self, change: impl FnOnce(&mut UpstreamHealth, Instant)) {
+        let now = Instant::now();
+        let mut is_demoted = false;
+        let has_changed = self.health.send_if_modified(|health| {
+            let was_demoted = health.is_demoted(now);
+            change(health, now);
+            is_demoted = health.is_demoted(now);
+            is_demoted != was_demoted
+        });
+        if has_changed && is_demoted {
+            tracing::warn!(target: "agent.dns", server = %self.address, "A name server answers no query: not waiting for it");
+        }
+    }
+
+    async fn observe(&self, question: &Query, exchange: impl Future<Output = Option<Vec<u8>>>) -> Option<Vec<u8>> {
+        let sent = Instant::now();
+        let reply = exchange.await;
+        self.update(|health, now| match &reply {
+            Some(reply) => health.record_reply(question, reply, sent, now),
+            None => health.record_failure(question, now),
+        });
+        reply
+    }
+
+    /// Resolves when the next server is not to wait for this one, which has just got a query.
+    async fn wait_for_demotion(self: &Arc<Self>, search: &UpstreamSearch) {
+        if self.is_demoted() {
+            self.start_probes(search);
+            let head_start = self.health.borrow().head_start();
+            sleep(head_start).await;
+        }
+        loop {
+            let began = Instant::now();
+            if timeout(PROBE_INTERVAL, self.wait_until_demoted_is(true)).await.is_ok() {
+                return;
+            }
+            if !self.health.borrow().has_responded_since(began) {
+                self.start_probes(search);
+            }
+        }
+    }
+
+    async fn wait_until_demoted_is(&self, wanted: bool) {
+        let _sender_lives =
+            self.health.subscribe().wait_for(|it| it.is_demoted(Instant::now()) == wanted).await.is_ok();
+    }
+
+    /// The probes outlast the query that has started them, so that a late response is noticed.
+    fn start_probes(self: &Arc<Self>, search: &UpstreamSearch) {
+        if self.is_probed.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        let server = self.clone();
+        let search = search.clone();
+        tasks::spawn(async move {
+            if !server.is_demoted() {
+                server.probe_for_silence(&search).await;
+            }
+            if server.is_demoted() {
+                let _stays_demoted = timeout(search.patience, server.probe_for_recovery(&search)).await;
+            }
+            server.is_probed.store(false, Ordering::Relaxed);
+        });
+    }
+
+    async fn probe_for_silence(&self, search: &UpstreamSearch) {
+        let began = Instant::now();
+        let limit = self.health.borrow().silence_limit().unwrap_or(search.patience).max(search.min_silence);
+        let send = async |number: u32| {
+            sleep(PROBE_INTERVAL * number).await;
+            let cached = if number.is_multiple_of(2) { None } else { self.health.borrow().last_answered.clone() };
+            self.wait_for_contact(cached.unwrap_or_else(root_question), search.transport).await;
+        };
+        let mut probes: FuturesUnordered<_> = (0..PROBE_COUNT).map(send).collect();
+        if timeout(limit, probes.next()).await.is_err() {
+            self.update(|health, _| health.is_silent = !health.has_responded_since(began));
+        }
+    }
+
+    /// A client's own exchange ends with the reply of the next server, so this one gets the question again, and more time.
+    async fn probe_for_recovery(&self, search: &UpstreamSearch) {
+        let repetition = async {
+            let sent = Instant::now();
+            let reply = self.wait_for_reply(search.question.clone(), search.transport).await;
+            self.update(|health, now| health.record_reply(&search.question, &reply, sent, now));
+        };
+        tokio::select! {
+            _ = join(repetition, self.wait_for_contact(root_question(), search.transport)) => {}
+            () = self.wait_until_demoted_is(false) => {}
+        }
+    }
+
+    async fn wait_for_contact(&self, question: Query, transport: QueryTransport) {
+        let sent = Instant::now();
+        self.wait_for_reply(question, transport).await;
+        self.update(|health, now| health.record_contact(sent, now));
+    }
+
+    /// Never resolves after an error.
+    async fn wait_for_reply(&self, question: Query, transport: QueryTransport) -> Vec<u8> {
+        let query = recursive_query(question).to_vec().unwrap_or_default();
+        match DnsQuerier::new(self.address).resending(PROBE_RESEND).ask_only(transport, &query).await {
+            Ok(reply) => reply,
+            Err(_) => pending().await,
+        }
+    }
+}
+
+/// A question that nearly every resolver answers from its cache or its settings, and that names nobody's domain: `. NS`.
+pub fn root_question() -> Query {
+    Query::query(Name::root(), RecordType::NS)
+}
+
+pub fn recursive_query(question: Query) -> Message {
+    let mut query = Message::query();
+    query.metadata.recursion_desired = true;
+    query.add_query(question);
+    query
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::UdpSocket;
+    use usher_tests::poll::MAX_WAIT;
+
+    use super::*;
+
+    /// The server ignores the root, so only the repeated question can end its demotion.
+    #[tokio::test]
+    async fn a_server_is_demoted_and_recovers_again_and_again() {
+        let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let server = UpstreamServer::new(socket.local_addr().unwrap());
+        let search = UpstreamSearch {
+            question: Query::query(Name::from_ascii("db.").unwrap(), RecordType::A),
+            transport: QueryTransport::Udp,
+            patience: Duration::from_millis(300),
+            min_silence: Duration::ZERO,
+            least_final: ReplyKind::Denial,
+            has_client_more_servers: false,
+        };
+        for _outage in 0..2 {
+            timeout(MAX_WAIT, server.wait_for_demotion(&search)).await.unwrap();
+            assert!(server.is_demoted());
+            let respond = async {
+                let mut packet = [0; 512];
+                while let Ok((length, client)) = socket.recv_from(&mut packet).await {
+                    // The flag QR.
+                    packet[2] |= 0x80;
+                    if Message::from_vec(&packet[..length]).unwrap().queries != [root_question()] {
+                        socket.send_to(&packet[..length], client).await.unwrap();
+                    }
+                }
+            };
+            let query_again = async {
+                loop {
+                    server.wait_for_demotion(&search).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                recovery = timeout(MAX_WAIT, server.wait_until_demoted_is(false)) => recovery.unwrap(),
+                _ = join(respond, query_again) => panic!("the socket has failed"),
+            }
+        }
+    }
+}
