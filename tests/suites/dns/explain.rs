@@ -1,7 +1,7 @@
 //! `usher dns explain`: every step of resolving a query, from the agent that answers it.
 
 use serde_json::json;
-use usher_tests::{agent::AgentBuilder, http::Request};
+use usher_tests::{agent::AgentBuilder, backends::dns::DnsBackend, http::Request, poll::eventually};
 
 #[test]
 fn who_was_left_out_and_why() {
@@ -123,4 +123,25 @@ fn tier_and_end_of_an_instance_are_registered_and_shown() {
     assert_eq!((&other[0]["ServicePriority"], &other[0]["ServiceDraining"]), (&json!(null), &json!(null)));
     let refused = agent.cli(&["services", "register", "-name=web", "-priority=70000"]).err();
     assert!(refused.contains("Invalid priority 70000: it is 0 to 65535"), "{refused}");
+}
+
+#[test]
+fn an_external_name_without_an_address_has_a_reason() {
+    let recursor = DnsBackend::start();
+    recursor.set("db.cloud.example", &[]);
+    let service = json!({"name": "db", "address": "DB.cloud.example"});
+    let agent =
+        AgentBuilder::dev().config(json!({"recursors": [recursor.udp().address()], "service": service})).start();
+    let explain = |name: &str| agent.cli(&["dns", "explain", name]).out();
+    let reason = "the host name db.cloud.example has no address: the recursors have no A record for it";
+    eventually("the steps and the instance have it", || match explain("db") {
+        text if text.matches(reason).count() == 2 => Ok(()),
+        text => Err(text),
+    });
+    assert!(explain("gone.cloud.example.").contains("the recursors say that it does not exist"));
+
+    recursor.set("db.cloud.example", &[[192, 0, 2, 7].into()]);
+    assert_eq!(agent.cli(&["reload"]).code, 0);
+    let text = explain("db");
+    assert!(text.contains("192.0.2.7") && !text.contains("no address"), "{text}");
 }

@@ -123,6 +123,11 @@ impl ExternalNames {
         self.alias_target.as_ref()
     }
 
+    /// The names (labels) and types that were looked up, with their records and response codes.
+    pub(crate) fn results(&self) -> impl Iterator<Item = (&[u8], u16, &[ExternalRecord], u8)> {
+        self.names.iter().map(|((name, qtype), answer)| (&name[..], *qtype, &answer.records[..], answer.rcode))
+    }
+
     pub(super) fn get(&self, name: &[u8], qtype: u16) -> Option<(&[ExternalRecord], u8)> {
         let nothing = self.is_complete.then_some((&[][..], rcode::NOERROR));
         if self.names.is_empty() {
@@ -142,7 +147,7 @@ impl ExternalRecord {
         }
     }
 
-    pub(super) fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         self.address().is_some_and(|address| address.to_canonical().is_loopback())
     }
 

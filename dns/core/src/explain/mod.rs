@@ -9,6 +9,7 @@
 //!
 //! The query takes the normal path, so the explanation cannot differ from the answer.
 
+mod external_names;
 mod instances;
 mod stable_names;
 
@@ -22,7 +23,7 @@ use usher_catalog::{
     Lookup,
     prepared_query::{PreparedQuery, ServiceQuery},
 };
-use usher_model::api::Explanation;
+use usher_model::api::{Explanation, InstanceExplanation};
 
 use self::instances::{InstanceExplainer, NameConditions};
 use crate::{
@@ -133,8 +134,25 @@ impl ExplainQuery {
             }
             _ => {}
         }
+        for (host, reason) in external_names::failed_lookups(context) {
+            let is_at_host =
+                |it: &&mut InstanceExplanation| it.address.trim_end_matches('.').eq_ignore_ascii_case(&host);
+            for instance in explanation.instances.iter_mut().filter(is_at_host) {
+                instance.why = format!("{reason}; {}", instance.why);
+            }
+            explanation.steps.push(reason);
+        }
+        let labels = self.name.wire();
+        let is_forwarded = matches!(target, QueryTarget::ExternalName)
+            && context.config.has_recursors_for(labels)
+            && !context.config.is_in_zone_file(labels);
         match Message::from_vec(reply) {
-            Ok(message) => render_reply(&message, &mut explanation),
+            Ok(message) => {
+                if is_forwarded {
+                    explanation.steps.extend(external_names::failed_forwarding(&message, self.qtype));
+                }
+                render_reply(&message, &mut explanation);
+            }
             Err(_) => explanation.reply.push("no reply".into()),
         }
         explanation
