@@ -51,7 +51,6 @@ pub struct EncryptedDns {
 
 pub(crate) fn policy(settings: &Settings, values: &Map<String, Value>) -> Result<DnsPolicy, ConfigError> {
     let dns = &settings.dns_config;
-    let zone = |name: &str| name.trim_matches('.').to_lowercase();
     let compat = compat_mode(settings)?;
     let defaults = match compat {
         CompatMode::Consul => DnsPolicy::consul_defaults(),
@@ -64,8 +63,8 @@ pub(crate) fn policy(settings: &Settings, values: &Map<String, Value>) -> Result
         region: settings.locality.region.clone(),
         zone: settings.locality.zone.clone(),
         prefer_zone: dns.prefer_zone.clone(),
-        domain: zone(&settings.domain),
-        alt_domain: zone(&settings.alt_domain),
+        domain: zone_name(&settings.domain),
+        alt_domain: zone_name(&settings.alt_domain),
         truncation: match dns.enable_truncate {
             None => defaults.truncation,
             Some(false) => TcPolicy::Never,
@@ -82,14 +81,14 @@ pub(crate) fn policy(settings: &Settings, values: &Map<String, Value>) -> Result
         cookie_secret: cookie_secret(&dns.cookie_secret)?,
         history: dns.history,
         service_meta_txt: dns.enable_service_meta_txt,
-        zone_cuts: dns.zone_cuts.iter().map(|name| zone(name)).collect(),
-        name_servers: dns.name_servers.iter().map(|name| zone(name)).collect(),
+        zone_cuts: dns.zone_cuts.iter().map(|name| zone_name(name)).collect(),
+        name_servers: dns.name_servers.iter().map(|name| zone_name(name)).collect(),
         translate_wan_addrs: settings.translate_wan_addrs,
         recursors: recursors(&settings.recursors)?,
         domain_recursors: dns
             .domain_recursors
             .iter()
-            .map(|(name, addresses)| Ok((zone(name), recursors(addresses)?)))
+            .map(|(name, addresses)| Ok((zone_name(name), recursors(addresses)?)))
             .collect::<Result<_, ConfigError>>()?,
         host_resolvers: match &dns.host_resolvers {
             Some(addresses) => host_resolvers(addresses)?,
@@ -166,7 +165,7 @@ fn transfers(settings: &Settings) -> Result<Vec<(String, Vec<DnsClientMatcher>)>
     let mut zones = Vec::new();
     for (zone, matchers) in &settings.dns_config.transfers {
         let matchers: Result<_, ConfigError> = matchers.iter().map(|text| clients(zone, text)).collect();
-        zones.push((zone.trim_matches('.').to_lowercase(), matchers?));
+        zones.push((zone_name(zone), matchers?));
     }
     Ok(zones)
 }
@@ -207,8 +206,22 @@ pub(crate) fn backend(settings: &Settings) -> Result<DatagramBackend, ConfigErro
     }
 }
 
-/// Reads a zone file.
+/// A file that cannot be loaded fails only its own zone.
 fn zone_file(name: &str, path: &str) -> Result<ZoneFile, ConfigError> {
+    read_zone_file(name, path)
+        .or_else(|error| ZoneFile::unusable(zone_name(name), path.into(), error.to_string()).ok_or(error))
+}
+
+fn zone_name(name: &str) -> String {
+    name.trim_matches('.').to_lowercase()
+}
+
+/// Fails with the error of the first zone file that could not be loaded.
+pub(crate) fn check_zones_loaded(zones: &[ZoneFile]) -> Result<(), ConfigError> {
+    zones.iter().find_map(|zone| zone.error.clone()).map_or(Ok(()), |error| Err(ConfigError::Invalid(error)))
+}
+
+fn read_zone_file(name: &str, path: &str) -> Result<ZoneFile, ConfigError> {
     let wrong = |problem: &dyn Display| ConfigError::Invalid(format!("zones: {name:?}: {path}: {problem}"));
     let length = fs::metadata(path).map_err(|error| wrong(&error))?.len();
     if length > MAX_ZONE_FILE {
@@ -218,8 +231,7 @@ fn zone_file(name: &str, path: &str) -> Result<ZoneFile, ConfigError> {
     let text = usher_syntax::decode_text(&bytes).map_err(|error| wrong(&error))?;
     // Files from Windows have CRLF line endings.
     let text = text.replace("\r\n", "\n");
-    let name = name.trim_matches('.').to_lowercase();
-    ZoneFile::read(name, path.into(), &text, &mut IncludedFiles { bytes_left: MAX_ZONE_FILE })
+    ZoneFile::read(zone_name(name), path.into(), &text, &mut IncludedFiles { bytes_left: MAX_ZONE_FILE })
         .map_err(|error| ConfigError::Invalid(error.to_string()))
 }
 

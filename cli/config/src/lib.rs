@@ -247,8 +247,8 @@ impl fmt::Debug for Config {
     }
 }
 
-/// Loads the configuration that `flags` name. An agent can start with it. Invalid services and checks are left out, so
-/// that they do not take the others along.
+/// Loads the configuration that `flags` name. An agent can start with it. Invalid services, checks and zone files are
+/// left out, so that they do not take the others along.
 pub fn load(flags: &AgentFlags, parse_join: JoinParser) -> Result<Config, ConfigError> {
     build(merge(flags, &ConfigFiles::of(flags)?)?, flags, parse_join)
 }
@@ -260,14 +260,15 @@ pub fn build(merged: MergedConfig, flags: &AgentFlags, parse_join: JoinParser) -
 
 /// Like [`load`], for files that need not be the whole configuration of an agent. If they have only services and checks,
 /// as those for `usher services register`, these are validated for an agent with `-dev` that allows scripts, and an
-/// invalid one is an error.
+/// invalid one is an error. So is an invalid zone file.
 pub fn load_for_validation(flags: &AgentFlags, parse_join: JoinParser) -> Result<Config, ConfigError> {
     let files = ConfigFiles::of(flags)?;
     let merged = merge(flags, &files)?;
     let has_definitions = merged.contents.iter().any(|it| !it.services.is_empty() || !it.checks.is_empty());
     let has_settings = merged.contents.iter().any(|it| !it.settings.is_empty());
     if has_settings || (!has_definitions && merged.refused_definitions.is_empty()) {
-        return build(merged, flags, parse_join);
+        let config = build(merged, flags, parse_join)?;
+        return dns::check_zones_loaded(&config.dns.policy.zones).map(|()| config);
     }
     if !merged.refused_definitions.is_empty() {
         return Err(ConfigError::Refused(merged.refused_definitions));

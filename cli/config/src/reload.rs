@@ -48,6 +48,7 @@ impl Config {
         let merged = MergedConfig { value, services, checks, ..MergedConfig::default() };
         let next =
             Self { warnings: wanted.warnings, ..build::build(merged, flags, &self.interfaces, self.parse_join)? };
+        dns::check_zones_loaded(&next.dns.policy.zones)?;
         dns::check_emptied_zones(&self.dns.policy.zones, &next.dns.policy.zones)?;
         let mut changes = Vec::new();
         collect_changes(AGENT_TABLE, "", [&self.values, &next.values, &wanted.values], &mut changes);

@@ -87,6 +87,8 @@ impl LookupFailure {
         extra_text: "this agent does not have the key, and no server has answered the query",
         is_authoritative: false,
     };
+    /// The name is in a zone whose file was invalid at the agent's start.
+    pub const UNUSABLE_ZONE: Self = Self::not_ready("the file of this zone cannot be loaded");
     /// No recursor answered.
     pub const NO_RECURSOR: Self =
         Self { rcode: rcode::SERVFAIL, info_code: 22, extra_text: "no recursor answered", is_authoritative: false };

@@ -45,6 +45,7 @@ mod udp;
 mod update;
 mod update_route;
 mod zone_publisher;
+mod zone_reports;
 mod zone_transfer;
 
 use std::{

@@ -41,6 +41,7 @@ use super::{
     secondaries::{SecondaryTable, has_version},
     shared_counters::SharedCounters,
     update_route::UpdateRoute,
+    zone_reports,
 };
 use crate::recurse::{Recursors, self_detection};
 
@@ -126,6 +127,7 @@ impl DnsServerState {
     ) -> Result<Self, AnswerConfigError> {
         let cookie_secret = rand::random();
         let config = compile_config(policy, listening, cookie_secret)?;
+        zone_reports::report(&config.policy.zones, &sources.conditions);
         let ending = CancellationToken::new();
         let runtime = Handle::current();
         let query_log = Arc::new(QueryLog::default());
@@ -165,6 +167,7 @@ impl DnsServerState {
     pub(crate) fn reconfigure(&self, policy: DnsPolicy) -> Result<(), AnswerConfigError> {
         let config = compile_config(policy, &self.listening, self.cookie_secret)?;
         config.transferable_zones.adopt_serials(&self.config.load().transferable_zones);
+        zone_reports::report(&config.policy.zones, self.conditions());
         if let Some(new) = self.renew_recursors(&self.recursors, &config.policy) {
             new.start_loop_probes();
         }
@@ -391,7 +394,6 @@ fn compile_config(
     secret: [u8; 16],
 ) -> Result<AnswerConfig, AnswerConfigError> {
     policy.random_cookie_secret = secret;
-    policy.zones.iter().flat_map(|file| &file.warnings).for_each(|warning| tracing::warn!("{warning}"));
     let lists = || {
         let of_domains = policy.domain_recursors.iter().map(|(_, list)| list);
         [&policy.recursors, &policy.host_resolvers].into_iter().chain(of_domains)

@@ -55,6 +55,39 @@ fn names_of_a_zone_file_are_answered_and_read_again() {
 }
 
 #[test]
+fn a_file_that_is_invalid_at_the_start_fails_only_its_zone() {
+    let directory = TempDir::new().unwrap();
+    let [broken, empty, good] = ["broken", "empty", "good"].map(|name| directory.path().join(name));
+    fs::write(&broken, "<html>503 Service Unavailable</html>\n").unwrap();
+    fs::write(&empty, "").unwrap();
+    fs::write(&good, "$TTL 60\nwww IN A 10.0.0.1\nalias IN CNAME www.broken.example.\n").unwrap();
+    let zones = json!({"zones": {"broken.example": broken, "empty.example": empty, "example": good}});
+    let agent = AgentBuilder::dev().config(zones.clone()).start();
+    for name in ["broken.example", "www.broken.example", "alias.example"] {
+        assert_eq!(agent.dns(&format!("{name} A")).metadata.response_code, ResponseCode::ServFail, "{name}");
+    }
+    assert_eq!(agent.dns_answers("www.example A"), ["www.example. 60 A 10.0.0.1"]);
+    assert!(agent.wait_for_output("zone=example").contains("records=3"));
+    eventually("the status names both files", || match agent.cli(&["status"]).out() {
+        report if [&broken, &empty].iter().all(|path| report.contains(path.to_str().unwrap())) => Ok(()),
+        report => Err(report),
+    });
+
+    let settings = directory.path().join("settings.json");
+    fs::write(&settings, json!({"data_dir": directory.path(), "zones": zones["zones"]}).to_string()).unwrap();
+    for command in [&["reload"][..], &["validate", settings.to_str().unwrap()]] {
+        let refused = agent.cli(command);
+        assert!(refused.code != 0 && refused.err().contains("broken line 1"), "{}", refused.err());
+    }
+    for path in [&broken, &empty] {
+        fs::write(path, "$TTL 60\nwww IN A 10.0.0.2\n").unwrap();
+    }
+    assert_eq!(agent.cli(&["reload"]).code, 0);
+    assert_eq!(agent.dns_answers("www.broken.example A"), ["www.broken.example. 60 A 10.0.0.2"]);
+    ["zone-file-invalid", "zone-file-empty"].iter().for_each(|kind| agent.conditions().wait_until_cleared(kind));
+}
+
+#[test]
 fn resolvers_get_a_hundred_records_of_a_larger_set() {
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("corp.zone");

@@ -97,6 +97,10 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
             "Update static trust anchors and the parent's DS record. dig DOMAIN CDS returns the new key.",
         ),
         WanJoinFailing => (Warning, "Servers of retry_join_wan cannot be joined", "Check the addresses and port 8302."),
+        ZoneFileEmpty => (Warning, "A zone file has no records", "Write its records, and run usher reload."),
+        ZoneFileInvalid => {
+            (Critical, "A zone file cannot be loaded, so its names get SERVFAIL", "Correct it, and run usher reload.")
+        }
     };
     ConditionText { severity, summary, advice }
 }

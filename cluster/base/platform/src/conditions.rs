@@ -77,6 +77,8 @@ condition_kinds! {
     TokenInvalid = "token-invalid", LASTING;
     TrustAnchorExpiring = "trust-anchor-expiring", AT_ONCE;
     WanJoinFailing = "wan-join-failing", LASTING;
+    ZoneFileEmpty = "zone-file-empty", AT_ONCE;
+    ZoneFileInvalid = "zone-file-invalid", AT_ONCE;
 }
 
 impl ConditionKind {

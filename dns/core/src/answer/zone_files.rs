@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     answer_config::AnswerConfig,
+    lookup::LookupFailure,
     query_target::has_own_names_below,
     wire::{
         MAX_NAME,
@@ -100,6 +101,11 @@ impl<'a> ZoneSearch<'_, 'a> {
                 return (ends_in_alias && flattened.is_none() && !matches!(qtype, rtype::CNAME | rtype::ANY))
                     .then_some(name);
             };
+            // A zone that is loaded has at least its SOA record.
+            if zone.record_count() == 0 {
+                self.out.failure = Some(LookupFailure::UNUSABLE_ZONE);
+                return None;
+            }
             let target_of = |alias| RecordName::lent(zone.rdata(alias).strip_suffix(&[0]).unwrap_or_default(), &[]);
             owner = match zone.lookup(&labels, qtype) {
                 ZoneLookup::Found(set) => {

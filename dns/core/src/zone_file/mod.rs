@@ -56,6 +56,8 @@ pub struct ZoneFile {
     /// Files as a generator leaves them when it fails: included ones without any text, and the zone's own if the zone has
     /// no record but the SOA.
     pub empty_files: Vec<PathBuf>,
+    /// Why the file could not be loaded. The zone then has no records, and its names get SERVFAIL.
+    pub error: Option<String>,
     pub(crate) zone: Arc<Zone>,
 }
 
@@ -87,10 +89,17 @@ impl ZoneFile {
         Ok(Self {
             warnings: warnings.into_iter().map(error_at).collect(),
             empty_files,
+            error: None,
             zone: Arc::new(zone),
             name,
             path,
         })
+    }
+
+    /// A zone whose file has this error. `None` if `name` is no DNS name, so that no query could be for it.
+    pub fn unusable(name: String, path: PathBuf, error: String) -> Option<Self> {
+        let zone = Arc::new(Zone::new(&encoded_name(&name).ok()?));
+        Some(Self { name, path, warnings: Vec::new(), empty_files: Vec::new(), error: Some(error), zone })
     }
 
     pub fn record_count(&self) -> usize {
