@@ -128,42 +128,65 @@ fn number(bytes: &[u8]) -> Option<u32> {
     bytes.first_chunk().copied().map(u32::from_ne_bytes)
 }
 
-/// A subscription to messages of the kernel. Their content is not read.
-pub struct NetlinkEvents(AsyncFd<OwnedFd>);
+/// A subscription to messages of the kernel. Only their types are read.
+pub struct NetlinkEvents {
+    socket: AsyncFd<OwnedFd>,
+    is_relevant: fn(u16) -> bool,
+}
 
 impl NetlinkEvents {
     /// The changes of links and addresses. `None` if the host refuses.
     pub(super) fn of_interfaces() -> Option<Self> {
         const GROUPS: u32 = (libc::RTMGRP_LINK | libc::RTMGRP_IPV4_IFADDR | libc::RTMGRP_IPV6_IFADDR).cast_unsigned();
-        NETLINK_GROUPS.best_effort(Self::subscribe(SockProtocol::NetlinkRoute, GROUPS))
+        NETLINK_GROUPS.best_effort(Self::subscribe(SockProtocol::NetlinkRoute, GROUPS, |_| true))
     }
 
-    /// The changes of nftables, which include those by `iptables-nft`. `None` if the kernel lacks it, or without `CAP_NET_ADMIN`.
+    /// The changes of the chains and rules of nftables, which include those by `iptables-nft`. `None` if the kernel lacks it, or
+    /// without `CAP_NET_ADMIN`.
     pub fn of_firewall() -> Option<Self> {
-        Self::subscribe(SockProtocol::NetlinkNetFilter, 1 << (libc::NFNLGRP_NFTABLES - 1)).ok()
+        Self::subscribe(SockProtocol::NetlinkNetFilter, 1 << (libc::NFNLGRP_NFTABLES - 1), is_about_chains).ok()
     }
 
-    fn subscribe(protocol: SockProtocol, groups: u32) -> io::Result<Self> {
+    fn subscribe(protocol: SockProtocol, groups: u32, is_relevant: fn(u16) -> bool) -> io::Result<Self> {
         let socket = open(protocol, SockFlag::SOCK_NONBLOCK)?;
         system::bind(socket.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
         // SAFETY: an `OwnedFd` keeps its descriptor open and unchanged until it is dropped.
-        Ok(Self(unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?))
+        Ok(Self { socket: unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?, is_relevant })
     }
 
     /// Waits for a message, and discards it with those that follow within `gathering_time`.
     pub async fn wait(&self, gathering_time: Duration) -> io::Result<()> {
-        let mut ready = self.0.readable().await?;
-        tokio::time::sleep(gathering_time).await;
-        ready.clear_ready();
         loop {
-            match system::recv(self.0.as_raw_fd(), &mut [0], MsgFlags::empty()) {
-                // `ENOBUFS` stands for messages that had no room.
-                Ok(_) | Err(Errno::ENOBUFS) => {}
-                Err(Errno::EAGAIN) => return Ok(()),
-                Err(error) => return Err(error.into()),
+            let mut ready = self.socket.readable().await?;
+            tokio::time::sleep(gathering_time).await;
+            ready.clear_ready();
+            if self.discard_messages()? {
+                return Ok(());
             }
         }
     }
+
+    /// Returns whether one of them may have been relevant.
+    fn discard_messages(&self) -> io::Result<bool> {
+        let mut datagram = vec![0; MAX_DATAGRAM_BYTES];
+        let mut has_relevant = false;
+        loop {
+            has_relevant |= match system::recv(self.socket.as_raw_fd(), &mut datagram, MsgFlags::empty()) {
+                Ok(length) => {
+                    messages(datagram.get(..length).unwrap_or_default()).any(|(kind, _)| (self.is_relevant)(kind))
+                }
+                // It stands for messages that had no room.
+                Err(Errno::ENOBUFS) => true,
+                Err(Errno::EAGAIN) => return Ok(has_relevant),
+                Err(error) => return Err(error.into()),
+            };
+        }
+    }
+}
+
+/// The low byte of a type is that of nftables. Those of tables, chains and rules come before all others, such as those of sets.
+fn is_about_chains(kind: u16) -> bool {
+    libc::c_int::from(kind & 0xff) <= libc::NFT_MSG_DELRULE
 }
 
 #[cfg(test)]
@@ -190,6 +213,16 @@ mod tests {
         assert_eq!(parse_link(&link), Some(expected));
         assert_eq!(parse_link(&link[..LINK_HEADER_BYTES + 6]), None);
         assert_eq!(attribute(&[0; 8], libc::IFLA_IFNAME), None, "a length of 0 ends the list");
+    }
+
+    #[test]
+    fn a_change_of_a_set_is_not_about_chains() {
+        let of_nftables = |kind| u16::try_from(libc::NFNL_SUBSYS_NFTABLES << 8 | kind).unwrap();
+        let about_chains =
+            [libc::NFT_MSG_DELTABLE, libc::NFT_MSG_NEWCHAIN, libc::NFT_MSG_NEWRULE, libc::NFT_MSG_DELRULE];
+        let others = [libc::NFT_MSG_NEWSET, libc::NFT_MSG_NEWSETELEM, libc::NFT_MSG_DELSETELEM, libc::NFT_MSG_NEWGEN];
+        assert_eq!(about_chains.map(of_nftables).map(is_about_chains), [true; 4]);
+        assert_eq!(others.map(of_nftables).map(is_about_chains), [false; 4]);
     }
 
     #[test]

@@ -32,7 +32,8 @@ struct ListedRule {
 
 /// `has_iptables` leaves the table `filter` to that program.
 pub(super) async fn list_chains(has_iptables: bool) -> Vec<FirewallChain> {
-    let listing = output_of(&HostCommand::new("nft", &["--json", "list", "chains"])).await.unwrap_or_default();
+    let listing =
+        output_of(&HostCommand::new("nft", &["--json", "--terse", "list", "chains"])).await.unwrap_or_default();
     let mut chains = Vec::new();
     for chain in objects::<BaseChain>(&listing, "chain") {
         let Some(hook) = chain.hook_to_open(has_iptables) else { continue };
@@ -92,9 +93,9 @@ fn equals(protocol: &str, field: &str, value: Value) -> Value {
     json!({"match": {"op": "==", "left": {"payload": {"protocol": protocol, "field": field}}, "right": value}})
 }
 
-/// As JSON, the names of tables and chains need no quoting.
+/// As JSON, the names of tables and chains need no quoting. `--terse` keeps nft from fetching the elements of sets.
 fn command(command: Value) -> HostCommand {
-    HostCommand::new("nft", &["--json", &json!({"nftables": [command]}).to_string()])
+    HostCommand::new("nft", &["--json", "--terse", &json!({"nftables": [command]}).to_string()])
 }
 
 /// The objects of one type in a listing that have the fields of `T`.
