@@ -97,7 +97,7 @@ fn containers_resolve_all_names_behind_a_firewall_and_other_hosts_none() {
     let output = host.run("usher dns uninstall");
     for id in host.run("docker ps --quiet").lines() {
         assert!(
-            output.contains("Warning: These containers") && output.contains(&format!("container {id} (")),
+            output.contains("Warning: These have a copy") && output.contains(&format!("container {id} (")),
             "{output}"
         );
     }

@@ -30,8 +30,8 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandErro
     let containers = if was_relay_alone { containers_with_relay() } else { Vec::new() };
     if !containers.is_empty() {
         out.problem(format!(
-            "Warning: These containers have the relay as their name server. Without it they resolve no name until you \
-             restart them: {}.",
+            "Warning: These have a copy of /etc/resolv.conf with the relay as their name server. Without it they resolve no \
+             name until you restart them: {}.",
             containers.join(", ")
         ));
     }

@@ -55,9 +55,8 @@ fn follows_host(resolv_conf: &str, servers: &[IpAddr]) -> bool {
     may_be_hosts && !resolv_conf.contains("Overrides: [nameservers")
 }
 
-/// Those of other users are left out: they reach the network through a process of this host.
 pub(super) fn other_namespaces() -> Vec<OtherNamespace> {
-    let (own, own_user) = (identity("/proc/self/ns/net"), identity("/proc/self/ns/user"));
+    let own = identity("/proc/self/ns/net");
     let mut found = BTreeMap::new();
     for name in file_names(NAMED_NAMESPACES) {
         let handle = Path::new(NAMED_NAMESPACES).join(&name);
@@ -72,7 +71,7 @@ pub(super) fn other_namespaces() -> Vec<OtherNamespace> {
         let handle = process.join("ns/net");
         let namespace = identity(&handle);
         let has_own_file = found.get(&namespace).is_some_and(|it| it.resolv_conf.starts_with(NAMED_SETTINGS));
-        if seen.insert(namespace) && !has_own_file && identity(process.join("ns/user")) == own_user {
+        if seen.insert(namespace) && !has_own_file {
             found.insert(
                 namespace,
                 OtherNamespace { name: describe(&process), handle, resolv_conf: resolv_conf_of(&process) },
@@ -82,7 +81,7 @@ pub(super) fn other_namespaces() -> Vec<OtherNamespace> {
     found.into_iter().filter(|(namespace, _)| namespace.is_some() && *namespace != own).map(|(_, it)| it).collect()
 }
 
-/// The containers whose copy of `resolv.conf` has the relay, whatever their network is.
+/// The containers, and programs in a chroot, whose copy of `resolv.conf` has the relay, whatever their network is.
 pub fn containers_with_relay() -> Vec<String> {
     let mut seen = BTreeSet::from([identity(RESOLV_CONF)]);
     let has_relay = |process: &PathBuf| {
