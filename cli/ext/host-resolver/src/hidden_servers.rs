@@ -13,16 +13,16 @@
 use std::{collections::HashSet, net::IpAddr};
 
 use resolv_conf::ScopedIp;
-use usher_platform::host::{HIDDEN_SERVER_KEYWORD, ResolverSettings};
+use usher_platform::host::{HIDDEN_SERVER_KEYWORD, ResolverSettings, SERVER_KEYWORD, name_server_in};
 
 use crate::{
     detection::{DOCKER_RESOLVER, FORWARDER, SHARED_ADDRESS, has_unknown_generator},
-    facts::RESOLV_CONF,
+    facts::{RESOLV_CONF, SAVED_SERVERS},
 };
 
-const SERVER_KEYWORD: &str = "nameserver";
 const RELAY_LINE: &str = "nameserver 169.254.86.53";
-const NOTE: &str = "# The relay forwards to the servers that are commented out. Restore them with usher dns uninstall.";
+/// The beginning of the comment that says how to restore the servers.
+const NOTE: &str = "# The relay forwards to the servers that are commented out.";
 
 pub(crate) fn lines(content: &[u8]) -> impl Iterator<Item = &[u8]> {
     content.split_inclusive(|byte| *byte == b'\n')
@@ -44,25 +44,43 @@ pub(crate) fn without_obsolete(content: &[u8]) -> Vec<u8> {
     lines(content).filter(|line| is_current(*line)).flatten().copied().collect()
 }
 
-/// Turns all name servers but the relay into comments. The length stays.
-pub(crate) fn hide(content: &[u8]) -> Vec<u8> {
-    let hidden = |line: &[u8]| {
-        if is_relay_line(line) { line.to_vec() } else { with_keyword(line, SERVER_KEYWORD, HIDDEN_SERVER_KEYWORD) }
+/// The file with the relay as its only name server, and a comment that names `way_back`, the command that restores the others.
+pub(crate) fn hide(content: &[u8], former: &[ScopedIp], way_back: &str) -> Vec<u8> {
+    let note = format!("{NOTE} Restore them with {way_back}.\n");
+    let hidden = |line: &[u8]| match name_server_in(line, SERVER_KEYWORD) {
+        Some(_) if !is_relay_line(line) => with_keyword(line, SERVER_KEYWORD, HIDDEN_SERVER_KEYWORD),
+        _ if line_starts_with(line, NOTE) => note.clone().into_bytes(),
+        // A library may understand a server that the relay does not.
+        _ => line.to_vec(),
     };
-    lines(content).flat_map(hidden).collect()
+    let has_relay = lines(content).any(is_relay_line);
+    let has_note = lines(content).any(|line| line_starts_with(line, NOTE));
+    let mut missing = String::new();
+    // A program has kept the relay's line, and dropped the comments.
+    if has_relay && !has_note && upstream_servers(content).is_empty() {
+        missing += &listing(former).replace(SERVER_KEYWORD, HIDDEN_SERVER_KEYWORD);
+    }
+    if !has_note {
+        missing += &note;
+    }
+    if !has_relay {
+        missing += &format!("{RELAY_LINE}\n");
+    }
+    with_lines(lines(content).flat_map(hidden).collect(), &missing)
 }
 
-/// What has to be appended so that the file has the relay. If it has nothing else, a program has dropped the comments, and the
-/// `former` servers return.
-pub(crate) fn missing_lines(content: &[u8], former: &[ScopedIp]) -> String {
-    let missing: String = if !lines(content).any(is_relay_line) {
-        format!("{NOTE}\n{RELAY_LINE}\n")
-    } else if upstream_servers(content).is_empty() {
-        former.iter().map(|server| format!("{HIDDEN_SERVER_KEYWORD} {server}\n")).collect()
-    } else {
-        String::new()
-    };
-    if missing.is_empty() || content.ends_with(b"\n") { missing } else { format!("\n{missing}") }
+/// [`reveal`] for a file that has to work without the relay. If it has no other server, it gets the `former` ones.
+pub(crate) fn restore(content: &[u8], former: &[ScopedIp]) -> Vec<u8> {
+    let has_only_relay = has_relay_address(content) && upstream_servers(content).is_empty();
+    with_lines(reveal(content), &if has_only_relay { listing(former) } else { String::new() })
+}
+
+fn with_lines(mut content: Vec<u8>, lines: &str) -> Vec<u8> {
+    if !lines.is_empty() && content.last().is_some_and(|last| *last != b'\n') {
+        content.push(b'\n');
+    }
+    content.extend_from_slice(lines.as_bytes());
+    content
 }
 
 /// The file as it is without the relay.
@@ -71,27 +89,32 @@ pub(crate) fn reveal(content: &[u8]) -> Vec<u8> {
     kept.flat_map(|line| with_keyword(line, HIDDEN_SERVER_KEYWORD, SERVER_KEYWORD)).collect()
 }
 
-/// [`reveal`] as a script, which works when this program does not. The file is changed in place, and is never empty.
+/// [`restore`] as a script, which works when this program does not. The file is changed in place, and is never empty.
 pub(crate) fn reveal_script() -> String {
     let copy = "/run/usher-dns.revealed";
     format!(
         "if grep -qs -e \"{HIDDEN_SERVER_KEYWORD}\" -e {SHARED_ADDRESS} {RESOLV_CONF}; then \
          sed -e \"/^{RELAY_LINE}/d\" -e \"/^{NOTE}/d\" \
          -e \"s/{HIDDEN_SERVER_KEYWORD}/{SERVER_KEYWORD}/\" {RESOLV_CONF} >{copy} && \
+         {{ grep {SERVER_KEYWORD} {copy} | grep -qv -e {FORWARDER} -e \"^[#;]\" || grep -s . {SAVED_SERVERS} >>{copy} || true; }} && \
          cat {copy} 1<>{RESOLV_CONF} && truncate -s $(wc -c <{copy}) {RESOLV_CONF} && rm {copy}; fi"
     )
 }
 
 /// The name servers other than the relay, hidden or not, in their order and each once.
 pub(crate) fn upstream_servers(content: &[u8]) -> Vec<ScopedIp> {
-    let (settings, _ignored) = resolv_conf::Config::parse_with_errors(&reveal(content));
     let mut servers = Vec::new();
-    for server in settings.nameservers {
+    for server in visible_servers(&reveal(content)) {
         if !is_relay_address(IpAddr::from(&server)) && !servers.contains(&server) {
             servers.push(server);
         }
     }
     servers
+}
+
+/// The name servers that applications query.
+pub(crate) fn visible_servers(content: &[u8]) -> Vec<ScopedIp> {
+    lines(content).filter_map(|line| name_server_in(line, SERVER_KEYWORD)).collect()
 }
 
 /// The content of a file with these servers.
@@ -109,9 +132,12 @@ pub(crate) fn is_taken_over(content: &[u8]) -> bool {
     let servers = ResolverSettings::parse(content).servers;
     let first_other = servers.iter().find(|server| !is_relay_address(**server));
     // Beside the relay, a comment such as "do not edit" is an administrator's.
-    let has_relay = servers.iter().any(|server| is_relay_address(*server));
     first_other.is_some_and(|first| first.is_loopback() && *first != DOCKER_RESOLVER)
-        || !has_relay && has_unknown_generator(&String::from_utf8_lossy(content))
+        || !has_relay_address(content) && has_unknown_generator(&String::from_utf8_lossy(content))
+}
+
+fn has_relay_address(content: &[u8]) -> bool {
+    ResolverSettings::parse(content).servers.into_iter().any(is_relay_address)
 }
 
 fn is_relay_address(address: IpAddr) -> bool {
@@ -141,7 +167,7 @@ mod tests {
     use super::*;
 
     fn hidden(content: &[u8], former: &[ScopedIp]) -> Vec<u8> {
-        [hide(content), missing_lines(content, former).into_bytes()].concat()
+        hide(content, former, "a command")
     }
 
     #[test]
@@ -150,12 +176,11 @@ mod tests {
             (b"# Generated by NetworkManager\n", ""),
             (b"# caf\xe9\nsearch corp\nnameserver 192.0.2.1\noptions rotate\n", "nameserver 192.0.2.1\n"),
             (b"nameserver 127.0.0.1\r\nnameserver\t192.0.2.1\r\n", "nameserver 192.0.2.1\n"),
-            (b"  nameserver fe80::1%eth0\n#nameserver 192.0.2.9\n", "nameserver fe80::1%eth0\n"),
+            (b"  nameserver fe80::1%br-lan\n#nameserver 192.0.2.9\n", "nameserver fe80::1%br-lan\n"),
             (b"nameserver 192.0.2.2\nnameserver 0.0.0.0\nnameserver 192.0.2.2\n", "nameserver 192.0.2.2\n"),
         ];
         for (before, upstream) in table {
             let after = hidden(before, &[]);
-            assert_eq!(hide(before).len(), before.len());
             assert!(is_relay_alone(&after) && !is_relay_alone(before) && !is_taken_over(&after), "{upstream}");
             assert_eq!(listing(&upstream_servers(&after)), upstream);
             assert_eq!(hidden(&after, &[]), after);
@@ -171,6 +196,54 @@ mod tests {
         assert_eq!(servers_after(b"search new\nnameserver 169.254.86.53\n"), listing(&former));
         assert_eq!(servers_after(b"nameserver 169.254.86.53\nnameserver 192.0.2.2\n"), "nameserver 192.0.2.2\n");
         assert_eq!(servers_after(b"# Generated by NetworkManager\nnameserver 127.0.0.1\n"), "");
+    }
+
+    #[test]
+    fn a_script_that_writes_line_by_line_gets_no_former_server() {
+        let former = upstream_servers(b"nameserver 192.0.2.1\n");
+        let content = hidden(&hidden(b"search new\n", &former), &former);
+        let content = hidden(&[&content[..], b"nameserver 192.0.2.2\n"].concat(), &former);
+        assert_eq!(reveal(&content), b"search new\nnameserver 192.0.2.2\n");
+    }
+
+    #[test]
+    fn a_server_that_the_relay_cannot_query_stays_and_an_older_note_is_replaced() {
+        let before = format!("nameserver 10.1\n{NOTE} Restore them with usher dns uninstall.\n{RELAY_LINE}\n");
+        assert_eq!(hidden(before.as_bytes(), &[]), before.replace("usher dns uninstall", "a command").as_bytes());
+    }
+
+    #[test]
+    fn a_restored_file_has_a_server_if_it_had_the_relay() {
+        let former = upstream_servers(b"nameserver 192.0.2.1\n");
+        for (content, expected) in [
+            ("#usher-dns 192.0.2.2\nnameserver 169.254.86.53\n", "nameserver 192.0.2.2\n"),
+            ("nameserver 169.254.86.53\nsearch corp", "search corp\nnameserver 192.0.2.1\n"),
+            ("nameserver 127.0.0.1\n", "nameserver 127.0.0.1\nnameserver 192.0.2.1\n"),
+            ("search corp\n", "search corp\n"),
+        ] {
+            assert_eq!(String::from_utf8(restore(content.as_bytes(), &former)).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn the_script_restores_what_the_program_does() {
+        let directory = tempfile::tempdir().unwrap();
+        let script = reveal_script().replace(RESOLV_CONF, "file").replace(SAVED_SERVERS, "saved").replace("/run/", "");
+        let saved = b"nameserver 192.0.2.9\n";
+        std::fs::write(directory.path().join("saved"), saved).unwrap();
+        for before in
+            ["nameserver 127.0.0.1\nnameserver 192.0.2.1\n", "# nameserver\nnameserver 127.0.0.1\n", "search a\n"]
+        {
+            let content = hidden(before.as_bytes(), &[]);
+            std::fs::write(directory.path().join("file"), &content).unwrap();
+            let mut shell = usher_tests::environment::clean_command("/bin/sh");
+            assert!(shell.current_dir(&directory).args(["-c", &script]).status().unwrap().success());
+            assert_eq!(
+                std::fs::read(directory.path().join("file")).unwrap(),
+                restore(&content, &upstream_servers(saved))
+            );
+        }
     }
 
     #[test]

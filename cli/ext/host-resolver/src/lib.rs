@@ -11,6 +11,7 @@
 mod detection;
 mod executor;
 mod facts;
+mod former_servers;
 mod hidden_servers;
 mod installation;
 mod keeper;
@@ -19,6 +20,7 @@ mod name_server_line;
 mod plan;
 mod relay;
 mod route;
+mod shared_file;
 mod step;
 
 pub use self::{

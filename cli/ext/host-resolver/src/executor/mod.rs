@@ -3,10 +3,13 @@
 //! Each step is added to the record on disk before it changes anything, and removed from it after its undo. An undo does
 //! nothing if its step has not happened. So whenever the process ends, the record leads back to the former state.
 //!
+//! No step of a relay is undone while `resolv.conf` depends on it.
+//!
 //! A plan can also be applied over a former one that has no other paths. Its steps are added to that one's, and replace them when
 //! it is complete.
 
 mod files;
+mod name_servers;
 mod record;
 #[cfg(test)]
 #[cfg(unix)]
@@ -17,7 +20,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub(crate) use self::files::{overwrite as overwrite_file, write as write_file};
+pub(crate) use self::files::write as write_file;
 pub use self::record::{InstallRecord, StateLocation};
 use self::{
     files::{FormerState, PathState},
@@ -61,6 +64,12 @@ pub enum ExecutorError {
     InvalidRecord { path: PathBuf, source: serde_json::Error },
     #[error("{} has content that 'usher dns install' did not write: move it away first", .0.display())]
     ForeignFile(PathBuf),
+    #[error(
+        "cannot restore the name servers in {}: {source}. The relay stays, so that this host keeps its names. Make the file \
+         writable, for example with 'chattr -i', and run the command again",
+        path.display()
+    )]
+    ServersNotRestored { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Command(#[from] CommandFailure),
 }
@@ -149,6 +158,7 @@ impl<'l> PlanExecutor<'l> {
     /// Undoes all recorded steps, and removes the record.
     pub(crate) fn undo(&mut self, runner: &mut impl CommandRunner) -> Result<UndoReport, ExecutorError> {
         let mut report = UndoReport::default();
+        self.restore_name_servers()?;
         while self.undo_last(runner, &mut report)? {}
         self.store.remove()?;
         self.record = None;
@@ -173,10 +183,19 @@ impl<'l> PlanExecutor<'l> {
                 }
             }
         }
+        // The keeper hides them again until the step that stops it, which has to stay in the record if this fails.
+        self.restore_name_servers()?;
         record.is_complete = false;
         self.store.write(&record)?;
         self.record = Some(record);
         Ok(true)
+    }
+
+    fn restore_name_servers(&self) -> Result<(), ExecutorError> {
+        match self.record.as_ref().map(|record| record.resolver) {
+            Some(resolver) if resolver.uses_relay => name_servers::restore(self.location, resolver.is_relay_alone),
+            _ => Ok(()),
+        }
     }
 
     /// Whether the changes of all recorded steps are in place. It fails if one of the files has been edited.

@@ -7,6 +7,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::{
     detection::{FORWARDER, HostResolver, ResolvConfOwner, ResolverKind, StubListener},
+    facts, hidden_servers,
     route::DnsRoute,
 };
 
@@ -169,6 +170,80 @@ fn an_undo_goes_on_after_a_failed_command() {
     assert_eq!(root.undo(&mut runner).failures.len(), 1);
     assert_eq!(runner.commands[0], "systemctl stop usher-dns.service");
     assert!(runner.commands.iter().any(|command| command == "ip link delete usher0"));
+    assert_eq!(root.snapshot(), before);
+}
+
+/// A host on which the keeper has hidden the name servers.
+fn root_with_relay() -> TestRoot {
+    let kind = ResolverKind::NewForwarder { owner: ResolvConfOwner::Nobody, has_systemd: true };
+    let resolver = HostResolver { uses_relay: true, is_relay_alone: true, ..HostResolver::of_kind(kind) };
+    let root = TestRoot::new();
+    root.apply(&ResolverPlan::new(resolver, &route(8600))).unwrap();
+    let path = root.path("etc/servers");
+    fs::write(&path, hidden_servers::hide(&fs::read(&path).unwrap(), &[], "a command")).unwrap();
+    root
+}
+
+/// Not even root can write to a directory.
+fn swap_file_and_directory(root: &TestRoot) {
+    let (path, aside) = (root.path("etc/servers"), root.path("aside"));
+    if path.is_dir() {
+        fs::remove_dir(&path).unwrap();
+        fs::rename(&aside, &path).unwrap();
+    } else {
+        fs::rename(&path, &aside).unwrap();
+        fs::create_dir(&path).unwrap();
+    }
+}
+
+#[test]
+fn the_relay_and_its_record_stay_while_the_name_servers_cannot_be_restored() {
+    struct BreakingRunner<'r>(&'r TestRoot);
+    impl CommandRunner for BreakingRunner<'_> {
+        fn run(&mut self, command: &HostCommand) -> Result<(), CommandFailure> {
+            assert_eq!(command.to_string(), "systemctl stop usher-dns-keeper.service");
+            assert!(!self.0.path("etc/servers").is_dir(), "the keeper runs on if the fault is known");
+            swap_file_and_directory(self.0);
+            Ok(())
+        }
+    }
+    for is_broken_before in [true, false] {
+        let root = root_with_relay();
+        let paths = || root.snapshot().into_keys().collect::<Vec<_>>();
+        let installed = paths();
+        if is_broken_before {
+            swap_file_and_directory(&root);
+        }
+        let error = PlanExecutor::open(&root.location).unwrap().undo(&mut BreakingRunner(&root)).unwrap_err();
+        assert!(error.to_string().contains("/etc/resolv.conf") && error.to_string().contains("again"), "{error}");
+        swap_file_and_directory(&root);
+        assert_eq!(paths(), installed);
+        let mut runner = FakeRunner::default();
+        root.undo(&mut runner);
+        assert_eq!(runner.commands[0], "systemctl stop usher-dns-keeper.service", "a boot may have started it");
+        assert_eq!(fs::read_to_string(root.path("etc/resolv.conf")).unwrap().trim_end(), RESOLV_CONF);
+    }
+}
+
+#[test]
+fn a_file_and_its_copies_that_have_only_the_relay_get_the_saved_servers() {
+    let root = root_with_relay();
+    let paths = [facts::RESOLV_CONF, facts::RESOLVCONF_RECORD].map(|path| root.location.resolve(Path::new(path)));
+    files::write(&root.location.resolve(Path::new(facts::SAVED_SERVERS)), b"nameserver 192.0.2.7\n").unwrap();
+    paths.iter().for_each(|path| files::write(path, b"nameserver 169.254.86.53\n").unwrap());
+    root.undo(&mut FakeRunner::default());
+    assert_eq!(paths.map(|path| fs::read_to_string(path).unwrap()), ["nameserver 192.0.2.7\n"; 2]);
+}
+
+#[test]
+fn the_relay_of_an_outer_host_stays() {
+    let kind = ResolverKind::NewForwarder { owner: ResolvConfOwner::Nobody, has_systemd: true };
+    let root = TestRoot::new();
+    fs::write(root.path("etc/resolv.conf"), "nameserver 169.254.86.53\n").unwrap();
+    let before = root.snapshot();
+    root.apply(&ResolverPlan::new(HostResolver { uses_relay: true, ..HostResolver::of_kind(kind) }, &route(8600)))
+        .unwrap();
+    root.undo(&mut FakeRunner::default());
     assert_eq!(root.snapshot(), before);
 }
 

@@ -1,14 +1,11 @@
-//! Changes `resolv.conf` in place, beside the programs that write it.
-//!
-//! To hide the name servers it appends the relay, and overwrites only bytes that it has read. So the file always has a server, and
-//! a line that a script appends meanwhile is not lost.
+//! Keeps the relay in `resolv.conf`, beside the programs that write it.
 //!
 //! A library may read the file between its writer and the keeper, and miss the second change: c-ares ignores one while it reads,
 //! and glibc one with the same size and time. So the file is touched a moment after each change.
 
 use std::{
     fs::{self, File},
-    io::{self, Write as _},
+    io,
     path::{Path, PathBuf},
     time::{Duration, Instant, SystemTime},
 };
@@ -18,9 +15,10 @@ use usher_platform::host::ResolverSettings;
 
 use crate::{
     detection::{FORWARDER, is_by_network_manager},
-    executor::{overwrite_file, write_file},
-    facts::SAVED_SERVERS,
-    hidden_servers, name_server_line,
+    executor::write_file,
+    facts::{SAVED_SERVERS, SYSTEMD_RUNTIME},
+    former_servers::former_servers,
+    hidden_servers, name_server_line, shared_file,
 };
 
 const TOUCH_DELAY: Duration = Duration::from_millis(200);
@@ -47,8 +45,16 @@ impl SavedServers {
         Self { servers: hidden_servers::upstream_servers(&fs::read(&path).unwrap_or_default()), path }
     }
 
+    /// These, or those that the owner of `resolv_conf` has.
+    fn former(&self, resolv_conf: &[u8]) -> Vec<ScopedIp> {
+        former_servers(resolv_conf, |path| match path {
+            SAVED_SERVERS => hidden_servers::listing(&self.servers).into_bytes(),
+            _ => fs::read(path).unwrap_or_default(),
+        })
+    }
+
     fn update(&mut self, servers: Vec<ScopedIp>) -> io::Result<()> {
-        if servers == self.servers {
+        if servers.is_empty() || servers == self.servers {
             return Ok(());
         }
         self.servers = servers;
@@ -91,55 +97,47 @@ impl ResolvFile {
     }
 
     fn try_update(&mut self, may_hide: bool, now: Instant) -> io::Result<()> {
-        let found = match fs::read(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            result => result?,
-        };
-        let was_taken_over = std::mem::replace(&mut self.is_taken_over, hidden_servers::is_taken_over(&found));
+        let mut content = Vec::new();
+        let edited = shared_file::edit(&self.path, |found| {
+            content = self.changed(found, may_hide);
+            content.clone()
+        });
+        match edited {
+            Ok(Some(_)) => self.touch_due = Some(now + TOUCH_DELAY),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(None) | Err(_) => {}
+        }
+        let was_taken_over = std::mem::replace(&mut self.is_taken_over, hidden_servers::is_taken_over(&content));
         if self.is_taken_over && !was_taken_over {
             tracing::warn!(target: "agent.keeper", path = %self.path.display(), "Another program has taken the file over");
         }
+        match &mut self.saved {
+            Some(saved) if !self.is_taken_over => saved.update(hidden_servers::upstream_servers(&content)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The content that the file should have.
+    fn changed(&self, found: &[u8], may_hide: bool) -> Vec<u8> {
         // An empty file is about to be written.
-        if found.is_empty() || self.is_taken_over {
-            return Ok(());
+        if found.is_empty() || hidden_servers::is_taken_over(found) {
+            return found.to_vec();
         }
-        let mut content = found.clone();
-        if lacks_relay(&content) {
-            content = self.overwrite(&content, name_server_line::add(&content, FORWARDER))?;
+        let content = if lacks_relay(found) { name_server_line::add(found, FORWARDER) } else { found.to_vec() };
+        let Some(saved) = &self.saved else { return content };
+        let content = hidden_servers::without_obsolete(&content);
+        let former = saved.former(&content);
+        if may_hide {
+            hidden_servers::hide(&content, &former, way_back())
+        } else {
+            hidden_servers::restore(&content, &former)
         }
-        if let Some(saved) = &self.saved {
-            content = self.overwrite(&content, hidden_servers::without_obsolete(&content))?;
-            let missing = hidden_servers::missing_lines(&content, &saved.servers);
-            content = if may_hide {
-                self.hide(&content, &missing)?
-            } else {
-                self.overwrite(&content, hidden_servers::reveal(&[&content, missing.as_bytes()].concat()))?
-            };
-        }
-        if content != found {
-            self.touch_due = Some(now + TOUCH_DELAY);
-        }
-        self.saved.iter_mut().try_for_each(|saved| saved.update(hidden_servers::upstream_servers(&content)))
     }
+}
 
-    /// Returns the new content. Opening the file for writing is an event, too, so that is done only for a change.
-    fn hide(&self, content: &[u8], missing_lines: &str) -> io::Result<Vec<u8>> {
-        if !missing_lines.is_empty() {
-            File::options().append(true).open(&self.path)?.write_all(missing_lines.as_bytes())?;
-        }
-        let hidden = hidden_servers::hide(content);
-        if hidden != content {
-            File::options().write(true).open(&self.path)?.write_all(&hidden)?;
-        }
-        Ok([&hidden, missing_lines.as_bytes()].concat())
-    }
-
-    fn overwrite(&self, old: &[u8], new: Vec<u8>) -> io::Result<Vec<u8>> {
-        if new != old {
-            overwrite_file(&self.path, &new, old.len())?;
-        }
-        Ok(new)
-    }
+/// The quickest command that restores the other name servers.
+fn way_back() -> &'static str {
+    if Path::new(SYSTEMD_RUNTIME).exists() { "systemctl stop usher-dns-keeper" } else { "usher dns uninstall" }
 }
 
 /// Other owners have a hook or a file that adds the relay's address on loopback.
@@ -174,8 +172,11 @@ mod tests {
             (Some("nameserver 192.0.2.2"), true, "[169.254.86.53] 192.0.2.2"),
             (Some(""), true, "[]"),
             (Some("# generated by tailscale\nnameserver 100.100.100.100\n"), true, "[100.100.100.100] 100.100.100.100"),
+            (Some("# generated by resolvconf(8)\n"), true, "[169.254.86.53]"),
             (Some("nameserver 169.254.86.53\n"), true, "[169.254.86.53] 192.0.2.2"),
             (Some("nameserver 169.254.86.53\n"), false, "[192.0.2.2] 192.0.2.2"),
+            (Some("nameserver 127.0.0.1\n"), true, "[169.254.86.53]"),
+            (None, false, "[127.0.0.1, 192.0.2.2] 192.0.2.2"),
         ];
         for (written, may_hide, expected) in table {
             written.iter().for_each(|content| fs::write(&path, content).unwrap());
@@ -222,8 +223,8 @@ mod tests {
 
     #[test]
     fn a_first_relay_is_added_only_to_network_managers_remote_servers() {
-        let path = tempfile::NamedTempFile::new().unwrap();
-        let mut file = ResolvFile::new(path.path().into(), None);
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        let mut file = ResolvFile::new(path.to_path_buf(), None);
         for (content, expected) in [
             (MANAGED, "[127.0.0.1, 192.0.2.1] 192.0.2.1"),
             ("# Generated by NetworkManager\nnameserver 127.0.0.53\n", "[127.0.0.53] 127.0.0.53"),

@@ -22,6 +22,16 @@ impl DirectoryWatch {
     }
 }
 
+#[cfg(not(linux))]
+pub enum FileLease {}
+
+#[cfg(not(linux))]
+impl FileLease {
+    pub fn try_acquire(_file: &fs::File) -> io::Result<Self> {
+        Err(crate::system::unavailable("a lease on a file"))
+    }
+}
+
 /// Swaps two files; `path` is never missing meanwhile. `Unsupported` if the file system has no hard links. A crash may
 /// leave a third file, whose name ends as that of `temporary` does.
 pub(crate) fn exchange(temporary: &Path, path: &Path) -> io::Result<()> {

@@ -3,6 +3,7 @@
 use std::{
     fs::File,
     io::{self, Read as _},
+    os::fd::AsRawFd as _,
     path::Path,
 };
 
@@ -47,4 +48,29 @@ impl DirectoryWatch {
     pub async fn next(&self) -> io::Result<()> {
         self.0.async_io(Interest::READABLE, |mut events| events.read(&mut [0; 4096])).await.map(drop)
     }
+}
+
+/// Exclusive access to a file, which needs no cooperation: until it is dropped, other programs wait in `open` (fcntl(2)).
+pub struct FileLease<'f>(&'f File);
+
+impl<'f> FileLease<'f> {
+    /// Fails with `WouldBlock` while the file is open elsewhere, and with another error if its file system has no leases.
+    pub fn try_acquire(file: &'f File) -> io::Result<Self> {
+        const F_SETSIG: libc::c_int = 10;
+        // The holder gets a signal for each program that waits. This one is ignored, while the default ends the process.
+        control(file, F_SETSIG, libc::SIGURG)?;
+        control(file, libc::F_SETLEASE, libc::F_WRLCK).map(|()| Self(file))
+    }
+}
+
+impl Drop for FileLease<'_> {
+    fn drop(&mut self) {
+        let _ends_with_the_file = control(self.0, libc::F_SETLEASE, libc::F_UNLCK);
+    }
+}
+
+fn control(file: &File, command: libc::c_int, argument: libc::c_int) -> io::Result<()> {
+    // SAFETY: the descriptor is open, and the callers' commands take a number, not a pointer.
+    let result = unsafe { libc::fcntl(file.as_raw_fd(), command, argument) };
+    if result == -1 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }

@@ -21,11 +21,11 @@ mod windows;
 use std::{fs::File, io, path::Path};
 
 #[cfg(not(linux))]
-pub use self::fallback::DirectoryWatch;
+pub use self::fallback::{DirectoryWatch, FileLease};
 #[cfg(not(linux))]
 pub(crate) use self::fallback::{exchange, start_write_back};
 #[cfg(linux)]
-pub use self::linux::DirectoryWatch;
+pub use self::linux::{DirectoryWatch, FileLease};
 #[cfg(linux)]
 pub(crate) use self::linux::{exchange, start_write_back};
 pub(crate) use self::system::{open_directory, restrict_to_owner};

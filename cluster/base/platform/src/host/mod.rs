@@ -26,7 +26,7 @@ pub use self::windows::{
     group_id, kernel_version, name, process_usage, resolver_settings, use_builtin_name_sources, user_id,
 };
 pub use self::{
-    resolvers::{HIDDEN_SERVER_KEYWORD, ResolverSettings},
+    resolvers::{HIDDEN_SERVER_KEYWORD, ResolverSettings, SERVER_KEYWORD, name_server_in},
     usage::ProcessUsage,
 };
 use crate::system::{IS_LINUX, unavailable};
