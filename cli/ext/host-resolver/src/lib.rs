@@ -33,7 +33,9 @@ pub use self::{
     installation::{
         ExpectedNames, InstallError, InstallOutcome, InstallRequest, PlanObserver, install, preview, uninstall,
     },
-    keeper::{close_firewall, containers_with_relay, keep_relay_alone, keep_relay_first},
+    keeper::{
+        OtherNames, check_other_names, close_firewall, containers_with_relay, keep_relay_alone, keep_relay_first,
+    },
     local_host::LocalHost,
     plan::ResolverPlan,
     relay::{DnsRelay, RelayPlacement},

@@ -52,24 +52,29 @@ pub(super) fn run(args: Args) -> Result<ExitCode, CommandError> {
     let failed = |error: io::Error| CommandError::Other(format!("Error running the relay: {error}"));
     let handover = service::take_handover().map_err(failed)?;
     block_on(async {
+        let stop = until_stopped(handover.watchdog_timeout).map_err(failed)?;
         let result = match (args.agent, &args.keep_alone) {
             (Some(server), _) => {
                 let placement = if args.alone { RelayPlacement::Alone } else { RelayPlacement::First };
-                serve(&DnsRoute { domains: args.domain, server }, placement, handover).await
+                serve(&DnsRoute { domains: args.domain, server }, placement, handover, stop).await
             }
-            (None, Some(path)) => with_log(keep_relay_alone(path)).await.map(drop),
-            (None, None) if args.keep_first => with_log(keep_relay_first()).await.map(drop),
+            (None, Some(path)) => with_log(keep_relay_alone(path, stop)).await,
+            (None, None) if args.keep_first => with_log(keep_relay_first(stop)).await,
             (None, None) => close_firewall().await.map_err(io::Error::other),
         };
         result.map(|()| ExitCode::SUCCESS).map_err(failed)
     })
 }
 
-async fn serve(route: &DnsRoute, placement: RelayPlacement, handover: ManagerHandover) -> io::Result<()> {
+async fn serve(
+    route: &DnsRoute,
+    placement: RelayPlacement,
+    handover: ManagerHandover,
+    stop: impl Future<Output = ()>,
+) -> io::Result<()> {
     usher_agent::open_files::raise_limit();
-    let mut signals = SignalListener::listen(&[Signal::Terminate])?;
-    let relay =
-        DnsRelay::bind(route, placement, handover.sockets.into_iter().map(|(_, socket)| socket).collect()).await?;
+    let sockets = handover.sockets.into_iter().map(|(_, socket)| socket).collect();
+    let relay = DnsRelay::bind(route, placement, sockets).await?;
     let user = ProcessUser::NOBODY.assume(NeededFiles::default());
     with_log(async {
         // A container may have no other user than root.
@@ -77,18 +82,23 @@ async fn serve(route: &DnsRoute, placement: RelayPlacement, handover: ManagerHan
             tracing::warn!(target: "agent.relay", "{error}");
         }
         service::notify(OwnState::Ready)?;
-        let stop = async {
-            tokio::select! {
-                _ = signals.next() => {}
-                () = report_liveness(handover.watchdog_timeout) => {}
-            }
-        };
         relay.serve(stop).await
     })
     .await
 }
 
-/// Never resolves. It shares its thread with the queries, so it stalls when they do.
+/// The future resolves at SIGTERM, and gives the service manager signs of life until then.
+fn until_stopped(watchdog_timeout: Option<Duration>) -> io::Result<impl Future<Output = ()>> {
+    let mut signals = SignalListener::listen(&[Signal::Terminate])?;
+    Ok(async move {
+        tokio::select! {
+            _ = signals.next() => {}
+            () = report_liveness(watchdog_timeout) => {}
+        }
+    })
+}
+
+/// Never resolves. It shares its thread with the work, so it stalls when that does.
 async fn report_liveness(watchdog_timeout: Option<Duration>) {
     let Some(timeout) = watchdog_timeout else { return pending().await };
     loop {

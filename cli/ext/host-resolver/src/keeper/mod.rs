@@ -4,117 +4,109 @@
 //!
 //! | evidence | the other name servers |
 //! |---|---|
-//! | the relay responds | are hidden |
+//! | the relay responds, and answers other names as well as they do | are hidden |
 //! | it does not | return until it does |
-//! | the firewall cannot be opened, or a namespace reaches them and not the relay | return until `usher dns uninstall` |
+//! | a namespace reaches them and not the relay, or the first of them forwards to the relay | return until `usher dns uninstall` |
 //!
-//! The last state lasts because a container copies the file before its network exists, and so before it can be probed.
+//! The last state lasts because its evidence ends with it. A container also copies the file before its network exists, and so
+//! before it can be probed.
 
 mod containers;
 mod firewall;
 mod namespaces;
+mod other_names;
 mod probe;
 mod resolv_file;
+mod state;
 
 use std::{
     convert::Infallible,
-    fs, io,
+    fs,
+    future::pending,
+    io,
+    net::IpAddr,
     path::Path,
     time::{Duration, Instant},
 };
 
 use tokio::{
-    sync::watch,
-    time::{sleep, sleep_until},
+    sync::{Notify, watch},
+    time::{sleep, sleep_until, timeout},
 };
+use usher_net::dns::upstream::LogThrottle;
 use usher_platform::{
     fs::DirectoryWatch,
     net::{HostRoute, route_to},
     service::{self, OwnState},
 };
 
-pub use self::{containers::containers_with_relay, firewall::close_firewall};
+pub use self::{
+    containers::containers_with_relay,
+    firewall::close_firewall,
+    other_names::{OtherNames, check_other_names},
+};
 use self::{
     firewall::{FirewallChanges, open_firewall},
     namespaces::{NamespaceWatch, ScanResult},
     resolv_file::ResolvFile,
+    state::KeeperState,
 };
 use crate::{
-    detection::SHARED_ADDRESS,
+    detection::{FORWARDER, SHARED_ADDRESS},
     executor::write_file,
     facts::{KEEPER_NOTICE, RESOLV_CONF},
+    hidden_servers::is_taken_over,
     local_host::output_of,
     plan::add_shared_address,
+    relay::{RelayPlacement, ServerList, read_server_list},
+    route::DNS_PORT,
 };
 
 /// Interval of the probes of the relay. The file is read at least as often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Probes in a row that the relay has to miss. Its service manager has restarted it by then.
-const MAX_MISSED_PROBES: u32 = 3;
 const NAMESPACE_INTERVAL: Duration = Duration::from_secs(3);
+/// Interval of the comparisons with the name servers. After a lost one, or a change of the firewall, it is [`CHECK_INTERVAL`].
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(10);
+/// Time for which the first verdict waits for name servers that do not respond.
+const FIRST_COMPARISON_TIME: Duration = Duration::from_secs(2);
 
-/// What the keeper knows. The relay is alone if it responds, and there is no obstacle.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct KeeperState {
-    /// `None` before the first check, like the next one.
-    is_relay_responding: Option<bool>,
-    has_obstacle: Option<bool>,
-    missed_probes: u32,
-}
-
-impl KeeperState {
-    /// Returns whether the verdict on the relay has changed.
-    fn record_probe(&mut self, has_responded: bool) -> bool {
-        self.missed_probes = if has_responded { 0 } else { self.missed_probes.saturating_add(1) };
-        let is_decided = has_responded || self.missed_probes >= MAX_MISSED_PROBES;
-        is_decided && self.is_relay_responding.replace(has_responded) != Some(has_responded)
-    }
-
-    /// Whether the namespaces are to be probed. A relay that is down would seem unreachable from all of them.
-    fn needs_scan(&self) -> bool {
-        self.is_relay_responding == Some(true) && self.has_obstacle != Some(true)
-    }
-
-    /// An obstacle that was found meanwhile stays.
-    fn record_clear_scan(&mut self) {
-        self.has_obstacle.get_or_insert(false);
-    }
-
-    /// `None` while it is not known.
-    fn may_hide(self) -> Option<bool> {
-        match (self.is_relay_responding, self.has_obstacle) {
-            (Some(false), _) | (_, Some(true)) => Some(false),
-            (Some(true), Some(false)) => Some(true),
-            (None, _) | (_, None) => None,
-        }
-    }
-}
-
-/// Puts the relay first whenever NetworkManager has rewritten the file. Runs until it fails.
+/// Puts the relay first whenever NetworkManager has rewritten the file, until `stop` resolves.
 ///
 /// NetworkManager has no setting for a further name server, other than a connection with an interface and an address. One on `lo`
 /// removes other addresses from it, and one on another link gives the host a further address.
-pub async fn keep_relay_first() -> io::Result<Infallible> {
-    let state = watch::Sender::new(KeeperState { has_obstacle: Some(true), ..KeeperState::default() });
-    keep_file(ResolvFile::new(RESOLV_CONF.into(), None), state.subscribe()).await
-}
-
-/// Keeps the relay the only name server in this file. Runs until it fails.
-pub async fn keep_relay_alone(path: &Path) -> io::Result<Infallible> {
-    let notice = fs::read_to_string(KEEPER_NOTICE).ok();
-    notice.iter().for_each(|obstacle| log_obstacle(obstacle));
-    let state = watch::Sender::new(KeeperState { has_obstacle: notice.map(|_| true), ..KeeperState::default() });
-    let changes = FirewallChanges::subscribe();
-    open_firewall_or_give_up(&state).await;
+pub async fn keep_relay_first(stop: impl Future<Output = ()>) -> io::Result<()> {
+    let state = watch::Sender::new(KeeperState::new(Some(true)));
+    let mut file = ResolvFile::new(RESOLV_CONF.into(), None);
     tokio::select! {
-        never = keep_firewall_open(&state, changes) => Ok(never),
-        failure = keep_file(ResolvFile::with_saved_servers(path.to_owned()), state.subscribe()) => failure,
-        never = watch_relay(&state) => Ok(never),
-        never = watch_namespaces(&state, path) => Ok(never),
+        failure = keep_file(&mut file, state.subscribe()) => failure.map(drop),
+        () = stop => Ok(()),
     }
 }
 
-async fn keep_file(mut file: ResolvFile, mut state: watch::Receiver<KeeperState>) -> io::Result<Infallible> {
+/// Keeps the relay the only name server in this file, and restores the others when `stop` resolves.
+pub async fn keep_relay_alone(path: &Path, stop: impl Future<Output = ()>) -> io::Result<()> {
+    let notice = fs::read_to_string(KEEPER_NOTICE).ok();
+    notice.iter().for_each(|obstacle| log_obstacle(obstacle));
+    let state = watch::Sender::new(KeeperState::new(notice.is_some().then_some(true)));
+    let mut file = ResolvFile::with_saved_servers(path.to_owned());
+    let firewall_changes = FirewallChanges::subscribe();
+    let firewall_log = LogThrottle::default();
+    try_to_open_firewall(&firewall_log).await;
+    let firewall_changed = Notify::new();
+    tokio::select! {
+        failure = keep_file(&mut file, state.subscribe()) => return failure.map(drop),
+        never = keep_firewall_open(firewall_changes, &firewall_log, &firewall_changed) => match never {},
+        never = watch_relay(&state) => match never {},
+        never = watch_other_names(&state, path, &firewall_changed) => match never {},
+        never = limit_first_comparison(&state) => match never {},
+        never = watch_namespaces(&state, path) => match never {},
+        () = stop => {}
+    }
+    file.update(false, Instant::now());
+    Ok(())
+}
+
+async fn keep_file(file: &mut ResolvFile, mut state: watch::Receiver<KeeperState>) -> io::Result<Infallible> {
     let changes = DirectoryWatch::open()?;
     let mut is_ready = false;
     loop {
@@ -134,17 +126,24 @@ async fn keep_file(mut file: ResolvFile, mut state: watch::Receiver<KeeperState>
     }
 }
 
-async fn keep_firewall_open(state: &watch::Sender<KeeperState>, mut changes: FirewallChanges) -> Infallible {
+/// The rules stay after an obstacle, for the containers that have the relay already.
+async fn keep_firewall_open(mut changes: FirewallChanges, log: &LogThrottle, changed: &Notify) -> Infallible {
     loop {
         changes.next().await;
-        open_firewall_or_give_up(state).await;
+        try_to_open_firewall(log).await;
+        changed.notify_one();
     }
 }
 
-/// The rules stay after an obstacle, for the containers that have the relay already.
-async fn open_firewall_or_give_up(state: &watch::Sender<KeeperState>) {
-    if let Err(error) = open_firewall().await {
-        record_obstacle(state, &format!("the firewall cannot be opened for containers: {error}"));
+/// A chain that cannot be changed may well let the relay's packets pass. The probes tell.
+async fn try_to_open_firewall(log: &LogThrottle) {
+    if let Err(error) = open_firewall().await
+        && log.admit().is_some()
+    {
+        tracing::info!(
+            target: "agent.keeper", %error,
+            "Cannot add rules to a chain of the firewall. It has to admit containers to port {DNS_PORT} of {SHARED_ADDRESS} itself"
+        );
     }
 }
 
@@ -171,12 +170,68 @@ async fn probe_relay() -> io::Result<()> {
     probe::relay_from_host().await
 }
 
+async fn watch_other_names(state: &watch::Sender<KeeperState>, path: &Path, firewall_changed: &Notify) -> Infallible {
+    loop {
+        wait_until_probes_matter(state).await;
+        // The servers of such a file are another resolver's business.
+        if !is_taken_over(&fs::read(path).unwrap_or_default()) {
+            let list = server_list(path);
+            find_loop(state, &list).await;
+            let result = other_names::compare(probe::relay(), &list).await;
+            if state.send_if_modified(|state| state.record_comparison(result)) {
+                log_comparison(result);
+            }
+        }
+        sleep(CHECK_INTERVAL).await;
+        if !state.borrow().is_in_doubt() {
+            let _is_due =
+                timeout(COMPARISON_INTERVAL.saturating_sub(CHECK_INTERVAL), firewall_changed.notified()).await;
+        }
+    }
+}
+
+async fn limit_first_comparison(state: &watch::Sender<KeeperState>) -> Infallible {
+    wait_until_probes_matter(state).await;
+    sleep(FIRST_COMPARISON_TIME).await;
+    state.send_if_modified(KeeperState::assume_relaying);
+    pending().await
+}
+
+fn log_comparison(result: OtherNames) {
+    match result {
+        OtherNames::Relayed => tracing::info!(target: "agent.keeper", "The relay answers other names"),
+        OtherNames::RelayFails(server) => tracing::error!(
+            target: "agent.keeper", %server,
+            "A name server answers, and the relay does not: restoring the other name servers. Check that the firewall lets the \
+             user nobody reach it"
+        ),
+        OtherNames::Unanswered => {}
+    }
+}
+
+/// A resolver on this host may take its own servers from the file, and then has none but the relay.
+async fn find_loop(state: &watch::Sender<KeeperState>, list: &ServerList) {
+    let Some(first) = list.servers.first() else { return };
+    let is_local =
+        matches!(first.ip(), IpAddr::V4(address) if route_to(address).is_ok_and(|it| it == HostRoute::Local));
+    if is_local && probe::forwards_to_relay(*first).await {
+        record_obstacle(state, &format!("the name server {} forwards to the relay", first.ip()));
+    }
+}
+
+async fn wait_until_probes_matter(state: &watch::Sender<KeeperState>) {
+    let _sender_lives = state.subscribe().wait_for(KeeperState::needs_probes).await.is_ok();
+}
+
+fn server_list(path: &Path) -> ServerList {
+    read_server_list(path, RelayPlacement::Alone, (FORWARDER, DNS_PORT).into())
+}
+
 async fn watch_namespaces(state: &watch::Sender<KeeperState>, path: &Path) -> Infallible {
     let mut namespaces = NamespaceWatch::default();
-    let mut changes = state.subscribe();
     loop {
-        let _sender_lives = changes.wait_for(KeeperState::needs_scan).await.is_ok();
-        match namespaces.scan(&fs::read(path).unwrap_or_default()).await {
+        wait_until_probes_matter(state).await;
+        match namespaces.scan(&server_list(path).servers).await {
             ScanResult::Clear => state.send_modify(KeeperState::record_clear_scan),
             ScanResult::Suspicious => {}
             ScanResult::CutOff(name) => {
@@ -201,42 +256,4 @@ fn record_obstacle(state: &watch::Sender<KeeperState>, obstacle: &str) {
 
 fn log_obstacle(reason: &str) {
     tracing::warn!(target: "agent.keeper", reason, "The other name servers stay beside the relay until 'usher dns uninstall'");
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_relay_has_failed_after_three_missed_probes_in_a_row() {
-        let mut state = KeeperState::default();
-        let mut verdict_after = |probe| match (state.record_probe(probe == '+'), state.is_relay_responding) {
-            (true, Some(true)) => 'R',
-            (true, _) => 'F',
-            (false, _) => '.',
-        };
-        assert_eq!("--++--+----+---".chars().map(&mut verdict_after).collect::<String>(), "..R......F.R..F");
-    }
-
-    #[test]
-    fn namespaces_are_scanned_while_the_relay_responds_and_no_scan_ends_an_obstacle() {
-        let mut state = KeeperState::default();
-        assert!(!state.needs_scan());
-        state.record_probe(true);
-        state.record_clear_scan();
-        assert!(state.needs_scan() && state.may_hide() == Some(true));
-        assert!(!KeeperState { is_relay_responding: Some(false), ..state }.needs_scan());
-        state.has_obstacle = Some(true);
-        state.record_clear_scan();
-        assert!(!state.needs_scan() && state.may_hide() == Some(false));
-    }
-
-    #[test]
-    fn the_servers_are_hidden_only_on_evidence() {
-        let values = [None, Some(false), Some(true)];
-        let verdicts = values.map(|is_relay_responding| {
-            values.map(|has_obstacle| KeeperState { is_relay_responding, has_obstacle, missed_probes: 0 }.may_hide())
-        });
-        assert_eq!(verdicts, [[None, None, Some(false)], [Some(false); 3], [None, Some(true), Some(false)]]);
-    }
 }

@@ -16,7 +16,6 @@ use super::{
     containers::{OtherNamespace, other_namespaces},
     probe,
 };
-use crate::{detection::MAX_SERVERS, hidden_servers::upstream_servers, relay::socket_address, route::DNS_PORT};
 
 const MAX_CONCURRENT_PROBES: usize = 64;
 /// Time after which a namespace is probed again.
@@ -41,13 +40,11 @@ pub(super) struct NamespaceWatch {
 }
 
 impl NamespaceWatch {
-    /// Looks for a namespace that loses its name servers if the relay hides those of `resolv_conf`.
-    pub(super) async fn scan(&mut self, resolv_conf: &[u8]) -> ScanResult {
-        let servers = upstream_servers(resolv_conf);
-        let servers: Vec<_> = servers.iter().filter_map(|it| socket_address(it, DNS_PORT)).take(MAX_SERVERS).collect();
+    /// Looks for a namespace that loses its name servers if the relay hides these.
+    pub(super) async fn scan(&mut self, servers: &[SocketAddr]) -> ScanResult {
         self.served.retain(|_, time| time.elapsed() < VERDICT_LIFETIME);
         let due = other_namespaces().into_iter().filter(|it| !self.served.contains_key(&it.name));
-        let verdicts = stream::iter(due).map(async |it| Some((is_cut_off(&it, &servers).await?, it.name)));
+        let verdicts = stream::iter(due).map(async |it| Some((is_cut_off(&it, servers).await?, it.name)));
         let verdicts: Vec<_> = verdicts.buffer_unordered(MAX_CONCURRENT_PROBES).collect().await;
         self.judge(verdicts.into_iter().flatten().collect(), Instant::now())
     }

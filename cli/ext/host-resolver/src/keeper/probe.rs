@@ -2,25 +2,31 @@
 
 use std::{fs::File, io, net::SocketAddr, time::Duration};
 
+use hickory_proto::op::{Message, Query};
 use tokio::{net::UdpSocket, time::timeout};
-use usher_net::dns::{DnsQuerier, ResendPauses};
+use usher_net::dns::{
+    DnsQuerier, QueryTransport, ResendPauses,
+    upstream::{recursive_query, root_question},
+};
 use usher_platform::net::udp_socket_in;
 
 use crate::{
     detection::SHARED_ADDRESS,
-    relay::{empty_query, probe_query},
+    relay::{empty_query, own_answer, own_question},
     route::DNS_PORT,
 };
 
 /// A query is sent three times within its timeout.
 const RESEND: ResendPauses = ResendPauses::every(Duration::from_millis(350));
 const TIMEOUT: Duration = Duration::from_millis(1050);
+/// The pauses for a question that may take seconds.
+const SLOW_RESEND: ResendPauses = ResendPauses { first: Duration::from_secs(1), max: Duration::MAX };
 
 fn any_source(server: SocketAddr) -> SocketAddr {
     DnsQuerier::new(server).local_address()
 }
 
-fn relay() -> SocketAddr {
+pub(super) fn relay() -> SocketAddr {
     (SHARED_ADDRESS, DNS_PORT).into()
 }
 
@@ -33,7 +39,24 @@ pub(super) async fn relay_from(namespace: &File) -> io::Result<()> {
 }
 
 pub(super) async fn server_from(namespace: &File, server: SocketAddr) -> io::Result<()> {
-    probe(&socket_in(namespace, any_source(server))?, server, &probe_query(None)).await
+    probe(
+        &socket_in(namespace, any_source(server))?,
+        server,
+        &recursive_query(root_question()).to_vec().map_err(io::Error::other)?,
+    )
+    .await
+}
+
+/// The reply to a real question, if one comes in time.
+pub(super) async fn reply_of(server: SocketAddr, question: Query, limit: Duration) -> Option<Vec<u8>> {
+    let query = recursive_query(question).to_vec().ok()?;
+    let exchange = DnsQuerier::new(server).resending(SLOW_RESEND).ask_only(QueryTransport::Udp, &query);
+    timeout(limit, exchange).await.ok()?.ok()
+}
+
+pub(super) async fn forwards_to_relay(server: SocketAddr) -> bool {
+    let reply = reply_of(server, own_question(), TIMEOUT).await.and_then(|reply| Message::from_vec(&reply).ok());
+    reply.is_some_and(|reply| reply.answers.iter().any(|record| record.data == own_answer()))
 }
 
 /// Whether the server's address is one of that namespace. A socket for such an address has it as its source, too.

@@ -18,11 +18,18 @@ pub(super) const LINK: &str = RESOLVER_LINK;
 /// From a range for documentation (RFC 5737). Consul would take most other reserved ones for a private address of the host.
 const LINK_ADDRESS: &str = "203.0.113.1";
 
+/// Descriptions of the units.
+const ROUTE: &str = "DNS route to the agent";
+const RELAY: &str = "DNS relay";
+const KEEPER: &str = "keeper of resolv.conf";
+/// The keeper waits for the disk, which may take seconds.
+const KEEPER_WATCHDOG: &str = "WatchdogSec=10\nWatchdogSignal=SIGKILL";
+
 /// Units that resolve names start after this one, and wait for it no longer than its timeout.
-fn unit(dependencies: &str, service: &str) -> String {
+fn unit(description: &str, dependencies: &str, service: &str) -> String {
     format!(
         "[Unit]
-Description=Usher, DNS route to the agent
+Description=Usher, {description}
 Before=nss-lookup.target
 Wants=nss-lookup.target
 {dependencies}StartLimitIntervalSec=0
@@ -35,7 +42,7 @@ TimeoutStartSec=30
 
 /// A unit that runs commands after each start of another.
 fn unit_after(other: &str, commands: &str) -> String {
-    unit(&format!("After={other}\nPartOf={other}\n"), &format!("Type=oneshot\nRemainAfterExit=yes\n{commands}"))
+    unit(ROUTE, &format!("After={other}\nPartOf={other}\n"), &format!("Type=oneshot\nRemainAfterExit=yes\n{commands}"))
 }
 
 /// The link outlasts the unit, so that no query for the domains goes to another server while systemd-resolved restarts.
@@ -76,6 +83,7 @@ ExecStart=sh -c 'until nmcli general reload dns-full; do sleep 0.2; done'
 pub(super) fn dnsmasq(arguments: &[String], pid_file: &str) -> String {
     let arguments = arguments.join(" \\\n    ");
     unit(
+        ROUTE,
         "",
         &format!("Type=forking\nPIDFile={pid_file}\nExecStart=dnsmasq {arguments}\nRestart=always\nRestartSec=1\n"),
     )
@@ -98,21 +106,21 @@ WatchdogSignal=SIGKILL
 }
 
 pub(super) fn first_relay(command: &str) -> String {
-    unit("", &relay_service(command))
+    unit(RELAY, "", &relay_service(command))
 }
 
 /// The host has no names without such a unit, so it starts before all ordinary ones, and stops after them.
-fn essential_unit(dependencies: &str, service: &str) -> String {
+fn essential_unit(description: &str, dependencies: &str, service: &str) -> String {
     let order = "DefaultDependencies=no
 After=local-fs.target
 Before=sysinit.target shutdown.target
 Conflicts=shutdown.target
 ";
-    unit(&format!("{order}{dependencies}"), &format!("{service}OOMScoreAdjust=-900\n"))
+    unit(description, &format!("{order}{dependencies}"), &format!("{service}OOMScoreAdjust=-900\n"))
 }
 
 pub(super) fn only_relay(command: &str) -> String {
-    essential_unit(&format!("Requires={SOCKET_UNIT}\nAfter={SOCKET_UNIT}\n"), &relay_service(command))
+    essential_unit(RELAY, &format!("Requires={SOCKET_UNIT}\nAfter={SOCKET_UNIT}\n"), &relay_service(command))
 }
 
 /// Queries wait in these sockets while the relay starts or restarts.
@@ -145,11 +153,20 @@ RestartKillSignal=SIGKILL
 SuccessExitStatus=SIGKILL
 Restart=always
 RestartSec=1
+{KEEPER_WATCHDOG}
 "
     );
-    essential_unit(&format!("After={UNIT}\n"), &service)
+    essential_unit(KEEPER, &format!("After={UNIT}\n"), &service)
 }
 
 pub(super) fn line_keeper(program: &str) -> String {
-    unit("", &format!("ExecStart={program} dns relay -keep-first\nNoNewPrivileges=yes\nRestart=always\nRestartSec=1\n"))
+    let service = format!(
+        "ExecStart={program} dns relay -keep-first
+NoNewPrivileges=yes
+Restart=always
+RestartSec=1
+{KEEPER_WATCHDOG}
+"
+    );
+    unit(KEEPER, "", &service)
 }

@@ -1,6 +1,7 @@
 //! Queries to the agent, which are held while it restarts.
 
 use std::{
+    io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -69,6 +70,12 @@ impl AgentClient {
         loop {
             match querier.ask_only(transport, query).await {
                 Ok(response) => return Some(response),
+                // The agent is not down, so waiting is in vain.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    let source = source.map(|source| format!(" from {source}")).unwrap_or_default();
+                    self.log.report(format_args!("a firewall drops the queries{source}"));
+                    return None;
+                }
                 Err(error) => self.log.report(error),
             }
             let deadline = self.begin_outage() + self.max_restart_time;

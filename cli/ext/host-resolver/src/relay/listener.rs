@@ -28,8 +28,6 @@ use super::{
     failure_log::FailureLog,
 };
 
-/// Time for a former resolver to release the port.
-const BIND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a socket has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Time after which a silent TCP client is disconnected.
@@ -48,8 +46,9 @@ pub(super) struct RelayListener {
 }
 
 impl RelayListener {
-    pub(super) async fn bind(address: SocketAddr) -> io::Result<Self> {
-        let deadline = Instant::now() + BIND_TIMEOUT;
+    /// Waits for a port that is in use.
+    pub(super) async fn bind(address: SocketAddr, max_wait: Duration) -> io::Result<Self> {
+        let deadline = Instant::now() + max_wait;
         loop {
             match bind_udp(address).and_then(|udp| Self::new(udp, bind_tcp(address, BACKLOG)?)) {
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => {
@@ -154,7 +153,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_listener_with_an_admission_turns_other_hosts_away() {
-        let listener = RelayListener::bind(([127, 0, 0, 1], free_port()).into()).await.unwrap();
+        let listener = RelayListener::bind(([127, 0, 0, 1], free_port()).into(), Duration::ZERO).await.unwrap();
         let listener = RelayListener { admission: Some(ClientAdmission::default()), ..listener };
         let admit = |client: &str| listener.admit(client.parse().unwrap());
         assert_eq!([admit("127.0.0.1:53"), admit("[2001:db8::1]:53")], [Some(RelayClient::ThisHost), None]);

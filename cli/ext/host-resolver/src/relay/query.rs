@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use hickory_proto::{
     op::{Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode},
-    rr::{Name, RecordType, rdata::opt::EdnsCode},
+    rr::{
+        Name, RData, Record, RecordType,
+        rdata::{PTR, opt::EdnsCode},
+    },
     serialize::binary::{BinDecodable as _, BinDecoder},
 };
 use usher_net::dns::ResendPauses;
@@ -64,8 +67,17 @@ impl RelayQuery {
     }
 
     pub(super) fn server_failure(&self) -> Option<Vec<u8>> {
-        let mut response = error_response(&self.metadata, ResponseCode::ServFail);
-        response.add_query(self.question.clone());
+        self.response(ResponseCode::ServFail, Vec::new())
+    }
+
+    /// The response to [`own_question`].
+    pub(super) fn own_response(&self) -> Option<Vec<u8>> {
+        self.response(ResponseCode::NoError, vec![Record::from_rdata(self.qname().clone(), 0, own_answer())])
+    }
+
+    fn response(&self, code: ResponseCode, answers: Vec<Record>) -> Option<Vec<u8>> {
+        let mut response = error_response(&self.metadata, code);
+        response.add_query(self.question.clone()).add_answers(answers);
         if self.has_edns {
             response.edns.insert(Edns::new()).set_max_payload(UDP_PAYLOAD_BYTES);
         }
@@ -91,22 +103,18 @@ fn error_response(query: &Metadata, code: ResponseCode) -> Message {
     response
 }
 
-/// A query for this question, or else for one that nearly every resolver answers from its cache or its settings: `. NS`.
-pub(crate) fn probe_query(question: Option<Query>) -> Vec<u8> {
-    let mut query = Message::query();
-    query.metadata.recursion_desired = true;
-    query.add_query(question.unwrap_or_else(|| Query::query(Name::root(), RecordType::NS))).to_vec().unwrap_or_default()
+/// A question that only the relay answers. Another server that has an answer to it forwards to the relay.
+pub(crate) fn own_question() -> Query {
+    Query::query(Name::from_ascii("usher-relay.internal.").unwrap_or_default(), RecordType::PTR)
+}
+
+pub(crate) fn own_answer() -> RData {
+    RData::PTR(PTR(Name::from_ascii("usher-dns.invalid.").unwrap_or_default()))
 }
 
 /// A query that a server answers by itself, because it has no question.
 pub(crate) fn empty_query() -> Vec<u8> {
     Message::query().to_vec().unwrap_or_default()
-}
-
-/// The code by which a server says that it has failed, and not that a name does not exist.
-pub(super) fn failure_code(response: &[u8]) -> Option<ResponseCode> {
-    let code = response.get(STATUS_BYTE).map_or(ResponseCode::ServFail, |flags| ResponseCode::from_low(*flags));
-    matches!(code, ResponseCode::ServFail | ResponseCode::NotImp | ResponseCode::Refused).then_some(code)
 }
 
 /// Without this flag, programs such as `nslookup` go on to the next name server.

@@ -80,8 +80,8 @@ struct TestRelay {
 impl TestRelay {
     async fn start(max_queries: usize) -> Self {
         let relay = Self { port: free_port(), resolv_conf: NamedTempFile::new().unwrap() };
-        let listeners = vec![RelayListener::bind(relay.address(RELAY)).await.unwrap()];
-        tokio::spawn(DnsRelay { listeners, router: relay.router(max_queries) }.serve(pending()));
+        let listeners = vec![RelayListener::bind(relay.address(RELAY), Duration::ZERO).await.unwrap()];
+        tokio::spawn(DnsRelay { listeners, loopback_error: None, router: relay.router(max_queries) }.serve(pending()));
         relay
     }
 
@@ -237,6 +237,32 @@ async fn a_silent_server_is_passed_over_and_one_that_is_slow_for_a_name_is_not()
         assert_eq!(relay.ask(SLOW_NAME, transport).await.metadata.response_code, NoError);
     };
     join_all(TRANSPORTS.map(over)).await;
+}
+
+#[tokio::test]
+async fn a_server_without_recursion_is_passed_over() {
+    let relay = TestRelay::start(MAX_QUERIES).await;
+    relay.start_server(FIRST, NoError).await;
+    relay.start_server(DENYING, NXDomain).await;
+    let mut query = query("example.");
+    query.metadata.recursion_desired = true;
+    for (servers, expected) in [([FIRST, DENYING], NXDomain), ([FIRST, STOPPED], NoError)] {
+        relay.set_servers(&servers, 30);
+        let router = relay.router(MAX_QUERIES);
+        let response = router.respond(query.to_vec().unwrap(), RelayClient::ThisHost, QueryTransport::Udp);
+        assert_eq!(Message::from_vec(&in_time(response).await.unwrap()).unwrap().metadata.response_code, expected);
+    }
+}
+
+/// The timeout is 30 s here.
+#[tokio::test]
+async fn a_client_that_has_the_servers_itself_does_not_wait_for_a_relay_that_reaches_none() {
+    let relay = TestRelay::start(MAX_QUERIES).await;
+    let server = relay.start_server(FIRST, NoError).await;
+    relay.set_servers(&[FIRST], 30);
+    assert_eq!(relay.code_of("example.").await, NoError);
+    server.is_silent.store(true, Ordering::Relaxed);
+    assert_eq!(timeout(Duration::from_secs(25), relay.code_of("example.")).await, Ok(ServFail));
 }
 
 #[tokio::test]

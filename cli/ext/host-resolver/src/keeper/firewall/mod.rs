@@ -23,8 +23,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time for which events are gathered, and the shortest time between two readings of the rules.
 const GATHERING_TIME: Duration = Duration::from_millis(20);
 const MIN_PAUSE: Duration = Duration::from_millis(500);
-/// An attempt may fail while a firewall is reloaded.
-const MAX_ATTEMPTS: u32 = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FirewallHook {
@@ -114,14 +112,9 @@ impl FirewallChanges {
     }
 }
 
-/// Adds the relay's rules where they are missing.
+/// Adds the relay's rules where they are missing. It fails for a chain that a program such as firewalld owns, and may fail during a
+/// reload, whose end is a further change.
 pub(super) async fn open_firewall() -> Result<(), CommandFailure> {
-    for _ in 1..MAX_ATTEMPTS {
-        if change_chains(FirewallChain::opening).await.is_ok() {
-            return Ok(());
-        }
-        sleep(MIN_PAUSE).await;
-    }
     change_chains(FirewallChain::opening).await
 }
 
