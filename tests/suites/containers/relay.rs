@@ -133,6 +133,88 @@ fn a_container_that_bypasses_the_host_gets_the_other_name_servers() {
     assert_eq!(host.run(NAME_SERVERS), RELAY);
 }
 
+/// A running nft owns its table, as firewalld does. That admits Docker's bridge, and no other.
+#[test]
+#[ignore = "needs root, Docker in USHER_ENGINES, nft, dig and dnsmasq"]
+fn beside_a_firewall_that_cannot_be_changed_the_probes_decide() {
+    let host = start_host();
+    host.run(
+        r#"docker-engine start
+        rules='add table inet owned { flags owner; }; add chain inet owned in { type filter hook input priority 0; };'
+        (echo "$rules add rule inet owned in iifname own udp dport 53 reject"; sleep 1000) | nft --interactive &>/dev/null &"#,
+    );
+    host.wait_for("nft list table inet owned | grep -c reject", "1");
+    host.run("usher dns install; docker run --detach --init --name admitted busybox sleep 1000");
+    host.wait_for(&lookups_in("admitted"), BOTH_ADDRESSES);
+    assert_eq!(host.run(NAME_SERVERS), RELAY);
+
+    // The kubelet has such a rule.
+    host.run(
+        "nft 'add table ip guard
+        add chain ip guard out { type filter hook output priority 0; }
+        add rule ip guard out ip saddr != 127.0.0.0/8 ip daddr 127.0.0.0/8 udp dport 8600 drop'",
+    );
+    assert!(host.run("usher dns check web").contains("Containers find no service"));
+    assert!(host.run("docker exec admitted nslookup -type=a web.service.consul || true").contains("SERVFAIL"));
+
+    host.run(
+        "docker network create --opt com.docker.network.bridge.name=own own
+        docker run --detach --init --name rejected --network own busybox sleep 1000",
+    );
+    host.wait_for(NAME_SERVERS, "127.0.0.1 10.250.0.1");
+    host.run("docker restart rejected");
+    assert!(host.run(&lookups_in("rejected")).starts_with("192.0.2.80"));
+}
+
+#[test]
+#[ignore = "needs root, the engines of .ci/install-programs, nft, dig and dnsmasq"]
+fn the_other_name_servers_return_while_a_firewall_blocks_the_relay() {
+    let host = start_host();
+    host.run("usher dns install");
+    assert!(host.run("usher dns check web").contains("The relay answers for other names"));
+    let keeper = "$(pgrep -f '^/usr/local/sbin/usher-dns.*keep-alone')";
+    host.run(&format!(
+        "kill -STOP {keeper}
+        nft 'add table inet site; add chain inet site out {{ type filter hook output priority 0; }}
+          add rule inet site out oifname eth0 meta skuid nobody drop'"
+    ));
+    let report = host.try_run("usher dns check web").unwrap_err();
+    assert!(report.contains("10.250.0.1 answers for other names, and the relay does not"), "{report}");
+    host.run(&format!("kill -CONT {keeper}"));
+    host.wait_for(NAME_SERVERS, "127.0.0.1 10.250.0.1");
+    host.wait_for("getent hosts wiki.example web.service.consul | cut -d' ' -f1 | xargs", BOTH_ADDRESSES);
+    host.run("nft delete table inet site");
+    host.wait_for(NAME_SERVERS, RELAY);
+}
+
+#[test]
+#[ignore = "needs root, the engines of .ci/install-programs, dig and dnsmasq"]
+fn a_resolver_of_this_host_that_reads_the_file_gets_its_servers_back() {
+    let host = start_host();
+    host.run(
+        r#"usher dns install
+        dnsmasq --conf-file=/dev/null --pid-file= --bind-interfaces --listen-address=$HOST_IP --no-hosts
+        printf 'nameserver %s\n' $HOST_IP 10.250.0.1 >/etc/resolv.conf"#,
+    );
+    host.wait_for("grep -c 'forwards to the relay' /var/lib/usher-dns/relay.log", "1");
+    host.wait_for(NAME_SERVERS, &host.run("echo $HOST_IP 10.250.0.1"));
+    host.wait_for("dig @$HOST_IP +short +time=1 +tries=1 wiki.example", "192.0.2.80");
+}
+
+#[test]
+#[ignore = "needs root, the engines of .ci/install-programs, dig and dnsmasq"]
+fn a_container_with_a_user_namespace_is_probed_too() {
+    let host = start_host();
+    host.run(
+        r#"usher dns install
+        unshare --user --map-root-user --net sleep 1000 &>/dev/null &
+        until [[ $(</proc/$!/comm) == sleep ]]; do sleep 0.05; done
+        ip link add link eth0 name lan netns $! type macvlan mode bridge
+        nsenter --target $! --net sh -ec 'ip link set lan up; ip address add 10.250.0.9/24 dev lan'"#,
+    );
+    host.wait_for(NAME_SERVERS, "127.0.0.1 10.250.0.1");
+}
+
 #[test]
 #[ignore = "needs root, the engines of .ci/install-programs, dig and dnsmasq"]
 fn without_systemd_the_other_name_servers_outlast_the_processes() {

@@ -47,6 +47,9 @@ fn programs_keep_their_names_through_a_crash_a_hang_and_an_update() {
     let process = host.run(RELAY_PROCESS);
     host.run(&format!("kill -STOP {process}"));
     host.wait_for(&format!("test -e /proc/{process} || {}", lookup(SERVICE)), &host.address);
+    let keeper = host.run(&format!("{RELAY_PROCESS}-keeper"));
+    host.run(&format!("kill -STOP {keeper}; echo nameserver {NAME_SERVER} >/etc/resolv.conf"));
+    host.wait_for(NAME_SERVERS, RELAY);
     host.run(&format!("ip route delete local {RELAY} dev lo"));
     host.wait_for(&format!("dig @{RELAY} +short +time=1 {SERVICE}"), &host.address);
 }
@@ -87,6 +90,7 @@ fn the_other_name_servers_return_while_the_relay_cannot_run() {
     };
     for (fault, remedy) in [
         ("systemctl stop 'usher-dns*'", "usher dns install"),
+        ("$(sed -n 's/^# The relay.* with \\(.*\\)[.]$/\\1/p' /etc/resolv.conf)", "systemctl start usher-dns-keeper"),
         ("systemctl stop usher-dns.socket", "systemctl start usher-dns"),
         (
             "mv /usr/local/sbin/usher-dns /srv; systemctl kill --signal=KILL usher-dns",
@@ -158,4 +162,31 @@ fn a_relay_beside_other_servers_is_announced_reported_and_kept() {
     host.run("systemctl stop guarded; usher dns uninstall; usher dns install");
     let report = host.run("usher dns check web");
     assert!(!report.contains("warning"), "{report}");
+}
+
+#[test]
+#[ignore = "needs root, and the machines and programs of .ci/install-programs"]
+fn no_later_resolver_and_no_failed_removal_ends_other_names() {
+    let network = MachineNetwork::start();
+    let host = host_with_agent(&network, "NetworkManager");
+    let assert_resolves = || host.wait_for(&lookup(OTHER_NAMES), OTHER_ADDRESSES);
+    host.run("usher dns install; mount --bind --read-only /etc/resolv.conf /etc/resolv.conf");
+    let error = host.try_run("usher dns uninstall").unwrap_err();
+    assert!(error.contains("The relay stays"), "{error}");
+    assert_eq!(host.run("systemctl is-active usher-dns usher-dns-keeper | xargs"), "active active");
+    assert_resolves();
+    host.run("umount /etc/resolv.conf");
+
+    host.write("/etc/NetworkManager/conf.d/dns.conf", "[main]\ndns=dnsmasq\n");
+    host.run("systemctl restart NetworkManager; nmcli connection up eth0");
+    host.wait_for(HIDDEN_SERVERS, "127.0.0.1");
+    assert_resolves();
+
+    // NetworkManager's dnsmasq takes the address on loopback.
+    host.run("systemctl stop usher-dns; systemctl restart NetworkManager");
+    host.wait_for("ss -Hnulp src 127.0.0.1:53 | grep -om1 dnsmasq", "dnsmasq");
+    host.wait_for(&format!("dig @{RELAY} +short +time=1 {SERVICE}"), &host.address);
+    assert_resolves();
+    host.run("usher dns uninstall");
+    assert_resolves();
 }

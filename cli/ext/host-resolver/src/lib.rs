@@ -26,7 +26,7 @@ mod step;
 pub use self::{
     detection::{
         HostResolver, InstallMode, RelayObstacle, ResolverHarm, ResolverRefusal, ResolverWarning, SHARED_ADDRESS,
-        detect, warnings,
+        detect, lost_file, warnings,
     },
     executor::{CommandFailure, ExecutorError, InstallRecord, StateLocation, UndoReport},
     facts::ResolverFacts,

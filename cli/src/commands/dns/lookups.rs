@@ -96,6 +96,19 @@ pub(super) async fn has_zone(server: SocketAddr, name: &str) -> bool {
     response.is_ok_and(|response| response.answers.iter().any(|record| matches!(record.data, RData::SOA(_))))
 }
 
+/// Whether a server on loopback responds to this host, but not to a query from its address `source`.
+pub(super) async fn is_unreachable_from(source: IpAddr, server: SocketAddr) -> bool {
+    let is_dropped = async |source| {
+        let querier = DnsQuerier { source, ..DnsQuerier::new(server) }.resending(RESEND);
+        // A server answers a query without a question by itself.
+        match querier.ask(QueryTransport::Udp, &Message::query().to_vec().unwrap_or_default(), QUERY_TIMEOUT).await {
+            Err(ExchangeError::Io(error)) => error.kind() == io::ErrorKind::PermissionDenied,
+            result => matches!(result, Err(ExchangeError::Timeout(_))),
+        }
+    };
+    server.is_ipv4() && server.ip().is_loopback() && !is_dropped(None).await && is_dropped(Some(source)).await
+}
+
 async fn query(server: SocketAddr, name: &str, qtype: RecordType) -> io::Result<Message> {
     let mut message = Message::query();
     message.metadata.recursion_desired = true;

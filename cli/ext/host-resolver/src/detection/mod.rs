@@ -136,6 +136,11 @@ pub enum ResolverRefusal {
     NoResolvConf,
     #[error("/etc/resolv.conf is written by a program that is not supported: {0}")]
     UnknownOwner(String),
+    #[error(
+        "another program has replaced the relay in /etc/resolv.conf ({0:?}): have it write \"nameserver {FORWARDER}\" before its \
+         other name servers, or run 'usher dns uninstall'"
+    )]
+    LostFile(String),
     #[error("/etc/resolv.conf is a link to {}, whose owner is not known", .0.display())]
     UnknownLink(PathBuf),
     #[error("/etc/resolv.conf leads to systemd-resolved, which does not run as a service of systemd")]
@@ -189,6 +194,18 @@ pub(crate) fn detect_again(
         return Ok(HostResolver { kind, ..former }.refreshed(facts));
     }
     choose(kind, facts, server, mode)
+}
+
+/// Why no installation can bring an `installed` relay back into `resolv.conf`, if a program that is not supported writes that.
+pub fn lost_file(installed: HostResolver, facts: &ResolverFacts) -> Option<ResolverRefusal> {
+    let text = facts.resolv_conf.as_deref()?;
+    let servers = ResolverSettings::parse(text.as_bytes()).servers;
+    let has_local_server = servers.iter().any(|server| server.is_loopback() || *server == SHARED_ADDRESS);
+    let is_of_resolved = facts.resolv_conf_target.as_deref() == Some(Path::new(RESOLVED_UPLINK));
+    if !installed.uses_relay || has_local_server || is_of_resolved || !has_unknown_generator(text) {
+        return None;
+    }
+    generator_comment(&comments(text)).map(|comment| ResolverRefusal::LostFile(comment.to_owned()))
 }
 
 fn detect_kind(facts: &ResolverFacts, server: SocketAddr) -> Result<ResolverKind, ResolverRefusal> {

@@ -9,7 +9,9 @@ mod tests;
 use std::time::Duration;
 
 use crate::{
-    detection::{HostResolver, InstallMode, ResolverRefusal, ResolverWarning, detect, detect_again, warnings},
+    detection::{
+        HostResolver, InstallMode, ResolverRefusal, ResolverWarning, detect, detect_again, lost_file, warnings,
+    },
     executor::{CommandRunner, ExecutorError, PlanExecutor, StateLocation, UndoReport},
     facts::ResolverFacts,
     plan::ResolverPlan,
@@ -164,6 +166,8 @@ impl<H: HostAccess> Installer<'_, H> {
         // A host on which the files are changed and do not work may have got another resolver.
         let result = if plan.can_update(former) && (is_intact || is_working) {
             self.apply_and_verify(&plan, true).map(|()| plan)
+        } else if let Some(refusal) = lost_file(former.resolver, &facts) {
+            return Err(refusal.into());
         } else {
             self.replace(former.resolver)
         };

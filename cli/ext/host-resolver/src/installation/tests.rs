@@ -215,3 +215,16 @@ fn a_host_that_has_got_another_resolver_gets_its_mechanism() {
     let outcome = install(&root.location, &mut host, &request, &mut |_, _| {}).unwrap();
     assert_eq!(outcome.plan.resolver.to_string(), "systemd-resolved");
 }
+
+#[test]
+fn a_file_that_another_program_has_taken_is_refused_before_any_change() {
+    let root = TestRoot::new();
+    FakeHost::new().install(&root, 8600).unwrap();
+    let content = "# managed by Puppet\nnameserver 192.0.2.1\n";
+    fs::write(root.path("etc/resolv.conf"), content).unwrap();
+    let before = root.snapshot();
+    let mut host = FakeHost { facts: host(content), unresolved: "service", ..FakeHost::new() };
+    let error = host.install(&root, 8600).unwrap_err().to_string();
+    assert!(error.contains("Puppet") && error.contains("nameserver 127.0.0.1"), "{error}");
+    assert_eq!((root.snapshot(), host.runner.commands.len()), (before, 0));
+}

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use usher_host_resolver::{DnsRoute, HostResolver, ResolverRefusal, ResolverWarning};
+use usher_host_resolver::{DnsRoute, HostResolver, OtherNames, ResolverRefusal, ResolverWarning};
 
 use crate::commands::dns::lookups::NameRecords;
 
@@ -50,6 +50,10 @@ pub(super) struct SystemResolver {
     pub(super) rotates: bool,
     /// Whether the first of them is on this host, and has the name that applications miss.
     pub(super) first_has_name: bool,
+    /// How the relay does with names outside the agent's domains; `None` without a relay.
+    pub(super) other_names: Option<OtherNames>,
+    /// Whether a firewall drops the queries that the relay sends to the agent for containers.
+    pub(super) drops_container_queries: bool,
     /// The words of a shell that run this program as root.
     pub(super) privileged_usher: String,
 }

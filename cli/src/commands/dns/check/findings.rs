@@ -1,12 +1,12 @@
-//! Judges the facts, in the order of a request: the agent, the system's resolver, a proxy, the port. Pure.
+//! Judges the facts, in the order of a request: other names, the agent, the system's resolver, a proxy, the port. Pure.
 
 use std::net::IpAddr;
 
 use serde::Serialize;
-use usher_host_resolver::DNS_PORT;
+use usher_host_resolver::{DNS_PORT, OtherNames, SHARED_ADDRESS};
 
 use super::{
-    facts::{AgentDns, HostFacts},
+    facts::{AgentDns, HostFacts, SystemResolver},
     remedy::{self, RemedyStep},
 };
 use crate::commands::dns::lookups::NameRecords;
@@ -54,8 +54,35 @@ pub(super) struct ResolverFinding {
     pub(super) steps: Vec<RemedyStep>,
 }
 
-/// All findings. They end with the first that has failed.
+/// All findings.
 pub(super) fn of(facts: &HostFacts) -> Vec<ResolverFinding> {
+    judge_other_names(&facts.resolver).into_iter().chain(judge_name(facts)).collect()
+}
+
+fn judge_other_names(resolver: &SystemResolver) -> Option<ResolverFinding> {
+    Some(match resolver.other_names? {
+        OtherNames::Relayed => FindingStatus::Ok.finding("The relay answers for other names.", []),
+        OtherNames::Unanswered => FindingStatus::Warning.finding(
+            "No name server of this host answers, neither through the relay nor directly.",
+            [RemedyStep::new("Check the network, and the servers in /etc/resolv.conf.", [])],
+        ),
+        OtherNames::RelayFails(server) => {
+            let is_listed = resolver.servers.contains(&server.ip());
+            let status = if is_listed { FindingStatus::Warning } else { FindingStatus::Failed };
+            let cause = RemedyStep::new(
+                "A firewall may keep the user nobody from it. The relay's log says more:",
+                ["journalctl -u 'usher-dns*'".to_owned()],
+            );
+            let way_back =
+                RemedyStep::new("The comment in /etc/resolv.conf has the command that restores the servers.", []);
+            let text = format!("The name server {} answers for other names, and the relay does not.", server.ip());
+            status.finding(text, [cause].into_iter().chain((!is_listed).then_some(way_back)))
+        }
+    })
+}
+
+/// The findings for the name end with the first that has failed.
+fn judge_name(facts: &HostFacts) -> Vec<ResolverFinding> {
     let (agent, records) = match judge_agent(facts) {
         Ok(found) => found,
         Err(failure) => return vec![failure],
@@ -68,6 +95,7 @@ pub(super) fn of(facts: &HostFacts) -> Vec<ResolverFinding> {
     let mut findings = vec![FindingStatus::Ok.finding(text, []), system];
     if is_found {
         findings.extend(denial_warning(facts));
+        findings.extend(facts.resolver.drops_container_queries.then(|| container_warning(agent)));
         findings.extend(facts.resolver.warnings.iter().map(|it| FindingStatus::Warning.finding(it.to_string(), [])));
         findings.extend(
             [recursor_warning(facts, agent), proxy_warning(facts), port_advice(facts, records)].into_iter().flatten(),
@@ -150,6 +178,15 @@ fn denial_warning(facts: &HostFacts) -> Option<ResolverFinding> {
     Some(FindingStatus::Warning.finding(text, [step]))
 }
 
+fn container_warning(agent: &AgentDns) -> ResolverFinding {
+    let text = format!(
+        "Containers find no service: the firewall drops the relay's queries from {SHARED_ADDRESS} to {}.",
+        agent.address
+    );
+    let step = "Admit these packets, or let the agent listen on another address, and give that to 'usher dns install -dns-address'.";
+    FindingStatus::Warning.finding(text, [RemedyStep::new(step, [])])
+}
+
 /// Warns if the agent gets all queries of the host, and refuses the others.
 fn recursor_warning(facts: &HostFacts, agent: &AgentDns) -> Option<ResolverFinding> {
     let is_first = facts.resolver.servers.first().is_some_and(|server| agent.address == (*server, DNS_PORT).into());
@@ -198,7 +235,7 @@ fn list(addresses: &[IpAddr]) -> String {
 mod tests {
     use usher_host_resolver::{DnsRoute, ResolverRefusal, ResolverWarning};
 
-    use super::{super::facts::SystemResolver, *};
+    use super::*;
 
     const LOOPBACK: [u8; 4] = [127, 0, 0, 1];
     const ROUTER: [u8; 4] = [192, 0, 2, 1];
@@ -227,6 +264,8 @@ mod tests {
             servers: vec![LOOPBACK.into(), ROUTER.into()],
             rotates: false,
             first_has_name: false,
+            other_names: None,
+            drops_container_queries: false,
             privileged_usher: "sudo usher".into(),
         }
     }
@@ -248,6 +287,7 @@ mod tests {
             (SystemResolver { installed: Some(route), ..local_resolver() }, "consul to 127.0.0.1:53", true),
             (refused(ResolverRefusal::WindowsPort(8600)), "-dns-port=53", true),
             (refused(ResolverRefusal::UnknownResolver("named".into())), "named", false),
+            (refused(ResolverRefusal::LostFile("# managed by Puppet".into())), "Puppet", false),
             (SystemResolver { first_has_name: true, ..local_resolver() }, "nsswitch.conf", false),
         ];
         for (resolver, expected, is_advised) in table {
@@ -270,6 +310,22 @@ mod tests {
             let denying_servers = denying.iter().map(|address| IpAddr::from(*address)).collect();
             let text = words(&HostFacts { system_answer: Ok(vec![LOOPBACK.into()]), denying_servers, ..facts });
             assert!(text.contains(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn other_names_fail_the_check_only_if_the_relay_costs_them() {
+        let fails = OtherNames::RelayFails((ROUTER, DNS_PORT).into());
+        let table: [(_, &[IpAddr], _); 4] = [
+            (OtherNames::Relayed, &[SHARED_ADDRESS.into()], "ok: The relay"),
+            (OtherNames::Unanswered, &[SHARED_ADDRESS.into()], "warning: No name server"),
+            (fails, &[SHARED_ADDRESS.into()], "failed: The name server 192.0.2.1"),
+            (fails, &[LOOPBACK.into(), ROUTER.into()], "warning: The name server 192.0.2.1"),
+        ];
+        for (result, servers, expected) in table {
+            let resolver = SystemResolver { other_names: Some(result), servers: servers.to_vec(), ..local_resolver() };
+            let text = words(&facts(8600, resolver));
+            assert!(text.starts_with(expected) && text.contains("ok: The agent"), "{text}");
         }
     }
 

@@ -36,8 +36,8 @@ const STATUS_WIDTH: usize = 9;
 /// Check that this host's resolver finds services
 ///
 /// Looks up a name at the agent, and then through the system's resolver, as applications do. If that fails, explains
-/// why and prints the command that configures this system, without running it. The exit code is 0 if the name
-/// resolves, 2 if it does not, and 1 if the agent is unreachable.
+/// why and prints the command that configures this system, without running it. On a host with the relay, also checks that
+/// it answers for other names. The exit code is 0 if the names resolve, 2 if they do not, and 1 if the agent is unreachable.
 ///
 /// Examples:
 ///     usher dns check

@@ -2,7 +2,7 @@
 
 use std::{
     env,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     path::Path,
 };
 
@@ -10,7 +10,8 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use usher_client::{ApiClient, settings::process_environment};
 use usher_host_resolver::{
-    DNS_PORT, DnsRoute, InstallMode, LocalHost, SHARED_ADDRESS, StateLocation, detect, warnings,
+    DNS_PORT, DnsRoute, InstallMode, LocalHost, SHARED_ADDRESS, StateLocation, check_other_names, detect, lost_file,
+    warnings,
 };
 use usher_model::api::AgentSelf;
 use usher_net::error_text;
@@ -21,7 +22,10 @@ use crate::{
     commands::{
         CommandError,
         dns::{
-            lookups::{DEFAULT_PORT, NameRecords, agent_host, denies, dns_address, records_at, system_lookup},
+            lookups::{
+                DEFAULT_PORT, NameRecords, agent_host, denies, dns_address, is_unreachable_from, records_at,
+                system_lookup,
+            },
             names,
         },
     },
@@ -102,8 +106,10 @@ async fn system_resolver(server: SocketAddr, missed: Option<&str>) -> Result<Sys
     let unreadable = |error| CommandError::Other(format!("Error reading the resolver's settings: {error}"));
     let facts = LocalHost::gather_facts().map_err(unreadable)?;
     let record = StateLocation::of_this_host().read_record().map_err(unreadable)?;
-    let detected =
-        record.as_ref().map_or_else(|| detect(&facts, server, InstallMode::Harmless), |record| Ok(record.resolver));
+    let detected = match &record {
+        Some(record) => lost_file(record.resolver, &facts).map_or(Ok(record.resolver), Err),
+        None => detect(&facts, server, InstallMode::Harmless),
+    };
     let ResolverSettings { servers, rotates, .. } = host::resolver_settings().unwrap_or_default();
     let first_has_name = match (servers.first(), missed) {
         (Some(first), Some(name)) if first.is_loopback() || *first == SHARED_ADDRESS => {
@@ -111,6 +117,14 @@ async fn system_resolver(server: SocketAddr, missed: Option<&str>) -> Result<Sys
         }
         _ => false,
     };
+    let is_relay_listed =
+        servers.first().is_some_and(|first| *first == SHARED_ADDRESS || *first == Ipv4Addr::LOCALHOST);
+    let other_names = match &record {
+        Some(record) if is_relay_listed => waiting_for("the relay", check_other_names(record.resolver)).await,
+        _ => None,
+    };
+    let has_containers = record.as_ref().is_some_and(|record| record.resolver.is_relay_alone);
+    let drops_container_queries = has_containers && is_unreachable_from(SHARED_ADDRESS.into(), server).await;
     let route = DnsRoute { domains: Vec::new(), server };
     Ok(SystemResolver {
         warnings: detected.as_ref().map(|resolver| warnings(&facts, *resolver, &route)).unwrap_or_default(),
@@ -119,6 +133,8 @@ async fn system_resolver(server: SocketAddr, missed: Option<&str>) -> Result<Sys
         servers,
         rotates,
         first_has_name,
+        other_names,
+        drops_container_queries,
         privileged_usher: privileged_usher(facts.has_sudo() || cfg!(target_os = "macos")),
     })
 }

@@ -34,6 +34,9 @@ pub(super) fn step(resolver: &SystemResolver, server: SocketAddr, zones: &[Strin
         return RemedyStep::new(text, []);
     }
     match (&resolver.installed, &resolver.detected) {
+        (_, Err(refusal @ ResolverRefusal::LostFile(_))) => {
+            RemedyStep::new(format!("The route is not active: {refusal}."), [])
+        }
         (Some(route), _) => RemedyStep::new(
             format!("The installed route, {route}, is another one or is not active. To replace it:"),
             install,
