@@ -413,7 +413,8 @@ fn an_installation_of_the_release_before_is_updated_and_either_release_removes_i
             host.run(&format!("/srv/before dns install {flags}"));
             let servers = host.run(NAME_SERVERS);
             let output = host.run("usher dns install");
-            assert_eq!(output.contains("run 'usher dns uninstall', and then"), kind != "resolved", "{output}");
+            let is_first_of_several = kind != "resolved" && flags == "-force";
+            assert_eq!(output.contains("run 'usher dns uninstall', and then"), is_first_of_several, "{output}");
             assert_eq!(host.run(NAME_SERVERS), servers);
             if kind != "resolved" && flags.is_empty() {
                 host.run("cmp /usr/bin/usher /proc/$(systemctl show --value --property=MainPID usher-dns)/exe");
