@@ -83,6 +83,7 @@ impl UpstreamSearch {
                     finished = exchanges.next() => {
                         let Some((replier, reply)) = finished else { break };
                         if let Some(chosen) = reply.and_then(|reply| choice.offer(replier, reply)) {
+                            self.note_overtaken(servers.iter().take(replier).map(AsRef::as_ref), &choice, &chosen);
                             return Ok(chosen);
                         }
                         if replier == position && has_next {
@@ -94,6 +95,20 @@ impl UpstreamSearch {
             }
         }
         choice.finish()
+    }
+
+    /// Tells the `earlier` servers without a reply that the name can be resolved.
+    fn note_overtaken<'s>(
+        &self,
+        earlier: impl Iterator<Item = &'s Arc<UpstreamServer>>,
+        choice: &ReplyChoice,
+        chosen: &[u8],
+    ) {
+        for (position, server) in earlier.enumerate() {
+            if !choice.has_reply_of(position) && ReplyKind::of(chosen) == ReplyKind::Answer {
+                server.update(|health, _| health.record_answer_of_other(&self.question));
+            }
+        }
     }
 }
 
@@ -113,6 +128,10 @@ impl UpstreamServer {
     /// Whether the recent queries have all failed, and one slow domain does not explain that.
     pub fn is_down(&self) -> bool {
         self.health.borrow().is_down(Instant::now())
+    }
+
+    pub fn has_responded_within(&self, time: Duration) -> bool {
+        self.health.borrow().last_response.is_some_and(|last| last.elapsed() <= time)
     }
 
     /// Records the result of a probe that the caller has sent.
