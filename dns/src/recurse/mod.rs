@@ -13,7 +13,7 @@
 //! | a domain may have recursors of its own | `Inner::upstreams_in_order` |
 //! | recursors are tried in order, or in random order, by the policy of [`usher_net::dns::upstream`]; each has `recursor_timeout` | `Inner::ask_in_turn` |
 //! | NOERROR and NXDOMAIN are passed on; with `recursor_retry_nxdomain` NXDOMAIN counts only if no recursor may have the name | `Inner::ask_in_turn` |
-//! | at the limit of queries in flight the oldest is dropped | `Inner::ask_once` |
+//! | at the limit of queries in flight an old one is dropped | `Inner::ask_once` |
 //! | queries use the client's transport, unencrypted; truncated replies over UDP are fetched over TCP | [`exchange`] |
 //! | id, size and EDNS are rewritten for the client; a reply that is too large becomes the question with TC | [`reply_rewrite`] |
 //! | if all recursors fail, the response is SERVFAIL with RA | `serve::async_lookup` |

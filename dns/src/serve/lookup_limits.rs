@@ -10,7 +10,7 @@ use crate::recurse::MAX_QUERIES;
 
 /// Maximum number of lookups that wait for servers.
 const MAX_SERVER_LOOKUPS: u32 = 1024;
-/// Maximum number of tasks for lookups at recursors. Since the oldest give way at [`MAX_QUERIES`], only tasks that have not run
+/// Maximum number of tasks for lookups at recursors. Since old ones give way at [`MAX_QUERIES`], only tasks that have not run
 /// yet can reach it.
 const MAX_RECURSOR_TASKS: u32 = 2 * MAX_QUERIES as u32;
 

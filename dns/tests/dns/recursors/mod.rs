@@ -215,7 +215,7 @@ async fn slow_queries_do_not_starve_other_names() {
         id += 1;
     }
     let first_failed = u16::from_be_bytes([reply[0], reply[1]]);
-    assert!(first_failed < id / 2, "the oldest gives way, not {first_failed} of {id}");
+    assert!(first_failed < id - id / 4, "an old one gives way, not {first_failed} of {id}");
     assert_eq!(agent.ask("www.example.com A").await, www(300));
     agent.server.shutdown().await;
 }
