@@ -3,11 +3,11 @@
 //! | the other program | its write is safe because |
 //! |---|---|
 //! | renames a new file over the path | the content is read and written through one descriptor, which keeps the former file |
-//! | has the file open | the change waits until it is closed |
+//! | has the file open for writing | the change waits until it is closed |
 //! | opens it meanwhile | a lease makes that wait until the change is complete |
 //!
-//! Without a lease, the time between the read and the write is unprotected. It lasts microseconds, since nothing is synced in it.
-//! The file keeps its owner and labels, and may be a mount point, as in a container.
+//! While a reader keeps the file open there is no lease, and the time between the read and the write is unprotected. It lasts
+//! microseconds, since nothing is synced in it. The file keeps its owner and labels, and may be a mount point, as in a container.
 
 use std::{
     fs::{self, File},
@@ -19,25 +19,41 @@ use std::{
 
 use usher_platform::fs::{FileExt as _, FileLease};
 
-/// Time after which a program that keeps the file open is taken for a reader.
-const MAX_WAIT: Duration = Duration::from_millis(500);
+/// Time after which a program that keeps the file open for writing is taken to have forgotten it.
+const MAX_WRITER_WAIT: Duration = Duration::from_secs(3);
+/// The same for a reader. A lookup closes the file within this time.
+const MAX_READER_WAIT: Duration = Duration::from_millis(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(1);
 
 /// Replaces the content by what `change` makes of it. Returns the file if it has been written, for a caller that syncs it.
 pub(crate) fn edit(path: &Path, change: impl FnMut(&[u8]) -> Vec<u8>) -> io::Result<Option<File>> {
-    edit_until(path, Instant::now() + MAX_WAIT, change)
+    edit_within(path, MAX_WRITER_WAIT, MAX_READER_WAIT, change)
 }
 
-fn edit_until(path: &Path, deadline: Instant, mut change: impl FnMut(&[u8]) -> Vec<u8>) -> io::Result<Option<File>> {
+fn edit_within(
+    path: &Path,
+    writer_wait: Duration,
+    reader_wait: Duration,
+    mut change: impl FnMut(&[u8]) -> Vec<u8>,
+) -> io::Result<Option<File>> {
+    let began = Instant::now();
+    let mut reader_seen: Option<Instant> = None;
     loop {
         // Opening the file for writing is an event for those who watch it, so that is done only for a change.
         let found = fs::read(path)?;
         if change(&found) == found {
             return Ok(None);
         }
+        if began.elapsed() < writer_wait && FileLease::has_writer(&File::open(path)?) {
+            reader_seen = None;
+            thread::sleep(RETRY_PAUSE);
+            continue;
+        }
         let file = File::options().read(true).write(true).open(path)?;
         let lease = FileLease::try_acquire(&file);
-        if lease.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) && Instant::now() < deadline {
+        if lease.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+            && reader_seen.get_or_insert_with(Instant::now).elapsed() < reader_wait
+        {
             drop(lease);
             drop(file);
             thread::sleep(RETRY_PAUSE);
@@ -142,7 +158,7 @@ mod tests {
                 interrupt();
                 change(content)
             };
-            edit_until(path, Instant::now() + MAX_WAIT, interrupted).unwrap();
+            edit_within(path, MAX_WAIT, MAX_WAIT, interrupted).unwrap();
             writer.advance(steps.len());
             edit(path, change).unwrap();
             assert_eq!(fs::read_to_string(path).unwrap(), expected, "{steps:?} {counts:?}");
@@ -166,7 +182,20 @@ mod tests {
     fn a_program_that_keeps_the_file_open_only_delays_a_change() {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, "a").unwrap();
-        assert!(edit(file.path(), change).unwrap().is_some() && edit(file.path(), change).unwrap().is_none());
+        let edit = || edit_within(file.path(), RETRY_PAUSE, RETRY_PAUSE, change).unwrap();
+        assert!(edit().is_some() && edit().is_none());
         assert_eq!(fs::read_to_string(&file).unwrap(), "[A");
+    }
+
+    #[test]
+    #[ignore = "needs leases on files, which gVisor lacks"]
+    fn a_reader_is_not_taken_for_a_writer() {
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        let reader = File::open(&path).unwrap();
+        let has_writer = || FileLease::has_writer(&File::open(&path).unwrap());
+        assert!(!has_writer());
+        let writer = File::options().write(true).open(&path).unwrap();
+        assert!(has_writer());
+        drop((reader, writer));
     }
 }

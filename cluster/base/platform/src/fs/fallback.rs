@@ -27,6 +27,10 @@ pub enum FileLease {}
 
 #[cfg(not(linux))]
 impl FileLease {
+    pub fn has_writer(_: &std::fs::File) -> bool {
+        false
+    }
+
     pub fn try_acquire(_file: &fs::File) -> io::Result<Self> {
         Err(crate::system::unavailable("a lease on a file"))
     }

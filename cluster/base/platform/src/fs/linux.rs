@@ -56,10 +56,19 @@ pub struct FileLease<'f>(&'f File);
 impl<'f> FileLease<'f> {
     /// Fails with `WouldBlock` while the file is open elsewhere, and with another error if its file system has no leases.
     pub fn try_acquire(file: &'f File) -> io::Result<Self> {
+        Self::acquire(file, libc::F_WRLCK)
+    }
+
+    /// Whether a program has the file open for writing. The caller's own descriptor must be for reading only.
+    pub fn has_writer(file: &'f File) -> bool {
+        Self::acquire(file, libc::F_RDLCK).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+
+    fn acquire(file: &'f File, kind: libc::c_int) -> io::Result<Self> {
         const F_SETSIG: libc::c_int = 10;
         // The holder gets a signal for each program that waits. This one is ignored, while the default ends the process.
         control(file, F_SETSIG, libc::SIGURG)?;
-        control(file, libc::F_SETLEASE, libc::F_WRLCK).map(|()| Self(file))
+        control(file, libc::F_SETLEASE, kind).map(|()| Self(file))
     }
 }
 
