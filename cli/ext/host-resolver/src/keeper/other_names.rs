@@ -1,8 +1,12 @@
 //! Judges the relay by its results: it has to answer a real question as well as the host's own name servers do.
 //!
 //! The questions name nobody's domain. While the relay answers the first, that one query is all that a name server gets.
+//! A later server does not make up for an earlier one that the relay cannot reach, since that may have private names.
 
-use std::{net::SocketAddr, path::Path};
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::Path,
+};
 
 use futures_util::future::{join, join_all};
 use hickory_proto::{
@@ -58,7 +62,7 @@ pub async fn check_other_names(installed: HostResolver) -> Option<OtherNames> {
 pub(super) async fn compare(relay: SocketAddr, list: &ServerList) -> OtherNames {
     // The relay may wait for each server in turn, as a client would.
     let ask_relay = async |question| outcome(probe::reply_of(relay, question, list.timeout * MAX_SERVERS as u32).await);
-    if ask_relay(root_question()).await == Outcome::Answer {
+    if ask_relay(root_question()).await == Outcome::Answer && probe::skipped_by(relay).await.is_empty() {
         return OtherNames::Relayed;
     }
     let ask_both = async |question: Query| {
@@ -70,7 +74,8 @@ pub(super) async fn compare(relay: SocketAddr, list: &ServerList) -> OtherNames 
     };
     // A server without an uplink knows nothing of the root, and most answer this name by themselves (RFC 6761 6.3).
     let localhost = Query::query(Name::from_ascii("localhost.").unwrap_or_default(), RecordType::A);
-    judge(&join_all([root_question(), localhost].map(ask_both)).await)
+    let comparisons = join_all([root_question(), localhost].map(ask_both)).await;
+    judge(&comparisons, &probe::skipped_by(relay).await)
 }
 
 fn outcome(reply: Option<Vec<u8>>) -> Outcome {
@@ -81,8 +86,12 @@ fn outcome(reply: Option<Vec<u8>>) -> Outcome {
     }
 }
 
-fn judge(comparisons: &[Comparison]) -> OtherNames {
-    let better = comparisons.iter().find_map(|it| it.of_servers.iter().find(|(_, outcome)| *outcome > it.of_relay));
+fn judge(comparisons: &[Comparison], skipped: &[IpAddr]) -> OtherNames {
+    let better = comparisons.iter().find_map(|comparison| {
+        let relayed =
+            |server: &SocketAddr| if skipped.contains(&server.ip()) { Outcome::Nothing } else { comparison.of_relay };
+        comparison.of_servers.iter().find(|(server, outcome)| *outcome > relayed(server))
+    });
     match better {
         Some((server, _)) => OtherNames::RelayFails(*server),
         None if comparisons.iter().all(|it| it.of_relay == Outcome::Nothing) => OtherNames::Unanswered,
@@ -114,6 +123,17 @@ mod tests {
                 socket.send_to(&reply.to_vec().unwrap(), client).await.unwrap();
             }
         });
+    }
+
+    #[test]
+    fn a_later_server_does_not_make_up_for_one_that_only_the_relay_misses() {
+        let [first, second] = [1, 2].map(|host| SocketAddr::from(([192, 0, 2, host], DNS_PORT)));
+        for (of_first, expected) in
+            [(Outcome::Answer, OtherNames::RelayFails(first)), (Outcome::Nothing, OtherNames::Relayed)]
+        {
+            let of_servers = vec![(first, of_first), (second, Outcome::Answer)];
+            assert_eq!(judge(&[Comparison { of_relay: Outcome::Answer, of_servers }], &[first.ip()]), expected);
+        }
     }
 
     #[tokio::test]

@@ -1,8 +1,16 @@
 //! Finds out whether a name server responds, on this host or in another network namespace.
 
-use std::{fs::File, io, net::SocketAddr, time::Duration};
+use std::{
+    fs::File,
+    io,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
-use hickory_proto::op::{Message, Query};
+use hickory_proto::{
+    op::{Message, Query},
+    rr::RData,
+};
 use tokio::{net::UdpSocket, time::timeout};
 use usher_net::dns::{
     DnsQuerier, QueryTransport, ResendPauses,
@@ -55,8 +63,17 @@ pub(super) async fn reply_of(server: SocketAddr, question: Query, limit: Duratio
 }
 
 pub(super) async fn forwards_to_relay(server: SocketAddr) -> bool {
+    answers_to_own_question(server).await.contains(&own_answer())
+}
+
+/// The name servers that do not respond to the relay, and stand before one that does.
+pub(super) async fn skipped_by(relay: SocketAddr) -> Vec<IpAddr> {
+    answers_to_own_question(relay).await.iter().filter_map(RData::ip_addr).collect()
+}
+
+async fn answers_to_own_question(server: SocketAddr) -> Vec<RData> {
     let reply = reply_of(server, own_question(), TIMEOUT).await.and_then(|reply| Message::from_vec(&reply).ok());
-    reply.is_some_and(|reply| reply.answers.iter().any(|record| record.data == own_answer()))
+    reply.into_iter().flat_map(|reply| reply.answers).map(|record| record.data).collect()
 }
 
 /// Whether the server's address is one of that namespace. A socket for such an address has it as its source, too.

@@ -15,6 +15,7 @@ use super::{
     query::{RESEND, RelayQuery},
     server_list::ServerList,
 };
+use crate::detection::MAX_SERVERS;
 
 /// Other replies are the client's to judge, as they are without the relay.
 const LEAST_FINAL: ReplyKind = ReplyKind::Objection;
@@ -55,6 +56,14 @@ impl HostServers {
         let servers: Vec<&HostServer> = selected.iter().map(Arc::as_ref).collect();
         let result = search.run(&servers, |server| server.ask(query, transport, list.timeout)).await;
         result.map_or_else(|failure| failure.reply, Some)
+    }
+
+    /// The servers before the first that has responded lately. The time outlasts a query that waits for all of them.
+    pub(super) fn skipped(&self, list: &ServerList) -> Vec<SocketAddr> {
+        let time = list.timeout * (MAX_SERVERS as u32 + 1);
+        let selected = self.select(&list.servers);
+        let skipped = selected.iter().take_while(|it| !it.server.has_responded_within(time));
+        skipped.map(|it| it.server.address).collect()
     }
 
     fn select(&self, addresses: &[SocketAddr]) -> Vec<Arc<HostServer>> {

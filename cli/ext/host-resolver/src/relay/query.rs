@@ -1,5 +1,6 @@
 //! A query as the relay passes it on, and the responses that the relay makes itself. Pure.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use hickory_proto::{
@@ -70,9 +71,10 @@ impl RelayQuery {
         self.response(ResponseCode::ServFail, Vec::new())
     }
 
-    /// The response to [`own_question`].
-    pub(super) fn own_response(&self) -> Option<Vec<u8>> {
-        self.response(ResponseCode::NoError, vec![Record::from_rdata(self.qname().clone(), 0, own_answer())])
+    /// The response to [`own_question`], with an address record for each of the `skipped` name servers.
+    pub(super) fn own_response(&self, skipped: &[SocketAddr]) -> Option<Vec<u8>> {
+        let data = [own_answer()].into_iter().chain(skipped.iter().map(|server| server.ip().into()));
+        self.response(ResponseCode::NoError, data.map(|it| Record::from_rdata(self.qname().clone(), 0, it)).collect())
     }
 
     fn response(&self, code: ResponseCode, answers: Vec<Record>) -> Option<Vec<u8>> {

@@ -299,6 +299,18 @@ async fn a_held_query_delays_no_other_on_its_connection() {
 }
 
 #[tokio::test]
+async fn the_relay_names_the_servers_that_it_skips() {
+    let relay = TestRelay::start(MAX_QUERIES).await;
+    relay.start_server(FIRST, NoError).await;
+    relay.set_servers(&[STOPPED, FIRST, DENYING], 30);
+    assert_eq!(relay.code_of("example.").await, NoError);
+    let query = usher_net::dns::upstream::recursive_query(own_question()).to_vec().unwrap();
+    let response = in_time(DnsQuerier::new(relay.address(RELAY)).ask_only(QueryTransport::Udp, &query)).await.unwrap();
+    let answers = Message::from_vec(&response).unwrap().answers;
+    assert_eq!(Vec::from_iter(answers.iter().filter_map(|it| it.data.ip_addr())), [relay.address(STOPPED).ip()]);
+}
+
+#[tokio::test]
 async fn the_agent_does_not_take_a_container_for_its_own_host() {
     let relay = TestRelay::start(MAX_QUERIES).await;
     let agent = relay.start_server(AGENT, YXDomain).await;
