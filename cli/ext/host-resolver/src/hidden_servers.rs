@@ -75,6 +75,11 @@ pub(crate) fn restore(content: &[u8], former: &[ScopedIp]) -> Vec<u8> {
     with_lines(reveal(content), &if has_only_relay { listing(former) } else { String::new() })
 }
 
+/// The same for a copy of the file. One without the relay's marks is not a copy of ours.
+pub(crate) fn restore_copy(content: &[u8], former: &[ScopedIp]) -> Vec<u8> {
+    if reveal(content) == content { content.to_vec() } else { restore(content, former) }
+}
+
 fn with_lines(mut content: Vec<u8>, lines: &str) -> Vec<u8> {
     if !lines.is_empty() && content.last().is_some_and(|last| *last != b'\n') {
         content.push(b'\n');

@@ -228,11 +228,12 @@ fn the_relay_and_its_record_stay_while_the_name_servers_cannot_be_restored() {
 #[test]
 fn a_file_and_its_copies_that_have_only_the_relay_get_the_saved_servers() {
     let root = root_with_relay();
-    let paths = [facts::RESOLV_CONF, facts::RESOLVCONF_RECORD].map(|path| root.location.resolve(Path::new(path)));
+    let paths = [facts::RESOLV_CONF, facts::RESOLVCONF_RECORD, "/etc/resolv.conf.bak"]
+        .map(|path| root.location.resolve(Path::new(path)));
     files::write(&root.location.resolve(Path::new(facts::SAVED_SERVERS)), b"nameserver 192.0.2.7\n").unwrap();
     paths.iter().for_each(|path| files::write(path, b"nameserver 169.254.86.53\n").unwrap());
     root.undo(&mut FakeRunner::default());
-    assert_eq!(paths.map(|path| fs::read_to_string(path).unwrap()), ["nameserver 192.0.2.7\n"; 2]);
+    assert_eq!(paths.map(|path| fs::read_to_string(path).unwrap()), ["nameserver 192.0.2.7\n"; 3]);
 }
 
 #[test]

@@ -49,12 +49,12 @@ use self::{
     firewall::{FirewallChanges, open_firewall},
     namespaces::{NamespaceWatch, ScanResult},
     resolv_file::ResolvFile,
-    state::KeeperState,
+    state::{KeeperState, RelayRole},
 };
 use crate::{
     detection::{FORWARDER, SHARED_ADDRESS},
     executor::write_file,
-    facts::{KEEPER_NOTICE, RESOLV_CONF},
+    facts::{KEEPER_NOTICE, RESOLV_CONF, RESOLVCONF_RECORD},
     hidden_servers::is_taken_over,
     local_host::output_of,
     plan::add_shared_address,
@@ -102,8 +102,8 @@ pub async fn keep_relay_alone(path: &Path, stop: impl Future<Output = ()>) -> io
         never = watch_namespaces(&state, path) => match never {},
         () = stop => {}
     }
-    file.update(false, Instant::now());
-    Ok(())
+    file.update(RelayRole::Unreliable, Instant::now());
+    file.restore_copy(Path::new(RESOLVCONF_RECORD))
 }
 
 async fn keep_file(file: &mut ResolvFile, mut state: watch::Receiver<KeeperState>) -> io::Result<Infallible> {
@@ -112,10 +112,10 @@ async fn keep_file(file: &mut ResolvFile, mut state: watch::Receiver<KeeperState
     loop {
         // A link may lead elsewhere at any time, or to a directory that does not exist yet.
         file.directories().iter().for_each(|directory| drop(changes.add(directory)));
-        let may_hide = state.borrow_and_update().may_hide();
+        let role = state.borrow_and_update().relay_role();
         let now = Instant::now();
-        let due = may_hide.and_then(|may_hide| file.update(may_hide, now)).unwrap_or(now + CHECK_INTERVAL);
-        if may_hide.is_some() && !std::mem::replace(&mut is_ready, true) {
+        let due = role.and_then(|role| file.update(role, now)).unwrap_or(now + CHECK_INTERVAL);
+        if role.is_some() && !std::mem::replace(&mut is_ready, true) {
             service::notify(OwnState::Ready)?;
         }
         tokio::select! {

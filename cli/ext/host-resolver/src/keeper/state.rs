@@ -15,6 +15,16 @@ pub(super) struct KeeperState {
     pub(super) has_obstacle: Option<bool>,
 }
 
+/// The place of the relay in `resolv.conf`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RelayRole {
+    Alone,
+    /// It works, and stands before the other name servers.
+    First,
+    /// It may not work, so the file is as its writer has meant it.
+    Unreliable,
+}
+
 /// Holds after one success, and ends after several failures in a row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Verdict {
@@ -72,7 +82,16 @@ impl KeeperState {
     }
 
     /// `None` while it is not known.
-    pub(super) fn may_hide(self) -> Option<bool> {
+    pub(super) fn relay_role(self) -> Option<RelayRole> {
+        let works = self.responds.holds == Some(true) && self.relays_other_names.holds != Some(false);
+        Some(match self.may_hide()? {
+            true => RelayRole::Alone,
+            false if works => RelayRole::First,
+            false => RelayRole::Unreliable,
+        })
+    }
+
+    fn may_hide(self) -> Option<bool> {
         let conditions = [self.responds.holds, self.relays_other_names.holds, self.has_obstacle.map(|it| !it)];
         if conditions.contains(&Some(false)) {
             return Some(false);
@@ -123,6 +142,14 @@ mod tests {
     #[test]
     fn the_servers_return_while_they_do_better_than_the_relay() {
         assert_eq!(verdicts("s+rfrfuffuar"), "..HHHHHHVVVH");
+    }
+
+    #[test]
+    fn the_relay_is_first_after_an_obstacle_only_while_it_responds() {
+        let mut state = KeeperState::new(Some(true));
+        assert_eq!(state.relay_role(), Some(RelayRole::Unreliable));
+        state.record_probe(true);
+        assert_eq!(state.relay_role(), Some(RelayRole::First));
     }
 
     #[test]
