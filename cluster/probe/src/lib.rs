@@ -23,6 +23,8 @@ mod os_service;
 pub mod output_tail;
 mod script;
 mod service_target;
+#[cfg(feature = "simulation")]
+pub mod simulation;
 mod tcp;
 mod udp;
 
@@ -134,6 +136,8 @@ impl Probe {
     pub fn new(spec: &CheckSpec, options: &ProbeOptions) -> Result<Option<Self>, ProbeError> {
         let Some(kind) = spec.kind() else { return Ok(None) };
         let runner: Box<dyn ProbeRunner> = match kind {
+            #[cfg(feature = "simulation")]
+            CheckKind::Http if let Some(probe) = simulation::SimulatedProbe::of(spec) => Box::new(probe),
             CheckKind::Http => Box::new(HttpProbe::parse(spec, options)?),
             CheckKind::Tcp => Box::new(TcpProbe::parse(spec, options)?),
             CheckKind::Udp => Box::new(UdpProbe::parse(spec)?),

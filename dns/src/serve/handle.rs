@@ -29,6 +29,15 @@ pub struct DnsHandle {
     pub(super) state: Arc<DnsServerState>,
 }
 
+#[cfg(feature = "simulation")]
+impl DnsHandle {
+    /// Answers a client of a simulation. All its hosts share one thread, so the thread's responder is not used.
+    pub async fn answer_stream_query(&self, packet: &[u8]) -> Vec<u8> {
+        let client = local_client(DnsTransport::Tcp);
+        LookupRounds::internal(ClientQuery { state: &self.state, packet, client: &client }).reply(None).await
+    }
+}
+
 impl DnsInspector for DnsHandle {
     fn explain<'a>(
         &'a self,

@@ -27,6 +27,7 @@ use super::{
     closed_cluster::AgentCertificates,
     driver::{CLOSING, LinkState, MAX_DELAY, SimulationDriver, TICK, host_pairs},
     faults::{self, Fault, Host, PlannedFault},
+    fleet,
     hosts::{self, HostOptions},
     invariants::{self, false_death::FalseDeath, log_matching, watchers::WatcherLag},
     key_holder,
@@ -117,6 +118,12 @@ impl ClusterSimulation {
                         });
                     }
                 }
+                Software::Fleet => {
+                    let options = options.clone();
+                    sim.host(address(host), move || {
+                        fleet::host::run(shared.clone(), host, options[host].borrow().clone())
+                    });
+                }
                 Software::Gossip => {
                     sim.host(address(host), move || hosts::run_gossip(shared.clone(), host));
                 }
@@ -128,7 +135,7 @@ impl ClusterSimulation {
             let shared = shared.clone();
             sim.host(address(hosts), move || operators::run_stranger(shared.clone(), options.clone()));
         }
-        if setup.is_closed {
+        if setup.is_closed && setup.software != Software::Fleet {
             let (own, shared) = (address(hosts), shared.clone());
             sim.host(own, move || key_holder::run(shared.clone(), own, hosts));
         }

@@ -19,6 +19,8 @@
 //! - `outages`: a run in which hosts lose their servers, and have to go on answering.
 //! - `routine`: a run with restarts, crash loops, reboots, shutdowns, new addresses and restores, also during an outage.
 //!   `routine_plan`: its faults. `application`: what really runs on its hosts.
+//! - `fleet`: a run with programs, checks and outages of all kinds, in which every answer of DNS and HTTP is judged.
+//!   `http_api`: the API of an agent.
 //! - `splits`: a run with copies of servers, lost addresses, a second cluster, slow disks and long cuts.
 //! - `grey`: a run with a server or link that responds and does not work.
 //! - `secrets`: a run with tickets, rotations, revocations and restores.
@@ -44,8 +46,10 @@ mod drills;
 mod driver;
 mod entropy;
 mod faults;
+mod fleet;
 mod grey;
 mod hosts;
+mod http_api;
 mod invariants;
 mod key_holder;
 mod layout;
@@ -84,6 +88,8 @@ fn storm_time(usual: Duration) -> Duration {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Software {
     Agents,
+    /// Agents with DNS and HTTP, and the programs of `fleet`.
+    Fleet,
     /// Gossip only, with more hosts.
     Gossip,
 }
@@ -135,6 +141,11 @@ impl ClusterSetup {
             is_closed: seed % 4 == 3,
             ..Self::of(seed)
         }
+    }
+
+    /// The same for a fleet. Every second one has access control.
+    fn for_fleet(seed: u64) -> Self {
+        Self { software: Software::Fleet, is_closed: seed % 2 == 1, ..Self::for_outages(seed) }
     }
 
     /// A setup in which the bug can show.

@@ -26,7 +26,7 @@ use super::{
     faults::{Host, PlannedFault},
     invariants::{
         availability::{AvailabilityCheck, OutageVictims},
-        truth::TruthCheck,
+        truth::routine::TruthCheck,
     },
     observer,
     routine_plan::{BEFORE_RESTORE, OperationPlan, RoutineOperation, RoutineOutage},

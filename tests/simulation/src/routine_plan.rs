@@ -8,7 +8,7 @@ use super::{
     Bug, ClusterSetup,
     application::TTL,
     faults::{Fault, Host, PlannedFault, RestartFlags},
-    invariants::{availability::OutageVictims, truth::MistakeBounds},
+    invariants::{availability::OutageVictims, truth::routine::MistakeBounds},
 };
 
 /// Time in which an agent announces its stop and ends.

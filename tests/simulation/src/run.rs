@@ -14,7 +14,7 @@ use clap::{Parser, ValueEnum};
 use crate::{
     Bug, ClusterSetup,
     cluster::{self, SimulationReport},
-    datacenters, entropy, grey, log, outages, routine, secrets, splits, time,
+    datacenters, entropy, fleet, grey, log, outages, routine, secrets, splits, time,
 };
 
 /// Lines of the trace in the report of a violation.
@@ -34,6 +34,8 @@ pub enum Scenario {
     Outages,
     /// One cluster whose hosts are restarted, replaced and moved.
     Routine,
+    /// One cluster with programs under random events, whose answers are compared with the truth.
+    Fleet,
     /// Two clusters with copies of servers, lost addresses, slow disks and long cuts.
     Splits,
     /// One cluster with a server or link that responds and does not work.
@@ -55,7 +57,7 @@ pub struct SimulationRun {
     /// Uses only the faults that bring out this bug of tests/simulation/bugs.
     #[arg(long, value_parser = |name: &str| Bug::named(name).ok_or("no bug has this name"))]
     pub bug: Option<Bug>,
-    /// Has fewer faults, in the scenarios outages, datacenters and secrets.
+    /// Has fewer faults, in the scenarios outages, fleet, datacenters and secrets.
     #[arg(long)]
     pub short: bool,
     /// Prints the log with this filter, such as agent=info or simulation=debug,info.
@@ -98,6 +100,7 @@ impl SimulationRun {
                 Scenario::Cluster => self.judge(cluster::run(&self.cluster_setup())),
                 Scenario::Outages => self.judge(outages::run(&ClusterSetup::for_outages(seed), self.short)),
                 Scenario::Routine => self.judge(routine::run(&ClusterSetup::for_outages(seed))),
+                Scenario::Fleet => self.judge(fleet::run(&ClusterSetup::for_fleet(seed), self.short)),
                 Scenario::Splits => self.judge(splits::run(seed)),
                 Scenario::Grey => self.judge(grey::run(seed)),
                 Scenario::Datacenters => datacenters::run(seed, self.short),

@@ -2,24 +2,21 @@
 
 use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
-use arc_swap::ArcSwap;
 use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    sync::mpsc,
     task::JoinHandle,
     time::timeout,
 };
-use tokio_util::sync::CancellationToken;
 use usher_cluster::agent::{Agent, ServerPort};
-use usher_http::{ApiState, RoutedApi, Router};
+use usher_http::RoutedApi;
 use usher_telemetry::{
     audit::{AuditGaps, AuditLog, AuditOptions, AuditSink},
-    logging::{self, LogHub, LogRotation},
+    logging::LogRotation,
 };
 
 use super::{board::board, hosts::first_token};
-use crate::{faults::Host, layout::directory};
+use crate::{faults::Host, http_api, layout::directory};
 
 /// The clients' keys are `written/HOST/PROCESS/NUMBER`.
 pub(super) const KEY_PREFIX: &str = "written/";
@@ -57,24 +54,9 @@ impl AuditedApi {
         audit_log.keep_gaps_in(&directory(host).join("audit-gaps")).unwrap();
         board(|board| board.audit_logs.entry(host).or_default().push(audit_log.clone()));
 
-        let log_options = logging::Options { level: tracing::Level::ERROR, json: false, file: None, syslog: None };
-        let log = LogHub::open(log_options).unwrap();
+        let log = http_api::quiet_log();
         log.set_audit_log(Some(audit_log));
-        let state = Arc::new(ApiState {
-            agent,
-            dns: None,
-            forwards: Box::new(Vec::new),
-            log,
-            options: ArcSwap::default(),
-            shared_replies: Default::default(),
-            request_limiter: Default::default(),
-            metrics: Default::default(),
-            control: mpsc::channel(1).0,
-            debug_config: Value::Null,
-            stopping: CancellationToken::new(),
-        });
-        let router = Router::new(usher_consul::routes(Arc::default()));
-        let state = Arc::new(RoutedApi { state, router, web_pages: None });
+        let state = http_api::routed(agent, log, usher_consul::routes(Arc::default()));
         let serving = tokio::spawn(usher_http::serve(Vec::new(), server_port, state.clone(), state.stopping.clone()));
         Self { host, process, writes: 0, state, gaps, serving }
     }

@@ -1,17 +1,17 @@
-//! Every answer is compared with what really runs, and each kind of wrong answer may last only for a bounded time. An
-//! answer that was corrected stays so.
+//! Compares the instance of each host with its application, during one routine operation.
 //!
 //! Neither an outage nor a hold-back is an excuse. The time stands still only while no packet passes between the two hosts.
 
-use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+use std::{net::IpAddr, time::Duration};
 
 use usher_cluster::agent::Agent;
 
-use super::availability::{InstanceAnswer, answer};
+use super::{Breach, MistakeCourses, Tolerance};
 use crate::{
     application::{Application, PRIMARY},
     board::SimulationBoard,
     faults::Host,
+    invariants::availability::{InstanceAnswer, answer},
     layout::{self, name, own_service},
 };
 
@@ -35,22 +35,15 @@ pub(crate) struct MistakeBounds {
     pub(crate) allows_relapse: bool,
 }
 
-/// An agent's answers since a mistake became possible.
-#[derive(Clone, Copy, Debug)]
-enum Course {
-    WrongSince(Duration),
-    Corrected,
-}
-
 pub(crate) struct TruthCheck {
     bounds: MistakeBounds,
     /// By the host that is asked, and the one that it is asked for.
-    courses: BTreeMap<(Host, Host, Mistake), Course>,
+    courses: MistakeCourses<(Host, Host, Mistake)>,
 }
 
 impl TruthCheck {
     pub(crate) fn new(bounds: MistakeBounds) -> Self {
-        Self { bounds, courses: BTreeMap::new() }
+        Self { bounds, courses: MistakeCourses::new() }
     }
 
     /// Asks all running agents for the instances of all hosts, which are at these `addresses`.
@@ -73,7 +66,7 @@ impl TruthCheck {
         violations
     }
 
-    fn record(&mut self, key: (Host, Host, Mistake), is_made: Option<bool>, now: Duration) -> Option<String> {
+    fn record(&mut self, key: (Host, Host, Mistake), is_made: Option<bool>, now: Duration) -> Option<Breach> {
         let MistakeBounds { dead, former_address, former_tag, denied, allows_relapse } = self.bounds;
         let (bound, may_relapse) = match key.2 {
             Mistake::DeadInstance => (dead, allows_relapse),
@@ -81,18 +74,11 @@ impl TruthCheck {
             Mistake::FormerTag => (former_tag, allows_relapse),
             Mistake::DeniedInstance => (denied, true),
         };
-        let before = self.courses.remove(&key);
-        let course = match (is_made?, before) {
-            (false, _) => Course::Corrected,
-            (true, Some(Course::WrongSince(since))) if now - since > bound => {
-                return Some(format!("lasts for {bound:?}"));
-            }
-            (true, Some(Course::WrongSince(since))) => Course::WrongSince(since),
-            (true, Some(Course::Corrected)) if !may_relapse => return Some("has come back".to_owned()),
-            (true, _) => Course::WrongSince(now),
+        let Some(is_made) = is_made else {
+            self.courses.forget(&key);
+            return None;
         };
-        self.courses.insert(key, course);
-        None
+        self.courses.record(key, is_made, Tolerance { bound: Some(bound), allows_relapse: may_relapse }, now)
     }
 }
 

@@ -1,0 +1,80 @@
+//! Faults of the product that the fleet finds, and that do not fail a run. Pure.
+//!
+//! Each is described as narrowly as possible, so that it hides no other. A test requires that some seed finds each, so a
+//! cure has to delete its entry.
+
+use std::time::Duration;
+
+use clap::ValueEnum;
+
+use super::{
+    program::{Program, ProgramPhase, Role},
+    world::{NOTICING, World},
+};
+use crate::invariants::truth::{
+    Breach,
+    fleet::{Finding, Mistake, QuestionKind},
+};
+
+/// Time after its start in which an agent has reached a leader or joined gossip.
+const JOINING: Duration = Duration::from_secs(4);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum KnownFault {
+    /// An instance that recovers or is promoted in an outage is returned only by its own agent.
+    RecoveryInOutageIsDenied,
+    /// An instance that starts as `passing`, or that runs again, ends the excuses of its service for the whole outage.
+    NewInstanceEndsExcuses,
+    /// In an outage, fail-open counts excused instances as healthy, and cannot tell failed ones from those that are gone.
+    OutageDefeatsFailOpen,
+    /// In an outage, a stable name keeps the address of an instance that has moved or gone.
+    StableNameKeepsFormerAddress,
+    /// When the servers return, agents drop what gossip has told them before the catalog has it.
+    EndOfOutageRevives,
+    /// An agent that starts in an outage has a copy that lacks changes from before it.
+    OldCopyRevives,
+    /// An agent that has just started answers before it has heard of any change.
+    StartAnswersFromOldData,
+    /// A service stays removed because another one of its own program has its port.
+    SharedPortLosesName,
+    /// An excused warning counts as passing.
+    ExcuseHidesWarning,
+}
+
+impl KnownFault {
+    pub(super) fn of(finding: &Finding, world: &World) -> Option<Self> {
+        let Finding { asked, question, program, mistake, breach, .. } = finding;
+        let is_omission = matches!(mistake, Mistake::Missing | Mistake::MissingLastResort | Mistake::Disagreement);
+        let started = world.agent_started(*asked)?;
+        if *breach == Breach::Relapses && world.now < started + JOINING {
+            return Some(Self::StartAnswersFromOldData);
+        }
+        let is_recovery =
+            world.felt_outage().is_some_and(|it| it.hits(*asked) && *asked != program.host && !program.is_reported);
+        if program.role == Role::Web && is_omission && !is_recovery {
+            return Some(Self::SharedPortLosesName);
+        }
+        let outage = world.felt_outage()?;
+        if program.is_degraded && question.kind == QuestionKind::Passing && program.phase != ProgramPhase::Stopped {
+            return Some(Self::ExcuseHidesWarning);
+        }
+        let is_hidden = !program.is_reported;
+        if *breach == Breach::Relapses && is_hidden && (outage.until..outage.until + NOTICING).contains(&world.now) {
+            return Some(Self::EndOfOutageRevives);
+        }
+        if !outage.hits(*asked) && !outage.hits(program.host) {
+            return None;
+        }
+        let is_new = |(_, other): (_, &Program)| !other.is_reported && other.phase != ProgramPhase::Crashed;
+        match (question.role, question.kind, mistake) {
+            _ if started > outage.from && !is_hidden && program.changed > Duration::ZERO => Some(Self::OldCopyRevives),
+            (_, QuestionKind::Instances, Mistake::Dead) => Some(Self::StableNameKeepsFormerAddress),
+            (_, _, Mistake::Missing) if is_hidden && *asked != program.host => Some(Self::RecoveryInOutageIsDenied),
+            (Role::Shop, ..) => Some(Self::OutageDefeatsFailOpen),
+            (Role::Api, ..) if is_omission && world.programs_of(Role::Api).any(is_new) => {
+                Some(Self::NewInstanceEndsExcuses)
+            }
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! What really runs in the fleet, and what each agent can know of it. Pure.
+
+use std::{collections::VecDeque, net::Ipv4Addr, ops::Range, time::Duration};
+
+use usher_model::ServiceDefinition;
+
+use super::program::{Program, ProgramId, ProgramPhase, Role};
+use crate::faults::Host;
+
+pub(super) const SERVERS: Range<Host> = 0..3;
+/// The hosts that have programs.
+pub(super) const CLIENTS: Range<Host> = 3..8;
+/// Time in which agents notice that an outage has begun or ended, and act on that.
+pub(crate) const NOTICING: Duration = Duration::from_secs(15);
+/// Time in which an agent that has started or has been disturbed reports on its host, and the others know of that.
+const RESUMING: Duration = Duration::from_secs(8);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OutageKind {
+    /// That many servers are down. There is no quorum.
+    DeadServers(usize),
+    /// All hosts lose power, and the client hosts boot before the servers.
+    PowerCut,
+    /// Client hosts and servers are cut off from each other.
+    Cut,
+    /// No client host reaches the servers' RPC port.
+    ClosedPort,
+    /// This host does not.
+    ClosedPortAt(Host),
+    /// This host reaches nobody.
+    Isolation(Host),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Outage {
+    pub(crate) kind: OutageKind,
+    pub(crate) from: Duration,
+    pub(crate) until: Duration,
+}
+
+/// The changes of a program that an agent can learn of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Knowledge {
+    Nothing,
+    /// Only that it has failed, changed or gone.
+    Losses,
+    All,
+}
+
+/// A request of a program to its agent. It is repeated until the agent has accepted it.
+#[derive(Clone, Debug)]
+pub(super) enum AgentCall {
+    Register(Box<ServiceDefinition>),
+    Deregister(String),
+    Drain(String, bool),
+    Maintenance(String, bool),
+    /// Many changes of a TTL check within a second.
+    Flap(String),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct HostState {
+    pub(super) is_powerless: bool,
+    /// The start of its agent, if that runs.
+    pub(super) agent_started: Option<Duration>,
+    /// The end of the last time in which its agent was paused, or could not run checks.
+    pub(super) disturbed_until: Duration,
+    /// The calls that have not returned.
+    pub(super) calls: VecDeque<AgentCall>,
+    /// Whether the agent has not even got some of them.
+    pub(super) has_waiting_calls: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct World {
+    pub(crate) now: Duration,
+    pub(crate) programs: Vec<Program>,
+    pub(super) hosts: [HostState; CLIENTS.end],
+    /// The last outage that has begun.
+    pub(crate) outage: Option<Outage>,
+}
+
+impl Outage {
+    /// Whether the host's agent lacks a working leader in it.
+    pub(crate) fn hits(&self, host: Host) -> bool {
+        match self.kind {
+            OutageKind::DeadServers(_) | OutageKind::PowerCut => true,
+            OutageKind::Cut | OutageKind::ClosedPort => CLIENTS.contains(&host),
+            OutageKind::ClosedPortAt(victim) | OutageKind::Isolation(victim) => host == victim,
+        }
+    }
+
+    /// The time that agents need after its beginning and after its end.
+    fn noticing(&self) -> Duration {
+        match self.kind {
+            OutageKind::DeadServers(_) | OutageKind::PowerCut => NOTICING,
+            // Silence takes longer to find than a refusal, and members that have failed are seldom tried again.
+            _ => 2 * NOTICING,
+        }
+    }
+}
+
+impl World {
+    /// The outage that lasts, or whose end the agents may not have noticed.
+    pub(crate) fn felt_outage(&self) -> Option<Outage> {
+        self.outage.filter(|outage| self.now < outage.until + outage.noticing())
+    }
+
+    pub(crate) fn is_in_outage(&self, host: Host) -> bool {
+        self.felt_outage().is_some_and(|outage| outage.hits(host))
+    }
+
+    pub(crate) fn has_power(&self, host: Host) -> bool {
+        !self.hosts[host].is_powerless
+    }
+
+    pub(crate) fn agent_started(&self, host: Host) -> Option<Duration> {
+        self.hosts[host].agent_started
+    }
+
+    /// Whether the host's agent has been working for some time.
+    pub(crate) fn is_steady(&self, host: Host) -> bool {
+        let HostState { agent_started, disturbed_until, .. } = self.hosts[host];
+        agent_started.is_some_and(|started| self.now >= started.max(disturbed_until) + RESUMING)
+    }
+
+    /// Whether one of the two hosts reaches nobody, and the other may take it for dead.
+    pub(crate) fn is_isolated_from(&self, one: Host, other: Host) -> bool {
+        let kind = self.felt_outage().map(|outage| outage.kind);
+        one != other && [one, other].into_iter().any(|host| kind == Some(OutageKind::Isolation(host)))
+    }
+
+    /// What the agent of the `asked` host can have learnt of a program by now.
+    pub(crate) fn knowledge(&self, asked: Host, program: &Program) -> Knowledge {
+        let host = program.host;
+        if !self.is_steady(asked) || self.has_power(host) && !self.is_steady(host) {
+            return Knowledge::Nothing;
+        }
+        let Some(outage) = self.felt_outage() else { return Knowledge::All };
+        if !outage.hits(asked) && !outage.hits(host) {
+            return Knowledge::All;
+        }
+        let is_noticed = (outage.from + outage.noticing()..outage.until).contains(&self.now);
+        if !is_noticed || self.is_isolated_from(asked, host) {
+            return Knowledge::Nothing;
+        }
+        match (outage.hits(asked), outage.hits(host)) {
+            _ if asked == host => Knowledge::All,
+            // Only servers admit an address.
+            (true, true) if !program.is_admitted => Knowledge::Losses,
+            (true, true) => Knowledge::All,
+            (false, _) if outage.kind != OutageKind::Cut => Knowledge::Losses,
+            // Hosts that have a leader gossip no changes.
+            _ => Knowledge::Nothing,
+        }
+    }
+
+    /// All programs of a kind that have ever run.
+    pub(crate) fn programs_of(&self, role: Role) -> impl Iterator<Item = (ProgramId, &Program)> + Clone {
+        self.programs.iter().enumerate().filter(move |(_, program)| program.role == role)
+    }
+
+    /// The last program that has got this address.
+    pub(crate) fn holder_of(&self, address: Ipv4Addr) -> &Program {
+        self.programs.iter().rfind(|program| program.address == address).unwrap()
+    }
+
+    /// Follows which changes have reached the catalog. A host whose agent is away may have been marked as failed.
+    pub(super) fn follow_reports(&mut self) {
+        for id in 0..self.programs.len() {
+            let Program { host, changed, is_reported, .. } = self.programs[id];
+            let has_settled = self.now >= changed + RESUMING;
+            let is_reported = has_settled && if self.is_in_outage(host) { is_reported } else { self.is_steady(host) };
+            self.programs[id].is_reported = is_reported;
+            self.programs[id].is_admitted |= is_reported;
+        }
+    }
+
+    pub(super) fn set_phase(&mut self, id: ProgramId, phase: ProgramPhase) {
+        let program = &mut self.programs[id];
+        (program.phase, program.changed) = (phase, self.now);
+    }
+
+    pub(super) fn set_power(&mut self, host: Host, has_power: bool) {
+        if self.has_power(host) == has_power {
+            return;
+        }
+        self.hosts[host].is_powerless = !has_power;
+        for program in self.programs.iter_mut().filter(|program| program.host == host && program.is_listening()) {
+            program.changed = self.now;
+        }
+    }
+
+    /// Has a program make a call for each of these services.
+    pub(super) fn call(&mut self, id: ProgramId, services: &[&str], call: impl Fn(&Program, &str) -> AgentCall) {
+        let program = &self.programs[id];
+        self.hosts[program.host].calls.extend(services.iter().map(|service| call(program, service)));
+    }
+
+    pub(super) fn register(&mut self, id: ProgramId, services: &[&str]) {
+        self.call(id, services, |program, service| AgentCall::Register(Box::new(program.definition(service))));
+    }
+}

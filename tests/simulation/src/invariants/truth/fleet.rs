@@ -1,0 +1,335 @@
+//! The invariants of the fleet, in a user's terms. Pure.
+//!
+//! 1. An agent returns no dead, demoted or foreign instance for longer than [`BOUND`].
+//! 2. It does not omit a working instance for longer than that.
+//! 3. A corrected answer does not relapse.
+//! 4. Agents that know the same do not differ for longer than that.
+//!
+//! The time counts only while the agent can know the truth.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::Ipv4Addr,
+    time::Duration,
+};
+
+use super::{Breach, MistakeCourses, Tolerance};
+use crate::{
+    faults::Host,
+    fleet::{
+        program::{FAIL_OPEN_PERCENT, Program, ProgramId, ProgramPhase, Role},
+        world::{Knowledge, World},
+    },
+};
+
+/// Time in which a check or gossip finds a change, and all agents know of it.
+const BOUND: Duration = Duration::from_secs(15);
+/// Time after a change in which results from before it may still arrive.
+const SPREADING: Duration = Duration::from_secs(8);
+
+/// Time after which every agent has had a leader again.
+const LONGEST_OUTAGE: Duration = Duration::from_secs(120);
+
+pub(crate) const QUESTIONS: [Question; 12] = [
+    Question::new("web.service.consul", Role::Web, QuestionKind::Service),
+    Question::new("metrics.service.consul", Role::Web, QuestionKind::Service),
+    Question::new("api.service.consul", Role::Api, QuestionKind::Service),
+    Question::new("db.service.consul", Role::Db, QuestionKind::Service),
+    Question::new("primary.db.service.consul", Role::Db, QuestionKind::Primary),
+    Question::new("db.instance.consul", Role::Db, QuestionKind::Instances),
+    Question::new("pool.service.consul", Role::Db, QuestionKind::Service),
+    Question::new("pg.service.consul", Role::Pg, QuestionKind::Service),
+    Question::new("shop.service.consul", Role::Shop, QuestionKind::Service),
+    Question::new("job.service.consul", Role::Job, QuestionKind::Service),
+    Question::new("/v1/health/service/api?passing&stale", Role::Api, QuestionKind::Passing),
+    Question::new("/v1/health/service/pg?passing&stale", Role::Pg, QuestionKind::Passing),
+];
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Question {
+    /// A DNS name, or the path of an HTTP request.
+    pub(crate) name: &'static str,
+    pub(crate) role: Role,
+    pub(crate) kind: QuestionKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum QuestionKind {
+    /// The instances that clients should use.
+    Service,
+    /// Those of them with the tag of the primary.
+    Primary,
+    /// All instances, whatever their health.
+    Instances,
+    /// Those whose checks pass.
+    Passing,
+}
+
+/// The addresses in a response; `None` for a failure.
+pub(crate) type Answer = Option<BTreeSet<Ipv4Addr>>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Mistake {
+    /// The answer has an instance that does not run, is in maintenance or has deregistered.
+    Dead,
+    /// It has a database that is not the primary.
+    Demoted,
+    /// It has an address at which another service runs.
+    Foreign,
+    /// It has an instance that is sick, draining or degraded, although that should not be used.
+    Unfit,
+    /// It lacks an instance that works.
+    Missing,
+    /// It lacks a sick or draining instance, although there is no better one.
+    MissingLastResort,
+    /// It differs from that of another agent.
+    Disagreement,
+}
+
+/// A mistake that has exceeded its limits.
+#[derive(Debug)]
+pub(crate) struct Finding {
+    pub(crate) asked: Host,
+    pub(crate) question: Question,
+    pub(crate) program: Program,
+    pub(crate) mistake: Mistake,
+    pub(crate) breach: Breach,
+    pub(crate) answer: Answer,
+}
+
+type MistakeKey = (Host, &'static str, ProgramId, Mistake);
+
+pub(crate) struct FleetJudge {
+    courses: MistakeCourses<MistakeKey>,
+    /// The mistake that an agent can make about a program, and since when.
+    possible: BTreeMap<(Host, &'static str, ProgramId), (Mistake, Duration)>,
+    last_answers: BTreeMap<(&'static str, Host), Answer>,
+    answer_count: usize,
+}
+
+impl Question {
+    const fn new(name: &'static str, role: Role, kind: QuestionKind) -> Self {
+        Self { name, role, kind }
+    }
+}
+
+impl FleetJudge {
+    pub(crate) fn new() -> Self {
+        Self {
+            courses: MistakeCourses::new(),
+            possible: BTreeMap::new(),
+            last_answers: BTreeMap::new(),
+            answer_count: 0,
+        }
+    }
+
+    pub(crate) fn answer_count(&self) -> usize {
+        self.answer_count
+    }
+
+    /// Judges an answer of the agent of the `asked` host.
+    pub(crate) fn look(&mut self, world: &World, asked: Host, question: Question, answer: Answer) -> Vec<Finding> {
+        self.answer_count += 1;
+        let view = AgentView { world, asked, question };
+        let mut findings = Vec::new();
+        for (id, program) in world.programs_of(question.role) {
+            let mistake = view.possible_mistake(program).unwrap_or(Mistake::Disagreement);
+            let since = self.possible_since((asked, question.name, id), mistake, program, world.now);
+            let key = (asked, question.name, id, mistake);
+            let is_returned = has(&answer, program);
+            let is_made = match mistake {
+                Mistake::Missing | Mistake::MissingLastResort => !is_returned,
+                Mistake::Disagreement => self.returned_by_peers(view, program).any(|other| other != is_returned),
+                _ => is_returned,
+            };
+            let tolerance = view.tolerance(program, mistake);
+            // A failure corrects nothing. Nor does an answer that is right by chance, or older than the last change.
+            let is_informed = answer.is_some() && tolerance.bound.is_some() && world.now >= since + SPREADING;
+            if !is_made && !is_informed {
+                self.courses.interrupt(&key);
+                continue;
+            }
+            if let Some(breach) = self.courses.record(key, is_made, tolerance, world.now) {
+                findings.push(Finding {
+                    asked,
+                    question,
+                    program: program.clone(),
+                    mistake,
+                    breach,
+                    answer: answer.clone(),
+                });
+            }
+        }
+        self.last_answers.insert((question.name, asked), answer);
+        findings
+    }
+
+    /// The time since which the truth about a program is the same. A change ends the course of its former mistake.
+    fn possible_since(
+        &mut self,
+        key: (Host, &'static str, ProgramId),
+        mistake: Mistake,
+        program: &Program,
+        now: Duration,
+    ) -> Duration {
+        let (former, since) = *self.possible.entry(key).or_insert((mistake, now));
+        if former == mistake && since >= program.changed {
+            return since;
+        }
+        self.courses.forget(&(key.0, key.1, key.2, former));
+        self.possible.insert(key, (mistake, now));
+        now
+    }
+
+    /// Whether each of the other agents that know the same returns the program.
+    fn returned_by_peers(&self, view: AgentView<'_>, program: &Program) -> impl Iterator<Item = bool> {
+        let name = view.question.name;
+        let answers = self.last_answers.range((name, 0)..=(name, Host::MAX));
+        let peers = answers.filter(move |((_, host), _)| *host != view.asked && view.knows_the_same_as(*host));
+        peers.map(|(_, answer)| has(answer, program))
+    }
+}
+
+fn has(answer: &Answer, program: &Program) -> bool {
+    answer.as_ref().is_some_and(|addresses| addresses.contains(&program.address))
+}
+
+/// The world as it concerns one question to one agent.
+#[derive(Clone, Copy)]
+struct AgentView<'w> {
+    world: &'w World,
+    asked: Host,
+    question: Question,
+}
+
+impl AgentView<'_> {
+    /// The mistake that the answer can make about a program; `None` if it may have the program or lack it.
+    fn possible_mistake(&self, program: &Program) -> Option<Mistake> {
+        let world = self.world;
+        let holder = world.holder_of(program.address);
+        if holder.role != program.role {
+            // Nobody can tell the two apart before the stranger has registered.
+            return (holder.phase != ProgramPhase::Unannounced).then_some(Mistake::Foreign);
+        }
+        if program.phase == ProgramPhase::Stopped {
+            return Some(Mistake::Dead);
+        }
+        if world.is_isolated_from(self.asked, program.host) || program.phase == ProgramPhase::Unannounced {
+            return None;
+        }
+        match self.question.kind {
+            QuestionKind::Instances => return Some(Mistake::Missing),
+            QuestionKind::Primary if !program.is_primary => return Some(Mistake::Demoted),
+            QuestionKind::Passing if program.is_degraded => return Some(Mistake::Unfit),
+            _ => {}
+        }
+        match program.phase {
+            _ if !world.has_power(program.host) => self.unless_failing_open(Mistake::Dead),
+            ProgramPhase::InMaintenance => Some(Mistake::Dead),
+            ProgramPhase::Starting | ProgramPhase::Crashed => self.unless_failing_open(Mistake::Dead),
+            _ if program.fails_its_check() => self.mistake_about_failing(program),
+            ProgramPhase::Draining => self.mistake_about_draining(),
+            _ if program.role == Role::Api && world.is_in_outage(program.host) => self.mistake_about_excused(program),
+            _ => Some(Mistake::Missing),
+        }
+    }
+
+    fn mistake_about_failing(&self, program: &Program) -> Option<Mistake> {
+        if self.fails_open()? {
+            return Some(Mistake::MissingLastResort);
+        }
+        // The outage may be taken for the cause, as long as there is no better instance.
+        if self.world.is_in_outage(program.host) && !self.has_healthy_instance() {
+            return None;
+        }
+        Some(if program.role == Role::Pg { Mistake::Demoted } else { Mistake::Unfit })
+    }
+
+    fn mistake_about_draining(&self) -> Option<Mistake> {
+        let is_in_outage = self.world.felt_outage().is_some();
+        (self.has_healthy_instance() && !is_in_outage && !self.fails_open()?).then_some(Mistake::Unfit)
+    }
+
+    /// A program whose endpoint fails only because its agent has no leader.
+    fn mistake_about_excused(&self, program: &Program) -> Option<Mistake> {
+        let outage = self.world.felt_outage()?;
+        let may_be_preferred = |other: &Program| {
+            let is_draining = other.phase == ProgramPhase::Draining;
+            other.phase != ProgramPhase::Stopped && (is_draining || !outage.hits(other.host))
+        };
+        let has_better = self.programs().any(may_be_preferred);
+        // A check that has never passed has no excuse.
+        (!has_better && program.is_reported).then_some(Mistake::MissingLastResort)
+    }
+
+    fn unless_failing_open(&self, mistake: Mistake) -> Option<Mistake> {
+        (!self.fails_open()?).then_some(mistake)
+    }
+
+    /// Whether too few instances are healthy; `None` if the agent cannot tell.
+    fn fails_open(&self) -> Option<bool> {
+        if self.question.role != Role::Shop {
+            return Some(false);
+        }
+        let is_known = |program: &Program| self.is_known(program) && self.world.now >= program.changed + SPREADING;
+        if !self.programs().all(is_known) || self.programs().any(|program| program.phase == ProgramPhase::Draining) {
+            return None;
+        }
+        let is_counted =
+            |program: &&Program| !matches!(program.phase, ProgramPhase::Stopped | ProgramPhase::InMaintenance);
+        let total = self.programs().filter(is_counted).count();
+        let healthy = self.programs().filter(|program| self.is_healthy(program)).count();
+        Some(healthy * 100 < usize::from(FAIL_OPEN_PERCENT) * total)
+    }
+
+    /// Whether the agent can know of an instance that passes its check.
+    fn has_healthy_instance(&self) -> bool {
+        let has_settled = |program: &Program| self.world.now >= program.changed + SPREADING;
+        self.programs().any(|program| self.is_healthy(program) && self.is_known(program) && has_settled(program))
+    }
+
+    fn is_healthy(&self, program: &Program) -> bool {
+        let lacks_its_agent = program.role == Role::Api && self.world.is_in_outage(program.host);
+        let is_running = program.phase == ProgramPhase::Running && self.world.has_power(program.host);
+        is_running && !program.fails_its_check() && !lacks_its_agent
+    }
+
+    fn is_known(&self, program: &Program) -> bool {
+        let is_long_gone = program.phase == ProgramPhase::Stopped
+            && program.is_reported
+            && self.world.now >= program.changed + LONGEST_OUTAGE;
+        is_long_gone || self.world.knowledge(self.asked, program) == Knowledge::All
+    }
+
+    fn knows_the_same_as(&self, other: Host) -> bool {
+        let peer = Self { asked: other, ..*self };
+        let has_same_leader = self.world.is_in_outage(self.asked) == self.world.is_in_outage(other);
+        let is_known = |program: &Program| self.is_known(program) && peer.is_known(program);
+        let has_settled = |program: &Program| self.world.now >= program.changed + SPREADING;
+        has_same_leader && self.programs().all(|program| is_known(program) && has_settled(program))
+    }
+
+    fn tolerance(&self, program: &Program, mistake: Mistake) -> Tolerance {
+        let knowledge = self.world.knowledge(self.asked, program);
+        let (needed, allows_relapse) = match mistake {
+            // A killed agent takes its instances with it, and so does a check that flaps or a leader that lacks details.
+            Mistake::Missing | Mistake::MissingLastResort | Mistake::Disagreement => (Knowledge::All, true),
+            _ => (Knowledge::Losses, false),
+        };
+        Tolerance { bound: (knowledge >= needed).then_some(BOUND), allows_relapse }
+    }
+
+    fn programs(&self) -> impl Iterator<Item = &Program> {
+        self.world.programs_of(self.question.role).map(|(_, program)| program)
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { asked, question, program, mistake, breach, answer } = self;
+        let Program { address, phase, changed, .. } = program;
+        write!(f, "{mistake:?} in {} at host {asked} {breach}: ", question.name)?;
+        write!(f, "{address} is {phase:?} since {changed:?}, and the answer is {answer:?}")
+    }
+}
