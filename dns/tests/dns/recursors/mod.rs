@@ -186,6 +186,33 @@ async fn a_silent_recursor_is_not_waited_for_and_the_denials_of_the_next_are_bri
 }
 
 #[tokio::test]
+async fn a_recursor_that_pauses_for_less_than_its_timeout_keeps_its_place() {
+    let (first, second) = (ScriptedUpstream::new(good), ScriptedUpstream::new(denying));
+    let agent = RecursingAgent::start(policy(&[first.address, second.address])).await;
+    agent.ask("ftp.example.com A").await;
+    first.set_script(silent);
+    let pause = async {
+        // The last name that it has answered is a probe, which is sent the third time after about 2 s.
+        let probe_count = || first.received_names().iter().skip(1).filter(|name| *name == "ftp.example.com").count();
+        until("it is probed", || probe_count() >= 3).await;
+        first.reply_late(|received| good(received).unwrap());
+    };
+    assert_eq!(tokio::join!(agent.ask("www.example.com A"), pause).0, www(300));
+    agent.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn host_resolvers_are_used_after_a_reload() {
+    let resolver = ScriptedUpstream::new(good);
+    let policy = DnsPolicy { host_resolvers: vec![resolver.address], ..policy(&[]) };
+    let agent = RecursingAgent::start(policy.clone()).await;
+    agent.server.reconfigure(policy);
+    let reply = agent.ask("ext.service.consul A").await;
+    assert!(reply.contains("192.0.2.80"), "{reply}");
+    agent.server.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_recursor_that_is_slow_for_one_domain_keeps_its_place() {
     let (first, second) = (ScriptedUpstream::new(slow_for_a_domain), ScriptedUpstream::new(denying));
     let recursors = [first.address, second.address];

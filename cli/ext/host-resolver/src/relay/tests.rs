@@ -299,6 +299,23 @@ async fn a_held_query_delays_no_other_on_its_connection() {
 }
 
 #[tokio::test]
+async fn a_client_without_other_servers_waits_for_the_last_one() {
+    let relay = TestRelay::start(MAX_QUERIES).await;
+    let server = relay.start_server(FIRST, NoError).await;
+    relay.set_servers(&[FIRST], 30);
+    let router = relay.router(MAX_QUERIES);
+    let code_of = async |name, client| {
+        let response = in_time(router.respond(query(name).to_vec().unwrap(), client, QueryTransport::Udp)).await;
+        Message::from_vec(&response.unwrap()).unwrap().metadata.response_code
+    };
+    assert_eq!(code_of("example.", RelayClient::ThisHost).await, NoError);
+    server.is_silent.store(true, Ordering::Relaxed);
+    assert_eq!(code_of(LOST_NAME, RelayClient::ThisHost).await, ServFail);
+    server.is_silent.store(false, Ordering::Relaxed);
+    assert_eq!(code_of(SLOW_NAME, RelayClient::Container).await, NoError);
+}
+
+#[tokio::test]
 async fn the_relay_names_the_servers_that_it_skips() {
     let relay = TestRelay::start(MAX_QUERIES).await;
     relay.start_server(FIRST, NoError).await;
