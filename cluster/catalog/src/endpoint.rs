@@ -23,7 +23,7 @@ enum EndpointHost {
 impl Endpoint {
     /// `None` for a service without a port. One without an address is at that of its node.
     pub fn of(service: &Service, node_address: &str) -> Option<Self> {
-        let address = if service.address.is_empty() { node_address } else { &service.address };
+        let address = service.address_or(node_address);
         let host = match parse_address(address) {
             Some(ip) => EndpointHost::Ip(ip.to_canonical()),
             None => EndpointHost::Name(address.trim_end_matches('.').to_ascii_lowercase()),

@@ -85,7 +85,7 @@ fn change(
         at,
         node: instance.node.name.to_string(),
         id: instance.service.id.to_string(),
-        address: address_of(instance).to_owned(),
+        address: instance.registered_address().to_owned(),
         port: instance.service.port,
         before: before.to_owned(),
         after: now.to_owned(),
@@ -104,17 +104,13 @@ fn origin_of(before: &[Arc<Check>], instance: &ServiceInstance) -> ChangeOrigin 
     }
 }
 
-fn address_of(instance: &ServiceInstance) -> &str {
-    if instance.service.address.is_empty() { &instance.node.address } else { &instance.service.address }
-}
-
 /// Describes the changes of the fields that decide which records DNS has for an instance.
 fn record_changes(old: &ServiceInstance, new: &ServiceInstance) -> Vec<String> {
     fn changed<T: PartialEq + Display>(field: &str, old: T, new: T) -> Option<String> {
         (old != new).then(|| format!("{field} changed from {old} to {new}"))
     }
     let fields = [
-        changed("address", address_of(old), address_of(new)),
+        changed("address", old.registered_address(), new.registered_address()),
         changed("port", old.service.port, new.service.port),
         changed("priority", old.service.srv_priority(), new.service.srv_priority()),
         changed("weight", old.service.weights.passing, new.service.weights.passing),

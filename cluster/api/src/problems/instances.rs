@@ -79,7 +79,7 @@ fn instance_status(instance: &ServiceInstance, fault: Option<&InstanceFault>) ->
         service: service.name.to_string(),
         id: service.id.to_string(),
         node: node.name.to_string(),
-        address: if service.address.is_empty() { &node.address } else { &service.address }.clone(),
+        address: service.address_or(&node.address).to_owned(),
         port: service.port,
         tags: service.tags.clone(),
         health: health.to_owned(),

@@ -68,6 +68,11 @@ impl ServiceInstance {
         self.checks.iter().find(|check| check.id.is_spelled(SERF_HEALTH)).map(|check| &check.status)
     }
 
+    /// The address of its service, or else that of its node.
+    pub fn registered_address(&self) -> &str {
+        self.service.address_or(&self.node.address)
+    }
+
     /// The address that DNS prefers for a query of any family.
     pub fn dns_address(&self) -> &str {
         let of_service = |tag| self.service.tagged_addresses.get(tag).map(|tagged| &tagged.address);

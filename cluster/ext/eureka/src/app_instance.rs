@@ -24,7 +24,7 @@ impl<'a> AppInstance<'a> {
 
     pub(super) fn to_eureka(self) -> EurekaInstance {
         let ServiceInstance { node, service, .. } = self.instance;
-        let address = if service.address.is_empty() { &node.address } else { &service.address };
+        let address = service.address_or(&node.address);
         let mut shown = EurekaInstance::new(service, address);
         shown.id = format!("{}:{}", node.name, service.id);
         let is_secure = service.meta.get(SECURE_KEY).is_some_and(|value| value.eq_ignore_ascii_case("true"));

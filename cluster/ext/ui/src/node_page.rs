@@ -90,7 +90,7 @@ fn instances(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, entry: 
     let body = html! {
         @for (state, instance) in &rows {
             @let service = &instance.service;
-            @let address = if service.address.is_empty() { &entry.node.address } else { &service.address };
+            @let address = service.address_or(&entry.node.address);
             tr data-key=(service.id) {
                 td.state { (widgets::status(state)) }
                 th scope="row" { a href=(site.link(&["services", &service.name])) { (service.name) } }

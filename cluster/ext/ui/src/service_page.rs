@@ -180,11 +180,7 @@ fn instances(
 
 /// `ADDRESS:PORT`, as the page shows it.
 pub(super) fn endpoint_of(instance: &ServiceInstance) -> String {
-    widgets::endpoint_text(address_of(instance), instance.service.port)
-}
-
-fn address_of(instance: &ServiceInstance) -> &String {
-    if instance.service.address.is_empty() { &instance.node.address } else { &instance.service.address }
+    widgets::endpoint_text(instance.registered_address(), instance.service.port)
 }
 
 /// An instance in one line, which unfolds to its checks and settings.
@@ -206,7 +202,7 @@ fn instance_row(
                 summary {
                     (widgets::status(state)) " "
                     span { b { (node) } " " small { (widgets::instance_id(&service.id)) } } " "
-                    (widgets::endpoint(address_of(instance), service.port)) " "
+                    (widgets::endpoint(instance.registered_address(), service.port)) " "
                     span.reason {
                         @if finding.is_some_and(|it| it.flapping) { (widgets::status("flapping")) " " }
                         @if service.draining { (widgets::status("draining")) " " }

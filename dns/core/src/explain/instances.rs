@@ -282,17 +282,13 @@ fn describe_checks(instance: &ServiceInstance, status: &HealthStatus) -> String 
     matching.map(|check| describe(check)).collect::<Vec<_>>().join("; ")
 }
 
-fn service_address(instance: &ServiceInstance) -> &str {
-    if instance.service.address.is_empty() { &instance.node.address } else { &instance.service.address }
-}
-
 fn explain_instance(instance: &ServiceInstance, verdict: Result<String, String>) -> InstanceExplanation {
     let answerable = verdict.is_ok();
     let metadata_errors = describe_errors(&instance.service.meta).into_iter();
     InstanceExplanation {
         node: instance.node.name.to_string(),
         id: instance.service.id.to_string(),
-        address: service_address(instance).to_owned(),
+        address: instance.registered_address().to_owned(),
         port: instance.service.port,
         status: instance.status.as_str().to_owned(),
         answerable,

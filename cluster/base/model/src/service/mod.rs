@@ -114,6 +114,11 @@ impl ServiceDefinition {
 }
 
 impl Service {
+    /// Its address, or else that of its node.
+    pub fn address_or<'a>(&'a self, node_address: &'a str) -> &'a str {
+        if self.address.is_empty() { node_address } else { &self.address }
+    }
+
     /// Reads an instance as Consul or the API has it, without its indexes. Go writes unset weights as zeros.
     pub fn from_api(mut value: impl FnMut(&'static str) -> Value) -> Self {
         let mut definition = ServiceDefinition::from_fields(|field| value(field.api_name));
