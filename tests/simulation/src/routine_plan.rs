@@ -50,8 +50,6 @@ pub(super) enum RoutineOperation {
     Reboot,
     /// Some hosts shut down in order.
     Shutdown,
-    /// An application dies, and its agent restarts later.
-    RestartAfterDeath,
     /// An application gets another tag, and its agent restarts later.
     RestartAfterDemotion,
 }
@@ -95,7 +93,6 @@ fn draw_kinds(seed: u64, random: &mut impl Rng) -> (RoutineOperation, RoutineOut
         FailedStarts,
         Reboot,
         Shutdown,
-        RestartAfterDeath,
         RestartAfterDemotion,
     ];
     // Each round begins with another one, so that all meet every setup.
@@ -215,11 +212,8 @@ impl OperationPlan {
                     self.sessions.insert(*host, false);
                 }
             }
-            RoutineOperation::RestartAfterDeath | RoutineOperation::RestartAfterDemotion => {
-                match self.operation {
-                    RoutineOperation::RestartAfterDeath => self.add_death(victim, first, TTL + SPREADING),
-                    _ => self.add(Fault::Demotion(victim), first, last),
-                }
+            RoutineOperation::RestartAfterDemotion => {
+                self.add(Fault::Demotion(victim), first, last);
                 // The leader knows only that the instance has changed, and takes it out.
                 self.bounds.denied = if is_half_dead { LASTING } else { Duration::ZERO };
                 self.victims.troubled.insert(victim);

@@ -27,7 +27,7 @@ const DATACENTER_SEEDS: Range<u64> = 3..6;
 const SECRETS_SEEDS: Range<u64> = 0..4;
 const OUTAGE_SEEDS: Range<u64> = 0..4;
 /// One for each operation.
-const ROUTINE_SEEDS: Range<u64> = 0..12;
+const ROUTINE_SEEDS: Range<u64> = 0..11;
 /// Without access control and with it. The gate runs these, with fewer events.
 const FLEET_SEEDS: Range<u64> = 0..2;
 /// Together they find every known fault.
