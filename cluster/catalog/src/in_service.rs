@@ -4,7 +4,7 @@
 //! | step | leaves out |
 //! |---|---|
 //! | health | failing instances, unless the name [fails open](crate::fail_open) |
-//! | readiness | instances that drain, have failed in an outage or do not resolve, while there are better ones |
+//! | readiness | instances that drain, are excused or do not resolve, while there are better ones |
 //! | share | instances to which the [traffic rule](crate::traffic) gives 0 %, while others are as ready |
 //! | priority | all but the lowest priority |
 //!
@@ -28,8 +28,8 @@ pub enum InstanceReadiness {
     Ready,
     Draining,
     /// A check began to fail during an outage of the servers.
-    Doubtful,
-    DoubtfulAndDraining,
+    Excused,
+    ExcusedAndDraining,
     /// The lookup of its host name has failed. Only DNS finds this and the next one.
     LookupFailed,
     /// Its host name does not exist.
@@ -38,11 +38,11 @@ pub enum InstanceReadiness {
 
 impl InstanceReadiness {
     pub fn of(instance: &ServiceInstance) -> Self {
-        match (instance.is_doubtful, instance.service.draining) {
+        match (instance.is_excused, instance.service.draining) {
             (false, false) => Self::Ready,
             (false, true) => Self::Draining,
-            (true, false) => Self::Doubtful,
-            (true, true) => Self::DoubtfulAndDraining,
+            (true, false) => Self::Excused,
+            (true, true) => Self::ExcusedAndDraining,
         }
     }
 
@@ -87,7 +87,7 @@ pub struct RequestRules<'r> {
 pub enum ExclusionReason {
     Unhealthy,
     Draining,
-    Doubtful,
+    Excused,
     Unresolved,
     NoShare,
     /// There are instances with a lower priority.
@@ -100,7 +100,7 @@ impl ExclusionReason {
         match self {
             Self::Unhealthy => "it is not healthy".to_owned(),
             Self::Draining => "draining: there are other healthy instances".to_owned(),
-            Self::Doubtful => "a check began to fail during an outage, and there are healthy instances".to_owned(),
+            Self::Excused => "a check began to fail during an outage, and there are healthy instances".to_owned(),
             Self::Unresolved => "its address does not resolve, and there are other instances".to_owned(),
             Self::NoShare => "the traffic rule gives its group no share".to_owned(),
             Self::Standby => {
@@ -183,8 +183,8 @@ impl TrafficVerdict {
         let needed = self.needed_rank.filter(|needed| *needed < self.rank(facts))?;
         Some(match facts.readiness {
             readiness if readiness == needed.readiness => ExclusionReason::NoShare,
-            InstanceReadiness::Draining | InstanceReadiness::DoubtfulAndDraining => ExclusionReason::Draining,
-            InstanceReadiness::Doubtful => ExclusionReason::Doubtful,
+            InstanceReadiness::Draining | InstanceReadiness::ExcusedAndDraining => ExclusionReason::Draining,
+            InstanceReadiness::Excused => ExclusionReason::Excused,
             _ => ExclusionReason::Unresolved,
         })
     }

@@ -7,7 +7,7 @@ use usher_model::fold_case;
 
 /// Stands for all instances of a host.
 const ALL: &str = "*";
-/// Divides the unusable instances in a tag from the doubtful ones. Agents up to 0.4.0 take it for a checksum that matches
+/// Divides the unusable instances in a tag from the excused ones. Agents up to 0.4.0 take it for a checksum that matches
 /// nothing, and so take both kinds for unusable.
 const DIVIDER: &str = ",?,";
 
@@ -56,7 +56,7 @@ pub struct UnreportedChanges {
     pub unusable: InstanceSet,
     /// Those with a check that has failed in the outage.
     #[serde(default)]
-    pub doubtful: InstanceSet,
+    pub excused: InstanceSet,
     /// Those that have other tags.
     pub retagged: InstanceSet,
 }
@@ -65,15 +65,15 @@ impl UnreportedChanges {
     /// Parses the values of [`Self::into_tags`].
     pub fn from_tags(values: [Option<&str>; 2]) -> Self {
         let [failed, retagged] = values.map(Option::unwrap_or_default);
-        let (unusable, doubtful) = failed.split_once(DIVIDER).unwrap_or((failed, ""));
-        let [unusable, doubtful, retagged] = [unusable, doubtful, retagged].map(InstanceSet::from_tag);
-        Self { unusable, doubtful, retagged }
+        let (unusable, excused) = failed.split_once(DIVIDER).unwrap_or((failed, ""));
+        let [unusable, excused, retagged] = [unusable, excused, retagged].map(InstanceSet::from_tag);
+        Self { unusable, excused, retagged }
     }
 
     /// The values of the tags for failed and for retagged instances.
     pub fn into_tags(self) -> [Option<String>; 2] {
-        let failed = match self.doubtful.into_tag() {
-            Some(doubtful) => Some([self.unusable.0, doubtful].join(DIVIDER)),
+        let failed = match self.excused.into_tag() {
+            Some(excused) => Some([self.unusable.0, excused].join(DIVIDER)),
             None => self.unusable.into_tag(),
         };
         [failed, self.retagged.into_tag()]
@@ -83,7 +83,7 @@ impl UnreportedChanges {
     pub fn union(&self, other: &Self) -> Self {
         Self {
             unusable: self.unusable.union(&other.unusable),
-            doubtful: self.doubtful.union(&other.doubtful),
+            excused: self.excused.union(&other.excused),
             retagged: self.retagged.union(&other.retagged),
         }
     }
@@ -98,10 +98,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_previous_release_takes_doubtful_instances_for_unusable() {
+    fn the_previous_release_takes_excused_instances_for_unusable() {
         for unusable in [InstanceSet::default(), InstanceSet::of(["a"].into_iter())] {
-            let doubtful = InstanceSet::of(["b", "c"].into_iter());
-            let changes = UnreportedChanges { unusable, doubtful, ..UnreportedChanges::default() };
+            let excused = InstanceSet::of(["b", "c"].into_iter());
+            let changes = UnreportedChanges { unusable, excused, ..UnreportedChanges::default() };
             let [failed, retagged] = changes.clone().into_tags();
             assert_eq!(UnreportedChanges::from_tags([failed.as_deref(), retagged.as_deref()]), changes);
             let undivided = InstanceSet(failed.unwrap());

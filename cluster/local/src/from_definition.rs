@@ -92,7 +92,7 @@ pub(crate) fn check(
         },
         ..Check::default()
     }
-    .with_outage_mark(prior.is_some_and(|prior| prior.failed_in_outage))
+    .with_excuse(prior.is_some_and(|prior| prior.is_excused))
 }
 
 fn nanos(time: Option<Duration>) -> i64 {

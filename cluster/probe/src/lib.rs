@@ -87,22 +87,12 @@ pub struct CheckOutcome {
     pub was_refused: bool,
     /// Whether that is so, or the host of the target is down.
     pub is_unreachable: bool,
-    /// See [`usher_model::Check::failed_in_outage`]. Probes never set it.
-    pub failed_in_outage: bool,
 }
 
 impl CheckOutcome {
     /// The outcome of a run that says something about the service.
     pub fn new(status: HealthStatus, output: String) -> Self {
-        Self {
-            status,
-            output,
-            inconclusive: false,
-            was_terminated: false,
-            was_refused: false,
-            is_unreachable: false,
-            failed_in_outage: false,
-        }
+        Self { status, output, inconclusive: false, was_terminated: false, was_refused: false, is_unreachable: false }
     }
 }
 

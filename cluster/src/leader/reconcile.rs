@@ -188,13 +188,13 @@ fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry, verdic
     let changes = record::unreported_changes(member);
     for service in &entry.services {
         let is_out = changes.unusable.contains(&service.id) || changes.retagged.contains(&service.id);
-        let is_listed = is_out || changes.doubtful.contains(&service.id);
+        let is_listed = is_out || changes.excused.contains(&service.id);
         let check_id = format!("{UNREPORTED_PREFIX}{}", service.id);
         match (is_listed, entry.check(&check_id)) {
             (true, known) => {
                 // One host that is cut off is no outage of the servers.
-                let is_doubtful = !is_out && verdict != Verdict::CutOff;
-                let check = unreported_check(&node.name, &service.id).with_outage_mark(is_doubtful);
+                let is_excused = !is_out && verdict != Verdict::CutOff;
+                let check = unreported_check(&node.name, &service.id).with_excuse(is_excused);
                 if known.is_none_or(|known| known.notes != check.notes) {
                     checks.push(check);
                 }
@@ -536,7 +536,7 @@ mod tests {
         fixture.apply(Command::Register(Registration { service, ..registration(&own(), "n2", "id-n2", "10.0.0.1") }));
         let stopping = with_tag(&alive, "stopping", "20s");
         fixture.reconcile(&with_tag(&stopping, record::UNREPORTED, ",?,*"));
-        assert!(fixture.state.stored_service("web").unwrap().non_critical().iter().any(|it| it.is_doubtful));
+        assert!(fixture.state.stored_service("web").unwrap().non_critical().iter().any(|it| it.is_excused));
         for member in [with_tag(&stopping, record::UNREPORTED, "*"), with_tag(&stopping, "starting", "20s")] {
             fixture.reconcile(&member);
             assert!(fixture.state.stored_service("web").unwrap().non_critical().is_empty(), "{member:?}");

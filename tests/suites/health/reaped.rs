@@ -62,7 +62,9 @@ fn a_registration_of_the_same_address_and_port_ends_the_return() {
     for (name, port) in names.iter().zip(1..) {
         agent.put_ok("/v1/agent/service/register", &short_lived(name, "", port));
     }
+    report(&agent, "failing", "pass", "");
     take(1);
+    report(&agent, "failing", "fail", "");
     names.iter().for_each(|name| is_gone(&agent, name));
     take(2);
     report(&agent, "returned", "pass", "");
@@ -73,6 +75,26 @@ fn a_registration_of_the_same_address_and_port_ends_the_return() {
     let statuses = names.map(|name| agent.put(&format!("/v1/agent/check/pass/{name}-check"), &Value::Null).status);
     assert_eq!(statuses, [500, 500, 500, 200]);
     answered(&agent, "spared");
+}
+
+#[test]
+fn services_of_one_port_survive_a_slow_start_and_a_restart() {
+    let agent = AgentBuilder::dev().start();
+    let names = ["web", "metrics"];
+    let register = |name| agent.put_ok("/v1/agent/service/register", &short_lived(name, "", 80));
+    let pass_all = || {
+        names.iter().for_each(|name| report(&agent, name, "pass", ""));
+        names.iter().for_each(|name| answered(&agent, name));
+    };
+    names.into_iter().for_each(register);
+    names.iter().for_each(|name| is_gone(&agent, name));
+    pass_all();
+
+    agent.put_ok("/v1/agent/service/deregister/web", &Value::Null);
+    report(&agent, "metrics", "fail", "");
+    is_gone(&agent, "metrics");
+    register("web");
+    pass_all();
 }
 
 #[test]

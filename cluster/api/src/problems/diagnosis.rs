@@ -79,12 +79,12 @@ impl InstanceFault {
     }
 }
 
-/// The status of an instance's checks, or critical if no client of DNS can use its address. A failure in an outage is a
+/// The status of an instance's checks, or critical if no client of DNS can use its address. An excused failure is a
 /// warning.
 pub fn effective_status(instance: &ServiceInstance) -> &HealthStatus {
     match &instance.status {
         _ if !instance.has_usable_address() => &HealthStatus::Critical,
-        HealthStatus::Passing if instance.is_doubtful => &HealthStatus::Warning,
+        HealthStatus::Passing if instance.is_excused => &HealthStatus::Warning,
         status => status,
     }
 }

@@ -145,10 +145,10 @@ pub struct Check {
     pub status: HealthStatus,
     pub notes: String,
     pub output: String,
-    /// Whether it became critical during an outage of the servers, which may be the only cause. Its instance then ranks
-    /// below the others, and stays in service without them.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub failed_in_outage: bool,
+    /// Whether it began to fail during an outage of the servers, which may be the only cause. Its instance then ranks below
+    /// the others, and stays in service without them. Its status is a warning if it was one before, and otherwise critical.
+    #[serde(rename = "failed_in_outage", skip_serializing_if = "std::ops::Not::not")]
+    pub is_excused: bool,
     /// Id of the instance checked; empty for a check of the whole node.
     pub service_id: ServiceId,
     /// The name of the service checked, filled in from the instance.
@@ -167,7 +167,7 @@ pub struct Check {
 impl Check {
     /// The status with which it counts towards the health of its instance.
     pub fn counted_status(&self) -> &HealthStatus {
-        if self.failed_in_outage { &HealthStatus::Passing } else { &self.status }
+        if self.is_excused && self.status == HealthStatus::Critical { &HealthStatus::Passing } else { &self.status }
     }
 
     /// Whether it takes its instance out of service.
@@ -175,13 +175,13 @@ impl Check {
         *self.counted_status() == HealthStatus::Critical
     }
 
-    /// Sets [`Self::failed_in_outage`], and the line of the notes that explains it. Servers up to 0.4.0 drop the field. By
+    /// Sets [`Self::is_excused`], and the line of the notes that explains it. Servers up to 0.4.0 drop the field. By
     /// the notes they see a change whenever the others do, and so keep the same indexes.
     #[must_use]
-    pub fn with_outage_mark(self, failed_in_outage: bool) -> Self {
+    pub fn with_excuse(self, is_excused: bool) -> Self {
         let own = self.notes.strip_prefix(OUTAGE_NOTE).unwrap_or(&self.notes);
-        let notes = [if failed_in_outage { OUTAGE_NOTE } else { "" }, own].concat();
-        Self { notes, failed_in_outage, ..self }
+        let notes = [if is_excused { OUTAGE_NOTE } else { "" }, own].concat();
+        Self { notes, is_excused, ..self }
     }
 }
 
@@ -197,7 +197,7 @@ impl PartialEq for Check {
             status,
             notes,
             output,
-            failed_in_outage,
+            is_excused,
             service_tags,
             kind,
             definition,
@@ -212,7 +212,7 @@ impl PartialEq for Check {
             && *status == other.status
             && *notes == other.notes
             && *output == other.output
-            && *failed_in_outage == other.failed_in_outage
+            && *is_excused == other.is_excused
             && *service_tags == other.service_tags
             && *kind == other.kind
             && *definition == other.definition

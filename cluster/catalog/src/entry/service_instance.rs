@@ -18,8 +18,8 @@ pub struct ServiceInstance {
     pub checks: Arc<[Arc<Check>]>,
     /// The worst counted status of its checks: critical, then any custom text, then warning. Passing without checks.
     pub status: HealthStatus,
-    /// Whether one of its checks has [failed in an outage](Check::failed_in_outage).
-    pub is_doubtful: bool,
+    /// Whether one of its checks is [excused](Check::is_excused).
+    pub is_excused: bool,
     /// Its own address, or its node's if it has none.
     pub address: HostAddress,
     pub node_address: HostAddress,
@@ -40,7 +40,7 @@ impl ServiceInstance {
             node: entry.node.clone(),
             service: service.clone(),
             status: worst_status(&checks),
-            is_doubtful: checks.iter().any(|check| check.failed_in_outage),
+            is_excused: checks.iter().any(|check| check.is_excused),
             checks,
             address,
             node_address: entry.address.clone(),
@@ -54,8 +54,8 @@ impl ServiceInstance {
             "" => node_address.clone(),
             own => HostAddress::parse(own),
         };
-        let is_doubtful = checks.iter().any(|check| check.failed_in_outage);
-        Self { status: worst_status(&checks), is_doubtful, checks: checks.into(), node, service, address, node_address }
+        let is_excused = checks.iter().any(|check| check.is_excused);
+        Self { status: worst_status(&checks), is_excused, checks: checks.into(), node, service, address, node_address }
     }
 
     /// Its own checks, without those of its node.

@@ -12,9 +12,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use usher_model::{CheckId, HealthStatus};
+use usher_model::{Check, CheckId};
 
-use crate::registrations::{CheckResult, RegistrationTable};
+use crate::registrations::{CheckHealth, CheckResult, RegistrationTable};
 
 /// Results that wait for the writer or are being published.
 pub(crate) struct CheckResultQueue {
@@ -64,14 +64,21 @@ impl CheckResultQueue {
         Some(ticket)
     }
 
-    /// Newest result of a check, published or not.
-    pub(crate) fn latest(&self, key: &CheckId) -> Option<(HealthStatus, String)> {
+    /// Newest health of a check, published or not.
+    pub(crate) fn latest_health(&self, key: &CheckId) -> Option<CheckHealth> {
+        self.latest(key, |result| result.health.clone(), CheckHealth::of)
+    }
+
+    pub(crate) fn latest_output(&self, key: &CheckId) -> Option<String> {
+        self.latest(key, |result| result.output.clone(), |check| check.output.clone())
+    }
+
+    fn latest<T>(&self, key: &CheckId, of_result: fn(&CheckResult) -> T, of_check: fn(&Check) -> T) -> Option<T> {
         let state = self.state.lock();
-        if let Some(newest) = state.waiting.get(key).or_else(|| state.taken.get(key)) {
-            return Some((newest.status.clone(), newest.output.clone()));
+        match state.waiting.get(key).or_else(|| state.taken.get(key)) {
+            Some(newest) => Some(of_result(newest)),
+            None => self.records.load().check(key).map(|check| of_check(check)),
         }
-        let records = self.records.load();
-        records.check(key).map(|check| (check.status.clone(), check.output.clone()))
     }
 
     /// Waits until there are results to take.
@@ -101,6 +108,7 @@ impl ResultTicket {
 
 #[cfg(test)]
 mod tests {
+    use usher_model::HealthStatus;
     use usher_model::check::CheckSpec;
 
     use std::time::Duration;
@@ -149,7 +157,7 @@ mod tests {
         let mut next = RegistrationTable::clone(&records.load());
         assert_eq!(next.set_results(queue.take().0).len(), 1);
         assert_eq!(next.check(&"c".into()).unwrap().status, HealthStatus::Critical);
-        assert_eq!(queue.latest(&"c".into()), Some((HealthStatus::Critical, String::new())));
+        assert_eq!(queue.latest_health(&"c".into()), Some(HealthStatus::Critical.into()));
     }
 
     #[test]

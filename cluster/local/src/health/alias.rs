@@ -10,9 +10,19 @@ use usher_model::{
     Check, CheckId, HealthStatus, ServiceId,
     check::{CheckKind, CheckSpec},
 };
-use usher_probe::CheckOutcome;
 
-use crate::RegistrationTable;
+use crate::{RegistrationTable, registrations::CheckHealth};
+
+pub(super) struct AliasResult {
+    pub(super) health: CheckHealth,
+    pub(super) output: String,
+}
+
+impl AliasResult {
+    fn new(status: HealthStatus, output: String) -> Self {
+        Self { health: status.into(), output }
+    }
+}
 
 /// Whether an alias check follows a target on this agent's own node, named `own`.
 pub(super) fn is_local(spec: &CheckSpec, own: &str) -> bool {
@@ -27,7 +37,7 @@ pub(super) fn evaluate_local(
     key: &CheckId,
     spec: &CheckSpec,
     own: &str,
-) -> CheckOutcome {
+) -> AliasResult {
     let mut walk = AliasWalk {
         table,
         own,
@@ -41,9 +51,9 @@ pub(super) fn evaluate_local(
 }
 
 /// Status of an alias check with a target on another node. `entry` is the catalog's entry of that node.
-pub(super) fn evaluate_remote(entry: Option<&NodeEntry>, spec: &CheckSpec) -> CheckOutcome {
+pub(super) fn evaluate_remote(entry: Option<&NodeEntry>, spec: &CheckSpec) -> AliasResult {
     let Some(entry) = entry else {
-        return CheckOutcome::new(HealthStatus::Critical, format!("Node {} could not be found", spec.alias_node));
+        return AliasResult::new(HealthStatus::Critical, format!("Node {} could not be found", spec.alias_node));
     };
     let service = spec.alias_service.as_str();
     if !service.is_empty() && entry.service(service).is_none() {
@@ -57,8 +67,8 @@ pub(super) fn evaluate_remote(entry: Option<&NodeEntry>, spec: &CheckSpec) -> Ch
     worst.outcome()
 }
 
-fn missing(service: &str, node: &str) -> CheckOutcome {
-    CheckOutcome::new(HealthStatus::Critical, format!("Service {service} could not be found on node {node}"))
+fn missing(service: &str, node: &str) -> AliasResult {
+    AliasResult::new(HealthStatus::Critical, format!("Service {service} could not be found on node {node}"))
 }
 
 /// Traversal of this agent's checks.
@@ -79,9 +89,9 @@ impl AliasWalk<'_> {
             return;
         }
         if self.table.service(id).is_none() {
-            let CheckOutcome { status, output, .. } = missing(id, self.own);
-            self.worst.is_beyond_doubt = true;
-            return self.worst.take(status, output);
+            let AliasResult { health, output } = missing(id, self.own);
+            self.worst.has_failure = true;
+            return self.worst.take(health.status, output);
         }
         let checks: Vec<Arc<Check>> = self.table.checks_of(id).cloned().collect();
         checks.iter().for_each(|check| self.visit_check(check));
@@ -105,14 +115,18 @@ impl AliasWalk<'_> {
 struct WorstStatus {
     any: bool,
     found: Option<(HealthStatus, String)>,
-    /// Whether a failure is not one that an outage may have caused.
-    is_beyond_doubt: bool,
+    /// Whether a check is critical without an excuse.
+    has_failure: bool,
+    has_warning: bool,
+    has_excuse: bool,
 }
 
 impl WorstStatus {
     fn add(&mut self, check: &Check) {
         self.any = true;
-        self.is_beyond_doubt |= check.counts_as_critical();
+        self.has_failure |= check.counts_as_critical();
+        self.has_warning |= check.status == HealthStatus::Warning;
+        self.has_excuse |= check.is_excused;
         if matches!(check.status, HealthStatus::Critical | HealthStatus::Warning) {
             // The output of an alias check names the check behind it already.
             let output = if check.kind == CheckKind::Alias.name() {
@@ -135,14 +149,14 @@ impl WorstStatus {
         }
     }
 
-    fn outcome(self) -> CheckOutcome {
+    fn outcome(self) -> AliasResult {
         match self.found {
-            Some((status, output)) => CheckOutcome {
-                failed_in_outage: status == HealthStatus::Critical && !self.is_beyond_doubt,
-                ..CheckOutcome::new(status, output)
-            },
-            None if self.any => CheckOutcome::new(HealthStatus::Passing, "All checks passing.".to_owned()),
-            None => CheckOutcome::new(HealthStatus::Passing, "No checks found.".to_owned()),
+            Some((_, output)) if self.has_excuse && !self.has_failure => {
+                AliasResult { health: CheckHealth::excused(self.has_warning), output }
+            }
+            Some((status, output)) => AliasResult::new(status, output),
+            None if self.any => AliasResult::new(HealthStatus::Passing, "All checks passing.".to_owned()),
+            None => AliasResult::new(HealthStatus::Passing, "No checks found.".to_owned()),
         }
     }
 }
@@ -208,7 +222,7 @@ mod tests {
 
     fn shown(records: &RegistrationTable, key: &str) -> String {
         let node = records.node_checks();
-        let CheckOutcome { status, output, .. } =
+        let AliasResult { health: CheckHealth { status, .. }, output } =
             evaluate_local(records, &node, &key.into(), records.specs().get(&AnyCase(key)).unwrap(), "n1");
         format!("{}: {output}", status.as_str())
     }
@@ -269,7 +283,7 @@ mod tests {
         let web = Arc::new(Service { id: "web".into(), name: "web".into(), ..Service::default() });
         let entry = |checks: Vec<Arc<Check>>| NodeEntry::new(node.clone(), [web.clone()], checks);
         let follow = |service: &str, entry: Option<&NodeEntry>| {
-            let CheckOutcome { status, output, .. } =
+            let AliasResult { health: CheckHealth { status, .. }, output } =
                 evaluate_remote(entry, &CheckSpec { alias_node: "n2".into(), ..alias("f", service) });
             format!("{}: {output}", status.as_str())
         };

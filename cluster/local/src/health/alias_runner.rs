@@ -13,7 +13,11 @@ use usher_model::{
 };
 use usher_platform::tasks::TaskSet;
 
-use super::{HealthShared, alias};
+use super::{
+    HealthShared,
+    alias::{self, AliasResult},
+    check_state::CheckEvent,
+};
 use crate::{CheckSpecs, LocalRegistry};
 
 /// Shortest interval between updates of local alias checks, since many checks change at a time.
@@ -86,7 +90,7 @@ impl AliasRunner {
             self.local_aliases.insert(key.clone(), spec.clone());
             return;
         }
-        let task = self.tasks.spawn(watch_remote_node(self.shared.clone(), key.clone(), spec.clone()));
+        let task = self.tasks.spawn(watch_remote_node(self.shared.clone(), spec.clone()));
         self.remote_tasks.insert(key.clone(), task.abort_handle());
     }
 
@@ -105,8 +109,8 @@ impl AliasRunner {
         let own = self.shared.local.node_name();
         let node = table.node_checks();
         for (key, spec) in &self.local_aliases {
-            let outcome = alias::evaluate_local(&table, &node, key, spec, &own);
-            self.shared.submit(&mut self.shared.timers.lock(), key, spec, outcome);
+            let AliasResult { health, output } = alias::evaluate_local(&table, &node, key, spec, &own);
+            self.shared.apply(spec, CheckEvent::Derived(health), output);
         }
     }
 }
@@ -119,15 +123,15 @@ impl Drop for AliasRunner {
 }
 
 /// Updates an alias check with a target on another node.
-async fn watch_remote_node(shared: Arc<HealthShared>, key: CheckId, spec: Arc<CheckSpec>) {
+async fn watch_remote_node(shared: Arc<HealthShared>, spec: Arc<CheckSpec>) {
     let node = spec.alias_node.clone();
     let catalog = shared.local.catalog().clone();
     let _pin = subscribe_node(&shared.local, &node).await;
     let mut watch = catalog.watch(Topic::Node(node.folded()));
     loop {
         if let Ok(entry) = catalog.state().node_entry(&node).loaded() {
-            let outcome = alias::evaluate_remote(entry.map(AsRef::as_ref), &spec);
-            shared.submit(&mut shared.timers.lock(), &key, &spec, outcome);
+            let AliasResult { health, output } = alias::evaluate_remote(entry.map(AsRef::as_ref), &spec);
+            shared.apply(&spec, CheckEvent::Derived(health), output);
         }
         watch.changed().await;
     }

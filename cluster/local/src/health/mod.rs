@@ -1,62 +1,64 @@
 //! Health checks of this agent: runs them, derives their statuses, and deregisters services that stay critical.
 //!
 //! ```text
-//!   local: specs ─► schedule ─► probe (I/O) ─► CheckOutcome ─► status_thresholds ─┐
-//!          report of a TTL check ─► ttl_deadlines ────────────────────────────────┼─► local: result ─► catalog
-//!          catalog, local state ─► alias ─────────────────────────────────────────┘        │
-//!          deregistration ◄── reaper (critical for too long) ◄─────────────────────────────┘
+//!   local: specs ─► schedule ─► probe (I/O) ─┐
+//!   report of a TTL check ───────────────────┤                              ┌─► local: result ─► catalog
+//!   catalog, local state ─► alias ───────────┼─► check_table ─► check_state ┤
+//!   outage, deadlines, result_file ──────────┘        ▲                     └─► reaping: removal, return
+//!                                                     └────────────────────────────┘
 //! ```
 //!
 //! `local` owns the check definitions, and this module follows their changes: an unchanged check is not disturbed by a
 //! reload or by another registration. Nothing here knows consensus, DNS or the HTTP API.
 //!
-//! One task (`runner`) keeps the times of all checks and starts the runs that are due. A report of a TTL check touches
-//! two tables in memory and, if it changes nothing, nothing else. Another task (`result_file`) saves the results for
-//! the next start.
+//! `check_state` has all rules for a check. One task (`runner`) starts the runs that are due, and wakes for the deadlines of
+//! the states. A report of a TTL check that changes nothing touches only its state. Another task (`result_file`) saves the
+//! results for the next start.
 
 mod alias;
 mod alias_runner;
+mod check_state;
+mod check_table;
 mod inheritance;
 mod options;
-mod outage_failures;
+mod outage;
 mod output;
-mod reaper;
 mod reaping;
 mod result_file;
 mod run_queue;
 mod runner;
 mod schedule;
 mod status_thresholds;
-mod ttl_deadlines;
 mod unserved_reads;
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::unreported::InstanceSet;
-use usher_model::{CheckId, HealthStatus, Service, check::CheckSpec};
+use usher_model::{CheckId, HealthStatus, check::CheckSpec};
 use usher_platform::{clock, supervisor, tasks::TaskSet};
-use usher_probe::{CheckOutcome, CompletedCheck};
+use usher_probe::CompletedCheck;
 
 use self::{
+    check_state::{CheckEvent, Finding},
+    check_table::{CheckTable, EventOutcome},
     inheritance::Downtime,
-    outage_failures::OutageFailures,
-    reaper::{LastPass, Reaper},
     result_file::{ResultSaver, SavedResult},
-    ttl_deadlines::TtlDeadlines,
     unserved_reads::UnservedReads,
 };
 pub use self::{inheritance::ResultStorage, options::Options, unserved_reads::DiscoveryReadGuard};
-use crate::{LocalRegistry, ResultTicket, lease_check_id, registrations::CheckResult};
+use crate::{
+    LocalRegistry, ResultTicket, lease_check_id,
+    registrations::{CheckHealth, same_spec},
+};
 
 /// Reason why the report of a TTL check was refused. Clients match the texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -82,22 +84,11 @@ struct HealthShared {
     discard_output: AtomicBool,
     /// Cancelled when the agent's ports are open. Checks may be of these, so none runs before.
     ports_open: CancellationToken,
-    timers: Mutex<CheckTimers>,
-    /// Signals that a timer is due earlier than the runner knows.
-    timers_changed: Notify,
+    checks: Mutex<CheckTable>,
+    /// Signals a task, or a deadline that is earlier than the runner knows.
+    checks_changed: Notify,
     result_saver: Arc<ResultSaver>,
     unserved_reads: UnservedReads,
-}
-
-#[derive(Default)]
-struct CheckTimers {
-    deadlines: TtlDeadlines,
-    reaper: Reaper,
-    outage: OutageFailures,
-    /// Results that bring back a deregistered service.
-    recovered: BTreeMap<CheckId, CheckResult>,
-    /// The deadlines of the results from before the start that nothing has confirmed since.
-    inherited: HashMap<CheckId, SystemTime>,
 }
 
 impl HealthChecks {
@@ -116,17 +107,16 @@ impl HealthChecks {
             discard_output: AtomicBool::new(options.discard_output),
             options,
             ports_open: CancellationToken::new(),
-            timers: Mutex::default(),
-            timers_changed: Notify::new(),
+            checks: Mutex::default(),
+            checks_changed: Notify::new(),
             result_saver: result_saver.clone(),
             unserved_reads: UnservedReads::default(),
         };
         let shared = Arc::new(shared);
-        let mut restored = HashSet::new();
         if let Some(storage) = storage {
             let path = storage.data_dir.clone();
             let saved = usher_platform::blocking::run(move || result_file::read(&path)).await.unwrap_or_default();
-            restored = shared.restore(saved, &storage).await;
+            shared.restore(saved, &storage).await;
             tasks.spawn(supervisor::essential(
                 "check-results-file",
                 result_saver.run(shared.clone(), storage, stop.clone()),
@@ -136,14 +126,14 @@ impl HealthChecks {
             "alias-checks",
             alias_runner::run(shared.clone(), tasks.clone(), stop.clone()),
         ));
-        tasks.spawn(supervisor::essential("checks", runner::run(shared.clone(), restored, stop)));
+        tasks.spawn(supervisor::essential("checks", runner::run(shared.clone(), stop)));
         Self { shared }
     }
 
     /// Lets the first runs begin.
     pub fn allow_runs(&self) {
         self.shared.ports_open.cancel();
-        self.shared.timers_changed.notify_one();
+        self.shared.checks_changed.notify_one();
     }
 
     /// Sets whether the agent lacks a working leader. Returns once the results that this changes are published.
@@ -156,16 +146,9 @@ impl HealthChecks {
 
     /// Ends the excuses of the `services`, of which an instance has become healthy in the outage.
     pub fn end_excuses_of<'s>(&self, services: impl Iterator<Item = &'s InstanceSet>) {
-        let shared = &self.shared;
-        let mut timers = shared.timers.lock();
-        if !timers.outage.add_recovered_services(services) {
-            return;
-        }
-        for (key, spec) in shared.local.registrations().specs() {
-            if shared.is_critical(key) && shared.has_successor(&timers, spec) {
-                timers.outage.confirm_failure(key);
-                shared.submit_again(&mut timers, key);
-            }
+        let mut checks = self.shared.checks.lock();
+        if checks.outage.add_recovered_services(services) {
+            checks.apply_to_all(&self.shared, |_| CheckEvent::SuccessorFound);
         }
     }
 
@@ -190,31 +173,21 @@ impl HealthChecks {
         let spec = spec.ok_or_else(|| ReportError::NoTtl(id.to_owned()))?;
         tracing::debug!(target: "agent", "Check status updated: check={} status={}", spec.id, status.as_str());
         let output = output::limit(output, shared.options.probe.output_max(&spec));
-        let (ticket, is_new) = {
-            // One lock for the report and its deadline: an expiry comes either before or after both.
-            let mut timers = shared.timers.lock();
-            shared.renew(&mut timers, &key, &spec);
-            let is_new = shared.local.latest(&key).is_none_or(|(known, _)| known != status);
-            if is_new {
-                log_status(&shared.local, &spec, &status, &output);
-            }
-            (shared.submit_run(&mut timers, &key, &spec, CheckOutcome::new(status, output), Instant::now()), is_new)
-        };
+        let finding = shared.finding(&spec, status, Instant::now());
+        let EventOutcome { ticket, is_news } = shared.apply(&spec, CheckEvent::Reported(finding), output);
         let Some(ticket) = ticket else { return Ok(()) };
         shared.local.wait_published(ticket).await.map_err(|_| ReportError::Stopped)?;
-        if is_new {
+        if is_news {
             shared.result_saver.wait_saved(shared.result_saver.mark_changed(&key)).await;
         }
         Ok(())
     }
-}
 
-impl HealthChecks {
     /// Renews the TTLs of checks whose service was registered again, as Consul does, and its lease.
     pub async fn renew_ttls(&self, checks: &[CheckId]) {
         for key in checks {
             let Some(spec) = self.shared.local.spec(key).filter(|spec| spec.ttl.is_some()) else { continue };
-            self.shared.renew(&mut self.shared.timers.lock(), key, &spec);
+            self.shared.apply(&spec, CheckEvent::Renewed, String::new());
             if *key == lease_check_id(&spec.service_id) {
                 // A check that was removed just now needs no renewal.
                 let _gone = self.report(&spec.id, HealthStatus::Passing, String::new()).await;
@@ -224,119 +197,40 @@ impl HealthChecks {
 }
 
 impl HealthShared {
+    /// Applies an event of a check, unless that has another definition by now.
+    fn apply(&self, spec: &Arc<CheckSpec>, event: CheckEvent, output: String) -> EventOutcome {
+        let mut checks = self.checks.lock();
+        if !self.local.spec(&spec.id).is_some_and(|present| same_spec(&present, spec)) {
+            return EventOutcome::default();
+        }
+        checks.apply(self, &spec.id, event, output)
+    }
+
+    /// The result of a run that `began` at that time, or of a report.
+    fn finding(&self, spec: &CheckSpec, status: HealthStatus, began: Instant) -> Finding {
+        // The application may have asked the agent one heartbeat before its report.
+        let earliest_read = began.checked_sub(outage::heartbeat_wait(spec)).unwrap_or(began);
+        let has_evidence = status == HealthStatus::Critical && self.unserved_reads.has_any_since(earliest_read);
+        Finding { status, began, is_unreachable: false, has_evidence }
+    }
+
     fn set_outage(&self, is_outage: bool) -> Option<ResultTicket> {
-        let mut timers = self.timers.lock();
-        if timers.outage.is_in_outage() == is_outage {
+        let mut checks = self.checks.lock();
+        if checks.outage.times().is_ongoing == is_outage {
             return None;
         }
         if !is_outage {
-            timers.outage.end(Instant::now(), |key| self.local.spec(key)?.ttl);
-            self.timers_changed.notify_one();
-            return None;
+            let was_brief = checks.outage.end(Instant::now());
+            return checks.apply_to_all(self, |_| CheckEvent::OutageEnded { was_brief });
         }
-        let healthy = self.local.check_keys().into_iter().filter(|key| !self.is_critical(key));
-        let early = timers.outage.begin(Instant::now(), healthy, |key| self.local.is_healthy_in_catalog(key));
-        early.iter().fold(None, |last, key| self.submit_again(&mut timers, key).or(last))
+        checks.outage.begin(Instant::now());
+        checks.apply_to_all(self, |key| CheckEvent::OutageBegan {
+            is_healthy_in_catalog: self.local.is_healthy_in_catalog(key),
+        })
     }
 
-    fn is_critical(&self, key: &CheckId) -> bool {
-        self.local.latest(key).is_none_or(|(known, _)| known == HealthStatus::Critical)
-    }
-
-    /// Submits the last result of a check, with its present mark.
-    fn submit_again(&self, timers: &mut CheckTimers, key: &CheckId) -> Option<ResultTicket> {
-        let (status, output) = self.local.latest(key)?;
-        let outcome =
-            CheckOutcome { failed_in_outage: timers.outage.is_marked(key), ..CheckOutcome::new(status, output) };
-        self.submit(timers, key, &self.local.spec(key)?, outcome)
-    }
-
-    /// Whether another instance has become healthy in the outage, for the service of a check or for any of a node check.
-    fn has_successor(&self, timers: &CheckTimers, spec: &CheckSpec) -> bool {
-        let is_recovered = |service: &Arc<Service>| timers.outage.is_recovered_service(&service.name);
-        match self.local.service_of_check(spec) {
-            Some(service) => is_recovered(&service),
-            None => self.local.state().services.values().any(is_recovered),
-        }
-    }
-
-    /// Submits the result of a run that began at `since`, or of a report. Marks a failure that an outage may have caused.
-    fn submit_run(
-        &self,
-        timers: &mut CheckTimers,
-        key: &CheckId,
-        spec: &Arc<CheckSpec>,
-        mut outcome: CheckOutcome,
-        since: Instant,
-    ) -> Option<ResultTicket> {
-        if outcome.status != HealthStatus::Critical || outcome.is_unreachable {
-            timers.outage.forget(key);
-        } else if self.unserved_reads.has_any_since(outage_failures::evidence_start(since, spec.ttl)) {
-            outcome.failed_in_outage = timers.outage.record_failure(key, self.is_critical(key), since);
-        } else {
-            timers.outage.confirm_failure(key);
-        }
-        self.submit(timers, key, spec, outcome)
-    }
-
-    /// Records and submits the result of a check.
-    fn submit(
-        &self,
-        timers: &mut CheckTimers,
-        key: &CheckId,
-        spec: &Arc<CheckSpec>,
-        outcome: CheckOutcome,
-    ) -> Option<ResultTicket> {
-        let CheckOutcome { status, output, mut failed_in_outage, .. } = outcome;
-        if failed_in_outage && self.has_successor(timers, spec) {
-            timers.outage.confirm_failure(key);
-            failed_in_outage = false;
-        }
-        let output = if self.discard_output.load(Ordering::Relaxed) { String::new() } else { output };
-        let registrations = self.local.registrations();
-        if registrations.has_reaped(spec) {
-            if status != HealthStatus::Critical || failed_in_outage {
-                timers
-                    .recovered
-                    .insert(key.clone(), CheckResult { spec: spec.clone(), status, output, failed_in_outage });
-                self.timers_changed.notify_one();
-            }
-            return None;
-        }
-        if status != HealthStatus::Critical {
-            let catalog_index = self.local.catalog().load().applied_index();
-            timers.reaper.on_pass(
-                key,
-                spec,
-                LastPass { registration_count: registrations.registration_count(), catalog_index },
-            );
-        }
-        self.track_critical(timers, key, spec, if failed_in_outage { &HealthStatus::Passing } else { &status });
-        let has_failed = status == HealthStatus::Critical && self.local.latest(key).is_some_and(|(it, _)| it != status);
-        let ticket = self.local.submit(key, CheckResult { spec: spec.clone(), status, output, failed_in_outage })?;
-        self.result_saver.mark_changed(key);
-        if has_failed {
-            // A crash must not bring back the former status.
-            self.result_saver.hurry();
-        }
-        Some(ticket)
-    }
-
-    /// Gives a TTL check its whole time, after its application has called.
-    fn renew(&self, timers: &mut CheckTimers, key: &CheckId, spec: &Arc<CheckSpec>) {
-        timers.deadlines.renew(key, spec, Instant::now());
-        self.confirm(timers, key);
-    }
-
-    /// Records that the status of a check has new evidence, or that the check is gone.
-    fn confirm(&self, timers: &mut CheckTimers, key: &CheckId) {
-        if !timers.inherited.is_empty() && timers.inherited.remove(key).is_some() {
-            self.result_saver.mark_changed(key);
-        }
-    }
-
-    /// Restores the results that checks had before this agent started. Returns the ids of those that still count.
-    async fn restore(&self, saved: result_file::SavedResults, storage: &ResultStorage) -> HashSet<CheckId> {
+    /// Restores the results that checks had before this agent started.
+    async fn restore(&self, saved: result_file::SavedResults, storage: &ResultStorage) {
         let now = clock::now();
         let downtime = Downtime {
             began: saved.heard.map_or(now, |heard| heard + result_file::MAX_HEARD_ERROR),
@@ -344,67 +238,32 @@ impl HealthShared {
             restart_grace: storage.restart_grace,
             has_booted: !saved.boot_id.is_empty() && saved.boot_id != storage.boot_id,
         };
-        let specs = self.local.watch_specs().borrow().clone();
-        let mut restored = HashSet::new();
         let mut last = None;
         for (key, result) in saved.results {
-            let Some(spec) = specs.get(&key) else { continue };
-            let time_left = downtime.time_left(spec, result.deadline());
-            let SavedResult { mut status, mut output, mut failed_in_outage, .. } = result;
+            let Some(spec) = self.local.spec(&key) else { continue };
+            let time_left = downtime.time_left(&spec, result.deadline());
+            let SavedResult { status, mut output, is_excused, .. } = result;
             if time_left == Some(Duration::ZERO) {
-                status = HealthStatus::Critical;
-                failed_in_outage = false;
                 output = if spec.ttl.is_some() { output::expired(&output) } else { String::new() };
-            } else {
-                restored.insert(key.clone());
+            } else if is_excused {
+                // Its outage counts as having just ended.
+                self.checks.lock().outage.end(Instant::now());
             }
-            if let Some(time_left) = time_left.filter(|left| !left.is_zero()) {
-                let mut timers = self.timers.lock();
-                timers.inherited.extend(now.checked_add(time_left).map(|deadline| (key.clone(), deadline)));
-                if spec.ttl.is_some() {
-                    timers.deadlines.set(&key, spec, Instant::now() + time_left);
-                }
-            }
-            if failed_in_outage {
-                self.timers.lock().outage.restore(&key, spec.ttl, Instant::now());
-            }
-            last =
-                self.local.submit(&key, CheckResult { spec: spec.clone(), status, output, failed_in_outage }).or(last);
+            let until = time_left.and_then(|time_left| now.checked_add(time_left));
+            let event = CheckEvent::Inherited { health: CheckHealth { status, is_excused }, time_left, until };
+            last = self.apply(&spec, event, output).ticket.or(last);
         }
         if let Some(last) = last {
             // This fails only if the agent is stopping already.
             let _stopped = self.local.wait_published(last).await;
             self.local.discard_pending_updates();
         }
-        restored
     }
 
     /// The definition with the address of its service, if its target has no host or that one.
     fn completed_spec(&self, spec: &CheckSpec) -> Option<CompletedCheck> {
         CompletedCheck::new(spec, &self.local.service_of_check(spec).unwrap_or_default(), &self.local.node_address())
     }
-
-    /// Records since when a check is critical.
-    fn track_critical(&self, timers: &mut CheckTimers, key: &CheckId, spec: &CheckSpec, status: &HealthStatus) {
-        let first = timers.reaper.next_due();
-        timers.reaper.on_status(key, spec, status, self.options.deregister_min, Instant::now());
-        if timers.reaper.next_due() != first {
-            self.timers_changed.notify_one();
-        }
-    }
-}
-
-/// Shortest pause of this process for which deadlines are extended.
-const STALL: Duration = Duration::from_millis(250);
-
-/// Logs a new status of a check, with the reason if it is not passing.
-fn log_status(local: &LocalRegistry, spec: &CheckSpec, status: &HealthStatus, output: &str) {
-    if *status == HealthStatus::Passing {
-        return tracing::info!(target: "agent", "Check is now passing: check={}", spec.id);
-    }
-    let reason = local.find_cause(&spec.id, output);
-    let reason = if reason.is_empty() { reason } else { format!(" reason={reason:?}") };
-    tracing::warn!(target: "agent", "Check is now {}: check={}{reason}", status.as_str(), spec.id);
 }
 
 #[cfg(test)]

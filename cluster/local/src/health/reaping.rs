@@ -1,73 +1,82 @@
-//! Tasks that deregister the service of a check that is critical for too long, and that bring it back.
+//! The tasks that remove the service of a check, and that bring it back. Each tells the check's state how it has ended.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use tokio::time::{Instant, sleep, sleep_until};
-use usher_model::{CheckId, check::CheckSpec};
+use usher_model::check::CheckSpec;
 
-use super::{HealthShared, reaper};
+use super::{
+    HealthShared,
+    check_state::{CheckEvent, CheckTask},
+    check_table::PendingTask,
+};
 use crate::{
     LocalError,
     registrations::{CheckResult, ReturnTerms},
 };
 
-/// Pause before a failed deregistration is repeated.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Time after its return in which a service is removed again if another registers its address and port.
-const PROBATION_TIME: Duration = Duration::from_secs(60);
-/// Interval between looks at the catalog in that time.
-const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
-
-pub(super) async fn deregister(shared: Arc<HealthShared>, key: CheckId, spec: Arc<CheckSpec>) {
-    if shared.local.may_be_failing_open(&spec.service_id).await {
-        shared.timers.lock().reaper.start_again(&key, &spec, Instant::now());
-    } else if let Err(error) = deregister_and_expire(&shared, &key, &spec).await {
-        tracing::warn!(target: "agent", "Cannot remove service: service={} error={error}", spec.service_id);
-        shared.timers.lock().reaper.again(&key, Instant::now() + RETRY_PAUSE);
+pub(super) async fn run(shared: Arc<HealthShared>, PendingTask { spec, task, output }: PendingTask) {
+    let service = &spec.service_id;
+    let ended = match task {
+        CheckTask::Remove { may_return, passed_at } => {
+            Ok(Some(remove(&shared, &spec, may_return.then_some(ReturnTerms { passed_at })).await))
+        }
+        CheckTask::Return { health, passed_index } => {
+            bring_back(&shared, CheckResult { spec: spec.clone(), health, output }, passed_index).await
+        }
+        CheckTask::Review { passed_index } => Ok(Some(review(&shared, &spec, passed_index).await)),
+        CheckTask::Forget => shared.local.forget_reaped(&spec.id).await.map(|()| None),
+        CheckTask::EndProbation => shared.local.end_probation(&spec.id).await.map(|()| None),
+    };
+    match ended {
+        Ok(Some(event)) => _ = shared.checks.lock().apply(&shared, &spec.id, event, String::new()),
+        Ok(None) => {}
+        // The next result of the check tries a return again.
+        Err(error) => {
+            tracing::warn!(target: "agent", %service, %error, "Cannot change the registration of a removed service")
+        }
     }
-    shared.timers_changed.notify_one();
 }
 
-async fn deregister_and_expire(shared: &HealthShared, key: &CheckId, spec: &Arc<CheckSpec>) -> Result<(), LocalError> {
-    let kept_until = reaper::time_to_return(spec, shared.options.deregister_min).map(|time| Instant::now() + time);
-    let passed_at = shared.timers.lock().reaper.last_pass(key).map(|pass| pass.registration_count);
-    if shared.local.reap(key, spec, kept_until.map(|until| ReturnTerms { until, passed_at })).await? {
-        tracing::info!(
+async fn remove(shared: &HealthShared, spec: &Arc<CheckSpec>, terms: Option<ReturnTerms>) -> CheckEvent {
+    if shared.local.may_be_failing_open(&spec.service_id).await {
+        return CheckEvent::RemovalEnded { has_failed: false };
+    }
+    let result = shared.local.reap(&spec.id, spec, terms).await;
+    match &result {
+        Ok(true) => tracing::info!(
             target: "agent",
             "Check for service has been critical for too long; deregistered service: service={} check={}",
             spec.service_id,
             spec.id
-        );
-        sleep_until(kept_until.unwrap_or_else(Instant::now)).await;
-        // Maintenance mode and draining bring back a service whose check may stay critical without a further result.
-        let mut timers = shared.timers.lock();
-        if let Some((spec, (status, _))) = shared.local.spec(key).zip(shared.local.latest(key)) {
-            shared.track_critical(&mut timers, key, &spec, &status);
+        ),
+        Ok(false) => {}
+        Err(error) => {
+            tracing::warn!(target: "agent", "Cannot remove service: service={} error={error}", spec.service_id)
         }
     }
-    shared.local.expire_reaped(&spec.service_id).await
+    CheckEvent::RemovalEnded { has_failed: result.is_err() }
 }
 
-/// After an error, the next result of the check tries again.
-pub(super) async fn revive(shared: Arc<HealthShared>, result: CheckResult) {
-    let service = result.spec.service_id.clone();
-    if let Err(error) = revive_and_review(&shared, result).await {
-        tracing::warn!(target: "agent", %service, %error, "Cannot register service again");
-    }
-}
-
-async fn revive_and_review(shared: &HealthShared, result: CheckResult) -> Result<(), LocalError> {
+async fn bring_back(
+    shared: &HealthShared,
+    result: CheckResult,
+    passed_index: u64,
+) -> Result<Option<CheckEvent>, LocalError> {
     let spec = result.spec.clone();
     let service = &spec.service_id;
-    let final_at = Instant::now() + PROBATION_TIME;
-    let passed_index = shared.timers.lock().reaper.last_pass(&spec.id).map_or(0, |pass| pass.catalog_index);
-    if !shared.local.review_return(service, passed_index).await? || !shared.local.revive(result, final_at).await? {
-        return Ok(());
+    if !shared.local.review_return(service, passed_index).await? || !shared.local.revive(result).await? {
+        return Ok(None);
     }
     shared.result_saver.mark_changed(&spec.id);
     tracing::info!(target: "agent", %service, check = %spec.id, "Check has recovered; registered service again");
-    while Instant::now() < final_at && shared.local.review_return(service, passed_index).await? {
-        sleep(REVIEW_INTERVAL).await;
-    }
-    shared.local.expire_reaped(service).await
+    Ok(Some(CheckEvent::Returned { passed_index }))
+}
+
+async fn review(shared: &HealthShared, spec: &CheckSpec, passed_index: u64) -> CheckEvent {
+    let service = &spec.service_id;
+    let is_on_probation = shared.local.review_return(service, passed_index).await.unwrap_or_else(|error| {
+        tracing::warn!(target: "agent", %service, %error, "Cannot remove a service whose address another one has taken");
+        true
+    });
+    CheckEvent::Reviewed { is_on_probation }
 }

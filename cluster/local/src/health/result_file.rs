@@ -25,10 +25,11 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use usher_model::{CheckId, FoldedName, HealthStatus};
+use usher_model::{CheckId, FoldedName, HealthStatus, check::CheckKind};
 use usher_platform::{clock, datadir::StagedFile};
 
-use super::{HealthShared, ResultStorage};
+use super::{HealthShared, ResultStorage, check_state::CheckState};
+use crate::registrations::CheckHealth;
 
 /// File name.
 const FILE: &str = "check-results";
@@ -68,8 +69,8 @@ pub(super) struct SavedResult {
     pub(super) status: HealthStatus,
     #[serde(default)]
     pub(super) output: String,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) failed_in_outage: bool,
+    #[serde(default, rename = "failed_in_outage", skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_excused: bool,
     /// The deadline of a result from an earlier process, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     until: Option<u64>,
@@ -82,7 +83,7 @@ impl SavedResult {
 
     /// The parts whose changes are written at once.
     fn essence(&self) -> (HealthStatus, bool, Option<u64>) {
-        (self.status.clone(), self.failed_in_outage, self.until)
+        (self.status.clone(), self.is_excused, self.until)
     }
 }
 
@@ -297,15 +298,18 @@ struct OpenResultFile {
 impl ResultFile {
     /// Interval at which the time is written; `None` without checks.
     fn time_interval(&self) -> Option<Duration> {
-        let has_ttl_checks = !self.shared.timers.lock().deadlines.is_empty();
+        let has_ttl_checks = self.shared.checks.lock().has_ttl_checks();
         if has_ttl_checks { Some(INTERVAL) } else { (!self.statuses.is_empty()).then_some(LONG_INTERVAL) }
     }
 
     fn current(&self, check: &CheckId) -> Option<SavedResult> {
-        let (status, output) = self.shared.local.latest(check)?;
-        let timers = self.shared.timers.lock();
-        let until = timers.inherited.get(check).copied().map(milliseconds);
-        Some(SavedResult { status, output, failed_in_outage: timers.outage.is_marked(check), until })
+        let checks = self.shared.checks.lock();
+        let local = &self.shared.local;
+        let CheckHealth { status, is_excused } = local.latest_health(check)?;
+        // An alias check gets its excuse from its target again.
+        let is_alias = local.spec(check).is_some_and(|spec| spec.kind() == Some(CheckKind::Alias));
+        let until = checks.state(check).and_then(CheckState::inherited_until).map(milliseconds);
+        Some(SavedResult { status, output: local.latest_output(check)?, is_excused: is_excused && !is_alias, until })
     }
 
     /// Stops writing for a while.
@@ -407,7 +411,7 @@ pub(super) mod tests {
         let saved = |status: &str| SavedResult {
             status: HealthStatus::from(status),
             output: format!("{check}\n is {status}"),
-            failed_in_outage: false,
+            is_excused: false,
             until: None,
         };
         ResultLine::Result { check: check.into(), result: status.map(saved) }
@@ -434,7 +438,7 @@ pub(super) mod tests {
         let saved = SavedResult {
             status: HealthStatus::Warning,
             output: "a\n is warning".to_owned(),
-            failed_in_outage: false,
+            is_excused: false,
             until: None,
         };
         assert_eq!(restored.results, HashMap::from([("a".into(), saved)]));

@@ -1,8 +1,8 @@
-//! Task that runs the checks: follows their definitions, starts runs that are due, evaluates the outcomes, and lets TTL
-//! checks expire.
+//! Task that runs the checks: follows their definitions, starts runs that are due, and passes their outcomes and the
+//! deadlines to the states of the checks.
 //!
 //! ```text
-//!   specs ─► added, changed, removed ─► schedule ─► due ─► run_queue (limits the runs) ─► status_thresholds ─► local
+//!   specs ─► added, changed, removed ─► schedule ─► due ─► run_queue (limits the runs) ─► check_table
 //! ```
 //!
 //! While runs or TTLs are pending it wakes at least every [`MAX_SLEEP`], and so notices when this process was paused
@@ -11,11 +11,7 @@
 //! A run that fails because this host lacks file descriptors, memory or processes changes no status: it says nothing
 //! about the target.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use imbl::ordmap::DiffItem;
@@ -26,10 +22,11 @@ use usher_platform::deadline_queue::DeadlineQueue;
 use usher_probe::{CheckOutcome, CompletedCheck, Probe};
 
 use super::{
-    HealthShared, STALL, log_status, output, reaping,
+    HealthShared,
+    check_state::{CheckEvent, Finding},
+    reaping,
     run_queue::{CheckSpeed, RunQueue},
     schedule::{CheckSchedule, LATE},
-    status_thresholds::StatusThresholds,
 };
 use crate::CheckSpecs;
 
@@ -40,11 +37,13 @@ const MAX_SLEEP: Duration = Duration::from_millis(500);
 const MAX_NETWORK_RUNS: usize = 2048;
 /// Limit of checks running at a time that start a process.
 const MAX_PROCESS_RUNS: usize = 256;
+/// Shortest pause of this process for which deadlines are extended.
+const STALL: Duration = Duration::from_millis(250);
 /// Pauses of the process from this length on are logged.
 const LONG: Duration = Duration::from_secs(1);
 
-/// Runs until `stop`. Checks in `restored` have results from before the start.
-pub(crate) async fn run(shared: Arc<HealthShared>, restored: HashSet<CheckId>, stop: CancellationToken) {
+/// Runs until `stop`.
+pub(crate) async fn run(shared: Arc<HealthShared>, stop: CancellationToken) {
     let specs = shared.local.watch_specs();
     let runner = CheckRunner {
         shared,
@@ -58,7 +57,6 @@ pub(crate) async fn run(shared: Arc<HealthShared>, restored: HashSet<CheckId>, s
         ids: HashMap::new(),
         reaping: JoinSet::new(),
         stalls: 0,
-        restored,
     };
     // Runs in progress end with this task.
     stop.run_until_cancelled_owned(runner.run()).await;
@@ -82,8 +80,6 @@ struct CheckRunner {
     reaping: JoinSet<()>,
     /// Number of times that this process was paused.
     stalls: u64,
-    /// Checks with a result from before the start, until their definitions are applied.
-    restored: HashSet<CheckId>,
 }
 
 /// A check with a probe.
@@ -92,13 +88,8 @@ struct ActiveCheck {
     probe: Arc<Probe>,
     /// The definition that `probe` was made of, if the address of its service has completed that.
     completed: Option<Box<CompletedCheck>>,
-    /// Time from which it has been critical for too long. The next run that fails removes its service.
-    overdue_since: Option<Instant>,
     schedule: CheckSchedule,
-    thresholds: StatusThresholds,
     run: Option<ActiveRun>,
-    /// Whether its status is the result of a run.
-    has_run: bool,
     /// Speed of its last run.
     speed: CheckSpeed,
 }
@@ -126,10 +117,7 @@ impl CheckRunner {
         }
         loop {
             self.apply_spec_changes();
-            self.expire();
-            self.reap();
-            self.revive();
-            self.review_outage_failures();
+            self.serve_states();
             self.queue_due();
             self.reclassify_slow_runs();
             self.start_waiting();
@@ -140,7 +128,7 @@ impl CheckRunner {
                     Err(_) => return,
                 },
                 Some(ended) = self.runs.join_next_with_id() => Some(ended),
-                () = self.shared.timers_changed.notified() => None,
+                () = self.shared.checks_changed.notified() => None,
                 () = sleep_until(wake) => None,
                 Some(_) = self.reaping.join_next() => None,
             };
@@ -158,18 +146,12 @@ impl CheckRunner {
 
     /// Time at which there is something to do, or a pause to detect.
     fn next_wake(&self) -> Option<Instant> {
-        let timers = self.shared.timers.lock();
+        let checks = self.shared.checks.lock();
         let [network, process] = &self.queues;
-        let times = [
-            self.due.next_due().filter(|_| self.may_run()),
-            timers.deadlines.next_due(),
-            timers.reaper.next_due(),
-            timers.outage.next_due(),
-            network.next_due(),
-            process.next_due(),
-        ];
-        let idle = self.runs.is_empty() && timers.deadlines.is_empty();
-        drop(timers);
+        let next_run = if self.may_run() { self.due.next_due() } else { None };
+        let times = [next_run, checks.next_due(), network.next_due(), process.next_due()];
+        let idle = self.runs.is_empty() && !checks.has_ttl_checks();
+        drop(checks);
         let next_look = (!idle).then(|| Instant::now() + MAX_SLEEP);
         times.into_iter().flatten().chain(next_look).min()
     }
@@ -179,10 +161,7 @@ impl CheckRunner {
         let Some(late) = wake.map(|wake| wake.elapsed()).filter(|late| *late >= STALL) else { return };
         self.stalls += 1;
         metrics::counter!("usher.health.stalls").increment(1);
-        let mut timers = self.shared.timers.lock();
-        timers.deadlines.stalled(late);
-        timers.reaper.stalled(late);
-        drop(timers);
+        self.shared.checks.lock().apply_to_all(&self.shared, |_| CheckEvent::Paused(late));
         if late >= LONG {
             tracing::warn!(
                 target: "agent",
@@ -200,41 +179,17 @@ impl CheckRunner {
         let now = Instant::now();
         let before = std::mem::replace(&mut self.seen, next.clone());
         for item in before.diff(&next) {
-            match item {
-                DiffItem::Add(key, spec) => {
-                    let known = self.restored.contains(key);
-                    self.add(key, spec, now, known);
-                }
-                DiffItem::Remove(key, spec) => {
-                    self.remove(key, spec);
-                    self.shared.timers.lock().outage.forget(key);
-                    self.shared.result_saver.mark_changed(key);
-                }
-                DiffItem::Update { old: (key, old), new: (_, new) } => {
-                    if !Arc::ptr_eq(old, new) {
-                        let known = self.checks.get(key).is_some_and(|active| active.has_run);
-                        self.remove(key, old);
-                        self.add(key, new, now, known);
-                    }
-                }
+            let (DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. }) = item;
+            self.remove(key);
+            self.shared.checks.lock().follow_definition(&self.shared, key);
+            if let Some(spec) = next.get(key) {
+                self.add(key, spec, now);
             }
         }
-        // Only the first definitions can have restored results.
-        self.restored = HashSet::new();
     }
 
-    /// Starts to run a check. `known` tells whether its status is a result.
-    fn add(&mut self, key: &CheckId, spec: &Arc<CheckSpec>, now: Instant, known: bool) {
-        let (status, _) = self.shared.local.latest(key).unwrap_or_default();
-        let mut timers = self.shared.timers.lock();
-        self.shared.track_critical(&mut timers, key, spec, &status);
-        if spec.ttl.is_some() {
-            timers.deadlines.add(key, spec, now);
-            // Saved even if its application never reports a new status, so that a TTL missed during a restart is
-            // noticed.
-            self.shared.result_saver.mark_changed(key);
-        }
-        drop(timers);
+    /// Starts to run a check, if it has a probe.
+    fn add(&mut self, key: &CheckId, spec: &Arc<CheckSpec>, now: Instant) {
         let completed = self.shared.completed_spec(spec).map(Box::new);
         let options = &self.shared.options.probe;
         let probe =
@@ -243,36 +198,19 @@ impl CheckRunner {
                 Ok(Some(probe)) => Arc::new(probe),
                 Err(error) => {
                     tracing::warn!(target: "agent", "Check cannot be run: check={} error={error}", spec.id);
-                    let outcome = CheckOutcome::new(HealthStatus::Critical, error.to_string());
-                    self.shared.submit(&mut self.shared.timers.lock(), key, spec, outcome);
+                    self.shared.apply(spec, CheckEvent::Unrunnable, error.to_string());
                     return;
                 }
             };
         let schedule =
             CheckSchedule::new(spec.interval.unwrap_or_default(), self.origin, now, self.checks.len(), rand::random());
-        let thresholds =
-            if known { StatusThresholds::for_known_status() } else { StatusThresholds::for_unknown_status() };
         self.due.set(key.clone(), schedule.next_run());
-        let active = ActiveCheck {
-            spec: spec.clone(),
-            probe,
-            completed,
-            overdue_since: None,
-            schedule,
-            thresholds,
-            run: None,
-            has_run: known,
-            speed: CheckSpeed::Quick,
-        };
+        let active =
+            ActiveCheck { spec: spec.clone(), probe, completed, schedule, run: None, speed: CheckSpeed::Quick };
         self.checks.insert(key.clone(), active);
     }
 
-    fn remove(&mut self, key: &CheckId, spec: &Arc<CheckSpec>) {
-        let mut timers = self.shared.timers.lock();
-        timers.deadlines.remove(key, spec);
-        timers.reaper.remove(key);
-        self.shared.confirm(&mut timers, key);
-        drop(timers);
+    fn remove(&mut self, key: &CheckId) {
         self.due.remove(key);
         let Some(active) = self.checks.remove(key) else { return };
         match active.run {
@@ -284,63 +222,25 @@ impl CheckRunner {
         }
     }
 
-    /// Makes TTL checks critical whose applications did not report in time.
-    fn expire(&mut self) {
-        let now = Instant::now();
-        loop {
-            let mut timers = self.shared.timers.lock();
-            let Some((key, spec)) = timers.deadlines.expire(now) else { return };
-            let (_, last_output) = self.shared.local.latest(&key).unwrap_or_default();
-            tracing::warn!(target: "agent", "Check missed TTL, is now critical: check={}", spec.id);
-            let outcome = CheckOutcome::new(HealthStatus::Critical, output::expired(&last_output));
-            // Heartbeats need no server, and silence does not show that the application runs.
-            timers.outage.forget(&key);
-            self.shared.submit(&mut timers, &key, &spec, outcome);
+    /// Applies the deadlines of the states that have passed, and starts what the states ask for.
+    fn serve_states(&mut self) {
+        let mut checks = self.shared.checks.lock();
+        checks.apply_due(&self.shared);
+        let tasks = std::mem::take(&mut checks.tasks);
+        let early_runs = std::mem::take(&mut checks.early_runs);
+        drop(checks);
+        for task in tasks {
+            self.reaping.spawn(reaping::run(self.shared.clone(), task));
         }
-    }
-
-    /// After an outage, runs the checks again that have failed in it. For a TTL check without a heartbeat, the failure counts.
-    fn review_outage_failures(&mut self) {
-        let now = Instant::now();
-        let may_run = self.may_run();
-        let mut timers = self.shared.timers.lock();
-        while let Some(key) = timers.outage.take_due(now) {
-            match self.checks.get_mut(&key) {
-                Some(active) if may_run && active.run.is_none() => {
-                    active.run = Some(ActiveRun::Waiting { since: now });
-                    queue_of(&mut self.queues, &active.spec).enqueue(key, active.speed);
-                }
-                Some(_) => {}
-                None => {
-                    timers.outage.confirm_failure(&key);
-                    self.shared.submit_again(&mut timers, &key);
-                }
+        for key in early_runs {
+            if self.may_run()
+                && let Some(active) = self.checks.get_mut(&key)
+                && active.run.is_none()
+            {
+                active.run = Some(ActiveRun::Waiting { since: Instant::now() });
+                queue_of(&mut self.queues, &active.spec).enqueue(key, active.speed);
             }
         }
-    }
-
-    /// Deregisters services with a check that was critical for too long. One that the agent runs gets another run first:
-    /// its result may be older than the whole time.
-    fn reap(&mut self) {
-        let now = Instant::now();
-        while let Some(key) = { self.shared.timers.lock().reaper.reap(now) } {
-            match self.checks.get_mut(&key) {
-                Some(active) => _ = active.overdue_since.get_or_insert(now),
-                None => self.deregister_service_of(key),
-            }
-        }
-    }
-
-    /// Brings back the deregistered services whose checks have recovered.
-    fn revive(&mut self) {
-        for result in std::mem::take(&mut self.shared.timers.lock().recovered).into_values() {
-            self.reaping.spawn(reaping::revive(self.shared.clone(), result));
-        }
-    }
-
-    fn deregister_service_of(&mut self, key: CheckId) {
-        let Some(spec) = self.seen.get(&key).cloned() else { return };
-        self.reaping.spawn(reaping::deregister(self.shared.clone(), key, spec));
     }
 
     /// Queues the checks that are due.
@@ -442,45 +342,16 @@ impl CheckRunner {
             )
         });
         active.speed = CheckSpeed::of(began.elapsed());
-        let (known, _) = self.shared.local.latest(&key).unwrap_or_default();
-        if outcome.inconclusive {
-            return self.note_inconclusive(&key, &spec, known, outcome);
-        }
-        if outcome.status != HealthStatus::Critical {
-            self.shared.confirm(&mut self.shared.timers.lock(), &key);
-        }
-        let is_first = !std::mem::replace(&mut active.has_run, true);
-        let new_status = active.thresholds.apply(&spec, &known, outcome.status.clone());
-        tracing::debug!(target: "agent", "Check was run: check={} status={}", spec.id, outcome.status.as_str());
-        let is_critical = *new_status.as_ref().unwrap_or(&known) == HealthStatus::Critical;
-        active.overdue_since.take_if(|_| !is_critical);
-        let is_given_up =
-            outcome.status == HealthStatus::Critical && active.overdue_since.take_if(|since| began >= *since).is_some();
-        if let Some(status) = new_status {
-            // A new check is critical before it has run, so its first failure is no change.
-            if status != known || (is_first && status != HealthStatus::Passing) {
-                log_status(&self.shared.local, &spec, &status, &outcome.output);
-            }
-            let outcome = CheckOutcome { status, ..outcome };
-            self.shared.submit_run(&mut self.shared.timers.lock(), &key, &spec, outcome, began);
-        }
-        if is_given_up {
-            self.deregister_service_of(key);
-        }
-    }
-
-    /// Handles an inconclusive run: the status stays. If the check has no result yet, its output says why.
-    fn note_inconclusive(&self, key: &CheckId, spec: &Arc<CheckSpec>, known: HealthStatus, outcome: CheckOutcome) {
-        metrics::counter!("usher.health.inconclusive").increment(1);
-        tracing::warn!(
-            target: "agent",
-            "Check could not be run on this host: check={} reason={}",
-            spec.id, outcome.output
-        );
-        if !self.checks.get(key).is_some_and(|active| active.has_run) {
-            let outcome = CheckOutcome::new(known, outcome.output);
-            self.shared.submit(&mut self.shared.timers.lock(), key, spec, outcome);
-        }
+        let CheckOutcome { status, output, inconclusive, is_unreachable, .. } = outcome;
+        let event = if inconclusive {
+            metrics::counter!("usher.health.inconclusive").increment(1);
+            tracing::warn!(target: "agent", "Check could not be run on this host: check={} reason={output}", spec.id);
+            CheckEvent::Inconclusive
+        } else {
+            tracing::debug!(target: "agent", "Check was run: check={} status={}", spec.id, status.as_str());
+            CheckEvent::Ran(Finding { is_unreachable, ..self.shared.finding(&spec, status, began) })
+        };
+        self.shared.apply(&spec, event, output);
     }
 }
 

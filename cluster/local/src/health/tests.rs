@@ -605,6 +605,26 @@ async fn a_reported_failure_in_an_outage_counts_once_a_heartbeat_after_it_is_mis
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_excused_warning_stays_one_also_for_its_alias() {
+    let host = Host::new().await;
+    host.register("a", vec![ttl("beat", 3600)]).await;
+    host.register("b", vec![CheckSpec { id: "alias".into(), alias_service: "a".into(), ..CheckSpec::default() }]).await;
+    host.report("beat", HealthStatus::Warning, "").await;
+    let all_are = |status: HealthStatus, is_excused: bool| {
+        let state = host.consensus.catalog().state();
+        let instances = &state.stored_service("web").unwrap().instances;
+        instances.iter().all(|instance| instance.status == status && instance.is_excused == is_excused)
+    };
+    until(|| all_are(HealthStatus::Warning, false)).await;
+    host.health.set_outage(true).await;
+    drop(host.health.begin_discovery_read());
+    host.report("beat", HealthStatus::Critical, "").await;
+    until(|| all_are(HealthStatus::Warning, true)).await;
+    host.health.set_outage(false).await;
+    until(|| all_are(HealthStatus::Critical, false)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_outage_does_not_excuse_a_missing_heartbeat() {
     let host = Host::new().await;
     host.register("a", vec![ttl("beat", 10)]).await;

@@ -8,6 +8,7 @@
 
 mod draining;
 mod maintenance;
+mod neighbours;
 mod reaped;
 mod reload;
 mod results;
@@ -17,17 +18,20 @@ use std::{collections::HashSet, sync::Arc};
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 use usher_model::{
     Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, check::CheckSpec,
 };
 
 pub use self::maintenance::maintenance_check;
-use self::{draining::DrainingMarks, reaped::ReapedService};
+use self::{
+    draining::DrainingMarks,
+    neighbours::EndpointHistory,
+    reaped::{ReapedService, ReturnedService},
+};
 pub(crate) use self::{
     draining::StoredDraining,
     reaped::ReturnTerms,
-    results::{CheckResult, ResultChange},
+    results::{CheckHealth, CheckResult, ResultChange, same_spec},
     undo::UndoRecord,
 };
 use super::{
@@ -121,17 +125,18 @@ pub(crate) enum RegistrationOperation {
     /// Registers a reaped service again, with this result of its check.
     Revive {
         result: CheckResult,
-        /// The time from which the return is final.
-        final_at: Instant,
     },
     /// Removes a service that may return or has just done so, because another has its endpoint.
     EndReturn {
         id: ServiceId,
     },
-    /// Makes the removal or the return of a service final, if its time is over.
-    ExpireReaped {
-        id: ServiceId,
-        now: Instant,
+    /// Makes the removal of a service final, if this check has caused it.
+    ForgetReaped {
+        cause: CheckId,
+    },
+    /// The same for its return.
+    EndProbation {
+        cause: CheckId,
     },
     /// Restores the state before a registration that the catalog refused.
     Undo(Box<UndoRecord>),
@@ -168,8 +173,8 @@ struct LocalService {
     declares_draining: bool,
     /// Ids of its checks.
     checks: Vec<CheckId>,
-    /// The count of registrations when it got its endpoint; 0 if that was before the start.
-    registration_number: u64,
+    /// The [number of its arrival](EndpointHistory::arrive) at its endpoint.
+    arrival: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -194,9 +199,9 @@ pub struct RegistrationTable {
     /// result-only updates with a pointer comparison.
     specs: CheckSpecs,
     reaped: OrdMap<ServiceId, ReapedService>,
-    /// Reaped services that have returned, with the time from which that is final.
-    returned: OrdMap<ServiceId, Instant>,
-    registration_count: u64,
+    /// Reaped services that have returned, and are on probation.
+    returned: OrdMap<ServiceId, ReturnedService>,
+    endpoints: EndpointHistory,
     /// Saved checks whose services are not registered yet. Empty after the configuration files were read.
     orphaned_checks: Vec<OrphanedCheck>,
     /// Checks of configuration files whose services are not registered.
@@ -224,7 +229,7 @@ impl RegistrationTable {
             specs: OrdMap::new(),
             reaped: OrdMap::new(),
             returned: OrdMap::new(),
-            registration_count: 0,
+            endpoints: EndpointHistory::default(),
             orphaned_checks: Vec::new(),
             waiting_checks: Vec::new(),
             draining: DrainingMarks::default(),
@@ -295,14 +300,12 @@ impl RegistrationTable {
             RegistrationOperation::Reap { check, spec, terms } => {
                 effect.existed = self.reap(&check, &spec, terms, &mut effect);
             }
-            RegistrationOperation::Revive { result, final_at } => {
-                let id = result.spec.service_id.clone();
-                self.keep_for_return(result);
-                effect.existed = self.revive(&id, &mut effect)?;
-                self.returned.extend(effect.existed.then_some((id, final_at)));
+            RegistrationOperation::Revive { result } => {
+                effect.existed = self.revive_on_probation(result, &mut effect)?
             }
             RegistrationOperation::EndReturn { id } => self.end_return(&id, &mut effect),
-            RegistrationOperation::ExpireReaped { id, now } => self.expire_reaped(&id, now),
+            RegistrationOperation::ForgetReaped { cause } => self.forget_reaped_with(&cause),
+            RegistrationOperation::EndProbation { cause } => self.end_probation(&cause),
             RegistrationOperation::Undo(before) => self.undo(*before, &mut effect),
             RegistrationOperation::Reload { services, checks, keep_api } => {
                 self.reload(&services, checks, keep_api, &mut effect);
@@ -477,10 +480,9 @@ impl RegistrationTable {
             snapshot.services.remove(old.service.id.as_str());
         }
         snapshot.services.insert(service.id.to_string(), service.clone());
-        let (checks, registration_number) = old.map(|old| (old.checks, old.registration_number)).unwrap_or_default();
+        let (checks, arrival) = old.map(|old| (old.checks, old.arrival)).unwrap_or_default();
         let token = definition.token.clone();
-        let entry =
-            LocalService { source, token, service, declared_tags, declares_draining, checks, registration_number };
+        let entry = LocalService { source, token, service, declared_tags, declares_draining, checks, arrival };
         self.services.insert(key.clone(), entry);
         self.refresh_checks_of(&key);
         key
@@ -581,6 +583,7 @@ impl RegistrationTable {
             effect.declared_tags.push((key.clone(), None));
         }
         self.draining.remove(key, effect);
+        self.leave_endpoint(&entry.service, entry.arrival);
         self.services.remove(key);
         Arc::make_mut(&mut self.state).services.remove(entry.service.id.as_str());
         true
@@ -588,6 +591,7 @@ impl RegistrationTable {
 
     fn remove_check(&mut self, key: &CheckId, effect: &mut OperationEffect) -> bool {
         self.forget_reaped_with(key);
+        self.end_probation(key);
         let Some(entry) = self.checks.get(key).cloned() else {
             return false;
         };

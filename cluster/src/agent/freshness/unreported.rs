@@ -71,7 +71,7 @@ pub(super) fn find_changes(own: &NodeEntry, copied: Option<&NodeEntry>, written:
     let room = MAX_LISTED - unusable.len();
     let retagged: Vec<&str> = retagged.into_iter().filter(is_news).take(room).collect();
     UnreportedChanges {
-        doubtful: find_doubtful(own, room - retagged.len()),
+        excused: find_excused(own, room - retagged.len()),
         retagged: InstanceSet::of(retagged.into_iter()),
         unusable: InstanceSet::of(unusable.into_iter()),
     }
@@ -90,7 +90,9 @@ pub(super) fn find_recovered(own: &NodeEntry, copied: Option<&NodeEntry>, writte
             None => written.iter().any(is_same),
         }
     };
-    let is_healthy = |service: &Service| checks_of(own, service).all(|check| check.status != HealthStatus::Critical);
+    let is_healthy = |service: &Service| {
+        checks_of(own, service).all(|check| check.status != HealthStatus::Critical && !check.is_excused)
+    };
     let recovered = own.services.iter().filter(|service| is_healthy(service) && !is_known_as_healthy(service));
     let names: BTreeSet<&str> = recovered.map(|service| service.name.as_str()).collect();
     InstanceSet::of(names.into_iter().take(MAX_RECOVERED))
@@ -101,13 +103,13 @@ fn checks_of<'e>(entry: &'e NodeEntry, service: &'e Service) -> impl Iterator<It
     entry.checks_of("").chain(entry.checks_of(&service.id))
 }
 
-/// Up to `max` instances with a check that has failed in the outage.
-fn find_doubtful(own: &NodeEntry, max: usize) -> InstanceSet {
-    let is_doubtful = |id: &str| own.checks_of(id).any(|check| check.failed_in_outage);
-    if is_doubtful("") {
+/// Up to `max` instances with an excused check.
+fn find_excused(own: &NodeEntry, max: usize) -> InstanceSet {
+    let is_excused = |id: &str| own.checks_of(id).any(|check| check.is_excused);
+    if is_excused("") {
         return InstanceSet::all();
     }
-    InstanceSet::of(own.services.iter().map(|service| service.id.as_str()).filter(|id| is_doubtful(id)).take(max))
+    InstanceSet::of(own.services.iter().map(|service| service.id.as_str()).filter(|id| is_excused(id)).take(max))
 }
 
 fn is_retagged(service: &Service, known: &Service) -> bool {

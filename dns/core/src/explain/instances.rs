@@ -181,7 +181,7 @@ impl InstanceExplainer<'_> {
 
     /// The reason why the name takes an instance for unhealthy.
     fn describe_failure(&self, instance: &ServiceInstance) -> String {
-        let checks = describe_checks(instance, &instance.status);
+        let checks = describe_checks(instance, |check| check.status == instance.status);
         match self.conditions {
             NameConditions::Query(query) => {
                 let only = if query.only_passing { "only passing instances are returned; " } else { "" };
@@ -194,11 +194,11 @@ impl InstanceExplainer<'_> {
 }
 
 fn describe_weight(instance: &ServiceInstance, SrvRank { weight, .. }: SrvRank, is_healthy: bool) -> String {
-    let checks = describe_checks(instance, &instance.status);
+    let checks = describe_checks(instance, |check| check.status == instance.status);
     match &instance.status {
         _ if instance.service.draining => "draining: weight 0, TTL of at most 1 s".into(),
-        _ if instance.is_doubtful && is_healthy => {
-            let failed = describe_checks(instance, &HealthStatus::Critical);
+        _ if instance.is_excused && is_healthy => {
+            let failed = describe_checks(instance, |check| check.is_excused);
             format!("weight {weight}; it has failed in an outage, and there is no better instance: {failed}")
         }
         HealthStatus::Critical if is_healthy => format!("weight {weight}; an ignored check is critical: {checks}"),
@@ -272,13 +272,13 @@ fn describe_freshness(service: &str, context: &AnswerContext<'_>) -> impl Iterat
 }
 
 /// The checks with this status, and their output.
-fn describe_checks(instance: &ServiceInstance, status: &HealthStatus) -> String {
+fn describe_checks(instance: &ServiceInstance, is_wanted: impl Fn(&Check) -> bool) -> String {
     let describe = |check: &Check| {
         let output = check.cause(&instance.node, &instance.service.address);
         let kind = if check.service_id.is_empty() { "node check" } else { "check" };
         if output.is_empty() { format!("{kind} {:?}", check.id) } else { format!("{kind} {:?}: {output}", check.id) }
     };
-    let matching = instance.checks.iter().filter(|check| check.status == *status);
+    let matching = instance.checks.iter().filter(|check| is_wanted(check));
     matching.map(|check| describe(check)).collect::<Vec<_>>().join("; ")
 }
 

@@ -35,10 +35,6 @@ pub(crate) enum KnownFault {
     OldCopyRevives,
     /// An agent that has just started answers before it has heard of any change.
     StartAnswersFromOldData,
-    /// A service stays removed because another one of its own program has its port.
-    SharedPortLosesName,
-    /// An excused warning counts as passing.
-    ExcuseHidesWarning,
 }
 
 impl KnownFault {
@@ -49,15 +45,7 @@ impl KnownFault {
         if *breach == Breach::Relapses && world.now < started + JOINING {
             return Some(Self::StartAnswersFromOldData);
         }
-        let is_recovery =
-            world.felt_outage().is_some_and(|it| it.hits(*asked) && *asked != program.host && !program.is_reported);
-        if program.role == Role::Web && is_omission && !is_recovery {
-            return Some(Self::SharedPortLosesName);
-        }
         let outage = world.felt_outage()?;
-        if program.is_degraded && question.kind == QuestionKind::Passing && program.phase != ProgramPhase::Stopped {
-            return Some(Self::ExcuseHidesWarning);
-        }
         let is_hidden = !program.is_reported;
         if *breach == Breach::Relapses && is_hidden && (outage.until..outage.until + NOTICING).contains(&world.now) {
             return Some(Self::EndOfOutageRevives);
@@ -66,14 +54,18 @@ impl KnownFault {
             return None;
         }
         let is_new = |(_, other): (_, &Program)| !other.is_reported && other.phase != ProgramPhase::Crashed;
+        // Hosts gossip what differs from the catalog, and neither one has the catalog's last state after such a start.
+        let has_old_copy = |host| world.agent_started(host).is_some_and(|started| started > outage.from);
+        let is_unheard = program.changed > Duration::ZERO && (*breach != Breach::Relapses || program.is_reported);
         match (question.role, question.kind, mistake) {
-            _ if started > outage.from && !is_hidden && program.changed > Duration::ZERO => Some(Self::OldCopyRevives),
             (_, QuestionKind::Instances, Mistake::Dead) => Some(Self::StableNameKeepsFormerAddress),
             (_, _, Mistake::Missing) if is_hidden && *asked != program.host => Some(Self::RecoveryInOutageIsDenied),
             (Role::Shop, ..) => Some(Self::OutageDefeatsFailOpen),
             (Role::Api, ..) if is_omission && world.programs_of(Role::Api).any(is_new) => {
                 Some(Self::NewInstanceEndsExcuses)
             }
+            _ if *asked == program.host => None,
+            _ if is_unheard && (has_old_copy(*asked) || has_old_copy(program.host)) => Some(Self::OldCopyRevives),
             _ => None,
         }
     }

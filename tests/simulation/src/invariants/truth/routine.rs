@@ -94,7 +94,7 @@ fn mistakes(agent: &Agent, host: Host, address: IpAddr, application: Application
     let has_former_address = returned.is_some_and(|instance| instance.address.ip() != Some(address));
     let has_former_tag = returned.is_some_and(|instance| instance.service.tags == [PRIMARY]);
     // Each service has one instance, which an excused failure does not remove.
-    let is_trusted = returned.is_some_and(|instance| !instance.is_doubtful);
+    let is_trusted = returned.is_some_and(|instance| !instance.is_excused);
     vec![
         (Mistake::DeadInstance, (!application.works).then_some(is_trusted)),
         (Mistake::FormerAddress, has_moved.then_some(has_former_address)),

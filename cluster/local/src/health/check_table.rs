@@ -1,0 +1,270 @@
+//! The states of all checks. Gives each its events with the facts, publishes the results, and queues the deadlines and tasks.
+//!
+//! The registrations change without an event, as by a reload or by maintenance mode. So a state is compared with them before
+//! each of its events.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, atomic::Ordering},
+};
+
+use tokio::time::Instant;
+use usher_model::{CheckId, HealthStatus, Service, check::CheckSpec};
+use usher_platform::deadline_queue::DeadlineQueue;
+
+use super::{
+    HealthShared,
+    check_state::{CheckEffect, CheckEvent, CheckFacts, CheckState, CheckTask, RegistrationProgress, ResultOutput},
+    outage::Outage,
+    output,
+};
+use crate::{
+    LocalRegistry, ResultTicket,
+    registrations::{CheckHealth, CheckResult, same_spec},
+};
+
+#[derive(Default)]
+pub(super) struct CheckTable {
+    entries: HashMap<CheckId, CheckEntry>,
+    /// A deadline that has moved to a later time stays here until it is due, so that a heartbeat costs the queue nothing.
+    due: DeadlineQueue<CheckId>,
+    ttl_check_count: usize,
+    pub(super) outage: Outage,
+    /// The tasks that the runner has not started yet.
+    pub(super) tasks: Vec<PendingTask>,
+    pub(super) early_runs: Vec<CheckId>,
+}
+
+struct CheckEntry {
+    /// The definition that the state knows.
+    spec: Arc<CheckSpec>,
+    state: CheckState,
+}
+
+pub(super) struct PendingTask {
+    pub(super) spec: Arc<CheckSpec>,
+    pub(super) task: CheckTask,
+    /// That of the event.
+    pub(super) output: String,
+}
+
+/// What an event has done.
+#[derive(Default)]
+pub(super) struct EventOutcome {
+    /// Of a result that is not published yet.
+    pub(super) ticket: Option<ResultTicket>,
+    /// Whether the check has another status, or its first result.
+    pub(super) is_news: bool,
+}
+
+impl CheckTable {
+    pub(super) fn state(&self, key: &CheckId) -> Option<&CheckState> {
+        self.entries.get(key).map(|entry| &entry.state)
+    }
+
+    pub(super) fn has_ttl_checks(&self) -> bool {
+        self.ttl_check_count > 0
+    }
+
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        self.due.next_due()
+    }
+
+    /// Applies the deadlines that have passed.
+    pub(super) fn apply_due(&mut self, shared: &HealthShared) {
+        let now = Instant::now();
+        while let Some((_, key)) = self.due.pop(now) {
+            self.apply(shared, &key, CheckEvent::Due, String::new());
+        }
+    }
+
+    /// Applies an event to every check. Returns the ticket of the last result.
+    pub(super) fn apply_to_all(
+        &mut self,
+        shared: &HealthShared,
+        event_of: impl Fn(&CheckId) -> CheckEvent,
+    ) -> Option<ResultTicket> {
+        let registrations = shared.local.registrations();
+        let outcomes = registrations.specs().keys().map(|key| self.apply(shared, key, event_of(key), String::new()));
+        outcomes.filter_map(|outcome| outcome.ticket).last()
+    }
+
+    /// Lets the state follow the definition of a check, or its end.
+    pub(super) fn follow_definition(&mut self, shared: &HealthShared, key: &CheckId) {
+        self.transition(shared, key, None, String::new());
+    }
+
+    /// Applies an event that comes with this output.
+    pub(super) fn apply(
+        &mut self,
+        shared: &HealthShared,
+        key: &CheckId,
+        event: CheckEvent,
+        output: String,
+    ) -> EventOutcome {
+        self.transition(shared, key, Some(event), output)
+    }
+
+    fn transition(
+        &mut self,
+        shared: &HealthShared,
+        key: &CheckId,
+        event: Option<CheckEvent>,
+        output: String,
+    ) -> EventOutcome {
+        let registrations = shared.local.registrations();
+        let Some(spec) = registrations.specs().get(key) else {
+            self.remove(shared, key);
+            return EventOutcome::default();
+        };
+        let is_defined = self.define(shared, key, spec);
+        let Some(CheckEntry { state, .. }) = self.entries.get_mut(key) else { return EventOutcome::default() };
+        let facts = CheckFacts {
+            spec,
+            now: Instant::now(),
+            min_removal_time: shared.options.deregister_min,
+            outage: self.outage.times(),
+            progress: RegistrationProgress {
+                arrivals: registrations.arrival_count(),
+                catalog_index: shared.local.catalog().load().applied_index(),
+            },
+            has_successor: &|| has_successor(shared, &self.outage, spec),
+        };
+        let inherited_until = state.inherited_until();
+        let difference = find_difference(shared, state, key, registrations.has_reaped(spec));
+        for change in is_defined.then_some(CheckEvent::Defined).into_iter().chain(difference) {
+            state.next(change, &facts);
+        }
+        let (former_status, former_health, had_run) = (state.status(), state.health(), state.has_run());
+        let is_logged = matches!(event, Some(CheckEvent::Ran(_) | CheckEvent::Reported(_)));
+        let effect = event.map_or(CheckEffect::None, |event| state.next(event, &facts));
+        if state.inherited_until() != inherited_until {
+            shared.result_saver.mark_changed(key);
+        }
+        // A new check is critical before it has run, so its first failure is no change.
+        let is_first_failure = !had_run && state.has_run() && state.status() != HealthStatus::Passing;
+        let is_news = !state.is_removed() && (state.status() != former_status || is_first_failure);
+        if is_news && is_logged {
+            log_status(&shared.local, spec, &state.status(), &output);
+        }
+        let (health, next_due) = (state.health(), state.next_due());
+        let has_failed = state.status() == HealthStatus::Critical && health != former_health;
+        self.schedule(shared, key, next_due);
+        let ticket = self.carry_out(shared, spec, effect, health, output);
+        if has_failed {
+            // A crash must not bring back the former status.
+            shared.result_saver.hurry();
+        }
+        EventOutcome { ticket, is_news }
+    }
+
+    /// Returns whether the definition is new to the check's state.
+    fn define(&mut self, shared: &HealthShared, key: &CheckId, spec: &Arc<CheckSpec>) -> bool {
+        match self.entries.get_mut(key) {
+            Some(entry) if same_spec(&entry.spec, spec) => return false,
+            Some(entry) => {
+                self.ttl_check_count -= usize::from(std::mem::replace(&mut entry.spec, spec.clone()).ttl.is_some())
+            }
+            None => drop(self.entries.insert(key.clone(), CheckEntry { spec: spec.clone(), state: CheckState::new() })),
+        }
+        if spec.ttl.is_some() {
+            self.ttl_check_count += 1;
+            // Saved even if its application never reports a new status, so that a TTL missed during a restart is noticed.
+            shared.result_saver.mark_changed(key);
+        }
+        true
+    }
+
+    fn remove(&mut self, shared: &HealthShared, key: &CheckId) {
+        let Some(entry) = self.entries.remove(key) else { return };
+        self.ttl_check_count -= usize::from(entry.spec.ttl.is_some());
+        self.due.remove(key);
+        shared.result_saver.mark_changed(key);
+    }
+
+    fn schedule(&mut self, shared: &HealthShared, key: &CheckId, at: Option<Instant>) {
+        let Some(at) = at else { return };
+        if self.due.get(key).is_some_and(|queued| queued <= at) {
+            return;
+        }
+        if self.due.next_due().is_none_or(|first| at < first) {
+            shared.checks_changed.notify_one();
+        }
+        self.due.set(key.clone(), at);
+    }
+
+    fn carry_out(
+        &mut self,
+        shared: &HealthShared,
+        spec: &Arc<CheckSpec>,
+        effect: CheckEffect,
+        health: CheckHealth,
+        output: String,
+    ) -> Option<ResultTicket> {
+        let mut start = |task, output| {
+            self.tasks.push(PendingTask { spec: spec.clone(), task, output: shared.kept_output(output) });
+            shared.checks_changed.notify_one();
+        };
+        let last_output = || shared.local.latest_output(&spec.id).unwrap_or_default();
+        let output = match effect {
+            CheckEffect::None => return None,
+            CheckEffect::RunEarly => {
+                self.early_runs.push(spec.id.clone());
+                return None;
+            }
+            CheckEffect::Start(task) => {
+                start(task, output);
+                return None;
+            }
+            CheckEffect::PublishAndStart(task) => {
+                start(task, String::new());
+                output
+            }
+            CheckEffect::Publish(ResultOutput::New) => output,
+            CheckEffect::Publish(ResultOutput::Kept) => last_output(),
+            CheckEffect::Publish(ResultOutput::Expired) => {
+                tracing::warn!(target: "agent", "Check missed TTL, is now critical: check={}", spec.id);
+                output::expired(&last_output())
+            }
+        };
+        let result = CheckResult { spec: spec.clone(), health, output: shared.kept_output(output) };
+        let ticket = shared.local.submit(&spec.id, result)?;
+        shared.result_saver.mark_changed(&spec.id);
+        Some(ticket)
+    }
+}
+
+/// The event by which a state learns what the registrations have, if that differs.
+fn find_difference(shared: &HealthShared, state: &CheckState, key: &CheckId, has_reaped: bool) -> Option<CheckEvent> {
+    if has_reaped {
+        return (!state.is_removed()).then_some(CheckEvent::Unlisted);
+    }
+    // The other checks of a removed service are not listed either, and keep their states.
+    let health = shared.local.latest_health(key)?;
+    (state.is_removed() || health != state.health()).then_some(CheckEvent::Listed(health))
+}
+
+/// Whether another instance has become healthy in the outage, for the service of a check or for any of a node check.
+fn has_successor(shared: &HealthShared, outage: &Outage, spec: &CheckSpec) -> bool {
+    let is_recovered = |service: &Arc<Service>| outage.is_recovered_service(&service.name);
+    match shared.local.service_of_check(spec) {
+        Some(service) => is_recovered(&service),
+        None => shared.local.state().services.values().any(is_recovered),
+    }
+}
+
+/// Logs a new status of a check, with the reason if it is not passing.
+fn log_status(local: &LocalRegistry, spec: &CheckSpec, status: &HealthStatus, output: &str) {
+    if *status == HealthStatus::Passing {
+        return tracing::info!(target: "agent", "Check is now passing: check={}", spec.id);
+    }
+    let reason = local.find_cause(&spec.id, output);
+    let reason = if reason.is_empty() { reason } else { format!(" reason={reason:?}") };
+    tracing::warn!(target: "agent", "Check is now {}: check={}{reason}", status.as_str(), spec.id);
+}
+
+impl HealthShared {
+    fn kept_output(&self, output: String) -> String {
+        if self.discard_output.load(Ordering::Relaxed) { String::new() } else { output }
+    }
+}
