@@ -117,6 +117,7 @@ impl RegistrationWriter {
         let mut declared_tags = Vec::new();
         let mut replies = Vec::with_capacity(batch.len());
         for WriteRequest { operation, reply } in batch.drain(..) {
+            next.set_time(tokio::time::Instant::now());
             let mut effect = next.apply(operation);
             if let Ok(effect) = &mut effect {
                 files.push(std::mem::take(&mut effect.files));

@@ -14,7 +14,7 @@ use usher_platform::deadline_queue::DeadlineQueue;
 
 use super::{
     HealthShared,
-    check_state::{CheckEffect, CheckEvent, CheckFacts, CheckState, CheckTask, RegistrationProgress, ResultOutput},
+    check_state::{CheckEffect, CheckEvent, CheckFacts, CheckState, CheckTask, ResultOutput},
     outage::Outage,
     output,
 };
@@ -124,10 +124,7 @@ impl CheckTable {
             now: Instant::now(),
             min_removal_time: shared.options.deregister_min,
             outage: self.outage.times(),
-            progress: RegistrationProgress {
-                arrivals: registrations.arrival_count(),
-                catalog_index: shared.local.catalog().load().applied_index(),
-            },
+            catalog_index: shared.local.catalog().load().applied_index(),
             has_successor: &|| has_successor(shared, &self.outage, spec),
         };
         let inherited_until = state.inherited_until();

@@ -303,6 +303,15 @@ async fn a_service_that_is_critical_for_too_long_goes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removal_does_not_wait_for_a_long_ttl() {
+    let host = Host::new().await;
+    let check = CheckSpec { deregister_critical_service_after: Some(Duration::from_secs(5)), ..ttl("beat", 3600) };
+    host.register("a", vec![CheckSpec { status: Some(HealthStatus::Passing), ..check }]).await;
+    host.report("beat", HealthStatus::Critical, "").await;
+    host.until_in_catalog("beat", "gone").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn registering_again_begins_the_time_anew_and_leaves_the_rest() {
     let host = Host::new().await;
     host.register("a", vec![ttl("c", 10)]).await;

@@ -18,6 +18,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use usher_model::{
     Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, check::CheckSpec,
 };
@@ -25,7 +26,7 @@ use usher_model::{
 pub use self::maintenance::maintenance_check;
 use self::{
     draining::DrainingMarks,
-    neighbours::EndpointHistory,
+    neighbours::{Arrival, Departures},
     reaped::{ReapedService, ReturnedService},
 };
 pub(crate) use self::{
@@ -173,8 +174,7 @@ struct LocalService {
     declares_draining: bool,
     /// Ids of its checks.
     checks: Vec<CheckId>,
-    /// The [number of its arrival](EndpointHistory::arrive) at its endpoint.
-    arrival: u64,
+    arrival: Arrival,
 }
 
 #[derive(Clone, Debug)]
@@ -201,7 +201,9 @@ pub struct RegistrationTable {
     reaped: OrdMap<ServiceId, ReapedService>,
     /// Reaped services that have returned, and are on probation.
     returned: OrdMap<ServiceId, ReturnedService>,
-    endpoints: EndpointHistory,
+    departures: Departures,
+    /// The time of the present change.
+    now: Instant,
     /// Saved checks whose services are not registered yet. Empty after the configuration files were read.
     orphaned_checks: Vec<OrphanedCheck>,
     /// Checks of configuration files whose services are not registered.
@@ -229,7 +231,8 @@ impl RegistrationTable {
             specs: OrdMap::new(),
             reaped: OrdMap::new(),
             returned: OrdMap::new(),
-            endpoints: EndpointHistory::default(),
+            departures: Departures::default(),
+            now: Instant::now(),
             orphaned_checks: Vec::new(),
             waiting_checks: Vec::new(),
             draining: DrainingMarks::default(),
@@ -277,6 +280,11 @@ impl RegistrationTable {
     /// Snapshot for readers.
     pub(crate) fn state(&self) -> &Arc<LocalState> {
         &self.state
+    }
+
+    /// Sets the time of the next changes.
+    pub(crate) fn set_time(&mut self, now: Instant) {
+        self.now = now;
     }
 
     /// Applies a change. On an error nothing has changed.

@@ -1,78 +1,67 @@
 //! Tells the services that share a program from strangers that have taken its address and port. Pure.
 //!
 //! Those that had the endpoint when a check last passed share its program, also if they register again later. For a check
-//! that has never passed, all do that had the endpoint before its service was removed.
+//! that has never passed, the removal of its service takes the place of that pass.
+//!
+//! A program may deregister a service some time before it stops. But the former holder of a port may also be deregistered only
+//! after the next has registered. So one that has left counts if it had shared the endpoint for longer than it had been gone.
 
 use std::collections::BTreeSet;
 
 use imbl::Vector;
+use tokio::time::Instant;
 use usher_catalog::endpoint::Endpoint;
 use usher_model::{Service, ServiceId, ServiceName};
 
 /// Deregistrations that are remembered. They have to outlast only the seconds until the removal of a neighbour.
 const MAX_DEPARTURES: usize = 256;
 
-/// The order in which services get and leave their endpoints.
+/// The time at which a service got its endpoint; `None` if that was before the start.
+pub(super) type Arrival = Option<Instant>;
+
+/// The last services that have left their endpoints.
 #[derive(Clone, Debug, Default)]
-pub(super) struct EndpointHistory {
-    arrival_count: u64,
-    departures: Vector<Departure>,
-}
+pub(super) struct Departures(Vector<Departure>);
 
 #[derive(Clone, Debug)]
 struct Departure {
     id: ServiceId,
     name: ServiceName,
     endpoint: Endpoint,
-    arrival: u64,
-    /// The count of arrivals when it left.
-    left_at: u64,
+    arrival: Arrival,
+    left_at: Instant,
 }
 
 /// The names of the services that share the program of a removed one.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Companions(BTreeSet<ServiceName>);
 
-impl EndpointHistory {
-    pub(super) fn arrival_count(&self) -> u64 {
-        self.arrival_count
-    }
-
-    /// Returns the number of an arrival. Services from before the start have 0.
-    pub(super) fn arrive(&mut self) -> u64 {
-        self.arrival_count += 1;
-        self.arrival_count
-    }
-
-    pub(super) fn depart(&mut self, service: &Service, endpoint: Endpoint, arrival: u64) {
-        if self.departures.len() == MAX_DEPARTURES {
-            self.departures.pop_front();
+impl Departures {
+    pub(super) fn add(&mut self, service: &Service, endpoint: Endpoint, arrival: Arrival, left_at: Instant) {
+        if self.0.len() == MAX_DEPARTURES {
+            self.0.pop_front();
         }
-        self.departures.push_back(Departure {
-            id: service.id.clone(),
-            name: service.name.clone(),
-            endpoint,
-            arrival,
-            left_at: self.arrival_count,
-        });
+        self.0.push_back(Departure { id: service.id.clone(), name: service.name.clone(), endpoint, arrival, left_at });
     }
 
-    /// The companions of the service `id` that has got its `endpoint` by this `arrival`, and whose check has last passed at the count
-    /// `passed_at`. `None` if one of its `neighbours`, which have the endpoint at present, is a stranger.
+    /// The companions of the service `id`, which has had its `endpoint` since this `arrival`. `None` if one of its
+    /// `neighbours`, which have the endpoint at present, is a stranger.
     pub(super) fn companions(
         &self,
         id: &ServiceId,
         endpoint: &Endpoint,
-        arrival: u64,
-        passed_at: Option<u64>,
-        neighbours: &[(&Service, u64)],
+        arrival: Arrival,
+        passed_at: Instant,
+        neighbours: &[(&Service, Arrival)],
     ) -> Option<Companions> {
-        // A pass at a former endpoint says nothing about this one.
-        let passed_at = passed_at.filter(|passed_at| *passed_at >= arrival).unwrap_or(self.arrival_count);
-        let departed = self.departures.iter().filter(|it| it.endpoint == *endpoint && it.left_at >= arrival);
-        let others = departed.filter(|it| it.id != *id).map(|it| (&it.name, it.arrival));
-        let all = others.chain(neighbours.iter().map(|(service, arrival)| (&service.name, *arrival)));
-        let early = all.filter(|(_, arrival)| *arrival <= passed_at);
+        let has_shared = |other: &&Departure| {
+            let time_gone = passed_at.saturating_duration_since(other.left_at);
+            arrival.max(other.arrival).is_none_or(|since| other.left_at >= since + time_gone)
+        };
+        let departed = self.0.iter().filter(|other| other.endpoint == *endpoint && other.id != *id).filter(has_shared);
+        let present = neighbours.iter().map(|(service, arrival)| (&service.name, *arrival));
+        let all = departed.map(|other| (&other.name, other.arrival)).chain(present);
+        let early = all.filter(|(_, arrival)| *arrival <= Some(passed_at));
         let companions = Companions(early.map(|(name, _)| name.clone()).collect());
         neighbours.iter().all(|(service, _)| companions.include(service)).then_some(companions)
     }
@@ -86,15 +75,17 @@ impl Companions {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use usher_model::{AnyCase, HealthStatus, ServiceDefinition, check::CheckSpec};
 
-    use super::MAX_DEPARTURES;
+    use super::{Instant, MAX_DEPARTURES};
     use crate::{
         OwnNode, RegistrationSource, RegistrationTable,
         registrations::{CheckResult, RegistrationOperation, ReturnTerms},
     };
 
-    /// Whether `own` is registered or may return after a story at one port. `+NAME` registers a service and `-NAME` deregisters
+    /// Whether `own` is registered or may return after a story at one port, a word each second. `+NAME` registers a service and `-NAME` deregisters
     /// it; a digit after its name gives it another ID. The other words concern `own`.
     fn survives(story: &str) -> bool {
         let mut table = RegistrationTable::new(&OwnNode::named("n"));
@@ -110,11 +101,21 @@ mod tests {
                 replace_existing_checks: false,
             }
         };
+        let mut now = Instant::now();
         for word in story.split(' ') {
+            now += Duration::from_secs(1);
+            table.set_time(now);
             let spec = || table.specs().get(&AnyCase("own")).unwrap().clone();
             let operation = match word {
                 "pass" => {
-                    passed_at = Some(table.arrival_count());
+                    passed_at = Some(now);
+                    continue;
+                }
+                "fail" => {
+                    table.set_results([(
+                        "own".into(),
+                        CheckResult::new(&spec(), HealthStatus::Critical, String::new()),
+                    )]);
                     continue;
                 }
                 "move" => {
@@ -146,6 +147,7 @@ mod tests {
             "+web +own pass reap -web +web return",
             "+web +own pass -web reap return +web",
             "+web1 +own pass -web1 +web2 reap return",
+            "+web +own pass pass -web pass pass reap +web",
             "+own pass move +web reap",
             "+own pass reap return final +job",
         ] {
@@ -162,6 +164,8 @@ mod tests {
             "+own pass reap return +job",
             "+own pass reap +own2",
             "+job -job +own pass reap +job",
+            "+job +own -job pass pass reap +job",
+            "+job -job +own pass reap return fail reap +job",
             "+own pass +job -job reap +job",
         ] {
             assert!(!survives(story), "{story}");

@@ -79,18 +79,10 @@ pub(crate) struct CheckFacts<'a> {
     /// The agent's minimum of `deregister_critical_service_after`.
     pub(crate) min_removal_time: Duration,
     pub(crate) outage: OutageTimes,
-    pub(crate) progress: RegistrationProgress,
+    /// That of the agent's copy.
+    pub(crate) catalog_index: u64,
     /// Whether another instance of its service has become healthy in the outage.
     pub(crate) has_successor: &'a dyn Fn() -> bool,
-}
-
-/// Tells the instances that were registered by some time from later ones.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RegistrationProgress {
-    /// For those of this agent.
-    pub(crate) arrivals: u64,
-    /// For those of other nodes.
-    pub(crate) catalog_index: u64,
 }
 
 /// What the caller has to do after an event.
@@ -119,7 +111,7 @@ pub(crate) enum ResultOutput {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CheckTask {
     /// Deregister the service, unless it fails open.
-    Remove { may_return: bool, passed_at: Option<u64> },
+    Remove { may_return: bool, passed_at: Option<Instant> },
     /// Register it again, unless another instance has got its endpoint after `passed_index`.
     Return { health: CheckHealth, passed_index: u64 },
     /// Remove it for good if another instance has got its endpoint after `passed_index`.

@@ -20,9 +20,7 @@ use usher_model::{
     check::{CheckKind, CheckSpec},
 };
 
-pub(super) use self::event::{
-    CheckEffect, CheckEvent, CheckFacts, CheckTask, Finding, RegistrationProgress, ResultOutput,
-};
+pub(super) use self::event::{CheckEffect, CheckEvent, CheckFacts, CheckTask, Finding, ResultOutput};
 use super::{outage::heartbeat_wait, status_thresholds::StatusThresholds};
 use crate::registrations::CheckHealth;
 
@@ -49,8 +47,7 @@ pub(super) struct CheckState {
     heartbeat_due: Option<Instant>,
     /// The deadline of a result from before the start that nothing has confirmed since.
     inherited_until: Option<SystemTime>,
-    /// Instances that were registered by its last success have not taken its address and port.
-    last_pass: Option<RegistrationProgress>,
+    last_pass: Option<LastPass>,
     probation: Option<Probation>,
 }
 
@@ -86,6 +83,15 @@ enum ExcuseChance {
     NextOutage,
     /// It counted as healthy when the present outage began. Its application may restart in it.
     ThisOutage,
+}
+
+/// Instances that were registered by then have not taken the address and port of the check's service.
+#[derive(Clone, Copy, Debug)]
+struct LastPass {
+    /// For those of this agent.
+    at: Instant,
+    /// For those of other nodes.
+    catalog_index: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -241,7 +247,7 @@ impl CheckState {
         facts: &CheckFacts<'_>,
     ) -> CheckEffect {
         // The program may have died meanwhile, so a later instance at its endpoint is a stranger.
-        self.last_pass = Some(RegistrationProgress { catalog_index: 0, ..facts.progress });
+        self.last_pass = Some(LastPass { at: facts.now, catalog_index: 0 });
         if time_left == Some(Duration::ZERO) {
             self.begin_failing(facts);
             return CheckEffect::Publish(ResultOutput::New);
@@ -299,7 +305,7 @@ impl CheckState {
         self.was_warning = *status == HealthStatus::Warning;
         // A removed service may have passed for a stranger.
         if !self.is_removed() {
-            self.last_pass = Some(facts.progress);
+            self.last_pass = Some(LastPass { at: facts.now, catalog_index: facts.catalog_index });
         }
     }
 
@@ -350,7 +356,7 @@ impl CheckState {
         match self.phase {
             CheckPhase::Removed { .. } if is_failure => return CheckEffect::None,
             CheckPhase::Removed { .. } => {
-                let passed_index = self.last_pass.unwrap_or_default().catalog_index;
+                let passed_index = self.last_pass.map_or(0, |pass| pass.catalog_index);
                 return CheckEffect::Start(CheckTask::Return { health, passed_index });
             }
             CheckPhase::Healthy(_) | CheckPhase::Excused { .. } if is_failure => self.begin_failing(facts),
@@ -451,7 +457,7 @@ impl CheckState {
 
     fn begin_removal(&mut self, facts: &CheckFacts<'_>) -> CheckTask {
         self.phase = CheckPhase::Removing { since: facts.now };
-        let passed_at = self.last_pass.map(|pass| pass.arrivals);
+        let passed_at = self.last_pass.map(|pass| pass.at);
         CheckTask::Remove { may_return: !return_time(facts).is_zero(), passed_at }
     }
 

@@ -15,7 +15,7 @@ struct TestCheck {
     now: Instant,
     outage: OutageTimes,
     has_successor: bool,
-    progress: RegistrationProgress,
+    catalog_index: u64,
 }
 
 fn seconds(count: u64) -> Duration {
@@ -40,9 +40,9 @@ fn with_ttl(ttl: u64) -> CheckSpec {
 impl TestCheck {
     fn new(spec: CheckSpec) -> Self {
         let start = Instant::now();
-        let (outage, progress) = Default::default();
+        let (outage, catalog_index) = Default::default();
         let mut check =
-            Self { state: CheckState::new(), spec, start, now: start, outage, has_successor: false, progress };
+            Self { state: CheckState::new(), spec, start, now: start, outage, has_successor: false, catalog_index };
         check.send(Defined);
         check
     }
@@ -60,7 +60,7 @@ impl TestCheck {
             now: self.now,
             min_removal_time: Duration::ZERO,
             outage: self.outage,
-            progress: self.progress,
+            catalog_index: self.catalog_index,
             has_successor: &|| self.has_successor,
         };
         let first_word = |text: String| text.split([' ', '(']).next().unwrap().to_owned();
@@ -234,9 +234,9 @@ fn a_removal_that_does_not_take_place_is_tried_again() {
 #[test]
 fn the_time_until_a_removal_has_minimums_and_needs_a_service() {
     let time = |spec: &CheckSpec, min_removal_time| {
-        let (outage, progress) = Default::default();
+        let (outage, catalog_index) = Default::default();
         let facts =
-            CheckFacts { spec, now: Instant::now(), min_removal_time, outage, progress, has_successor: &|| false };
+            CheckFacts { spec, now: Instant::now(), min_removal_time, outage, catalog_index, has_successor: &|| false };
         (removal_time(&facts), return_time(&facts))
     };
     let after = |time| CheckSpec { deregister_critical_service_after: Some(time), ..probed() };
@@ -266,10 +266,10 @@ fn a_return_is_reviewed_until_its_probation_ends() {
 #[test]
 fn only_a_success_of_a_registered_service_tells_who_shares_its_program() {
     let mut check = TestCheck::new(CheckSpec { failures_before_warning: 1, failures_before_critical: 2, ..probed() });
-    let mut pass_after = |arrivals, step: fn(&mut TestCheck) -> String| {
-        check.progress.arrivals = arrivals;
+    let mut pass_after = |index, step: fn(&mut TestCheck) -> String| {
+        check.catalog_index = index;
         step(&mut check);
-        check.state.last_pass.map(|pass| pass.arrivals)
+        check.state.last_pass.map(|pass| pass.catalog_index)
     };
     assert_eq!(pass_after(1, |check| check.find(Critical)), None);
     assert_eq!(pass_after(2, |check| check.find(Passing)), Some(2));
@@ -278,7 +278,7 @@ fn only_a_success_of_a_registered_service_tells_who_shares_its_program() {
     assert_eq!(pass_after(5, |check| check.find(Passing)), Some(2));
     assert_eq!(
         pass_after(6, |check| check.send(Inherited { health: Critical.into(), time_left: None, until: None })),
-        Some(6)
+        Some(0)
     );
 }
 
