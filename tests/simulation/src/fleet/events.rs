@@ -128,7 +128,10 @@ impl EventPlanner {
                     world.register(id, &["db"]);
                 }
             }
-            Step::Flap => world.call(id, &["db"], |program, service| AgentCall::Flap(program.service_id(service))),
+            Step::Flap => {
+                world.programs[id].changed = world.now;
+                world.call(id, &["db"], |program, service| AgentCall::Flap(program.service_id(service)));
+            }
             Step::Replace => {
                 enter(world, id, ProgramPhase::Stopped);
                 self.deploy_successor(world, id);
@@ -153,6 +156,10 @@ impl EventPlanner {
         program.starts_passing = role == Role::Api && !is_degraded && self.random.random();
         if role == Role::Db {
             program.number = number;
+        }
+        // Such a program registers once it listens.
+        if program.starts_passing {
+            program.phase = ProgramPhase::Running;
         }
         world.register(id, role.services());
         let start_time = if role == Role::Web { 0..15 } else { 0..2 };

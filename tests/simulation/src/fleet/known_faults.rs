@@ -60,6 +60,7 @@ impl KnownFault {
         match (question.role, question.kind, mistake) {
             (_, QuestionKind::Instances, Mistake::Dead) => Some(Self::StableNameKeepsFormerAddress),
             (_, _, Mistake::Missing) if is_hidden && *asked != program.host => Some(Self::RecoveryInOutageIsDenied),
+            (Role::Shop, _, Mistake::Dead) if *asked == program.host && program.phase == ProgramPhase::Stopped => None,
             (Role::Shop, ..) => Some(Self::OutageDefeatsFailOpen),
             (Role::Api, ..) if is_omission && world.programs_of(Role::Api).any(is_new) => {
                 Some(Self::NewInstanceEndsExcuses)

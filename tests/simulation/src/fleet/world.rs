@@ -7,7 +7,7 @@ use usher_model::ServiceDefinition;
 use super::program::{Program, ProgramId, ProgramPhase, Role};
 use crate::faults::Host;
 
-pub(super) const SERVERS: Range<Host> = 0..3;
+pub(crate) const SERVERS: Range<Host> = 0..3;
 /// The hosts that have programs.
 pub(super) const CLIENTS: Range<Host> = 3..8;
 /// Time in which agents notice that an outage has begun or ended, and act on that.

@@ -19,7 +19,7 @@ use crate::{
     faults::Host,
     fleet::{
         program::{FAIL_OPEN_PERCENT, Program, ProgramId, ProgramPhase, Role},
-        world::{Knowledge, World},
+        world::{Knowledge, SERVERS, World},
     },
 };
 
@@ -133,6 +133,13 @@ impl FleetJudge {
         self.answer_count += 1;
         let view = AgentView { world, asked, question };
         let mut findings = Vec::new();
+        for address in answer.iter().flatten() {
+            assert!(
+                view.programs().any(|program| program.address == *address),
+                "{} has the address {address}",
+                question.name
+            );
+        }
         for (id, program) in world.programs_of(question.role) {
             let mistake = view.possible_mistake(program).unwrap_or(Mistake::Disagreement);
             let since = self.possible_since((asked, question.name, id), mistake, program, world.now);
@@ -229,7 +236,7 @@ impl AgentView<'_> {
             ProgramPhase::InMaintenance => Some(Mistake::Dead),
             ProgramPhase::Starting | ProgramPhase::Crashed => self.unless_failing_open(Mistake::Dead),
             _ if program.fails_its_check() => self.mistake_about_failing(program),
-            ProgramPhase::Draining => self.mistake_about_draining(),
+            ProgramPhase::Draining => self.mistake_about_draining(program),
             _ if program.role == Role::Api && world.is_in_outage(program.host) => self.mistake_about_excused(program),
             _ => Some(Mistake::Missing),
         }
@@ -246,9 +253,18 @@ impl AgentView<'_> {
         Some(if program.role == Role::Pg { Mistake::Demoted } else { Mistake::Unfit })
     }
 
-    fn mistake_about_draining(&self) -> Option<Mistake> {
-        let is_in_outage = self.world.felt_outage().is_some();
-        (self.has_healthy_instance() && !is_in_outage && !self.fails_open()?).then_some(Mistake::Unfit)
+    fn mistake_about_draining(&self, program: &Program) -> Option<Mistake> {
+        if self.world.felt_outage().is_some() || self.fails_open()? {
+            return None;
+        }
+        if self.has_healthy_instance() {
+            return Some(Mistake::Unfit);
+        }
+        let is_out =
+            |other: &Program| other.phase != ProgramPhase::Running && other.is_reported && self.is_known(other);
+        self.programs()
+            .all(|other| other.address == program.address || is_out(other))
+            .then_some(Mistake::MissingLastResort)
     }
 
     /// A program whose endpoint fails only because its agent has no leader.
@@ -313,11 +329,18 @@ impl AgentView<'_> {
     fn tolerance(&self, program: &Program, mistake: Mistake) -> Tolerance {
         let knowledge = self.world.knowledge(self.asked, program);
         let (needed, allows_relapse) = match mistake {
-            // A killed agent takes its instances with it, and so does a check that flaps or a leader that lacks details.
-            Mistake::Missing | Mistake::MissingLastResort | Mistake::Disagreement => (Knowledge::All, true),
+            Mistake::Missing => (Knowledge::All, !self.is_undisturbed(program)),
+            Mistake::MissingLastResort | Mistake::Disagreement => (Knowledge::All, true),
             _ => (Knowledge::Losses, false),
         };
         Tolerance { bound: (knowledge >= needed).then_some(BOUND), allows_relapse }
+    }
+
+    /// Whether nothing may take a working program out for a moment, as a killed agent or an election does.
+    fn is_undisturbed(&self, program: &Program) -> bool {
+        let is_calm =
+            self.world.felt_outage().is_none() && SERVERS.into_iter().all(|server| self.world.is_steady(server));
+        is_calm && program.is_reported && self.world.knowledge(self.asked, program) == Knowledge::All
     }
 
     fn programs(&self) -> impl Iterator<Item = &Program> {
