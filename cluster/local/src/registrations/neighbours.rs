@@ -165,7 +165,7 @@ mod tests {
             "+own pass reap +own2",
             "+job -job +own pass reap +job",
             "+job +own -job pass pass reap +job",
-            "+job -job +own pass reap return fail reap +job",
+            "+job pass pass pass +own -job pass pass reap return fail reap +job",
             "+own pass +job -job reap +job",
         ] {
             assert!(!survives(story), "{story}");
