@@ -33,6 +33,8 @@ pub(crate) enum KnownFault {
     EndOfOutageRevives,
     /// An agent that starts in an outage has a copy that lacks changes from before it.
     OldCopyRevives,
+    /// In an outage, a removed service returns late even at its own agent, whose attempts to reach the catalog go first.
+    ReturnWaitsForServers,
     /// An agent that has just started answers before it has heard of any change.
     StartAnswersFromOldData,
 }
@@ -60,6 +62,7 @@ impl KnownFault {
         match (question.role, question.kind, mistake) {
             (_, QuestionKind::Instances, Mistake::Dead) => Some(Self::StableNameKeepsFormerAddress),
             (_, _, Mistake::Missing) if is_hidden && *asked != program.host => Some(Self::RecoveryInOutageIsDenied),
+            (Role::Web, _, Mistake::Missing) if is_hidden => Some(Self::ReturnWaitsForServers),
             (Role::Shop, _, Mistake::Dead) if *asked == program.host && program.phase == ProgramPhase::Stopped => None,
             (Role::Shop, ..) => Some(Self::OutageDefeatsFailOpen),
             (Role::Api, ..) if is_omission && world.programs_of(Role::Api).any(is_new) => {
