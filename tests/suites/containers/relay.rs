@@ -197,7 +197,7 @@ fn a_resolver_of_this_host_that_reads_the_file_gets_its_servers_back() {
         printf 'nameserver %s\n' $HOST_IP 10.250.0.1 >/etc/resolv.conf"#,
     );
     host.wait_for("grep -c 'forwards to the relay' /var/lib/usher-dns/relay.log", "1");
-    host.wait_for(NAME_SERVERS, &host.run("echo $HOST_IP 10.250.0.1"));
+    host.wait_for(NAME_SERVERS, &host.run("echo 127.0.0.1 $HOST_IP 10.250.0.1"));
     host.wait_for("dig @$HOST_IP +short +time=1 +tries=1 wiki.example", "192.0.2.80");
 }
 

@@ -133,6 +133,8 @@ fn the_relay_follows_dhcp_and_a_renewal_shows_no_other_server() {
     renew("10.251.0.1", NAME_SERVER);
     host.wait_for(HIDDEN_SERVERS, &format!("127.0.0.1 {NAME_SERVER}"));
     assert_eq!(host.run(&lookup("only.there.example")), "192.0.2.80");
+    // The keeper touches the file a moment after its change.
+    host.wait_for("find /etc/resolv.conf -not -newermt '2 seconds ago'", "/etc/resolv.conf");
     let file = host.run("stat --format=%y /etc/resolv.conf");
     renew(NAME_SERVER, NAME_SERVER);
     assert_eq!(host.run("stat --format=%y /etc/resolv.conf"), file);
