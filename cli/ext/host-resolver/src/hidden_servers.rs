@@ -232,6 +232,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
+    #[ignore = "needs grep, sed and truncate"]
     fn the_script_restores_what_the_program_does() {
         let directory = tempfile::tempdir().unwrap();
         let script = reveal_script().replace(RESOLV_CONF, "file").replace(SAVED_SERVERS, "saved").replace("/run/", "");
