@@ -327,6 +327,8 @@ impl<S: MessageStream> StreamConnection<S> {
     fn mark_used(&mut self) {
         if !self.finishing {
             self.last = Instant::now();
+            // Before the response leaves: its client may open another connection, which must not displace this one.
+            self.permit.set_last_use(self.last, self.is_busy());
         }
     }
 
