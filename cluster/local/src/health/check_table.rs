@@ -48,7 +48,7 @@ pub(super) struct PendingTask {
     pub(super) output: String,
 }
 
-/// What an event has done.
+/// The consequences of an event.
 #[derive(Default)]
 pub(super) struct EventOutcome {
     /// Of a result that is not published yet.

@@ -26,7 +26,7 @@ use usher_model::{
 pub use self::maintenance::maintenance_check;
 use self::{
     draining::DrainingMarks,
-    neighbours::{Arrival, Departures},
+    neighbours::{Arrival, EndpointDepartures},
     reaped::{ReapedService, ReturnedService},
 };
 pub(crate) use self::{
@@ -201,7 +201,7 @@ pub struct RegistrationTable {
     reaped: OrdMap<ServiceId, ReapedService>,
     /// Reaped services that have returned, and are on probation.
     returned: OrdMap<ServiceId, ReturnedService>,
-    departures: Departures,
+    departures: EndpointDepartures,
     /// The time of the present change.
     now: Instant,
     /// Saved checks whose services are not registered yet. Empty after the configuration files were read.
@@ -231,7 +231,7 @@ impl RegistrationTable {
             specs: OrdMap::new(),
             reaped: OrdMap::new(),
             returned: OrdMap::new(),
-            departures: Departures::default(),
+            departures: EndpointDepartures::default(),
             now: Instant::now(),
             orphaned_checks: Vec::new(),
             waiting_checks: Vec::new(),

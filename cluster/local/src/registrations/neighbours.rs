@@ -21,10 +21,10 @@ pub(super) type Arrival = Option<Instant>;
 
 /// The last services that have left their endpoints.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Departures(Vector<Departure>);
+pub(super) struct EndpointDepartures(Vector<EndpointDeparture>);
 
 #[derive(Clone, Debug)]
-struct Departure {
+struct EndpointDeparture {
     id: ServiceId,
     name: ServiceName,
     endpoint: Endpoint,
@@ -34,14 +34,20 @@ struct Departure {
 
 /// The names of the services that share the program of a removed one.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Companions(BTreeSet<ServiceName>);
+pub(super) struct EndpointCompanions(BTreeSet<ServiceName>);
 
-impl Departures {
+impl EndpointDepartures {
     pub(super) fn add(&mut self, service: &Service, endpoint: Endpoint, arrival: Arrival, left_at: Instant) {
         if self.0.len() == MAX_DEPARTURES {
             self.0.pop_front();
         }
-        self.0.push_back(Departure { id: service.id.clone(), name: service.name.clone(), endpoint, arrival, left_at });
+        self.0.push_back(EndpointDeparture {
+            id: service.id.clone(),
+            name: service.name.clone(),
+            endpoint,
+            arrival,
+            left_at,
+        });
     }
 
     /// The companions of the service `id`, which has had its `endpoint` since this `arrival`. `None` if one of its
@@ -53,8 +59,8 @@ impl Departures {
         arrival: Arrival,
         passed_at: Instant,
         neighbours: &[(&Service, Arrival)],
-    ) -> Option<Companions> {
-        let has_shared = |other: &&Departure| {
+    ) -> Option<EndpointCompanions> {
+        let has_shared = |other: &&EndpointDeparture| {
             let time_gone = passed_at.saturating_duration_since(other.left_at);
             arrival.max(other.arrival).is_none_or(|since| other.left_at >= since + time_gone)
         };
@@ -62,12 +68,12 @@ impl Departures {
         let present = neighbours.iter().map(|(service, arrival)| (&service.name, *arrival));
         let all = departed.map(|other| (&other.name, other.arrival)).chain(present);
         let early = all.filter(|(_, arrival)| *arrival <= Some(passed_at));
-        let companions = Companions(early.map(|(name, _)| name.clone()).collect());
+        let companions = EndpointCompanions(early.map(|(name, _)| name.clone()).collect());
         neighbours.iter().all(|(service, _)| companions.include(service)).then_some(companions)
     }
 }
 
-impl Companions {
+impl EndpointCompanions {
     pub(super) fn include(&self, service: &Service) -> bool {
         self.0.contains(&service.name)
     }

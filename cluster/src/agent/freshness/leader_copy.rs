@@ -59,7 +59,7 @@ impl LeaderCopy {
 /// The state of a copy that has lost the leader `age` ago; `None` if clients are better served by another server.
 fn staleness_of_copy(own: &CatalogStaleness, age: Duration) -> Option<CatalogStaleness> {
     let (age, knowledge) = match own.backlog {
-        // What keeps the log from arriving is likely to hold up the subscriptions, and each query with them.
+        // A fault that stops the log is likely to hold up the subscriptions, and each query with them.
         Backlog::Stuck => return None,
         Backlog::CatchingUp | Backlog::Short if age < STALL_TIME => {
             (None, Arc::new(HostKnowledge { is_held_back: own.knowledge.is_held_back, ..HostKnowledge::default() }))

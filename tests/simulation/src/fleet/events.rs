@@ -11,20 +11,21 @@ use rand::{
 };
 
 use super::{
-    program::{Program, ProgramId, ProgramPhase, Role},
+    program::{Program, ProgramId, ProgramPhase, ProgramRole},
     world::{AgentCall, CLIENTS, Outage, OutageKind, SERVERS, World},
 };
 use crate::faults::{Fault, Host, PlannedFault};
 
 /// The number of programs of each kind.
-const FLEET: [(Role, usize); 5] = [(Role::Web, 3), (Role::Api, 3), (Role::Db, 2), (Role::Pg, 2), (Role::Shop, 4)];
+const FLEET: [(ProgramRole, usize); 5] =
+    [(ProgramRole::Web, 3), (ProgramRole::Api, 3), (ProgramRole::Db, 2), (ProgramRole::Pg, 2), (ProgramRole::Shop, 4)];
 /// Time in which a check notices that its program runs again.
 const SOME_RUNS: Duration = Duration::from_secs(6);
 const SERVER_PORT: u16 = 8300;
 
 /// A change of one program.
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum PlannedStep {
     /// It enters a phase, and tells its agent what that needs.
     Enter(ProgramPhase),
     SetPrimary(bool),
@@ -37,7 +38,7 @@ enum Step {
 
 pub(super) struct EventPlanner {
     random: StdRng,
-    steps: Vec<(Duration, ProgramId, Step)>,
+    steps: Vec<(Duration, ProgramId, PlannedStep)>,
     /// The programs whose services an agent may have lost, since a removed service does not outlast its agent.
     unsure: BTreeSet<ProgramId>,
     next_event: Duration,
@@ -63,7 +64,7 @@ impl EventPlanner {
                 let id = add_program(world, role, host);
                 let program = &mut world.programs[id];
                 program.is_primary = rank == 0;
-                program.is_degraded = role == Role::Api && rank == 0;
+                program.is_degraded = role == ProgramRole::Api && rank == 0;
                 world.set_phase(id, ProgramPhase::Running);
                 world.register(id, role.services());
             }
@@ -93,7 +94,7 @@ impl EventPlanner {
         let mut descriptions = Vec::new();
         for (_, id, step) in due {
             let program = &world.programs[id];
-            if matches!(step, Step::Evict) && is_registered(program) {
+            if matches!(step, PlannedStep::Evict) && is_registered(program) {
                 self.plan(world, id, 1..2, step);
                 continue;
             }
@@ -109,40 +110,40 @@ impl EventPlanner {
             let program = &world.programs[id];
             let has_agent = world.agent_started(program.host).is_some();
             let may_be_removed = program.phase != ProgramPhase::Running || world.now < program.changed + SOME_RUNS;
-            if program.role == Role::Web && may_be_removed && !has_agent {
+            if program.role == ProgramRole::Web && may_be_removed && !has_agent {
                 self.unsure.insert(id);
             } else if program.phase == ProgramPhase::Running && self.unsure.remove(&id) {
-                world.register(id, Role::Web.services());
+                world.register(id, ProgramRole::Web.services());
             }
         }
     }
 
-    fn apply(&mut self, world: &mut World, id: ProgramId, step: Step) {
+    fn apply(&mut self, world: &mut World, id: ProgramId, step: PlannedStep) {
         let role = world.programs[id].role;
         match step {
-            Step::Enter(phase) => enter(world, id, phase),
-            Step::SetPrimary(is_primary) => {
+            PlannedStep::Enter(phase) => enter(world, id, phase),
+            PlannedStep::SetPrimary(is_primary) => {
                 let program = &mut world.programs[id];
                 (program.is_primary, program.changed) = (is_primary, world.now);
-                if role == Role::Db && program.is_listening() {
+                if role == ProgramRole::Db && program.is_listening() {
                     world.register(id, &["db"]);
                 }
             }
-            Step::Flap => {
+            PlannedStep::Flap => {
                 world.programs[id].changed = world.now;
                 world.call(id, &["db"], |program, service| AgentCall::Flap(program.service_id(service)));
             }
-            Step::Replace => {
+            PlannedStep::Replace => {
                 enter(world, id, ProgramPhase::Stopped);
                 self.deploy_successor(world, id);
             }
-            Step::Evict => {
+            PlannedStep::Evict => {
                 let Program { host, address, .. } = world.programs[id];
                 world.set_phase(id, ProgramPhase::Stopped);
-                let stranger = add_program(world, Role::Job, host);
+                let stranger = add_program(world, ProgramRole::Job, host);
                 world.programs[stranger].address = address;
                 world.set_phase(stranger, ProgramPhase::Unannounced);
-                self.plan(world, stranger, 0..4, Step::Enter(ProgramPhase::Running));
+                self.plan(world, stranger, 0..4, PlannedStep::Enter(ProgramPhase::Running));
                 self.deploy_successor(world, id);
             }
         }
@@ -153,8 +154,8 @@ impl EventPlanner {
         let id = add_program(world, role, self.random.random_range(CLIENTS));
         let program = &mut world.programs[id];
         (program.is_primary, program.is_degraded) = (is_primary, is_degraded);
-        program.starts_passing = role == Role::Api && !is_degraded && self.random.random();
-        if role == Role::Db {
+        program.starts_passing = role == ProgramRole::Api && !is_degraded && self.random.random();
+        if role == ProgramRole::Db {
             program.number = number;
         }
         // Such a program registers once it listens.
@@ -162,8 +163,8 @@ impl EventPlanner {
             program.phase = ProgramPhase::Running;
         }
         world.register(id, role.services());
-        let start_time = if role == Role::Web { 0..15 } else { 0..2 };
-        self.plan(world, id, start_time, Step::Enter(ProgramPhase::Running));
+        let start_time = if role == ProgramRole::Web { 0..15 } else { 0..2 };
+        self.plan(world, id, start_time, PlannedStep::Enter(ProgramPhase::Running));
     }
 
     fn draw_program_event(&mut self, world: &World) {
@@ -176,30 +177,32 @@ impl EventPlanner {
         match (role, self.random.random_range(0..10)) {
             (_, 0) => self.interrupt(world, id, ProgramPhase::Crashed),
             (_, 1) => self.interrupt(world, id, ProgramPhase::InMaintenance),
-            (Role::Db, 2) => self.plan(world, id, 0..1, Step::Flap),
-            (Role::Db, 3) => self.plan(world, id, 0..1, Step::Replace),
-            (Role::Db | Role::Pg, kind) if idle.len() == 2 => self.switch_over(world, &idle, kind >= 7),
-            (Role::Db | Role::Pg, _) => {}
-            (_, 2) => self.interrupt(world, id, ProgramPhase::Sick),
+            (ProgramRole::Db, 2) => self.plan(world, id, 0..1, PlannedStep::Flap),
+            (ProgramRole::Db, 3) => self.plan(world, id, 0..1, PlannedStep::Replace),
+            (ProgramRole::Db | ProgramRole::Pg, kind) if idle.len() == 2 => self.switch_over(world, &idle, kind >= 7),
+            (ProgramRole::Db | ProgramRole::Pg, _) => {}
+            (_, 2) => self.interrupt(world, id, ProgramPhase::Unhealthy),
             (_, 3) => self.interrupt(world, id, ProgramPhase::Draining),
-            (Role::Shop, 5..) => idle.iter().take(3).for_each(|id| self.interrupt(world, *id, ProgramPhase::Sick)),
-            (Role::Web, 6 | 7) => self.interrupt(world, id, ProgramPhase::Crashed),
-            (Role::Web, 8 | 9) => {
-                self.plan(world, id, 0..1, Step::Enter(ProgramPhase::Crashed));
-                self.plan(world, id, 8..30, Step::Evict);
+            (ProgramRole::Shop, 5..) => {
+                idle.iter().take(3).for_each(|id| self.interrupt(world, *id, ProgramPhase::Unhealthy))
+            }
+            (ProgramRole::Web, 6 | 7) => self.interrupt(world, id, ProgramPhase::Crashed),
+            (ProgramRole::Web, 8 | 9) => {
+                self.plan(world, id, 0..1, PlannedStep::Enter(ProgramPhase::Crashed));
+                self.plan(world, id, 8..30, PlannedStep::Evict);
             }
             _ => {
-                self.plan(world, id, 0..1, Step::Enter(ProgramPhase::Draining));
-                self.plan(world, id, 1..6, Step::Replace);
+                self.plan(world, id, 0..1, PlannedStep::Enter(ProgramPhase::Draining));
+                self.plan(world, id, 1..6, PlannedStep::Replace);
             }
         }
     }
 
     /// Has a program run again after some time in that phase. A removed service can still return then.
     fn interrupt(&mut self, world: &World, id: ProgramId, phase: ProgramPhase) {
-        self.plan(world, id, 0..1, Step::Enter(phase));
-        let length = if world.programs[id].role == Role::Web { 2..40 } else { 2..70 };
-        self.plan(world, id, length, Step::Enter(ProgramPhase::Running));
+        self.plan(world, id, 0..1, PlannedStep::Enter(phase));
+        let length = if world.programs[id].role == ProgramRole::Web { 2..40 } else { 2..70 };
+        self.plan(world, id, length, PlannedStep::Enter(ProgramPhase::Running));
     }
 
     fn switch_over(&mut self, world: &World, pair: &[ProgramId], has_crashed: bool) {
@@ -208,10 +211,10 @@ impl EventPlanner {
         if has_crashed {
             self.interrupt(world, primary, ProgramPhase::Crashed);
         }
-        self.plan(world, primary, 1..2, Step::SetPrimary(false));
-        self.plan(world, standby, 2..4, Step::SetPrimary(true));
+        self.plan(world, primary, 1..2, PlannedStep::SetPrimary(false));
+        self.plan(world, standby, 2..4, PlannedStep::SetPrimary(true));
         // The roles stay for longer than any answer may be wrong.
-        self.plan(world, standby, 25..60, Step::Enter(ProgramPhase::Running));
+        self.plan(world, standby, 25..60, PlannedStep::Enter(ProgramPhase::Running));
     }
 
     fn draw_host_fault(&mut self, world: &mut World) -> Option<PlannedFault> {
@@ -274,7 +277,7 @@ impl EventPlanner {
     }
 
     /// Plans a step within that many seconds from now.
-    fn plan(&mut self, world: &World, id: ProgramId, seconds: Range<u64>, step: Step) {
+    fn plan(&mut self, world: &World, id: ProgramId, seconds: Range<u64>, step: PlannedStep) {
         let at = world.now + self.seconds(seconds);
         self.steps.push((at, id, step));
     }
@@ -285,7 +288,7 @@ impl EventPlanner {
 }
 
 /// Adds a program that is starting, at an address of its own.
-fn add_program(world: &mut World, role: Role, host: Host) -> ProgramId {
+fn add_program(world: &mut World, role: ProgramRole, host: Host) -> ProgramId {
     let id = world.programs.len();
     world.programs.push(Program {
         role,

@@ -28,7 +28,7 @@ use usher_probe::CheckOutcome;
 
 use super::{
     board,
-    program::{CHECK_INTERVAL, CHECK_TIMEOUT, FAIL_OPEN_PERCENT, Program, Role, address_in},
+    program::{CHECK_INTERVAL, CHECK_TIMEOUT, FAIL_OPEN_PERCENT, Program, ProgramRole, address_in},
     world::AgentCall,
 };
 use crate::{
@@ -125,7 +125,7 @@ async fn send_heartbeats(host: Host, agent: Agent) {
     loop {
         let services: Vec<String> = board(|board| {
             let is_sending =
-                |program: &&Program| program.host == host && program.role == Role::Db && program.is_listening();
+                |program: &&Program| program.host == host && program.role == ProgramRole::Db && program.is_listening();
             let has_no_calls = !board.world.hosts[host].has_waiting_calls;
             let sending = board.world.programs.iter().filter(|program| has_no_calls && is_sending(program));
             sending.map(|program| program.service_id("db")).collect()
@@ -160,7 +160,9 @@ pub(super) fn probe(url: &str) -> BoxFuture<'static, CheckOutcome> {
         if !program.is_listening() {
             return CheckOutcome { was_refused: true, is_unreachable: true, ..critical() };
         }
-        if program.role == Role::Api && get(&api, "/v1/catalog/services").await.is_none() || program.fails_its_check() {
+        if program.role == ProgramRole::Api && get(&api, "/v1/catalog/services").await.is_none()
+            || program.fails_its_check()
+        {
             return critical();
         }
         CheckOutcome::new(

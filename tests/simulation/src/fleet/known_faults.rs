@@ -8,12 +8,12 @@ use std::time::Duration;
 use clap::ValueEnum;
 
 use super::{
-    program::{Program, ProgramPhase, Role},
+    program::{Program, ProgramPhase, ProgramRole},
     world::{NOTICING, World},
 };
 use crate::invariants::truth::{
-    Breach,
-    fleet::{Finding, Mistake, QuestionKind},
+    ToleranceBreach,
+    fleet::{AnswerMistake, Finding, QuestionKind},
 };
 
 /// Time after its start in which an agent has reached a leader or joined gossip.
@@ -42,14 +42,18 @@ pub(crate) enum KnownFault {
 impl KnownFault {
     pub(super) fn of(finding: &Finding, world: &World) -> Option<Self> {
         let Finding { asked, question, program, mistake, breach, .. } = finding;
-        let is_omission = matches!(mistake, Mistake::Missing | Mistake::MissingLastResort | Mistake::Disagreement);
+        let is_omission =
+            matches!(mistake, AnswerMistake::Missing | AnswerMistake::MissingLastResort | AnswerMistake::Disagreement);
         let started = world.agent_started(*asked)?;
-        if *breach == Breach::Relapses && world.now < started + JOINING {
+        if *breach == ToleranceBreach::Relapses && world.now < started + JOINING {
             return Some(Self::StartAnswersFromOldData);
         }
         let outage = world.felt_outage()?;
         let is_hidden = !program.is_reported;
-        if *breach == Breach::Relapses && is_hidden && (outage.until..outage.until + NOTICING).contains(&world.now) {
+        if *breach == ToleranceBreach::Relapses
+            && is_hidden
+            && (outage.until..outage.until + NOTICING).contains(&world.now)
+        {
             return Some(Self::EndOfOutageRevives);
         }
         if !outage.hits(*asked) && !outage.hits(program.host) {
@@ -58,14 +62,21 @@ impl KnownFault {
         let is_new = |(_, other): (_, &Program)| !other.is_reported && other.phase != ProgramPhase::Crashed;
         // Hosts gossip what differs from the catalog, and neither one has the catalog's last state after such a start.
         let has_old_copy = |host| world.agent_started(host).is_some_and(|started| started > outage.from);
-        let is_unheard = program.changed > Duration::ZERO && (*breach != Breach::Relapses || program.is_reported);
+        let is_unheard =
+            program.changed > Duration::ZERO && (*breach != ToleranceBreach::Relapses || program.is_reported);
         match (question.role, question.kind, mistake) {
-            (_, QuestionKind::Instances, Mistake::Dead) => Some(Self::StableNameKeepsFormerAddress),
-            (_, _, Mistake::Missing) if is_hidden && *asked != program.host => Some(Self::RecoveryInOutageIsDenied),
-            (Role::Web, _, Mistake::Missing) if is_hidden => Some(Self::ReturnWaitsForServers),
-            (Role::Shop, _, Mistake::Dead) if *asked == program.host && program.phase == ProgramPhase::Stopped => None,
-            (Role::Shop, ..) => Some(Self::OutageDefeatsFailOpen),
-            (Role::Api, ..) if is_omission && world.programs_of(Role::Api).any(is_new) => {
+            (_, QuestionKind::Instances, AnswerMistake::Dead) => Some(Self::StableNameKeepsFormerAddress),
+            (_, _, AnswerMistake::Missing) if is_hidden && *asked != program.host => {
+                Some(Self::RecoveryInOutageIsDenied)
+            }
+            (ProgramRole::Web, _, AnswerMistake::Missing) if is_hidden => Some(Self::ReturnWaitsForServers),
+            (ProgramRole::Shop, _, AnswerMistake::Dead)
+                if *asked == program.host && program.phase == ProgramPhase::Stopped =>
+            {
+                None
+            }
+            (ProgramRole::Shop, ..) => Some(Self::OutageDefeatsFailOpen),
+            (ProgramRole::Api, ..) if is_omission && world.programs_of(ProgramRole::Api).any(is_new) => {
                 Some(Self::NewInstanceEndsExcuses)
             }
             _ if *asked == program.host => None,

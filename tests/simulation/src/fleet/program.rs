@@ -21,7 +21,7 @@ pub(crate) type ProgramId = usize;
 
 /// The kind of a program. Each has other rules for its checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum ProgramRole {
     /// Serves `web` and `metrics` at one port. Both are removed when they have been critical for some seconds.
     Web,
     /// Its health endpoint asks the agent, and so fails in an outage.
@@ -36,7 +36,7 @@ pub(crate) enum Role {
     Job,
 }
 
-/// What a program does, if its host has power.
+/// The state of a program while its host has power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProgramPhase {
     /// It is registered, and does not listen yet.
@@ -45,7 +45,7 @@ pub(crate) enum ProgramPhase {
     Unannounced,
     Running,
     /// It listens, and fails its check.
-    Sick,
+    Unhealthy,
     Draining,
     InMaintenance,
     Crashed,
@@ -55,7 +55,7 @@ pub(crate) enum ProgramPhase {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
-    pub(crate) role: Role,
+    pub(crate) role: ProgramRole,
     /// Part of the IDs of its services. A database keeps it when it moves.
     pub(super) number: usize,
     pub(crate) host: Host,
@@ -74,7 +74,7 @@ pub(crate) struct Program {
     pub(crate) changed: Duration,
 }
 
-impl Role {
+impl ProgramRole {
     /// The names of its services. The program registers the first at each start, and the deploy the others.
     pub(super) fn services(self) -> &'static [&'static str] {
         match self {
@@ -95,8 +95,8 @@ impl Program {
 
     /// Whether its endpoint fails, although it listens and has a working agent.
     pub(crate) fn fails_its_check(&self) -> bool {
-        let is_standby = self.role == Role::Pg && !self.is_primary;
-        self.is_listening() && (self.phase == ProgramPhase::Sick || is_standby)
+        let is_standby = self.role == ProgramRole::Pg && !self.is_primary;
+        self.is_listening() && (self.phase == ProgramPhase::Unhealthy || is_standby)
     }
 
     pub(super) fn service_id(&self, service: &str) -> String {

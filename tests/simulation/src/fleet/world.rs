@@ -1,10 +1,10 @@
-//! What really runs in the fleet, and what each agent can know of it. Pure.
+//! The true state of the fleet, and the part of it that each agent can know. Pure.
 
 use std::{collections::VecDeque, net::Ipv4Addr, ops::Range, time::Duration};
 
 use usher_model::ServiceDefinition;
 
-use super::program::{Program, ProgramId, ProgramPhase, Role};
+use super::program::{Program, ProgramId, ProgramPhase, ProgramRole};
 use crate::faults::Host;
 
 pub(crate) const SERVERS: Range<Host> = 0..3;
@@ -40,7 +40,7 @@ pub(crate) struct Outage {
 
 /// The changes of a program that an agent can learn of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Knowledge {
+pub(crate) enum KnowableChanges {
     Nothing,
     /// Only that it has failed, changed or gone.
     Losses,
@@ -130,33 +130,33 @@ impl World {
         one != other && [one, other].into_iter().any(|host| kind == Some(OutageKind::Isolation(host)))
     }
 
-    /// What the agent of the `asked` host can have learnt of a program by now.
-    pub(crate) fn knowledge(&self, asked: Host, program: &Program) -> Knowledge {
+    /// The changes of a program that the agent of the `asked` host can have learnt of by now.
+    pub(crate) fn knowledge(&self, asked: Host, program: &Program) -> KnowableChanges {
         let host = program.host;
         if !self.is_steady(asked) || self.has_power(host) && !self.is_steady(host) {
-            return Knowledge::Nothing;
+            return KnowableChanges::Nothing;
         }
-        let Some(outage) = self.felt_outage() else { return Knowledge::All };
+        let Some(outage) = self.felt_outage() else { return KnowableChanges::All };
         if !outage.hits(asked) && !outage.hits(host) {
-            return Knowledge::All;
+            return KnowableChanges::All;
         }
         let is_noticed = (outage.from + outage.noticing()..outage.until).contains(&self.now);
         if !is_noticed || self.is_isolated_from(asked, host) {
-            return Knowledge::Nothing;
+            return KnowableChanges::Nothing;
         }
         match (outage.hits(asked), outage.hits(host)) {
-            _ if asked == host => Knowledge::All,
+            _ if asked == host => KnowableChanges::All,
             // Only servers admit an address.
-            (true, true) if !program.is_admitted => Knowledge::Losses,
-            (true, true) => Knowledge::All,
-            (false, _) if outage.kind != OutageKind::Cut => Knowledge::Losses,
+            (true, true) if !program.is_admitted => KnowableChanges::Losses,
+            (true, true) => KnowableChanges::All,
+            (false, _) if outage.kind != OutageKind::Cut => KnowableChanges::Losses,
             // Hosts that have a leader gossip no changes.
-            _ => Knowledge::Nothing,
+            _ => KnowableChanges::Nothing,
         }
     }
 
     /// All programs of a kind that have ever run.
-    pub(crate) fn programs_of(&self, role: Role) -> impl Iterator<Item = (ProgramId, &Program)> + Clone {
+    pub(crate) fn programs_of(&self, role: ProgramRole) -> impl Iterator<Item = (ProgramId, &Program)> + Clone {
         self.programs.iter().enumerate().filter(move |(_, program)| program.role == role)
     }
 

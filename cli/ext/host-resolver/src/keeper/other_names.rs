@@ -33,9 +33,9 @@ pub enum OtherNames {
     Unanswered,
 }
 
-/// What a client can make of a reply, from the least to the most.
+/// The use of a reply to a client, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Outcome {
+enum ProbeOutcome {
     /// A SERVFAIL may be the relay's own, and a server may take longer for it than the relay waits.
     Nothing,
     Refusal,
@@ -43,9 +43,9 @@ enum Outcome {
 }
 
 /// The outcomes of one question.
-struct Comparison {
-    of_relay: Outcome,
-    of_servers: Vec<(SocketAddr, Outcome)>,
+struct ProbeComparison {
+    of_relay: ProbeOutcome,
+    of_servers: Vec<(SocketAddr, ProbeOutcome)>,
 }
 
 /// Compares the relay of this host with its name servers. `None` if the installation has no relay.
@@ -62,7 +62,7 @@ pub async fn check_other_names(installed: HostResolver) -> Option<OtherNames> {
 pub(super) async fn compare(relay: SocketAddr, list: &ServerList) -> OtherNames {
     // The relay may wait for each server in turn, as a client would.
     let ask_relay = async |question| outcome(probe::reply_of(relay, question, list.timeout * MAX_SERVERS as u32).await);
-    if ask_relay(root_question()).await == Outcome::Answer && probe::skipped_by(relay).await.is_empty() {
+    if ask_relay(root_question()).await == ProbeOutcome::Answer && probe::skipped_by(relay).await.is_empty() {
         return OtherNames::Relayed;
     }
     let ask_both = async |question: Query| {
@@ -70,7 +70,7 @@ pub(super) async fn compare(relay: SocketAddr, list: &ServerList) -> OtherNames 
             (*server, outcome(probe::reply_of(*server, question.clone(), list.timeout).await))
         };
         let (of_relay, of_servers) = join(ask_relay(question.clone()), join_all(list.servers.iter().map(ask))).await;
-        Comparison { of_relay, of_servers }
+        ProbeComparison { of_relay, of_servers }
     };
     // A server without an uplink knows nothing of the root, and most answer this name by themselves (RFC 6761 6.3).
     let localhost = Query::query(Name::from_ascii("localhost.").unwrap_or_default(), RecordType::A);
@@ -78,23 +78,24 @@ pub(super) async fn compare(relay: SocketAddr, list: &ServerList) -> OtherNames 
     judge(&comparisons, &probe::skipped_by(relay).await)
 }
 
-fn outcome(reply: Option<Vec<u8>>) -> Outcome {
+fn outcome(reply: Option<Vec<u8>>) -> ProbeOutcome {
     match reply.as_deref().map(ReplyKind::of) {
-        None | Some(ReplyKind::Failure) => Outcome::Nothing,
-        Some(ReplyKind::Refusal) => Outcome::Refusal,
-        Some(ReplyKind::Objection | ReplyKind::Denial | ReplyKind::Answer) => Outcome::Answer,
+        None | Some(ReplyKind::Failure) => ProbeOutcome::Nothing,
+        Some(ReplyKind::Refusal) => ProbeOutcome::Refusal,
+        Some(ReplyKind::Objection | ReplyKind::Denial | ReplyKind::Answer) => ProbeOutcome::Answer,
     }
 }
 
-fn judge(comparisons: &[Comparison], skipped: &[IpAddr]) -> OtherNames {
+fn judge(comparisons: &[ProbeComparison], skipped: &[IpAddr]) -> OtherNames {
     let better = comparisons.iter().find_map(|comparison| {
-        let relayed =
-            |server: &SocketAddr| if skipped.contains(&server.ip()) { Outcome::Nothing } else { comparison.of_relay };
+        let relayed = |server: &SocketAddr| {
+            if skipped.contains(&server.ip()) { ProbeOutcome::Nothing } else { comparison.of_relay }
+        };
         comparison.of_servers.iter().find(|(server, outcome)| *outcome > relayed(server))
     });
     match better {
         Some((server, _)) => OtherNames::RelayFails(*server),
-        None if comparisons.iter().all(|it| it.of_relay == Outcome::Nothing) => OtherNames::Unanswered,
+        None if comparisons.iter().all(|it| it.of_relay == ProbeOutcome::Nothing) => OtherNames::Unanswered,
         None => OtherNames::Relayed,
     }
 }
@@ -129,10 +130,13 @@ mod tests {
     fn a_later_server_does_not_make_up_for_one_that_only_the_relay_misses() {
         let [first, second] = [1, 2].map(|host| SocketAddr::from(([192, 0, 2, host], DNS_PORT)));
         for (of_first, expected) in
-            [(Outcome::Answer, OtherNames::RelayFails(first)), (Outcome::Nothing, OtherNames::Relayed)]
+            [(ProbeOutcome::Answer, OtherNames::RelayFails(first)), (ProbeOutcome::Nothing, OtherNames::Relayed)]
         {
-            let of_servers = vec![(first, of_first), (second, Outcome::Answer)];
-            assert_eq!(judge(&[Comparison { of_relay: Outcome::Answer, of_servers }], &[first.ip()]), expected);
+            let of_servers = vec![(first, of_first), (second, ProbeOutcome::Answer)];
+            assert_eq!(
+                judge(&[ProbeComparison { of_relay: ProbeOutcome::Answer, of_servers }], &[first.ip()]),
+                expected
+            );
         }
     }
 

@@ -1,4 +1,4 @@
-//! What the keeper knows, and whether the relay may be alone. Pure.
+//! The keeper's state, and whether the relay may be alone. Pure.
 
 use super::other_names::OtherNames;
 

@@ -85,7 +85,7 @@ pub(crate) struct CheckFacts<'a> {
     pub(crate) has_successor: &'a dyn Fn() -> bool,
 }
 
-/// What the caller has to do after an event.
+/// An action that the caller has to take after an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CheckEffect {
     None,

@@ -114,7 +114,7 @@ impl TestCheck {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Servers {
+enum ServerState {
     Up,
     Down,
     DownWithSuccessor,
@@ -123,7 +123,7 @@ enum Servers {
 /// The columns are the phases before. `=` is a phase that stays, without an effect.
 #[test]
 fn every_phase_meets_every_event() {
-    use Servers::*;
+    use ServerState::*;
     let now = Instant::now() + seconds(1);
     let phases = [
         CheckPhase::Healthy(Passing),

@@ -14,12 +14,12 @@ use std::{
     time::Duration,
 };
 
-use super::{Breach, MistakeCourses, Tolerance};
+use super::{MistakeCourses, Tolerance, ToleranceBreach};
 use crate::{
     faults::Host,
     fleet::{
-        program::{FAIL_OPEN_PERCENT, Program, ProgramId, ProgramPhase, Role},
-        world::{Knowledge, SERVERS, World},
+        program::{FAIL_OPEN_PERCENT, Program, ProgramId, ProgramPhase, ProgramRole},
+        world::{KnowableChanges, SERVERS, World},
     },
 };
 
@@ -32,25 +32,25 @@ const SPREADING: Duration = Duration::from_secs(8);
 const LONGEST_OUTAGE: Duration = Duration::from_secs(120);
 
 pub(crate) const QUESTIONS: [Question; 12] = [
-    Question::new("web.service.consul", Role::Web, QuestionKind::Service),
-    Question::new("metrics.service.consul", Role::Web, QuestionKind::Service),
-    Question::new("api.service.consul", Role::Api, QuestionKind::Service),
-    Question::new("db.service.consul", Role::Db, QuestionKind::Service),
-    Question::new("primary.db.service.consul", Role::Db, QuestionKind::Primary),
-    Question::new("db.instance.consul", Role::Db, QuestionKind::Instances),
-    Question::new("pool.service.consul", Role::Db, QuestionKind::Service),
-    Question::new("pg.service.consul", Role::Pg, QuestionKind::Service),
-    Question::new("shop.service.consul", Role::Shop, QuestionKind::Service),
-    Question::new("job.service.consul", Role::Job, QuestionKind::Service),
-    Question::new("/v1/health/service/api?passing&stale", Role::Api, QuestionKind::Passing),
-    Question::new("/v1/health/service/pg?passing&stale", Role::Pg, QuestionKind::Passing),
+    Question::new("web.service.consul", ProgramRole::Web, QuestionKind::Service),
+    Question::new("metrics.service.consul", ProgramRole::Web, QuestionKind::Service),
+    Question::new("api.service.consul", ProgramRole::Api, QuestionKind::Service),
+    Question::new("db.service.consul", ProgramRole::Db, QuestionKind::Service),
+    Question::new("primary.db.service.consul", ProgramRole::Db, QuestionKind::Primary),
+    Question::new("db.instance.consul", ProgramRole::Db, QuestionKind::Instances),
+    Question::new("pool.service.consul", ProgramRole::Db, QuestionKind::Service),
+    Question::new("pg.service.consul", ProgramRole::Pg, QuestionKind::Service),
+    Question::new("shop.service.consul", ProgramRole::Shop, QuestionKind::Service),
+    Question::new("job.service.consul", ProgramRole::Job, QuestionKind::Service),
+    Question::new("/v1/health/service/api?passing&stale", ProgramRole::Api, QuestionKind::Passing),
+    Question::new("/v1/health/service/pg?passing&stale", ProgramRole::Pg, QuestionKind::Passing),
 ];
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Question {
     /// A DNS name, or the path of an HTTP request.
     pub(crate) name: &'static str,
-    pub(crate) role: Role,
+    pub(crate) role: ProgramRole,
     pub(crate) kind: QuestionKind,
 }
 
@@ -70,18 +70,18 @@ pub(crate) enum QuestionKind {
 pub(crate) type Answer = Option<BTreeSet<Ipv4Addr>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Mistake {
+pub(crate) enum AnswerMistake {
     /// The answer has an instance that does not run, is in maintenance or has deregistered.
     Dead,
     /// It has a database that is not the primary.
     Demoted,
     /// It has an address at which another service runs.
     Foreign,
-    /// It has an instance that is sick, draining or degraded, although that should not be used.
+    /// It has an instance that is unhealthy, draining or degraded, although that should not be used.
     Unfit,
     /// It lacks an instance that works.
     Missing,
-    /// It lacks a sick or draining instance, although there is no better one.
+    /// It lacks an unhealthy or draining instance, although there is no better one.
     MissingLastResort,
     /// It differs from that of another agent.
     Disagreement,
@@ -93,23 +93,23 @@ pub(crate) struct Finding {
     pub(crate) asked: Host,
     pub(crate) question: Question,
     pub(crate) program: Program,
-    pub(crate) mistake: Mistake,
-    pub(crate) breach: Breach,
+    pub(crate) mistake: AnswerMistake,
+    pub(crate) breach: ToleranceBreach,
     pub(crate) answer: Answer,
 }
 
-type MistakeKey = (Host, &'static str, ProgramId, Mistake);
+type MistakeKey = (Host, &'static str, ProgramId, AnswerMistake);
 
 pub(crate) struct FleetJudge {
     courses: MistakeCourses<MistakeKey>,
     /// The mistake that an agent can make about a program, and since when.
-    possible: BTreeMap<(Host, &'static str, ProgramId), (Mistake, Duration)>,
+    possible: BTreeMap<(Host, &'static str, ProgramId), (AnswerMistake, Duration)>,
     last_answers: BTreeMap<(&'static str, Host), Answer>,
     answer_count: usize,
 }
 
 impl Question {
-    const fn new(name: &'static str, role: Role, kind: QuestionKind) -> Self {
+    const fn new(name: &'static str, role: ProgramRole, kind: QuestionKind) -> Self {
         Self { name, role, kind }
     }
 }
@@ -141,13 +141,13 @@ impl FleetJudge {
             );
         }
         for (id, program) in world.programs_of(question.role) {
-            let mistake = view.possible_mistake(program).unwrap_or(Mistake::Disagreement);
+            let mistake = view.possible_mistake(program).unwrap_or(AnswerMistake::Disagreement);
             let since = self.possible_since((asked, question.name, id), mistake, program, world.now);
             let key = (asked, question.name, id, mistake);
             let is_returned = has(&answer, program);
             let is_made = match mistake {
-                Mistake::Missing | Mistake::MissingLastResort => !is_returned,
-                Mistake::Disagreement => self.returned_by_peers(view, program).any(|other| other != is_returned),
+                AnswerMistake::Missing | AnswerMistake::MissingLastResort => !is_returned,
+                AnswerMistake::Disagreement => self.returned_by_peers(view, program).any(|other| other != is_returned),
                 _ => is_returned,
             };
             let tolerance = view.tolerance(program, mistake);
@@ -176,7 +176,7 @@ impl FleetJudge {
     fn possible_since(
         &mut self,
         key: (Host, &'static str, ProgramId),
-        mistake: Mistake,
+        mistake: AnswerMistake,
         program: &Program,
         now: Duration,
     ) -> Duration {
@@ -212,63 +212,65 @@ struct AgentView<'w> {
 
 impl AgentView<'_> {
     /// The mistake that the answer can make about a program; `None` if it may have the program or lack it.
-    fn possible_mistake(&self, program: &Program) -> Option<Mistake> {
+    fn possible_mistake(&self, program: &Program) -> Option<AnswerMistake> {
         let world = self.world;
         let holder = world.holder_of(program.address);
         if holder.role != program.role {
             // Nobody can tell the two apart before the stranger has registered.
-            return (holder.phase != ProgramPhase::Unannounced).then_some(Mistake::Foreign);
+            return (holder.phase != ProgramPhase::Unannounced).then_some(AnswerMistake::Foreign);
         }
         if program.phase == ProgramPhase::Stopped {
-            return Some(Mistake::Dead);
+            return Some(AnswerMistake::Dead);
         }
         if world.is_isolated_from(self.asked, program.host) || program.phase == ProgramPhase::Unannounced {
             return None;
         }
         match self.question.kind {
-            QuestionKind::Instances => return Some(Mistake::Missing),
-            QuestionKind::Primary if !program.is_primary => return Some(Mistake::Demoted),
-            QuestionKind::Passing if program.is_degraded => return Some(Mistake::Unfit),
+            QuestionKind::Instances => return Some(AnswerMistake::Missing),
+            QuestionKind::Primary if !program.is_primary => return Some(AnswerMistake::Demoted),
+            QuestionKind::Passing if program.is_degraded => return Some(AnswerMistake::Unfit),
             _ => {}
         }
         match program.phase {
-            _ if !world.has_power(program.host) => self.unless_failing_open(Mistake::Dead),
-            ProgramPhase::InMaintenance => Some(Mistake::Dead),
-            ProgramPhase::Starting | ProgramPhase::Crashed => self.unless_failing_open(Mistake::Dead),
+            _ if !world.has_power(program.host) => self.unless_failing_open(AnswerMistake::Dead),
+            ProgramPhase::InMaintenance => Some(AnswerMistake::Dead),
+            ProgramPhase::Starting | ProgramPhase::Crashed => self.unless_failing_open(AnswerMistake::Dead),
             _ if program.fails_its_check() => self.mistake_about_failing(program),
             ProgramPhase::Draining => self.mistake_about_draining(program),
-            _ if program.role == Role::Api && world.is_in_outage(program.host) => self.mistake_about_excused(program),
-            _ => Some(Mistake::Missing),
+            _ if program.role == ProgramRole::Api && world.is_in_outage(program.host) => {
+                self.mistake_about_excused(program)
+            }
+            _ => Some(AnswerMistake::Missing),
         }
     }
 
-    fn mistake_about_failing(&self, program: &Program) -> Option<Mistake> {
+    fn mistake_about_failing(&self, program: &Program) -> Option<AnswerMistake> {
         if self.fails_open()? {
-            return Some(Mistake::MissingLastResort);
+            return Some(AnswerMistake::MissingLastResort);
         }
         // The outage may be taken for the cause, as long as there is no better instance.
         if self.world.is_in_outage(program.host) && !self.has_healthy_instance() {
             return None;
         }
-        Some(if program.role == Role::Pg { Mistake::Demoted } else { Mistake::Unfit })
+        Some(if program.role == ProgramRole::Pg { AnswerMistake::Demoted } else { AnswerMistake::Unfit })
     }
 
-    fn mistake_about_draining(&self, program: &Program) -> Option<Mistake> {
+    fn mistake_about_draining(&self, program: &Program) -> Option<AnswerMistake> {
         if self.world.felt_outage().is_some() || self.fails_open()? {
             return None;
         }
         if self.has_healthy_instance() {
-            return Some(Mistake::Unfit);
+            return Some(AnswerMistake::Unfit);
         }
         let is_out =
             |other: &Program| other.phase != ProgramPhase::Running && other.is_reported && self.is_known(other);
         self.programs()
             .all(|other| other.address == program.address || is_out(other))
-            .then_some(Mistake::MissingLastResort)
+            .then_some(AnswerMistake::MissingLastResort)
     }
 
     /// A program whose endpoint fails only because its agent has no leader.
-    fn mistake_about_excused(&self, program: &Program) -> Option<Mistake> {
+    fn mistake_about_excused(&self, program: &Program) -> Option<AnswerMistake> {
         let outage = self.world.felt_outage()?;
         let may_be_preferred = |other: &Program| {
             let is_draining = other.phase == ProgramPhase::Draining;
@@ -276,16 +278,16 @@ impl AgentView<'_> {
         };
         let has_better = self.programs().any(may_be_preferred);
         // A check that has never passed has no excuse.
-        (!has_better && program.is_reported).then_some(Mistake::MissingLastResort)
+        (!has_better && program.is_reported).then_some(AnswerMistake::MissingLastResort)
     }
 
-    fn unless_failing_open(&self, mistake: Mistake) -> Option<Mistake> {
+    fn unless_failing_open(&self, mistake: AnswerMistake) -> Option<AnswerMistake> {
         (!self.fails_open()?).then_some(mistake)
     }
 
     /// Whether too few instances are healthy; `None` if the agent cannot tell.
     fn fails_open(&self) -> Option<bool> {
-        if self.question.role != Role::Shop {
+        if self.question.role != ProgramRole::Shop {
             return Some(false);
         }
         let is_known = |program: &Program| self.is_known(program) && self.world.now >= program.changed + SPREADING;
@@ -306,7 +308,7 @@ impl AgentView<'_> {
     }
 
     fn is_healthy(&self, program: &Program) -> bool {
-        let lacks_its_agent = program.role == Role::Api && self.world.is_in_outage(program.host);
+        let lacks_its_agent = program.role == ProgramRole::Api && self.world.is_in_outage(program.host);
         let is_running = program.phase == ProgramPhase::Running && self.world.has_power(program.host);
         is_running && !program.fails_its_check() && !lacks_its_agent
     }
@@ -315,7 +317,7 @@ impl AgentView<'_> {
         let is_long_gone = program.phase == ProgramPhase::Stopped
             && program.is_reported
             && self.world.now >= program.changed + LONGEST_OUTAGE;
-        is_long_gone || self.world.knowledge(self.asked, program) == Knowledge::All
+        is_long_gone || self.world.knowledge(self.asked, program) == KnowableChanges::All
     }
 
     fn knows_the_same_as(&self, other: Host) -> bool {
@@ -326,12 +328,12 @@ impl AgentView<'_> {
         has_same_leader && self.programs().all(|program| is_known(program) && has_settled(program))
     }
 
-    fn tolerance(&self, program: &Program, mistake: Mistake) -> Tolerance {
+    fn tolerance(&self, program: &Program, mistake: AnswerMistake) -> Tolerance {
         let knowledge = self.world.knowledge(self.asked, program);
         let (needed, allows_relapse) = match mistake {
-            Mistake::Missing => (Knowledge::All, !self.is_undisturbed(program)),
-            Mistake::MissingLastResort | Mistake::Disagreement => (Knowledge::All, true),
-            _ => (Knowledge::Losses, false),
+            AnswerMistake::Missing => (KnowableChanges::All, !self.is_undisturbed(program)),
+            AnswerMistake::MissingLastResort | AnswerMistake::Disagreement => (KnowableChanges::All, true),
+            _ => (KnowableChanges::Losses, false),
         };
         Tolerance { bound: (knowledge >= needed).then_some(BOUND), allows_relapse }
     }
@@ -340,7 +342,7 @@ impl AgentView<'_> {
     fn is_undisturbed(&self, program: &Program) -> bool {
         let is_calm =
             self.world.felt_outage().is_none() && SERVERS.into_iter().all(|server| self.world.is_steady(server));
-        is_calm && program.is_reported && self.world.knowledge(self.asked, program) == Knowledge::All
+        is_calm && program.is_reported && self.world.knowledge(self.asked, program) == KnowableChanges::All
     }
 
     fn programs(&self) -> impl Iterator<Item = &Program> {

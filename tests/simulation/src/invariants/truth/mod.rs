@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// An agent's answers since a mistake became possible.
 #[derive(Clone, Copy, Debug)]
-enum Course {
+enum MistakeCourse {
     WrongSince(Duration),
     Corrected,
 }
@@ -26,14 +26,14 @@ struct Tolerance {
 
 /// The way in which a mistake has exceeded its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Breach {
+pub(crate) enum ToleranceBreach {
     Lasts(Duration),
     Relapses,
 }
 
 /// The course of each mistake that is possible.
 #[derive(Debug)]
-struct MistakeCourses<K>(BTreeMap<K, Course>);
+struct MistakeCourses<K>(BTreeMap<K, MistakeCourse>);
 
 impl<K: Ord> MistakeCourses<K> {
     fn new() -> Self {
@@ -41,17 +41,19 @@ impl<K: Ord> MistakeCourses<K> {
     }
 
     /// Records whether an answer makes a mistake. A breach is reported once.
-    fn record(&mut self, key: K, is_made: bool, tolerance: Tolerance, now: Duration) -> Option<Breach> {
+    fn record(&mut self, key: K, is_made: bool, tolerance: Tolerance, now: Duration) -> Option<ToleranceBreach> {
         let before = self.0.remove(&key);
         let course = match (is_made, before, tolerance.bound) {
-            (false, ..) => Course::Corrected,
-            (true, Some(Course::Corrected), _) if !tolerance.allows_relapse => return Some(Breach::Relapses),
-            (true, _, None) => return None,
-            (true, Some(Course::WrongSince(since)), Some(bound)) if now - since > bound => {
-                return Some(Breach::Lasts(bound));
+            (false, ..) => MistakeCourse::Corrected,
+            (true, Some(MistakeCourse::Corrected), _) if !tolerance.allows_relapse => {
+                return Some(ToleranceBreach::Relapses);
             }
-            (true, Some(Course::WrongSince(since)), _) => Course::WrongSince(since),
-            (true, ..) => Course::WrongSince(now),
+            (true, _, None) => return None,
+            (true, Some(MistakeCourse::WrongSince(since)), Some(bound)) if now - since > bound => {
+                return Some(ToleranceBreach::Lasts(bound));
+            }
+            (true, Some(MistakeCourse::WrongSince(since)), _) => MistakeCourse::WrongSince(since),
+            (true, ..) => MistakeCourse::WrongSince(now),
         };
         self.0.insert(key, course);
         None
@@ -59,7 +61,7 @@ impl<K: Ord> MistakeCourses<K> {
 
     /// Records an answer that is right, but does not count as a correction.
     fn interrupt(&mut self, key: &K) {
-        if let Some(Course::WrongSince(_)) = self.0.get(key) {
+        if let Some(MistakeCourse::WrongSince(_)) = self.0.get(key) {
             self.0.remove(key);
         }
     }
@@ -70,7 +72,7 @@ impl<K: Ord> MistakeCourses<K> {
     }
 }
 
-impl fmt::Display for Breach {
+impl fmt::Display for ToleranceBreach {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lasts(bound) => write!(f, "lasts for {bound:?}"),
@@ -84,7 +86,7 @@ mod tests {
     use super::*;
 
     /// The breaches of answers at intervals of a second: `w` is wrong, `r` right, `u` wrong while the agent cannot know.
-    fn breaches(answers: &str, allows_relapse: bool) -> Vec<(u64, Breach)> {
+    fn breaches(answers: &str, allows_relapse: bool) -> Vec<(u64, ToleranceBreach)> {
         let mut courses = MistakeCourses::new();
         let judged = (0..).zip(answers.chars()).filter_map(|(second, answer)| {
             let bound = (answer != 'u').then_some(Duration::from_secs(2));
@@ -97,9 +99,9 @@ mod tests {
     #[test]
     fn a_mistake_is_bounded_while_the_agent_can_know_and_never_relapses() {
         assert_eq!(breaches("wwwr", false), []);
-        assert_eq!(breaches("wwww", false), [(3, Breach::Lasts(Duration::from_secs(2)))]);
+        assert_eq!(breaches("wwww", false), [(3, ToleranceBreach::Lasts(Duration::from_secs(2)))]);
         assert_eq!(breaches("wwuuuuwww", false), []);
-        assert_eq!(breaches("wru", false), [(2, Breach::Relapses)]);
+        assert_eq!(breaches("wru", false), [(2, ToleranceBreach::Relapses)]);
         assert_eq!(breaches("wrww", true), []);
     }
 }

@@ -6,7 +6,7 @@ use std::{net::IpAddr, time::Duration};
 
 use usher_cluster::agent::Agent;
 
-use super::{Breach, MistakeCourses, Tolerance};
+use super::{MistakeCourses, Tolerance, ToleranceBreach};
 use crate::{
     application::{Application, PRIMARY},
     board::SimulationBoard,
@@ -17,7 +17,7 @@ use crate::{
 
 /// The ways in which an answer can be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Mistake {
+enum AnswerMistake {
     DeadInstance,
     FormerAddress,
     FormerTag,
@@ -38,7 +38,7 @@ pub(crate) struct MistakeBounds {
 pub(crate) struct TruthCheck {
     bounds: MistakeBounds,
     /// By the host that is asked, and the one that it is asked for.
-    courses: MistakeCourses<(Host, Host, Mistake)>,
+    courses: MistakeCourses<(Host, Host, AnswerMistake)>,
 }
 
 impl TruthCheck {
@@ -66,13 +66,18 @@ impl TruthCheck {
         violations
     }
 
-    fn record(&mut self, key: (Host, Host, Mistake), is_made: Option<bool>, now: Duration) -> Option<Breach> {
+    fn record(
+        &mut self,
+        key: (Host, Host, AnswerMistake),
+        is_made: Option<bool>,
+        now: Duration,
+    ) -> Option<ToleranceBreach> {
         let MistakeBounds { dead, former_address, former_tag, denied, allows_relapse } = self.bounds;
         let (bound, may_relapse) = match key.2 {
-            Mistake::DeadInstance => (dead, allows_relapse),
-            Mistake::FormerAddress => (former_address, allows_relapse),
-            Mistake::FormerTag => (former_tag, allows_relapse),
-            Mistake::DeniedInstance => (denied, true),
+            AnswerMistake::DeadInstance => (dead, allows_relapse),
+            AnswerMistake::FormerAddress => (former_address, allows_relapse),
+            AnswerMistake::FormerTag => (former_tag, allows_relapse),
+            AnswerMistake::DeniedInstance => (denied, true),
         };
         let Some(is_made) = is_made else {
             self.courses.forget(&key);
@@ -83,7 +88,12 @@ impl TruthCheck {
 }
 
 /// Whether the agent makes each mistake; `None` for those that are not possible. An agent that has no data makes none.
-fn mistakes(agent: &Agent, host: Host, address: IpAddr, application: Application) -> Vec<(Mistake, Option<bool>)> {
+fn mistakes(
+    agent: &Agent,
+    host: Host,
+    address: IpAddr,
+    application: Application,
+) -> Vec<(AnswerMistake, Option<bool>)> {
     let state = agent.catalog().known(Duration::MAX);
     let entry = state.service_entry(&own_service(&name(host)));
     if !entry.is_loaded() {
@@ -96,9 +106,9 @@ fn mistakes(agent: &Agent, host: Host, address: IpAddr, application: Application
     // Each service has one instance, which an excused failure does not remove.
     let is_trusted = returned.is_some_and(|instance| !instance.is_excused);
     vec![
-        (Mistake::DeadInstance, (!application.works).then_some(is_trusted)),
-        (Mistake::FormerAddress, has_moved.then_some(has_former_address)),
-        (Mistake::FormerTag, application.is_demoted.then_some(has_former_tag)),
-        (Mistake::DeniedInstance, application.works.then(|| answer(agent, host) == InstanceAnswer::Denied)),
+        (AnswerMistake::DeadInstance, (!application.works).then_some(is_trusted)),
+        (AnswerMistake::FormerAddress, has_moved.then_some(has_former_address)),
+        (AnswerMistake::FormerTag, application.is_demoted.then_some(has_former_tag)),
+        (AnswerMistake::DeniedInstance, application.works.then(|| answer(agent, host) == InstanceAnswer::Denied)),
     ]
 }
