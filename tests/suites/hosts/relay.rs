@@ -184,9 +184,10 @@ fn no_later_resolver_and_no_failed_removal_ends_other_names() {
     host.wait_for(HIDDEN_SERVERS, "127.0.0.1");
     assert_resolves();
 
-    // NetworkManager's dnsmasq takes the address on loopback.
-    host.run("systemctl stop usher-dns; systemctl restart NetworkManager");
+    // NetworkManager's dnsmasq takes the address on loopback. With its socket, any query would start the relay before that.
+    host.run("systemctl stop usher-dns.socket usher-dns; systemctl restart NetworkManager");
     host.wait_for("ss -Hnulp src 127.0.0.1:53 | grep -om1 dnsmasq", "dnsmasq");
+    host.run("systemctl start usher-dns.socket");
     host.wait_for(&format!("dig @{RELAY} +short +time=1 {SERVICE}"), &host.address);
     assert_resolves();
     host.run("usher dns uninstall");
