@@ -72,6 +72,16 @@ impl InstanceFacts {
     pub fn is_reachable(&self) -> bool {
         self.is_healthy && self.readiness < InstanceReadiness::LookupFailed
     }
+
+    /// The facts as fail-open counts them: an excused instance fails its checks like any other.
+    fn without_excuse(self) -> Self {
+        let readiness = match self.readiness {
+            InstanceReadiness::Excused => InstanceReadiness::Ready,
+            InstanceReadiness::ExcusedAndDraining => InstanceReadiness::Draining,
+            _ => return self,
+        };
+        Self { is_healthy: false, readiness, ..self }
+    }
 }
 
 /// The rules that apply to a request.
@@ -140,7 +150,7 @@ impl TrafficVerdict {
         verdict.needed_rank = all.clone().filter(|it| it.is_healthy).map(|it| verdict.rank(it)).min();
         verdict.healthy_readiness = verdict.needed_rank.map(|rank| rank.readiness);
         if let Some(rule) = rules.fail_open {
-            verdict.apply_fail_open(sets, rule);
+            verdict.apply_fail_open(sets.map(|(facts, size)| (facts.without_excuse(), size)), rule);
         }
         if rules.has_priorities {
             let in_service = all.clone().filter(|it| verdict.judge(*it).is_ok());
@@ -180,6 +190,7 @@ impl TrafficVerdict {
 
     /// The reason why others take the clients of an instance, whatever its health.
     pub fn replacement_reason(&self, facts: InstanceFacts) -> Option<ExclusionReason> {
+        let facts = self.counted(facts);
         let needed = self.needed_rank.filter(|needed| *needed < self.rank(facts))?;
         Some(match facts.readiness {
             readiness if readiness == needed.readiness => ExclusionReason::NoShare,
@@ -220,8 +231,13 @@ impl TrafficVerdict {
     }
 
     fn admits(&self, facts: InstanceFacts) -> bool {
+        let facts = self.counted(facts);
         let is_counted = || self.rank(facts).has_no_share == self.is_taken_over();
         facts.is_healthy || self.failing_open.is_some_and(|open| open.admits(facts.fail_open) && is_counted())
+    }
+
+    fn counted(&self, facts: InstanceFacts) -> InstanceFacts {
+        if self.failing_open.is_some() { facts.without_excuse() } else { facts }
     }
 
     fn is_standby(&self, facts: InstanceFacts) -> bool {

@@ -156,7 +156,6 @@ impl<'q> ServiceRequest<'q, '_> {
             return None;
         };
         let config = context.config;
-        let may_fail_open = may_fail_open && entry.passing().len() < entry.instances.len();
         let is_one_instance = matches!(criteria, InstanceCriteria::Filter(filter) if filter.label.is_some());
         let traffic_rule = source.traffic_rule.filter(|_| !is_one_instance);
         let inputs = SelectionInputs {
