@@ -9,7 +9,6 @@
 //! of the tokens that applications use here, such as for heartbeats. It has no secret.
 
 use std::{
-    collections::HashSet,
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -18,7 +17,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use usher_catalog::{
-    CatalogState, ServiceEntry, SubscriptionSource as _,
+    SubscriptionSource as _,
     acl::{AclToken, Secret},
     authz::AclResolver,
 };
@@ -73,8 +72,6 @@ pub struct CopyFile {
     reserve: Option<Vec<SavedPart>>,
     /// The cache's number of updates at the last write.
     saved_updates: u64,
-    /// The services that had a usable instance at the last write.
-    saved_services: HashSet<String>,
     own_services: Vec<Arc<Service>>,
     has_warned: bool,
 }
@@ -98,7 +95,6 @@ impl CopyFile {
             tokens,
             reserve: None,
             saved_updates: 0,
-            saved_services: HashSet::new(),
             own_services: Vec::new(),
             has_warned: false,
         };
@@ -152,12 +148,6 @@ impl CopyFile {
         self.cache.context.catalog.update_count() != self.saved_updates
     }
 
-    /// Whether a service has a usable instance, and none in the file: a start from the file would deny it.
-    pub fn lacks_a_service(&self) -> bool {
-        let state = self.cache.context.catalog.published().state();
-        usable_services(&state).any(|name| !self.saved_services.contains(name))
-    }
-
     /// The agent's own services in the file.
     pub fn own_services(&self) -> &[Arc<Service>] {
         &self.own_services
@@ -173,7 +163,6 @@ impl CopyFile {
         let keys = catalog.filled_keys();
         let state = catalog.published().state();
         let now = clock::now();
-        self.saved_services = usable_services(&state).map(str::to_owned).collect();
         // The agent compares its registrations with its own node, which therefore has to come from a server.
         let mut dated = Vec::new();
         let mut dated_rights = Vec::new();
@@ -246,10 +235,6 @@ impl SavedPart {
     fn age(&self) -> Duration {
         Duration::from_secs(seconds(clock::now()).saturating_sub(self.current_at))
     }
-}
-
-fn usable_services(state: &CatalogState) -> impl Iterator<Item = &str> {
-    state.service_entries().filter(|entry| !entry.non_critical().is_empty()).map(ServiceEntry::name)
 }
 
 /// The tokens whose rights the copy has; none without access control.

@@ -23,10 +23,9 @@ use crate::{
 const OLD_FILE_AGE: Duration = Duration::from_secs(600);
 /// Interval at which the log says so again.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-/// Pauses between writes of a copy that has changed. A new agent learns most of its names at first.
-const SAVE_PAUSES: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(300));
-/// The longest of these pauses while the file lacks a service that the agent returns, or a change of its own ones.
-const MAX_PAUSE_WHILE_LACKING: Duration = Duration::from_secs(30);
+/// Pauses between writes of a copy that has changed. A new agent learns most of its names at first. With the time for a look
+/// and a write, a change is on disk within 30 s.
+const SAVE_PAUSES: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(25));
 
 /// Follows a client agent's contact with the servers.
 pub(super) struct ClientContact {
@@ -34,9 +33,10 @@ pub(super) struct ClientContact {
     /// `None` without a data directory.
     file: Option<CopyFile>,
     started: Instant,
+    /// Whether the time for finding a server after the start is over.
+    has_started: bool,
     is_stale: bool,
     save_pauses: Backoff,
-    last_save: Instant,
     next_save: Instant,
     /// Whether the copy is from the file, and has not been current since.
     is_from_file: bool,
@@ -61,9 +61,9 @@ impl ClientContact {
             client,
             file,
             started,
+            has_started: false,
             is_stale: false,
             save_pauses: SAVE_PAUSES,
-            last_save: started,
             next_save: started + RECONNECT_TIME,
             is_from_file: false,
             is_old_file: false,
@@ -159,13 +159,9 @@ impl ClientContact {
     }
 
     pub(super) async fn save_if_due(&mut self, agent: &Inner) {
-        let Some(file) = self.file.as_ref().filter(|file| file.has_news()) else { return };
         let now = Instant::now();
-        let is_lacking = || {
-            file.lacks_a_service() || ReportedNode::of(agent).services().is_some_and(|own| own != file.own_services())
-        };
-        if now >= self.next_save || now >= self.last_save + MAX_PAUSE_WHILE_LACKING && is_lacking() {
-            (self.last_save, self.next_save) = (now, now + self.save_pauses.next_pause());
+        if now >= self.next_save && self.file.as_ref().is_some_and(CopyFile::has_news) {
+            self.next_save = now + self.save_pauses.next_pause();
             self.save(agent).await;
         }
     }

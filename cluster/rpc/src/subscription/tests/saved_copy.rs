@@ -57,14 +57,3 @@ async fn saved_indexes_count_only_in_their_cluster() {
         client.end().await;
     }
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_healthy_service_is_lacking_until_it_is_saved() {
-    let directory = TempDir::new().unwrap();
-    let client = client_with_web().await;
-    let mut file = open(&directory, &client).await;
-    assert!(file.lacks_a_service());
-    file.save(None).await;
-    assert!(!file.lacks_a_service());
-    client.end().await;
-}
