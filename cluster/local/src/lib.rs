@@ -97,7 +97,7 @@ impl PendingRegistration<'_> {
         &self.checks
     }
 
-    /// Returns once the catalog has the registration or, without a leader within the hold time, once its
+    /// Returns once the catalog has the registration or, without a leader, once its
     /// synchronisation is scheduled. If the catalog refuses it permanently, the previous state is restored.
     pub async fn push_to_catalog(self) -> Result<(), LocalError> {
         let Err(reason) = self.local.sync.push_effect(&self.effect).await else {
@@ -499,6 +499,11 @@ impl LocalRegistry {
     /// Waits until [`Self::has_synced`].
     pub async fn wait_for_first_sync(&self) {
         self.sync.first_sync.cancelled().await;
+    }
+
+    /// Sets whether there has been no leader for longer than a failover takes. Changes then return once they are stored.
+    pub fn set_lasting_outage(&self, is_ongoing: bool) {
+        self.sync.set_lasting_outage(is_ongoing);
     }
 
     /// Requests a full sync.

@@ -34,7 +34,7 @@ impl CatalogSync {
             by_token.entry(token).or_default().push(key.clone());
         }
         for (token, keys) in by_token {
-            match self.push_results_with(token.reveal(), &keys).await {
+            match self.outage.give_way(self.push_results_with(token.reveal(), &keys)).await {
                 Err(ClusterError::Denied(denied)) => self.push_denied_results(&token, &keys, denied).await?,
                 pushed => pushed?,
             }

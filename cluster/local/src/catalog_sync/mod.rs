@@ -11,10 +11,12 @@
 //! - `comparison`: what differs, and the commands for it. `parts`: splits large ones. `report`: what was changed.
 //! - `own_writes`: the log indexes of what was sent. `former_tokens`: tokens of removed registrations.
 //! - `check_results`: sends the results of checks. `target_locks`: a lock for each target.
+//! - `lasting_outage`: keeps changes from waiting for a leader.
 
 mod check_results;
 pub mod comparison;
 mod former_tokens;
+mod lasting_outage;
 mod own_writes;
 mod parts;
 mod report;
@@ -40,6 +42,7 @@ use usher_platform::conditions::{ConditionKind, ConditionRegistry};
 use self::{
     comparison::{SyncComparison, SyncMode, SyncPlan},
     former_tokens::FormerTokens,
+    lasting_outage::LastingOutage,
     own_writes::OwnWrites,
     parts::split_registration,
     report::{SyncReport, describe},
@@ -87,6 +90,7 @@ pub(crate) struct CatalogSync {
     /// `change_locks`.
     send_locks: TargetLocks,
     writes: OwnWrites,
+    outage: LastingOutage,
     /// Requests a full sync from the task `anti_entropy`.
     full_sync_requested: Notify,
     /// The error of the last change that could not be sent, until one can.
@@ -124,6 +128,7 @@ impl CatalogSync {
             change_locks: TargetLocks::new(),
             send_locks: TargetLocks::new(),
             writes: OwnWrites::default(),
+            outage: LastingOutage::default(),
             full_sync_requested: Notify::new(),
             unsent_reason: parking_lot::Mutex::default(),
             first_sync: CancellationToken::new(),
@@ -149,6 +154,10 @@ impl CatalogSync {
     /// The error of the last change that could not be sent, until one can.
     pub(crate) fn unsent_reason(&self) -> Option<String> {
         self.unsent_reason.lock().clone()
+    }
+
+    pub(crate) fn set_lasting_outage(&self, is_ongoing: bool) {
+        self.outage.set(is_ongoing);
     }
 
     pub(crate) fn has_access_control(&self) -> bool {
@@ -238,12 +247,14 @@ impl CatalogSync {
         let groups: Vec<BTreeSet<SyncTarget>> =
             targets.chunks(MAX_BATCH_TARGETS).map(|group| group.iter().cloned().collect()).collect();
         let mut pushes = stream::iter(groups)
-            .map(|group| async move {
-                for target in self.push_batched(group, mode).await? {
-                    let _lock = self.lock(&target).await;
-                    self.push_and_report(&target, mode).await?;
-                }
-                Ok::<(), ClusterError>(())
+            .map(|group| {
+                self.outage.give_way(async move {
+                    for target in self.push_batched(group, mode).await? {
+                        let _lock = self.change_locks.lock(&target).await;
+                        self.push_and_report(&target, mode).await?;
+                    }
+                    Ok(())
+                })
             })
             .buffer_unordered(MAX_PUSHES);
         while let Some(pushed) = pushes.next().await {
@@ -318,7 +329,11 @@ impl CatalogSync {
     pub(crate) async fn push_effect(&self, effect: &OperationEffect) -> Result<(), String> {
         let mut outcome = Ok(());
         for target in &effect.targets {
-            match self.push_and_report(target, SyncMode::Registration).await {
+            let pushed = match self.outage.is_ongoing() {
+                true => Err(ClusterError::NoLeader),
+                false => self.push_and_report(target, SyncMode::Registration).await,
+            };
+            match pushed {
                 Ok(None) => {}
                 Ok(Some(refusal)) => outcome = outcome.and(Err(refusal.to_string())),
                 Err(error) => {
@@ -617,7 +632,7 @@ impl CatalogSync {
 
     /// Serialises the changes of a target.
     pub(crate) async fn lock(&self, target: &SyncTarget) -> MutexGuard<'_, ()> {
-        self.change_locks.lock(target).await
+        self.outage.take_precedence(self.change_locks.lock(target)).await
     }
 }
 

@@ -43,7 +43,8 @@ use super::Inner;
 use crate::{
     liveness::{
         record,
-        times::{ABSENCE_TIME, ELECTION_TIME, SETTLING_TIME},
+        sole_outage::is_sole_outage,
+        times::{ABSENCE_TIME, ELECTION_TIME, SETTLING_TIME, SPREADING_TIME},
     },
     role::AgentRole,
 };
@@ -77,6 +78,11 @@ struct LeaderContact {
 impl LeaderContact {
     fn is_outage(self) -> bool {
         self.age.is_some() || self.has_stalled_writes
+    }
+
+    /// Whether there has been no leader for longer than a failover takes. A follower with a backlog has one.
+    fn is_lasting_outage(self) -> bool {
+        !self.backlog.is_long() && self.age.is_some_and(|age| age >= SPREADING_TIME)
     }
 }
 
@@ -132,6 +138,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
                 ContactSource::Server(server) => (server.look(&agent), server.leader_copy()),
             };
             agent.registrations.health.set_outage(contact.is_outage()).await;
+            agent.local.set_lasting_outage(contact.is_lasting_outage());
             let local = agent.local.state();
             let dead = dead_nodes.borrow_and_update().clone();
             let mut staleness = tracker.staleness(contact, &current, &local, &dead);
