@@ -11,7 +11,7 @@ use usher_model::{FoldedName, Node, NodeId, NodeName};
 
 use super::{
     entry::{HostAddress, NodeEntry},
-    unreported::UnreportedChanges,
+    unreported::{Checksum, HostRecord},
 };
 
 /// An agent's knowledge besides its copy of the catalog.
@@ -28,8 +28,10 @@ pub struct HostKnowledge {
     /// Nodes that gossip has as alive and that may have been healthy when the staleness began. Servers that
     /// were cut off from them may have marked them as failed.
     pub living_nodes: BTreeSet<NodeName>,
-    /// The changes that other hosts list in gossip, by their names.
-    pub unreported: BTreeMap<NodeName, UnreportedChanges>,
+    /// The records of hosts that could not report their changes.
+    pub records: Arc<BTreeMap<NodeName, Arc<HostRecord>>>,
+    /// Those of these hosts that gossip has as alive. An instance in their records counts even if its host had failed before.
+    pub living_authors: BTreeSet<NodeName>,
     /// Whether the copy is from before a long downtime. What it lacks may exist.
     pub is_old_file: bool,
     /// The networks of the members, each as [`network_of`] gives it.
@@ -89,6 +91,8 @@ pub(crate) struct CopyCorrections {
     pub(crate) overruled: HashSet<FoldedName>,
     /// Services with an instance that has changed in a way that the copy cannot show.
     pub(crate) uncertain: HashSet<FoldedName>,
+    /// Services of which gossip has instances that the copy lacks, or has at another address.
+    pub(crate) with_unknown_instances: HashSet<Checksum>,
     /// Services of which only this host's instances are known.
     pub(crate) incomplete: HashSet<FoldedName>,
 }

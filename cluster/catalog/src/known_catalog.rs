@@ -8,6 +8,7 @@ use usher_model::AnyCase;
 use super::{
     host_knowledge::{CopyCorrections, network_of},
     state::CatalogState,
+    unreported::Checksum,
 };
 
 /// The catalog as the agent knows it, from [`Catalog::known`](crate::Catalog::known). Code that decides or shows where
@@ -76,8 +77,11 @@ impl KnownCatalog {
 
     /// Whether a query may match instances of the service with that name although it matches none here.
     pub fn may_lack_instances(&self, service: &str) -> bool {
-        let is_uncertain =
-            |it: &Arc<CopyCorrections>| it.knowledge.is_old_file || it.uncertain.contains(&AnyCase(service));
+        let is_uncertain = |it: &Arc<CopyCorrections>| {
+            it.knowledge.is_old_file
+                || it.uncertain.contains(&AnyCase(service))
+                || it.with_unknown_instances.contains(&Checksum::of(service))
+        };
         self.has_only_own_instances(service) || self.corrections.as_ref().is_some_and(is_uncertain)
     }
 

@@ -399,9 +399,20 @@ impl Gossip {
 
     /// Sets an advertised tag; `None` removes it.
     pub fn set_tag(&self, key: &str, value: Option<String>) {
-        self.tags.send_if_modified(|tags| match value {
-            Some(value) => tags.insert(key.to_owned(), value.clone()) != Some(value),
-            None => tags.remove(key).is_some(),
+        self.set_tags([(key, value)]);
+    }
+
+    /// The same for several tags, which the others get in one update.
+    pub fn set_tags<'k>(&self, changes: impl IntoIterator<Item = (&'k str, Option<String>)>) {
+        self.tags.send_if_modified(|tags| {
+            let mut is_modified = false;
+            for (key, value) in changes {
+                is_modified |= match value {
+                    Some(value) => tags.insert(key.to_owned(), value.clone()) != Some(value),
+                    None => tags.remove(key).is_some(),
+                };
+            }
+            is_modified
         });
     }
 

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 use usher_catalog::{
     CatalogState, NodeEntry,
     command::{Command, Deregistration, Registration, StopNotice, split_into_batches},
-    knowledge::unreported_check,
     transaction::TxnOp,
+    unreported::{InstanceHealth, InstanceLoss, unreported_check},
 };
 use usher_gossip::membership::{Member, MemberPhase, protocol};
 use usher_local::catalog_sync::comparison::checks_match;
@@ -185,21 +185,21 @@ fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry, verdic
     let node = &entry.node;
     let mut checks = Vec::new();
     let mut commands = Vec::new();
-    let changes = record::unreported_changes(member);
+    let record = record::of(member);
     for service in &entry.services {
-        let is_out = changes.unusable.contains(&service.id) || changes.retagged.contains(&service.id);
-        let is_listed = is_out || changes.excused.contains(&service.id);
+        let is_news =
+            |loss: &InstanceLoss| *loss != InstanceLoss::Failed || !InstanceHealth::on(entry, service).has_failed();
         let check_id = format!("{UNREPORTED_PREFIX}{}", service.id);
-        match (is_listed, entry.check(&check_id)) {
-            (true, known) => {
+        match (record.loss(service).filter(is_news), entry.check(&check_id)) {
+            (Some(loss), known) => {
                 // One host that is cut off is no outage of the servers.
-                let is_excused = !is_out && verdict != Verdict::CutOff;
+                let is_excused = loss == InstanceLoss::Excused && verdict != Verdict::CutOff;
                 let check = unreported_check(&node.name, &service.id).with_excuse(is_excused);
                 if known.is_none_or(|known| known.notes != check.notes) {
                     checks.push(check);
                 }
             }
-            (false, Some(_)) if member.phase() == MemberPhase::Up => {
+            (None, Some(_)) if member.phase() == MemberPhase::Up => {
                 let removal =
                     Deregistration { node: node.name.clone(), check_id: check_id.into(), ..Deregistration::default() };
                 commands.push(Command::Deregister(removal));
@@ -535,9 +535,9 @@ mod tests {
         let service = Some(Service { id: "web".into(), name: "web".into(), ..Service::default() });
         fixture.apply(Command::Register(Registration { service, ..registration(&own(), "n2", "id-n2", "10.0.0.1") }));
         let stopping = with_tag(&alive, "stopping", "20s");
-        fixture.reconcile(&with_tag(&stopping, record::UNREPORTED, ",?,*"));
+        fixture.reconcile(&with_tag(&stopping, "unreported", ",?,*"));
         assert!(fixture.state.stored_service("web").unwrap().non_critical().iter().any(|it| it.is_excused));
-        for member in [with_tag(&stopping, record::UNREPORTED, "*"), with_tag(&stopping, "starting", "20s")] {
+        for member in [with_tag(&stopping, "unreported", "*"), with_tag(&stopping, "starting", "20s")] {
             fixture.reconcile(&member);
             assert!(fixture.state.stored_service("web").unwrap().non_critical().is_empty(), "{member:?}");
         }

@@ -1,7 +1,7 @@
 //! The gossip tags of a member's record, besides its address and its phase. Gossip may still work where the server
 //! port does not. Pure.
 
-use usher_catalog::unreported::UnreportedChanges;
+use usher_catalog::unreported::HostRecord;
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
 
 /// Tag with the id of the host's current boot.
@@ -10,11 +10,6 @@ pub(crate) const BOOT: &str = "boot";
 pub(crate) const HOLDS_BACK: &str = "holds_back";
 /// Tag of a client agent that reaches no server, although gossip has one as alive.
 pub(crate) const CUT_OFF: &str = "cut_off";
-/// Tags of an agent that reaches no leader, with the parts of its [`UnreportedChanges`].
-pub(crate) const UNREPORTED: &str = "unreported";
-pub(crate) const RETAGGED: &str = "retagged";
-/// Tag of such an agent, with the services of which it has a healthy instance that the catalog does not have as healthy.
-pub(crate) const RECOVERED: &str = "recovered";
 
 /// Whether a member is alive and has the tag.
 pub(crate) fn has_tag(member: &Member, tag: &str) -> bool {
@@ -26,9 +21,9 @@ pub(crate) fn is_held_back(members: &MemberList) -> bool {
     members.servers().iter().any(|server| has_tag(server, HOLDS_BACK))
 }
 
-/// The changes that a member lists. They stay valid after its process has ended.
-pub(crate) fn unreported_changes(member: &Member) -> UnreportedChanges {
-    UnreportedChanges::from_tags([UNREPORTED, RETAGGED].map(|tag| member.tags.get(tag)))
+/// A member's word on its instances. It stays valid after its process has ended.
+pub(crate) fn of(member: &Member) -> HostRecord {
+    HostRecord::from_tags(HostRecord::TAGS.map(|tag| member.tags.get(tag)))
 }
 
 #[cfg(test)]

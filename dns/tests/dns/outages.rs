@@ -1,6 +1,6 @@
 //! Answers that rest on more than the catalog's verdict: names that fail open, and copies that an agent overrules.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use usher_catalog::{
     CatalogState, ChangeSet, NodeEntry, SubscriptionKey,
@@ -8,11 +8,12 @@ use usher_catalog::{
     fail_open::FailOpenRule,
     knowledge::HostKnowledge,
     service_rules::RuleChange,
+    unreported::{ChangeLists, Checksum, HostRecord, InstanceHealth, InstanceState},
 };
-use usher_dns_core::policy::DnsPolicy;
+use usher_dns_core::{policy::DnsPolicy, responder::ResponderOutcome};
 use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, Node, SERF_HEALTH, Service};
 
-use crate::common::{DnsFixture, NOW, service, tagged};
+use crate::common::{DnsFixture, NOW, query, service, tagged};
 
 const WEB: &str = "web.service.consul";
 
@@ -129,6 +130,115 @@ fn an_agent_corrects_an_old_copy_by_what_it_knows() {
         fixture.state = copy.overruled_by(&knowledge, is_too_old);
         assert_eq!(nodes(&fixture, WEB), expected, "{knowledge:?}");
         assert_eq!(fixture.state.is_overruled("web"), expected != "123", "{knowledge:?}");
+    }
+}
+
+/// Like [`nodes`], or `?` if only a server can tell.
+fn known_nodes(fixture: &DnsFixture, name: &str) -> String {
+    let (packet, transport) = query(&format!("{name} A tcp"));
+    let (outcome, _) = fixture.packet(1, &packet, transport);
+    if outcome == ResponderOutcome::Replied { nodes(fixture, name) } else { "?".to_owned() }
+}
+
+/// Lays the states of instances over the copy, each with the number of its node.
+fn lay_over(fixture: &mut DnsFixture, copy: &CatalogState, states: &[(u8, &Service, InstanceHealth)]) {
+    let mut records = BTreeMap::<_, Arc<HostRecord>>::new();
+    for (number, service, health) in states {
+        let record = Arc::make_mut(records.entry(format!("n{number}").into()).or_default());
+        record.states.insert(Checksum::of(&service.id), InstanceState::new(service, *health));
+    }
+    let living_authors = records.keys().cloned().collect();
+    let knowledge = HostKnowledge { records: Arc::new(records), living_authors, ..HostKnowledge::default() };
+    fixture.state = copy.overruled_by(&Arc::new(knowledge), false);
+}
+
+/// The instance of `web` on the node with this number.
+fn web_on(copy: &CatalogState, number: u8) -> Service {
+    let entry = copy.node_entry(&format!("n{number}")).loaded().unwrap().unwrap().clone();
+    Service::clone(entry.service("web").unwrap())
+}
+
+#[test]
+fn the_selection_runs_on_the_states_that_hosts_gossip() {
+    use InstanceHealth::*;
+    let mut fixture = fixture();
+    fail(&mut fixture, 3);
+    set_node_check(&mut fixture, 4, NODE_MAINTENANCE_ID, HealthStatus::Critical);
+    let copy = CatalogState::clone(&fixture.state);
+    let [odd, even] = [1, 2].map(|number| web_on(&copy, number));
+    let draining = Service { draining: true, ..odd.clone() };
+    let moved = Service { port: 81, ..even.clone() };
+    let new = Service { id: "new".into(), ..odd.clone() };
+    // The states, and the nodes in the answers without and with the tag.
+    for (states, all, tagged) in [
+        (vec![], "12", "2"),
+        (vec![(3, &odd, Passing), (4, &even, Warning)], "1234", "24"),
+        (vec![(1, &odd, Critical), (2, &even, InMaintenance)], "?", "?"),
+        (vec![(1, &even, Passing), (2, &odd, Passing)], "12", "1"),
+        (vec![(1, &draining, Passing)], "2", "2"),
+        (vec![(1, &draining, Passing), (2, &even, Gone)], "1", "?"),
+        (vec![(2, &moved, Passing)], "1", "?"),
+        (vec![(1, &odd, Excused)], "2", "2"),
+        (vec![(1, &odd, Excused), (2, &even, ExcusedWarning)], "12", "2"),
+        (vec![(1, &odd, Excused), (2, &even, Excused), (3, &odd, Passing)], "3", "2"),
+        (vec![(1, &odd, Excused), (2, &even, Excused), (3, &new, Passing)], "?", "?"),
+        (vec![(1, &odd, Excused), (2, &even, Excused), (3, &new, Excused)], "12", "2"),
+    ] {
+        lay_over(&mut fixture, &copy, &states);
+        assert_eq!(
+            [WEB, "even.web.service.consul"].map(|name| known_nodes(&fixture, name)),
+            [all, tagged],
+            "{states:?}"
+        );
+    }
+}
+
+#[test]
+fn a_host_that_had_failed_brings_back_only_the_instances_in_its_record() {
+    let mut fixture = fixture();
+    set_node_check(&mut fixture, 1, SERF_HEALTH, HealthStatus::Critical);
+    let copy = CatalogState::clone(&fixture.state);
+    let web = web_on(&copy, 1);
+    for (service, expected) in [(&web, "1234"), (&Service { id: "other".into(), ..web.clone() }, "234")] {
+        lay_over(&mut fixture, &copy, &[(1, service, InstanceHealth::Passing)]);
+        assert_eq!(known_nodes(&fixture, WEB), expected);
+    }
+}
+
+#[test]
+fn fail_open_counts_gossiped_states_as_it_does_with_a_leader() {
+    use InstanceHealth::*;
+    let mut fixture = fixture();
+    set_rule(&mut fixture, "web", 50, None);
+    let copy = CatalogState::clone(&fixture.state);
+    let services = [1, 2, 3].map(|number| (number, web_on(&copy, number)));
+    for (healths, expected) in [
+        ([Excused, Excused, Passing], "34"),
+        ([Excused, Excused, Excused], "1234"),
+        ([Critical, Critical, Excused], "1234"),
+        ([Critical, Critical, InMaintenance], "124"),
+        ([Critical, Critical, Gone], "124"),
+        ([Critical, Gone, Gone], "4"),
+    ] {
+        let states = services.iter().zip(healths).map(|((number, service), health)| (*number, service, health));
+        lay_over(&mut fixture, &copy, &Vec::from_iter(states));
+        assert_eq!(known_nodes(&fixture, WEB), expected, "{healths:?}");
+    }
+}
+
+#[test]
+fn a_successor_on_a_host_of_0_6_0_outranks_excused_instances() {
+    let mut fixture = fixture();
+    (2..=4).for_each(|number| fail(&mut fixture, number));
+    let copy = fixture.state.clone();
+    let record = |lists| Arc::new(HostRecord { lists, ..HostRecord::default() });
+    let list = || [Checksum::of("web")].into_iter().collect();
+    let excused = ("n1".into(), record(ChangeLists { excused: list(), ..ChangeLists::default() }));
+    let recovered = ("n2".into(), record(ChangeLists { recovered: list(), ..ChangeLists::default() }));
+    for (records, expected) in [([excused.clone()].into(), "1"), ([excused, recovered].into(), "?")] {
+        let knowledge = HostKnowledge { records: Arc::new(records), ..HostKnowledge::default() };
+        fixture.state = copy.overruled_by(&Arc::new(knowledge), false);
+        assert_eq!(known_nodes(&fixture, WEB), expected);
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use tokio::time::Instant;
-use usher_model::{CheckId, HealthStatus, Service, check::CheckSpec};
+use usher_model::{CheckId, HealthStatus, check::CheckSpec};
 use usher_platform::deadline_queue::DeadlineQueue;
 
 use super::{
@@ -125,7 +125,6 @@ impl CheckTable {
             min_removal_time: shared.options.deregister_min,
             outage: self.outage.times(),
             catalog_index: shared.local.catalog().load().applied_index(),
-            has_successor: &|| has_successor(shared, &self.outage, spec),
         };
         let inherited_until = state.inherited_until();
         let difference = find_difference(shared, state, key, registrations.has_reaped(spec));
@@ -239,15 +238,6 @@ fn find_difference(shared: &HealthShared, state: &CheckState, key: &CheckId, has
     // The other checks of a removed service are not listed either, and keep their states.
     let health = shared.local.latest_health(key)?;
     (state.is_removed() || health != state.health()).then_some(CheckEvent::Listed(health))
-}
-
-/// Whether another instance has become healthy in the outage, for the service of a check or for any of a node check.
-fn has_successor(shared: &HealthShared, outage: &Outage, spec: &CheckSpec) -> bool {
-    let is_recovered = |service: &Arc<Service>| outage.is_recovered_service(&service.name);
-    match shared.local.service_of_check(spec) {
-        Some(service) => is_recovered(&service),
-        None => shared.local.state().services.values().any(is_recovered),
-    }
 }
 
 /// Logs a new status of a check, with the reason if it is not passing.

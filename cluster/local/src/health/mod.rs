@@ -42,7 +42,6 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
-use usher_catalog::unreported::InstanceSet;
 use usher_model::{CheckId, HealthStatus, check::CheckSpec};
 use usher_platform::{clock, supervisor, tasks::TaskSet};
 use usher_probe::CompletedCheck;
@@ -141,14 +140,6 @@ impl HealthChecks {
         if let Some(ticket) = self.shared.set_outage(is_outage) {
             // This fails only if the agent is stopping.
             let _stopped = self.shared.local.wait_published(ticket).await;
-        }
-    }
-
-    /// Ends the excuses of the `services`, of which an instance has become healthy in the outage.
-    pub fn end_excuses_of<'s>(&self, services: impl Iterator<Item = &'s InstanceSet>) {
-        let mut checks = self.shared.checks.lock();
-        if checks.outage.add_recovered_services(services) {
-            checks.apply_to_all(&self.shared, |_| CheckEvent::SuccessorFound);
         }
     }
 

@@ -2,10 +2,9 @@
 //!
 //! Many health endpoints ask the agent, and so fail with the servers.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use tokio::time::Instant;
-use usher_catalog::unreported::{InstanceSet, checksum};
 use usher_model::check::CheckSpec;
 
 /// Requests wait longer than this for a leader, so a shorter outage stops no heartbeats.
@@ -19,8 +18,6 @@ pub(super) struct Outage {
     began: Option<Instant>,
     /// The end of the last one.
     ended: Option<Instant>,
-    /// The checksums of the services of which an instance has become healthy since the last outage began.
-    recovered_services: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,24 +33,12 @@ impl Outage {
 
     pub(super) fn begin(&mut self, now: Instant) {
         self.began = Some(now);
-        self.recovered_services.clear();
     }
 
     /// Returns whether the outage was too brief to stop a heartbeat.
     pub(super) fn end(&mut self, now: Instant) -> bool {
         self.ended = Some(now);
         self.began.take().is_some_and(|began| now - began < MIN_DISRUPTION)
-    }
-
-    /// Adds services of which an instance has become healthy. Returns whether any is new.
-    pub(super) fn add_recovered_services<'s>(&mut self, listed: impl Iterator<Item = &'s InstanceSet>) -> bool {
-        let known = self.recovered_services.len();
-        self.recovered_services.extend(listed.flat_map(InstanceSet::checksums).map(str::to_owned));
-        self.recovered_services.len() > known
-    }
-
-    pub(super) fn is_recovered_service(&self, name: &str) -> bool {
-        self.recovered_services.contains(&checksum(name))
     }
 }
 
@@ -74,14 +59,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_successor_counts_only_in_its_own_outage() {
+    fn an_outage_is_brief_until_it_can_stop_a_heartbeat() {
         let (mut outage, now) = (Outage::default(), Instant::now());
         outage.begin(now);
-        outage.add_recovered_services([&InstanceSet::of(["db"].into_iter())].into_iter());
-        assert!(outage.is_recovered_service("db"));
-        assert!(outage.end(now), "it was brief");
+        assert!(outage.end(now));
         outage.begin(now);
-        assert!(!outage.is_recovered_service("db"));
         assert!(!outage.end(now + MIN_DISRUPTION));
     }
 }

@@ -4,12 +4,12 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-use usher_catalog::knowledge::{Backlog, CatalogStaleness, HostKnowledge};
+use usher_catalog::knowledge::Backlog;
 use usher_model::Service;
 use usher_platform::backoff::Backoff;
 use usher_rpc::subscription::{CopyFile, server_selector::ServerSelector as _};
 
-use super::{LeaderContact, unreported::ReportedNode};
+use super::{LeaderContact, reported_node::ReportedNode};
 use crate::{
     agent::Inner,
     liveness::{
@@ -73,34 +73,25 @@ impl ClientContact {
 
     pub(super) fn look(&mut self, agent: &Inner) -> LeaderContact {
         // Until then queries wait for a server, before the copy on disk answers them.
-        let has_started = self.started.elapsed() >= RECONNECT_TIME;
-        if let Some(file) = self.file.as_mut().filter(|_| has_started) {
-            if let Some(age) = file.reserve_age() {
-                self.is_old_file = age >= OLD_FILE_AGE;
-                let knowledge = Arc::new(HostKnowledge { is_old_file: self.is_old_file, ..HostKnowledge::default() });
-                // Readers must not take the copy for current, even for a moment.
-                agent.node.catalog.set_staleness(Some(CatalogStaleness {
-                    age: Some(age),
-                    knowledge,
-                    ..CatalogStaleness::default()
-                }));
-                self.is_from_file = true;
-            }
-            file.fall_back();
-        }
+        self.has_started = self.started.elapsed() >= RECONNECT_TIME;
+        let reserve_age = self.file.as_ref().filter(|_| self.has_started).and_then(CopyFile::reserve_age);
         let has_server = self.client.node.servers.has_alive();
         let is_failing = agent.node.connections.outage().is_some_and(|outage| outage.since.elapsed() >= ELECTION_TIME);
         let is_moving = self.client.cache.is_moving();
         let copy_age = self.client.cache.copy_age();
         let lacks_updates = copy_age.is_none_or(|age| !age.is_zero()) && !is_moving;
-        let is_cut_off = has_started && (!has_server || is_failing && lacks_updates);
+        let is_cut_off = self.has_started && (!has_server || is_failing && lacks_updates);
         let was_stale = self.is_stale || self.client.cache.keeps_former_data();
         let age = copy_age.or(is_cut_off.then(|| self.started.elapsed()));
-        let age = age.filter(|age| is_cut_off || is_stale_at(*age, was_stale));
+        let age = age.filter(|age| is_cut_off || is_stale_at(*age, was_stale)).max(reserve_age);
         if let Some(file) = self.file.as_mut().filter(|_| copy_age == Some(Duration::ZERO)) {
             file.mark_current();
             self.is_from_file = false;
             self.is_old_file = false;
+        }
+        if let Some(age) = reserve_age {
+            self.is_from_file = true;
+            self.is_old_file = age >= OLD_FILE_AGE;
         }
         match (std::mem::replace(&mut self.is_stale, age.is_some()), self.is_stale) {
             // The host may go down next.
@@ -115,8 +106,16 @@ impl ClientContact {
             backlog: Backlog::Short,
             is_cut_off,
             has_stalled_writes,
+            has_stale_part: !self.client.cache.max_age().is_zero(),
             is_from_file: self.is_from_file,
             is_old_file: self.is_old_file && age.is_some_and(|age| age >= OLD_FILE_AGE),
+        }
+    }
+
+    /// Publishes the copy on disk, if the last look has found that no server sends one. The corrections have to be in place.
+    pub(super) fn fall_back(&mut self) {
+        if let Some(file) = self.file.as_mut().filter(|_| self.has_started) {
+            file.fall_back();
         }
     }
 
@@ -168,7 +167,7 @@ impl ClientContact {
 
     pub(super) async fn save(&mut self, agent: &Inner) {
         if let Some(file) = &mut self.file {
-            file.save(ReportedNode::of(agent).services()).await;
+            file.save(ReportedNode::of(agent, &[]).services()).await;
         }
     }
 }

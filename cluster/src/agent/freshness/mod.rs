@@ -6,7 +6,7 @@
 //!   gossip ─► dead_hosts, host_records ───────────────────┤
 //!   leader_copy, on a follower that catches up ───────────┘
 //!
-//!   local registrations × the copy ─► unreported ─► gossip, and the end of the phase `Starting`
+//!   local registrations × the copy ─► own_record ─► gossip, and the end of the phase `Starting`
 //! ```
 
 mod client_contact;
@@ -14,18 +14,19 @@ mod dead_hosts;
 mod host_records;
 mod leader_copy;
 mod outage_file;
+mod own_record;
+mod reported_node;
 mod server_contact;
-mod unreported;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{cell::LazyCell, collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::Instant};
 use usher_catalog::{
     Catalog, NodeEntry,
     knowledge::{Backlog, CatalogStaleness, HostKnowledge},
-    unreported::{InstanceSet, UnreportedChanges},
+    unreported::{HostRecord, without_excuse},
 };
-use usher_gossip::membership::{MemberList, MemberStatus, STARTING_TAG};
+use usher_gossip::membership::{MemberList, MemberPhase, MemberStatus, STARTING_TAG};
 use usher_local::LocalState;
 use usher_model::{NodeName, Service};
 use usher_platform::ticks::sleep_to_tick;
@@ -36,8 +37,9 @@ use self::{
     dead_hosts::DeadHosts,
     host_records::HostRecords,
     outage_file::{OutageFile, OutageFindings},
+    own_record::{InstanceComparisons, OwnRecord},
+    reported_node::ReportedNode,
     server_contact::ServerContact,
-    unreported::ReportedNode,
 };
 use super::Inner;
 use crate::{
@@ -69,6 +71,8 @@ struct LeaderContact {
     is_cut_off: bool,
     /// Whether this agent's writes get no response, so that even a current copy lacks them.
     has_stalled_writes: bool,
+    /// Whether some services of the copy are not current. They can follow seconds after the others.
+    has_stale_part: bool,
     /// Whether the copy is from the disk. Hosts that it has as failed may have returned before the outage.
     is_from_file: bool,
     /// See [`HostKnowledge::is_old_file`].
@@ -96,18 +100,29 @@ enum ContactSource {
 /// have it, too.
 struct StalePeriod {
     began: Instant,
-    /// The last look at which the copy was not current.
+    /// The last look at which the copy was not current, or writes were stalled.
     last_seen: Instant,
+    /// The last look at which a part of the copy was not current, or the first one.
+    last_stale: Instant,
     /// Nodes of the copy that may have been healthy at first.
     healthy_nodes: BTreeSet<NodeName>,
+}
+
+impl StalePeriod {
+    fn new(now: Instant) -> Self {
+        Self { began: now, last_seen: now, last_stale: now, healthy_nodes: BTreeSet::new() }
+    }
 }
 
 struct FreshnessTracker<'a> {
     agent: &'a Inner,
     outage: Option<StalePeriod>,
     records: HostRecords,
+    own_record: OwnRecord,
     /// The agent's registrations, and its node with them.
     own_node: Option<(Arc<LocalState>, Arc<NodeEntry>)>,
+    /// Whether the other hosts have the leader that this one lacks. That excuses no check.
+    is_sole_outage: bool,
     /// When the agent first saw another live member.
     joined: Option<Instant>,
     is_up: bool,
@@ -115,22 +130,19 @@ struct FreshnessTracker<'a> {
 
 /// Runs until the agent stops. `members` are those of its cluster.
 pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<MemberList>>) {
+    let mut file = OutageFile::open(agent.node.options.data_dir.as_deref()).await;
     let mut source = match &agent.role {
         AgentRole::Client(client) => ContactSource::Client(Box::new(ClientContact::new(&agent, client.clone()).await)),
         AgentRole::Server(server) => {
             ContactSource::Server(Box::new(ServerContact::new(&agent, server.consensus.clone()).await))
         }
     };
-    let mut file = OutageFile::open(agent.node.options.data_dir.as_deref()).await;
-    let OutageFindings { dead, unreported } = file.saved.clone();
     let (stale_sender, is_stale) = watch::channel(true);
-    let (dead_sender, mut dead_nodes) = watch::channel(dead);
+    let (dead_sender, mut dead_nodes) = watch::channel(file.saved.dead.clone());
     let finding = dead_hosts::run(&agent, members.clone(), is_stale, dead_sender);
     let tracking = async {
         let started = Instant::now();
-        let records = HostRecords::new(unreported);
-        let mut tracker =
-            FreshnessTracker { records, agent: &agent, outage: None, own_node: None, joined: None, is_up: false };
+        let mut tracker = FreshnessTracker::new(&agent, file.saved.clone(), started);
         loop {
             let current = members.borrow_and_update().clone();
             let (contact, leader_copy) = match &mut source {
@@ -147,12 +159,14 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
                 own.leader_copy = copy.in_place_of(own);
             }
             agent.node.catalog.set_staleness(staleness);
-            agent.registrations.health.end_excuses_of(tracker.records.recovered_services.values());
-            let reported = match &source {
-                ContactSource::Client(client) => client.reported_before_start(),
+            let reported = match &mut source {
+                ContactSource::Client(client) => {
+                    client.fall_back();
+                    client.reported_before_start()
+                }
                 ContactSource::Server(_) => &[],
             };
-            tracker.announce_changes(contact, &local, reported);
+            tracker.announce_changes(contact, &current, &local, reported);
             tracker.come_up(contact, &current);
             metrics::gauge!(AGE_GAUGE).set(contact.age.unwrap_or_default().as_secs() as f64);
             let has_outage = tracker.outage.is_some();
@@ -162,7 +176,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             if !may_be_stale {
                 tracker.records = HostRecords::default();
             }
-            file.save(OutageFindings { dead, unreported: tracker.records.unreported.clone() }).await;
+            file.save(OutageFindings { dead, records: tracker.records.records.clone() }).await;
             match &mut source {
                 ContactSource::Client(client) => client.save_if_due(&agent).await,
                 ContactSource::Server(server) => server.save_if_due().await,
@@ -200,7 +214,21 @@ pub(super) fn with_true_age(leadership: Leadership, catalog: &Catalog) -> Leader
     }
 }
 
-impl FreshnessTracker<'_> {
+impl<'a> FreshnessTracker<'a> {
+    /// With `findings`, the outage in which the agent has stopped goes on: a server may send an old copy at any moment.
+    fn new(agent: &'a Inner, findings: OutageFindings, now: Instant) -> Self {
+        Self {
+            agent,
+            outage: (findings != OutageFindings::default()).then(|| StalePeriod::new(now)),
+            records: HostRecords::new(findings.records, now),
+            own_record: OwnRecord::default(),
+            own_node: None,
+            is_sole_outage: false,
+            joined: None,
+            is_up: false,
+        }
+    }
+
     /// Why the catalog may be stale; `None` while all is well.
     fn staleness(
         &mut self,
@@ -209,22 +237,31 @@ impl FreshnessTracker<'_> {
         local: &Arc<LocalState>,
         dead_nodes: &DeadHosts,
     ) -> Option<CatalogStaleness> {
-        self.follow_outage(contact, dead_nodes, Instant::now());
+        let now = Instant::now();
+        self.follow_outage(contact, dead_nodes, now);
+        self.follow_other_hosts(contact, members);
         let mut knowledge = HostKnowledge { is_held_back: record::is_held_back(members), ..HostKnowledge::default() };
         if self.outage.is_none() && !knowledge.is_held_back {
             return None;
         }
-        if let Some(StalePeriod { healthy_nodes, .. }) = &self.outage {
+        if let Some(StalePeriod { healthy_nodes, last_stale, .. }) = &mut self.outage {
             let records = &mut self.records;
-            records.observe(members);
+            records.observe(members, now);
+            if contact.age.is_some() || contact.has_stale_part {
+                *last_stale = now;
+            }
+            records.forget_reported(*last_stale, now);
+            knowledge.records = records.records.clone();
+            let authors = records.records.keys().filter(|name| records.living.contains(*name));
+            knowledge.living_authors = authors.cloned().collect();
             knowledge.living_nodes = records.living.intersection(healthy_nodes).cloned().collect();
             knowledge.networks.clone_from(&records.networks);
             let outputs = dead_nodes.iter().map(|(name, reason)| (name.clone(), reason.output(DEAD_OUTPUT)));
             (knowledge.dead_nodes, knowledge.is_cut_off) = (outputs.collect(), contact.is_cut_off);
             knowledge.is_old_file = contact.is_old_file;
-            // A current copy has these changes from the leader.
+            // A current copy has the addresses from the leader.
             if contact.age.is_some() {
-                (knowledge.unreported, knowledge.locations) = (records.unreported.clone(), records.locations.clone());
+                knowledge.locations = records.locations.clone();
                 knowledge.has_closed_catalog = self.agent.pools.approval.has_access_control();
             }
             knowledge.own_node = Some(self.own_node(local));
@@ -233,25 +270,39 @@ impl FreshnessTracker<'_> {
         Some(CatalogStaleness { age: contact.age, backlog: contact.backlog, knowledge, leader_copy: None })
     }
 
-    /// Lists in gossip what this agent cannot report. `reported` are its services in the catalog before the start.
-    fn announce_changes(&mut self, contact: LeaderContact, local: &Arc<LocalState>, reported: &[Arc<Service>]) {
-        let mut changes = UnreportedChanges::default();
-        let mut recovered = InstanceSet::default();
-        if contact.is_outage() {
-            let ReportedNode { copied, mut written } = ReportedNode::of(self.agent);
-            if copied.is_none() {
-                written.extend_from_slice(reported);
-            }
-            let own = self.own_node(local);
-            recovered = unreported::find_recovered(&own, copied.as_deref(), &written);
-            if contact.age.is_some() {
-                changes = unreported::find_changes(&own, copied.as_deref(), &written);
+    fn follow_other_hosts(&mut self, contact: LeaderContact, members: &MemberList) {
+        let options = &self.agent.node.options;
+        // By then the other hosts have said that they are cut off, too.
+        let has_lasted = contact.is_cut_off && contact.age.is_some_and(|age| age >= ELECTION_TIME + SETTLING_TIME);
+        let is_sole_outage = has_lasted && is_sole_outage(members, &options.node_name, options.hold_back);
+        if std::mem::replace(&mut self.is_sole_outage, is_sole_outage) != is_sole_outage {
+            self.own_node = None;
+        }
+    }
+
+    /// Gossips what this agent cannot report. `before_start` are its services in the catalog at that time.
+    fn announce_changes(
+        &mut self,
+        contact: LeaderContact,
+        members: &MemberList,
+        local: &Arc<LocalState>,
+        before_start: &[Arc<Service>],
+    ) {
+        let mut next = HostRecord::default();
+        if contact.is_outage() || self.outage.is_some() && !self.own_record.published.is_empty() {
+            let reported = ReportedNode::of(self.agent, before_start);
+            let instances = InstanceComparisons::new(&self.own_node(local), &reported);
+            if contact.is_outage() || instances.has_differences() {
+                let recovered = LazyCell::new(|| self.records.recovered_services());
+                next = instances.into_record(&self.own_record.published, |service| recovered.contains(&service));
             }
         }
-        let [failed, retagged] = changes.into_tags();
-        self.agent.pools.lan.set_tag(record::UNREPORTED, failed);
-        self.agent.pools.lan.set_tag(record::RETAGGED, retagged);
-        self.agent.pools.lan.set_tag(record::RECOVERED, recovered.into_tag());
+        // A process that starts or stops may get no further chance.
+        let own = members.named(&self.agent.node.options.node_name);
+        let is_urgent = own.is_none_or(|own| own.phase() != MemberPhase::Up);
+        if self.own_record.update(next, is_urgent, Instant::now()) {
+            self.agent.pools.lan.set_tags(HostRecord::TAGS.into_iter().zip(self.own_record.published.to_tags()));
+        }
     }
 
     /// Ends the phase `Starting` once the agent has reported on its host: to the leader, or without servers in gossip.
@@ -279,11 +330,7 @@ impl FreshnessTracker<'_> {
             self.own_node = self.own_node.take().filter(|_| self.outage.is_some());
             return;
         }
-        let outage = self.outage.get_or_insert_with(|| StalePeriod {
-            began: now,
-            last_seen: now,
-            healthy_nodes: BTreeSet::new(),
-        });
+        let outage = self.outage.get_or_insert_with(|| StalePeriod::new(now));
         outage.last_seen = now;
         // After a start the copy comes later than the outage.
         if outage.healthy_nodes.is_empty() {
@@ -297,7 +344,8 @@ impl FreshnessTracker<'_> {
     fn aftermath(&self, outage: &StalePeriod, dead_nodes: &DeadHosts) -> Duration {
         let state = self.agent.node.catalog.state();
         let is_unmarked = |(name, has_failed): (&NodeName, bool)| !has_failed && dead_nodes.contains_key(name);
-        if !dead_nodes.is_empty() && state.instance_hosts().any(is_unmarked) {
+        let has_unmarked_death = !dead_nodes.is_empty() && state.instance_hosts().any(is_unmarked);
+        if has_unmarked_death || self.records.has_unreported_changes() {
             ABSENCE_TIME + SETTLING_TIME
         } else if outage.last_seen - outage.began >= ELECTION_TIME && !outage.healthy_nodes.is_empty() {
             SETTLING_TIME
@@ -307,10 +355,16 @@ impl FreshnessTracker<'_> {
     }
 
     fn own_node(&mut self, local: &Arc<LocalState>) -> Arc<NodeEntry> {
-        let known = self.own_node.take().filter(|(state, _)| Arc::ptr_eq(state, local));
-        let (_, entry) = self
-            .own_node
-            .insert(known.unwrap_or_else(|| (local.clone(), Arc::new(self.agent.local.node_entry(local)))));
-        entry.clone()
+        if let Some((_, entry)) = self.own_node.as_ref().filter(|(state, _)| Arc::ptr_eq(state, local)) {
+            return entry.clone();
+        }
+        let mut entry = self.agent.local.node_entry(local);
+        if self.is_sole_outage {
+            let checks = entry.checks.iter().map(without_excuse);
+            entry = NodeEntry::new(entry.node.clone(), entry.services.iter().cloned(), checks);
+        }
+        let entry = Arc::new(entry);
+        self.own_node = Some((local.clone(), entry.clone()));
+        entry
     }
 }

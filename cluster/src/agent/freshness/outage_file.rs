@@ -1,26 +1,31 @@
 //! Keeps on disk what an agent has learned of other hosts during an outage, so that its restart brings none of them back.
 //! The file exists only as long as the outage.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
-use usher_catalog::unreported::UnreportedChanges;
+use tokio::time::Instant;
+use usher_catalog::unreported::HostRecord;
 use usher_model::NodeName;
 use usher_platform::datadir::StateFile;
 
 use super::dead_hosts::DeadHosts;
 
 const FILE: &str = "outage.json";
+/// Pause after a write for each record in it, so that a large outage costs no more than a small one.
+const PAUSE_PER_RECORD: Duration = Duration::from_millis(2);
 
 /// Contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct OutageFindings {
     pub(super) dead: DeadHosts,
-    pub(super) unreported: BTreeMap<NodeName, UnreportedChanges>,
+    #[serde(rename = "unreported")]
+    pub(super) records: Arc<BTreeMap<NodeName, Arc<HostRecord>>>,
 }
 
 pub(super) struct OutageFile {
     file: StateFile,
+    next_write: Instant,
     pub(super) saved: OutageFindings,
 }
 
@@ -29,14 +34,17 @@ impl OutageFile {
     pub(super) async fn open(data_dir: Option<&Path>) -> Self {
         let file = StateFile::unsynced(data_dir, FILE);
         let json = file.read().await;
-        Self { file, saved: json.and_then(|json| serde_json::from_value(json).ok()).unwrap_or_default() }
+        let saved = json.and_then(|json| serde_json::from_value(json).ok()).unwrap_or_default();
+        Self { file, next_write: Instant::now(), saved }
     }
 
     /// Writes the findings if they have changed.
     pub(super) async fn save(&mut self, findings: OutageFindings) {
-        if findings == self.saved {
+        let now = Instant::now();
+        if now < self.next_write || findings == self.saved {
             return;
         }
+        self.next_write = now + PAUSE_PER_RECORD.mul_f64(findings.records.len() as f64);
         self.saved = findings;
         let has_findings = self.saved != OutageFindings::default();
         let write =

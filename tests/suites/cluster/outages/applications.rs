@@ -10,7 +10,7 @@ use usher_tests::{
     process::Signal,
 };
 
-use super::{WEB, ask, fail_check, register_checked, wait_for_reply, with_web};
+use super::{WEB, ask, fail_check, impatient_cluster, register_checked, wait_for_reply, with_web};
 
 const OLD: &str = "no leader or no reachable server";
 
@@ -23,13 +23,7 @@ fn wait_for_nodes(host: &ClusterHost, target: &str, expected: &[&str]) -> Vec<Va
     })
 }
 
-/// One server, and client agents that soon refuse a read without it.
-fn impatient_cluster(clients: usize) -> TestCluster {
-    TestCluster::loopback().with(json!({"performance": {"rpc_hold_timeout": "1s"}})).servers(1).clients(clients)
-}
-
-/// Kills the only server, once each agent's copy of its own node has its checks. An instance that is healthy only since
-/// that copy counts as a successor, and ends the excuses of its service.
+/// Kills the only server, once each agent's copy of its own node has its checks.
 fn begin_outage(cluster: &mut TestCluster) {
     for host in cluster.hosts() {
         eventually(&format!("{} has a current copy of its node", host.name), || {
@@ -99,10 +93,10 @@ fn an_excused_instance_does_not_stand_in_for_one_that_has_become_healthy() {
     wait_for_both(&cluster, OLD);
 
     cluster["c2"].put("/v1/agent/check/pass/service:db", &Value::Null);
-    ["c1", "c3"].iter().for_each(|name| wait_for_no_address(&cluster[*name], DB));
-    fail_check_after_read(&cluster["c1"], "db");
-    assert_eq!(ask(&cluster["c1"], DB).unwrap().records, 0);
-    wait_for_nodes(&cluster["c2"], "/v1/health/service/db?stale&passing", &["c2"]);
+    for host in ["c1", "c2", "c3"].map(|name| &cluster[name]) {
+        host.wait_for_answer(DB, &[&cluster.address("c2").to_string()]);
+        wait_for_nodes(host, "/v1/health/service/db?stale&passing", &["c2"]);
+    }
     wait_for_reply(&cluster["c3"], WEB, (NoError, 1), OLD);
 }
 

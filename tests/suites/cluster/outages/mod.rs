@@ -7,6 +7,7 @@ mod conditions;
 mod fail_open;
 mod grey_failures;
 mod half_dead_host;
+mod host_records;
 mod repair;
 mod restarts;
 mod silent_hosts;
@@ -57,6 +58,11 @@ fn register_checked(host: &ClusterHost, service: &str) {
 
 fn fail_check(host: &ClusterHost, service: &str) {
     host.put(&format!("/v1/agent/check/fail/service:{service}"), &Value::Null);
+}
+
+/// One server, and client agents that soon stop waiting for it.
+fn impatient_cluster(clients: usize) -> TestCluster {
+    TestCluster::loopback().with(json!({"performance": {"rpc_hold_timeout": "1s"}})).servers(1).clients(clients)
 }
 
 /// Gives every client agent an instance of `web`, and waits until all hosts answer with all of them.

@@ -28,7 +28,7 @@ fn wait_for_saved_copy(host: &ClusterHost, texts: &[&str]) {
 }
 
 /// Waits until a host answers from data that is at least this many seconds old, and returns the age.
-fn wait_for_age(host: &ClusterHost, min_seconds: u32) -> u32 {
+pub(super) fn wait_for_age(host: &ClusterHost, min_seconds: u32) -> u32 {
     eventually("an answer with its age", || {
         let reply = ask(host, WEB)?;
         let seconds = reply.reason.strip_prefix("this data is ").and_then(|rest| rest.split(' ').next()?.parse().ok());
@@ -286,9 +286,9 @@ fn a_tag_that_moves_is_on_one_instance_and_stale_reads_agree() {
     cluster["s1"].kill();
     register(&cluster["c1"], "replica");
     register(&cluster["c2"], "primary");
-    cluster["c2"].wait_for_answer(PRIMARY, &[&cluster.address("c2").to_string()]);
-    for name in ["c1", "c3"] {
-        wait_for_reply(&cluster[name], PRIMARY, (ServFail, 0), "");
+    let promoted = cluster.address("c2").to_string();
+    for name in ["c1", "c2", "c3"] {
+        cluster[name].wait_for_answer(PRIMARY, &[&promoted]);
         wait_for_reply(&cluster[name], "db.service.consul A", (NoError, 2), OLD);
     }
     let listed = cluster["c2"].json("/v1/health/service/db?stale&tag=primary");
@@ -305,7 +305,7 @@ fn a_tag_that_moves_is_on_one_instance_and_stale_reads_agree() {
     })["retagged"]
         .as_str()
         .expect("it lists its instance");
-    wait_for_reply(&cluster["c3"], PRIMARY, (ServFail, 0), "");
+    ["c1", "c3"].iter().for_each(|name| cluster[*name].wait_for_answer(PRIMARY, &[&promoted]));
 }
 
 #[test]

@@ -40,8 +40,6 @@ pub(crate) enum CheckEvent {
     OutageEnded {
         was_brief: bool,
     },
-    /// Another instance of some service has become healthy in the outage.
-    SuccessorFound,
     /// This process was paused, and could accept no report.
     Paused(Duration),
     /// One of its deadlines may have passed.
@@ -81,8 +79,6 @@ pub(crate) struct CheckFacts<'a> {
     pub(crate) outage: OutageTimes,
     /// That of the agent's copy.
     pub(crate) catalog_index: u64,
-    /// Whether another instance of its service has become healthy in the outage.
-    pub(crate) has_successor: &'a dyn Fn() -> bool,
 }
 
 /// An action that the caller has to take after an event.

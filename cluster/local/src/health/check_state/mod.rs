@@ -1,7 +1,7 @@
 //! The state of one check, and the one function that changes it. Pure.
 //!
 //! ```text
-//!               ┌─ a failure that an outage explains ─► Excused ─ any other, a successor, a missed TTL ─┐
+//!               ┌─ a failure that an outage explains ─► Excused ─ any other failure, a missed TTL ──────┐
 //!   Healthy ────┤                                                                                       ▼
 //!      ▲        └─ any other failure, a missed TTL ─────────────────────────────────────────────────► Failing
 //!      │                                                                   critical for too long        │
@@ -186,10 +186,6 @@ impl CheckState {
                 return self.begin_outage(is_healthy_in_catalog, facts);
             }
             CheckEvent::OutageEnded { was_brief } => self.end_outage(was_brief, facts),
-            CheckEvent::SuccessorFound if self.status() == HealthStatus::Critical && (facts.has_successor)() => {
-                return self.end_excuse(facts);
-            }
-            CheckEvent::SuccessorFound => {}
             CheckEvent::Paused(time) => self.postpone(time),
             CheckEvent::Due => return self.meet_deadline(facts),
             CheckEvent::RemovalEnded { has_failed } => self.stay_registered(has_failed, facts),
@@ -326,10 +322,6 @@ impl CheckState {
             self.excuse_chance = ExcuseChance::NextOutage;
             return false;
         }
-        if (facts.has_successor)() {
-            self.excuse_chance = ExcuseChance::None;
-            return false;
-        }
         true
     }
 
@@ -339,10 +331,8 @@ impl CheckState {
         }
     }
 
-    fn derive(&mut self, mut health: CheckHealth, facts: &CheckFacts<'_>) -> CheckEffect {
-        if health.is_excused && (facts.has_successor)() {
-            health = HealthStatus::Critical.into();
-        } else if health.is_excused {
+    fn derive(&mut self, health: CheckHealth, facts: &CheckFacts<'_>) -> CheckEffect {
+        if health.is_excused {
             self.was_warning = health.status == HealthStatus::Warning;
         } else if health.status != HealthStatus::Critical {
             self.record_success(&health.status, facts);
@@ -396,9 +386,6 @@ impl CheckState {
     /// The check gets no further excuse until it has recovered.
     fn end_excuse(&mut self, facts: &CheckFacts<'_>) -> CheckEffect {
         self.excuse_chance = ExcuseChance::None;
-        if !matches!(self.phase, CheckPhase::Excused { .. }) {
-            return CheckEffect::None;
-        }
         self.settle(HealthStatus::Critical.into(), ResultOutput::Kept, facts)
     }
 

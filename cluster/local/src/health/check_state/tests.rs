@@ -14,7 +14,6 @@ struct TestCheck {
     start: Instant,
     now: Instant,
     outage: OutageTimes,
-    has_successor: bool,
     catalog_index: u64,
 }
 
@@ -41,8 +40,7 @@ impl TestCheck {
     fn new(spec: CheckSpec) -> Self {
         let start = Instant::now();
         let (outage, catalog_index) = Default::default();
-        let mut check =
-            Self { state: CheckState::new(), spec, start, now: start, outage, has_successor: false, catalog_index };
+        let mut check = Self { state: CheckState::new(), spec, start, now: start, outage, catalog_index };
         check.send(Defined);
         check
     }
@@ -61,7 +59,6 @@ impl TestCheck {
             min_removal_time: Duration::ZERO,
             outage: self.outage,
             catalog_index: self.catalog_index,
-            has_successor: &|| self.has_successor,
         };
         let first_word = |text: String| text.split([' ', '(']).next().unwrap().to_owned();
         let effect = match self.state.next(event, &facts) {
@@ -117,7 +114,6 @@ impl TestCheck {
 enum ServerState {
     Up,
     Down,
-    DownWithSuccessor,
 }
 
 /// The columns are the phases before. `=` is a phase that stays, without an effect.
@@ -158,7 +154,6 @@ fn every_phase_meets_every_event() {
             "Excused! ExcusedWarning! Excused! Failing! Removing!+Remove Removing! =".into(),
         ),
         (Ran(explained.clone()), Up, failed_run.into()),
-        (Ran(explained.clone()), DownWithSuccessor, failed_run.into()),
         (Ran(Finding { is_unreachable: true, ..explained.clone() }), Down, failed_run.into()),
         (Ran(Finding { began: now - seconds(1), ..found(Critical) }), Up, failure.into()),
         (Inconclusive, Up, all("=")),
@@ -170,11 +165,8 @@ fn every_phase_meets_every_event() {
         (Derived(Warning.into()), Up, unless_removed("Warning!")),
         (Derived(Critical.into()), Down, failure.into()),
         (Derived(CheckHealth::excused(false)), Down, unless_removed("Excused!")),
-        (Derived(CheckHealth::excused(false)), DownWithSuccessor, failure.into()),
         (OutageBegan { is_healthy_in_catalog: true }, Down, all("=")),
         (OutageEnded { was_brief: false }, Up, all("=")),
-        (SuccessorFound, Down, all("=")),
-        (SuccessorFound, DownWithSuccessor, "= = Failing~ = = = =".into()),
         (Paused(seconds(1)), Up, all("=")),
         (Due, Up, "= = Excused+Run Overdue = = Removed+Forget".into()),
         (RemovalEnded { has_failed: false }, Up, "= = = = = Failing =".into()),
@@ -182,7 +174,7 @@ fn every_phase_meets_every_event() {
         (Reviewed { is_on_probation: true }, Up, all("=")),
     ];
     let kinds: HashSet<_> = table.iter().map(|(event, ..)| std::mem::discriminant(event)).collect();
-    assert_eq!(kinds.len(), 18, "every kind of event has a row");
+    assert_eq!(kinds.len(), 17, "every kind of event has a row");
     for (event, servers, expected) in table {
         let cell = |phase: &CheckPhase| {
             let mut check = TestCheck::passing(probed());
@@ -190,7 +182,6 @@ fn every_phase_meets_every_event() {
             check.state.phase = phase.clone();
             check.state.was_warning = *phase == CheckPhase::Healthy(Warning);
             check.outage.is_ongoing = !matches!(servers, Up);
-            check.has_successor = matches!(servers, DownWithSuccessor);
             let before = check.send(Renewed);
             let after = check.send(event.clone());
             if after == before { "=".to_owned() } else { after }
@@ -235,8 +226,7 @@ fn a_removal_that_does_not_take_place_is_tried_again() {
 fn the_time_until_a_removal_has_minimums_and_needs_a_service() {
     let time = |spec: &CheckSpec, min_removal_time| {
         let (outage, catalog_index) = Default::default();
-        let facts =
-            CheckFacts { spec, now: Instant::now(), min_removal_time, outage, catalog_index, has_successor: &|| false };
+        let facts = CheckFacts { spec, now: Instant::now(), min_removal_time, outage, catalog_index };
         (removal_time(&facts), return_time(&facts))
     };
     let after = |time| CheckSpec { deregister_critical_service_after: Some(time), ..probed() };

@@ -1,0 +1,124 @@
+//! Changes that hosts tell each other in gossip while there is no leader.
+
+use hickory_proto::op::ResponseCode::{NXDomain, NoError, ServFail};
+use serde_json::{Value, json};
+use usher_tests::{
+    binary::other_build,
+    cluster::{ClusterHost, HostRole, TestCluster},
+    poll::eventually,
+};
+
+use super::{WEB, ask, fail_check, impatient_cluster, register_checked, wait_for_reply, without_servers::wait_for_age};
+
+const PRIMARY: &str = "primary.db.service.consul A";
+const OLD: &str = "no leader or no reachable server";
+
+fn register_database(host: &ClusterHost, address: &str, tag: &str) {
+    host.put("/v1/agent/service/register", &json!({"ID": host.name, "Name": "db", "Address": address, "Tags": [tag]}));
+}
+
+/// Registers a primary at `c1` and a standby at `c2`, which every client agent caches. Then kills the server.
+fn begin_outage(cluster: &mut TestCluster) {
+    cluster.wait_until_formed();
+    register_database(&cluster["c1"], "10.0.0.1", "primary");
+    register_database(&cluster["c2"], "10.0.0.2", "standby");
+    register_checked(&cluster["c1"], "web");
+    let wait_for_all = |cluster: &TestCluster, reason| {
+        for host in cluster.hosts().iter().filter(|host| !host.is_server()) {
+            wait_for_reply(host, "db.service.consul A", (NoError, 2), reason);
+            wait_for_reply(host, WEB, (NoError, 1), reason);
+        }
+    };
+    wait_for_all(cluster, "");
+    cluster["s1"].kill();
+    wait_for_all(cluster, OLD);
+}
+
+fn switch_over(cluster: &TestCluster) {
+    register_database(&cluster["c1"], "10.0.0.1", "standby");
+    register_database(&cluster["c2"], "10.0.0.2", "primary");
+}
+
+#[test]
+fn instances_leave_return_and_change_roles_and_no_answer_relapses() {
+    let mut cluster = impatient_cluster(3);
+    begin_outage(&mut cluster);
+    let (host, reader) = (&cluster["c1"], &cluster["c3"]);
+    host.put("/v1/agent/service/maintenance/web?enable=true", &Value::Null);
+    wait_for_reply(reader, WEB, (ServFail, 0), "");
+    host.put("/v1/agent/service/maintenance/web?enable=false", &Value::Null);
+    wait_for_reply(reader, WEB, (NoError, 1), OLD);
+    switch_over(&cluster);
+    reader.wait_for_answer(PRIMARY, &["10.0.0.2"]);
+
+    cluster["s1"].start();
+    let reader = &cluster["c3"];
+    eventually("the catalog has the switchover, and gossip does not", || {
+        let addresses: Vec<_> = reader.try_dns(PRIMARY)?.answers.iter().map(|it| it.data.to_string()).collect();
+        assert_eq!(addresses, ["10.0.0.2"]);
+        let members = reader.try_json("/v1/agent/members")?;
+        let has_record = members.as_array().unwrap().iter().any(|member| member["Tags"]["instances"].is_string());
+        let reply = ask(reader, PRIMARY)?;
+        if has_record || !reply.reason.is_empty() { Err(format!("{reply:?}")) } else { Ok(()) }
+    });
+}
+
+#[test]
+fn gossip_admits_no_address() {
+    let mut cluster = impatient_cluster(2);
+    cluster.wait_until_formed();
+    wait_for_reply(&cluster["c2"], "new.service.consul A", (NXDomain, 0), "");
+    begin_outage(&mut cluster);
+    let (host, reader) = (&cluster["c1"], &cluster["c2"]);
+    register_database(host, "10.0.0.9", "primary");
+    register_checked(host, "new");
+    for question in [PRIMARY, "c1.db.instance.consul A", "new.service.consul A"] {
+        wait_for_reply(host, question, (NoError, 1), OLD);
+        wait_for_reply(reader, question, (ServFail, 0), "");
+    }
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_registration_does_not_wait_for_a_leader_in_a_lasting_outage() {
+    let settings = json!({"performance": {"rpc_hold_timeout": "1h"}});
+    let mut cluster = TestCluster::loopback().with(settings).servers(3).clients(1);
+    cluster.wait_until_formed();
+    register_checked(&cluster["c1"], "web");
+    ["s2", "s3"].iter().for_each(|name| cluster[*name].kill());
+    for host in [&cluster["s1"], &cluster["c1"]] {
+        wait_for_age(host, 7);
+        // Each call finds the attempt in the background that the one before has caused.
+        for _ in 0..3 {
+            register_checked(host, "web");
+            fail_check(host, "web");
+            host.put("/v1/agent/service/deregister/web", &Value::Null);
+        }
+        register_checked(host, "late");
+    }
+    cluster["s2"].start();
+    cluster["s1"].wait_for_service("late", &["c1", "s1"]);
+    cluster["s1"].wait_for_service("web", &[]);
+}
+
+#[test]
+#[ignore = "needs the release before in USHER_BEFORE"]
+fn agents_of_two_releases_take_each_others_instances_away() {
+    let mut cluster = impatient_cluster(1);
+    for (name, binary) in [("c2", Some(other_build("USHER_BEFORE"))), ("c3", None)] {
+        let host = cluster.prepare(name, HostRole::Client, json!({}));
+        host.run_binary(binary);
+        host.start();
+    }
+    begin_outage(&mut cluster);
+    let (older, newer) = (&cluster["c2"], &cluster["c3"]);
+    fail_check(&cluster["c1"], "web");
+    wait_for_reply(older, WEB, (ServFail, 0), "");
+    cluster["c1"].put("/v1/agent/check/pass/service:web", &Value::Null);
+    wait_for_reply(older, WEB, (NoError, 1), OLD);
+    switch_over(&cluster);
+    older.wait_for_answer(PRIMARY, &["10.0.0.2"]);
+    wait_for_reply(newer, PRIMARY, (ServFail, 0), "");
+    older.put("/v1/agent/service/deregister/c2", &Value::Null);
+    newer.wait_for_answer("db.service.consul A", &["10.0.0.1"]);
+}
