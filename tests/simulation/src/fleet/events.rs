@@ -301,6 +301,7 @@ fn add_program(world: &mut World, role: ProgramRole, host: Host) -> ProgramId {
         starts_passing: false,
         is_admitted: false,
         is_reported: false,
+        catalog_changed: world.now,
         changed: world.now,
     });
     id

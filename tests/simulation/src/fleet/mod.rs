@@ -3,26 +3,20 @@
 //! ```text
 //!   events ─► world: programs, hosts, outage ─► host: calls, probes, heartbeats ─► agent ─► DNS, HTTP ─► answers
 //!                └───────────────────────────► invariants::truth::fleet ◄────────────────────────────────────┘
-//!                                                  └─► a known fault, or a violation
+//!                                                  └─► a violation
 //! ```
 
 mod events;
 pub(crate) mod host;
-pub(crate) mod known_faults;
 pub(crate) mod program;
 pub(crate) mod world;
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{cell::RefCell, collections::BTreeMap, sync::Arc, time::Duration};
 
 use rand::{SeedableRng, rngs::StdRng};
 use usher_http::RoutedApi;
 
-use self::{events::EventPlanner, known_faults::KnownFault, program::Program, world::World};
+use self::{events::EventPlanner, program::Program, world::World};
 use crate::{
     ClusterSetup,
     cluster::{ClusterSimulation, SimulationReport, Violated},
@@ -70,7 +64,6 @@ struct FleetSimulation {
     cluster: ClusterSimulation,
     planner: EventPlanner,
     judge: FleetJudge,
-    found: BTreeSet<KnownFault>,
 }
 
 /// Runs one simulation on this thread, whose randomness must be seeded.
@@ -80,11 +73,11 @@ pub(super) fn run(setup: &ClusterSetup, short: bool) -> SimulationReport {
     let planner = board(|board| EventPlanner::new(StdRng::seed_from_u64(setup.seed), &mut board.world, FORMING));
     let cluster = ClusterSimulation::new(setup);
     cluster.shared.note(format_args!("{setup:?}"));
-    let mut simulation = FleetSimulation { cluster, planner, judge: FleetJudge::new(), found: BTreeSet::new() };
+    let mut simulation = FleetSimulation { cluster, planner, judge: FleetJudge::new() };
     let _in_report = simulation.run_until(FORMING + if short { SHORT_EVENT_TIME } else { EVENT_TIME });
     let report = simulation.cluster.report();
-    let (judged, found) = (simulation.judge.answer_count(), &simulation.found);
-    SimulationReport { summary: format!("{judged} answers, known faults {found:?}: {}", report.summary), ..report }
+    let judged = simulation.judge.answer_count();
+    SimulationReport { summary: format!("{judged} answers: {}", report.summary), ..report }
 }
 
 impl FleetSimulation {
@@ -114,7 +107,7 @@ impl FleetSimulation {
             let is_powerless = !has_agent && self.cluster.active.iter().any(|planned| is_off(&planned.fault));
             board.world.set_power(host, !is_powerless);
             if !has_agent {
-                board.world.hosts[host].agent_started = None;
+                board.world.end_agent(host);
                 board.apis.remove(&host);
             }
         }
@@ -141,13 +134,7 @@ impl FleetSimulation {
         }
         for (asked, question, answer) in answers {
             for finding in self.judge.look(&board.world, asked, question, answer) {
-                match KnownFault::of(&finding, &board.world) {
-                    Some(fault) => {
-                        self.cluster.shared.note(format_args!("known fault {fault:?}: {finding}"));
-                        self.found.insert(fault);
-                    }
-                    None => self.cluster.shared.violate(format_args!("truth: {finding}")),
-                }
+                self.cluster.shared.violate(format_args!("truth: {finding}"));
             }
         }
     }

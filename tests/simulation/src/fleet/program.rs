@@ -11,7 +11,7 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 const TTL: Duration = Duration::from_secs(6);
 /// The value of `deregister_critical_service_after`.
-const REMOVAL_TIME: Duration = Duration::from_secs(5);
+pub(super) const REMOVAL_TIME: Duration = Duration::from_secs(5);
 /// The share of healthy instances below which `shop` fails open.
 pub(crate) const FAIL_OPEN_PERCENT: u8 = 50;
 const PORT: i64 = 8080;
@@ -66,10 +66,12 @@ pub(crate) struct Program {
     pub(crate) is_degraded: bool,
     /// Whether it registers with the status `passing`.
     pub(super) starts_passing: bool,
-    /// Whether the catalog has had it for sure.
+    /// Whether the catalog has it for sure, in some state.
     pub(super) is_admitted: bool,
     /// Whether the catalog has its present state for sure.
     pub(crate) is_reported: bool,
+    /// The last time at which its state in the catalog may have changed.
+    pub(super) catalog_changed: Duration,
     /// The last change of its phase, of `is_primary`, or of its host's power.
     pub(crate) changed: Duration,
 }
@@ -97,6 +99,11 @@ impl Program {
     pub(crate) fn fails_its_check(&self) -> bool {
         let is_standby = self.role == ProgramRole::Pg && !self.is_primary;
         self.is_listening() && (self.phase == ProgramPhase::Unhealthy || is_standby)
+    }
+
+    /// Whether its services are removed if it stays in this phase.
+    pub(super) fn may_be_removed(&self) -> bool {
+        self.role == ProgramRole::Web && (!self.is_listening() || self.fails_its_check())
     }
 
     pub(super) fn service_id(&self, service: &str) -> String {

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, net::Ipv4Addr, ops::Range, time::Duration};
 
 use usher_model::ServiceDefinition;
 
-use super::program::{Program, ProgramId, ProgramPhase, ProgramRole};
+use super::program::{Program, ProgramId, ProgramPhase, ProgramRole, REMOVAL_TIME};
 use crate::faults::Host;
 
 pub(crate) const SERVERS: Range<Host> = 0..3;
@@ -14,6 +14,8 @@ pub(super) const CLIENTS: Range<Host> = 3..8;
 pub(crate) const NOTICING: Duration = Duration::from_secs(15);
 /// Time in which an agent that has started or has been disturbed reports on its host, and the others know of that.
 const RESUMING: Duration = Duration::from_secs(8);
+/// Time in which a change reaches the copy on disk.
+const SAVING: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OutageKind {
@@ -65,6 +67,8 @@ pub(super) struct HostState {
     pub(super) agent_started: Option<Duration>,
     /// The end of the last time in which its agent was paused, or could not run checks.
     pub(super) disturbed_until: Duration,
+    /// The time up to which the copy of its agent has all changes of the catalog for sure.
+    copy_time: Duration,
     /// The calls that have not returned.
     pub(super) calls: VecDeque<AgentCall>,
     /// Whether the agent has not even got some of them.
@@ -141,7 +145,7 @@ impl World {
             return KnowableChanges::All;
         }
         let is_noticed = (outage.from + outage.noticing()..outage.until).contains(&self.now);
-        if !is_noticed || self.is_isolated_from(asked, host) {
+        if !is_noticed || self.is_isolated_from(asked, host) || self.has_old_copy(asked, program) {
             return KnowableChanges::Nothing;
         }
         match (outage.hits(asked), outage.hits(host)) {
@@ -153,6 +157,14 @@ impl World {
             // Hosts that have a leader gossip no changes.
             _ => KnowableChanges::Nothing,
         }
+    }
+
+    /// Whether the agent of the `asked` host has started without a leader, from a copy that may lack a change of the program.
+    /// Hosts do not gossip what the catalog has.
+    pub(crate) fn has_old_copy(&self, asked: Host, program: &Program) -> bool {
+        let HostState { agent_started, copy_time, .. } = self.hosts[asked];
+        let is_late = |outage: Outage| outage.hits(asked) && agent_started.is_none_or(|at| at + RESUMING > outage.from);
+        self.felt_outage().is_some_and(is_late) && copy_time < program.catalog_changed
     }
 
     /// All programs of a kind that have ever run.
@@ -167,12 +179,33 @@ impl World {
 
     /// Follows which changes have reached the catalog. A host whose agent is away may have been marked as failed.
     pub(super) fn follow_reports(&mut self) {
+        let now = self.now;
         for id in 0..self.programs.len() {
             let Program { host, changed, is_reported, .. } = self.programs[id];
-            let has_settled = self.now >= changed + RESUMING;
+            let has_settled = now >= changed + RESUMING;
             let is_reported = has_settled && if self.is_in_outage(host) { is_reported } else { self.is_steady(host) };
-            self.programs[id].is_reported = is_reported;
-            self.programs[id].is_admitted |= is_reported;
+            let program = &mut self.programs[id];
+            program.is_reported = is_reported;
+            if self.outage.is_some_and(|outage| outage.hits(host) && now < outage.until) {
+                continue;
+            }
+            if !is_reported {
+                program.catalog_changed = now;
+            }
+            let may_be_removed = program.may_be_removed() && now >= changed + REMOVAL_TIME;
+            program.is_admitted = (program.is_admitted || is_reported) && !may_be_removed;
+        }
+        for host in 0..CLIENTS.end {
+            if self.is_steady(host) && !self.is_in_outage(host) {
+                self.hosts[host].copy_time = now;
+            }
+        }
+    }
+
+    pub(super) fn end_agent(&mut self, host: Host) {
+        let state = &mut self.hosts[host];
+        if state.agent_started.take().is_some() {
+            state.copy_time = state.copy_time.min(self.now.saturating_sub(SAVING));
         }
     }
 

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use rand::RngExt as _;
 use usher_tests::{environment::clean_command, seed::seeded_rng, size::small_or_full};
 
-use super::{Scenario, SimulationRun, fleet::known_faults::KnownFault, for_each_seed};
+use super::{Scenario, SimulationRun, for_each_seed};
 
 /// The seeds of each scenario that must pass. The gate runs the first one, `.ci/run full` all.
 const CLUSTER_SEEDS: Range<u64> = 0..8;
@@ -30,7 +30,6 @@ const OUTAGE_SEEDS: Range<u64> = 0..4;
 const ROUTINE_SEEDS: Range<u64> = 0..11;
 /// Without access control and with it. The gate runs these, with fewer events.
 const FLEET_SEEDS: Range<u64> = 0..2;
-/// Together they find every known fault.
 const FLEET_SEARCH_SEEDS: Range<u64> = 0..20;
 /// Each episode comes first in one of them.
 const SPLIT_SEEDS: Range<u64> = 0..8;
@@ -92,11 +91,8 @@ fn every_answer_in_a_fleet_is_true_in_time() {
 
 #[test]
 #[ignore = "needs time"]
-fn a_search_in_fleets_finds_the_known_faults_and_no_other() {
-    let summaries = all_pass(FLEET_SEARCH_SEEDS, |seed| SimulationRun::new(Scenario::Fleet, seed));
-    for fault in KnownFault::value_variants() {
-        assert!(summaries.contains(&format!("{fault:?}")), "no seed finds {fault:?}: if it is cured, delete it");
-    }
+fn a_search_in_fleets_finds_no_fault() {
+    all_pass(FLEET_SEARCH_SEEDS, |seed| SimulationRun::new(Scenario::Fleet, seed));
 }
 
 #[test]
@@ -145,24 +141,19 @@ fn first_seed_passes(scenario: Scenario, seeds: Range<u64>) {
     all_pass(seeds.start..seeds.start + 1, |seed| SimulationRun { short, ..SimulationRun::new(scenario, seed) });
 }
 
-/// Returns the output of all runs.
-fn all_pass(seeds: Range<u64>, run: impl Fn(u64) -> SimulationRun + Sync) -> String {
-    let passed = Mutex::new(String::new());
+fn all_pass(seeds: Range<u64>, run: impl Fn(u64) -> SimulationRun + Sync) {
     let failed = Mutex::new(Vec::new());
     let judge = |seed, output: Output| {
         let text = text(&output);
         // A child that has run no test succeeds, too.
         if !output.status.success() || !text.contains(&format!("seed {seed}: ")) {
             failed.lock().push(text);
-        } else {
-            passed.lock().push_str(&text);
         }
         true
     };
     let workers = thread::available_parallelism().map_or(1, usize::from);
     for_each_seed(seeds, workers, |seed| child(&run(seed)), judge);
     assert!(failed.lock().is_empty(), "{}", failed.lock().join("\n"));
-    passed.into_inner()
 }
 
 #[test]

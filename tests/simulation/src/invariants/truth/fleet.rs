@@ -335,6 +335,7 @@ impl AgentView<'_> {
             AnswerMistake::MissingLastResort | AnswerMistake::Disagreement => (KnowableChanges::All, true),
             _ => (KnowableChanges::Losses, false),
         };
+        let allows_relapse = allows_relapse || self.world.has_old_copy(self.asked, program);
         Tolerance { bound: (knowledge >= needed).then_some(BOUND), allows_relapse }
     }
 
