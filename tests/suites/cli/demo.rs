@@ -143,6 +143,17 @@ fn the_demo_survives_its_suggestions_and_ctrl_c_leaves_nothing() {
     });
     demo.wait_for_responses(&["web-3 v2"]);
 
+    let other_servers = demo.processes().into_keys().filter(|row| row.ends_with(" server"));
+    other_servers.for_each(|row| demo.signal(&row, Signal::KILL));
+    demo.signal("web-3", Signal::STOP);
+    eventually("the failure in DNS", || match dns::ask(demo.dns_port, "v2.web.service.consul SRV") {
+        Ok(reply) if reply.answers.is_empty() => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    demo.wait_for_responses(&["web-2 v1"]);
+    demo.signal("web-3", Signal::CONT);
+    demo.wait_for_responses(&["web-3 v2"]);
+
     demo.signal("api-1", Signal::STOP);
     demo.process.signal(Signal::INT);
     assert!(demo.process.wait(MAX_WAIT).unwrap().success(), "{}", demo.process.output());

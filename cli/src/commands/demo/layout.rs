@@ -91,7 +91,7 @@ impl DemoLayout {
         let (address, dns_port) = (self.http_address(), self.dns_port);
         let (export, kill) = if cfg!(windows) { ("set", "taskkill /F /PID") } else { ("export", "kill -9") };
         let setting = if is_default { String::new() } else { format!("  {export} USHER_HTTP_ADDR={address}\n") };
-        let steps = [
+        let mut steps = vec![
             (format!("dig @127.0.0.1 -p {dns_port} web.service.consul SRV"), "find the healthy instances"),
             (format!("{kill} {}", id_of(leader)), "kill the leader"),
             (format!("{kill} {}", id_of("web-1")), "stop the instance web-1"),
@@ -99,7 +99,14 @@ impl DemoLayout {
             ("usher services traffic web v2=90".to_owned(), "shift traffic to v2"),
             ("usher dns explain web".to_owned(), "see the reasons for an answer"),
         ];
-        let steps = columns(steps.map(|(command, purpose)| [command, format!("# {purpose}")])).replace('\n', "\n  ");
+        let servers = SERVERS.into_iter().filter(|name| *name != leader);
+        steps.extend(servers.map(|name| (format!("{kill} {}", id_of(name)), "kill another server; DNS goes on")));
+        if cfg!(unix) {
+            steps.push((format!("kill -STOP {}", id_of("web-3")), "freeze web-3; DNS drops it without a server"));
+            steps.push((format!("kill -CONT {}", id_of("web-3")), "let it continue; DNS returns it again"));
+        }
+        let steps = columns(steps.into_iter().map(|(command, purpose)| [command, format!("# {purpose}")]))
+            .replace('\n', "\n  ");
         format!(
             "The demo cluster is ready.\n\n{table}\n\nUI:   http://{address}/ui/\nLogs: {}\n\n\
              Try these in another terminal:\n\n{setting}  {steps}\n",
