@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   rest ─► churn ─► packet loss ─► hosts are terminated one by one ─► a tenth joins at once ─► a third dies at once
+//!   ─► the servers lose their quorum, and instances fail and recover
 //! ```
 //!
 //! The first real client agent is idle. The second answers the DNS queries that tell when a host is in or out.
@@ -16,7 +17,9 @@ use std::{
 use anyhow::{Result, ensure};
 use hickory_proto::op::ResponseCode;
 use serde_json::json;
+use usher_catalog::unreported::{ChangeLists, Checksum, HostRecord, InstanceHealth, InstanceState};
 use usher_gossip::membership::MemberStatus;
+use usher_model::Service;
 use usher_tests::{cluster::TestCluster, dns, poll::MAX_WAIT};
 
 use crate::{
@@ -34,6 +37,9 @@ const TERMINATION_INTERVAL: Duration = Duration::from_millis(200);
 const LOSS_PERCENT: u32 = 10;
 /// At that loss one probe in 500 fails on all its ways, so a member is suspected once in this time.
 const SUSPICION_INTERVAL: Duration = Duration::from_secs(250);
+/// In the outage 20 instances a second fail or recover. DNS is asked for every 19th of these changes.
+const CHANGE_INTERVAL: Duration = Duration::from_millis(50);
+const ASKED_CHANGES: u32 = 19;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const POLL_PAUSE: Duration = Duration::from_millis(25);
 
@@ -67,6 +73,7 @@ pub fn run(cluster: TestCluster, hosts: u32, length: Duration, reports: &mut Vec
     reports.push(scaler.measure("hosts die one by one", Autoscaler::terminate_in_turn)?);
     reports.push(scaler.measure("a tenth joins", |scaler| scaler.start_at_once(hosts / 10))?);
     reports.push(scaler.measure("a third dies", |scaler| scaler.terminate_at_once(scaler.live_hosts() / 3))?);
+    reports.push(scaler.measure_outage()?);
     Ok(())
 }
 
@@ -85,19 +92,53 @@ impl Autoscaler {
         name: &'static str,
         phase: impl FnOnce(&mut Self) -> Result<Vec<Duration>>,
     ) -> Result<PhaseReport> {
+        let false_alarms = self.datacenter.hosts.pool.false_alarms();
+        let report = self.meter(name, phase)?;
+        self.datacenter.wait_until_alive(self.live_hosts())?;
+        Ok(PhaseReport { false_alarms: self.datacenter.hosts.pool.false_alarms() - false_alarms, ..report })
+    }
+
+    /// Kills two servers for good, and runs the last phase.
+    fn measure_outage(&mut self) -> Result<PhaseReport> {
+        wait_for_dns(self.dns_address(), self.founders.clone(), true)?;
+        ["s2", "s3"].into_iter().for_each(|server| self.datacenter.cluster[server].kill());
+        self.meter("no leader", Self::fail_and_recover)
+    }
+
+    fn meter(
+        &mut self,
+        name: &'static str,
+        phase: impl FnOnce(&mut Self) -> Result<Vec<Duration>>,
+    ) -> Result<PhaseReport> {
         let meter = PhaseMeter::begin(&self.datacenter.cluster)?;
         let traffic = packet_filter::traffic()?;
-        let false_alarms = self.datacenter.hosts.pool.false_alarms();
         let delays = phase(self)?;
-        let report = PhaseReport {
+        Ok(PhaseReport {
             name,
             traffic: packet_filter::traffic()? - traffic,
             usage: meter.end(&self.datacenter.cluster)?,
             false_alarms: 0,
             delays,
-        };
-        self.datacenter.wait_until_alive(self.live_hosts())?;
-        Ok(PhaseReport { false_alarms: self.datacenter.hosts.pool.false_alarms() - false_alarms, ..report })
+        })
+    }
+
+    /// Has one host after the other gossip a failure in the first half, and its recovery in the second.
+    fn fail_and_recover(&mut self) -> Result<Vec<Duration>> {
+        let dns = self.dns_address();
+        let mut delays = Vec::new();
+        for health in [InstanceHealth::Critical, InstanceHealth::Passing] {
+            let mut waits = Vec::new();
+            for (step, host) in ticks(self.length / 2, CHANGE_INTERVAL).zip(self.founders.clone()) {
+                gossip_health(&self.datacenter.hosts, host, health);
+                if step % ASKED_CHANGES == 0 {
+                    waits.push(thread::spawn(move || wait_for_dns(dns, host..host + 1, health.is_healthy())));
+                }
+            }
+            for wait in waits {
+                delays.push(wait.join().expect("no query panics")?);
+            }
+        }
+        Ok(delays)
     }
 
     fn rest(&mut self) -> Result<Vec<Duration>> {
@@ -212,6 +253,20 @@ async fn register(hosts: &EmulatedHosts, host: u32, status: MemberStatus) -> Res
         "Service": {"Service": layout::service_name(host / HOSTS_PER_SERVICE)}, "Checks": checks,
     });
     hosts.api.at(host).write("PUT", "/v1/catalog/register", &registration).await.map(drop)
+}
+
+/// Publishes the record of a host whose instance passes in the catalog.
+fn gossip_health(hosts: &EmulatedHosts, host: u32, health: InstanceHealth) {
+    let name = layout::service_name(host / HOSTS_PER_SERVICE);
+    let id = Checksum::of(&name);
+    let state = InstanceState::new(&Service { name: name.into(), ..Service::default() }, health);
+    let unusable = health.has_failed().then_some(id).into_iter().collect();
+    let record = HostRecord { states: [(id, state)].into(), lists: ChangeLists { unusable, ..ChangeLists::default() } };
+    let mut member = hosts.member(host, MemberStatus::Alive);
+    for (key, value) in HostRecord::TAGS.into_iter().zip(record.to_tags()) {
+        member.tags = value.map_or(member.tags.clone(), |value| member.tags.with(key, &value));
+    }
+    hosts.pool.retag(&member);
 }
 
 /// The time until DNS returns all of the hosts, or none.

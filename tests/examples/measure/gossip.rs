@@ -1,4 +1,5 @@
-//! Measures real agents in a gossip pool of 1,000 and of 10,000 hosts that come and go ([`usher_emulation::autoscaling`]):
+//! Measures real agents in a gossip pool of 1,000 and of 10,000 hosts that come and go, and lose their leader
+//! ([`usher_emulation::autoscaling`]):
 //!
 //!     cargo run --release -p usher-tests --example measure -- gossip target/release/usher [OTHER-BINARY ...]
 //!

@@ -32,7 +32,7 @@ fn dns_follows_hosts_that_come_and_go_in_a_large_pool() {
     // Each phase fails unless DNS and the member lists of all real agents follow it.
     autoscaling::run(cluster, 150, Duration::from_secs(3), &mut phases).unwrap();
 
-    assert_eq!(Vec::from_iter(phases.iter().map(|phase| phase.delays.len())), [0, 0, 0, 15, 1, 1]);
+    assert_eq!(Vec::from_iter(phases.iter().map(|phase| phase.delays.len())), [0, 0, 0, 15, 1, 1, 2]);
     assert!(phases.iter().any(|phase| phase.traffic > 0), "{phases:?}");
 }
 

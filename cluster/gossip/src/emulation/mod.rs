@@ -120,6 +120,13 @@ impl EmulatedPool {
         self.publish(MemberRecord { version: 2, ..first_record(member) });
     }
 
+    /// Gives a running member the tags of `member`. The real members hear of that as gossip spreads.
+    pub fn retag(&self, member: &MemberInfo) {
+        let mut table = self.0.table.lock();
+        let version = table.record(member.gossip_address()).version + 1;
+        table.merge_record(MemberRecord { version, ..first_record(member) }.into());
+    }
+
     /// Has a member leave gracefully.
     pub fn leave(&self, member: &MemberInfo) {
         self.publish(MemberRecord { version: 3, leave_intent: LeaveIntent::Leaving, ..first_record(member) });
