@@ -17,7 +17,7 @@ use usher_catalog::{
     CatalogState, NodeEntry,
     command::{Command, Deregistration, Registration, StopNotice, split_into_batches},
     transaction::TxnOp,
-    unreported::{InstanceHealth, InstanceLoss, unreported_check},
+    unreported::{InstanceHealth, InstanceLoss, unreported_check, withdrawal_check},
 };
 use usher_gossip::membership::{Member, MemberPhase, protocol};
 use usher_local::catalog_sync::comparison::checks_match;
@@ -194,8 +194,11 @@ fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry, verdic
             (Some(loss), known) => {
                 // One host that is cut off is no outage of the servers.
                 let is_excused = loss == InstanceLoss::Excused && verdict != Verdict::CutOff;
-                let check = unreported_check(&node.name, &service.id).with_excuse(is_excused);
-                if known.is_none_or(|known| known.notes != check.notes) {
+                let check = match loss {
+                    InstanceLoss::Withdrawn => withdrawal_check(&node.name, &service.id),
+                    _ => unreported_check(&node.name, &service.id).with_excuse(is_excused),
+                };
+                if known.is_none_or(|known| known.notes != check.notes || known.kind != check.kind) {
                     checks.push(check);
                 }
             }

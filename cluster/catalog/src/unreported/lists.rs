@@ -88,7 +88,7 @@ impl ChangeLists {
     /// The worst loss that they list for the instance with this id.
     pub fn loss(&self, id: Checksum) -> Option<InstanceLoss> {
         let lists = [
-            (&self.unusable, InstanceLoss::Withdrawn),
+            (&self.unusable, InstanceLoss::Unusable),
             (&self.retagged, InstanceLoss::Retagged),
             (&self.excused, InstanceLoss::Excused),
         ];

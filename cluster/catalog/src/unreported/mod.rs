@@ -17,7 +17,7 @@ use usher_model::{Service, fold_case};
 
 pub use self::{
     lists::{ChangeLists, ChecksumList},
-    overlay::{unreported_check, without_excuse},
+    overlay::{unreported_check, withdrawal_check, without_excuse},
     state::{InstanceHealth, InstanceState},
 };
 
@@ -28,8 +28,10 @@ pub struct Checksum(u32);
 /// The way in which an instance is worse than the catalog may have it. The worst is the lowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum InstanceLoss {
-    /// It is gone or has moved, or its host gives no reason.
+    /// It is gone or has moved.
     Withdrawn,
+    /// It has failed, is gone or has moved. The lists do not say which.
+    Unusable,
     /// It is critical or in maintenance.
     Failed,
     Retagged,
@@ -110,7 +112,7 @@ mod tests {
         let stored = r#"{"unusable": "e8b7be43", "excused": "", "retagged": "71beeff9"}"#;
         let record: HostRecord = serde_json::from_str(stored).unwrap();
         let losses = ["a", "b", "c"].map(|id| record.loss(&Service { id: id.into(), ..Service::default() }));
-        assert_eq!(losses, [Some(InstanceLoss::Withdrawn), Some(InstanceLoss::Retagged), None]);
+        assert_eq!(losses, [Some(InstanceLoss::Unusable), Some(InstanceLoss::Retagged), None]);
     }
 
     #[test]
@@ -121,7 +123,7 @@ mod tests {
         let passing = HostRecord { states, ..HostRecord::default() };
         let lists = ChangeLists { unusable: ChecksumList::all(), ..ChangeLists::default() };
         let failed = HostRecord { lists, ..HostRecord::default() };
-        assert_eq!(failed.over(&passing).loss(&service), Some(InstanceLoss::Withdrawn));
+        assert_eq!(failed.over(&passing).loss(&service), Some(InstanceLoss::Unusable));
         assert_eq!(passing.over(&failed).loss(&service), None);
     }
 }

@@ -34,6 +34,8 @@ fn the_servers_stop_vouching_for_what_it_cannot_report() {
     let deregistered = client.cli(&["services", "deregister", "-id=database"]).err();
     assert!(deregistered.contains("This has no effect on other hosts yet"), "{deregistered}");
     wait_for_reply(server, database, (NXDomain, 0), "");
+    wait_for_reply(server, "c1.database.instance.consul A", (NXDomain, 0), "");
+    wait_for_reply(server, "c1.single.instance.consul A", (NoError, 1), "");
 
     client.put("/v1/agent/check/pass/service:web", &Value::Null);
     cluster.network().heal();

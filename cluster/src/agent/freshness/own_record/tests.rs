@@ -48,15 +48,15 @@ fn every_instance_that_differs_has_a_state_and_its_loss_is_listed() {
         ("new", 1, "a", Passing),
     ];
     let record = record(&node(&[&after[..], &unchanged].concat()), &reported);
-    let withdrawn = Some(InstanceLoss::Withdrawn);
+    let unusable = Some(InstanceLoss::Unusable);
     for (id, health, listed) in [
         ("same", None, None),
         ("failed", None, None),
-        ("gone", Some(Gone), withdrawn),
-        ("moved", Some(Passing), withdrawn),
+        ("gone", Some(Gone), unusable),
+        ("moved", Some(Passing), unusable),
         ("retagged", Some(Passing), Some(InstanceLoss::Retagged)),
-        ("failing", Some(Critical), withdrawn),
-        ("excused", Some(Excused), withdrawn),
+        ("failing", Some(Critical), unusable),
+        ("excused", Some(Excused), unusable),
         ("recovered", Some(Passing), None),
         ("new", Some(Passing), None),
     ] {
@@ -73,7 +73,7 @@ fn older_agents_keep_an_excused_instance_until_another_host_has_a_successor() {
         let record = InstanceComparisons::new(&own, &reported).into_record(&HostRecord::default(), |_| has_successor);
         record.lists.loss(Checksum::of("a"))
     });
-    assert_eq!(listed, [Some(InstanceLoss::Excused), Some(InstanceLoss::Withdrawn)]);
+    assert_eq!(listed, [Some(InstanceLoss::Excused), Some(InstanceLoss::Unusable)]);
 }
 
 #[test]
