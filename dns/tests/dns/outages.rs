@@ -235,8 +235,10 @@ fn a_successor_on_a_host_of_0_6_0_outranks_excused_instances() {
     let list = || [Checksum::of("web")].into_iter().collect();
     let excused = ("n1".into(), record(ChangeLists { excused: list(), ..ChangeLists::default() }));
     let recovered = ("n2".into(), record(ChangeLists { recovered: list(), ..ChangeLists::default() }));
-    for (records, expected) in [([excused.clone()].into(), "1"), ([excused, recovered].into(), "?")] {
-        let knowledge = HostKnowledge { records: Arc::new(records), ..HostKnowledge::default() };
+    let both = BTreeMap::from([excused.clone(), recovered]);
+    for (records, dead, expected) in [([excused].into(), "n9", "1"), (both.clone(), "n9", "?"), (both, "n2", "1")] {
+        let dead_nodes = [(dead.into(), String::new())].into();
+        let knowledge = HostKnowledge { records: Arc::new(records), dead_nodes, ..HostKnowledge::default() };
         fixture.state = copy.overruled_by(&Arc::new(knowledge), false);
         assert_eq!(known_nodes(&fixture, WEB), expected);
     }

@@ -95,7 +95,7 @@ bugs! {
     StartsRenewResults,
     /// A session outlasts the reboot of its host.
     SessionsOutlastBoots,
-    /// An agent forgets at a restart what it has changed without a server.
+    /// When an agent restarts, the others forget what it has changed without a server.
     RestartsForgetChanges,
     /// A refused connection proves that an agent is gone.
     RefusalsAreBelieved,

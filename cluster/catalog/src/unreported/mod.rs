@@ -30,9 +30,8 @@ pub struct Checksum(u32);
 pub enum InstanceLoss {
     /// It is gone or has moved.
     Withdrawn,
-    /// It has failed, is gone or has moved. The lists do not say which.
+    /// Not even fail-open may return it: it is in maintenance, or the lists give no reason.
     Unusable,
-    /// It is critical or in maintenance.
     Failed,
     Retagged,
     Excused,

@@ -142,7 +142,9 @@ impl InstanceState {
     pub fn loss(&self, known: &Service) -> Option<InstanceLoss> {
         if !self.is_at(known) {
             Some(InstanceLoss::Withdrawn)
-        } else if self.health.has_failed() {
+        } else if self.health == InstanceHealth::InMaintenance {
+            Some(InstanceLoss::Unusable)
+        } else if self.health == InstanceHealth::Critical {
             Some(InstanceLoss::Failed)
         } else if self.is_retagged(known) {
             Some(InstanceLoss::Retagged)

@@ -67,7 +67,7 @@ use crate::{
 
 /// Largest broadcast: it has to fit into a datagram beside the header and a few updates. Larger records travel by
 /// push/pull.
-const MAX_BROADCAST_BYTES: usize = 1000;
+pub(crate) const MAX_BROADCAST_BYTES: usize = 1000;
 
 /// Identity and settings of the member.
 #[derive(Clone, Debug)]

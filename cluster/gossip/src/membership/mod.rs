@@ -110,6 +110,19 @@ impl MemberInfo {
         self.tags.get("id").unwrap_or_default()
     }
 
+    /// The bytes that the values of these tags may have together, so that its record is still broadcast. A larger one spreads
+    /// only by exchanges over TCP.
+    pub fn room_for_tags(&self, keys: &[&str]) -> usize {
+        /// For the fixed fields, and for tags that are set meanwhile.
+        const RESERVE: usize = 96;
+        /// The lengths of a key and its value.
+        const TAG_OVERHEAD: usize = 4;
+        let others = self.tags.iter().filter(|(key, _)| !keys.contains(key));
+        let tags = others.chain(keys.iter().map(|key| (*key, "")));
+        let tag_bytes: usize = tags.map(|(key, value)| key.len() + value.len() + TAG_OVERHEAD).sum();
+        crate::core::MAX_BROADCAST_BYTES.saturating_sub(RESERVE + self.name.len() + self.id().len() + tag_bytes)
+    }
+
     /// The name of its node in the catalog. Gossip itself tells apart names that differ in case.
     pub fn node_name(&self) -> NodeName {
         self.name.as_str().into()

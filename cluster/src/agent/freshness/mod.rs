@@ -84,9 +84,10 @@ impl LeaderContact {
         self.age.is_some() || self.has_stalled_writes
     }
 
-    /// Whether there has been no leader for longer than a failover takes. A follower with a backlog has one.
-    fn is_lasting_outage(self) -> bool {
-        !self.backlog.is_long() && self.age.is_some_and(|age| age >= SPREADING_TIME)
+    /// Whether there has been no leader for longer than a failover takes, in the `uptime` of this process. A follower with
+    /// a backlog has one.
+    fn is_lasting_outage(self, uptime: Duration) -> bool {
+        !self.backlog.is_long() && self.age.is_some_and(|age| age.min(uptime) >= SPREADING_TIME)
     }
 }
 
@@ -116,13 +117,18 @@ impl StalePeriod {
 
 struct FreshnessTracker<'a> {
     agent: &'a Inner,
+    started: Instant,
     outage: Option<StalePeriod>,
     records: HostRecords,
     own_record: OwnRecord,
     /// The agent's registrations, and its node with them.
     own_node: Option<(Arc<LocalState>, Arc<NodeEntry>)>,
-    /// Whether the other hosts have the leader that this one lacks. That excuses no check.
+    /// Since when the other hosts seem to have the leader that this one lacks.
+    alone_since: Option<Instant>,
+    /// Whether they have done so for long enough. Such an outage excuses no check.
     is_sole_outage: bool,
+    /// Whether this process has been in sync with a leader.
+    has_had_leader: bool,
     /// When the agent first saw another live member.
     joined: Option<Instant>,
     is_up: bool,
@@ -150,7 +156,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
                 ContactSource::Server(server) => (server.look(&agent), server.leader_copy()),
             };
             agent.registrations.health.set_outage(contact.is_outage()).await;
-            agent.local.set_lasting_outage(contact.is_lasting_outage());
+            agent.local.set_lasting_outage(contact.is_lasting_outage(started.elapsed()));
             let local = agent.local.state();
             let dead = dead_nodes.borrow_and_update().clone();
             let mut staleness = tracker.staleness(contact, &current, &local, &dead);
@@ -219,11 +225,14 @@ impl<'a> FreshnessTracker<'a> {
     fn new(agent: &'a Inner, findings: OutageFindings, now: Instant) -> Self {
         Self {
             agent,
+            started: now,
             outage: (findings != OutageFindings::default()).then(|| StalePeriod::new(now)),
             records: HostRecords::new(findings.records, now),
             own_record: OwnRecord::default(),
             own_node: None,
+            alone_since: None,
             is_sole_outage: false,
+            has_had_leader: false,
             joined: None,
             is_up: false,
         }
@@ -239,7 +248,11 @@ impl<'a> FreshnessTracker<'a> {
     ) -> Option<CatalogStaleness> {
         let now = Instant::now();
         self.follow_outage(contact, dead_nodes, now);
-        self.follow_other_hosts(contact, members);
+        self.follow_other_hosts(contact, members, now);
+        if !self.has_had_leader && !contact.is_outage() && !contact.has_stale_part && self.agent.local.has_synced() {
+            self.has_had_leader = true;
+            self.records.forget_all_reported();
+        }
         let mut knowledge = HostKnowledge { is_held_back: record::is_held_back(members), ..HostKnowledge::default() };
         if self.outage.is_none() && !knowledge.is_held_back {
             return None;
@@ -270,11 +283,12 @@ impl<'a> FreshnessTracker<'a> {
         Some(CatalogStaleness { age: contact.age, backlog: contact.backlog, knowledge, leader_copy: None })
     }
 
-    fn follow_other_hosts(&mut self, contact: LeaderContact, members: &MemberList) {
+    fn follow_other_hosts(&mut self, contact: LeaderContact, members: &MemberList, now: Instant) {
         let options = &self.agent.node.options;
-        // By then the other hosts have said that they are cut off, too.
-        let has_lasted = contact.is_cut_off && contact.age.is_some_and(|age| age >= ELECTION_TIME + SETTLING_TIME);
-        let is_sole_outage = has_lasted && is_sole_outage(members, &options.node_name, options.hold_back);
+        let is_alone = contact.is_cut_off && is_sole_outage(members, &options.node_name, options.hold_back);
+        self.alone_since = is_alone.then(|| self.alone_since.unwrap_or(now));
+        // After a server has come or gone, the others need that time to say that they are cut off, too.
+        let is_sole_outage = self.alone_since.is_some_and(|since| now >= since + SETTLING_TIME);
         if std::mem::replace(&mut self.is_sole_outage, is_sole_outage) != is_sole_outage {
             self.own_node = None;
         }
@@ -288,18 +302,22 @@ impl<'a> FreshnessTracker<'a> {
         local: &Arc<LocalState>,
         before_start: &[Arc<Service>],
     ) {
+        let Some(own) = members.named(&self.agent.node.options.node_name) else { return };
         let mut next = HostRecord::default();
         if contact.is_outage() || self.outage.is_some() && !self.own_record.published.is_empty() {
             let reported = ReportedNode::of(self.agent, before_start);
-            let instances = InstanceComparisons::new(&self.own_node(local), &reported);
+            let mut instances = InstanceComparisons::new(&self.own_node(local), &reported);
+            if self.outage.as_ref().is_some_and(|outage| outage.began < self.started + SPREADING_TIME) {
+                instances.name_all();
+            }
             if contact.is_outage() || instances.has_differences() {
                 let recovered = LazyCell::new(|| self.records.recovered_services());
-                next = instances.into_record(&self.own_record.published, |service| recovered.contains(&service));
+                let room = own.room_for_tags(&HostRecord::TAGS);
+                next = instances.into_record(&self.own_record.published, room, |service| recovered.contains(&service));
             }
         }
         // A process that starts or stops may get no further chance.
-        let own = members.named(&self.agent.node.options.node_name);
-        let is_urgent = own.is_none_or(|own| own.phase() != MemberPhase::Up);
+        let is_urgent = own.phase() != MemberPhase::Up;
         if self.own_record.update(next, is_urgent, Instant::now()) {
             self.agent.pools.lan.set_tags(HostRecord::TAGS.into_iter().zip(self.own_record.published.to_tags()));
         }
@@ -366,5 +384,19 @@ impl<'a> FreshnessTracker<'a> {
         let entry = Arc::new(entry);
         self.own_node = Some((local.clone(), entry.clone()));
         entry
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failover_a_start_and_a_backlog_are_no_lasting_outage() {
+        let long = LeaderContact { age: Some(SPREADING_TIME), ..LeaderContact::default() };
+        assert!(long.is_lasting_outage(SPREADING_TIME));
+        assert!(!long.is_lasting_outage(ELECTION_TIME));
+        assert!(!LeaderContact { age: Some(ELECTION_TIME), ..long }.is_lasting_outage(SPREADING_TIME));
+        assert!(!LeaderContact { backlog: Backlog::CatchingUp, ..long }.is_lasting_outage(SPREADING_TIME));
     }
 }

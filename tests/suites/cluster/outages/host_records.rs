@@ -79,6 +79,50 @@ fn gossip_admits_no_address() {
 }
 
 #[test]
+fn a_full_record_is_broadcast_and_has_all_failures() {
+    const MAX_BROADCAST_BYTES: usize = 1000;
+    let mut cluster = impatient_cluster(2);
+    cluster.wait_until_formed();
+    let ids: Vec<String> = (0..50).map(|number| format!("many-{number}")).collect();
+    for (port, id) in (1..).zip(&ids) {
+        let check = json!({"TTL": "1h", "Status": "passing"});
+        let body = json!({"ID": id, "Name": "many", "Port": port, "Tags": ["a"], "Check": check});
+        cluster["c1"].put("/v1/agent/service/register", &body);
+    }
+    let wait_for_passing = |cluster: &TestCluster, count| {
+        eventually("the passing instances", || {
+            let passing = cluster["c2"].try_json("/v1/health/service/many?stale&passing")?;
+            if passing.as_array().unwrap().len() == count { Ok(()) } else { Err(passing.to_string()) }
+        });
+    };
+    wait_for_passing(&cluster, ids.len());
+    begin_outage(&mut cluster);
+    ids[1..].iter().for_each(|id| fail_check(&cluster["c1"], id));
+    wait_for_passing(&cluster, 1);
+    let tags = cluster["c1"].json("/v1/agent/self")["Member"]["Tags"].to_string();
+    assert!(tags.len() < MAX_BROADCAST_BYTES && tags.contains("instances"), "{tags}");
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_new_process_replaces_the_word_of_the_former_one_even_if_it_agrees_with_the_catalog() {
+    let declared = |tag| json!({"service": {"name": "db", "address": "10.0.0.1", "tags": [tag]}});
+    let mut cluster = TestCluster::loopback().servers(2).clients(1);
+    cluster.add("c2", HostRole::Client, declared("standby"));
+    cluster.wait_until_formed();
+    register_database(&cluster["c1"], "10.0.0.2", "primary");
+    wait_for_reply(&cluster["c1"], "db.service.consul A", (NoError, 2), "");
+    cluster["s2"].kill();
+    wait_for_reply(&cluster["c1"], PRIMARY, (NoError, 1), OLD);
+    for (tag, primaries) in [("primary", 2), ("standby", 1)] {
+        cluster["c2"].kill();
+        cluster["c2"].change_settings(declared(tag));
+        cluster["c2"].start();
+        wait_for_reply(&cluster["c1"], PRIMARY, (NoError, primaries), OLD);
+    }
+}
+
+#[test]
 #[ignore = "needs time"]
 fn a_registration_does_not_wait_for_a_leader_in_a_lasting_outage() {
     let settings = json!({"performance": {"rpc_hold_timeout": "1h"}});

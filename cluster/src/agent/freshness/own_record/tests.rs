@@ -1,9 +1,13 @@
+//! The record for each kind of change, and its limits.
+
 use std::sync::Arc;
 
 use usher_catalog::unreported::InstanceHealth::{Critical, Excused, Gone, Passing};
 use usher_model::{Check, HealthStatus};
 
 use super::*;
+
+const MAX_RECORD_BYTES: usize = 760;
 
 /// A node with instances of `db`, each with its ID, port, tag and health.
 fn node(instances: &[(&str, i64, &str, InstanceHealth)]) -> NodeEntry {
@@ -23,7 +27,7 @@ fn copied(entry: NodeEntry) -> ReportedNode {
 }
 
 fn record_after(published: &HostRecord, own: &NodeEntry, reported: &ReportedNode) -> HostRecord {
-    InstanceComparisons::new(own, reported).into_record(published, |_| false)
+    InstanceComparisons::new(own, reported).into_record(published, MAX_RECORD_BYTES, |_| false)
 }
 
 fn record(own: &NodeEntry, reported: &ReportedNode) -> HostRecord {
@@ -70,7 +74,9 @@ fn older_agents_keep_an_excused_instance_until_another_host_has_a_successor() {
     let own = node(&[("a", 1, "", Excused)]);
     let reported = copied(node(&[("a", 1, "", Passing)]));
     let listed = [false, true].map(|has_successor| {
-        let record = InstanceComparisons::new(&own, &reported).into_record(&HostRecord::default(), |_| has_successor);
+        let record =
+            InstanceComparisons::new(&own, &reported)
+                .into_record(&HostRecord::default(), MAX_RECORD_BYTES, |_| has_successor);
         record.lists.loss(Checksum::of("a"))
     });
     assert_eq!(listed, [Some(InstanceLoss::Excused), Some(InstanceLoss::Unusable)]);
@@ -86,6 +92,16 @@ fn an_instance_stays_in_the_record_when_the_catalog_agrees_again() {
     let second = record_after(&first, &own, &reported);
     assert_eq!(["a", "b"].map(|id| health_in(&second, id)), [Some(Passing), Some(Gone)]);
     assert_eq!(second.lists, ChangeLists::default());
+}
+
+#[test]
+fn draining_is_a_difference_and_tags_that_the_catalog_decides_are_none() {
+    let with = |service| NodeEntry::new(Arc::default(), [Arc::new(service)], []);
+    let known = Service { id: "a".into(), enable_tag_override: true, ..Service::default() };
+    let reported = copied(with(known.clone()));
+    let differs = |service| InstanceComparisons::new(&with(service), &reported).has_differences();
+    assert!(differs(Service { draining: true, ..known.clone() }));
+    assert!(!differs(Service { tags: vec!["own".to_owned()], ..known }));
 }
 
 #[test]

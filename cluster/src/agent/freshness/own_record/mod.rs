@@ -14,8 +14,6 @@ use usher_model::{CONSUL_SERVICE, SERF_HEALTH, Service};
 
 use super::reported_node::ReportedNode;
 
-/// Bytes of the values of all its tags. With them a member's record still fits into a datagram.
-const MAX_RECORD_BYTES: usize = 860;
 /// Instances in the lists of losses together.
 const MAX_LOSSES: usize = 64;
 /// Services that are listed as recovered.
@@ -41,6 +39,8 @@ struct ComparedInstance<'a> {
     state: InstanceState,
     /// Each version that a copy may have, with its health if that is known.
     versions: Vec<(&'a Service, Option<InstanceHealth>)>,
+    /// Whether it gets a state even if it does not differ.
+    is_named: bool,
 }
 
 impl OwnRecord {
@@ -58,11 +58,10 @@ impl OwnRecord {
 
 impl<'a> InstanceComparisons<'a> {
     pub(super) fn new(own: &NodeEntry, reported: &'a ReportedNode) -> Self {
-        let compared = |state| ComparedInstance { state, versions: Vec::new() };
         let mut instances = BTreeMap::new();
         for service in &own.services {
             let state = InstanceState::new(service, InstanceHealth::on(own, service));
-            instances.insert(Checksum::of(&service.id), compared(state));
+            instances.insert(Checksum::of(&service.id), ComparedInstance::new(state));
         }
         let copied = reported.copied.iter().flat_map(|entry| {
             // Readers need a state to return an instance of a host that they have as failed.
@@ -73,32 +72,37 @@ impl<'a> InstanceComparisons<'a> {
         let before_start = reported.before_start.iter().map(|service| (service, None));
         let versions = copied.chain(written).chain(before_start);
         for (service, health) in versions.filter(|(service, _)| !service.id.is_spelled(CONSUL_SERVICE)) {
-            let gone = || compared(InstanceState::new(service, InstanceHealth::Passing).to_gone());
+            let gone = || ComparedInstance::new(InstanceState::new(service, InstanceHealth::Passing).to_gone());
             instances.entry(Checksum::of(&service.id)).or_insert_with(gone).versions.push((service, health));
         }
         Self { instances, node_health: InstanceHealth::of(own.checks_of("")) }
+    }
+
+    /// Gives every instance a state. Readers may hold those of a former process.
+    pub(super) fn name_all(&mut self) {
+        self.instances.values_mut().for_each(|instance| instance.is_named = true);
     }
 
     pub(super) fn has_differences(&self) -> bool {
         self.instances.values().any(ComparedInstance::differs)
     }
 
-    /// The record that follows the `published` one. `has_successor` tells whether another host lists a service as
-    /// recovered.
+    /// The record that follows the `published` one. Its states get what the lists leave of `max_bytes`. `has_successor` tells
+    /// whether another host lists a service as recovered.
     pub(super) fn into_record(
         mut self,
         published: &HostRecord,
+        max_bytes: usize,
         has_successor: impl Fn(Checksum) -> bool,
     ) -> HostRecord {
         let lists = self.lists(has_successor);
         for (id, state) in &published.states {
-            self.instances.entry(*id).or_insert(ComparedInstance { state: state.to_gone(), versions: Vec::new() });
+            self.instances.entry(*id).or_insert_with(|| ComparedInstance::new(state.to_gone())).is_named = true;
         }
-        let is_named = |(id, it): &(Checksum, ComparedInstance<'_>)| it.differs() || published.states.contains_key(id);
-        let mut named: Vec<_> = self.instances.into_iter().filter(is_named).collect();
+        let mut named: Vec<_> = self.instances.into_iter().filter(|(_, it)| it.is_named || it.differs()).collect();
         // Removals come first, unless the lists have them already.
         named.sort_by_cached_key(|(id, it)| (!it.differs(), lists.unusable.contains(*id), it.loss().is_none()));
-        let mut room = MAX_RECORD_BYTES.saturating_sub(lists.to_tags().iter().flatten().map(String::len).sum());
+        let mut room = max_bytes.saturating_sub(lists.to_tags().iter().flatten().map(String::len).sum());
         let mut states = BTreeMap::new();
         for (id, ComparedInstance { state, .. }) in named {
             if let Some(rest) = room.checked_sub(state.encoded_length()) {
@@ -123,7 +127,7 @@ impl<'a> InstanceComparisons<'a> {
             // Agents up to 0.6.0 do not return a successor, so that it cannot outrank this instance.
             let is_succeeded = health.is_excused() && (recovered.contains(&service) || has_successor(service));
             match instance.loss() {
-                Some(InstanceLoss::Withdrawn | InstanceLoss::Failed) => unusable.push(*id),
+                Some(InstanceLoss::Withdrawn | InstanceLoss::Unusable | InstanceLoss::Failed) => unusable.push(*id),
                 _ if is_succeeded => unusable.push(*id),
                 loss => {
                     retagged.extend((loss == Some(InstanceLoss::Retagged)).then_some(*id));
@@ -147,6 +151,10 @@ impl<'a> InstanceComparisons<'a> {
 }
 
 impl ComparedInstance<'_> {
+    fn new(state: InstanceState) -> Self {
+        Self { state, versions: Vec::new(), is_named: false }
+    }
+
     fn differs(&self) -> bool {
         let is_same = |(known, health): &(&Service, Option<InstanceHealth>)| {
             *health == Some(self.state.health) && self.state.is_registered_as(known)
