@@ -69,7 +69,7 @@ static CHANGING: LazyLock<[(Regex, &str); 6]> = LazyLock::new(|| {
 });
 /// A process ID in the demo's table, or in a command that it suggests.
 static PROCESS_ID: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"^(?:\S+-\d|kill -9) (\d+)\b").expect("it is a pattern"));
+    LazyLock::new(|| Regex::new(r"^(?:\S+-\d|kill -(?:9|STOP|CONT)) (\d+)\b").expect("it is a pattern"));
 
 /// A command and its expected output.
 #[derive(Debug, Clone, PartialEq, Eq)]
