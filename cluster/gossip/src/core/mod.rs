@@ -62,12 +62,8 @@ use super::{
 };
 use crate::{
     event::SignedEvent,
-    membership::{MemberList, MemberStatus, MemberTags},
+    membership::{MAX_BROADCAST_BYTES, MemberList, MemberStatus, MemberTags},
 };
-
-/// Largest broadcast: it has to fit into a datagram beside the header and a few updates. Larger records travel by
-/// push/pull.
-pub(crate) const MAX_BROADCAST_BYTES: usize = 1000;
 
 /// Identity and settings of the member.
 #[derive(Clone, Debug)]

@@ -65,6 +65,9 @@ pub(crate) const STOPPING: &str = "stopping";
 pub(crate) const OVERDUE: &str = "overdue";
 /// Tag of a process until it has come up, with its restart grace.
 pub const STARTING_TAG: &str = "starting";
+/// Largest broadcast: it has to fit into a datagram beside the header and a few updates. Larger records travel by
+/// push/pull.
+pub(crate) const MAX_BROADCAST_BYTES: usize = 1000;
 /// The value with which that tag is published for [`MemberPhase::Looping`].
 pub(crate) const LOOPING: &str = "looping";
 /// Longest restart grace that counts.
@@ -120,7 +123,7 @@ impl MemberInfo {
         let others = self.tags.iter().filter(|(key, _)| !keys.contains(key));
         let tags = others.chain(keys.iter().map(|key| (*key, "")));
         let tag_bytes: usize = tags.map(|(key, value)| key.len() + value.len() + TAG_OVERHEAD).sum();
-        crate::core::MAX_BROADCAST_BYTES.saturating_sub(RESERVE + self.name.len() + self.id().len() + tag_bytes)
+        MAX_BROADCAST_BYTES.saturating_sub(RESERVE + self.name.len() + self.id().len() + tag_bytes)
     }
 
     /// The name of its node in the catalog. Gossip itself tells apart names that differ in case.
