@@ -130,7 +130,11 @@ fn checks_that_fail_in_an_outage_do_not_remove_the_last_instances() {
     assert_eq!(cluster["c1"].json("/v1/agent/checks")["service:web"]["Status"], "critical");
     second.down();
     wait_for_instances(&cluster, &["c1"], OLD);
+    // A run that the stop has interrupted fails without evidence, and only a success earns another excuse.
+    second.status(200);
     second.up();
+    wait_for_instances(&cluster, &["c2"], OLD);
+    depend_on_agent(&second, &cluster["c2"]);
     wait_for_instances(&cluster, &clients, OLD);
 
     cluster["s1"].start();
