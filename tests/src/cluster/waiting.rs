@@ -8,12 +8,13 @@ use super::{ClusterHost, TestCluster};
 use crate::poll::eventually;
 
 impl TestCluster {
-    /// Waits until every server is a voter, all agree on one leader, and every host is healthy in the catalog and known
-    /// to the others.
+    /// Waits until every server is a voter, all agree on one leader, and every host is healthy in the catalog, known
+    /// to the others and ready.
     pub fn wait_until_formed(&self) {
         eventually("the servers that run vote and one leads", || self.all_vote());
         eventually("every host is in the catalog and healthy", || self.healthy());
         eventually("every host knows the others", || self.all_know_each_other());
+        eventually("every client agent is ready", || self.clients_are_ready());
     }
 
     /// Waits for a leader and returns its name.
@@ -117,6 +118,18 @@ impl TestCluster {
             let members = host.try_members()?;
             if let Some(other) = running().find(|it| members.get(&it.name).is_none_or(|state| state != "alive")) {
                 return Err(format!("{} does not have {} as alive: {members:?}", host.name, other.name));
+            }
+        }
+        Ok(())
+    }
+
+    /// A client agent can answer for a service before it has the data that a denial needs. An outage that begins then turns
+    /// each denial into SERVFAIL. Programs without this route count as ready.
+    fn clients_are_ready(&self) -> Result<(), String> {
+        for host in self.hosts().iter().filter(|host| host.is_running() && !host.is_server()) {
+            let response = host.try_get("/v1/status/ready")?;
+            if response.status == 503 {
+                return Err(format!("{}: {}", host.name, response.text()));
             }
         }
         Ok(())
