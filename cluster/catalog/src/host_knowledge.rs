@@ -11,7 +11,7 @@ use usher_model::{FoldedName, Node, NodeId, NodeName};
 
 use super::{
     entry::{HostAddress, NodeEntry},
-    unreported::{Checksum, HostRecord},
+    unreported::{HostRecord, NameChecksum},
 };
 
 /// An agent's knowledge besides its copy of the catalog.
@@ -92,7 +92,7 @@ pub(crate) struct CopyCorrections {
     /// Services with an instance that has changed in a way that the copy cannot show.
     pub(crate) uncertain: HashSet<FoldedName>,
     /// Services of which gossip has instances that the copy lacks, or has at another address.
-    pub(crate) with_unknown_instances: HashSet<Checksum>,
+    pub(crate) with_unknown_instances: HashSet<NameChecksum>,
     /// Services of which only this host's instances are known.
     pub(crate) incomplete: HashSet<FoldedName>,
 }

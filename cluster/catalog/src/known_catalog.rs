@@ -8,7 +8,7 @@ use usher_model::AnyCase;
 use super::{
     host_knowledge::{CopyCorrections, network_of},
     state::CatalogState,
-    unreported::Checksum,
+    unreported::NameChecksum,
 };
 
 /// The catalog as the agent knows it, from [`Catalog::known`](crate::Catalog::known). Code that decides or shows where
@@ -80,7 +80,7 @@ impl KnownCatalog {
         let is_uncertain = |it: &Arc<CopyCorrections>| {
             it.knowledge.is_old_file
                 || it.uncertain.contains(&AnyCase(service))
-                || it.with_unknown_instances.contains(&Checksum::of(service))
+                || it.with_unknown_instances.contains(&NameChecksum::of(service))
         };
         self.has_only_own_instances(service) || self.corrections.as_ref().is_some_and(is_uncertain)
     }

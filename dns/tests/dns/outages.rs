@@ -8,7 +8,7 @@ use usher_catalog::{
     fail_open::FailOpenRule,
     knowledge::HostKnowledge,
     service_rules::RuleChange,
-    unreported::{ChangeLists, Checksum, HostRecord, InstanceHealth, InstanceState},
+    unreported::{ChangeLists, HostRecord, InstanceHealth, InstanceState, NameChecksum},
 };
 use usher_dns_core::{policy::DnsPolicy, responder::ResponderOutcome};
 use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, Node, SERF_HEALTH, Service};
@@ -145,7 +145,7 @@ fn lay_over(fixture: &mut DnsFixture, copy: &CatalogState, states: &[(u8, &Servi
     let mut records = BTreeMap::<_, Arc<HostRecord>>::new();
     for (number, service, health) in states {
         let record = Arc::make_mut(records.entry(format!("n{number}").into()).or_default());
-        record.states.insert(Checksum::of(&service.id), InstanceState::new(service, *health));
+        record.states.insert(NameChecksum::of(&service.id), InstanceState::new(service, *health));
     }
     let living_authors = records.keys().cloned().collect();
     let knowledge = HostKnowledge { records: Arc::new(records), living_authors, ..HostKnowledge::default() };
@@ -232,7 +232,7 @@ fn a_successor_on_a_host_of_0_6_0_outranks_excused_instances() {
     (2..=4).for_each(|number| fail(&mut fixture, number));
     let copy = fixture.state.clone();
     let record = |lists| Arc::new(HostRecord { lists, ..HostRecord::default() });
-    let list = || [Checksum::of("web")].into_iter().collect();
+    let list = || [NameChecksum::of("web")].into_iter().collect();
     let excused = ("n1".into(), record(ChangeLists { excused: list(), ..ChangeLists::default() }));
     let recovered = ("n2".into(), record(ChangeLists { recovered: list(), ..ChangeLists::default() }));
     let both = BTreeMap::from([excused.clone(), recovered]);

@@ -17,7 +17,7 @@ use std::{
 use anyhow::{Result, ensure};
 use hickory_proto::op::ResponseCode;
 use serde_json::json;
-use usher_catalog::unreported::{ChangeLists, Checksum, HostRecord, InstanceHealth, InstanceState};
+use usher_catalog::unreported::{ChangeLists, HostRecord, InstanceHealth, InstanceState, NameChecksum};
 use usher_gossip::membership::MemberStatus;
 use usher_model::Service;
 use usher_tests::{cluster::TestCluster, dns, poll::MAX_WAIT};
@@ -258,7 +258,7 @@ async fn register(hosts: &EmulatedHosts, host: u32, status: MemberStatus) -> Res
 /// Publishes the record of a host whose instance passes in the catalog.
 fn gossip_health(hosts: &EmulatedHosts, host: u32, health: InstanceHealth) {
     let name = layout::service_name(host / HOSTS_PER_SERVICE);
-    let id = Checksum::of(&name);
+    let id = NameChecksum::of(&name);
     let state = InstanceState::new(&Service { name: name.into(), ..Service::default() }, health);
     let unusable = health.has_failed().then_some(id).into_iter().collect();
     let record = HostRecord { states: [(id, state)].into(), lists: ChangeLists { unusable, ..ChangeLists::default() } };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Checksum, InstanceLoss};
+use super::{InstanceLoss, NameChecksum};
 
 /// Stands for all instances of a host.
 const ALL: &str = "*";
@@ -22,12 +22,12 @@ impl ChecksumList {
         Self(ALL.to_owned())
     }
 
-    pub fn contains(&self, checksum: Checksum) -> bool {
-        self.items().any(|item| item == ALL || Checksum::parse(item) == Some(checksum))
+    pub fn contains(&self, checksum: NameChecksum) -> bool {
+        self.items().any(|item| item == ALL || NameChecksum::parse(item) == Some(checksum))
     }
 
-    pub fn checksums(&self) -> impl Iterator<Item = Checksum> {
-        self.items().filter_map(Checksum::parse)
+    pub fn checksums(&self) -> impl Iterator<Item = NameChecksum> {
+        self.items().filter_map(NameChecksum::parse)
     }
 
     fn items(&self) -> impl Iterator<Item = &str> {
@@ -45,8 +45,8 @@ impl ChecksumList {
     }
 }
 
-impl FromIterator<Checksum> for ChecksumList {
-    fn from_iter<I: IntoIterator<Item = Checksum>>(checksums: I) -> Self {
+impl FromIterator<NameChecksum> for ChecksumList {
+    fn from_iter<I: IntoIterator<Item = NameChecksum>>(checksums: I) -> Self {
         let items: Vec<String> = checksums.into_iter().map(|checksum| checksum.to_string()).collect();
         Self(items.join(","))
     }
@@ -86,7 +86,7 @@ impl ChangeLists {
     }
 
     /// The worst loss that they list for the instance with this id.
-    pub fn loss(&self, id: Checksum) -> Option<InstanceLoss> {
+    pub fn loss(&self, id: NameChecksum) -> Option<InstanceLoss> {
         let lists = [
             (&self.unusable, InstanceLoss::Unusable),
             (&self.retagged, InstanceLoss::Retagged),
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn agents_up_to_0_4_0_take_excused_instances_for_unusable() {
-        let [a, b, c, d] = ["a", "b", "c", "d"].map(Checksum::of);
+        let [a, b, c, d] = ["a", "b", "c", "d"].map(NameChecksum::of);
         for unusable in [ChecksumList::default(), ChecksumList::from_iter([a])] {
             let lists = ChangeLists { unusable, excused: ChecksumList::from_iter([b, c]), ..ChangeLists::default() };
             let tags = lists.to_tags();
@@ -126,7 +126,7 @@ mod tests {
     /// The checksums are those of `crc32`.
     #[test]
     fn the_tags_are_those_of_0_6_0() {
-        let list = |text| ChecksumList::from_iter([Checksum::of(text)]);
+        let list = |text| ChecksumList::from_iter([NameChecksum::of(text)]);
         let lists = ChangeLists { unusable: list("A"), excused: list("b"), retagged: list("c"), recovered: list("d") };
         assert_eq!(lists.to_tags().map(Option::unwrap), ["e8b7be43,?,71beeff9", "06b9df6f", "98dd4acc"]);
     }

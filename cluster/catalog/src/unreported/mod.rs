@@ -23,7 +23,7 @@ pub use self::{
 
 /// Stands for an ID, a name or a tag, in any case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Checksum(u32);
+pub struct NameChecksum(u32);
 
 /// The way in which an instance is worse than the catalog may have it. The worst is the lowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,13 +42,13 @@ pub enum InstanceLoss {
 pub struct HostRecord {
     /// By the checksums of their IDs.
     #[serde(default, with = "state::as_text")]
-    pub states: BTreeMap<Checksum, InstanceState>,
+    pub states: BTreeMap<NameChecksum, InstanceState>,
     /// They count for the instances that have no state.
     #[serde(flatten)]
     pub lists: ChangeLists,
 }
 
-impl Checksum {
+impl NameChecksum {
     pub fn of(text: &str) -> Self {
         Self(crc32fast::hash(fold_case(text).as_bytes()))
     }
@@ -58,7 +58,7 @@ impl Checksum {
     }
 }
 
-impl fmt::Display for Checksum {
+impl fmt::Display for NameChecksum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:08x}", self.0)
     }
@@ -85,7 +85,7 @@ impl HostRecord {
 
     /// The loss of an instance that the catalog has as `known`.
     pub fn loss(&self, known: &Service) -> Option<InstanceLoss> {
-        let id = Checksum::of(&known.id);
+        let id = NameChecksum::of(&known.id);
         match self.states.get(&id) {
             Some(state) => state.loss(known),
             None => self.lists.loss(id),
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn a_later_list_goes_before_an_earlier_state() {
         let service = Service { id: "a".into(), ..Service::default() };
-        let id = Checksum::of("a");
+        let id = NameChecksum::of("a");
         let states = [(id, InstanceState::new(&service, InstanceHealth::Passing))].into();
         let passing = HostRecord { states, ..HostRecord::default() };
         let lists = ChangeLists { unusable: ChecksumList::all(), ..ChangeLists::default() };

@@ -19,7 +19,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use usher_model::{Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX, is_maintenance};
 
-use super::{Checksum, InstanceLoss};
+use super::{InstanceLoss, NameChecksum};
 use crate::NodeEntry;
 
 /// Bytes of a state without its tags.
@@ -43,12 +43,12 @@ pub enum InstanceHealth {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstanceState {
     /// The name of its service.
-    pub service: Checksum,
+    pub service: NameChecksum,
     /// Enough to tell that it has moved, and too little to tell where.
     endpoint: u16,
     pub health: InstanceHealth,
     pub(super) is_draining: bool,
-    pub(super) tags: BTreeSet<Checksum>,
+    pub(super) tags: BTreeSet<NameChecksum>,
 }
 
 impl InstanceHealth {
@@ -107,7 +107,7 @@ pub(super) fn is_run_by_agent(check: &Check) -> bool {
 impl InstanceState {
     pub fn new(service: &Service, health: InstanceHealth) -> Self {
         Self {
-            service: Checksum::of(&service.name),
+            service: NameChecksum::of(&service.name),
             endpoint: endpoint_of(service),
             health,
             is_draining: service.draining,
@@ -124,7 +124,7 @@ impl InstanceState {
     /// Whether the instance is registered with the name, address and port of `known`.
     pub fn is_at(&self, known: &Service) -> bool {
         self.health != InstanceHealth::Gone
-            && self.service == Checksum::of(&known.name)
+            && self.service == NameChecksum::of(&known.name)
             && self.endpoint == endpoint_of(known)
     }
 
@@ -155,20 +155,20 @@ impl InstanceState {
 
     /// The most bytes that it adds to the tag.
     pub fn encoded_length(&self) -> usize {
-        ((HEAD_BYTES + size_of::<Checksum>() * self.tags.len()) * 4).div_ceil(3)
+        ((HEAD_BYTES + size_of::<NameChecksum>() * self.tags.len()) * 4).div_ceil(3)
     }
 }
 
 fn endpoint_of(service: &Service) -> u16 {
-    let [.., high, low] = Checksum::of(&format!("{} {}", service.address, service.port)).0.to_be_bytes();
+    let [.., high, low] = NameChecksum::of(&format!("{} {}", service.address, service.port)).0.to_be_bytes();
     u16::from_be_bytes([high, low])
 }
 
-fn tags_of(service: &Service) -> BTreeSet<Checksum> {
-    service.tags.iter().map(|tag| Checksum::of(tag)).collect()
+fn tags_of(service: &Service) -> BTreeSet<NameChecksum> {
+    service.tags.iter().map(|tag| NameChecksum::of(tag)).collect()
 }
 
-pub(super) fn encode(states: &BTreeMap<Checksum, InstanceState>) -> String {
+pub(super) fn encode(states: &BTreeMap<NameChecksum, InstanceState>) -> String {
     let mut bytes = Vec::new();
     for (id, state) in states {
         // A state with more tags is larger than any record.
@@ -183,7 +183,7 @@ pub(super) fn encode(states: &BTreeMap<Checksum, InstanceState>) -> String {
     STANDARD_NO_PAD.encode(bytes)
 }
 
-pub(super) fn decode(text: &str) -> Option<BTreeMap<Checksum, InstanceState>> {
+pub(super) fn decode(text: &str) -> Option<BTreeMap<NameChecksum, InstanceState>> {
     let bytes = STANDARD_NO_PAD.decode(text).ok()?;
     let rest = &mut bytes.as_slice();
     let mut states = BTreeMap::new();
@@ -205,17 +205,17 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*head)
 }
 
-fn take_checksum(bytes: &mut &[u8]) -> Option<Checksum> {
-    take(bytes).map(|head| Checksum(u32::from_be_bytes(head)))
+fn take_checksum(bytes: &mut &[u8]) -> Option<NameChecksum> {
+    take(bytes).map(|head| NameChecksum(u32::from_be_bytes(head)))
 }
 
 /// Stores states in the encoding of the tag.
 pub(super) mod as_text {
     use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
 
-    use super::{BTreeMap, Checksum, InstanceState};
+    use super::{BTreeMap, InstanceState, NameChecksum};
 
-    type InstanceStates = BTreeMap<Checksum, InstanceState>;
+    type InstanceStates = BTreeMap<NameChecksum, InstanceState>;
 
     pub(in super::super) fn serialize<S: Serializer>(states: &InstanceStates, out: S) -> Result<S::Ok, S::Error> {
         out.serialize_str(&super::encode(states))
@@ -236,7 +236,7 @@ mod tests {
     fn the_encoding_is_fixed() {
         let tags = vec!["c".to_owned()];
         let service = Service { name: "b".into(), port: 80, tags, draining: true, ..Service::default() };
-        let states = [(Checksum::of("a"), InstanceState::new(&service, InstanceHealth::Critical))].into();
+        let states = [(NameChecksum::of("a"), InstanceState::new(&service, InstanceHealth::Critical))].into();
         let bytes = STANDARD_NO_PAD.decode(encode(&states)).unwrap();
         assert_eq!(bytes, b"\xe8\xb7\xbe\x43\x71\xbe\xef\xf9\x13\xa5\x84\x01\x06\xb9\xdf\x6f");
     }
@@ -248,7 +248,7 @@ mod tests {
         ) {
             let state = |(id, tags, health, draining): (String, _, usize, _)| {
                 let service = Service { tags, draining, ..Service::default() };
-                (Checksum::of(&id), InstanceState::new(&service, InstanceHealth::ALL[health]))
+                (NameChecksum::of(&id), InstanceState::new(&service, InstanceHealth::ALL[health]))
             };
             let states: BTreeMap<_, _> = instances.into_iter().map(state).collect();
             let text = encode(&states);

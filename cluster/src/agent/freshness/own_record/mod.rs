@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 use usher_catalog::{
     NodeEntry,
-    unreported::{ChangeLists, Checksum, ChecksumList, HostRecord, InstanceHealth, InstanceLoss, InstanceState},
+    unreported::{ChangeLists, ChecksumList, HostRecord, InstanceHealth, InstanceLoss, InstanceState, NameChecksum},
 };
 use usher_model::{CONSUL_SERVICE, SERF_HEALTH, Service};
 
@@ -30,7 +30,7 @@ pub(super) struct OwnRecord {
 
 /// This host's instances beside their versions in the catalog, by the checksums of their IDs.
 pub(super) struct InstanceComparisons<'a> {
-    instances: BTreeMap<Checksum, ComparedInstance<'a>>,
+    instances: BTreeMap<NameChecksum, ComparedInstance<'a>>,
     /// The result of the checks of the node itself.
     node_health: InstanceHealth,
 }
@@ -61,7 +61,7 @@ impl<'a> InstanceComparisons<'a> {
         let mut instances = BTreeMap::new();
         for service in &own.services {
             let state = InstanceState::new(service, InstanceHealth::on(own, service));
-            instances.insert(Checksum::of(&service.id), ComparedInstance::new(state));
+            instances.insert(NameChecksum::of(&service.id), ComparedInstance::new(state));
         }
         let copied = reported.copied.iter().flat_map(|entry| {
             // Readers need a state to return an instance of a host that they have as failed.
@@ -73,7 +73,7 @@ impl<'a> InstanceComparisons<'a> {
         let versions = copied.chain(written).chain(before_start);
         for (service, health) in versions.filter(|(service, _)| !service.id.is_spelled(CONSUL_SERVICE)) {
             let gone = || ComparedInstance::new(InstanceState::new(service, InstanceHealth::Passing).to_gone());
-            instances.entry(Checksum::of(&service.id)).or_insert_with(gone).versions.push((service, health));
+            instances.entry(NameChecksum::of(&service.id)).or_insert_with(gone).versions.push((service, health));
         }
         Self { instances, node_health: InstanceHealth::of(own.checks_of("")) }
     }
@@ -93,7 +93,7 @@ impl<'a> InstanceComparisons<'a> {
         mut self,
         published: &HostRecord,
         max_bytes: usize,
-        has_successor: impl Fn(Checksum) -> bool,
+        has_successor: impl Fn(NameChecksum) -> bool,
     ) -> HostRecord {
         let lists = self.lists(has_successor);
         for (id, state) in &published.states {
@@ -113,7 +113,7 @@ impl<'a> InstanceComparisons<'a> {
         HostRecord { states, lists }
     }
 
-    fn lists(&self, has_successor: impl Fn(Checksum) -> bool) -> ChangeLists {
+    fn lists(&self, has_successor: impl Fn(NameChecksum) -> bool) -> ChangeLists {
         if self.node_health.has_failed() {
             return ChangeLists { unusable: ChecksumList::all(), ..ChangeLists::default() };
         }

@@ -35,7 +35,7 @@ fn record(own: &NodeEntry, reported: &ReportedNode) -> HostRecord {
 }
 
 fn health_in(record: &HostRecord, id: &str) -> Option<InstanceHealth> {
-    record.states.get(&Checksum::of(id)).map(|state| state.health)
+    record.states.get(&NameChecksum::of(id)).map(|state| state.health)
 }
 
 #[test]
@@ -64,9 +64,9 @@ fn every_instance_that_differs_has_a_state_and_its_loss_is_listed() {
         ("recovered", Some(Passing), None),
         ("new", Some(Passing), None),
     ] {
-        assert_eq!((health_in(&record, id), record.lists.loss(Checksum::of(id))), (health, listed), "{id}");
+        assert_eq!((health_in(&record, id), record.lists.loss(NameChecksum::of(id))), (health, listed), "{id}");
     }
-    assert!(record.lists.recovered.contains(Checksum::of("db")));
+    assert!(record.lists.recovered.contains(NameChecksum::of("db")));
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn older_agents_keep_an_excused_instance_until_another_host_has_a_successor() {
         let record =
             InstanceComparisons::new(&own, &reported)
                 .into_record(&HostRecord::default(), MAX_RECORD_BYTES, |_| has_successor);
-        record.lists.loss(Checksum::of("a"))
+        record.lists.loss(NameChecksum::of("a"))
     });
     assert_eq!(listed, [Some(InstanceLoss::Excused), Some(InstanceLoss::Unusable)]);
 }
