@@ -1,11 +1,32 @@
 //! Tells from gossip whether a host that reaches no server is the only one. Pure.
 
+use tokio::time::Instant;
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
 
 use super::{
     hold_back::HoldBackOptions,
     record::{CUT_OFF, has_tag},
+    times::SETTLING_TIME,
 };
+
+/// Waits until [`is_sole_outage`] has held for some time. After a server has come or gone, the other hosts need that time to
+/// say that they are cut off, too.
+#[derive(Debug, Default)]
+pub(crate) struct SoleOutage {
+    since: Option<Instant>,
+    is_confirmed: bool,
+}
+
+impl SoleOutage {
+    pub(crate) fn observe(&mut self, is_sole: bool, now: Instant) {
+        self.since = is_sole.then(|| self.since.unwrap_or(now));
+        self.is_confirmed = self.since.is_some_and(|since| now >= since + SETTLING_TIME);
+    }
+
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.is_confirmed
+    }
+}
 
 /// Whether the servers probably work for all hosts but the one with this name, which reaches none.
 pub(crate) fn is_sole_outage(members: &MemberList, own_name: &str, rule: HoldBackOptions) -> bool {
@@ -27,6 +48,23 @@ mod tests {
     };
 
     use super::*;
+
+    #[test]
+    fn an_interruption_begins_the_wait_again() {
+        let start = Instant::now();
+        let mut outage = SoleOutage::default();
+        for (second, is_sole, is_confirmed) in [
+            (0, true, false),
+            (9, true, false),
+            (10, true, true),
+            (11, false, false),
+            (12, true, false),
+            (22, true, true),
+        ] {
+            outage.observe(is_sole, start + std::time::Duration::from_secs(second));
+            assert_eq!(outage.is_confirmed(), is_confirmed, "{second}");
+        }
+    }
 
     #[test]
     fn an_outage_that_another_host_shares_is_not_sole() {

@@ -9,7 +9,7 @@ use usher_model::Service;
 use usher_platform::backoff::Backoff;
 use usher_rpc::subscription::{CopyFile, server_selector::ServerSelector as _};
 
-use super::{LeaderContact, reported_node::ReportedNode};
+use super::{leader_contact::LeaderContact, reported_node::ReportedNode};
 use crate::{
     agent::Inner,
     liveness::{
@@ -74,7 +74,7 @@ impl ClientContact {
     pub(super) fn look(&mut self, agent: &Inner) -> LeaderContact {
         // Until then queries wait for a server, before the copy on disk answers them.
         self.has_started = self.started.elapsed() >= RECONNECT_TIME;
-        let reserve_age = self.file.as_ref().filter(|_| self.has_started).and_then(CopyFile::reserve_age);
+        let reserve_age = if self.has_started { self.file.as_ref().and_then(CopyFile::reserve_age) } else { None };
         let has_server = self.client.node.servers.has_alive();
         let is_failing = agent.node.connections.outage().is_some_and(|outage| outage.since.elapsed() >= ELECTION_TIME);
         let is_moving = self.client.cache.is_moving();
@@ -84,7 +84,9 @@ impl ClientContact {
         let was_stale = self.is_stale || self.client.cache.keeps_former_data();
         let age = copy_age.or(is_cut_off.then(|| self.started.elapsed()));
         let age = age.filter(|age| is_cut_off || is_stale_at(*age, was_stale)).max(reserve_age);
-        if let Some(file) = self.file.as_mut().filter(|_| copy_age == Some(Duration::ZERO)) {
+        if copy_age == Some(Duration::ZERO)
+            && let Some(file) = &mut self.file
+        {
             file.mark_current();
             self.is_from_file = false;
             self.is_old_file = false;
@@ -114,7 +116,9 @@ impl ClientContact {
 
     /// Publishes the copy on disk, if the last look has found that no server sends one. The corrections have to be in place.
     pub(super) fn fall_back(&mut self) {
-        if let Some(file) = self.file.as_mut().filter(|_| self.has_started) {
+        if self.has_started
+            && let Some(file) = &mut self.file
+        {
             file.fall_back();
         }
     }
@@ -181,6 +185,12 @@ fn is_stale_at(age: Duration, was_stale: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_that_keeps_changing_is_saved_within_30_seconds() {
+        let mut pauses = SAVE_PAUSES;
+        assert!((0..100).all(|_| pauses.next_pause() < Duration::from_secs(28)));
+    }
 
     #[test]
     fn a_stale_copy_stays_so_until_it_is_current() {

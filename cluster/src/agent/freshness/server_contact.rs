@@ -8,7 +8,7 @@ use usher_catalog::knowledge::Backlog;
 use usher_platform::{clock, datadir::StateFile};
 use usher_raft::Consensus;
 
-use super::{LeaderContact, leader_copy::LeaderCopy};
+use super::{leader_contact::LeaderContact, leader_copy::LeaderCopy};
 use crate::agent::Inner;
 
 /// File with the time of the last contact, in seconds since 1970.

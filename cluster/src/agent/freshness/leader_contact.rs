@@ -1,0 +1,66 @@
+//! The result of one look at an agent's contact with its leader, on a client agent or a server. Pure.
+
+use std::time::Duration;
+
+use usher_catalog::knowledge::Backlog;
+
+/// Time within which the servers normally elect a leader, and client agents find it.
+const FAILOVER_TIME: Duration = Duration::from_secs(5);
+
+/// The state of an agent's contact with its leader.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LeaderContact {
+    /// Time since the copy was last known to be current; `None` if it is.
+    pub(super) age: Option<Duration>,
+    pub(super) backlog: Backlog,
+    /// See [`is_cut_off`](usher_catalog::knowledge::HostKnowledge::is_cut_off).
+    pub(super) is_cut_off: bool,
+    /// Whether this agent's writes get no response, so that even a current copy lacks them.
+    pub(super) has_stalled_writes: bool,
+    /// Whether some services of the copy are not current. They can follow seconds after the others.
+    pub(super) has_stale_part: bool,
+    /// Whether the copy is from the disk. Hosts that it has as failed may have returned before the outage.
+    pub(super) is_from_file: bool,
+    /// See [`is_old_file`](usher_catalog::knowledge::HostKnowledge::is_old_file).
+    pub(super) is_old_file: bool,
+}
+
+impl LeaderContact {
+    pub(super) fn is_outage(self) -> bool {
+        self.age.is_some() || self.has_stalled_writes
+    }
+
+    /// Whether the copy may lack changes that hosts have already withdrawn from gossip.
+    pub(super) fn may_lack_changes(self) -> bool {
+        self.age.is_some() || self.has_stale_part
+    }
+
+    /// Whether there has been no leader for longer than a failover takes, in the `uptime` of this process. A follower with
+    /// a backlog has one.
+    pub(super) fn is_lasting_outage(self, uptime: Duration) -> bool {
+        !self.backlog.is_long() && self.age.is_some_and(|age| age.min(uptime) >= FAILOVER_TIME)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::liveness::times::ELECTION_TIME;
+
+    #[test]
+    fn a_failover_a_start_and_a_backlog_are_no_lasting_outage() {
+        let long = LeaderContact { age: Some(FAILOVER_TIME), ..LeaderContact::default() };
+        assert!(long.is_lasting_outage(FAILOVER_TIME));
+        assert!(!long.is_lasting_outage(ELECTION_TIME));
+        assert!(!LeaderContact { age: Some(ELECTION_TIME), ..long }.is_lasting_outage(FAILOVER_TIME));
+        assert!(!LeaderContact { backlog: Backlog::CatchingUp, ..long }.is_lasting_outage(FAILOVER_TIME));
+    }
+
+    #[test]
+    fn a_copy_may_lack_changes_until_all_its_parts_are_current() {
+        let current = LeaderContact::default();
+        assert!(!LeaderContact { has_stalled_writes: true, ..current }.may_lack_changes());
+        assert!(LeaderContact { has_stale_part: true, ..current }.may_lack_changes());
+        assert!(LeaderContact { age: Some(Duration::ZERO), ..current }.may_lack_changes());
+    }
+}

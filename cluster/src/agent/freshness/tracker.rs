@@ -1,0 +1,244 @@
+//! Follows an outage from its beginning to the end of its aftermath: what the agent adds to its copy, and what it gossips.
+
+use std::{cell::LazyCell, collections::BTreeSet, sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+use usher_catalog::{
+    NodeEntry,
+    knowledge::{CatalogStaleness, HostKnowledge},
+    unreported::{HostRecord, without_excuse},
+};
+use usher_gossip::membership::{MemberList, MemberPhase, MemberStatus, STARTING_TAG};
+use usher_local::LocalState;
+use usher_model::{NodeName, Service};
+
+use super::{
+    dead_hosts::DeadHosts,
+    host_records::HostRecords,
+    leader_contact::LeaderContact,
+    outage_file::OutageFindings,
+    own_record::{InstanceComparisons, OwnRecord},
+    reported_node::ReportedNode,
+};
+use crate::{
+    agent::Inner,
+    liveness::{
+        record,
+        sole_outage::{SoleOutage, is_sole_outage},
+        times::{ABSENCE_TIME, ELECTION_TIME, SETTLING_TIME, SPREADING_TIME},
+    },
+};
+
+/// Output of `serfHealth` for a host that this agent finds to be out.
+const DEAD_OUTPUT: &str = "Agent not live or unreachable from this agent";
+
+/// A time in which the copy is not current, with its aftermath: the agent's own knowledge goes first until the servers
+/// have it, too.
+struct StalePeriod {
+    began: Instant,
+    /// The last look at which the copy was not current, or writes were stalled.
+    last_seen: Instant,
+    /// The last look at which a part of the copy was not current, or the first one.
+    last_stale: Instant,
+    /// Nodes of the copy that may have been healthy at first.
+    healthy_nodes: BTreeSet<NodeName>,
+}
+
+impl StalePeriod {
+    fn new(now: Instant) -> Self {
+        Self { began: now, last_seen: now, last_stale: now, healthy_nodes: BTreeSet::new() }
+    }
+}
+
+pub(super) struct FreshnessTracker<'a> {
+    agent: &'a Inner,
+    started: Instant,
+    outage: Option<StalePeriod>,
+    pub(super) records: HostRecords,
+    own_record: OwnRecord,
+    /// The agent's registrations, and its node with them.
+    own_node: Option<(Arc<LocalState>, Arc<NodeEntry>)>,
+    /// Such an outage excuses no check.
+    sole_outage: SoleOutage,
+    /// Whether this process has been in sync with a leader.
+    has_had_leader: bool,
+    /// When the agent first saw another live member.
+    joined: Option<Instant>,
+    is_up: bool,
+}
+
+impl<'a> FreshnessTracker<'a> {
+    /// With `findings`, the outage in which the agent has stopped goes on: a server may send an old copy at any moment.
+    pub(super) fn new(agent: &'a Inner, findings: OutageFindings, now: Instant) -> Self {
+        Self {
+            agent,
+            started: now,
+            outage: (findings != OutageFindings::default()).then(|| StalePeriod::new(now)),
+            records: HostRecords::new(findings.records, now),
+            own_record: OwnRecord::default(),
+            own_node: None,
+            sole_outage: SoleOutage::default(),
+            has_had_leader: false,
+            joined: None,
+            is_up: false,
+        }
+    }
+
+    /// Whether an outage or its aftermath lasts.
+    pub(super) fn has_outage(&self) -> bool {
+        self.outage.is_some()
+    }
+
+    /// Whether the phase `Starting` has ended.
+    pub(super) fn is_up(&self) -> bool {
+        self.is_up
+    }
+
+    /// Why the catalog may be stale; `None` while all is well.
+    pub(super) fn staleness(
+        &mut self,
+        contact: LeaderContact,
+        members: &Arc<MemberList>,
+        local: &Arc<LocalState>,
+        dead_nodes: &DeadHosts,
+    ) -> Option<CatalogStaleness> {
+        let now = Instant::now();
+        self.follow_outage(contact, dead_nodes, now);
+        self.follow_other_hosts(contact, members, now);
+        if !self.has_had_leader && !contact.is_outage() && !contact.has_stale_part && self.agent.local.has_synced() {
+            self.has_had_leader = true;
+            self.records.forget_all_reported();
+        }
+        let mut knowledge = HostKnowledge { is_held_back: record::is_held_back(members), ..HostKnowledge::default() };
+        if self.outage.is_none() && !knowledge.is_held_back {
+            return None;
+        }
+        if let Some(StalePeriod { healthy_nodes, last_stale, .. }) = &mut self.outage {
+            let records = &mut self.records;
+            records.observe(members, now);
+            if contact.may_lack_changes() {
+                *last_stale = now;
+            }
+            records.forget_reported(*last_stale, now);
+            knowledge.records = records.records.clone();
+            let authors = records.records.keys().filter(|name| records.living.contains(*name));
+            knowledge.living_authors = authors.cloned().collect();
+            knowledge.living_nodes = records.living.intersection(healthy_nodes).cloned().collect();
+            knowledge.networks.clone_from(&records.networks);
+            let outputs = dead_nodes.iter().map(|(name, reason)| (name.clone(), reason.output(DEAD_OUTPUT)));
+            knowledge.dead_nodes = outputs.collect();
+            knowledge.is_cut_off = contact.is_cut_off;
+            knowledge.is_old_file = contact.is_old_file;
+            // A current copy has the addresses from the leader.
+            if contact.age.is_some() {
+                knowledge.locations = records.locations.clone();
+                knowledge.has_closed_catalog = self.agent.pools.approval.has_access_control();
+            }
+            knowledge.own_node = Some(self.own_node(local));
+        }
+        let knowledge = Arc::new(knowledge);
+        Some(CatalogStaleness { age: contact.age, backlog: contact.backlog, knowledge, leader_copy: None })
+    }
+
+    fn follow_other_hosts(&mut self, contact: LeaderContact, members: &MemberList, now: Instant) {
+        let options = &self.agent.node.options;
+        let is_alone = contact.is_cut_off && is_sole_outage(members, &options.node_name, options.hold_back);
+        let was_confirmed = self.sole_outage.is_confirmed();
+        self.sole_outage.observe(is_alone, now);
+        if self.sole_outage.is_confirmed() != was_confirmed {
+            self.own_node = None;
+        }
+    }
+
+    /// Gossips what this agent cannot report. `before_start` are its services in the catalog at that time.
+    pub(super) fn announce_changes(
+        &mut self,
+        contact: LeaderContact,
+        members: &MemberList,
+        local: &Arc<LocalState>,
+        before_start: &[Arc<Service>],
+    ) {
+        let Some(own) = members.named(&self.agent.node.options.node_name) else { return };
+        let mut next = HostRecord::default();
+        if contact.is_outage() || self.outage.is_some() && !self.own_record.published.is_empty() {
+            let reported = ReportedNode::of(self.agent, before_start);
+            let mut instances = InstanceComparisons::new(&self.own_node(local), &reported);
+            if self.outage.as_ref().is_some_and(|outage| outage.began < self.started + SPREADING_TIME) {
+                instances.name_all();
+            }
+            if contact.is_outage() || instances.has_differences() {
+                let recovered = LazyCell::new(|| self.records.recovered_services());
+                let room = own.room_for_tags(&HostRecord::TAGS);
+                next = instances.into_record(&self.own_record.published, room, |service| recovered.contains(&service));
+            }
+        }
+        // A process that starts or stops may get no further chance.
+        let is_urgent = own.phase() != MemberPhase::Up;
+        if self.own_record.update(next, is_urgent, Instant::now()) {
+            self.agent.pools.lan.set_tags(HostRecord::TAGS.into_iter().zip(self.own_record.published.to_tags()));
+        }
+    }
+
+    /// Ends the phase `Starting` once the agent has reported on its host: to the leader, or without servers in gossip.
+    /// It ends, too, when the agent has tried that in vain.
+    pub(super) fn come_up(&mut self, contact: LeaderContact, members: &MemberList) {
+        if self.is_up {
+            return;
+        }
+        let own_name = &self.agent.node.options.node_name;
+        let mut others =
+            members.iter().filter(|it| it.status == MemberStatus::Alive && it.name != *own_name).peekable();
+        let joined = others.peek().map(|_| *self.joined.get_or_insert_with(Instant::now));
+        let has_listed = contact.age.is_some() && !others.any(|member| member.is_server());
+        self.is_up =
+            self.agent.local.has_synced() || joined.is_some_and(|it| has_listed || it.elapsed() >= SETTLING_TIME);
+        if self.is_up {
+            self.agent.pools.lan.set_tag(STARTING_TAG, None);
+        }
+    }
+
+    fn follow_outage(&mut self, contact: LeaderContact, dead_nodes: &DeadHosts, now: Instant) {
+        if !contact.is_outage() {
+            let outage = self.outage.take();
+            self.outage = outage.filter(|outage| now < outage.last_seen + self.aftermath(outage, dead_nodes));
+            self.own_node = self.own_node.take().filter(|_| self.outage.is_some());
+            return;
+        }
+        let outage = self.outage.get_or_insert_with(|| StalePeriod::new(now));
+        outage.last_seen = now;
+        // After a start the copy comes later than the outage.
+        if outage.healthy_nodes.is_empty() {
+            let state = self.agent.node.catalog.state();
+            let healthy = state.instance_hosts().filter(|(_, has_failed)| !has_failed || contact.is_from_file);
+            outage.healthy_nodes = healthy.map(|(name, _)| name.clone()).collect();
+        }
+    }
+
+    /// The time that the servers may need to learn what this agent knows.
+    fn aftermath(&self, outage: &StalePeriod, dead_nodes: &DeadHosts) -> Duration {
+        let state = self.agent.node.catalog.state();
+        let is_unmarked = |(name, has_failed): (&NodeName, bool)| !has_failed && dead_nodes.contains_key(name);
+        let has_unmarked_death = !dead_nodes.is_empty() && state.instance_hosts().any(is_unmarked);
+        if has_unmarked_death || self.records.has_unreported_changes() {
+            ABSENCE_TIME + SETTLING_TIME
+        } else if outage.last_seen - outage.began >= ELECTION_TIME && !outage.healthy_nodes.is_empty() {
+            SETTLING_TIME
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    fn own_node(&mut self, local: &Arc<LocalState>) -> Arc<NodeEntry> {
+        if let Some((_, entry)) = self.own_node.as_ref().filter(|(state, _)| Arc::ptr_eq(state, local)) {
+            return entry.clone();
+        }
+        let mut entry = self.agent.local.node_entry(local);
+        if self.sole_outage.is_confirmed() {
+            let checks = entry.checks.iter().map(without_excuse);
+            entry = NodeEntry::new(entry.node.clone(), entry.services.iter().cloned(), checks);
+        }
+        let entry = Arc::new(entry);
+        self.own_node = Some((local.clone(), entry.clone()));
+        entry
+    }
+}
