@@ -67,7 +67,7 @@ pub(crate) struct Program {
     /// Whether it registers with the status `passing`.
     pub(super) starts_passing: bool,
     /// Whether the catalog has it for sure, in some state.
-    pub(super) is_admitted: bool,
+    pub(crate) is_admitted: bool,
     /// Whether the catalog has its present state for sure.
     pub(crate) is_reported: bool,
     /// The last time at which its state in the catalog may have changed.

@@ -226,6 +226,8 @@ impl AgentView<'_> {
             return None;
         }
         match self.question.kind {
+            // A deploy to a host without power registers nothing.
+            QuestionKind::Instances if !world.has_power(program.host) && !program.is_admitted => return None,
             QuestionKind::Instances => return Some(AnswerMistake::Missing),
             QuestionKind::Primary if !program.is_primary => return Some(AnswerMistake::Demoted),
             QuestionKind::Passing if program.is_degraded => return Some(AnswerMistake::Unfit),
@@ -310,7 +312,8 @@ impl AgentView<'_> {
     fn is_healthy(&self, program: &Program) -> bool {
         let lacks_its_agent = program.role == ProgramRole::Api && self.world.is_in_outage(program.host);
         let is_running = program.phase == ProgramPhase::Running && self.world.has_power(program.host);
-        is_running && !program.fails_its_check() && !lacks_its_agent
+        let is_filtered = self.question.kind == QuestionKind::Passing && program.is_degraded;
+        is_running && !program.fails_its_check() && !lacks_its_agent && !is_filtered
     }
 
     fn is_known(&self, program: &Program) -> bool {
