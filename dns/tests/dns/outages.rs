@@ -11,7 +11,10 @@ use usher_catalog::{
     unreported::{ChangeLists, HostRecord, InstanceHealth, InstanceState, NameChecksum},
 };
 use usher_dns_core::{policy::DnsPolicy, responder::ResponderOutcome};
-use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, Node, SERF_HEALTH, Service};
+use usher_model::{
+    Check, HealthStatus, NODE_MAINTENANCE_ID, Node, SERF_HEALTH, Service,
+    permission::{AccessLevel, AclRule, Resource},
+};
 
 use crate::common::{DnsFixture, NOW, query, service, tagged};
 
@@ -156,6 +159,22 @@ fn lay_over(fixture: &mut DnsFixture, copy: &CatalogState, states: &[(u8, &Servi
 fn web_on(copy: &CatalogState, number: u8) -> Service {
     let entry = copy.node_entry(&format!("n{number}")).loaded().unwrap().unwrap().clone();
     Service::clone(entry.service("web").unwrap())
+}
+
+#[test]
+fn gossip_does_not_disclose_a_service_that_the_client_may_not_read() {
+    let mut fixture = fixture();
+    let copy = CatalogState::clone(&fixture.state);
+    lay_over(&mut fixture, &copy, &[(1, &crate::common::instance("s1", "secret", 80), InstanceHealth::Passing)]);
+    let names = ["secret.service.consul", "secret.instance.consul"];
+    assert_eq!(names.map(|name| known_nodes(&fixture, name)), ["?"; 2]);
+    fixture.restrict_to(&[AclRule {
+        resource: Resource::Service,
+        name: "secret".into(),
+        prefix: false,
+        access: AccessLevel::Deny,
+    }]);
+    assert_eq!(names.map(|name| known_nodes(&fixture, name)), [""; 2]);
 }
 
 #[test]

@@ -109,6 +109,12 @@ impl<'a> RemoteContext<'a> {
 }
 
 impl<'a> AnswerContext<'a> {
+    /// Whether a service may have instances that this catalog lacks. A client that may not read it must not learn that.
+    pub(super) fn may_lack_instances(&self, service: &str) -> bool {
+        let is_denied = || matches!(self.read_scope, ReadScope::Rules(_)) && !self.read_scope.may_read_service(service);
+        self.catalog.may_lack_instances(service) && !is_denied()
+    }
+
     /// The context for the records of the zone as such, which are the same for every client and at every server: no other
     /// datacenters, all availability zones, and all groups that have a share of the traffic.
     #[must_use]

@@ -190,7 +190,7 @@ impl<'a> FoundService<'a, '_> {
 
     /// Whether the absence of instances is certain. If not, `out` needs the service from a server.
     pub(super) fn proves_absence(&self, out: &mut Answer<'a>) -> bool {
-        let may_lack_instances = self.context.catalog.may_lack_instances(self.name);
+        let may_lack_instances = self.context.may_lack_instances(self.name);
         if may_lack_instances {
             out.need_subscription(&self.context, SubscriptionKey::service(self.name));
         }
