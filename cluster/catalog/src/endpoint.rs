@@ -2,18 +2,18 @@
 
 use std::net::IpAddr;
 
-use usher_model::{AnyCase, NodeName, Service, discoverability::parse_address};
+use usher_model::{AnyCase, Node, NodeName, Service, discoverability::parse_address};
 
 use crate::{CatalogState, SubscriptionKey};
 
 /// Equal for all spellings of an address.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Endpoint {
     host: EndpointHost,
     port: i64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum EndpointHost {
     Ip(IpAddr),
     /// In lower case, without the final dot.
@@ -38,13 +38,27 @@ impl Endpoint {
     pub fn ip(&self) -> Option<IpAddr> {
         if let EndpointHost::Ip(ip) = self.host { Some(ip) } else { None }
     }
+
+    /// Whether an `other` instance at this endpoint has come after the one on `node` was last known to be there, at
+    /// `seen_index`. Those that came before share its program, and each host has its own loopback addresses.
+    pub fn is_successor(&self, node: &NodeName, seen_index: u64, other: (&NodeName, &Service)) -> bool {
+        let (other_node, other_service) = other;
+        let is_loopback = self.ip().is_some_and(|address| address.is_loopback());
+        other_service.endpoint_index() > seen_index && (other_node == node || !is_loopback)
+    }
 }
 
 impl CatalogState {
     /// The instances at an endpoint, each with the name of its node. Only IP addresses are indexed. A partial catalog has them
     /// once it holds the address, and the [subscriptions](Self::subscriptions_at) for it.
     pub fn instances_at(&self, endpoint: &Endpoint) -> Vec<(&NodeName, &Service)> {
-        let Some(address) = endpoint.ip() else { return Vec::new() };
+        let mut found = endpoint.ip().map(|address| self.instances_near(address)).unwrap_or_default();
+        found.retain(|(node, service)| endpoint.is_of(service, &node.address));
+        found.into_iter().map(|(node, service)| (&node.name, service)).collect()
+    }
+
+    /// The instances that have registered an address, and all on the nodes that have it.
+    pub(crate) fn instances_near(&self, address: IpAddr) -> Vec<(&Node, &Service)> {
         let mut nodes: Vec<_> = self.nodes_by_address(address).collect();
         let mut instances: Vec<_> = self.instances_by_address(address).collect();
         if let Ok(Some(names)) = self.subscribed_names(address) {
@@ -54,8 +68,7 @@ impl CatalogState {
         }
         let on_nodes = nodes.into_iter().flat_map(|entry| entry.services.iter().map(|service| (&entry.node, service)));
         let candidates = instances.into_iter().map(|instance| (&instance.node, &instance.service)).chain(on_nodes);
-        let found = candidates.filter(|(node, service)| endpoint.is_of(service, &node.address));
-        found.map(|(node, service)| (&node.name, &**service)).collect()
+        candidates.map(|(node, service)| (&**node, &**service)).collect()
     }
 
     /// The subscriptions to the nodes and services that a partial catalog knows to have an address.

@@ -47,6 +47,7 @@ pub mod command;
 mod command_objects;
 pub mod condition;
 mod data_growth;
+pub mod displaced;
 pub mod endpoint;
 mod entry;
 pub mod fail_open;

@@ -152,6 +152,9 @@ pub enum SubscriptionSnapshot {
         nodes: Vec<String>,
         /// Service names of instances, in order.
         services: Vec<String>,
+        /// The instance whose stable name is the reverse name of the address.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        member: Option<LabelledMember>,
     },
     /// The prepared query that a name resolves to.
     Query {
@@ -174,13 +177,21 @@ pub enum SubscriptionSnapshot {
     Signing(Option<Arc<SigningKeys>>),
 }
 
+/// An instance that has chosen its label.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LabelledMember {
+    pub node: NodeName,
+    pub service: ServiceName,
+    pub label: String,
+}
+
 impl SubscriptionSnapshot {
     /// Whether nothing with that name or address exists.
     pub fn is_absent(&self) -> bool {
         match self {
             Self::Service { instances, .. } => instances.is_empty(),
             Self::Node { node, .. } => node.is_none(),
-            Self::Address { nodes, services } => nodes.is_empty() && services.is_empty(),
+            Self::Address { nodes, services, .. } => nodes.is_empty() && services.is_empty(),
             Self::Query { query, .. } => query.is_none(),
             Self::Near(nodes) => nodes.is_empty(),
             Self::Rights(token_rules) => token_rules.is_none(),
@@ -224,7 +235,8 @@ impl SubscriptionSnapshot {
                     hidden.for_each(|check| found.replace_check(Some(check), None));
                 }
             }
-            Self::Address { nodes, services } => {
+            Self::Address { nodes, services, member } => {
+                member.take_if(|member| !service(&member.service) || !node(&member.node));
                 nodes.retain(|name| node(name));
                 services.retain(|name| service(name));
             }
@@ -391,13 +403,14 @@ impl PartialEq for SubscriptionMeta {
 pub(crate) struct AddressNames {
     pub(crate) nodes: Vec<String>,
     pub(crate) services: Vec<String>,
-    /// The first of each, as an entry without any other data.
+    pub(crate) member: Option<LabelledMember>,
+    /// The first node and the first service, as entries without any other data.
     pub(crate) node: Option<Arc<NodeEntry>>,
     pub(crate) instance: Option<Arc<ServiceInstance>>,
 }
 
 impl AddressNames {
-    pub(crate) fn new(nodes: Vec<String>, services: Vec<String>) -> Self {
+    pub(crate) fn new(nodes: Vec<String>, services: Vec<String>, member: Option<LabelledMember>) -> Self {
         let node = nodes.first().cloned().map(|name| {
             let node = Node { name: name.into(), ..Node::default() };
             Arc::new(NodeEntry::new(Arc::new(node), [], []))
@@ -406,7 +419,7 @@ impl AddressNames {
             let service = Service { name: name.into(), ..Service::default() };
             Arc::new(ServiceInstance::from_parts(Arc::default(), Arc::new(service), Vec::new()))
         });
-        Self { nodes, services, node, instance }
+        Self { nodes, services, member, node, instance }
     }
 }
 

@@ -11,8 +11,8 @@ use usher_catalog::{CatalogState, Topic, command::Command, restore::RestoreStep,
 use usher_platform::clock;
 
 use super::{
-    LeaderContext, acl, autopilot_loop, catalog_maintenance, departed_hosts, dnssec_keys, handover,
-    host_census::HELD_BACK_GAUGE, lost_sources, sessions,
+    LeaderContext, acl, autopilot_loop, catalog_maintenance, departed_hosts, displaced_instances, dnssec_keys,
+    handover, host_census::HELD_BACK_GAUGE, lost_sources, sessions,
 };
 
 /// Runs the duties whenever this server is the leader, until `stop`.
@@ -51,6 +51,7 @@ async fn lead(context: &LeaderContext) {
         handover::hand_over_when_faulty(context, reachability),
         acl::maintain_acl(context),
         departed_hosts::end_their_tokens(context),
+        displaced_instances::take_their_names(context),
         lost_sources::drain_their_instances(context),
         dnssec_keys::roll_over_keys(context)
     );

@@ -11,6 +11,7 @@
 //!   DNSSEC keys, here and in other datacenters ─► dnssec_rollover (pure) ─► commands ─► catalog
 //!   configuration, expired tokens, the primary datacenter ─► acl ─► commands ─► catalog
 //!   hosts that are gone ─► departed_hosts ─► commands ─► catalog
+//!   instances of failed hosts whose addresses are taken ─► displaced_instances ─► commands ─► catalog
 //!   Kubernetes clusters without a registrar ─► lost_sources ─► commands ─► catalog
 //! ```
 //!
@@ -22,6 +23,7 @@ pub(crate) mod autopilot;
 mod autopilot_loop;
 mod catalog_maintenance;
 mod departed_hosts;
+mod displaced_instances;
 mod dnssec_keys;
 mod dnssec_rollover;
 mod duty_error;

@@ -114,7 +114,7 @@ pub(super) fn mark_restored(own: &LocalServer, entry: &NodeEntry) -> Option<Comm
 }
 
 /// A registration that changes nothing.
-fn node_as_it_is(own: &LocalServer, entry: &NodeEntry) -> Registration {
+pub(super) fn node_as_it_is(own: &LocalServer, entry: &NodeEntry) -> Registration {
     let node = &entry.node;
     Registration { skip_node_update: true, ..registration(own, &node.name, &node.id, &node.address) }
 }

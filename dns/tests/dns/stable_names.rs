@@ -206,10 +206,132 @@ fn a_live_host_takes_the_name_from_a_dead_one() {
     );
 
     [1, 4].into_iter().for_each(|node| set_host_health(&mut fixture, node, HealthStatus::Passing));
+    fixture.check("n1", "10.0.0.1", "d1", "critical");
     assert_eq!(data(&fixture, "d1.db.instance.consul A"), "10.0.0.1, 10.0.0.4");
     let (_, shared) = fixture.message("d1.db.instance.consul SRV");
     assert_eq!((shared.answers.len(), shared.additionals.len()), (1, 0));
     assert!(reasons(&fixture, "db.instance.consul")[3].1.contains("shares the label \"d1\""));
+}
+
+#[test]
+fn a_member_that_passes_takes_the_name_from_one_that_fails() {
+    let mut fixture = fixture(DnsPolicy::default());
+    add(&mut fixture, 4, member(1));
+    fixture.check("n1", "10.0.0.1", "d1", "critical");
+    for status in ["passing", "warning"] {
+        fixture.check("n4", "10.0.0.4", "d1", status);
+        expect(
+            &fixture,
+            &[
+                ("d1.db.instance.consul A", "10.0.0.4"),
+                ("db.instance.consul A", "10.0.0.1, 10.0.0.2, 10.0.0.3, 10.0.0.4"),
+            ],
+        );
+    }
+    let (_, list) = fixture.message("db.instance.consul SRV");
+    assert!(list.additionals.iter().all(|record| record.data.to_string() != "10.0.0.1"), "{list}");
+    assert!(reasons(&fixture, "d1.db.instance.consul")[0].1.contains("its checks fail"));
+    let excused = Check { id: "excused".into(), service_id: "d1".into(), ..Check::default() }.with_excuse(true);
+    let (node, address) = ("n5".into(), "10.0.0.5".into());
+    let service = Some(member(1));
+    fixture.register(Registration { node, address, service, checks: vec![excused], ..Registration::default() });
+    assert_eq!(data(&fixture, "d1.db.instance.consul A"), "10.0.0.4");
+    ["n4", "n5"].into_iter().for_each(|node| fixture.remove(node));
+    assert_eq!(data(&fixture, "d1.db.instance.consul A"), "10.0.0.1");
+}
+
+fn at(address: &str, service: Service) -> Service {
+    Service { address: address.into(), ..service }
+}
+
+fn labelled(label: &str, service: Service) -> Service {
+    Service { meta: pairs(&[("dns-label", label)]), ..service }
+}
+
+#[test]
+fn another_member_on_its_host_takes_the_address_of_an_instance() {
+    let mut fixture = DnsFixture::new(DnsPolicy::default());
+    add(&mut fixture, 1, at("10.1.0.1", member(1)));
+    add(&mut fixture, 1, at("10.1.0.2", member(2)));
+    add(&mut fixture, 1, at("10.1.0.1", instance("m", "metrics", 5432)));
+    add(&mut fixture, 1, at("10.1.0.1", instance("d3", "db", 5433)));
+    add(&mut fixture, 1, at("10.1.0.1", labelled("d1", instance("again", "db", 5432))));
+    add(&mut fixture, 2, at("10.1.0.1", member(4)));
+    assert!(reasons(&fixture, "db.instance.consul").iter().all(|(is_returned, _)| *is_returned));
+
+    add(&mut fixture, 1, at("10.1.0.1", member(2)));
+    add(&mut fixture, 1, at("10.1.0.1", tagged(member(1), &["edited"])));
+    expect(&fixture, &[("d1.db.instance.consul A", "NXDomain"), ("d2.db.instance.consul A", "10.1.0.1")]);
+    assert_eq!(fixture.message("db.instance.consul SRV").1.answers.len(), 3);
+    assert!(reasons(&fixture, "db.instance.consul")[1].1.contains("has registered its address"));
+    add(&mut fixture, 1, at("10.1.0.2", member(1)));
+    assert_eq!(data(&fixture, "d1.db.instance.consul A"), "10.1.0.2");
+}
+
+#[test]
+fn a_chosen_label_is_the_target_and_the_label_of_the_id_stays() {
+    let mut fixture = fixture(DnsPolicy::default());
+    add(&mut fixture, 1, labelled("Main-0", member(1)));
+    add(&mut fixture, 2, labelled("main_1", member(2)));
+    add(&mut fixture, 3, labelled("D3", member(3)));
+    add(&mut fixture, 4, at("d4.db.instance.consul", labelled("main-3", member(4))));
+    expect(
+        &fixture,
+        &[
+            ("main-0.db.instance.consul A", "10.0.0.1"),
+            ("d1.db.instance.consul A", "10.0.0.1"),
+            ("d1.db.instance.consul SRV", "1 1 5432 main-0.db.instance.consul."),
+            ("main_1.db.instance.consul A", "NXDomain"),
+            ("d2.db.instance.consul SRV", "1 1 5432 d2.db.instance.consul."),
+            ("main-3.db.instance.consul A", "10.0.0.4"),
+        ],
+    );
+    assert_eq!(fixture.message("d3.db.instance.consul SRV").1.additionals.len(), 1);
+    assert!(reasons(&fixture, "db.instance.consul")[1].1.contains("dns-label \"main_1\" is ignored"));
+
+    set_host_health(&mut fixture, 1, HealthStatus::Critical);
+    add(&mut fixture, 5, labelled("main-0", member(5)));
+    expect(&fixture, &[("main-0.db.instance.consul A", "10.0.0.5"), ("d1.db.instance.consul A", "10.0.0.1")]);
+}
+
+#[test]
+fn no_target_joins_the_port_of_one_instance_with_the_address_of_another() {
+    let mut fixture = DnsFixture::new(DnsPolicy::default());
+    add(&mut fixture, 1, labelled("m0", instance("old", "db", 21000)));
+    add(&mut fixture, 2, instance("m0", "db", 22000));
+    add(&mut fixture, 3, labelled("m0", instance("new", "db", 23000)));
+    fixture.check("n1", "10.0.0.1", "old", "critical");
+    fixture.check("n2", "10.0.0.2", "m0", "critical");
+    let expected = "1 1 21000 old.db.instance.consul., 1 1 23000 m0.db.instance.consul.";
+    assert_eq!(data(&fixture, "db.instance.consul SRV"), expected);
+}
+
+#[test]
+fn a_chosen_label_gives_the_reverse_name_of_an_instances_own_address() {
+    const QUESTION: &str = "1.0.1.10.in-addr.arpa PTR";
+    let mut fixture = DnsFixture::new(DnsPolicy::default());
+    add(&mut fixture, 1, at("10.1.0.1", instance("a", "admin", 80)));
+    add(&mut fixture, 1, at("10.1.0.1", member(1)));
+    assert_eq!(data(&fixture, QUESTION), "admin.service.dc1.consul.");
+    for (number, label) in [(1, "one"), (2, "two")] {
+        add(&mut fixture, 1, at("10.1.0.1", labelled(label, member(number))));
+        assert_eq!(data(&fixture, QUESTION), format!("{label}.db.instance.consul."));
+    }
+    add(&mut fixture, 3, at("10.0.0.3", labelled("three", member(3))));
+    assert_eq!(data(&fixture, "3.0.0.10.in-addr.arpa PTR"), "n3.node.dc1.consul.");
+    set_host_health(&mut fixture, 1, HealthStatus::Critical);
+    add(&mut fixture, 4, at("10.1.0.1", labelled("q1", instance("q", "queue", 80))));
+    assert_eq!(data(&fixture, QUESTION), "q1.queue.instance.consul.");
+    let config = std::mem::replace(&mut fixture.config, DnsFixture::new(DnsPolicy::consul_defaults()).config);
+    assert_eq!(data(&fixture, QUESTION), "admin.service.dc1.consul.");
+    fixture.config = config;
+    fixture.restrict_to(&[AclRule {
+        resource: Resource::Service,
+        name: "queue".into(),
+        prefix: false,
+        access: AccessLevel::Deny,
+    }]);
+    assert_eq!(data(&fixture, QUESTION), "admin.service.dc1.consul.");
 }
 
 #[test]

@@ -28,6 +28,8 @@ fn a_name_follows_its_member_and_outlasts_the_servers() {
     cluster.wait_for_answer_everywhere("db1.db.instance.consul A", &["10.0.0.1", "10.0.0.3"]);
     let explained = cluster["c2"].cli(&["dns", "explain", "db1.db.instance.consul"]).out();
     assert!(explained.contains("shares the label"), "{explained}");
+    let status = cluster["c2"].cli(&["status"]).out();
+    assert!(status.contains("several hosts claim db1.db.instance.consul"), "{status}");
     cluster["c1"].kill();
     cluster["c2"].wait_for_answer("db1.db.instance.consul A", &["10.0.0.3"]);
 
@@ -37,6 +39,39 @@ fn a_name_follows_its_member_and_outlasts_the_servers() {
         if explained.contains("s old") { Ok(()) } else { Err(explained) }
     });
     cluster["c2"].wait_for_answer("db.instance.consul A", &["10.0.0.2", "10.0.0.3"]);
+}
+
+#[test]
+fn a_member_has_no_name_while_a_stranger_has_its_address() {
+    const NAME: &str = "main-0.db.instance.consul A";
+    const REVERSE: &str = "1.0.0.10.in-addr.arpa PTR";
+    let mut cluster = TestCluster::loopback().servers(1).clients(2);
+    cluster.wait_until_formed();
+    let mut database = member("db1", "10.0.0.1");
+    cluster["c1"].put("/v1/agent/service/register", &database);
+    cluster.wait_for_answer_everywhere(REVERSE, &["db.service.dc1.consul."]);
+    database["Meta"] = json!({"dns-label": "main-0"});
+    cluster["c1"].put("/v1/agent/service/register", &database);
+    cluster.wait_for_answer_everywhere(REVERSE, &["main-0.db.instance.consul."]);
+
+    cluster["c1"].kill();
+    cluster.wait_for_answer_everywhere(REVERSE, &["db.service.dc1.consul."]);
+    cluster.wait_for_answer_everywhere(NAME, &["10.0.0.1"]);
+    cluster["c2"].put("/v1/agent/service/register", &json!({"Name": "cache", "Address": "10.0.0.1", "Port": 5432}));
+    cluster.wait_for_answer_everywhere(NAME, &[]);
+    cluster.wait_for_answer_everywhere(REVERSE, &["cache.service.dc1.consul."]);
+
+    // The host returns, and its check passes at the stranger.
+    cluster["c1"].start();
+    cluster.wait_until_formed();
+    cluster["c1"].put("/v1/agent/check/pass/service:db1", &Value::Null);
+    cluster["c2"].wait_for_answer("db.service.consul A", &["10.0.0.1"]);
+    assert_eq!(cluster["c2"].answers(NAME), Ok(Vec::new()));
+    let status = cluster["s1"].cli(&["status"]).out();
+    assert!(status.contains("1 instance of db has no stable name"), "{status}");
+
+    cluster["c2"].put("/v1/agent/service/deregister/cache", &Value::Null);
+    cluster.wait_for_answer_everywhere(NAME, &["10.0.0.1"]);
 }
 
 #[test]

@@ -198,6 +198,9 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::Maintenance => format!("{members} {} in maintenance", by_members("is", "are")),
             ProblemKind::Draining => format!("{instances} {} draining", by_members("is", "are")),
             ProblemKind::UnevenTraffic => format!("The traffic of {services} is uneven"),
+            ProblemKind::SharedLabel => format!("{instances} share a label"),
+            ProblemKind::InvalidLabel => format!("{instances} {} an invalid label", by_members("has", "have")),
+            ProblemKind::TakenAddress => format!("{instances} {} no stable name", by_members("has", "have")),
             ProblemKind::FailingChecks
             | ProblemKind::UnusableAddress
             | ProblemKind::AgentCondition
@@ -271,6 +274,18 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::UnevenTraffic => {
                 ("Add instances, or change the rule with usher services traffic.", vec![for_service("services list")])
             }
+            ProblemKind::SharedLabel => (
+                "This affects only stable names. If a member has moved, deregister it on its former host. Otherwise give each \
+                 instance its own ID or dns-label.",
+                vec![for_service("services list")],
+            ),
+            ProblemKind::InvalidLabel => {
+                ("Correct the metadata. The label of the ID is in use meanwhile.", vec![for_service("services list")])
+            }
+            ProblemKind::TakenAddress => (
+                "If the program has left this address, deregister it: its checks may pass at the other program.",
+                vec![for_service("services list")],
+            ),
             ProblemKind::FailingChecks | ProblemKind::Unknown => ("", vec![for_service("services list")]),
         }
     }

@@ -14,6 +14,7 @@ mod facts;
 mod group;
 mod hosts;
 mod instances;
+mod labels;
 mod registrars;
 mod report;
 mod selections;

@@ -19,7 +19,7 @@ use super::{
     facts::ClusterFacts,
     group::ProblemGroups,
     hosts::{HostState, HostTable},
-    registrars, selections, servers, services, traffic,
+    labels, registrars, selections, servers, services, traffic,
 };
 
 /// Problems listed of each kind and severity. The others are only counted.
@@ -54,6 +54,7 @@ pub(super) fn find_with_labels(facts: &ClusterFacts<'_>) -> (StatusReport, Vec<V
         services::examine(facts, &hosts, service, &mut report, &mut groups);
         selections::examine(facts, service, &mut groups);
         traffic::examine(service, &mut groups);
+        labels::examine(facts, service, &mut groups);
     }
     selections::examine_removed(facts, &mut groups);
     for entry in &nodes {

@@ -171,6 +171,39 @@ fn a_dead_host_hides_its_checks() {
 }
 
 #[test]
+fn a_label_that_live_hosts_share_is_a_notice_and_so_is_an_invalid_one() {
+    let mut fixture = IncidentFixture::default();
+    for (node, name, id, address, label) in [
+        ("a", "zk", "z1", "10.1.0.1", None),
+        ("b", "zk", "other", "10.1.0.2", Some("Z1")),
+        ("c", "zk", "z3", "10.1.0.3", Some("z_3")),
+        ("dead", "zk", "z3", "10.1.0.4", None),
+        ("a", "external", "main", "10.2.0.1", None),
+        ("b", "external", "main", "10.2.0.1", None),
+        ("a", "pod", "v4", "10.3.0.1", Some("p0")),
+        ("a", "pod", "v6", "fd00::1", Some("p0")),
+    ] {
+        let meta = label.into_iter().map(|label| ("dns-label".to_owned(), label.to_owned())).collect();
+        let service =
+            Some(Service { id: id.into(), name: name.into(), address: address.into(), meta, ..Service::default() });
+        let registration =
+            Registration { node: node.into(), address: "10.0.0.1".into(), service, ..Registration::default() };
+        fixture.index += 1;
+        fixture.state.apply(fixture.index, Command::Register(registration), &mut ChangeSet::default()).unwrap();
+    }
+    fixture.check("dead", "", SERF_HEALTH, "critical", "");
+    assert_eq!(fixture.problems().len(), 1, "without stable names only the host counts");
+    let found =
+        lines(&find_problems(&ClusterFacts { stable_domain: Some("instance.consul".into()), ..fixture.facts("") }));
+    let [_, shared, invalid] = found.as_slice() else { panic!("{found:?}") };
+    assert_eq!(shared, "notice|2 instances of zk share a label|several hosts claim z1.zk.instance.consul|");
+    assert!(
+        invalid.starts_with("notice|1 instance of zk has an invalid label|dns-label \"z_3\" is ignored"),
+        "{invalid}"
+    );
+}
+
+#[test]
 fn maintenance_is_no_problem() {
     let mut fixture = IncidentFixture::default();
     fixture.instance("a", "web", "critical", "refused");

@@ -4,14 +4,15 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use crate::Service;
+use crate::{
+    Service,
+    service::meta::{LABEL_META_KEY, MAX_LABEL_BYTES, is_stable_label},
+};
 
 /// Maximum number of dots in the name of a service that DNS finds. On client agents each try is a subscription.
 pub const MAX_SERVICE_DOTS: usize = 8;
 /// Maximum number of warnings of one node or instance, since each repeats its name. The others are left out.
 const MAX_WARNINGS: usize = 16;
-/// Longest DNS label (RFC 1035 section 2.3.4).
-const MAX_LABEL_BYTES: usize = 63;
 /// Longest DNS name as text, without the final dot.
 const MAX_NAME_BYTES: usize = 253;
 
@@ -54,7 +55,16 @@ pub fn is_dns_label(name: &str) -> bool {
     !name.contains('.') && label_problem(name).is_none()
 }
 
-/// Warnings of an instance's name, tags, addresses and ports.
+/// The reason why the label in the metadata of an instance is ignored.
+pub fn describe_invalid_label(service: &Service) -> Option<String> {
+    let label = service.meta.get(LABEL_META_KEY).filter(|label| !is_stable_label(label))?;
+    Some(format!(
+        "{LABEL_META_KEY} {label:?} is ignored: expected 1 to {MAX_LABEL_BYTES} letters, digits and hyphens, with no hyphen \
+         at either end"
+    ))
+}
+
+/// Warnings of an instance's name, label, tags, addresses and ports.
 pub fn service_warnings(service: &Service, dotted_names: DottedNames) -> Vec<String> {
     let name = service.name.as_str();
     let of_name = name_problem(name, dotted_names).map(|problem| ("Service name", name, problem));
@@ -75,8 +85,10 @@ pub fn service_warnings(service: &Service, dotted_names: DottedNames) -> Vec<Str
     let ports = named_ports.chain(tagged.map(|tagged| tagged.port)).chain([service.port]);
     let ports = distinct(ports.filter(|port| u16::try_from(*port).is_err()))
         .map(|port| format!("Service port is not 0 to 65535, so DNS returns a wrong one: service={name} port={port}"));
+    let stable_label =
+        describe_invalid_label(service).map(|reason| format!("Service metadata {reason}: service={name}"));
     // Labels come last: there may be many tags that are not meant for DNS.
-    addresses.chain(ports).chain(labels).take(MAX_WARNINGS).collect()
+    addresses.chain(ports).chain(stable_label).chain(labels).take(MAX_WARNINGS).collect()
 }
 
 /// Warnings of a node's addresses.
@@ -144,6 +156,14 @@ mod tests {
         let mut service = Service { name: "x".into(), ..Service::default() };
         change(&mut service);
         service_warnings(&service, dotted_names).len()
+    }
+
+    #[test]
+    fn an_invalid_stable_label_is_warned_of() {
+        let warnings =
+            |label: &str| count(DottedNames::Found, |it| it.meta = [(LABEL_META_KEY.into(), label.into())].into());
+        assert_eq!(["0", "Zk-1", &"a".repeat(63)].map(warnings), [0; 3]);
+        assert_eq!(["", "a.b", "a_b", "-a", "a-", "ä", "zk-${INDEX}", &"a".repeat(64)].map(warnings), [1; 8]);
     }
 
     #[test]

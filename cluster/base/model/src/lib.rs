@@ -58,6 +58,9 @@ pub const SERF_HEALTH: &str = "serfHealth";
 /// Prefix of the ids of the checks that the leader writes for instances that have failed on an agent which reaches no
 /// server. The service id follows.
 pub const UNREPORTED_PREFIX: &str = "_unreported:";
+/// Prefix of the ids of the checks that the leader writes for instances whose address and port a stranger has taken. The service
+/// id follows. Agents leave them alone.
+pub const DISPLACED_PREFIX: &str = "_displaced:";
 /// Id of the check for a node in maintenance mode.
 pub const NODE_MAINTENANCE_ID: &str = "_node_maintenance";
 /// Prefix of the ids of the checks for services in maintenance mode. The service id follows.

@@ -38,8 +38,9 @@ impl NodeWriter<'_> {
         if old.is_none_or(|old| old.service != *service || old.node != node.node) {
             self.touch_instances();
         }
-        let renamed = old.is_some_and(|old| !old.service.name.is_spelled(&service.name));
-        if renamed && let Some(ip) = instance.own_ip() {
+        if old.is_some_and(|old| may_change_reverse_name(old, &instance))
+            && let Some(ip) = instance.own_ip()
+        {
             self.changes.add(Topic::Address(ip));
         }
         self.move_address(&name, service, old.and_then(ServiceInstance::own_ip), instance.own_ip());
@@ -131,4 +132,13 @@ impl NodeWriter<'_> {
         self.changes.add(Topic::Checks);
         self.changes.add_check_status(status);
     }
+}
+
+/// Whether the reverse name of an instance's address may differ after this change.
+fn may_change_reverse_name(old: &ServiceInstance, new: &ServiceInstance) -> bool {
+    let label = new.reverse_label();
+    let is_registered_again = old.service.endpoint_index() != new.service.endpoint_index();
+    !old.service.name.is_spelled(&new.service.name)
+        || old.reverse_label() != label
+        || label.is_some() && is_registered_again
 }

@@ -157,11 +157,11 @@ impl<'a> NodeWriter<'a> {
         service.id = service.effective_id();
         let old = entry.service(&service.id).cloned();
         service.create_index = old.as_ref().map_or(self.index, |old| old.create_index);
-        service.modify_index = old.as_ref().map_or(self.index, |old| old.modify_index);
-        if old.as_ref().is_some_and(|old| **old == service) {
+        if old.as_ref().is_some_and(|old| old.has_fields_of(&service)) {
             return;
         }
         service.modify_index = self.index;
+        service.kept_endpoint_index = old.as_ref().and_then(|old| service.endpoint_index_after(old));
         let service = Arc::new(service);
         let Some(entry) = self.state.nodes.get_mut(&self.node) else { return };
         let entry = NodeEntry::make_mut(entry);

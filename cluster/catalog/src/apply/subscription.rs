@@ -68,8 +68,8 @@ impl CatalogState {
                 let entry = node.map(|entry| entry.with_indexes(index, checks_index));
                 self.replace_node(name, entry, index, changes);
             }
-            (SubscriptionKey::Address(address), SubscriptionSnapshot::Address { nodes, services }) => {
-                let names = Arc::new(AddressNames::new(nodes, services));
+            (SubscriptionKey::Address(address), SubscriptionSnapshot::Address { nodes, services, member }) => {
+                let names = Arc::new(AddressNames::new(nodes, services, member));
                 let old = self.subscribed_mut().addresses.insert(*address, (meta, Arc::clone(&names)));
                 if old.is_none_or(|(_, old)| old != names) {
                     changes.add(Topic::Address(*address));

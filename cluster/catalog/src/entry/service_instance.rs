@@ -93,7 +93,7 @@ impl ServiceInstance {
     }
 
     /// Whether its agent is gone, or has given it up without saying why.
-    pub(crate) fn is_on_dead_host(&self) -> bool {
+    pub fn is_on_dead_host(&self) -> bool {
         self.host_health() == Some(&HealthStatus::Critical)
             || self.own_checks().any(|check| check.id.starts_with(UNREPORTED_PREFIX) && !check.is_excused)
     }

@@ -3,19 +3,40 @@
 //! Clusters store these names for good, and certificates have them. The rule must therefore never change.
 
 use sha2::{Digest as _, Sha256};
+use usher_model::service::meta::{MAX_LABEL_BYTES, is_stable_label};
 
 use super::ServiceInstance;
 
-/// Longest DNS label (RFC 1035 section 2.3.4).
-const MAX_LABEL: usize = 63;
 /// Bytes of the `-` and the hash that end a derived label.
 const SUFFIX_LEN: usize = 9;
 
 impl ServiceInstance {
-    /// Its ID as a host label. If that is merely the name of its service, the name of its node is used instead.
+    /// The label that it has chosen, or else that of its ID.
     pub fn stable_label(&self) -> String {
+        host_label(self.label_source())
+    }
+
+    /// The label of its ID, if it has chosen another one. That stays a name of it.
+    pub fn second_label(&self) -> Option<String> {
+        let chosen = self.service.chosen_label()?;
+        Some(host_label(self.id_source())).filter(|label| !label.eq_ignore_ascii_case(chosen))
+    }
+
+    /// The text that becomes its label. Texts that differ only in case give the same one.
+    pub fn label_source(&self) -> &str {
+        self.service.chosen_label().unwrap_or_else(|| self.id_source())
+    }
+
+    /// Its ID. If that is merely the name of its service, the name of its node is used instead.
+    fn id_source(&self) -> &str {
         let has_default_id = self.service.id.eq_ignore_ascii_case(&self.service.name);
-        host_label(if has_default_id { &self.node.name } else { &self.service.id })
+        if has_default_id { &self.node.name } else { &self.service.id }
+    }
+
+    /// The label in the reverse name of its own address, while that cannot be another program's.
+    pub fn reverse_label(&self) -> Option<&str> {
+        let label = self.service.chosen_label()?;
+        (!self.is_withdrawn() && !self.is_on_dead_host()).then_some(label)
     }
 
     /// Its stable name below a domain such as `instance.consul`.
@@ -28,13 +49,12 @@ impl ServiceInstance {
 /// texts apart.
 fn host_label(text: &str) -> String {
     let text = text.to_ascii_lowercase();
-    let has_valid_bytes = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    if has_valid_bytes && (1..=MAX_LABEL).contains(&text.len()) && !text.starts_with('-') && !text.ends_with('-') {
+    if is_stable_label(&text) {
         return text;
     }
     let words = text.split(|it: char| !it.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let mut head = words.collect::<Vec<_>>().join("-");
-    head.truncate(MAX_LABEL - SUFFIX_LEN);
+    head.truncate(MAX_LABEL_BYTES - SUFFIX_LEN);
     let [a, b, c, d, ..]: [u8; 32] = Sha256::digest(&text).into();
     let hash = u32::from_be_bytes([a, b, c, d]);
     match head.trim_end_matches('-') {

@@ -9,7 +9,7 @@ use crate::{
     entry::{NodeEntry, ServiceEntry, ServiceInstance},
     prepared_query::PreparedQuery,
     state::CatalogState,
-    subscription::{AddressNames, SubscriptionKey, SubscriptionMeta},
+    subscription::{AddressNames, LabelledMember, SubscriptionKey, SubscriptionMeta},
 };
 
 /// The result of a lookup.
@@ -108,6 +108,19 @@ impl CatalogState {
             }
             Err(key) => Lookup::NotLoaded(key),
         }
+    }
+
+    /// The instance whose stable name is the reverse name of a loaded address: of the first service whose instances there have
+    /// chosen labels, the one that has come last.
+    pub fn member_by_address(&self, address: IpAddr) -> Option<LabelledMember> {
+        if let Ok(Some(names)) = self.subscribed_names(address) {
+            return names.member.clone();
+        }
+        let mut labelled = self.instances_by_address(address).filter(|it| it.reverse_label().is_some()).peekable();
+        let service = &labelled.peek().copied()?.service.name;
+        let last =
+            labelled.take_while(|it| it.service.name == *service).max_by_key(|it| it.service.endpoint_index())?;
+        Some(LabelledMember { node: last.node.name.clone(), service: service.clone(), label: last.stable_label() })
     }
 
     /// Resolves a name or an id to a query, which may be rendered from a template. The id of a template resolves to nothing.

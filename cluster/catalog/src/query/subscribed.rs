@@ -62,6 +62,7 @@ impl CatalogState {
                     .take(MAX_ADDRESS_NAMES)
                     .map(|it| it.service.name.to_string())
                     .collect(),
+                member: self.member_by_address(*address),
             },
             SubscriptionKey::Query(name) => SubscriptionSnapshot::Query {
                 query: match self.resolve_prepared_query(name) {
@@ -104,7 +105,11 @@ impl CatalogState {
         Some(match key {
             SubscriptionKey::Address(address) => {
                 let (_, names) = subscribed.addresses.get(address)?;
-                SubscriptionSnapshot::Address { nodes: names.nodes.clone(), services: names.services.clone() }
+                SubscriptionSnapshot::Address {
+                    nodes: names.nodes.clone(),
+                    services: names.services.clone(),
+                    member: names.member.clone(),
+                }
             }
             SubscriptionKey::NearNode { .. } | SubscriptionKey::NearAddress { .. } => {
                 let mut ranked: Vec<_> = subscribed.near.get(key)?.1.iter().collect();

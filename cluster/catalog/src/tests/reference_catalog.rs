@@ -135,11 +135,10 @@ impl ReferenceCatalog {
         let mut new = Service { create_index: index, modify_index: index, ..service.clone() };
         if let Some((_, known)) = known {
             new.create_index = known.create_index;
-            new.modify_index = known.modify_index;
-            if *known == new {
+            if known.has_fields_of(&new) {
                 return;
             }
-            new.modify_index = index;
+            new.kept_endpoint_index = new.endpoint_index_after(known);
         }
         for check in &mut self.checks {
             let is_current = check.service_name.is_spelled(&new.name) && *check.service_tags == *new.tags;

@@ -274,7 +274,7 @@ fn a_repeated_snapshot_changes_nothing() {
 #[test]
 fn a_snapshot_for_another_key_is_refused() {
     let mut subscribed = CatalogState::new_subscribed();
-    let content = SubscriptionSnapshot::Address { nodes: Vec::new(), services: Vec::new() };
+    let content = SubscriptionSnapshot::Address { nodes: Vec::new(), services: Vec::new(), member: None };
     assert!(!subscribed.apply_subscription(
         &SubscriptionKey::service("web"),
         1,
@@ -374,13 +374,23 @@ fn dnssec_keys_need_permission_and_are_in_snapshots() {
 }
 
 #[test]
+fn the_member_at_an_address_needs_the_permissions_for_its_service_and_its_node() {
+    let member = crate::subscription::LabelledMember { node: "a".into(), service: "db".into(), label: "d1".to_owned() };
+    let snapshot = SubscriptionSnapshot::Address { nodes: Vec::new(), services: Vec::new(), member: Some(member) };
+    for (denied, is_visible) in [("a", false), ("db", false), ("other", true)] {
+        let may = |permission: &usher_model::permission::Permission<'_>| permission.name != denied;
+        assert_eq!(snapshot.clone().filter_by_acl(&may, &mut Default::default()) == snapshot, is_visible, "{denied}");
+    }
+}
+
+#[test]
 fn a_partial_state_gives_back_the_data_of_each_kind_of_subscription() {
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
     let near = SubscriptionKey::NearNode { service: "web".into(), node: "b".into() };
     let address = SubscriptionKey::Address([10, 0, 0, 1].into());
     let mut state = CatalogState::new_subscribed();
     for (key, snapshot) in [
-        (address, SubscriptionSnapshot::Address { nodes: names(&["a"]), services: names(&["web"]) }),
+        (address, SubscriptionSnapshot::Address { nodes: names(&["a"]), services: names(&["web"]), member: None }),
         (near, SubscriptionSnapshot::Near(names(&["b", "c", "a"]))),
         (SubscriptionKey::Rights("secret".into()), SubscriptionSnapshot::Rights(Some(Default::default()))),
         (

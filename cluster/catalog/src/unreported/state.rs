@@ -17,7 +17,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
-use usher_model::{Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX, is_maintenance};
+use usher_model::{Check, DISPLACED_PREFIX, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX, is_maintenance};
 
 use super::{InstanceLoss, NameChecksum};
 use crate::NodeEntry;
@@ -101,7 +101,9 @@ impl InstanceHealth {
 }
 
 pub(super) fn is_run_by_agent(check: &Check) -> bool {
-    !check.id.is_spelled(SERF_HEALTH) && !check.id.starts_with(UNREPORTED_PREFIX)
+    !check.id.is_spelled(SERF_HEALTH)
+        && !check.id.starts_with(UNREPORTED_PREFIX)
+        && !check.id.starts_with(DISPLACED_PREFIX)
 }
 
 impl InstanceState {

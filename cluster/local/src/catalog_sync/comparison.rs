@@ -14,7 +14,7 @@ use usher_catalog::{
     NodeEntry,
     command::{Command, Deregistration, Registration},
 };
-use usher_model::{CONSUL_SERVICE, Check, CheckId, SERF_HEALTH, Service, ServiceId};
+use usher_model::{CONSUL_SERVICE, Check, CheckId, DISPLACED_PREFIX, SERF_HEALTH, Service, ServiceId};
 
 use super::parts::without_service_tags;
 use crate::{
@@ -135,7 +135,9 @@ impl SyncComparison<'_> {
             commands.push(self.register((!is_current).then(|| local.clone()), checks));
         }
         let remote_checks = self.entry.into_iter().flat_map(|entry| entry.checks_of(key));
-        let surplus = remote_checks.filter(|check| self.owns_node() && self.records.check(&check.id).is_none());
+        let surplus = remote_checks
+            .filter(|check| !check.id.starts_with(DISPLACED_PREFIX))
+            .filter(|check| self.owns_node() && self.records.check(&check.id).is_none());
         commands.extend(surplus.map(|check| self.deregister("", &check.id)));
         if commands.is_empty() { SyncPlan::InSync } else { SyncPlan::Propose(commands) }
     }

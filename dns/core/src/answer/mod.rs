@@ -72,6 +72,7 @@ mod service;
 mod service_type;
 mod spelled_address;
 pub(crate) mod stable_instances;
+mod stable_labels;
 mod stable_records;
 mod tag_index;
 pub mod txt;

@@ -2,7 +2,6 @@
 //! changed are rendered again, and only their chunks are put together again.
 
 use std::{
-    cmp::Reverse,
     hint::black_box,
     ops::Deref,
     sync::{
@@ -11,7 +10,7 @@ use std::{
     },
 };
 
-use usher_catalog::{InstanceChunk, ServiceEntry};
+use usher_catalog::{InstanceChunk, ServiceEntry, ServiceInstance};
 
 use super::{
     address_style::AddressStyle,
@@ -70,6 +69,28 @@ impl Deref for RenderedInstance<'_> {
     }
 }
 
+/// The labels of an instance's stable names, each after its length byte.
+#[derive(Debug)]
+pub(super) struct EncodedLabels {
+    pub(super) first: Box<[u8]>,
+    /// That of its ID, if it has chosen another one.
+    pub(super) second: Option<Box<[u8]>>,
+}
+
+impl EncodedLabels {
+    fn of(instance: &ServiceInstance) -> Self {
+        let encode = |label: String| encoded_name(&label).unwrap_or_default().into();
+        Self { first: encode(instance.stable_label()), second: instance.second_label().map(encode) }
+    }
+}
+
+/// One of the labels of an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LabelClaim {
+    pub(super) location: InstanceLocation,
+    pub(super) is_second: bool,
+}
+
 /// The instances of a chunk. The sets have a bit for each.
 #[derive(Debug)]
 pub(super) struct RenderedChunk {
@@ -86,8 +107,7 @@ pub(super) struct RenderedChunk {
     /// These three are built on first use.
     tags: OnceLock<TagIndex>,
     port_names: OnceLock<TagIndex>,
-    /// The stable label of each instance, after its length byte.
-    stable_labels: OnceLock<Box<[Box<[u8]>]>>,
+    stable_labels: OnceLock<Box<[EncodedLabels]>>,
 }
 
 const _: () = assert!(InstanceChunk::CAPACITY <= u64::BITS as usize);
@@ -158,10 +178,9 @@ impl RenderedChunk {
         get_or_set(&self.port_names, || TagIndex::new(names)).map_or(0, |index| index.select(TagFilter::One(name)))
     }
 
-    fn stable_label(&self, slot: u32) -> Option<&[u8]> {
-        let encode = |it: &InstanceRendering| encoded_name(&it.instance.stable_label()).unwrap_or_default().into();
-        let labels = get_or_set(&self.stable_labels, || self.instances.iter().map(encode).collect())?;
-        labels.get(slot as usize).map(AsRef::as_ref)
+    fn stable_labels(&self, slot: u32) -> Option<&EncodedLabels> {
+        let encode = || self.instances.iter().map(|it| EncodedLabels::of(&it.instance)).collect();
+        get_or_set(&self.stable_labels, encode)?.get(slot as usize)
     }
 }
 
@@ -249,8 +268,10 @@ pub(crate) struct RenderedService {
     pub(super) is_mongodb: bool,
     /// DNS-SD labels of the instances, built on first use.
     labels: OnceLock<InstanceLabels>,
-    /// The instances with usable addresses by stable label and [`LabelClaim`]. Sorted on first use.
-    by_stable_label: OnceLock<Box<[InstanceLocation]>>,
+    /// The claims to stable labels, in their order. These two are built on first use.
+    pub(super) label_claims: OnceLock<Box<[LabelClaim]>>,
+    /// The instances whose address and port another member has taken, in order.
+    pub(super) displaced: OnceLock<Box<[InstanceLocation]>>,
     /// Records from the instances' metadata, parsed on first use.
     metadata_records: OnceLock<MetadataRecordCache>,
 }
@@ -278,7 +299,8 @@ impl RenderedService {
             // Clone the `Arc`s last, once they are in the CPU cache: an atomic increment stalls later loads.
             chunks: chunks.into_iter().map(|(first, chunk)| (first, chunk.clone())).collect(),
             labels: OnceLock::new(),
-            by_stable_label: OnceLock::new(),
+            label_claims: OnceLock::new(),
+            displaced: OnceLock::new(),
             metadata_records: OnceLock::new(),
         }
     }
@@ -333,6 +355,10 @@ impl RenderedService {
         self.chunks.iter().filter_map(|(_, chunk)| chunk.tags()).any(|tags| tags.has_tag_below(name))
     }
 
+    pub(super) fn stable_labels(&self, location: InstanceLocation) -> Option<&EncodedLabels> {
+        self.chunks.get(location.chunk()).and_then(|(_, chunk)| chunk.stable_labels(location.slot()))
+    }
+
     /// The DNS-SD labels of the instances, by index.
     pub(super) fn labels(&self) -> Option<&InstanceLabels> {
         get_or_set(&self.labels, || InstanceLabels::new(self.iter().map(|it| &*it.rendering.instance)))
@@ -347,65 +373,5 @@ impl RenderedService {
             (index, &rendering.instance.service.meta, is_node.then_some(&rendering.instance.node.meta))
         });
         get_or_set(&self.metadata_records, || MetadataRecordCache::new(metas))
-    }
-}
-
-/// Stable labels.
-impl RenderedService {
-    /// The label of an instance, after its length byte.
-    pub(super) fn stable_label(&self, location: InstanceLocation) -> &[u8] {
-        self.chunks.get(location.chunk()).and_then(|(_, chunk)| chunk.stable_label(location.slot())).unwrap_or_default()
-    }
-
-    fn label_text(&self, location: InstanceLocation) -> &[u8] {
-        self.stable_label(location).get(1..).unwrap_or_default()
-    }
-
-    /// The instances that a label stands for: those with the best claim.
-    pub(super) fn holders_of(&self, label: &[u8]) -> impl Iterator<Item = RenderedInstance<'_>> {
-        let sort = || {
-            let usable = self.iter().filter(|it| it.has_usable_address);
-            let mut all: Vec<_> =
-                usable.map(|it| (self.label_text(it.location), LabelClaim::of(&it), it.location)).collect();
-            all.sort();
-            all.into_iter().map(|(.., location)| location).collect()
-        };
-        let sorted = get_or_set(&self.by_stable_label, sort).map_or(&[][..], AsRef::as_ref);
-        let first = sorted.partition_point(|location| self.label_text(*location) < label);
-        let with_label = sorted.iter().skip(first).take_while(move |location| self.label_text(**location) == label);
-        let mut with_label = with_label.filter_map(|location| self.get(*location)).peekable();
-        let best = with_label.peek().map(LabelClaim::of);
-        with_label.take_while(move |it| Some(LabelClaim::of(it)) == best)
-    }
-
-    /// Whether the label of an instance stands for it.
-    pub(crate) fn holds_its_label(&self, instance: RenderedInstance<'_>) -> bool {
-        let claim = LabelClaim::of(&instance);
-        let best = || self.holders_of(self.label_text(instance.location)).next().map(|it| LabelClaim::of(&it));
-        instance.has_usable_address && (claim == LabelClaim::LiveHost || best() == Some(claim))
-    }
-
-    /// Whether the label of an instance stands for several.
-    pub(crate) fn is_label_shared(&self, instance: RenderedInstance<'_>) -> bool {
-        self.holders_of(self.label_text(instance.location)).nth(1).is_some()
-    }
-}
-
-/// Ranks the instances with one label, the best first. A member that has moved is still listed on its dead host for days, and
-/// that address may be another machine's by then.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum LabelClaim {
-    LiveHost,
-    /// With the index of its last change, which is normally the failure of the host.
-    DeadHost(Reverse<u64>),
-}
-
-impl LabelClaim {
-    fn of(rendered: &RenderedInstance<'_>) -> Self {
-        if !rendered.traits.facts.is_on_dead_host {
-            return Self::LiveHost;
-        }
-        let of_checks = rendered.instance.checks.iter().map(|check| check.modify_index);
-        Self::DeadHost(Reverse(of_checks.fold(rendered.instance.service.modify_index, u64::max)))
     }
 }

@@ -1,9 +1,10 @@
-//! Answers for reverse names: the name of a node with the address, else of a service registered with it. Consul mode
-//! returns the PTR record for every type.
+//! Answers for reverse names: the name of a node with the address, else of a service registered with it, or the
+//! stable name of an instance that has chosen its label. Consul mode returns the PTR record for every type.
 
 use std::net::IpAddr;
 
 use usher_catalog::Lookup;
+use usher_model::ServiceName;
 
 use super::{
     context::AnswerContext,
@@ -147,19 +148,32 @@ fn target<'a>(address: IpAddr, context: &AnswerContext<'a>, bytes: &mut Vec<u8>)
     {
         return Some((RecordName::joined(head, dc_domain)?, context.config.node_ttl()));
     }
-    let Lookup::Found(instance) = context.catalog.instance_by_address(address) else { return None };
-    let service = &instance.service.name;
     // The node's name is empty if a server has sent only the service's name. The server has then checked the permission
     // for the node.
-    let node = &instance.node.name;
-    if !context.read_scope.may_read_service(service) || !(node.is_empty() || context.read_scope.may_read_node(node)) {
+    let may_read = |service: &str, node: &str| {
+        context.read_scope.may_read_service(service) && (node.is_empty() || context.read_scope.may_read_node(node))
+    };
+    let mut name_for = |service: &ServiceName, head: &str, domain: &'a [u8]| {
+        let start = bytes.len();
+        encode_name(head, bytes).ok()?;
+        let fits = bytes.len() - start + domain.len() < crate::wire::MAX_NAME;
+        let ttl = context.config.service_ttl(&service.folded());
+        fits.then(|| (RecordName::Parts(buffered(start, bytes.len()), domain), ttl))
+    };
+    if context.config.policy.is_rfc_mode()
+        && let Some(member) = context.catalog.member_by_address(address)
+        && may_read(&member.service, &member.node)
+    {
+        // Members compare it with the name that they were given, which has no datacenter.
+        let head = format!("{}.{}.instance", member.label, member.service.to_ascii_lowercase());
+        return name_for(&member.service, &head, context.config.domain().wire());
+    }
+    let Lookup::Found(instance) = context.catalog.instance_by_address(address) else { return None };
+    let service = &instance.service.name;
+    if !may_read(service, &instance.node.name) {
         return None;
     }
-    let start = bytes.len();
-    encode_name(&format!("{service}.service"), bytes).ok()?;
-    let fits = bytes.len() - start + dc_domain.len() < crate::wire::MAX_NAME;
-    let ttl = context.config.service_ttl(&service.folded());
-    fits.then(|| (RecordName::Parts(buffered(start, bytes.len()), dc_domain), ttl))
+    name_for(service, &format!("{service}.service"), dc_domain)
 }
 
 /// Forwards an unknown address. Without recursors Consul answers SERVFAIL, as if none had responded.

@@ -1,4 +1,5 @@
-//! The instances that a stable name stands for. Health, priorities and traffic rules play no part.
+//! The instances that a stable name stands for. Priorities and traffic rules play no part, and health only between instances
+//! with one label.
 
 use usher_catalog::SubscriptionKey;
 
@@ -56,7 +57,7 @@ impl<'a, 'q> StableInstances<'a, 'q> {
                 None => chunk.members(chunk.tagged(tags)),
             })
         });
-        let holders = with_label.chain(listed.filter(move |it| self.rendered.holds_its_label(*it)));
+        let holders = with_label.chain(listed.filter(move |it| self.rendered.is_listed(*it)));
         let holders = holders.filter(|it| !it.instance.is_withdrawn());
         let may_read_all = self.read_scope.may_read_all_nodes();
         holders.filter(move |it| may_read_all || self.read_scope.may_read_node(&it.instance.node.name))

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use usher_model::discoverability::parse_address;
+use usher_model::discoverability::{describe_invalid_label, parse_address};
 
 use crate::{
     answer::{RenderedInstance, StableInstances},
@@ -32,14 +32,19 @@ pub(super) fn verdicts(
             return Err(reason);
         }
         let label = instance.instance.stable_label();
-        if !found.rendered.holds_its_label(instance) {
-            return Err(format!("its host has failed, and an instance on another host has its label {label:?}"));
-        }
         if !selected.contains(&instance.index) {
-            return Err(format!("the name does not select it; its label is {label:?}"));
+            return Err(omission_reason(found, instance, &label));
+        }
+        if let Some(reason) = describe_invalid_label(&instance.instance.service) {
+            return Ok(format!("its label is {label:?}; {reason}"));
+        }
+        if !found.rendered.holds_its_label(instance) {
+            return Ok(format!("its checks fail, so its label {label:?} stands for another instance"));
         }
         if found.rendered.is_label_shared(instance) {
-            return Ok(format!("it shares the label {label:?} with another instance: give each one its own ID"));
+            return Ok(format!(
+                "it shares the label {label:?} with another instance: give each one its own ID or dns-label"
+            ));
         }
         if parse_address(instance.instance.dns_address()).is_none() {
             return Ok(format!("its label is {label:?}; it has an address only if its host name resolves"));
@@ -47,4 +52,20 @@ pub(super) fn verdicts(
         Ok(format!("its label is {label:?}"))
     };
     found.rendered.iter().map(verdict).collect()
+}
+
+fn omission_reason(found: StableInstances<'_, '_>, instance: RenderedInstance<'_>, label: &str) -> String {
+    if found.rendered.is_displaced(instance) {
+        return "another instance on its host has registered its address and port".to_owned();
+    }
+    if instance.instance.is_withdrawn() {
+        return "it has left its address and port, or another instance has taken them".to_owned();
+    }
+    if !found.rendered.is_listed(instance) {
+        return format!("its host has failed, and an instance on another host has its label {label:?}");
+    }
+    if !found.rendered.holds_its_label(instance) {
+        return format!("its checks fail, and an instance that passes has its label {label:?}");
+    }
+    format!("the name does not select it; its label is {label:?}")
 }

@@ -489,7 +489,7 @@ fn after_missed_revisions_a_secondary_gets_the_whole_zone() {
 fn the_zone_has_stable_names_whatever_the_health() {
     let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
     let ports = vec![usher_model::NamedPort { name: "peer".into(), port: 2380, ..Default::default() }];
-    let meta = BTreeMap::from([("replicaSet".to_owned(), "rs0".to_owned())]);
+    let meta = [("replicaSet", "rs0"), ("dns-label", "m0")].map(|(key, value)| (key.into(), value.into())).into();
     let member = Service { tags: vec!["mongodb".into()], ports, meta, ..service("d1", "db", "2001:db8::1") };
     let failed = Check { id: "c".into(), service_id: "d1".into(), status: HealthStatus::Critical, ..Check::default() };
     let node = Registration { node: "n2".into(), address: "10.0.0.2".into(), ..Registration::default() };
@@ -503,7 +503,8 @@ fn the_zone_has_stable_names_whatever_the_health() {
             Some(format!("{}{}", words[0].strip_suffix(&suffix)?, words[3]))
         };
         let found: BTreeSet<String> = fixture.text().iter().filter_map(owner_and_type).collect();
-        let expected = "AAAA SRV TXT _mongodb._tcp.SRV _mongodb._udp.SRV _peer._tcp.SRV _peer._udp.SRV d1.AAAA d1.SRV";
+        let expected = "AAAA SRV TXT _mongodb._tcp.SRV _mongodb._udp.SRV _peer._tcp.SRV _peer._udp.SRV d1.AAAA d1.SRV \
+                        m0.AAAA m0.SRV";
         assert_eq!(Vec::from_iter(found).join(" "), expected);
     }
 }

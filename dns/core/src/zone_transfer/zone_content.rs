@@ -230,7 +230,8 @@ impl<'v> ZoneContent<'v> {
         picker: &mut InstancePicker,
         found: &mut FoundRecords,
     ) {
-        let labels: BTreeSet<String> = entry.instances.iter().map(|it| it.stable_label()).collect();
+        let labels: BTreeSet<String> =
+            entry.instances.iter().flat_map(|it| it.second_label().into_iter().chain([it.stable_label()])).collect();
         let all = format!("{name}.instance");
         for form in ["", "dc"] {
             self.add_names(&all, form, &[rtype::A, rtype::AAAA, rtype::SRV, rtype::TXT], picker, found);

@@ -199,6 +199,12 @@ pub enum ProblemKind {
     Draining,
     /// Agents have announced their stop, and are within their restart grace.
     RestartingHosts,
+    /// The stable name of several live instances is the same.
+    SharedLabel,
+    /// Instances have chosen a label for their stable name that is none.
+    InvalidLabel,
+    /// Instances on live hosts have no stable name, because others have taken their addresses and ports.
+    TakenAddress,
     /// A kind of a later version.
     #[default]
     #[serde(other)]

@@ -256,6 +256,9 @@ macro_rules! service_fields {
             /// The Raft indexes that created it and that last changed it.
             pub create_index: u64,
             pub modify_index: u64,
+            /// The index that gave it its address and port, if they have outlasted a later change. Servers of 0.6.0 drop it.
+            #[serde(skip_serializing_if = "Option::is_none")]
+            pub kept_endpoint_index: Option<std::num::NonZeroU64>,
         }
 
         /// A service as declared. Files, flags and requests all become one of these, which is validated once, and stored.
@@ -274,7 +277,7 @@ macro_rules! service_fields {
 
         impl From<&ServiceDefinition> for Service {
             fn from(definition: &ServiceDefinition) -> Self {
-                Self { $($name: FieldValue::from_declared(&definition.$name),)+ create_index: 0, modify_index: 0 }
+                Self { $($name: FieldValue::from_declared(&definition.$name),)+ create_index: 0, modify_index: 0, kept_endpoint_index: None }
             }
         }
 
@@ -288,6 +291,17 @@ macro_rules! service_fields {
             /// Whether both are equal but for their indexes.
             pub fn has_fields_of(&self, other: &Self) -> bool {
                 self.id.is_spelled(&other.id) && self.name.is_spelled(&other.name) $(&& self.$name == other.$name)+
+            }
+
+            /// The index at which it has registered its address and port.
+            pub fn endpoint_index(&self) -> u64 {
+                self.kept_endpoint_index.map_or(self.modify_index, u64::from)
+            }
+
+            /// The `kept_endpoint_index` of this version, if it replaces an `earlier` one.
+            pub fn endpoint_index_after(&self, earlier: &Self) -> Option<std::num::NonZeroU64> {
+                let has_moved = self.address != earlier.address || self.port != earlier.port;
+                if has_moved { None } else { std::num::NonZeroU64::new(earlier.endpoint_index()) }
             }
 
             /// The lowest generation of commands that a server needs in order to keep all fields that are set.
@@ -308,6 +322,7 @@ macro_rules! service_fields {
             fn eq(&self, other: &Self) -> bool {
                 self.has_fields_of(other)
                     && (self.create_index, self.modify_index) == (other.create_index, other.modify_index)
+                    && self.kept_endpoint_index == other.kept_endpoint_index
             }
         }
 

@@ -11,6 +11,10 @@ const MAX_META_VALUE_BYTES: usize = 512;
 const RESERVED_META_PREFIX: &str = "consul-";
 /// Metadata key that lists, with commas, the keys that TXT records have for every client.
 pub const PUBLISH_META_KEY: &str = "dns-publish";
+/// Metadata key with which an instance chooses the label of its stable name.
+pub const LABEL_META_KEY: &str = "dns-label";
+/// Longest DNS label (RFC 1035 section 2.3.4).
+pub const MAX_LABEL_BYTES: usize = 63;
 
 /// The kind of entry that has the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,10 +46,21 @@ impl Service {
         self.meta.get(PUBLISH_META_KEY).is_some_and(|keys| keys.split(',').any(|it| it.trim() == key))
     }
 
+    /// The value of [`LABEL_META_KEY`], if it is valid.
+    pub fn chosen_label(&self) -> Option<&str> {
+        self.meta.get(LABEL_META_KEY).map(String::as_str).filter(|label| is_stable_label(label))
+    }
+
     /// Whether a key of its metadata has a dot, which servers of earlier versions refuse.
     pub fn has_dotted_meta(&self) -> bool {
         self.meta.keys().any(|key| key.contains('.'))
     }
+}
+
+/// Whether a text can be the first label of a stable name (RFC 1123 section 2.1).
+pub fn is_stable_label(text: &str) -> bool {
+    let has_valid_bytes = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    has_valid_bytes && (1..=MAX_LABEL_BYTES).contains(&text.len()) && !text.starts_with('-') && !text.ends_with('-')
 }
 
 /// The error names the pair.

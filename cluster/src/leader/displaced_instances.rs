@@ -1,0 +1,77 @@
+//! Takes the stable name from an instance of a failed host while a [stranger](usher_catalog::displaced) has its address and port.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use usher_catalog::{
+    CatalogState, NodeEntry, Topic,
+    command::{Command, Deregistration, Registration},
+    displaced::DisplacementChange,
+};
+use usher_model::{FoldedName, HealthStatus};
+
+use super::{LeaderContext, duty_error::DutyError, reconcile::node_as_it_is};
+use crate::liveness::times::REVIEW_INTERVAL;
+
+/// Added to the pause between two reviews for each instance that they cover.
+const PAUSE_PER_INSTANCE: Duration = Duration::from_micros(100);
+
+/// Runs until it is dropped.
+pub(super) async fn take_their_names(context: &LeaderContext) {
+    let catalog = &context.node.catalog;
+    let mut instances = catalog.watch(Topic::Instances);
+    let mut failures = catalog.watch(Topic::ChecksInState(HealthStatus::Critical));
+    let mut restored = catalog.watch(Topic::Restored);
+    // The nodes that may have a displaced instance.
+    let mut nodes: BTreeSet<FoldedName> = catalog.state().folded_node_names().collect();
+    loop {
+        let state = catalog.state();
+        nodes.retain(|name| state.stored_node(name).is_some_and(|entry| entry.has_displaced_instance()));
+        nodes.extend(state.failed_nodes().map(|entry| entry.node.name.folded()));
+        let reviewed: usize = nodes.iter().filter_map(|name| state.stored_node(name)).map(|it| it.services.len()).sum();
+        let result = review(context, &state, &nodes).await;
+        drop(state);
+        tokio::time::sleep(REVIEW_INTERVAL + PAUSE_PER_INSTANCE.mul_f64(reviewed as f64)).await;
+        if let Err(error) = result {
+            tracing::warn!(target: "agent.server", %error, "cannot mark instances whose addresses are taken yet, retrying");
+            continue;
+        }
+        tokio::select! {
+            biased;
+            () = restored.changed() => nodes = catalog.state().folded_node_names().collect(),
+            () = failures.changed() => {}
+            () = instances.changed(), if reviewed > 0 => {}
+        }
+    }
+}
+
+async fn review(context: &LeaderContext, state: &CatalogState, nodes: &BTreeSet<FoldedName>) -> Result<(), DutyError> {
+    for name in nodes {
+        let Some(entry) = state.stored_node(name) else { continue };
+        for change in state.displacement_changes(entry) {
+            write(context, entry, change).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn write(context: &LeaderContext, entry: &NodeEntry, change: DisplacementChange<'_>) -> Result<(), DutyError> {
+    let node = &entry.node.name;
+    match change {
+        DisplacementChange::Begins { check, stranger: (new_node, new_service) } => {
+            let service = check.service_id.clone();
+            let registration = Registration { checks: vec![*check], ..node_as_it_is(&context.local_server, entry) };
+            context.proposer.propose(Command::Register(registration)).await?.outcome?;
+            tracing::info!(
+                target: "agent.server", %node, %service, new_node = %new_node.name, new_service = %new_service.id,
+                "An instance on a failed host loses its stable name, because another one has its address and port"
+            );
+        }
+        DisplacementChange::Ends { check } => {
+            let removal =
+                Deregistration { node: node.clone(), check_id: check.id.clone(), ..Deregistration::default() };
+            context.proposer.propose(Command::Deregister(removal)).await?.outcome?;
+            tracing::info!(target: "agent.server", %node, service = %check.service_id, "An instance has its stable name again");
+        }
+    }
+    Ok(())
+}
