@@ -458,6 +458,13 @@ mod tests {
     }
 
     #[test]
+    fn a_label_of_the_container_chooses_its_stable_name() {
+        let mut labelled = container(&[], json!({"80/tcp": [{"HostIp": "", "HostPort": "80"}]}));
+        labelled["Config"]["Labels"] = json!({"SERVICE_DNS-LABEL": "web-1"});
+        assert_eq!(services_of(&labelled, &options())[0].body["Meta"], json!({"dns-label": "web-1"}));
+    }
+
+    #[test]
     fn published_ports_are_services() {
         let both =
             json!({"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": "32768"}, {"HostIp": "::", "HostPort": "32768"}]});

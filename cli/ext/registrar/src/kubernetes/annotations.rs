@@ -6,7 +6,7 @@ use usher_model::{
     Service,
     discoverability::are_host_labels,
     registrar::{EXPIRY_KEY, SOURCE_KEY},
-    service::meta::{MAX_META_PAIRS, MetaOwner, validate_meta},
+    service::meta::{LABEL_META_KEY, MAX_META_PAIRS, MetaOwner, validate_meta},
 };
 use usher_syntax::values::go_bool;
 
@@ -16,9 +16,10 @@ use crate::instance::split_tags;
 const PREFIX: &str = "consul.hashicorp.com/service-";
 /// Name of a default port that an annotation gives by number, and that the Service does not have.
 pub(super) const ANNOTATED_PORT: &str = "service-port";
+const POD_NAME_KEY: &str = "external-k8s-ref-name";
 /// Metadata keys that differ between the instances of a Service.
 pub(super) const ENDPOINT_KEYS: [&str; 4] =
-    ["external-k8s-ref-kind", "external-k8s-ref-name", "external-k8s-node-name", "external-k8s-topology-zone"];
+    ["external-k8s-ref-kind", POD_NAME_KEY, "external-k8s-node-name", "external-k8s-topology-zone"];
 /// Metadata keys that are equal in a whole cluster. No annotation can set them.
 const CLUSTER_KEYS: [&str; 2] = [SOURCE_KEY, EXPIRY_KEY];
 
@@ -60,6 +61,8 @@ pub(super) struct ServiceSettings {
     pub(super) tags: Vec<String>,
     pub(super) meta: BTreeMap<String, String>,
     pub(super) weight: i64,
+    /// Whether the host name of a pod is the label of its stable name.
+    pub(super) has_stable_names: bool,
 }
 
 impl ServiceSettings {
@@ -71,11 +74,11 @@ impl ServiceSettings {
         if selection.denied_namespaces.contains(namespace) {
             return Ok(None);
         }
-        let is_selected = match annotation("sync") {
-            Some(text) => go_bool(text).ok_or_else(|| invalid("sync", text, "true or false"))?,
-            None => selection.all,
+        let switch = |key, default| match annotation(key) {
+            Some(text) => go_bool(text).ok_or_else(|| invalid(key, text, "true or false")),
+            None => Ok(default),
         };
-        if !is_selected {
+        if !switch("sync", selection.all)? {
             return Ok(None);
         }
         let name = match annotation("name") {
@@ -92,7 +95,9 @@ impl ServiceSettings {
         };
         let mut tags = vec!["k8s".to_owned()];
         tags.extend(split_tags(annotation("tags").unwrap_or_default()));
-        Ok(Some(Self { name, port, tags, meta: metadata_of(service)?, weight: weight.max(1).into() }))
+        let has_stable_names = switch("stable-names", false)?;
+        let meta = metadata_of(service, ENDPOINT_KEYS.len() + usize::from(has_stable_names))?;
+        Ok(Some(Self { name, port, tags, meta, weight: weight.max(1).into(), has_stable_names }))
     }
 
     /// The settings with which an instance of the Service was registered.
@@ -102,6 +107,8 @@ impl ServiceSettings {
             port => port.map(|port| port.name.clone()).unwrap_or_default(),
         };
         let mut meta = instance.meta.clone();
+        // Any other label is from `service-meta-dns-label`.
+        let has_stable_names = meta.contains_key(POD_NAME_KEY) && meta.remove(LABEL_META_KEY).is_some();
         meta.retain(|key, _| ENDPOINT_KEYS.iter().chain(&CLUSTER_KEYS).all(|other| other != key));
         Some(Self {
             name: instance.name.to_string(),
@@ -109,6 +116,7 @@ impl ServiceSettings {
             tags: instance.tags.clone(),
             meta,
             weight: instance.weights.passing,
+            has_stable_names,
         })
     }
 }
@@ -126,7 +134,8 @@ fn choose_port(service: &KubeService, text: &str) -> Option<PortChoice> {
     }
 }
 
-fn metadata_of(service: &KubeService) -> Result<BTreeMap<String, String>, AnnotationError> {
+/// Leaves room for this number of pairs of an endpoint.
+fn metadata_of(service: &KubeService, endpoint_pairs: usize) -> Result<BTreeMap<String, String>, AnnotationError> {
     let mut meta = BTreeMap::from([
         ("external-source".to_owned(), "kubernetes".to_owned()),
         ("external-k8s-ns".to_owned(), service.metadata.namespace.clone()),
@@ -139,7 +148,7 @@ fn metadata_of(service: &KubeService) -> Result<BTreeMap<String, String>, Annota
     validate_meta(&annotated, MetaOwner::Instance).map_err(AnnotationError::Meta)?;
     meta.extend(annotated.into_iter().filter(|(key, _)| !CLUSTER_KEYS.contains(&key.as_str())));
     // The other ports are still named ports.
-    let room = (MAX_META_PAIRS - ENDPOINT_KEYS.len() - CLUSTER_KEYS.len())
+    let room = (MAX_META_PAIRS - endpoint_pairs - CLUSTER_KEYS.len())
         .checked_sub(meta.len())
         .ok_or(AnnotationError::TooMuchMeta)?;
     for port in service.spec.ports.iter().take(room) {

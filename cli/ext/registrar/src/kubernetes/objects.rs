@@ -103,6 +103,8 @@ pub(super) struct SliceEndpoint {
     #[serde(deserialize_with = "or_empty")]
     pub(super) addresses: Vec<String>,
     pub(super) conditions: EndpointConditions,
+    /// The name of its pod in the Service's own DNS domain, which a StatefulSet keeps.
+    pub(super) hostname: Option<String>,
     pub(super) target_ref: Option<ObjectReference>,
     pub(super) node_name: Option<String>,
     pub(super) zone: Option<String>,

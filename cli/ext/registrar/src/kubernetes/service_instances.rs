@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use usher_model::{Locality, NamedPort, Service, Weights};
+use usher_model::{Locality, NamedPort, Service, Weights, service::meta::LABEL_META_KEY};
 
 use super::{
     annotations::{ANNOTATED_PORT, ENDPOINT_KEYS, PortChoice, ServiceSettings},
@@ -163,6 +163,12 @@ impl ServiceTarget<'_> {
             meta.extend(
                 ENDPOINT_KEYS.into_iter().zip(values).filter_map(|(key, value)| Some((key.to_owned(), value?.clone()))),
             );
+            if settings.has_stable_names
+                && !self.is_node
+                && let Some(hostname) = &endpoint.hostname
+            {
+                meta.insert(LABEL_META_KEY.to_owned(), hostname.clone());
+            }
         }
         let zone = self.endpoint.and_then(|endpoint| endpoint.zone.clone());
         let service = Service {

@@ -33,6 +33,7 @@ fn slice(name: &str, endpoints: Value) -> ClusterObject {
 fn pod(number: u8, node: &str, conditions: Value) -> Value {
     json!({
         "addresses": [format!("10.1.0.{number}")], "conditions": conditions, "nodeName": node, "zone": "a",
+        "hostname": format!("member-{number}"),
         "targetRef": {"kind": "Pod", "name": format!("shop-{number}")},
     })
 }
@@ -135,6 +136,21 @@ fn annotations_configure_the_instances() {
 }
 
 #[test]
+fn a_pod_has_its_host_name_as_its_label_on_request() {
+    for (annotation, kind, expected) in
+        [("true", "ClusterIP", Some("member-1")), ("false", "ClusterIP", None), ("true", "NodePort", None)]
+    {
+        let objects = vec![
+            service(json!({"stable-names": annotation}), json!({"type": kind})),
+            slice("a", json!([pod(1, "n1", json!({}))])),
+            node("n1", &[("InternalIP", "10.0.0.1")]),
+        ];
+        let found = instances(&ServiceSelection::default(), objects).unwrap();
+        assert_eq!(found[0].service.chosen_label(), expected, "{annotation} {kind}");
+    }
+}
+
+#[test]
 fn an_invalid_annotation_is_named() {
     let table = [
         ("sync", "yes"),
@@ -142,6 +158,7 @@ fn an_invalid_annotation_is_named() {
         ("name", ""),
         ("port", "70000"),
         ("weight", "heavy"),
+        ("stable-names", "pods"),
         ("meta-consul-x", "1"),
     ];
     for (key, value) in table {
@@ -154,9 +171,12 @@ fn an_invalid_annotation_is_named() {
 #[test]
 fn the_last_valid_settings_come_from_memory_or_from_the_catalog() {
     let selection = ServiceSelection::default();
-    for valid in
-        [json!({}), json!({"name": "store", "port": "admin", "tags": "a", "weight": "7"}), json!({"port": "9000"})]
-    {
+    for valid in [
+        json!({}),
+        json!({"name": "store", "port": "admin", "tags": "a", "weight": "7"}),
+        json!({"port": "9000"}),
+        json!({"stable-names": "true"}),
+    ] {
         let registered = Rc::new(with_one_pod(valid.clone()).unwrap());
         for (before, in_catalog) in [(Some(service(valid, json!({}))), Vec::new()), (None, vec![registered.clone()])] {
             let mut state = ClusterState::new(&selection, Default::default());
