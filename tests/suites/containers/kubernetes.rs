@@ -37,6 +37,26 @@ metadata: { name: shop }
 spec: { selector: { app: shop }, ports: [{ name: http, port: 8080, targetPort: 80 }] }
 END"#;
 
+const ORDERS: &str = r#"kubectl apply --filename=- <<END
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: { name: orders }
+spec:
+  serviceName: orders
+  replicas: 2
+  selector: { matchLabels: { app: orders } }
+  template:
+    metadata: { labels: { app: orders } }
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{ name: orders, image: busybox, command: [httpd, -f] }]
+---
+apiVersion: v1
+kind: Service
+metadata: { name: orders }
+spec: { clusterIP: None, selector: { app: orders }, ports: [{ port: 80 }] }
+END"#;
+
 /// Asks CoreDNS as a resolver does, with retries, until the file `stop` appears. Writes `ok` or the failed response.
 const LOOKUPS: &str = r#"cd "$WORK"
 until [[ -e stop ]]; do
@@ -46,6 +66,26 @@ until [[ -e stop ]]; do
   done
   sleep 0.2
 done >lookups &"#;
+
+#[test]
+#[ignore = "needs root, Kubernetes in USHER_ENGINES, strip, nftables, openssl and dig"]
+fn the_pod_of_a_stateful_set_keeps_its_name_when_it_is_replaced() {
+    let cluster = EngineSandbox::start("kubernetes", &[]);
+    cluster.run(ORDERS);
+    cluster.run(r#"usher agent -dev &>"$WORK/agent.log" & usher registrar kubernetes &>"$WORK/registrar.log" &"#);
+    cluster.run(&documented("databases.md", "A StatefulSet"));
+    let address_of_pod = || {
+        cluster.wait_for(
+            "pod=$(kubectl get pod orders-0 --output=jsonpath={.status.podIP})
+             [[ $pod && $pod == $(dig @127.0.0.1 -p 8600 orders-0.orders.instance.consul +short) ]]",
+            "",
+        );
+        cluster.run("kubectl get pod orders-0 --output=jsonpath={.status.podIP}")
+    };
+    let first = address_of_pod();
+    cluster.run("kubectl delete pod orders-0");
+    assert_ne!(address_of_pod(), first);
+}
 
 /// One test, because a cluster takes long to start. `USHER_TEST_IP_FAMILY=--ipv6` runs it without IPv4.
 #[test]

@@ -38,6 +38,8 @@ fn etcd_bootstraps_with_health_checks_and_survives_the_move_of_every_member() {
     let [certificate, register, start, put] = recipe("etcd with TLS");
     let sandbox = start_agent();
     let start_in = |network| {
+        // Peers have to connect from a registered address.
+        sandbox.run(&format!("ip route add local 127.0.{network}.0/24 dev lo src 127.0.{network}.1 table local"));
         (1..=3).for_each(|number| _ = sandbox.run(&as_member("e", network, number, &register)));
         sandbox.wait_for(&format!("dig +short etcd.instance.consul | grep -c ^127.0.{network}"), "3");
         sandbox.wait_for("dig +short etcd.service.consul", "");
@@ -109,4 +111,43 @@ fn libpq_finds_the_primary_before_and_after_a_failover() {
     on(1, &as_nobody("pg_ctl -D $NAME promote"));
     on(1, &add_tag);
     wait_for_primary("127.0.1.1");
+}
+
+/// Each broker needs a network of its own, because Erlang's port mapper takes a fixed port on the loopback address.
+const BROKER_NETWORKS: &str = "
+mount -t tmpfs none /run
+ip link add lan type bridge && ip address add 10.9.0.254/24 dev lan && ip link set lan up
+for number in 1 2 3; do
+  ip netns add mq$number
+  ip link add mq$number master lan up type veth peer eth0 netns mq$number
+  ip netns exec mq$number sh -ec \"ip address add 10.9.0.$number/24 dev eth0; ip link set eth0 up; ip link set lo up\"
+done
+echo 'nameserver 10.9.0.254' >/etc/resolv.conf
+";
+
+#[test]
+#[ignore = "needs root, and RabbitMQ in USHER_DATABASES"]
+fn rabbitmq_forms_one_cluster_by_reverse_names() {
+    let programs = std::env::var("USHER_DATABASES").expect("this test needs USHER_DATABASES of .ci/environment");
+    let [register, start] = recipe("RabbitMQ");
+    let sandbox = EngineSandbox::start("network", &[]);
+    sandbox.run(BROKER_NETWORKS);
+    sandbox.run("cd $WORK; usher agent -dev -client=0.0.0.0 -dns-port=53 &>usher.log &");
+    sandbox.wait_for("usher catalog services", "consul");
+    sandbox.run("cd $WORK; echo one-cookie >.erlang.cookie; chmod 600 .erlang.cookie");
+    fs::write(sandbox.path().join("start"), start).unwrap();
+    let as_broker = |number: u8, script: &str| {
+        format!(
+            "cd $WORK; export NAME=mq{number} ADDRESS=10.9.0.{number} PATH={programs}/rabbitmq/bin:$PATH LANG=C.UTF-8
+             export RABBITMQ_MNESIA_BASE=$WORK/data RABBITMQ_LOG_BASE=$WORK/logs RABBITMQ_ENABLED_PLUGINS_FILE=$WORK/plugins
+             {script}"
+        )
+    };
+    (1..=3).for_each(|number| _ = sandbox.run(&as_broker(number, &register)));
+    (1..=3).for_each(|number| _ = sandbox.run(&as_broker(number, &in_background("ip netns exec $NAME bash start"))));
+    sandbox.wait_for("dig +short mq.service.consul | wc -l", "3");
+    let members = "ip netns exec $NAME rabbitmqctl --longnames --node rabbit@$NAME.mq.instance.consul cluster_status \
+        --formatter json | jq -r '.running_nodes | sort | join(\" \")'";
+    let expected = [1, 2, 3].map(|number| format!("rabbit@mq{number}.mq.instance.consul")).join(" ");
+    sandbox.wait_for(&as_broker(1, members), &expected);
 }

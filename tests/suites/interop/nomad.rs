@@ -30,11 +30,15 @@ TMPDIR=/mnt CONSUL_HTTP_TOKEN=$(cat nomad-token) setpriv --reuid=nobody --regid=
 
 const GET_PAGE: &str = "curl --silent --header 'Host: shop' 127.0.0.1:8000";
 const COUNT_RECORDS: &str = "dig @127.0.0.1 -p 8600 +short shop.service.consul SRV | wc -l";
+const FIRST_ALLOCATION: &str =
+    r#"nomad job allocs -json shop | jq -r '.[] | select(.ClientStatus == "running" and .Name == "shop.shop[0]").ID'"#;
+const ALLOCATED_PORT: &str = "jq .AllocatedResources.Shared.Ports[0].Value";
+const FIRST_PORT: &str = "dig @127.0.0.1 -p 8600 +short member-0.shop.instance.consul SRV | cut -d ' ' -f 3";
 const COUNT_LOGINS: &str = "usher acl token list -format=json | jq 'map(select(.AuthMethod | length > 0)) | length'";
 
 #[test]
 #[ignore = "needs root, nomad and traefik"]
-fn a_job_with_workload_identities_runs_through_a_restart_of_the_agent() {
+fn a_job_with_workload_identities_keeps_its_names_and_runs_through_a_restart_of_the_agent() {
     let sandbox = EngineSandbox::start("network", &[]);
     let as_admin = |script: &str| format!("cd $WORK; export CONSUL_HTTP_TOKEN=$(cat data/secure/token)\n{script}");
     let run = |script: &str| sandbox.run(&as_admin(script));
@@ -45,7 +49,8 @@ fn a_job_with_workload_identities_runs_through_a_restart_of_the_agent() {
     let [job, submission] = of_section("nomad.md", "Run a job").try_into().unwrap();
     let [traefik, traefik_with_acls] = of_section("load-balancers.md", "Traefik").try_into().unwrap();
     write("nomad.hcl", settings + ISOLATION);
-    write("shop.nomad.hcl", job);
+    let [label] = of_section("databases.md", "A Nomad job").try_into().unwrap();
+    write("shop.nomad.hcl", job.replace("service {\n", &format!("service {{\n{label}")));
     write("traefik.yml", traefik + "global: {checkNewVersion: false}");
 
     run(START_AGENT);
@@ -60,6 +65,16 @@ fn a_job_with_workload_identities_runs_through_a_restart_of_the_agent() {
     wait_for(GET_PAGE, "hello from 2");
     wait_for(COUNT_RECORDS, "2");
     assert_eq!(run(COUNT_LOGINS), "4", "each service and each task has its own token");
+
+    let first = run(FIRST_ALLOCATION);
+    run(&format!("nomad alloc stop -detach {first}"));
+    wait_for(&format!("id=$({FIRST_ALLOCATION}); [[ $id && $id != {first} ]]"), "");
+    wait_for(
+        &format!("[[ $(nomad alloc status -json $({FIRST_ALLOCATION}) | {ALLOCATED_PORT}) == $({FIRST_PORT}) ]]"),
+        "",
+    );
+    wait_for(COUNT_RECORDS, "2");
+    wait_for(COUNT_LOGINS, "4");
 
     run(&format!("pkill -KILL -x usher; flock data/lock true; {START_AGENT}"));
     wait_for("usher kv put shop/greeting welcome >/dev/null", "");
