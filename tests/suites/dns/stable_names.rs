@@ -42,8 +42,7 @@ fn a_name_follows_its_member_and_outlasts_the_servers() {
 }
 
 #[test]
-fn a_member_has_no_name_while_a_stranger_has_its_address() {
-    const NAME: &str = "main-0.db.instance.consul A";
+fn a_reverse_name_follows_the_chosen_label_while_its_host_is_alive() {
     const REVERSE: &str = "1.0.0.10.in-addr.arpa PTR";
     let mut cluster = TestCluster::loopback().servers(1).clients(2);
     cluster.wait_until_formed();
@@ -53,13 +52,29 @@ fn a_member_has_no_name_while_a_stranger_has_its_address() {
     database["Meta"] = json!({"dns-label": "main-0"});
     cluster["c1"].put("/v1/agent/service/register", &database);
     cluster.wait_for_answer_everywhere(REVERSE, &["main-0.db.instance.consul."]);
-
     cluster["c1"].kill();
     cluster.wait_for_answer_everywhere(REVERSE, &["db.service.dc1.consul."]);
+}
+
+#[test]
+fn a_member_has_no_name_while_a_stranger_has_its_address() {
+    const NAME: &str = "db1.db.instance.consul A";
+    let mut cluster = TestCluster::loopback().servers(1).clients(2);
+    cluster.wait_until_formed();
+    cluster["c1"].put("/v1/agent/service/register", &member("db1", "10.0.0.1"));
     cluster.wait_for_answer_everywhere(NAME, &["10.0.0.1"]);
-    cluster["c2"].put("/v1/agent/service/register", &json!({"Name": "cache", "Address": "10.0.0.1", "Port": 5432}));
+    cluster["c1"].kill();
+    eventually("the catalog has the host as failed", || {
+        let checks = cluster["s1"].try_json("/v1/health/state/critical")?.to_string();
+        if checks.contains("serfHealth") { Ok(()) } else { Err(checks) }
+    });
+    let stranger = json!({"Name": "cache", "Address": "10.0.0.1", "Port": 5432});
+    cluster["c2"].put("/v1/agent/service/register", &stranger);
     cluster.wait_for_answer_everywhere(NAME, &[]);
-    cluster.wait_for_answer_everywhere(REVERSE, &["cache.service.dc1.consul."]);
+    cluster["c2"].put("/v1/agent/service/deregister/cache", &Value::Null);
+    cluster.wait_for_answer_everywhere(NAME, &["10.0.0.1"]);
+    cluster["c2"].put("/v1/agent/service/register", &stranger);
+    cluster.wait_for_answer_everywhere(NAME, &[]);
 
     // The host returns, and its check passes at the stranger.
     cluster["c1"].start();
