@@ -18,8 +18,8 @@ const PAUSE_PER_INSTANCE: Duration = Duration::from_micros(100);
 /// Runs until it is dropped.
 pub(super) async fn take_their_names(context: &LeaderContext) {
     let catalog = &context.node.catalog;
-    let mut instances = catalog.watch(Topic::Instances);
-    let mut failures = catalog.watch(Topic::ChecksInState(HealthStatus::Critical));
+    // A change of an instance touches this topic, too.
+    let mut changes = catalog.watch(Topic::ChecksInState(HealthStatus::Critical));
     let mut restored = catalog.watch(Topic::Restored);
     // The nodes that may have a displaced instance.
     let mut nodes: BTreeSet<FoldedName> = catalog.state().folded_node_names().collect();
@@ -38,8 +38,7 @@ pub(super) async fn take_their_names(context: &LeaderContext) {
         tokio::select! {
             biased;
             () = restored.changed() => nodes = catalog.state().folded_node_names().collect(),
-            () = failures.changed() => {}
-            () = instances.changed(), if reviewed > 0 => {}
+            () = changes.changed() => {}
         }
     }
 }
