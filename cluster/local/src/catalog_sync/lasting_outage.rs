@@ -19,20 +19,31 @@ impl LastingOutage {
         self.is_ongoing.send_if_modified(|known| std::mem::replace(known, is_ongoing) != is_ongoing);
     }
 
-    pub(super) fn is_ongoing(&self) -> bool {
-        *self.is_ongoing.borrow()
+    async fn wait_until_ongoing(&self) {
+        // The sender lives in `self`: the wait cannot fail.
+        let _reached = self.is_ongoing.subscribe().wait_for(|is_ongoing| *is_ongoing).await.is_ok();
+    }
+
+    /// Runs an attempt for which a change waits, unless there is such an outage or until it begins.
+    pub(super) async fn cut_short<T>(
+        &self,
+        attempt: impl Future<Output = Result<T, ClusterError>>,
+    ) -> Result<T, ClusterError> {
+        tokio::select! {
+            biased;
+            () = self.wait_until_ongoing() => Err(ClusterError::NoLeader),
+            result = attempt => result,
+        }
     }
 
     /// Awaits a lock for a change. In such an outage it ends the attempts in the background.
     pub(super) async fn take_precedence<T>(&self, lock: impl Future<Output = T>) -> T {
         let mut lock = pin!(lock);
-        let mut is_ongoing = self.is_ongoing.subscribe();
-        let has_begun = async { is_ongoing.wait_for(|is_ongoing| *is_ongoing).await.is_ok() };
         tokio::select! {
             // The change is in the queue of the lock before a further attempt can be.
             biased;
             guard = &mut lock => return guard,
-            _ = has_begun => self.change_waits.notify_waiters(),
+            () = self.wait_until_ongoing() => self.change_waits.notify_waiters(),
         }
         lock.await
     }
@@ -56,6 +67,15 @@ mod tests {
     use tokio::sync::Mutex;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_change_stops_waiting_when_an_outage_begins_to_last() {
+        let outage = LastingOutage::default();
+        let mut change = pin!(outage.cut_short(std::future::pending::<Result<(), _>>()));
+        assert!(poll!(&mut change).is_pending());
+        outage.set(true);
+        assert!(matches!(poll!(&mut change), std::task::Poll::Ready(Err(ClusterError::NoLeader))));
+    }
 
     #[tokio::test]
     async fn an_attempt_gives_way_only_in_a_lasting_outage() {

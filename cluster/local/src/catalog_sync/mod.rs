@@ -329,11 +329,7 @@ impl CatalogSync {
     pub(crate) async fn push_effect(&self, effect: &OperationEffect) -> Result<(), String> {
         let mut outcome = Ok(());
         for target in &effect.targets {
-            let pushed = match self.outage.is_ongoing() {
-                true => Err(ClusterError::NoLeader),
-                false => self.push_and_report(target, SyncMode::Registration).await,
-            };
-            match pushed {
+            match self.outage.cut_short(self.push_and_report(target, SyncMode::Registration)).await {
                 Ok(None) => {}
                 Ok(Some(refusal)) => outcome = outcome.and(Err(refusal.to_string())),
                 Err(error) => {
