@@ -78,6 +78,28 @@ fn a_registration_of_the_same_address_and_port_ends_the_return() {
 }
 
 #[test]
+fn a_restart_of_the_agent_does_not_end_the_probation() {
+    let data = tempfile::tempdir().unwrap();
+    let builder = AgentBuilder::server(data.path());
+    let mut agent = builder.start();
+    let names = ["web", "metrics"];
+    names.iter().for_each(|name| agent.put_ok("/v1/agent/service/register", &short_lived(name, "", 80)));
+    names.iter().for_each(|name| is_gone(&agent, name));
+    names.iter().for_each(|name| report(&agent, name, "pass", ""));
+    eventually("both results are stored", || {
+        let results = std::fs::read_to_string(data.path().join("check-results")).unwrap();
+        if results.matches("probation_index").count() >= 2 { Ok(()) } else { Err(results) }
+    });
+
+    agent.kill();
+    let agent = builder.start();
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "metrics", "ID": "second", "Port": 80}));
+    answered(&agent, "web");
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "stranger", "Port": 80}));
+    is_gone(&agent, "web");
+}
+
+#[test]
 fn services_of_one_port_survive_a_slow_start_and_a_restart() {
     let agent = AgentBuilder::dev().start();
     let names = ["web", "metrics"];

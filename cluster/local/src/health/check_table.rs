@@ -126,15 +126,16 @@ impl CheckTable {
             outage: self.outage.times(),
             catalog_index: shared.local.catalog().load().applied_index(),
         };
-        let inherited_until = state.inherited_until();
+        let saved_parts = (state.inherited_until(), state.probation_index());
         let difference = find_difference(shared, state, key, registrations.has_reaped(spec));
         for change in is_defined.then_some(CheckEvent::Defined).into_iter().chain(difference) {
             state.next(change, &facts);
         }
         let (former_status, former_health, had_run) = (state.status(), state.health(), state.has_run());
+        let has_returned = matches!(event, Some(CheckEvent::Returned { .. }));
         let is_logged = matches!(event, Some(CheckEvent::Ran(_) | CheckEvent::Reported(_)));
         let effect = event.map_or(CheckEffect::None, |event| state.next(event, &facts));
-        if state.inherited_until() != inherited_until {
+        if (state.inherited_until(), state.probation_index()) != saved_parts {
             shared.result_saver.mark_changed(key);
         }
         // A new check is critical before it has run, so its first failure is no change.
@@ -147,8 +148,8 @@ impl CheckTable {
         let has_failed = state.status() == HealthStatus::Critical && health != former_health;
         self.schedule(shared, key, next_due);
         let ticket = self.carry_out(shared, spec, effect, health, output);
-        if has_failed {
-            // A crash must not bring back the former status.
+        if has_failed || has_returned {
+            // A crash must not bring back the former status, or end a probation.
             shared.result_saver.hurry();
         }
         EventOutcome { ticket, is_news }

@@ -233,7 +233,7 @@ impl HealthShared {
         for (key, result) in saved.results {
             let Some(spec) = self.local.spec(&key) else { continue };
             let time_left = downtime.time_left(&spec, result.deadline());
-            let SavedResult { status, mut output, is_excused, .. } = result;
+            let SavedResult { status, mut output, is_excused, probation_index, .. } = result;
             if time_left == Some(Duration::ZERO) {
                 output = if spec.ttl.is_some() { output::expired(&output) } else { String::new() };
             } else if is_excused {
@@ -243,11 +243,25 @@ impl HealthShared {
             let until = time_left.and_then(|time_left| now.checked_add(time_left));
             let event = CheckEvent::Inherited { health: CheckHealth { status, is_excused }, time_left, until };
             last = self.apply(&spec, event, output).ticket.or(last);
+            if let Some(passed_index) = probation_index {
+                self.resume_probation(&spec, passed_index).await;
+            }
         }
         if let Some(last) = last {
             // This fails only if the agent is stopping already.
             let _stopped = self.local.wait_published(last).await;
             self.local.discard_pending_updates();
+        }
+    }
+
+    /// Begins the probation anew in which the former process has ended.
+    async fn resume_probation(&self, spec: &Arc<CheckSpec>, passed_index: u64) {
+        match self.local.resume_probation(&spec.id).await {
+            Ok(()) => _ = self.apply(spec, CheckEvent::Returned { passed_index }, String::new()),
+            Err(error) => tracing::warn!(
+                target: "agent", service = %spec.service_id, %error,
+                "Cannot watch for other instances at the address and port of a service that has returned"
+            ),
         }
     }
 

@@ -67,7 +67,6 @@ async fn bring_back(
     if !shared.local.review_return(service, passed_index).await? || !shared.local.revive(result).await? {
         return Ok(None);
     }
-    shared.result_saver.mark_changed(&spec.id);
     tracing::info!(target: "agent", %service, check = %spec.id, "Check has recovered; registered service again");
     Ok(Some(CheckEvent::Returned { passed_index }))
 }

@@ -1,5 +1,5 @@
-//! Saves the last results of all checks, so that an agent has them after a restart. Nothing is synced: written data
-//! survives the process, and a power failure costs no more than the first run of a check.
+//! Saves the last results of all checks, so that an agent has them after a restart. Only a probation is synced: written
+//! data survives the process, and a power failure costs no more than the first run of a check.
 //!
 //! ```text
 //!   changed results ─► soon: one line each, and the time ─► <data dir>/check-results ─► read at the next start
@@ -26,7 +26,11 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use usher_model::{CheckId, FoldedName, HealthStatus, check::CheckKind};
-use usher_platform::{clock, datadir::StagedFile};
+use usher_platform::{
+    clock,
+    datadir::{StagedFile, sync_directory},
+    fs::sync_data,
+};
 
 use super::{HealthShared, ResultStorage, check_state::CheckState};
 use crate::registrations::CheckHealth;
@@ -74,16 +78,21 @@ pub(super) struct SavedResult {
     /// The deadline of a result from an earlier process, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     until: Option<u64>,
+    /// While its service is on probation, the index of the catalog at the last pass before its removal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) probation_index: Option<u64>,
 }
+
+/// The parts of a result whose changes are written at once.
+type ResultEssence = (HealthStatus, bool, Option<u64>, Option<u64>);
 
 impl SavedResult {
     pub(super) fn deadline(&self) -> Option<SystemTime> {
         UNIX_EPOCH.checked_add(Duration::from_millis(self.until?))
     }
 
-    /// The parts whose changes are written at once.
-    fn essence(&self) -> (HealthStatus, bool, Option<u64>) {
-        (self.status.clone(), self.is_excused, self.until)
+    fn essence(&self) -> ResultEssence {
+        (self.status.clone(), self.is_excused, self.until, self.probation_index)
     }
 }
 
@@ -276,8 +285,8 @@ struct ResultFile {
     shared: Arc<HealthShared>,
     path: PathBuf,
     boot_id: String,
-    /// Last status and deadline written for each check, by id.
-    statuses: HashMap<CheckId, (HealthStatus, bool, Option<u64>)>,
+    /// What was last written for each check, by id.
+    statuses: HashMap<CheckId, ResultEssence>,
     /// Checks of which only the output has changed since.
     output_changed: BTreeSet<CheckId>,
     file: Option<OpenResultFile>,
@@ -309,7 +318,9 @@ impl ResultFile {
         // An alias check gets its excuse from its target again.
         let is_alias = local.spec(check).is_some_and(|spec| spec.kind() == Some(CheckKind::Alias));
         let until = checks.state(check).and_then(CheckState::inherited_until).map(milliseconds);
-        Some(SavedResult { status, output: local.latest_output(check)?, is_excused: is_excused && !is_alias, until })
+        let probation_index = checks.state(check).and_then(CheckState::probation_index);
+        let output = local.latest_output(check)?;
+        Some(SavedResult { status, output, is_excused: is_excused && !is_alias, until, probation_index })
     }
 
     /// Stops writing for a while.
@@ -333,6 +344,7 @@ impl ResultFile {
             changed.append(&mut self.output_changed);
         }
         let mut bytes = Vec::new();
+        let mut has_probation = false;
         for check in changed {
             let result = self.current(&check);
             let status = result.as_ref().map(SavedResult::essence);
@@ -345,6 +357,7 @@ impl ResultFile {
                 None => drop(self.statuses.remove(&check)),
             }
             self.output_changed.remove(&check);
+            has_probation |= result.as_ref().is_some_and(|result| result.probation_index.is_some());
             encode_line(&ResultLine::Result { check: check.folded(), result }, &mut bytes);
         }
         let is_due = |interval| interval == INTERVAL || include_output || self.time_written.elapsed() >= interval;
@@ -357,7 +370,12 @@ impl ResultFile {
         }
         let length = open.length + bytes.len() as u64;
         let file = open.file.clone();
-        usher_platform::blocking::run(move || (&*file).write_all(&bytes)).await??;
+        let synced_directory = self.path.parent().filter(|_| has_probation).map(Path::to_owned);
+        usher_platform::blocking::run(move || {
+            (&*file).write_all(&bytes)?;
+            synced_directory.map_or(Ok(()), |directory| sync_data(&file).and_then(|()| sync_directory(&directory)))
+        })
+        .await??;
         self.file = Some(OpenResultFile { length, ..open });
         Ok(())
     }
@@ -413,6 +431,7 @@ pub(super) mod tests {
             output: format!("{check}\n is {status}"),
             is_excused: false,
             until: None,
+            probation_index: None,
         };
         ResultLine::Result { check: check.into(), result: status.map(saved) }
     }
@@ -440,6 +459,7 @@ pub(super) mod tests {
             output: "a\n is warning".to_owned(),
             is_excused: false,
             until: None,
+            probation_index: None,
         };
         assert_eq!(restored.results, HashMap::from([("a".into(), saved)]));
     }

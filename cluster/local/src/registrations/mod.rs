@@ -139,6 +139,10 @@ pub(crate) enum RegistrationOperation {
     EndProbation {
         cause: CheckId,
     },
+    /// Puts the service of this check on probation after a restart.
+    ResumeProbation {
+        cause: CheckId,
+    },
     /// Restores the state before a registration that the catalog refused.
     Undo(Box<UndoRecord>),
     /// Replaces the definitions of configuration files. `keep_api` tells whether registrations of the API survive.
@@ -314,6 +318,7 @@ impl RegistrationTable {
             RegistrationOperation::EndReturn { id } => self.end_return(&id, &mut effect),
             RegistrationOperation::ForgetReaped { cause } => self.forget_reaped_with(&cause),
             RegistrationOperation::EndProbation { cause } => self.end_probation(&cause),
+            RegistrationOperation::ResumeProbation { cause } => self.resume_probation(cause),
             RegistrationOperation::Undo(before) => self.undo(*before, &mut effect),
             RegistrationOperation::Reload { services, checks, keep_api } => {
                 self.reload(&services, checks, keep_api, &mut effect);

@@ -146,6 +146,11 @@ impl CheckState {
         self.inherited_until
     }
 
+    /// The [`LastPass::catalog_index`] before the removal of its service, while that is on probation.
+    pub(super) fn probation_index(&self) -> Option<u64> {
+        self.probation.map(|probation| probation.passed_index)
+    }
+
     /// The time at which it needs [`CheckEvent::Due`].
     pub(super) fn next_due(&self) -> Option<Instant> {
         let of_probation = self.probation.and_then(|probation| probation.review_at);
