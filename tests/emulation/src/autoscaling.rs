@@ -101,8 +101,12 @@ impl Autoscaler {
     /// Kills two servers for good, and runs the last phase.
     fn measure_outage(&mut self) -> Result<PhaseReport> {
         wait_for_dns(self.dns_address(), self.founders.clone(), true)?;
-        ["s2", "s3"].into_iter().for_each(|server| self.datacenter.cluster[server].kill());
-        self.meter("no leader", Self::fail_and_recover)
+        let (killed, before) = (["s2", "s3"], self.datacenter.hosts.pool.false_alarms());
+        killed.into_iter().for_each(|server| self.datacenter.cluster[server].kill());
+        let report = self.meter("no leader", Self::fail_and_recover)?;
+        // The pool takes every real agent for running.
+        let alarms = self.datacenter.hosts.pool.false_alarms() - before;
+        Ok(PhaseReport { false_alarms: alarms.saturating_sub(killed.len()), ..report })
     }
 
     fn meter(
@@ -122,13 +126,14 @@ impl Autoscaler {
         })
     }
 
-    /// Has one host after the other gossip a failure in the first half, and its recovery in the second.
+    /// Has hosts gossip a failure in the first half, and its recovery in the second. Every other one is spared, because a
+    /// service without any instance gets SERVFAIL.
     fn fail_and_recover(&mut self) -> Result<Vec<Duration>> {
         let dns = self.dns_address();
         let mut delays = Vec::new();
         for health in [InstanceHealth::Critical, InstanceHealth::Passing] {
             let mut waits = Vec::new();
-            for (step, host) in ticks(self.length / 2, CHANGE_INTERVAL).zip(self.founders.clone()) {
+            for (step, host) in ticks(self.length / 2, CHANGE_INTERVAL).zip(self.founders.clone().step_by(2)) {
                 gossip_health(&self.datacenter.hosts, host, health);
                 if step % ASKED_CHANGES == 0 {
                     waits.push(thread::spawn(move || wait_for_dns(dns, host..host + 1, health.is_healthy())));
