@@ -5,7 +5,7 @@
 //! | the successor is | it is a stranger if | found by |
 //! |---|---|---|
 //! | on the same node | it is of the same service, with another label | each reader of the service |
-//! | on another node | it came after the failure of the host, and is not the same member | the leader, which adds a check |
+//! | on another node | it came when the host may have been dead, and is not the same member | the leader, which adds a check |
 //!
 //! Two services on one node may share a program, and a database may be registered at several agents. While their hosts
 //! live, the catalog cannot tell these from strangers. So the check stays when the host returns, whose own checks may then
@@ -74,8 +74,8 @@ impl CatalogState {
         failures.filter_map(|((node, _), _)| self.nodes.get(node)).map(|entry| &**entry)
     }
 
-    /// The checks that a node needs or has to lose.
-    pub fn displacement_changes<'a>(&'a self, entry: &'a NodeEntry) -> Vec<DisplacementChange<'a>> {
+    /// The checks that a node needs or has to lose. A failure that is marked after `alive_index` may have begun then.
+    pub fn displacement_changes<'a>(&'a self, entry: &'a NodeEntry, alive_index: u64) -> Vec<DisplacementChange<'a>> {
         // Most instances of a host have one address, which no other node has.
         let mut on_other_nodes = HashMap::new();
         let mut changes = Vec::new();
@@ -83,16 +83,25 @@ impl CatalogState {
             let id = format!("{DISPLACED_PREFIX}{}", service.id);
             let check = entry.check(&id);
             // A stranger stays one while the instance stays where it is.
-            let Some(seen_index) = check.map(|_| service.endpoint_index()).or_else(|| entry.failure_index(service))
+            let Some(failure_index) = check.map(|_| service.endpoint_index()).or_else(|| entry.failure_index(service))
             else {
                 continue;
+            };
+            let seen_index = |other: &Service| {
+                // Instances of one service that register together are those of an external database.
+                let has_come_with_it = other.name == service.name && service.endpoint_index() > alive_index;
+                if has_come_with_it {
+                    failure_index
+                } else {
+                    failure_index.min(alive_index.max(service.endpoint_index()))
+                }
             };
             let stranger = Endpoint::of(service, &entry.node.address).and_then(|endpoint| {
                 let address = endpoint.ip()?;
                 let others = on_other_nodes.entry(address).or_insert_with(|| self.on_other_nodes(&entry.node, address));
                 others.iter().copied().find(|(node, other)| {
                     endpoint.is_of(other, &node.address)
-                        && endpoint.is_successor(&entry.node.name, seen_index, (&node.name, other))
+                        && endpoint.is_successor(&entry.node.name, seen_index(other), (&node.name, other))
                         && !is_same_member(service, other)
                 })
             });
@@ -151,6 +160,7 @@ mod tests {
     struct CatalogFixture {
         state: CatalogState,
         index: u64,
+        alive_index: u64,
     }
 
     impl CatalogFixture {
@@ -170,12 +180,13 @@ mod tests {
             }));
         }
 
-        /// A step is an event on `h1`, or `NODE NAME ID ADDRESS PORT [KEY=VALUE]`.
+        /// A step is a long time, an event on `h1`, or `NODE NAME ID ADDRESS PORT [KEY=VALUE]`.
         fn take_step(&mut self, step: &str) {
             let check = |id: &str, service_id: &str, status| {
                 vec![Check { id: id.into(), service_id: service_id.into(), status, ..Check::default() }]
             };
             match step.split(' ').collect::<Vec<_>>()[..] {
+                ["wait"] => self.alive_index = self.index,
                 ["fail"] => self.register("h1", None, check(SERF_HEALTH, "", HealthStatus::Critical)),
                 ["return"] => self.register("h1", None, check(SERF_HEALTH, "", HealthStatus::Passing)),
                 ["crash"] => self.register("h1", None, check("tcp", "d1", HealthStatus::Critical)),
@@ -193,7 +204,10 @@ mod tests {
         /// Does the leader's work, and returns the number of changes.
         fn review(&mut self) -> usize {
             let state = self.state.clone();
-            let changes = state.stored_node("h1").map(|entry| state.displacement_changes(entry)).unwrap_or_default();
+            let changes = state
+                .stored_node("h1")
+                .map(|entry| state.displacement_changes(entry, self.alive_index))
+                .unwrap_or_default();
             for change in &changes {
                 match change {
                     DisplacementChange::Begins { check, .. } => self.register("h1", None, vec![Check::clone(check)]),
@@ -217,6 +231,7 @@ mod tests {
         const STRANGER: &str = "h2 staging main 10.1.0.1 5432";
         let table: &[(&[&str], bool)] = &[
             (&[OWN, "fail", STRANGER], true),
+            (&[OWN, "fail", "wait", STRANGER, "wait"], true),
             (&[OWN, "crash", STRANGER, "fail"], true),
             (&[OWN, "fail", "h2 db d2 10.1.0.1 5432"], true),
             (&[OWN, "fail", "h2 db d1 10.1.0.1 5432 dns-label=d2"], true),
@@ -226,7 +241,11 @@ mod tests {
             (&[OWN, "fail", STRANGER, "return", "h1 db d1 10.1.0.2 5432"], false),
             (&[OWN, "fail", STRANGER, "h2 staging main 10.1.0.2 5432"], false),
             (&[OWN, "crash", STRANGER], false),
-            (&[OWN, STRANGER, "fail", "h2 staging main 10.1.0.1 5432 edited=yes"], false),
+            (&[OWN, STRANGER, "wait", "fail", "h2 staging main 10.1.0.1 5432 edited=yes"], false),
+            (&[OWN, STRANGER, "fail"], true),
+            (&[STRANGER, OWN, "fail"], false),
+            (&[OWN, "wait", "h2 db d2 10.1.0.1 5432", "fail"], true),
+            (&[OWN, "h2 db d2 10.1.0.1 5432", "fail"], false),
             (&[OWN, "fail", "h2 db d1 10.1.0.1 5432"], false),
             (&[OWN, "fail", "h1 metrics m 10.1.0.1 5432"], false),
             (&[OWN, "fail", "h2 staging main 10.1.0.1 5433"], false),

@@ -90,6 +90,20 @@ fn a_member_has_no_name_while_a_stranger_has_its_address() {
 }
 
 #[test]
+fn a_stranger_that_has_come_in_an_outage_is_found_by_the_next_leader() {
+    const NAME: &str = "db1.db.instance.consul A";
+    let mut cluster = TestCluster::loopback().servers(1).clients(2);
+    cluster.wait_until_formed();
+    cluster["c1"].put("/v1/agent/service/register", &member("db1", "10.0.0.1"));
+    cluster.wait_for_answer_everywhere(NAME, &["10.0.0.1"]);
+    ["s1", "c1"].into_iter().for_each(|host| cluster[host].kill());
+    cluster["c2"].put("/v1/agent/service/register", &member("db2", "10.0.0.1"));
+    cluster["s1"].start();
+    cluster.wait_for_answer_everywhere("db2.db.instance.consul A", &["10.0.0.1"]);
+    cluster.wait_for_answer_everywhere(NAME, &[]);
+}
+
+#[test]
 fn another_datacenter_has_them_and_may_be_named_like_the_keyword() {
     let mut cluster = TestCluster::loopback();
     let server = HostRole::Server { bootstrap_expect: 1 };
