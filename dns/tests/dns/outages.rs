@@ -246,6 +246,21 @@ fn fail_open_counts_gossiped_states_as_it_does_with_a_leader() {
 }
 
 #[test]
+fn a_member_that_has_moved_away_from_a_dead_host_is_not_at_its_former_address() {
+    let mut fixture = fixture();
+    let member = crate::common::instance("d1", "db", 5432);
+    fixture.add("n1", "10.0.0.1", member.clone());
+    let alive = CatalogState::clone(&fixture.state);
+    set_node_check(&mut fixture, 1, SERF_HEALTH, HealthStatus::Critical);
+    let dead = CatalogState::clone(&fixture.state);
+    let other = Service { id: "d2".into(), ..member.clone() };
+    for (copy, newcomer, expected) in [(&dead, &member, "?"), (&dead, &other, "1"), (&alive, &member, "1")] {
+        lay_over(&mut fixture, copy, &[(2, newcomer, InstanceHealth::Critical)]);
+        assert_eq!(["d1.db.instance.consul", "db.instance.consul"].map(|it| known_nodes(&fixture, it)), [expected; 2]);
+    }
+}
+
+#[test]
 fn a_successor_on_a_host_of_0_6_0_outranks_excused_instances() {
     let mut fixture = fixture();
     (2..=4).for_each(|number| fail(&mut fixture, number));
