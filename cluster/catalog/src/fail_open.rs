@@ -19,7 +19,7 @@ pub struct FailOpenRule {
 pub struct FailOpenFacts {
     /// Its SRV priority.
     pub priority: u16,
-    is_in_maintenance: bool,
+    is_out_of_service: bool,
     pub is_on_dead_host: bool,
 }
 
@@ -27,7 +27,7 @@ pub struct FailOpenFacts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailingOpen {
     pub healthy: usize,
-    /// Its instances that are not in maintenance.
+    /// Its instances that are neither in maintenance nor withdrawn.
     pub total: usize,
     pub below: u8,
     /// The best SRV priority of a healthy instance. A failing one with a better priority would displace it.
@@ -63,7 +63,7 @@ impl FailOpenRule {
         &self,
         groups: impl Iterator<Item = (FailOpenFacts, bool, usize)> + Clone,
     ) -> Option<FailingOpen> {
-        let counted = groups.filter(|(facts, is_healthy, _)| *is_healthy || !facts.is_in_maintenance);
+        let counted = groups.filter(|(facts, is_healthy, _)| *is_healthy || !facts.is_out_of_service);
         let healthy = counted.clone().filter(|(_, is_healthy, _)| *is_healthy);
         let failing_open = FailingOpen {
             healthy: healthy.clone().map(|(.., count)| count).sum(),
@@ -81,7 +81,7 @@ impl FailOpenRule {
 impl FailOpenFacts {
     /// The reasons against returning a failing instance, the strongest first.
     pub(crate) fn obstacles(self) -> [bool; 2] {
-        [self.is_in_maintenance, self.is_on_dead_host]
+        [self.is_out_of_service, self.is_on_dead_host]
     }
 }
 
@@ -89,7 +89,7 @@ impl From<&ServiceInstance> for FailOpenFacts {
     fn from(instance: &ServiceInstance) -> Self {
         Self {
             priority: instance.service.srv_priority(),
-            is_in_maintenance: instance.is_in_maintenance(),
+            is_out_of_service: instance.is_out_of_service(),
             is_on_dead_host: instance.is_on_dead_host(),
         }
     }
@@ -98,7 +98,7 @@ impl From<&ServiceInstance> for FailOpenFacts {
 impl FailingOpen {
     /// Whether a failing instance of the name is returned.
     pub(crate) fn admits(&self, facts: FailOpenFacts) -> bool {
-        !facts.is_in_maintenance
+        !facts.is_out_of_service
             && facts.priority >= self.min_priority
             && (self.has_only_dead_hosts || !facts.is_on_dead_host)
     }

@@ -1,7 +1,8 @@
 //! The leader's duty of keeping the catalog in line with the members.
 //!
 //! ```text
-//!   members ─► review_scope, host_survey (pure) ─► host_census (probes) ─► reconcile (pure), host_sessions ─► catalog
+//!   members ─► review_scope, host_survey (pure) ─► host_census (probes) ─► unreported_instances, reconcile (pure)
+//!           ─► host_sessions ─► catalog
 //! ```
 
 use std::{sync::Arc, time::Duration};
@@ -26,6 +27,7 @@ use super::{
     reconcile::{self, ReconciliationPlanner},
     review_scope::{ReviewSchedule, ReviewScope},
     serf_health::RESTORED_OUTPUT,
+    unreported_instances,
 };
 use crate::{
     liveness::times::{ABSENCE_TIME, REVIEW_INTERVAL},
@@ -176,8 +178,11 @@ async fn reconcile(
         generation: known_generation(&context.consensus.status().peers, members),
         consul_is_taken: context.local.has_service(CONSUL_SERVICE),
     };
+    let mut marks = Vec::new();
     let mut writes = Vec::new();
     for host in &hosts {
+        let commands = unreported_instances::plan(planner.own, host).into_iter();
+        marks.extend(commands.map(|command| MemberWrite::new(host.name.to_string(), command)));
         let absent = host.entry.as_deref().filter(|_| host.member.is_none() && !census.is_holding());
         let gone = absent.filter(|entry| is_gone(context, host, entry, before));
         let commands = match gone.and_then(|entry| reconcile::deregister(planner.own, entry)) {
@@ -189,7 +194,7 @@ async fn reconcile(
             MemberWrite { command: reconcile::with_conditions(write.command, &state, planner.generation), ..write }
         }));
     }
-    let written = propose_all(context, writes).await?;
+    let written = propose_all(context, marks).await?.max(propose_all(context, writes).await?);
     let ends = SessionEnds::find(&hosts, &context.node.catalog.state(), &context.gossip).await;
     let writes = ends.commands.into_iter().map(|(node, command)| MemberWrite::new(node.to_string(), command));
     let written = written.max(propose_all(context, writes.collect()).await?);

@@ -245,7 +245,13 @@ mod tests {
         let mut state = CatalogState::default();
         state.apply(1, Command::Register(node), &mut ChangeSet::default()).unwrap();
         let evidence = HostEvidence { lasted: Duration::from_secs(60), ..HostEvidence::new(sighting, MemberPhase::Up) };
-        SurveyedHost { name: "n".into(), member: None, entry: state.stored_node("n").cloned(), evidence }
+        SurveyedHost {
+            name: "n".into(),
+            member: None,
+            entry: state.stored_node("n").cloned(),
+            evidence,
+            is_returning: false,
+        }
     }
 
     /// Completes the evidence after a roll call without results, among four hosts.

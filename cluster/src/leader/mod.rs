@@ -42,6 +42,7 @@ mod review_scope;
 mod serf_health;
 mod sessions;
 mod succession;
+mod unreported_instances;
 
 use std::{sync::Arc, time::Duration};
 

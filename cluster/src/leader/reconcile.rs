@@ -4,7 +4,7 @@
 //! |---|---|
 //! | in | exists, with `serfHealth` passing; a server also has the `consul` service |
 //! | in, but the node is another agent's | is replaced with everything on it (see `node_takeover`) |
-//! | cut off | has `serfHealth` warning, and a critical check on each instance that it lists |
+//! | cut off | has `serfHealth` warning (see also `unreported_instances`) |
 //! | out | has `serfHealth` critical, so that DNS omits its instances; is removed if the member has left |
 //! | unknown | stays as it is |
 //!
@@ -15,13 +15,12 @@ use std::collections::BTreeMap;
 
 use usher_catalog::{
     CatalogState, NodeEntry,
-    command::{Command, Deregistration, Registration, StopNotice, split_into_batches},
+    command::{Command, Deregistration, Registration, StopNotice},
     transaction::TxnOp,
-    unreported::{InstanceHealth, InstanceLoss, unreported_check, withdrawal_check},
 };
 use usher_gossip::membership::{Member, MemberPhase, protocol};
 use usher_local::catalog_sync::comparison::checks_match;
-use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX};
+use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service};
 
 use super::{
     host_survey::{SurveyedHost, is_registered_as},
@@ -29,7 +28,7 @@ use super::{
     serf_health::{RESTORED_OUTPUT, alive_check, cut_off_check, out_check, serf_health_check},
 };
 use crate::{
-    liveness::{OutReason, Sighting, Verdict, record},
+    liveness::{OutReason, Verdict},
     server_member::ServerMember,
 };
 
@@ -73,10 +72,6 @@ impl ReconciliationPlanner<'_> {
             && is_registered_as(member, entry)
         {
             commands.extend(self.record_stop(host, verdict, entry));
-            // Any other agent is about to report by itself.
-            if host.evidence.sighting == Sighting::CutOff || matches!(member.phase(), MemberPhase::Restarting(_)) {
-                commands.extend(mark_unreported(self.own, member, entry, verdict));
-            }
         }
         commands
     }
@@ -179,42 +174,6 @@ fn register_alive(
     Some(Command::Register(Registration { service, checks, ..registration }))
 }
 
-/// The commands for the instances of an agent that cannot report: a critical check for each that it lists in gossip as
-/// failed, changed or gone. The agent removes these checks when it has reported the real ones.
-fn mark_unreported(own: &LocalServer, member: &Member, entry: &NodeEntry, verdict: Verdict) -> Vec<Command> {
-    let node = &entry.node;
-    let mut checks = Vec::new();
-    let mut commands = Vec::new();
-    let record = record::of(member);
-    for service in &entry.services {
-        let is_news =
-            |loss: &InstanceLoss| *loss != InstanceLoss::Failed || !InstanceHealth::on(entry, service).has_failed();
-        let check_id = format!("{UNREPORTED_PREFIX}{}", service.id);
-        match (record.loss(service).filter(is_news), entry.check(&check_id)) {
-            (Some(loss), known) => {
-                // One host that is cut off is no outage of the servers.
-                let is_excused = loss == InstanceLoss::Excused && verdict != Verdict::CutOff;
-                let check = match loss {
-                    InstanceLoss::Withdrawn => withdrawal_check(&node.name, &service.id),
-                    _ => unreported_check(&node.name, &service.id).with_excuse(is_excused),
-                };
-                if known.is_none_or(|known| known.notes != check.notes || known.kind != check.kind) {
-                    checks.push(check);
-                }
-            }
-            (None, Some(_)) if member.phase() == MemberPhase::Up => {
-                let removal =
-                    Deregistration { node: node.name.clone(), check_id: check_id.into(), ..Deregistration::default() };
-                commands.push(Command::Deregister(removal));
-            }
-            _ => {}
-        }
-    }
-    let batches = split_into_batches(checks, usize::MAX).into_iter();
-    commands.extend(batches.map(|checks| Command::Register(Registration { checks, ..node_as_it_is(own, entry) })));
-    commands
-}
-
 /// The command that removes the node of an agent with everything on it. This server never removes itself.
 pub(super) fn deregister(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
     let name = &entry.node.name;
@@ -258,7 +217,7 @@ fn consul_service(server: &ServerMember) -> Service {
 mod tests {
     //! Reconciliation for members in every status, with various catalogs.
 
-    use std::time::Duration;
+    use std::{cell::RefCell, time::Duration};
 
     use tokio::time::Instant;
     use usher_catalog::{
@@ -269,7 +228,10 @@ mod tests {
     use usher_gossip::membership::{MemberInfo, MemberStatus};
 
     use super::*;
-    use crate::{leader::host_survey::HostSurvey, liveness::times::ABSENCE_TIME};
+    use crate::{
+        leader::{host_survey::HostSurvey, unreported_instances},
+        liveness::times::ABSENCE_TIME,
+    };
 
     fn own() -> LocalServer {
         let tagged_addresses = BTreeMap::from([("lan".to_owned(), "10.0.0.1".to_owned())]);
@@ -307,6 +269,7 @@ mod tests {
         generation: Option<u32>,
         /// Time for which each sighting has lasted.
         lasted: Duration,
+        survey: RefCell<HostSurvey>,
     }
 
     impl CatalogFixture {
@@ -322,7 +285,7 @@ mod tests {
                 generation: self.generation.unwrap_or(Command::GENERATION),
                 consul_is_taken: self.consul_is_taken,
             };
-            let hosts = HostSurvey::default().survey(
+            let hosts = self.survey.borrow_mut().survey(
                 &crate::leader::review_scope::ReviewScope::All,
                 members,
                 &self.state,
@@ -331,7 +294,8 @@ mod tests {
             );
             let plan = |mut host: SurveyedHost| {
                 host.evidence.lasted = self.lasted;
-                planner.plan(&SurveyedHost { evidence: host.evidence.trusting_gossip(), ..host })
+                host.evidence = host.evidence.trusting_gossip();
+                [unreported_instances::plan(planner.own, &host), planner.plan(&host)].concat()
             };
             hosts.into_iter().flat_map(plan).collect()
         }
@@ -543,6 +507,41 @@ mod tests {
         for member in [with_tag(&stopping, "unreported", "*"), with_tag(&stopping, "starting", "20s")] {
             fixture.reconcile(&member);
             assert!(fixture.state.stored_service("web").unwrap().non_critical().is_empty(), "{member:?}");
+        }
+    }
+
+    #[test]
+    fn a_host_returns_without_the_instances_that_it_lists_until_its_agent_has_reported() {
+        let (alive, failed) = (member("n2", MemberStatus::Alive, false), member("n2", MemberStatus::Failed, false));
+        let listing = with_tag(&alive, "unreported", "*");
+        let register = |fixture: &mut CatalogFixture, port| {
+            let service = Some(Service { id: "db".into(), name: "db".into(), port, ..Service::default() });
+            let node = registration(&own(), "n2", "id-n2", "10.0.0.1");
+            fixture.apply(Command::Register(Registration { service, ..node }));
+        };
+        let is_returned =
+            |fixture: &CatalogFixture| !fixture.state.stored_service("db").unwrap().non_critical().is_empty();
+        for (before, has_reported, expected) in [
+            (vec![&failed], false, false),
+            // Gossip may bring the record after the host.
+            (vec![&failed, &alive], false, false),
+            (vec![&failed, &alive], true, true),
+            (vec![&alive], false, true),
+        ] {
+            let mut fixture = CatalogFixture::default();
+            fixture.reconcile(&alive);
+            register(&mut fixture, 1);
+            before.iter().for_each(|member| _ = fixture.reconcile(member));
+            if has_reported {
+                register(&mut fixture, 2);
+            }
+            for command in fixture.plan(std::slice::from_ref(&listing)) {
+                fixture.apply(command);
+                assert!(!is_returned(&fixture), "{before:?}");
+            }
+            assert_eq!((is_returned(&fixture), fixture.health("n2").unwrap().0), (expected, HealthStatus::Passing));
+            fixture.reconcile(&alive);
+            assert!(is_returned(&fixture), "{before:?}");
         }
     }
 

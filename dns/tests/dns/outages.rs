@@ -8,7 +8,7 @@ use usher_catalog::{
     fail_open::FailOpenRule,
     knowledge::HostKnowledge,
     service_rules::RuleChange,
-    unreported::{ChangeLists, HostRecord, InstanceHealth, InstanceState, NameChecksum},
+    unreported::{ChangeLists, HostRecord, InstanceHealth, InstanceLoss, InstanceState, NameChecksum, loss_check},
 };
 use usher_dns_core::{policy::DnsPolicy, responder::ResponderOutcome};
 use usher_model::{
@@ -80,6 +80,19 @@ fn instances_on_dead_hosts_come_last_and_those_in_maintenance_never() {
         set_node_check(&mut fixture, number, check, HealthStatus::Critical);
         assert_eq!(nodes(&fixture, WEB), expected, "{check} of n{number}");
     }
+}
+
+#[test]
+fn fail_open_omits_what_hosts_without_a_server_have_withdrawn_or_put_into_maintenance() {
+    use InstanceLoss::*;
+    let mut fixture = fixture();
+    set_rule(&mut fixture, "web", 50, None);
+    for (number, loss) in (1..).zip([Withdrawn, InMaintenance, Unusable, Failed]) {
+        let (node, address) = (format!("n{number}"), format!("10.0.0.{number}"));
+        let checks = vec![loss_check(&node, "web", loss)];
+        fixture.register(Registration { node: node.into(), address, checks, ..Registration::default() });
+    }
+    assert_eq!(nodes(&fixture, WEB), "34");
 }
 
 #[test]
@@ -225,6 +238,21 @@ fn a_host_that_had_failed_brings_back_only_the_instances_in_its_record() {
 }
 
 #[test]
+fn a_member_that_has_moved_away_from_a_dead_host_is_not_at_its_former_address() {
+    let mut fixture = fixture();
+    let member = crate::common::instance("d1", "db", 5432);
+    fixture.add("n1", "10.0.0.1", member.clone());
+    let alive = CatalogState::clone(&fixture.state);
+    set_node_check(&mut fixture, 1, SERF_HEALTH, HealthStatus::Critical);
+    let dead = CatalogState::clone(&fixture.state);
+    let other = Service { id: "d2".into(), ..member.clone() };
+    for (copy, newcomer, expected) in [(&dead, &member, "?"), (&dead, &other, "1"), (&alive, &member, "1")] {
+        lay_over(&mut fixture, copy, &[(2, newcomer, InstanceHealth::Critical)]);
+        assert_eq!(["d1.db.instance.consul", "db.instance.consul"].map(|it| known_nodes(&fixture, it)), [expected; 2]);
+    }
+}
+
+#[test]
 fn fail_open_counts_gossiped_states_as_it_does_with_a_leader() {
     use InstanceHealth::*;
     let mut fixture = fixture();
@@ -242,21 +270,6 @@ fn fail_open_counts_gossiped_states_as_it_does_with_a_leader() {
         let states = services.iter().zip(healths).map(|((number, service), health)| (*number, service, health));
         lay_over(&mut fixture, &copy, &Vec::from_iter(states));
         assert_eq!(known_nodes(&fixture, WEB), expected, "{healths:?}");
-    }
-}
-
-#[test]
-fn a_member_that_has_moved_away_from_a_dead_host_is_not_at_its_former_address() {
-    let mut fixture = fixture();
-    let member = crate::common::instance("d1", "db", 5432);
-    fixture.add("n1", "10.0.0.1", member.clone());
-    let alive = CatalogState::clone(&fixture.state);
-    set_node_check(&mut fixture, 1, SERF_HEALTH, HealthStatus::Critical);
-    let dead = CatalogState::clone(&fixture.state);
-    let other = Service { id: "d2".into(), ..member.clone() };
-    for (copy, newcomer, expected) in [(&dead, &member, "?"), (&dead, &other, "1"), (&alive, &member, "1")] {
-        lay_over(&mut fixture, copy, &[(2, newcomer, InstanceHealth::Critical)]);
-        assert_eq!(["d1.db.instance.consul", "db.instance.consul"].map(|it| known_nodes(&fixture, it)), [expected; 2]);
     }
 }
 

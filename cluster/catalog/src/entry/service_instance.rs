@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use usher_model::{
     Check, HealthStatus, LAN_IPV4, LAN_IPV6, Node, SERF_HEALTH, Service, UNREPORTED_PREFIX,
-    discoverability::is_usable_address, is_maintenance,
+    discoverability::is_usable_address,
 };
 
 use super::{HostAddress, NodeEntry};
@@ -96,11 +96,6 @@ impl ServiceInstance {
     pub fn is_on_dead_host(&self) -> bool {
         self.host_health() == Some(&HealthStatus::Critical)
             || self.own_checks().any(|check| check.id.starts_with(UNREPORTED_PREFIX) && !check.is_excused)
-    }
-
-    /// Whether it or its node is in maintenance mode.
-    pub(crate) fn is_in_maintenance(&self) -> bool {
-        self.checks.iter().any(|check| is_maintenance(&check.id))
     }
 
     /// The address it registered itself, if that is an IP address.

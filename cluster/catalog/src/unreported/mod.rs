@@ -17,8 +17,8 @@ use usher_model::{Service, fold_case};
 
 pub use self::{
     lists::{ChangeLists, ChecksumList},
-    overlay::{unreported_check, withdrawal_check, without_excuse},
-    state::{InstanceHealth, InstanceState},
+    overlay::{loss_check, without_excuse},
+    state::{InstanceHealth, InstanceState, is_run_by_agent},
 };
 
 /// Stands for an ID, a name or a tag, in any case.
@@ -30,7 +30,8 @@ pub struct NameChecksum(u32);
 pub enum InstanceLoss {
     /// It is gone or has moved.
     Withdrawn,
-    /// Not even fail-open may return it: it is in maintenance, or the lists give no reason.
+    InMaintenance,
+    /// The lists give no reason.
     Unusable,
     Failed,
     Retagged,

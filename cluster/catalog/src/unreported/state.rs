@@ -100,7 +100,8 @@ impl InstanceHealth {
     }
 }
 
-pub(super) fn is_run_by_agent(check: &Check) -> bool {
+/// Whether the agent writes a check, and not the leader.
+pub fn is_run_by_agent(check: &Check) -> bool {
     !check.id.is_spelled(SERF_HEALTH)
         && !check.id.starts_with(UNREPORTED_PREFIX)
         && !check.id.starts_with(DISPLACED_PREFIX)
@@ -145,7 +146,7 @@ impl InstanceState {
         if !self.is_at(known) {
             Some(InstanceLoss::Withdrawn)
         } else if self.health == InstanceHealth::InMaintenance {
-            Some(InstanceLoss::Unusable)
+            Some(InstanceLoss::InMaintenance)
         } else if self.health == InstanceHealth::Critical {
             Some(InstanceLoss::Failed)
         } else if self.is_retagged(known) {

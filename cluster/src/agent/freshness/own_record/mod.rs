@@ -127,7 +127,7 @@ impl<'a> InstanceComparisons<'a> {
             // Agents up to 0.6.0 do not return a successor, so that it cannot outrank this instance.
             let is_succeeded = health.is_excused() && (recovered.contains(&service) || has_successor(service));
             match instance.loss() {
-                Some(InstanceLoss::Withdrawn | InstanceLoss::Unusable | InstanceLoss::Failed) => unusable.push(*id),
+                Some(loss) if loss <= InstanceLoss::Failed => unusable.push(*id),
                 _ if is_succeeded => unusable.push(*id),
                 loss => {
                     retagged.extend((loss == Some(InstanceLoss::Retagged)).then_some(*id));
