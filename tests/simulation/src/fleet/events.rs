@@ -11,7 +11,7 @@ use rand::{
 };
 
 use super::{
-    program::{Program, ProgramId, ProgramPhase, ProgramRole},
+    program::{CHECK_INTERVAL, Program, ProgramId, ProgramPhase, ProgramRole},
     world::{AgentCall, CLIENTS, Outage, OutageKind, SERVERS, World},
 };
 use crate::faults::{Fault, Host, PlannedFault};
@@ -39,7 +39,8 @@ enum PlannedStep {
 pub(super) struct EventPlanner {
     random: StdRng,
     steps: Vec<(Duration, ProgramId, PlannedStep)>,
-    /// The programs whose services an agent may have lost, since a removed service does not outlast its agent.
+    /// The programs whose services an agent may have lost, since a removed service does not outlast its agent. Those that
+    /// an agent gets at its start may also be strangers to each other, until their checks have run again.
     unsure: BTreeSet<ProgramId>,
     next_event: Duration,
     next_host_fault: Duration,
@@ -108,7 +109,7 @@ impl EventPlanner {
     fn register_lost_services(&mut self, world: &mut World) {
         for id in 0..world.programs.len() {
             let program = &world.programs[id];
-            let has_agent = world.agent_started(program.host).is_some();
+            let has_agent = world.agent_started(program.host).is_some_and(|at| world.now >= at + CHECK_INTERVAL);
             let may_be_removed = program.phase != ProgramPhase::Running || world.now < program.changed + SOME_RUNS;
             if program.role == ProgramRole::Web && may_be_removed && !has_agent {
                 self.unsure.insert(id);

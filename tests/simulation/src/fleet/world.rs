@@ -69,6 +69,8 @@ pub(super) struct HostState {
     pub(super) disturbed_until: Duration,
     /// The time up to which the copy of its agent has all changes of the catalog for sure.
     copy_time: Duration,
+    /// Whether that copy has a database with the tag of the primary for sure.
+    has_primary_tag: bool,
     /// The calls that have not returned.
     pub(super) calls: VecDeque<AgentCall>,
     /// Whether the agent has not even got some of them.
@@ -82,6 +84,8 @@ pub(crate) struct World {
     pub(super) hosts: [HostState; CLIENTS.end],
     /// The last outage that has begun.
     pub(crate) outage: Option<Outage>,
+    /// The last time at which the catalog may have had no database with the tag of the primary.
+    lacked_primary: Duration,
 }
 
 impl Outage {
@@ -167,6 +171,21 @@ impl World {
         self.felt_outage().is_some_and(is_late) && copy_time < program.catalog_changed
     }
 
+    /// Whether the agent of the `asked` host can read the tag of the primary in the record of a program's host. It recognizes only
+    /// tags that its copy has.
+    pub(crate) fn can_read_primary_tag(&self, asked: Host, program: &Program) -> bool {
+        asked == program.host || !self.is_in_outage(asked) || self.hosts[asked].has_primary_tag
+    }
+
+    /// Whether a program's agent has started with a leader, while that of the `asked` host may have none. It gossips no changes,
+    /// so its host returns as the copy has it.
+    pub(crate) fn has_missed_start(&self, asked: Host, program: &Program) -> bool {
+        let started = self.agent_started(program.host);
+        let has_leader =
+            |outage: Outage, at| at >= outage.from && (at + RESUMING >= outage.until || !outage.hits(program.host));
+        self.is_in_outage(asked) && self.outage.zip(started).is_some_and(|(outage, at)| has_leader(outage, at))
+    }
+
     /// All programs of a kind that have ever run.
     pub(crate) fn programs_of(&self, role: ProgramRole) -> impl Iterator<Item = (ProgramId, &Program)> + Clone {
         self.programs.iter().enumerate().filter(move |(_, program)| program.role == role)
@@ -195,9 +214,15 @@ impl World {
             let may_be_removed = program.may_be_removed() && now >= changed + REMOVAL_TIME;
             program.is_admitted = (program.is_admitted || is_reported) && !may_be_removed;
         }
+        let is_primary = |it: &Program| it.is_primary && it.is_reported && it.is_listening();
+        let has_primary = self.programs_of(ProgramRole::Db).any(|(_, program)| is_primary(program));
+        if !has_primary && self.felt_outage().is_none() {
+            self.lacked_primary = now;
+        }
         for host in 0..CLIENTS.end {
             if self.is_steady(host) && !self.is_in_outage(host) {
                 self.hosts[host].copy_time = now;
+                self.hosts[host].has_primary_tag = has_primary;
             }
         }
     }
@@ -206,6 +231,7 @@ impl World {
         let state = &mut self.hosts[host];
         if state.agent_started.take().is_some() {
             state.copy_time = state.copy_time.min(self.now.saturating_sub(SAVING));
+            state.has_primary_tag &= self.lacked_primary < state.copy_time;
         }
     }
 

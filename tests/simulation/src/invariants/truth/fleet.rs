@@ -278,7 +278,7 @@ impl AgentView<'_> {
             let is_draining = other.phase == ProgramPhase::Draining;
             other.phase != ProgramPhase::Stopped && (is_draining || !outage.hits(other.host))
         };
-        let has_better = self.programs().any(may_be_preferred);
+        let has_better = self.programs().any(|it| may_be_preferred(it) || self.world.has_old_copy(self.asked, it));
         // A check that has never passed has no excuse.
         (!has_better && program.is_reported).then_some(AnswerMistake::MissingLastResort)
     }
@@ -316,11 +316,18 @@ impl AgentView<'_> {
         is_running && !program.fails_its_check() && !lacks_its_agent && !is_filtered
     }
 
+    fn knowledge(&self, program: &Program) -> KnowableChanges {
+        let is_readable =
+            self.question.kind != QuestionKind::Primary || self.world.can_read_primary_tag(self.asked, program);
+        let limit = if is_readable { KnowableChanges::All } else { KnowableChanges::Losses };
+        self.world.knowledge(self.asked, program).min(limit)
+    }
+
     fn is_known(&self, program: &Program) -> bool {
         let is_long_gone = program.phase == ProgramPhase::Stopped
             && program.is_reported
             && self.world.now >= program.changed + LONGEST_OUTAGE;
-        is_long_gone || self.world.knowledge(self.asked, program) == KnowableChanges::All
+        is_long_gone || self.knowledge(program) == KnowableChanges::All
     }
 
     fn knows_the_same_as(&self, other: Host) -> bool {
@@ -332,13 +339,15 @@ impl AgentView<'_> {
     }
 
     fn tolerance(&self, program: &Program, mistake: AnswerMistake) -> Tolerance {
-        let knowledge = self.world.knowledge(self.asked, program);
+        let knowledge = self.knowledge(program);
         let (needed, allows_relapse) = match mistake {
             AnswerMistake::Missing => (KnowableChanges::All, !self.is_undisturbed(program)),
             AnswerMistake::MissingLastResort | AnswerMistake::Disagreement => (KnowableChanges::All, true),
             _ => (KnowableChanges::Losses, false),
         };
-        let allows_relapse = allows_relapse || self.world.has_old_copy(self.asked, program);
+        let allows_relapse = allows_relapse
+            || self.world.has_old_copy(self.asked, program)
+            || self.world.has_missed_start(self.asked, program);
         Tolerance { bound: (knowledge >= needed).then_some(BOUND), allows_relapse }
     }
 
