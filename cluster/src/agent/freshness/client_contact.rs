@@ -171,7 +171,7 @@ impl ClientContact {
 
     pub(super) async fn save(&mut self, agent: &Inner) {
         if let Some(file) = &mut self.file {
-            file.save(ReportedNode::of(agent, &[]).services()).await;
+            file.save(ReportedNode::of(agent, []).services()).await;
         }
     }
 }

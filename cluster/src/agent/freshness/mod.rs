@@ -54,6 +54,7 @@ enum ContactSource {
 
 /// Runs until the agent stops. `members` are those of its cluster.
 pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<MemberList>>) {
+    let stored = agent.local.state();
     let mut file = OutageFile::open(agent.node.options.data_dir.as_deref()).await;
     let mut source = match &agent.role {
         AgentRole::Client(client) => ContactSource::Client(Box::new(ClientContact::new(&agent, client.clone()).await)),
@@ -66,7 +67,8 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
     let finding = dead_hosts::run(&agent, members.clone(), is_stale, dead_sender);
     let tracking = async {
         let started = Instant::now();
-        let mut tracker = FreshnessTracker::new(&agent, file.saved.clone(), started);
+        let mut tracker = FreshnessTracker::new(&agent, file.saved.clone(), &stored, started);
+        drop(stored);
         loop {
             let current = members.borrow_and_update().clone();
             let (contact, leader_copy) = match &mut source {

@@ -19,7 +19,7 @@ pub(super) struct ReportedNode {
 }
 
 impl ReportedNode {
-    pub(super) fn of(agent: &Inner, before_start: &[Arc<Service>]) -> Self {
+    pub(super) fn of<'s>(agent: &Inner, before_start: impl IntoIterator<Item = &'s Arc<Service>>) -> Self {
         let state = agent.node.catalog.state();
         let name = &agent.node.options.node_name;
         let index = match agent.role {
@@ -27,7 +27,7 @@ impl ReportedNode {
             AgentRole::Client(_) => state.subscription_index(&SubscriptionKey::node(name)).unwrap_or(0),
         };
         let copied = if let Lookup::Found(entry) = state.node_entry(name) { Some(entry.clone()) } else { None };
-        let before_start = if copied.is_none() { before_start.to_vec() } else { Vec::new() };
+        let before_start = if copied.is_none() { before_start.into_iter().cloned().collect() } else { Vec::new() };
         Self { copied, written: agent.local.services_written_after(index), before_start }
     }
 

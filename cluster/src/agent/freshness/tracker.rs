@@ -58,6 +58,8 @@ pub(super) struct FreshnessTracker<'a> {
     own_record: OwnRecord,
     /// The agent's registrations, and its node with them.
     own_node: Option<(Arc<LocalState>, Arc<NodeEntry>)>,
+    /// Its registrations at the start, until it has had a leader. The catalog may have more of them than the copy on disk.
+    stored_services: Vec<Arc<Service>>,
     /// Such an outage excuses no check.
     sole_outage: SoleOutage,
     /// Whether this process has been in sync with a leader.
@@ -69,7 +71,7 @@ pub(super) struct FreshnessTracker<'a> {
 
 impl<'a> FreshnessTracker<'a> {
     /// With `findings`, the outage in which the agent has stopped goes on: a server may send an old copy at any moment.
-    pub(super) fn new(agent: &'a Inner, findings: OutageFindings, now: Instant) -> Self {
+    pub(super) fn new(agent: &'a Inner, findings: OutageFindings, stored: &LocalState, now: Instant) -> Self {
         Self {
             agent,
             started: now,
@@ -77,6 +79,7 @@ impl<'a> FreshnessTracker<'a> {
             records: HostRecords::new(findings.records, now),
             own_record: OwnRecord::default(),
             own_node: None,
+            stored_services: stored.services.values().cloned().collect(),
             sole_outage: SoleOutage::default(),
             has_had_leader: false,
             joined: None,
@@ -108,6 +111,7 @@ impl<'a> FreshnessTracker<'a> {
         if !self.has_had_leader && !contact.is_outage() && !contact.has_stale_part && self.agent.local.has_synced() {
             self.has_had_leader = true;
             self.records.forget_all_reported();
+            self.stored_services = Vec::new();
         }
         let mut knowledge = HostKnowledge { is_held_back: record::is_held_back(members), ..HostKnowledge::default() };
         if self.outage.is_none() && !knowledge.is_held_back {
@@ -161,8 +165,10 @@ impl<'a> FreshnessTracker<'a> {
         let Some(own) = members.named(&self.agent.node.options.node_name) else { return };
         let mut next = HostRecord::default();
         if contact.is_outage() || self.outage.is_some() && !self.own_record.published.is_empty() {
-            let reported = ReportedNode::of(self.agent, before_start);
-            let mut instances = InstanceComparisons::new(&self.own_node(local), &reported);
+            let own_node = self.own_node(local);
+            let removed = self.stored_services.iter().filter(|service| own_node.service(&service.id).is_none());
+            let reported = ReportedNode::of(self.agent, before_start.iter().chain(removed));
+            let mut instances = InstanceComparisons::new(&own_node, &reported);
             if self.outage.as_ref().is_some_and(|outage| outage.began < self.started + SPREADING_TIME) {
                 instances.name_all();
             }

@@ -64,6 +64,21 @@ fn instances_leave_return_and_change_roles_and_no_answer_relapses() {
 }
 
 #[test]
+fn a_new_process_withdraws_an_instance_that_its_copy_on_disk_lacks() {
+    let mut cluster = impatient_cluster(2);
+    cluster.wait_until_formed();
+    register_checked(&cluster["c1"], "web");
+    wait_for_reply(&cluster["c2"], WEB, (NoError, 1), "");
+    ["c1", "s1"].into_iter().for_each(|host| cluster[host].kill());
+    wait_for_reply(&cluster["c2"], WEB, (NXDomain, 0), OLD);
+    cluster["c1"].start();
+    eventually("the agent serves", || cluster["c1"].try_json("/v1/agent/services"));
+    cluster["c1"].put("/v1/agent/service/deregister/web", &Value::Null);
+    register_checked(&cluster["c1"], "other");
+    wait_for_reply(&cluster["c2"], WEB, (ServFail, 0), "");
+}
+
+#[test]
 fn gossip_admits_no_address() {
     let mut cluster = impatient_cluster(2);
     cluster.wait_until_formed();
