@@ -1,33 +1,66 @@
-//! Limits on the lookups in progress. Dead servers must not hold up external names, nor dead recursors those of the catalog.
+//! Limits on the lookups in progress. Each kind has its own, so that dead servers do not hold up external names, and a flood
+//! of unknown node names or addresses does not hold up services.
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use usher_dns_core::lookup::{AsyncLookup, LookupFailure};
+use usher_catalog::SubscriptionKey;
+use usher_dns_core::lookup::{AsyncLookup, LookupFailure, MissingData};
 use usher_net::dns::upstream::{InflightLimit, LogThrottle};
 
 use crate::recurse::MAX_QUERIES;
 
-/// Maximum number of lookups that wait for servers.
+/// Maximum number of lookups of one kind that wait for servers.
 const MAX_SERVER_LOOKUPS: u32 = 1024;
 /// Maximum number of tasks for lookups at recursors. Since old ones give way at [`MAX_QUERIES`], only tasks that have not run
 /// yet can reach it.
 const MAX_RECURSOR_TASKS: u32 = 2 * MAX_QUERIES as u32;
 
-pub(super) struct LookupLimits {
-    for_servers: Arc<Semaphore>,
-    for_recursors: Arc<Semaphore>,
-    recursor_waits: InflightLimit,
+/// The limit of one kind of lookup.
+struct LookupLimit {
+    /// What these lookups wait for, in the log.
+    subject: &'static str,
+    max: u32,
+    permits: Arc<Semaphore>,
     refusal_log: LogThrottle,
+}
+
+impl LookupLimit {
+    fn new(subject: &'static str, max: u32) -> Self {
+        Self { subject, max, permits: Arc::new(Semaphore::new(max as usize)), refusal_log: LogThrottle::default() }
+    }
+
+    fn permit(&self) -> Option<OwnedSemaphorePermit> {
+        let permit = self.permits.clone().try_acquire_owned().ok();
+        if permit.is_none()
+            && let Some(omitted) = self.refusal_log.admit()
+        {
+            tracing::warn!(omitted, "too many DNS queries wait for {}: further ones get SERVFAIL", self.subject);
+        }
+        permit
+    }
+}
+
+pub(super) struct LookupLimits {
+    services: LookupLimit,
+    /// Nodes, addresses and prepared queries. An agent has no list of them, so each unknown one is a request.
+    other_names: LookupLimit,
+    other_datacenters: LookupLimit,
+    /// Updates and signed queries.
+    requests: LookupLimit,
+    recursors: LookupLimit,
+    recursor_waits: InflightLimit,
 }
 
 impl Default for LookupLimits {
     fn default() -> Self {
         Self {
-            for_servers: Arc::new(Semaphore::new(MAX_SERVER_LOOKUPS as usize)),
-            for_recursors: Arc::new(Semaphore::new(MAX_RECURSOR_TASKS as usize)),
+            services: LookupLimit::new("servers to send services", MAX_SERVER_LOOKUPS),
+            other_names: LookupLimit::new("servers to send nodes, addresses or prepared queries", MAX_SERVER_LOOKUPS),
+            other_datacenters: LookupLimit::new("servers of other datacenters", MAX_SERVER_LOOKUPS),
+            requests: LookupLimit::new("servers to handle updates or signatures", MAX_SERVER_LOOKUPS),
+            recursors: LookupLimit::new("recursors", MAX_RECURSOR_TASKS),
             recursor_waits: InflightLimit::new(MAX_QUERIES, "lookups that wait for recursors"),
-            refusal_log: LogThrottle::default(),
         }
     }
 }
@@ -35,23 +68,19 @@ impl Default for LookupLimits {
 impl LookupLimits {
     /// A permit for a lookup; `None` if too many of its kind are in progress.
     pub(super) fn permit_for(&self, lookup: &AsyncLookup) -> Option<OwnedSemaphorePermit> {
-        let (permits, source) = match lookup {
-            AsyncLookup::Forward | AsyncLookup::FollowAlias(_) | AsyncLookup::ResolveNames(_) => {
-                (&self.for_recursors, "recursors")
-            }
-            AsyncLookup::Subscribe(_)
-            | AsyncLookup::DiscoverDatacenters
-            | AsyncLookup::AskServer
-            | AsyncLookup::Update
-            | AsyncLookup::CheckTsig => (&self.for_servers, "servers"),
+        let limit = match lookup {
+            AsyncLookup::Forward | AsyncLookup::FollowAlias(_) | AsyncLookup::ResolveNames(_) => &self.recursors,
+            AsyncLookup::Subscribe(missing) => match missing.first() {
+                Some(MissingData { datacenter: Some(_), .. }) => &self.other_datacenters,
+                Some(MissingData { key: SubscriptionKey::Service(_) | SubscriptionKey::Services, .. }) => {
+                    &self.services
+                }
+                _ => &self.other_names,
+            },
+            AsyncLookup::DiscoverDatacenters => &self.other_datacenters,
+            AsyncLookup::AskServer | AsyncLookup::Update | AsyncLookup::CheckTsig => &self.requests,
         };
-        let permit = permits.clone().try_acquire_owned().ok();
-        if permit.is_none()
-            && let Some(omitted) = self.refusal_log.admit()
-        {
-            tracing::warn!(omitted, "too many DNS queries wait for {source}: further ones get SERVFAIL");
-        }
-        permit
+        limit.permit()
     }
 
     /// Fails if newer lookups displace this one, so that slow names cannot starve the others.
@@ -61,7 +90,9 @@ impl LookupLimits {
 
     /// Waits until all permits are returned.
     pub(super) async fn wait_until_idle(&self) {
-        let _for_servers = self.for_servers.acquire_many(MAX_SERVER_LOOKUPS).await;
-        let _for_recursors = self.for_recursors.acquire_many(MAX_RECURSOR_TASKS).await;
+        let Self { services, other_names, other_datacenters, requests, recursors, recursor_waits: _ } = self;
+        for limit in [services, other_names, other_datacenters, requests, recursors] {
+            let _all = limit.permits.acquire_many(limit.max).await;
+        }
     }
 }

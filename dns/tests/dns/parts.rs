@@ -182,6 +182,8 @@ struct WholeCatalogSource {
     catalog: Arc<Catalog>,
     subscriptions: AtomicUsize,
     down: AtomicBool,
+    /// Whether subscriptions to anything but services never get a response.
+    is_overloaded: AtomicBool,
 }
 
 impl SubscriptionSource for WholeCatalogSource {
@@ -193,6 +195,9 @@ impl SubscriptionSource for WholeCatalogSource {
             tokio::task::yield_now().await;
             if self.down.load(Ordering::SeqCst) {
                 return Err(NoServers);
+            }
+            if self.is_overloaded.load(Ordering::SeqCst) && !matches!(subscription_key, SubscriptionKey::Service(_)) {
+                return std::future::pending().await;
             }
             self.subscriptions.fetch_add(1, Ordering::SeqCst);
             let (mut filled, mut changes) = (self.filled.lock().unwrap(), ChangeSet::default());
@@ -225,6 +230,7 @@ fn client(fixture: &DnsFixture) -> Arc<WholeCatalogSource> {
         catalog,
         subscriptions: AtomicUsize::new(0),
         down: AtomicBool::new(false),
+        is_overloaded: AtomicBool::new(false),
     })
 }
 
@@ -294,4 +300,24 @@ async fn without_servers_only_held_parts_are_answered() {
         assert_eq!(ask_server(address, "own.service.consul A", tcp).await, "SERVER FAILURE rd ra");
     }
     server.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_flood_of_other_names_does_not_starve_services() {
+    let fixture = fixture();
+    for flood in ["nosuch.node.consul A", "9.9.9.10.in-addr.arpa PTR", "nosuch.query.consul A"] {
+        let (source, address) = (client(&fixture), free_address());
+        let server = DnsServer::start(&[address], DnsPolicy::consul_defaults(), sources(&source)).await.unwrap();
+        ask_server(address, "own.service.consul A", false).await;
+        source.is_overloaded.store(true, Ordering::SeqCst);
+        let socket = tokio::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        while socket.try_recv(&mut [0; 512]).is_err() {
+            socket.send_to(&query(flood).0, address).await.unwrap();
+            // An answer shows that the agent has read the query.
+            ask_server(address, "own.service.consul A", false).await;
+        }
+        let expected = ask(&fixture, &fixture.state, "web.service.consul A").unwrap();
+        assert_eq!(ask_server(address, "web.service.consul A", false).await, expected, "{flood}");
+        server.shutdown().await;
+    }
 }
