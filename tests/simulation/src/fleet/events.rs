@@ -12,7 +12,7 @@ use rand::{
 
 use super::{
     program::{CHECK_INTERVAL, Program, ProgramId, ProgramPhase, ProgramRole},
-    world::{AgentCall, CLIENTS, Outage, OutageKind, SERVERS, World},
+    world::{AgentCall, CLIENTS, HostState, Outage, OutageKind, SERVERS, World},
 };
 use crate::faults::{Fault, Host, PlannedFault};
 
@@ -39,8 +39,8 @@ enum PlannedStep {
 pub(super) struct EventPlanner {
     random: StdRng,
     steps: Vec<(Duration, ProgramId, PlannedStep)>,
-    /// The programs whose services an agent may have lost, since a removed service does not outlast its agent. Those that
-    /// an agent gets at its start may also be strangers to each other, until their checks have run again.
+    /// The programs whose services an agent may have lost. A removed service does not outlast its agent, and returns only if its
+    /// check has passed beside the program's other service, and passes again within a minute.
     unsure: BTreeSet<ProgramId>,
     next_event: Duration,
     next_host_fault: Duration,
@@ -95,7 +95,8 @@ impl EventPlanner {
         let mut descriptions = Vec::new();
         for (_, id, step) in due {
             let program = &world.programs[id];
-            if matches!(step, PlannedStep::Evict) && is_registered(program) {
+            let has_calls = !world.hosts[program.host].calls.is_empty();
+            if matches!(step, PlannedStep::Evict) && (has_calls || is_registered(program)) {
                 self.plan(world, id, 1..2, step);
                 continue;
             }
@@ -109,9 +110,10 @@ impl EventPlanner {
     fn register_lost_services(&mut self, world: &mut World) {
         for id in 0..world.programs.len() {
             let program = &world.programs[id];
-            let has_agent = world.agent_started(program.host).is_some_and(|at| world.now >= at + CHECK_INTERVAL);
+            let HostState { agent_started, disturbed_until, .. } = world.hosts[program.host];
+            let runs_checks = agent_started.is_some_and(|at| world.now >= at.max(disturbed_until) + CHECK_INTERVAL);
             let may_be_removed = program.phase != ProgramPhase::Running || world.now < program.changed + SOME_RUNS;
-            if program.role == ProgramRole::Web && may_be_removed && !has_agent {
+            if program.role == ProgramRole::Web && may_be_removed && !runs_checks {
                 self.unsure.insert(id);
             } else if program.phase == ProgramPhase::Running && self.unsure.remove(&id) {
                 world.register(id, ProgramRole::Web.services());
@@ -120,7 +122,10 @@ impl EventPlanner {
     }
 
     fn apply(&mut self, world: &mut World, id: ProgramId, step: PlannedStep) {
-        let role = world.programs[id].role;
+        let Program { role, phase, changed, .. } = world.programs[id];
+        if role == ProgramRole::Web && phase == ProgramPhase::Running && world.now < changed + SOME_RUNS {
+            self.unsure.insert(id);
+        }
         match step {
             PlannedStep::Enter(phase) => enter(world, id, phase),
             PlannedStep::SetPrimary(is_primary) => {

@@ -57,7 +57,7 @@ pub(crate) enum ProgramPhase {
 pub(crate) struct Program {
     pub(crate) role: ProgramRole,
     /// Part of the IDs of its services. A database keeps it when it moves.
-    pub(super) number: usize,
+    pub(crate) number: usize,
     pub(crate) host: Host,
     pub(crate) address: Ipv4Addr,
     pub(crate) phase: ProgramPhase,

@@ -220,7 +220,9 @@ impl AgentView<'_> {
             return (holder.phase != ProgramPhase::Unannounced).then_some(AnswerMistake::Foreign);
         }
         if program.phase == ProgramPhase::Stopped {
-            return Some(AnswerMistake::Dead);
+            // A member keeps its name on a dead host, until the agent can know of another one with its ID.
+            let keeps_name = self.question.kind == QuestionKind::Instances && !world.has_power(program.host);
+            return (!keeps_name || self.can_know_of_move(program)).then_some(AnswerMistake::Dead);
         }
         if world.is_isolated_from(self.asked, program.host) || program.phase == ProgramPhase::Unannounced {
             return None;
@@ -244,6 +246,18 @@ impl AgentView<'_> {
             }
             _ => Some(AnswerMistake::Missing),
         }
+    }
+
+    fn can_know_of_move(&self, former: &Program) -> bool {
+        let world = self.world;
+        let is_gossiped = |it: &Program| {
+            world.is_in_outage(self.asked)
+                && world.is_in_outage(it.host)
+                && self.knowledge(it) >= KnowableChanges::Losses
+        };
+        let mut successors =
+            self.programs().filter(|it| it.number == former.number && it.phase != ProgramPhase::Stopped);
+        successors.any(|it| world.has_power(it.host) && (self.is_known(it) || is_gossiped(it)))
     }
 
     fn mistake_about_failing(&self, program: &Program) -> Option<AnswerMistake> {
@@ -345,7 +359,10 @@ impl AgentView<'_> {
             AnswerMistake::MissingLastResort | AnswerMistake::Disagreement => (KnowableChanges::All, true),
             _ => (KnowableChanges::Losses, false),
         };
+        // A member has its name back while its agent is away: checks decide between claimants, and none runs.
+        let may_regain_name = self.question.kind == QuestionKind::Instances && !self.world.is_steady(program.host);
         let allows_relapse = allows_relapse
+            || may_regain_name
             || self.world.has_old_copy(self.asked, program)
             || self.world.has_missed_start(self.asked, program);
         Tolerance { bound: (knowledge >= needed).then_some(BOUND), allows_relapse }
