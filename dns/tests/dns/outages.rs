@@ -12,7 +12,7 @@ use usher_catalog::{
 };
 use usher_dns_core::{policy::DnsPolicy, responder::ResponderOutcome};
 use usher_model::{
-    Check, HealthStatus, NODE_MAINTENANCE_ID, Node, SERF_HEALTH, Service,
+    Check, DISPLACED_PREFIX, HealthStatus, NODE_MAINTENANCE_ID, Node, SERF_HEALTH, Service,
     permission::{AccessLevel, AclRule, Resource},
 };
 
@@ -270,6 +270,36 @@ fn fail_open_counts_gossiped_states_as_it_does_with_a_leader() {
         let states = services.iter().zip(healths).map(|((number, service), health)| (*number, service, health));
         lay_over(&mut fixture, &copy, &Vec::from_iter(states));
         assert_eq!(known_nodes(&fixture, WEB), expected, "{healths:?}");
+    }
+}
+
+#[test]
+fn a_new_instance_with_the_default_id_is_no_move() {
+    let mut fixture = fixture();
+    set_node_check(&mut fixture, 1, SERF_HEALTH, HealthStatus::Critical);
+    let copy = CatalogState::clone(&fixture.state);
+    lay_over(&mut fixture, &copy, &[(5, &web_on(&copy, 1), InstanceHealth::Passing)]);
+    assert_eq!(known_nodes(&fixture, "n1.web.instance.consul"), "1");
+}
+
+#[test]
+fn an_own_instance_whose_address_is_taken_has_no_stable_name_until_it_moves() {
+    let mut fixture = fixture();
+    let checks = vec![Check {
+        id: format!("{DISPLACED_PREFIX}web").into(),
+        service_id: "web".into(),
+        status: HealthStatus::Passing,
+        ..Check::default()
+    }];
+    let address = "10.0.0.1".to_owned();
+    fixture.register(Registration { node: "n1".into(), address, checks, ..Registration::default() });
+    let copy = CatalogState::clone(&fixture.state);
+    let node = copy.node_entry("n1").loaded().unwrap().unwrap().node.clone();
+    for (port, expected) in [(80, "234"), (81, "1234")] {
+        let own = NodeEntry::new(node.clone(), [Arc::new(Service { port, ..web_on(&copy, 1) })], []);
+        let knowledge = HostKnowledge { own_node: Some(Arc::new(own)), ..HostKnowledge::default() };
+        fixture.state = copy.overruled_by(&Arc::new(knowledge), false);
+        assert_eq!(nodes(&fixture, "web.instance.consul"), expected, "port {port}");
     }
 }
 

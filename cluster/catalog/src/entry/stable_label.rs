@@ -29,8 +29,11 @@ impl ServiceInstance {
 
     /// Its ID. If that is merely the name of its service, the name of its node is used instead.
     fn id_source(&self) -> &str {
-        let has_default_id = self.service.id.eq_ignore_ascii_case(&self.service.name);
-        if has_default_id { &self.node.name } else { &self.service.id }
+        if self.has_default_id() { &self.node.name } else { &self.service.id }
+    }
+
+    pub(crate) fn has_default_id(&self) -> bool {
+        self.service.id.eq_ignore_ascii_case(&self.service.name)
     }
 
     /// The label in the reverse name of its own address, while that cannot be another program's.
