@@ -7,8 +7,8 @@
 //! | on the same node | it is of the same service, with another label | each reader of the service |
 //! | on another node | it came when the host may have been dead, and is not the same member | the leader, which adds a check |
 //!
-//! Two services on one node may share a program, and a database may be registered at several agents. While their hosts
-//! live, the catalog cannot tell these from strangers. So the check stays when the host returns, whose own checks may then
+//! Two services on one node may share a program, and a database may be registered at several agents. While one of their hosts
+//! lives, the catalog cannot tell these from strangers. So the check stays when the host returns, whose own checks may then
 //! pass at the stranger, until the two have different endpoints.
 
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
@@ -99,11 +99,13 @@ impl CatalogState {
             let stranger = Endpoint::of(service, &entry.node.address).and_then(|endpoint| {
                 let address = endpoint.ip()?;
                 let others = on_other_nodes.entry(address).or_insert_with(|| self.on_other_nodes(&entry.node, address));
-                others.iter().copied().find(|(node, other)| {
-                    endpoint.is_of(other, &node.address)
-                        && endpoint.is_successor(&entry.node.name, seen_index(other), (&node.name, other))
-                        && !is_same_member(service, other)
-                })
+                let others = others.iter().copied().filter(|(node, other)| endpoint.is_of(other, &node.address));
+                let (later, earlier): (Vec<_>, Vec<_>) = others.partition(|(node, other)| {
+                    endpoint.is_successor(&entry.node.name, seen_index(other), (&node.name, other))
+                });
+                let is_external =
+                    earlier.iter().any(|(node, other)| other.name == service.name && self.holds_endpoint(node, other));
+                later.into_iter().find(|(_, other)| !is_external && !is_same_member(service, other))
             });
             match (stranger, check) {
                 (Some(stranger), None) => {
@@ -117,6 +119,12 @@ impl CatalogState {
             }
         }
         changes
+    }
+
+    /// Whether an instance is on a live host, and no stranger has displaced it.
+    fn holds_endpoint(&self, node: &Node, service: &Service) -> bool {
+        let is_displaced = |entry: &NodeEntry| entry.check(&format!("{DISPLACED_PREFIX}{}", service.id)).is_some();
+        self.stored_node(&node.name).is_some_and(|entry| entry.failure_index(service).is_none() && !is_displaced(entry))
     }
 
     fn on_other_nodes(&self, own: &Node, address: IpAddr) -> Vec<(&Node, &Service)> {
@@ -180,7 +188,7 @@ mod tests {
             }));
         }
 
-        /// A step is a long time, an event on `h1`, or `NODE NAME ID ADDRESS PORT [KEY=VALUE]`.
+        /// A step is a long time, an event on `h1`, `NODE fails`, or `NODE NAME ID ADDRESS PORT [KEY=VALUE]`.
         fn take_step(&mut self, step: &str) {
             let check = |id: &str, service_id: &str, status| {
                 vec![Check { id: id.into(), service_id: service_id.into(), status, ..Check::default() }]
@@ -188,6 +196,7 @@ mod tests {
             match step.split(' ').collect::<Vec<_>>()[..] {
                 ["wait"] => self.alive_index = self.index,
                 ["fail"] => self.register("h1", None, check(SERF_HEALTH, "", HealthStatus::Critical)),
+                [node, "fails"] => self.register(node, None, check(SERF_HEALTH, "", HealthStatus::Critical)),
                 ["return"] => self.register("h1", None, check(SERF_HEALTH, "", HealthStatus::Passing)),
                 ["crash"] => self.register("h1", None, check("tcp", "d1", HealthStatus::Critical)),
                 [node, name, id, address, port, ref meta @ ..] => {
@@ -246,6 +255,9 @@ mod tests {
             (&[STRANGER, OWN, "fail"], false),
             (&[OWN, "wait", "h2 db d2 10.1.0.1 5432", "fail"], true),
             (&[OWN, "h2 db d2 10.1.0.1 5432", "fail"], false),
+            (&[OWN, "h3 db d3 10.1.0.1 5432", "wait", "fail", "h2 db d2 10.1.0.1 5432"], false),
+            (&["h3 db d3 10.1.0.1 5432", "h3 fails", OWN, "wait", "fail", "h2 db d2 10.1.0.1 5432"], true),
+            (&["h3 other o 10.1.0.1 5432", OWN, "wait", "fail", STRANGER], true),
             (&[OWN, "fail", "h2 db d1 10.1.0.1 5432"], false),
             (&[OWN, "fail", "h1 metrics m 10.1.0.1 5432"], false),
             (&[OWN, "fail", "h2 staging main 10.1.0.1 5433"], false),
@@ -260,7 +272,7 @@ mod tests {
                 fixture.review();
                 assert_eq!(fixture.review(), 0, "{steps:?}");
             }
-            let instance = fixture.state.stored_service("db").unwrap().instances.iter().next().unwrap();
+            let instance = fixture.state.stored_service("db").unwrap().instance("h1", "d1").unwrap();
             assert_eq!(instance.is_withdrawn(), *is_displaced, "{steps:?}");
         }
     }

@@ -283,7 +283,7 @@ impl<'a> ProblemGroup<'a> {
                 ("Correct the metadata. The label of the ID is in use meanwhile.", vec![for_service("services list")])
             }
             ProblemKind::TakenAddress => (
-                "If the program has left this address, deregister it: its checks may pass at the other program.",
+                "Deregister it: its checks may pass at the other program. If the address is its own, then register it again.",
                 vec![for_service("services list")],
             ),
             ProblemKind::FailingChecks | ProblemKind::Unknown => ("", vec![for_service("services list")]),
