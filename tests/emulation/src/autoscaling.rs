@@ -101,6 +101,8 @@ impl Autoscaler {
     /// Kills two servers for good, and runs the last phase.
     fn measure_outage(&mut self) -> Result<PhaseReport> {
         wait_for_dns(self.dns_address(), self.founders.clone(), true)?;
+        // Without a leader an agent tries the peers that it remembers.
+        packet_filter::switch_off(layout::host_address(0), layout::host_address(self.founders.start - 1))?;
         let (killed, before) = (["s2", "s3"], self.datacenter.hosts.pool.false_alarms());
         killed.into_iter().for_each(|server| self.datacenter.cluster[server].kill());
         let report = self.meter("no leader", Self::fail_and_recover)?;

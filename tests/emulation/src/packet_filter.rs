@@ -39,6 +39,11 @@ pub(crate) fn set_loss(percent: u32) -> Result<()> {
     nft(&format!("add rule ip emulation loss {BETWEEN_AGENTS} numgen random mod 100 < {percent} drop")).map(drop)
 }
 
+/// Drops all packets to these hosts. The emulated pool's listener would accept connections in their names.
+pub(crate) fn switch_off(first: Ipv4Addr, last: Ipv4Addr) -> Result<()> {
+    nft(&format!("add rule ip emulation loss ip daddr {first}-{last} drop")).map(drop)
+}
+
 fn nft(script: &str) -> Result<String> {
     let output = clean_command("nft").arg(script).output().context("running nft; install nftables")?;
     ensure!(output.status.success(), "nft: {}", String::from_utf8_lossy(&output.stderr));
