@@ -4,8 +4,8 @@
 //!
 //!     cargo run --release -p usher-tests --example measure -- target/release/usher [OTHER-BINARY ...]
 //!
-//! The subcommands `answers`, `cluster`, `datacenters`, `deploy`, `fleet`, `forward`, `health`, `keys`, `many`, `page` and
-//! `soak` before the binaries select other measurements, described in their modules.
+//! The subcommands `answers`, `cluster`, `datacenters`, `deploy`, `fleet`, `forward`, `gossip`, `health`, `keys`, `lookups`,
+//! `many`, `page` and `soak` before the binaries select other measurements, described in their modules.
 //!
 //! Every binary runs in turn as `agent -server -bootstrap-expect=1 -data-dir` (for the start time: `agent -dev`) on
 //! free ports of 127.0.0.1, `ROUNDS` times. Medians are printed with the ratio to the last binary. Absolute figures
@@ -15,6 +15,8 @@
 mod agent;
 #[cfg(target_os = "linux")]
 mod answers;
+#[cfg(target_os = "linux")]
+mod clients;
 #[cfg(target_os = "linux")]
 mod cluster;
 #[cfg(target_os = "linux")]
@@ -37,6 +39,8 @@ mod gossip;
 mod health;
 #[cfg(target_os = "linux")]
 mod keys;
+#[cfg(target_os = "linux")]
+mod lookups;
 #[cfg(target_os = "linux")]
 mod many;
 #[cfg(target_os = "linux")]
@@ -63,7 +67,7 @@ const ROUNDS: usize = 5;
 type Comparison = fn(&[String]) -> Result<()>;
 
 #[cfg(target_os = "linux")]
-const PARTS: [(&str, Comparison); 12] = [
+const PARTS: [(&str, Comparison); 13] = [
     (answers::PART, answers::compare),
     (cluster::PART, cluster::compare),
     (datacenters::PART, datacenters::compare),
@@ -73,6 +77,7 @@ const PARTS: [(&str, Comparison); 12] = [
     (gossip::PART, gossip::compare),
     (health::PART, health::compare),
     (keys::PART, keys::compare),
+    (lookups::PART, lookups::compare),
     (many::PART, many::compare),
     (page::PART, page::compare),
     (soak::PART, soak::run),

@@ -4,22 +4,20 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
     path::Path,
     process::Command,
-    sync::atomic::{AtomicU64, Ordering},
-    thread,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use usher_tests::cluster::TestCluster;
 
 use crate::{
     agent::{Agent, Client},
+    clients::run_for,
     cluster::plain,
     figures::{Figure, figure},
 };
 
-const TIME: Duration = Duration::from_secs(5);
 const MANY: usize = 64;
 /// Size of a value in bytes.
 const VALUE: usize = 100;
@@ -138,32 +136,4 @@ fn put_for(at: &[SocketAddr], clients: usize) -> Result<f64> {
         ensure!(done.trim() == "true", "a write was refused: {done}");
         Ok(())
     })
-}
-
-/// An operation that a client repeats. Its arguments are the client's number and the number of repetitions so far.
-type Act<'a> = &'a (dyn Fn(&mut Client, usize, u64) -> Result<()> + Sync);
-
-/// The number of operations per second by `clients` clients.
-fn run_for(at: &[SocketAddr], clients: usize, act: Act<'_>) -> Result<f64> {
-    let (done, began) = (AtomicU64::new(0), Instant::now());
-    thread::scope(|scope| -> Result<()> {
-        let workers: Vec<_> = (0..clients)
-            .zip(at.iter().cycle())
-            .map(|(number, server)| {
-                let done = &done;
-                scope.spawn(move || -> Result<()> {
-                    let mut client = Client::connect(*server)?;
-                    let mut count = 0;
-                    while began.elapsed() < TIME {
-                        act(&mut client, number, count)?;
-                        count += 1;
-                    }
-                    done.fetch_add(count, Ordering::Relaxed);
-                    Ok(())
-                })
-            })
-            .collect();
-        workers.into_iter().try_for_each(|worker| worker.join().map_err(|_| anyhow!("a client panicked"))?)
-    })?;
-    Ok(done.load(Ordering::Relaxed) as f64 / began.elapsed().as_secs_f64())
 }
