@@ -100,6 +100,30 @@ fn a_restart_of_the_agent_does_not_end_the_probation() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_companion_that_the_catalog_still_has_is_no_stranger() {
+    let mut cluster = usher_tests::cluster::TestCluster::loopback().servers(1).clients(1);
+    cluster.wait_until_formed();
+    let host = &cluster["c1"];
+    for name in ["web", "metrics"] {
+        host.put("/v1/agent/service/register", &short_lived(name, "", 80));
+    }
+    eventually("both are removed", || {
+        let services = host.try_json("/v1/agent/services")?;
+        if services == json!({}) { Ok(()) } else { Err(services.to_string()) }
+    });
+    for name in ["web", "metrics"] {
+        host.put(&format!("/v1/agent/check/pass/{name}-check"), &Value::Null);
+        host.wait_for_service(name, &["c1"]);
+    }
+
+    cluster["s1"].kill();
+    // The response waits for a leader, while the agent reviews the return of the other one many times.
+    cluster["c1"].put("/v1/agent/service/deregister/metrics", &Value::Null);
+    assert!(cluster["c1"].try_json("/v1/agent/services").unwrap()["web"].is_object());
+}
+
+#[test]
 fn services_of_one_port_survive_a_slow_start_and_a_restart() {
     let agent = AgentBuilder::dev().start();
     let names = ["web", "metrics"];
