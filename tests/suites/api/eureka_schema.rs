@@ -1,6 +1,9 @@
 //! Whatever is registered, by any interface, Eureka's lists have the schema that the strictest clients need.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 use serde_json::{Map, Value, json};
@@ -189,6 +192,8 @@ fn update_dns(agent: &TestAgent, number: u16) -> bool {
 }
 
 const INTERFACES: u16 = 7;
+/// That of an instance whose `leaseInfo` has no valid duration.
+const SHORTEST_LEASE: Duration = Duration::from_secs(90);
 
 /// Registers one instance. Returns whether it was accepted.
 fn register(agent: &TestAgent, number: u16, random: &mut StdRng) -> bool {
@@ -235,8 +240,10 @@ fn register(agent: &TestAgent, number: u16, random: &mut StdRng) -> bool {
 fn no_registration_spoils_the_list() {
     let agent = AgentBuilder::dev().config(json!({"dns_config": {"updates": ["127.0.0.0/8"]}})).start();
     let mut random = seeded_rng();
-    let accepted: Vec<u16> = (0..small_or_full(280, 1400)).filter(|it| register(&agent, *it, &mut random)).collect();
-    assert_eq!(BTreeSet::from_iter(accepted.iter().map(|it| it % INTERFACES)).len(), usize::from(INTERFACES));
+    let attempts = (0..small_or_full(280, 1400)).map(|number| (number, Instant::now()));
+    let accepted: Vec<_> = attempts.filter(|(number, _)| register(&agent, *number, &mut random)).collect();
+    let interfaces = BTreeSet::from_iter(accepted.iter().map(|(number, _)| number % INTERFACES));
+    assert_eq!(interfaces.len(), usize::from(INTERFACES));
 
     let list = read_json(&agent, "apps");
     let apps = list["applications"]["application"].as_array().unwrap();
@@ -249,8 +256,11 @@ fn no_registration_spoils_the_list() {
     let text = agent.get("/eureka/apps").text();
     let document = roxmltree::Document::parse(&text).unwrap();
     let in_xml = document.descendants().filter(|it| it.has_tag_name("instance")).map(from_xml).collect();
+    // On a slow machine the first leases end before the last registration.
+    let unexpired = accepted.iter().filter(|(_, sent)| sent.elapsed() < SHORTEST_LEASE).count();
     for (instances, is_xml) in [(in_json, false), (in_xml, true)] {
-        assert_eq!(instances.len(), accepted.len());
+        let (listed, expected) = (instances.len(), unexpired..=accepted.len());
+        assert!(expected.contains(&listed), "{listed} instances, expected {expected:?}");
         instances.iter().for_each(|instance| assert!(INSTANCE.accepts(instance, is_xml), "{instance:#}"));
     }
 }
