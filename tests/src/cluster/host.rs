@@ -189,15 +189,6 @@ impl ClusterHost {
     /// Freezes the process (SIGSTOP), as a hanging machine would.
     pub fn freeze(&mut self) {
         self.running().signal(Signal::STOP);
-        // Each thread stops only when it gets the CPU, and answers until then.
-        let is_running = |task: fs::DirEntry| {
-            fs::read_to_string(task.path().join("stat"))
-                .is_ok_and(|stat| stat.contains(") R ") || stat.contains(") S "))
-        };
-        eventually("the process stands still", || {
-            let tasks = fs::read_dir(format!("/proc/{}/task", self.id())).map_err(|error| error.to_string())?;
-            if tasks.flatten().any(is_running) { Err("a thread runs".to_owned()) } else { Ok(()) }
-        });
     }
 
     /// Continues a frozen process.

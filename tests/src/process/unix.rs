@@ -13,7 +13,7 @@ use std::{
 pub use rustix::process::Signal;
 use rustix::process::{Pid, kill_process, kill_process_group};
 
-use crate::environment::clean_command;
+use crate::{environment::clean_command, poll::eventually};
 
 /// Puts the command into its own process group.
 pub fn separate(command: &mut Command) -> &mut Command {
@@ -34,9 +34,23 @@ pub fn isolate(command: &mut Command) -> &mut Command {
     command
 }
 
-/// Sends a signal to a child that has not been waited for.
+/// Sends a signal to a child that has not been waited for. On Linux, SIGSTOP has taken effect when this returns.
 pub fn send_signal(child: &Child, signal: Signal) {
     let _ = kill_process(pid(child), signal);
+    if cfg!(target_os = "linux") && signal == Signal::STOP {
+        wait_until_stopped(child);
+    }
+}
+
+/// Each thread stops only when it gets the CPU, and answers until then.
+fn wait_until_stopped(child: &Child) {
+    let is_running = |task: fs::DirEntry| {
+        fs::read_to_string(task.path().join("stat")).is_ok_and(|stat| stat.contains(") R ") || stat.contains(") S "))
+    };
+    eventually("the process stands still", || {
+        let tasks = fs::read_dir(format!("/proc/{}/task", child.id())).map_err(|error| error.to_string())?;
+        if tasks.flatten().any(is_running) { Err("a thread runs".to_owned()) } else { Ok(()) }
+    });
 }
 
 /// Kills a child and its process group.

@@ -248,13 +248,6 @@ fn an_agent_that_hangs_does_not_keep_sigterm_from_the_program() {
     let mut exec = Exec::start(&agent, "1h", TELLING);
     exec.program();
     agent.signal(Signal::STOP);
-    // Each thread stops only when it gets the CPU, and answers until then.
-    #[cfg(target_os = "linux")]
-    eventually("the agent stands still", || {
-        let threads = fs::read_dir(format!("/proc/{}/task", agent.id())).unwrap().flatten();
-        let mut states = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
-        states.find(|state| !state.contains(") T ")).map_or(Ok(()), Err)
-    });
     exec.process.signal(Signal::TERM);
     exec.prints("got TERM");
     exec.prints("Error draining service \"web\": no response");
