@@ -10,17 +10,33 @@ use usher_tests::{
     workspace,
 };
 
-/// An example whose documented output was wrong. No other difference is accepted.
-struct CorrectedResult {
+/// A line of documented output that was wrong, or whose advice is extended. No other difference is accepted.
+struct ChangedLine {
     release: &'static str,
-    page: &'static str,
-    /// The output in that manual, and that of this build.
-    documented: &'static [&'static str],
-    corrected: &'static [&'static str],
+    /// The end of the line in that manual, and what this build prints in its place.
+    documented: &'static str,
+    printed: &'static str,
     reason: &'static str,
 }
 
-const CORRECTED_RESULTS: &[CorrectedResult] = &[];
+const CHANGED_LINES: &[ChangedLine] = &[
+    ChangedLine {
+        release: "b76f89b1",
+        documented: "fail-open lets DNS return them.",
+        printed: "fail-open lets DNS return them. Never use it for a service whose check selects the primary.",
+        reason: "without the warning, the advice sends writes to a standby",
+    },
+    ChangedLine {
+        release: "b76f89b1",
+        documented: "# see the reasons for an answer",
+        printed: "# see the reasons for an answer
+            kill -9 18864 # kill another server; DNS goes on
+            kill -9 18866 # kill another server; DNS goes on
+            kill -STOP 18878 # freeze web-3; DNS drops it without a server
+            kill -CONT 18878 # let it continue; DNS returns it again",
+        reason: "the demo also suggests an outage of all servers",
+    },
+];
 
 /// The pages of a commit by their paths.
 fn manual_of(release: &str) -> BTreeMap<String, String> {
@@ -35,14 +51,15 @@ fn manual_of(release: &str) -> BTreeMap<String, String> {
 }
 
 fn assert_sessions_work(release: &str) {
-    let mut pages: BTreeMap<_, _> =
-        manual_of(release).into_iter().map(|(path, text)| (path, doc_examples::parse_page(&text))).collect();
-    for result in CORRECTED_RESULTS.iter().filter(|result| result.release == release) {
-        let step = pages.get_mut(result.page).unwrap().iter_mut().find(|step| step.promised == result.documented);
-        let step = step.unwrap_or_else(|| panic!("{} has no example for: {}", result.page, result.reason));
-        step.promised = result.corrected.iter().map(|line| (*line).to_owned()).collect();
+    let mut pages = manual_of(release);
+    for line in CHANGED_LINES.iter().filter(|line| line.release == release) {
+        let [documented, printed] = [line.documented, line.printed].map(|text| format!("{text}\n"));
+        assert!(pages.values().any(|text| text.contains(&documented)), "no example is found for: {}", line.reason);
+        for text in pages.values_mut() {
+            *text = text.replace(&documented, &printed);
+        }
     }
-    doc_examples::type_pages(pages);
+    doc_examples::type_pages(pages.into_iter().map(|(path, text)| (path, doc_examples::parse_page(&text))).collect());
 }
 
 /// Each block that the release's binary takes for a configuration is one for this build, with no new warning.
