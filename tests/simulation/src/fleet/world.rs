@@ -98,6 +98,10 @@ impl Outage {
         }
     }
 
+    pub(crate) fn hits_only_one_host(&self) -> bool {
+        matches!(self.kind, OutageKind::ClosedPortAt(_) | OutageKind::Isolation(_))
+    }
+
     /// The time that agents need after its beginning and after its end.
     fn noticing(&self) -> Duration {
         match self.kind {

@@ -31,6 +31,8 @@ const ROUTINE_SEEDS: Range<u64> = 0..11;
 /// Without access control and with it. The gate runs these, with fewer events.
 const FLEET_SEEDS: Range<u64> = 0..2;
 const FLEET_SEARCH_SEEDS: Range<u64> = 0..20;
+/// It isolates the one host that has all instances whose health endpoints query their agent.
+const ISOLATED_SERVICE_SEEDS: Range<u64> = 896_078..896_079;
 /// Each episode comes first in one of them.
 const SPLIT_SEEDS: Range<u64> = 0..8;
 /// Three for each kind of fault.
@@ -92,7 +94,9 @@ fn every_answer_in_a_fleet_is_true_in_time() {
 #[test]
 #[ignore = "needs time"]
 fn a_search_in_fleets_finds_no_fault() {
-    all_pass(FLEET_SEARCH_SEEDS, |seed| SimulationRun::new(Scenario::Fleet, seed));
+    for seeds in [FLEET_SEARCH_SEEDS, ISOLATED_SERVICE_SEEDS] {
+        all_pass(seeds, |seed| SimulationRun::new(Scenario::Fleet, seed));
+    }
 }
 
 #[test]

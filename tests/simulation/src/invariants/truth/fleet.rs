@@ -287,7 +287,8 @@ impl AgentView<'_> {
 
     /// A program whose endpoint fails only because its agent has no leader.
     fn mistake_about_excused(&self, program: &Program) -> Option<AnswerMistake> {
-        let outage = self.world.felt_outage()?;
+        // A host that alone is cut off excuses nothing, since its instance may be a demoted primary.
+        let outage = self.world.felt_outage().filter(|outage| !outage.hits_only_one_host())?;
         let may_be_preferred = |other: &Program| {
             let is_draining = other.phase == ProgramPhase::Draining;
             other.phase != ProgramPhase::Stopped && (is_draining || !outage.hits(other.host))
