@@ -131,6 +131,9 @@ class Switch:
     def add_host(self, name, address):
         # All hosts have one hardware address, and the switch floods. So an IP address can move without stale ARP entries.
         host = Namespace(name)
+        with host.entered():
+            # It inherits this setting from the machine, where Docker turns it on, and would route flooded packets in a loop.
+            Path("/proc/sys/net/ipv4/ip_forward").write_text("0")
         self.namespace.ip(
             f"link add p-{name} type veth peer name eth0 netns {name}",
             f"link set p-{name} master br0",
