@@ -72,8 +72,9 @@ fn a_damaged_certificate_is_no_fault_of_the_disk() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let (server, token) = start(&agent(&data, json!({"secure": true})), &data);
-    fs::write(data.join("secure/server.pem"), "damaged").unwrap();
     let status = eventually("the renewal fails", || {
+        // The first renewal may have read the file already, and replace it.
+        fs::write(data.join("secure/server.pem"), "damaged").unwrap();
         let status = server.cli(&["status", &format!("-token={token}")]).out();
         if status.contains("cannot be renewed") { Ok(status) } else { Err(status) }
     });
