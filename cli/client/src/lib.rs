@@ -210,8 +210,8 @@ impl ApiClient {
         let limit = wait + wait / 16 + ANSWER_TIMEOUT;
         let exchange = async {
             let message = self.message(Method::GET, &request, OutgoingBody::Nothing);
-            let response =
-                self.send_message(&request, message.map_err(|source| ClientError::Request { source })?).await?;
+            let message = message.map_err(|source| ClientError::Request { source })?;
+            let response = self.send_message(&request, message, || ()).await?;
             let field = |name| response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
             let version = ResultVersion { index: field(INDEX).parse().unwrap_or(0), hash: field(HASH).to_owned() };
             Ok::<_, ClientError>((version, collect(response.into_body(), MAX_ANSWER, &url).await?))
@@ -283,7 +283,7 @@ impl ApiClient {
         let url = self.url(&request);
         let message = self.head(Method::PUT, &request).body(body).map_err(|source| ClientError::Request { source })?;
         let exchange = async {
-            let response = self.send_message(&request, message).await?;
+            let response = self.send_message(&request, message, || ()).await?;
             collect(response.into_body(), MAX_ANSWER, &url).await
         };
         match timeout(UPLOAD_TIMEOUT, exchange).await {
@@ -298,9 +298,20 @@ impl ApiClient {
         request: RequestTarget,
         body: Option<&Value>,
     ) -> Result<Vec<String>, ClientError> {
+        self.put_observed(request, body, || ()).await
+    }
+
+    /// Like [`Self::put_for_warnings`], and calls `on_connected` before the request is sent. Without that call the agent
+    /// has not received it, even if the future is dropped.
+    pub async fn put_observed(
+        &self,
+        request: RequestTarget,
+        body: Option<&Value>,
+        on_connected: impl FnOnce(),
+    ) -> Result<Vec<String>, ClientError> {
         let body = OutgoingBody::from(body);
         let url = self.url(&request);
-        let response = with_timeout(&url, self.exchange(Method::PUT, &request, body)).await?;
+        let response = with_timeout(&url, self.exchange(Method::PUT, &request, body, on_connected)).await?;
         let header = response.headers().get(WARNING_HEADER).and_then(|value| value.to_str().ok());
         Ok(header.iter().flat_map(|header| header.split(WARNING_SEPARATOR)).map(str::to_owned).collect())
     }
@@ -348,7 +359,7 @@ impl ApiClient {
         request: &RequestTarget,
         body: OutgoingBody<'_>,
     ) -> Result<ResponseBody, ClientError> {
-        self.exchange(method, request, body).await.map(http::Response::into_body)
+        self.exchange(method, request, body, || ()).await.map(http::Response::into_body)
     }
 
     /// Sends a request and waits for the head of the response. An error status is returned as an error.
@@ -357,9 +368,10 @@ impl ApiClient {
         method: Method,
         request: &RequestTarget,
         body: OutgoingBody<'_>,
+        on_connected: impl FnOnce(),
     ) -> Result<http::Response<ResponseBody>, ClientError> {
         let message = self.message(method, request, body).map_err(|source| ClientError::Request { source })?;
-        let sending = self.send_message(request, message);
+        let sending = self.send_message(request, message, on_connected);
         let Some(observer) = self.wait_observer else { return sending.await };
         long_wait::observe(&format!("a response from {}", self.address()), observer, sending).await
     }
@@ -369,6 +381,7 @@ impl ApiClient {
         &self,
         request: &RequestTarget,
         message: hyper::Request<B>,
+        on_connected: impl FnOnce(),
     ) -> Result<http::Response<ResponseBody>, ClientError>
     where
         B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
@@ -380,6 +393,7 @@ impl ApiClient {
             Ok(io) => io?,
             Err(_) => return Err(ClientError::Timeout { url, seconds: CONNECT_TIMEOUT.as_secs() }),
         };
+        on_connected();
         let response = usher_net::http::exchange(io, message).await.map_err(failed)?;
         self.stop_observer().observe(response.headers(), sent_at, Instant::now());
         self.is_filtered.fetch_or(response.headers().contains_key(FILTERED), Ordering::Relaxed);

@@ -1,6 +1,6 @@
 //! Leases: DNS returns a service while its program renews the lease, directly or through `-exec`.
 
-use std::{fs, os::unix::process::ExitStatusExt as _, path::PathBuf};
+use std::{fs, net::TcpListener, os::unix::process::ExitStatusExt as _, path::PathBuf};
 
 use serde_json::json;
 use tempfile::TempDir;
@@ -14,7 +14,10 @@ use usher_tests::{
     process::{ChildProcess, Signal},
 };
 
-use crate::health::checks::{answered, is_gone, not_answered};
+use crate::{
+    health::checks::{answered, is_gone, not_answered},
+    security::tls::Authority,
+};
 
 /// A shell script that prints the signals it receives and continues until it is told to end.
 const TELLING: &str = r#"for s in HUP INT TERM USR1 USR2; do trap "echo got $s" $s; done
@@ -365,12 +368,18 @@ fn a_program_that_starts_before_its_agent_stays_in_maintenance() {
 
 #[test]
 fn a_program_that_was_never_registered_stops_without_an_agent() {
-    let ports = Ports::free();
-    let mut exec = Exec::at_port(ports.http, &["-drain=1h"], NAMING);
-    exec.prints("got web");
-    exec.process.signal(Signal::TERM);
-    assert_eq!(exec.process.wait(MAX_WAIT).unwrap().signal(), Some(15));
-    assert!(!exec.process.output().contains("Error"), "{}", exec.process.output());
+    // No handshake with it ends, so the signal arrives during an attempt to connect.
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("-http-addr=https://{}", silent.local_addr().unwrap());
+    let authority = Authority::new();
+    let ca_file = format!("-ca-file={}", authority.file("consul-agent-ca.pem").display());
+    for flags in [&["-drain=1h"][..], &["-drain=1h", &address, &ca_file]] {
+        let mut exec = Exec::at_port(Ports::free().http, flags, NAMING);
+        exec.prints("got web");
+        exec.process.signal(Signal::TERM);
+        let (status, output) = (exec.process.wait(MAX_WAIT), exec.process.output());
+        assert!(status.is_some_and(|it| it.signal() == Some(15)) && !output.contains("Error"), "{status:?}: {output}");
+    }
 }
 
 #[test]

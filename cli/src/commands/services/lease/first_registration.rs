@@ -66,9 +66,9 @@ impl LeasedService<'_> {
     }
 
     async fn send_definition(&self, request: RequestTarget) -> Result<Vec<String>, ClientError> {
-        let former = self.phase.replace(LeasePhase::Serving);
-        let result = self.client.put_for_warnings(request, Some(&service_to_json(&self.service))).await;
-        if matches!(result, Err(ClientError::Unreachable { .. } | ClientError::Status { code: 400..500, .. })) {
+        let (former, definition) = (self.phase.get(), service_to_json(&self.service));
+        let result = self.client.put_observed(request, Some(&definition), || self.phase.set(LeasePhase::Serving)).await;
+        if matches!(result, Err(ClientError::Status { code: 400..500, .. })) {
             self.phase.set(former);
         }
         result
