@@ -7,6 +7,7 @@ use std::{path::Path, process::Command};
 use crate::{
     command::{Finished, RunOptions, run},
     environment::clean_command,
+    isolation::enter_own_network,
     programs::{find_program, require_root},
 };
 
@@ -20,9 +21,11 @@ const RUNTIME: [&str; 4] = ["--runtime", "runc", "--cgroup-manager", "cgroupfs"]
 pub struct Podman<'a>(&'a Path);
 
 impl<'a> Podman<'a> {
-    /// Uses this directory as the store.
+    /// Uses this directory as the store. Moves the calling test into a network namespace, because Podman adds bridges and
+    /// firewall rules, and turns on forwarding.
     pub fn new(directory: &'a Path) -> Self {
         require_root();
+        enter_own_network().expect("a network namespace");
         Self(directory)
     }
 
