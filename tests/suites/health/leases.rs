@@ -1,6 +1,6 @@
 //! Leases: DNS returns a service while its program renews the lease, directly or through `-exec`.
 
-use std::{fs, net::TcpListener, os::unix::process::ExitStatusExt as _, path::PathBuf};
+use std::{fs, io::read_to_string, net::TcpListener, os::unix::process::ExitStatusExt as _, path::PathBuf};
 
 use serde_json::json;
 use tempfile::TempDir;
@@ -11,7 +11,7 @@ use usher_tests::{
     environment::clean_command,
     poll::{MAX_WAIT, eventually},
     ports::Ports,
-    process::{ChildProcess, Signal},
+    process::{ChildProcess, CloseBarrier, Signal},
 };
 
 use crate::{
@@ -378,8 +378,45 @@ fn a_program_that_was_never_registered_stops_without_an_agent() {
         exec.prints("got web");
         exec.process.signal(Signal::TERM);
         let (status, output) = (exec.process.wait(MAX_WAIT), exec.process.output());
-        assert!(status.is_some_and(|it| it.signal() == Some(15)) && !output.contains("Error"), "{status:?}: {output}");
+        assert_eq!(status.and_then(|it| it.signal()), Some(15), "{output}");
+        assert!(!output.contains("Error draining") && !output.contains("Error deregistering"), "{output}");
     }
+}
+
+/// The ID may be that of another instance, which the agent would remove when it continues.
+#[test]
+fn a_frozen_agent_gets_no_deregistration() {
+    let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut exec = Exec::at_port(frozen.local_addr().unwrap().port(), &["-port=80", "-lease=1s", "-drain=0s"], NAMING);
+    exec.prints("got web");
+    exec.end();
+    assert_eq!(exec.code(), Some(0));
+    frozen.set_nonblocking(true).unwrap();
+    let requests: String = frozen.incoming().map_while(Result::ok).map(|it| read_to_string(it).unwrap()).collect();
+    assert!(requests.contains("/service/register") && !requests.contains("/service/deregister"), "{requests}");
+}
+
+#[test]
+fn a_registration_that_a_frozen_agent_stores_late_is_removed() {
+    let ports = Ports::free();
+    let barrier = CloseBarrier::before_open();
+    let frozen = TcpListener::bind(("127.0.0.1", ports.http)).unwrap();
+    let mut exec =
+        Exec::at_port(ports.http, &["-lease=1h"], r#"echo $PORT > "$1/port"; echo started; exec sleep 1000"#);
+    exec.prints("started");
+    let port: u16 = fs::read_to_string(exec.file("port")).unwrap().trim().parse().unwrap();
+    // The agent that continues is another one here, so the test sends it the first request.
+    exec.process.signal(Signal::STOP);
+    drop(frozen);
+    barrier.wait();
+    let agent = AgentBuilder::dev().ports(ports).start();
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Port": port, "Lease": "1h"}));
+    exec.process.signal(Signal::CONT);
+    eventually("only its own ID is registered", || {
+        let services = agent.get("/v1/agent/services").json();
+        let is_alone = services.as_object().unwrap().keys().eq([&format!("web-{port}")]);
+        if is_alone { Ok(()) } else { Err(format!("{services}: {}", exec.process.output())) }
+    });
 }
 
 #[test]

@@ -7,7 +7,7 @@ use usher_client::{ApiClient, ClientError, request_target::RequestTarget};
 use usher_model::{ServiceDefinition, definition::service_to_json, permission::PermissionDenied};
 use usher_syntax::duration;
 
-use super::{ID_TAKEN, ID_VARIABLE, IdHolder, LeasePhase, LeasedService, PortSource, REGISTRATION_MIN, renewal};
+use super::{ID_TAKEN, ID_VARIABLE, LeasePhase, LeasedService, PortSource, REGISTRATION_MIN, RENEWAL_MIN, renewal};
 use crate::output::Output;
 
 /// Interval at which the agent is asked for its leader while it does not confirm the registration.
@@ -45,13 +45,20 @@ impl LeasedService<'_> {
             Ok(error) => describe(&error),
             Err(reason) => reason,
         };
-        // At a fixed port it is the instance of its last start, whose ID may be in maintenance. Copies have free ports.
-        let is_taken =
-            |holder| holder == IdHolder::Another || holder == IdHolder::Unknown && port_source == PortSource::Free;
-        if self.service.id.is_empty() && is_taken(self.id_holder().await) {
+        if self.service.id.is_empty() && self.may_name_be_taken(port_source).await {
+            self.abandoned_id = self.may_be_registered().then(|| self.id().to_owned());
             self.service.id = own_id(&self.service).into();
         }
         Ok(FirstRegistration::Postponed(reason))
+    }
+
+    /// Whether another instance may have the name as its ID.
+    async fn may_name_be_taken(&self, port_source: PortSource) -> bool {
+        match timeout(RENEWAL_MIN, self.holds(&self.service.name)).await {
+            Ok(Ok(is_own)) => !is_own,
+            // At a fixed port it is the instance of its last start, whose ID may be in maintenance. Copies have free ports.
+            Ok(Err(_)) | Err(_) => port_source == PortSource::Free,
+        }
     }
 
     /// Registers the service. One without an ID gets its own if another instance has its name as the ID.
@@ -88,7 +95,8 @@ impl LeasedService<'_> {
                             self.id()
                         )
                     }));
-                    return self.report_registration(warnings, out);
+                    self.report_registration(warnings, out);
+                    break;
                 }
                 Ok(Err(error)) => describe(&error),
                 Err(_) => no_response(limit),
@@ -98,6 +106,9 @@ impl LeasedService<'_> {
                 reported = reason;
             }
             sleep(renewal::retry_pause(self.lease)).await;
+        }
+        if let Some(id) = &self.abandoned_id {
+            self.release(id, out).await;
         }
     }
 

@@ -121,7 +121,7 @@ pub async fn run(
         .map_err(|all| CommandError::Usage(format!("-exec needs exactly one service, not {}.", all.len())))?;
     let lease = *service.lease.get_or_insert(DEFAULT_LEASE);
     let has_given_id = !service.id.is_empty();
-    let mut leased = LeasedService { service, lease, client, phase: Cell::new(LeasePhase::Unsent) };
+    let mut leased = LeasedService { service, lease, client, abandoned_id: None, phase: Cell::new(LeasePhase::Unsent) };
     let mut signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     let first = tokio::select! {
         first = leased.register_first(&request, port_source) => first.context(leased.failed_to_register())?,
@@ -190,6 +190,8 @@ struct LeasedService<'a> {
     service: ServiceDefinition,
     lease: Duration,
     client: &'a ApiClient,
+    /// The ID of a first attempt without a response. The agent may still store the service under it.
+    abandoned_id: Option<String>,
     phase: Cell<LeasePhase>,
 }
 
@@ -201,15 +203,6 @@ enum LeasePhase {
     Draining,
     /// Somebody else has drained and deregistered the service.
     Removed,
-}
-
-/// The instance that has an ID at the agent, by its name, address and port.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum IdHolder {
-    This,
-    Another,
-    /// There is none, or the agent does not say.
-    Unknown,
 }
 
 impl LeasedService<'_> {
@@ -225,18 +218,12 @@ impl LeasedService<'_> {
         matches!(self.phase.get(), LeasePhase::Serving | LeasePhase::Draining)
     }
 
-    async fn id_holder(&self) -> IdHolder {
-        let request = self.client.agent_request("/v1/agent/service").segment(self.id());
-        let Ok(Ok(known)) = timeout(RENEWAL_MIN, self.client.get::<Value>(request)).await else {
-            return IdHolder::Unknown;
-        };
+    /// Whether the instance with this ID has the name, address and port of this one. Fails with 404 if there is none.
+    async fn holds(&self, id: &str) -> Result<bool, ClientError> {
+        let known: Value = self.client.get(self.client.agent_request("/v1/agent/service").segment(id)).await?;
         let ServiceDefinition { name, address, port, .. } = &self.service;
         let own = [("Service", json!(name)), ("Address", json!(address)), ("Port", json!(port))];
-        if own.iter().all(|(field, value)| known.get(field) == Some(value)) {
-            IdHolder::This
-        } else {
-            IdHolder::Another
-        }
+        Ok(own.iter().all(|(field, value)| known.get(field) == Some(value)))
     }
 
     fn renewal_timeout(&self) -> Duration {
@@ -370,17 +357,23 @@ impl LeasedService<'_> {
         }
     }
 
-    /// Deregisters the service, unless its ID may be another's. If that fails for too long, it is left to the lease.
     async fn deregister(&self, out: &mut Output) {
-        if !self.may_be_registered() || self.id_holder().await == IdHolder::Another {
-            return;
+        if self.may_be_registered() {
+            self.release(self.id(), out).await;
         }
-        let request = || self.client.agent_request("/v1/agent/service/deregister").segment(self.id());
-        let limit = self.lease.min(DEREGISTER_TIMEOUT);
-        if let Err(problem) = retry_for(limit, async || self.client.put(request(), None).await).await {
+    }
+
+    /// Deregisters `id` once the agent has shown that it is this instance. If that fails for too long, it is left to the lease.
+    async fn release(&self, id: &str, out: &mut Output) {
+        let request = || self.client.agent_request("/v1/agent/service/deregister").segment(id);
+        let attempt = async || match self.holds(id).await {
+            Ok(true) => self.client.put(request(), None).await,
+            Ok(false) | Err(ClientError::Status { code: 404, .. }) => Ok(()),
+            Err(error) => Err(error),
+        };
+        if let Err(problem) = retry_for(self.lease.min(DEREGISTER_TIMEOUT), attempt).await {
             out.problem(format!(
-                "Error deregistering service \"{}\": {problem}. DNS stops returning it when its lease expires.",
-                self.id()
+                "Error deregistering service \"{id}\": {problem}. DNS stops returning it when its lease expires."
             ));
         }
     }
