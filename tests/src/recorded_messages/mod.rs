@@ -23,6 +23,7 @@ pub struct RecordedMessages {
     is_recording: bool,
     /// Those that are not checked yet, or those that are recorded.
     messages: BTreeMap<String, Vec<Vec<u8>>>,
+    retired: Vec<&'static str>,
 }
 
 impl RecordedMessages {
@@ -31,7 +32,7 @@ impl RecordedMessages {
         let recording = env::var_os(USHER_RECORD_MESSAGES).map(|directory| crate::workspace().join(directory));
         let is_recording = recording.is_some();
         let path = recording.unwrap_or_else(|| released::before().join("messages")).join(format!("{protocol}.txt"));
-        let mut this = Self { path, is_recording, messages: BTreeMap::new() };
+        let mut this = Self { path, is_recording, messages: BTreeMap::new(), retired: Vec::new() };
         if is_recording {
             check(&mut this);
             return this.write();
@@ -39,6 +40,15 @@ impl RecordedMessages {
         this.read();
         check(&mut this);
         assert!(this.messages.is_empty(), "{}: no test reads {:?}", this.path.display(), this.messages.keys());
+    }
+
+    /// Skips messages that agents of the release before can read, but never send to each other.
+    pub fn skip_retired(&mut self, names: &[&'static str]) {
+        assert!(!self.is_recording, "a new release has no retired messages: delete the call that skips {names:?}");
+        for name in names {
+            self.take(name, Vec::new);
+        }
+        self.retired.extend(names);
     }
 
     /// Asserts that the value is written as recorded, and that the recorded bytes are read as this value.
@@ -53,7 +63,7 @@ impl RecordedMessages {
         assert_eq!(&read(&recorded), value, "{name} is read as something else");
     }
 
-    /// Like [`Self::value`] for several values, which are numbered.
+    /// Like [`Self::value`] for several values, which get the numbers that are not retired.
     pub fn values<T: PartialEq + Debug>(
         &mut self,
         name: &str,
@@ -61,8 +71,10 @@ impl RecordedMessages {
         write: impl Fn(&T) -> Vec<u8>,
         read: impl Fn(&[u8]) -> T,
     ) {
-        for (number, value) in values.into_iter().enumerate() {
-            self.value(&format!("{name} {number}"), &value, &write, &read);
+        let retired = self.retired.clone();
+        let names = (0..).map(|number| format!("{name} {number}")).filter(|name| !retired.contains(&name.as_str()));
+        for (name, value) in names.zip(values) {
+            self.value(&name, &value, &write, &read);
         }
     }
 

@@ -19,24 +19,7 @@ struct ChangedLine {
     reason: &'static str,
 }
 
-const CHANGED_LINES: &[ChangedLine] = &[
-    ChangedLine {
-        release: "b76f89b1",
-        documented: "fail-open lets DNS return them.",
-        printed: "fail-open lets DNS return them. Never use it for a service whose check selects the primary.",
-        reason: "without the warning, the advice sends writes to a standby",
-    },
-    ChangedLine {
-        release: "b76f89b1",
-        documented: "# see the reasons for an answer",
-        printed: "# see the reasons for an answer
-            kill -9 18864 # kill another server; DNS goes on
-            kill -9 18866 # kill another server; DNS goes on
-            kill -STOP 18878 # freeze web-3; DNS drops it without a server
-            kill -CONT 18878 # let it continue; DNS returns it again",
-        reason: "the demo also suggests an outage of all servers",
-    },
-];
+const CHANGED_LINES: &[ChangedLine] = &[];
 
 /// The pages of a commit by their paths.
 fn manual_of(release: &str) -> BTreeMap<String, String> {

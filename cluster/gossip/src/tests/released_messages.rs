@@ -18,6 +18,7 @@ use crate::{
     identity::MemberIdentity,
     keyring::KeyringReply,
     record::{LeaveIntent, MemberRecord},
+    sketch::StateSketch,
     stream::StreamTransport,
 };
 
@@ -93,9 +94,10 @@ fn written(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 }
 
 fn check_exchanges(recorded: &mut RecordedMessages) {
+    // `CompareDigest` and `DigestMatches`
+    recorded.skip_retired(&["request 0", "reply 0", "reply 1"]);
     let ([asker, suspicion, member], text) = (members(), str::to_owned);
     let requests = [
-        ExchangeRequest::CompareDigest(states()[2].digest()),
         ExchangeRequest::TcpPing { asker, suspicion, ping: vec![1, 2, 3] },
         ExchangeRequest::Identify,
         ExchangeRequest::Keyring { operation: KeyringOperation::List, signature: None },
@@ -113,8 +115,6 @@ fn check_exchanges(recorded: &mut RecordedMessages) {
     recorded.values("request", requests.into_iter().chain(pulls), ExchangeRequest::encode, read);
     let keys = KeyringReply { failed: true, message: text("message"), primary: text("primary"), keys: vec![text(KEY)] };
     let replies = [
-        ExchangeReply::DigestMatches(true),
-        ExchangeReply::DigestMatches(false),
         ExchangeReply::TcpAck { member, packets: vec![vec![1], vec![2, 3]] },
         ExchangeReply::Identity { name: text("name"), id: text("id") },
         ExchangeReply::Keyring(keys),
@@ -124,6 +124,14 @@ fn check_exchanges(recorded: &mut RecordedMessages) {
     ];
     let replies = replies.into_iter().chain(states().map(ExchangeReply::PushPull));
     recorded.values("reply", replies, ExchangeReply::encode, |bytes| ExchangeReply::decode(bytes).unwrap());
+}
+
+fn check_sketches(recorded: &mut RecordedMessages) {
+    let sketch = StateSketch::new(&Vec::from_iter(1..=11), 2).unwrap();
+    let pull = ExchangeRequest::Pull { state: PushPullState::default(), sketch };
+    recorded.value("pull", &pull, ExchangeRequest::encode, |bytes| ExchangeRequest::decode(bytes).unwrap());
+    let read = |bytes: &[u8]| ExchangeReply::decode(bytes).unwrap();
+    recorded.value("sketch too small", &ExchangeReply::SketchTooSmall(258), ExchangeReply::encode, read);
 }
 
 fn check_envelopes(recorded: &mut RecordedMessages) {
@@ -164,6 +172,7 @@ fn all_messages_are_those_of_the_release_before() {
     RecordedMessages::check_all("gossip", |recorded| {
         check_datagrams(recorded);
         check_exchanges(recorded);
+        check_sketches(recorded);
         check_envelopes(recorded);
         check_signatures_and_fingerprints(recorded);
     });

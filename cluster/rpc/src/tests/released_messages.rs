@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Serialize, de::DeserializeOwned};
 use usher_catalog::{
-    SnapshotRecord, SubscriptionKey,
+    SnapshotRecord, SubscriptionKey, SubscriptionSnapshot,
     command::{Command, Registration},
     restore::{RestoreStep, SnapshotPiece},
 };
@@ -47,6 +47,15 @@ fn commands_with_own_encodings() -> Vec<Command> {
     ]
 }
 
+/// An agent gets no instances again if its server computes the same digest for them.
+fn check_digest(recorded: &mut RecordedMessages) {
+    let has_instances = |snapshot: &SubscriptionSnapshot| snapshot.instance_digest().is_some();
+    let sample = samples::<SubscriptionSnapshot>(&[]).into_iter().find(has_instances).unwrap();
+    let encoded = recorded.varying_bytes("digested service", &wire::encode(&sample, wire::REQUEST_LIMIT).unwrap());
+    let service: SubscriptionSnapshot = wire::decode(&encoded).unwrap();
+    recorded.bytes("digest", &service.instance_digest().unwrap().to_be_bytes());
+}
+
 #[test]
 fn all_messages_are_those_of_the_release_before() {
     RecordedMessages::check_all("rpc", |recorded| {
@@ -62,6 +71,7 @@ fn all_messages_are_those_of_the_release_before() {
         check(recorded, "subscription key", || samples::<SubscriptionKey>(&[]));
         check(recorded, "subscription", || samples::<SubscribeRequest>(&[]));
         check(recorded, "update", || samples::<SubscriptionUpdate>(&[]));
+        check_digest(recorded);
         check(recorded, "certificate request", || samples::<IdentifiedRequest>(&[]));
         check(recorded, "join request", || samples::<JoinRequest>(&[]));
         check(recorded, "join reply", || samples::<JoinReply>(&[]));
