@@ -50,9 +50,9 @@ pub fn built() -> PathBuf {
     told.or_else(beside).expect("`cargo test` runs this, or USHER_BIN names a binary")
 }
 
-/// The binary next to the directory of the test executable. Cargo does not pass the path to tests of other packages.
+/// The binary next to the directory of a running example, such as `measure`, to which Cargo does not pass the path.
 fn beside() -> Option<PathBuf> {
-    let tests = std::env::current_exe().ok()?;
-    let path = tests.parent()?.parent()?.join("usher").with_extension(std::env::consts::EXE_EXTENSION);
+    let example = std::env::current_exe().ok()?;
+    let path = example.parent()?.parent()?.join("usher").with_extension(std::env::consts::EXE_EXTENSION);
     path.is_file().then_some(path)
 }

@@ -435,7 +435,6 @@ mod tests {
         assert_eq!(steps.len(), 2);
         assert_eq!((steps[0].command.as_str(), &steps[0].promised), ("echo a \\\nb", &vec!["a b".to_owned()]));
         assert_eq!(steps[1].promised, ["1", "2"]);
-        Terminal::open().type_all(steps);
     }
 
     #[test]
@@ -458,23 +457,5 @@ mod tests {
         for (seen, promised, sorted, expected) in table {
             assert_eq!(alike(&lines(seen), &lines(promised), sorted), expected, "{seen:?} {promised:?}");
         }
-    }
-
-    #[test]
-    #[ignore = "needs bash"]
-    fn a_shell_that_does_other_things_meanwhile() {
-        let step = |command: &str, promised: &[&str]| DocStep {
-            command: command.to_owned(),
-            promised: promised.iter().map(|line| (*line).to_owned()).collect(),
-        };
-        let steps = [
-            step("cat file", &["first", "second 8500"]),
-            step("wc -l < file", &["2"]),
-            step("(sleep 0.2; echo late) &", &["late"]),
-            step("sleep 1000 &", &[]),
-            step("kill $!", &[]),
-            step("wait; echo 8500 9999", &["8500 9999"]),
-        ];
-        Terminal::open().type_all(&steps);
     }
 }

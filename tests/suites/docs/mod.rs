@@ -2,6 +2,7 @@
 
 mod hygiene;
 mod module_cycles;
+mod terminal;
 mod tutorial;
 
 use std::{fs, path::PathBuf};
