@@ -1,5 +1,5 @@
 # Builds the container image from a checkout: docker build -t usher .
-ARG RUST_IMAGE=docker.io/library/rust:1.95-bookworm
+ARG RUST_IMAGE=docker.io/library/rust:1.100-bookworm
 FROM ${RUST_IMAGE} AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends busybox-static curl jq
 WORKDIR /source

@@ -16,7 +16,7 @@ jobs:
   checks:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests create networks, mounts and containers, and use IPv6 on loopback.
       options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0
       volumes:
@@ -63,8 +63,8 @@ jobs:
     timeout-minutes: 90
     env:
       AWS_LC_SYS_PREBUILT_NASM: "1" # for Windows
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     steps:
       - uses: actions/checkout@v6
-      - run: rustup toolchain install 1.95 --profile minimal
+      - run: rustup toolchain install 1.100 --profile minimal
       - run: cargo test --locked --no-fail-fast

@@ -16,6 +16,6 @@ jobs:
       - uses: actions/checkout@v6
       - uses: EmbarkStudios/cargo-deny-action@v2
         with:
-          rust-version: "1.95.0"
+          rust-version: "1.100.1"
           arguments: --all-features --locked --workspace
           command-arguments: advisories licenses sources

@@ -11,7 +11,7 @@ defaults:
     shell: bash
 env:
   AWS_LC_SYS_PREBUILT_NASM: "1" # for Windows
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 jobs:
   full:
     uses: ./.github/workflows/checks.yml
@@ -20,7 +20,7 @@ jobs:
   linux:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm # packages/licenses/glibc.txt names Debian 12 as the source of the C library
+      image: rust:1.100-bookworm # packages/licenses/glibc.txt names Debian 12 as the source of the C library
       options: --privileged # for the container images, and the network namespaces of the training
     timeout-minutes: 180
     env:
@@ -31,7 +31,7 @@ jobs:
         run: grep --line-regexp --fixed-strings "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          rustup toolchain install 1.95 --profile minimal --component llvm-tools --target aarch64-unknown-linux-gnu
+          rustup toolchain install 1.100 --profile minimal --component llvm-tools --target aarch64-unknown-linux-gnu
           apt-get update
           apt-get install --yes --no-install-recommends \
             buildah busybox-static dnsperf gcc-aarch64-linux-gnu iproute2 jq libc6-dev-arm64-cross nftables
@@ -58,7 +58,7 @@ jobs:
         with:
           name: linux
           path: release
-      - run: rustup toolchain install 1.95 --profile minimal
+      - run: rustup toolchain install 1.100 --profile minimal
       - run: |
           name=usher_${GITHUB_REF_NAME#v}_${{ matrix.system }}
           tar -xzf "release/$name.tar.gz"
@@ -113,7 +113,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false # the token may write, and the build runs the scripts of dependencies
-      - run: rustup toolchain install 1.95 --profile minimal
+      - run: rustup toolchain install 1.100 --profile minimal
       - run: cargo build --locked --profile dist --package usher
         env:
           RUSTFLAGS: -C strip=symbols ${{ matrix.flags }}
