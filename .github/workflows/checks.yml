@@ -43,12 +43,27 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/usher
-          key: usher-${{ inputs.tier || 'gate' }}-${{ hashFiles('Cargo.*', '.ci/*', 'testdata/released/before', 'tests/engines/systemd', 'tests/clients/**') }}
-      - uses: mamba-org/setup-micromamba@v2 # for the programs of tests that Debian lacks
-        if: inputs.tier
+          key: usher-${{ inputs.tier || 'gate' }}-${{ hashFiles('Cargo.*', '.ci/*', '.python-version', 'testdata/released/before', 'tests/engines/systemd', 'tests/clients/**') }}
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+          cache: false
+      - uses: mamba-org/setup-micromamba@v2 # for the toolchains and programs of tests that Debian lacks
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - name: Install Python, and for the full tier Java, Node.js and GCC
+        run: |
+          micromamba create --yes --prefix /opt/toolchains --override-channels --channel conda-forge \
+            "python=$(cat .python-version)" pip ${{ inputs.tier && 'openjdk=25 nodejs=26 gcc=16' || '' }}
+          echo /opt/toolchains/bin >>"$GITHUB_PATH"
+      - name: Install Maven
+        if: inputs.tier
+        run: |
+          curl --fail --silent --show-error "$DIRECTORY/3.10.3/apache-maven-3.10.3-bin.tar.gz" | tar -xz -C /opt
+          echo /opt/apache-maven-3.10.3/bin >>"$GITHUB_PATH"
+        env:
+          DIRECTORY: https://repo.maven.apache.org/maven2/org/apache/maven/apache-maven
       - name: A release does not depend on a random seed
         if: github.ref_type == 'tag'
         run: echo USHER_TEST_SEED=1 >>"$GITHUB_ENV"

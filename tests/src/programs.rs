@@ -61,6 +61,11 @@ pub fn find_program(name: &str) -> PathBuf {
     find_in(directories, name).unwrap_or_else(|| panic!("this test needs {name}, which is not installed"))
 }
 
+/// The directory for `PYTHONPATH` into which `.ci/install-programs` has put a package.
+pub fn python_package(name: &str) -> PathBuf {
+    Path::new(&env::var_os("USHER_PYTHON").expect("this test needs USHER_PYTHON of .ci/environment")).join(name)
+}
+
 /// Whether root runs the test.
 pub fn is_root() -> bool {
     #[cfg(unix)]

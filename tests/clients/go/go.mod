@@ -1,6 +1,6 @@
 module example/application
 
-go 1.26.9
+go 1.27
 
 require github.com/hashicorp/consul/api v1.35.0
 

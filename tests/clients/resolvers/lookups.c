@@ -16,7 +16,7 @@ static void *look_up(void *argument) {
             snprintf(name, sizeof name, "%s", pattern);
         }
         struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found;
-        int error = getaddrinfo(name, NULL, &hints, &found);
+        int error = getaddrinfo(name, nullptr, &hints, &found);
         if (!error) {
             freeaddrinfo(found);
         }
@@ -29,7 +29,7 @@ int main(int count, char **arguments) {
     setlinebuf(stdout);
     for (int index = 1; index < count; index++) {
         pthread_t thread;
-        pthread_create(&thread, NULL, look_up, arguments[index]);
+        pthread_create(&thread, nullptr, look_up, arguments[index]);
     }
     pause();
 }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, env};
 
-use usher_tests::poll::eventually;
+use usher_tests::{poll::eventually, programs::python_package};
 
 use super::machines::{MachineNetwork, TestMachine};
 
@@ -40,8 +40,8 @@ pub(super) struct RunningLookups<'n> {
 impl<'n> RunningLookups<'n> {
     /// Returns when each program has found each name.
     pub(super) fn start(network: &'n MachineNetwork, host: &TestMachine<'_>, names: &[&'static str]) -> Self {
-        let [applications, clients] = ["USHER_APPLICATIONS", "USHER_CLIENTS"]
-            .map(|name| env::var(name).expect("this test did not run: it needs the variables of .ci/environment"));
+        let applications = env::var("USHER_APPLICATIONS").expect("this test needs the variables of .ci/environment");
+        let pycares = python_package("pycares").display().to_string();
         let (machine, arguments) = (host.name, format!("'{}'", names.join("' '")));
         network.run(&format!(
             r#"machine run {machine} cat /etc/resolv.conf >"$WORK/resolv.conf"
@@ -51,7 +51,7 @@ impl<'n> RunningLookups<'n> {
               echo $! >>"$WORK/lookups.pids"
             }}
             for library in glibc musl go; do start $library "{applications}/lookups-$library"; done
-            start c-ares env PYTHONPATH="{clients}/pycares" python3 tests/clients/resolvers/lookups.py"#
+            start c-ares env PYTHONPATH="{pycares}" python3 tests/clients/resolvers/lookups.py"#
         ));
         let lookups = Self { network, names: names.to_vec() };
         lookups.wait_for_progress();

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use usher_tests::{code_blocks::of_section, programs::find_program};
+use usher_tests::{code_blocks::of_section, programs::{find_program, python_package}};
 
 use crate::containers::sandbox::EngineSandbox;
 
@@ -57,7 +57,7 @@ fn etcd_bootstraps_with_health_checks_and_survives_the_move_of_every_member() {
 }
 
 #[test]
-#[ignore = "needs root, and mongod and pymongo in USHER_DATABASES"]
+#[ignore = "needs root, mongod in USHER_DATABASES, and pymongo in USHER_PYTHON"]
 fn mongodb_is_found_by_the_name_of_its_service_also_after_a_move() {
     let programs = std::env::var("USHER_DATABASES").expect("this test needs USHER_DATABASES of .ci/environment");
     let [start, initiate, uri] = recipe("MongoDB");
@@ -69,7 +69,7 @@ fn mongodb_is_found_by_the_name_of_its_service_also_after_a_move() {
     };
     let python = |file: &str, code: &str| {
         fs::write(sandbox.path().join(file), code).unwrap();
-        format!("PYTHONPATH={programs}/pymongo python3 $WORK/{file}")
+        format!("PYTHONPATH={} python3 $WORK/{file}", python_package("pymongo").display())
     };
     let connect = format!("import pymongo\nclient = pymongo.MongoClient({:?}, w=3)\n", uri.trim());
     let insert = "client.shop.orders.insert_one({})\n";

@@ -1,7 +1,7 @@
 //! Eureka's protocol, with requests by hand and with two independent clients: `py-eureka-client` and
 //! `eureka-js-client`.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{fs, process::Command};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -12,7 +12,7 @@ use usher_tests::{
     http::{Request, Response},
     poll::eventually,
     process::ChildProcess,
-    programs::find_program,
+    programs::{find_program, python_package},
 };
 
 fn ask(agent: &TestAgent, method: &str, path: &str, body: &str) -> Response {
@@ -132,12 +132,12 @@ fn any_agent_renews_and_a_new_leader_goes_on() {
     assert_eq!(cluster["c1"].answers("orders.service.consul SRV").unwrap().len(), 1);
 }
 
-/// Starts an interpreter that also searches for libraries in the directory `USHER_CLIENTS`.
+/// Starts an interpreter that finds the clients of Eureka.
 fn with_clients(program: &str) -> Command {
+    let clients = std::env::var("USHER_CLIENTS").expect("this test needs USHER_CLIENTS of .ci/environment");
     let mut command = clean_command(find_program(program));
-    if let Some(directory) = std::env::var_os("USHER_CLIENTS").map(PathBuf::from) {
-        command.env("PYTHONPATH", directory.join("python")).env("NODE_PATH", directory.join("node_modules"));
-    }
+    command.env("PYTHONPATH", python_package("py-eureka-client"));
+    command.env("NODE_PATH", format!("{clients}/eureka/node_modules"));
     command
 }
 

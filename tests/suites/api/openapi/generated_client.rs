@@ -6,7 +6,7 @@ use usher_tests::{
     agent::AgentBuilder,
     command::{RunOptions, run},
     environment::{clean_command, run_in},
-    programs::find_program,
+    programs::{find_program, python_package},
     workspace,
 };
 
@@ -48,10 +48,10 @@ print("value", get_key.sync("lock", client=client))
 "#;
 
 #[test]
-#[ignore = "needs python3, and openapi-python-client in USHER_CLIENTS/openapi"]
+#[ignore = "needs python3, and openapi-python-client in USHER_PYTHON"]
 fn it_follows_a_service_takes_a_lock_and_reads_a_key() {
     let directory = tempfile::tempdir().unwrap();
-    let libraries = PathBuf::from(env::var_os("USHER_CLIENTS").unwrap_or_default()).join("openapi");
+    let libraries = python_package("openapi-python-client");
     let python = |arguments: &[&str]| {
         let mut command = clean_command(find_program("python3"));
         run_in(&mut command, directory.path()).args(arguments).env("PYTHONPATH", &libraries);
