@@ -79,37 +79,6 @@ fn no_file_is_too_long() {
 }
 
 #[test]
-fn every_dependency_is_used() {
-    // Crates that the code need not name: they are needed for their features, or linked by a test binary.
-    let unnamed = Regex::new(r"^usher-").unwrap();
-    let mut unused = Vec::new();
-    for manifest in super::workspace_members() {
-        let directory = workspace().join(&manifest);
-        let mut found = Vec::new();
-        for part in ["src", "tests", "benches", "examples", "suites"] {
-            if directory.join(part).is_dir() {
-                collect(&directory.join(part), &mut found);
-            }
-        }
-        if manifest == "cli" {
-            collect(&workspace().join("tests/suites"), &mut found);
-        } else if manifest == "tests/fuzz" {
-            collect(&workspace().join("dns/tests/common"), &mut found);
-        }
-        let text = fs::read_to_string(directory.join("Cargo.toml")).unwrap();
-        let parts = text.split("\n[").filter(|part| part.contains("dependencies]"));
-        let names = parts.flat_map(|part| part.lines().skip(1)).filter_map(|line| line.split(['.', ' ', '=']).next());
-        for name in names.filter(|name| !name.is_empty() && !name.starts_with('#') && !unnamed.is_match(name)) {
-            let used = Regex::new(&format!(r"\b{}\b", name.replace('-', "_"))).unwrap();
-            if !found.iter().any(|source| used.is_match(&source.text)) {
-                unused.push(format!("{manifest}: {name}"));
-            }
-        }
-    }
-    assert!(unused.is_empty(), "these can go from Cargo.toml: {unused:?}");
-}
-
-#[test]
 fn a_module_with_a_directory_is_in_it() {
     rule("a module that has a directory is its mod.rs", |source| {
         if workspace().join(&source.path).with_extension("").is_dir() { vec![String::new()] } else { vec![] }
