@@ -34,3 +34,7 @@ pub mod tasks;
 pub mod thread_group;
 pub mod ticks;
 pub mod user;
+
+// The feature `portable` leaves out the only code that uses it.
+#[cfg(all(target_os = "linux", not(linux)))]
+use sd_notify as _;
