@@ -2,6 +2,8 @@
 
 mod hygiene;
 mod module_cycles;
+#[cfg(target_os = "linux")]
+mod script_lints;
 mod terminal;
 mod tutorial;
 
