@@ -24,7 +24,7 @@ jobs:
         - /tmp # the upper directory of an overlay cannot be on an overlay, which the container's own root is
     timeout-minutes: ${{ inputs.tier && 150 || 60 }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the release before is built from the history
       - name: Trust the checkout, which belongs to the runner's user
@@ -40,15 +40,15 @@ jobs:
       - run: rustup component add clippy rustfmt
       - run: rustup target add aarch64-apple-darwin x86_64-pc-windows-gnu aarch64-unknown-linux-gnu
         if: inputs.tier
-      - uses: actions/cache@v4
+      - uses: actions/cache@v6
         with:
           path: ~/.cache/usher
           key: usher-${{ inputs.tier || 'gate' }}-${{ hashFiles('Cargo.*', '.ci/*', '.python-version', 'testdata/released/before', 'tests/engines/systemd', 'tests/clients/**') }}
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.27"
           cache: false
-      - uses: mamba-org/setup-micromamba@v2 # for the toolchains and programs of tests that Debian lacks
+      - uses: mamba-org/setup-micromamba@v3 # for the toolchains and programs of tests that Debian lacks
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -80,6 +80,6 @@ jobs:
       AWS_LC_SYS_PREBUILT_NASM: "1" # for Windows
       RUSTUP_TOOLCHAIN: "1.100"
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.100 --profile minimal
       - run: cargo test --locked --no-fail-fast

@@ -28,8 +28,8 @@ jobs:
           fi
         env:
           GH_TOKEN: ${{ github.token }}
-      - uses: actions/checkout@v6
-      - run: cargo install --locked mdbook@0.5.2
+      - uses: actions/checkout@v7
+      - run: cargo install --locked mdbook@0.5.4
       - run: mdbook build
         env:
           MDBOOK_OUTPUT__HTML__GIT_REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
@@ -37,7 +37,7 @@ jobs:
         run: |
           source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_SHA
           sed -i -E -e 's|(href="\.\./[A-Z]+)\.html|\1.md|g' -e "s|href=\"\.\./|href=\"$source/|g" site/*.html
-      - uses: actions/upload-pages-artifact@v4
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: site
   publish:
@@ -53,4 +53,4 @@ jobs:
       url: ${{ steps.deployment.outputs.page_url }}
     steps:
       - id: deployment
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5
