@@ -223,7 +223,8 @@ fn credentials_in(output: &str) -> Result<UserCredentials, LookupError> {
         ));
     }
     // Without a valid time they are used until the server refuses them.
-    let expires_at = text("/status/expirationTimestamp").parse::<jiff::Timestamp>().ok().map(SystemTime::from);
+    let expires_at =
+        text("/status/expirationTimestamp").parse::<jiff::Timestamp>().ok().and_then(|time| time.try_into().ok());
     Ok(UserCredentials {
         token,
         certificate,

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_catalog::{
     CatalogState,
     acl::{AclTemplatedPolicy, NodeIdentity, ServiceIdentity},
@@ -37,7 +37,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState) -
     Ok(site.page(UiSection::Acls, "Tokens and policies", &content))
 }
 
-fn tokens(state: &CatalogState, query: &ListQuery<'_>) -> Markup {
+fn tokens(state: &CatalogState, query: &ListQuery<'_>) -> Html {
     let mut tokens = state.tokens().value;
     let all = tokens.len();
     tokens.retain(|it| query.matches(&[it.description.as_str(), &it.accessor.to_string()].into_iter()));
@@ -65,7 +65,7 @@ fn tokens(state: &CatalogState, query: &ListQuery<'_>) -> Markup {
     }
 }
 
-fn roles(state: &CatalogState, query: &ListQuery<'_>) -> Markup {
+fn roles(state: &CatalogState, query: &ListQuery<'_>) -> Html {
     let mut roles = state.roles().value;
     roles.retain(|it| query.matches(&[it.name.as_str(), &it.description].into_iter()));
     roles.sort_by(|one, other| one.name.cmp(&other.name));
@@ -79,7 +79,7 @@ fn roles(state: &CatalogState, query: &ListQuery<'_>) -> Markup {
     html! { @if !roles.is_empty() { (widgets::card("Roles", "", &list)) } }
 }
 
-fn policies(state: &CatalogState, query: &ListQuery<'_>) -> Markup {
+fn policies(state: &CatalogState, query: &ListQuery<'_>) -> Html {
     let mut policies = state.policies().value;
     policies.retain(|it| query.matches(&[it.name.as_str(), &it.description].into_iter()));
     policies.sort_by(|one, other| one.name.cmp(&other.name));
@@ -102,7 +102,7 @@ fn grants(
     services: &[ServiceIdentity],
     nodes: &[NodeIdentity],
     templates: &[AclTemplatedPolicy],
-) -> Markup {
+) -> Html {
     html! {
         @for policy in policies.iter().filter_map(|id| state.policy(id).value) { span.tag { (policy.name) } " " }
         @for service in services { span.tag { "service " (service.name) } " " }

@@ -1,6 +1,6 @@
 //! Buttons that change an instance or a node, and the warnings before such a change. The script shows and sends them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_catalog::{
     ServiceEntry, ServiceInstance, in_service::ExclusionReason, service_verdict::ServiceVerdict,
     virtual_node::VirtualNode,
@@ -69,13 +69,13 @@ impl<'a> Actions<'a> {
     }
 
     /// The button for the most common action, which is seen without unfolding an instance.
-    pub(super) fn drain_button(&self) -> Markup {
+    pub(super) fn drain_button(&self) -> Html {
         let (action, label) = if self.is_draining { ("undrain", "End draining") } else { ("drain", "Drain") };
         html! { @if self.may_change { (self.form(&html! { button name="do" value=(action) { (label) } })) } }
     }
 
     /// The buttons for maintenance and removal.
-    pub(super) fn buttons(&self) -> Markup {
+    pub(super) fn buttons(&self) -> Html {
         let (action, label) =
             if self.in_maintenance { ("resume", "End maintenance") } else { ("maintain", "Maintenance") };
         let buttons = html! {
@@ -85,7 +85,7 @@ impl<'a> Actions<'a> {
         html! { @if self.may_change || self.may_remove { (self.form(&buttons)) } }
     }
 
-    fn form(&self, buttons: &Markup) -> Markup {
+    fn form(&self, buttons: &Html) -> Html {
         html! {
             form.orders hidden data-dc=(self.datacenter) data-node=(self.node)
                 data-service=(self.service) data-id=(self.id) data-effect=(self.effect) { (buttons) }

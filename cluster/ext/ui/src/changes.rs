@@ -1,6 +1,6 @@
 //! The table of the changes of a service's instances.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_model::api::ChangeView;
 
 use super::{frame::Site, time, widgets};
@@ -9,7 +9,7 @@ use super::{frame::Site, time, widgets};
 const MAX_UNFOLDED: usize = 8;
 
 /// Renders changes, which have the newest first. `since` is the start of the records; empty if there are none.
-pub(super) fn table(site: &Site<'_>, since: &str, changes: &[ChangeView]) -> Markup {
+pub(super) fn table(site: &Site<'_>, since: &str, changes: &[ChangeView]) -> Html {
     let (newest, earlier) = changes.split_at(changes.len().min(MAX_UNFOLDED));
     html! {
         @if since.is_empty() {
@@ -28,7 +28,7 @@ pub(super) fn table(site: &Site<'_>, since: &str, changes: &[ChangeView]) -> Mar
     }
 }
 
-fn rows(site: &Site<'_>, label: &str, changes: &[ChangeView]) -> Markup {
+fn rows(site: &Site<'_>, label: &str, changes: &[ChangeView]) -> Html {
     let state = |state: &str, none: &str| widgets::status(if state.is_empty() { none } else { state });
     let body = html! {
         @for it in changes {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_cluster::history::InstanceTransition;
 
 use super::health::InstanceCounts;
@@ -39,12 +39,12 @@ impl ChartWindow {
     }
 
     /// The ends of the time axis, for below a large chart.
-    pub(super) fn axis(self) -> Markup {
+    pub(super) fn axis(self) -> Html {
         html! { div.axis aria-hidden="true" { span { (self.minutes) " min ago" } span { "now" } } }
     }
 
     /// A bar for each minute, whose failed queries stand out. Both lists end with the present minute.
-    pub(super) fn queries(self, all: &[u32], failed: &[u32]) -> Markup {
+    pub(super) fn queries(self, all: &[u32], failed: &[u32]) -> Html {
         let [values, failed] =
             [all, failed].map(|it| it.get(it.len().saturating_sub(self.minutes as usize)..).unwrap_or_default());
         let max = values.iter().copied().max().unwrap_or(0).max(1);
@@ -61,7 +61,7 @@ impl ChartWindow {
     }
 
     /// The healthy share of a service's instances from below, the rest above it. `changes` has the newest first.
-    pub(super) fn health(self, counts: InstanceCounts, changes: &[InstanceTransition], since: SystemTime) -> Markup {
+    pub(super) fn health(self, counts: InstanceCounts, changes: &[InstanceTransition], since: SystemTime) -> Html {
         let present = HealthyShare { healthy: counts.healthy(), total: counts.total() };
         let slots = self.worst_by_slot(present, changes, since);
         let fewest = slots.iter().filter(|it| it.total > 0).map(|it| it.healthy).min().unwrap_or(0);

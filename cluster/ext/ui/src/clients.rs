@@ -1,6 +1,6 @@
 //! The clients of a service or name in the whole cluster: their queries of the last hour, and those that failed.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_cluster::agent::Datacenter;
 use usher_http::context::RequestContext;
 use usher_model::{
@@ -19,7 +19,7 @@ pub(super) fn are_readable(cx: &RequestContext, datacenter: &Datacenter) -> bool
 }
 
 /// Renders a card. Clients whose queries failed come first.
-pub(super) fn card(site: &Site<'_>, window: ChartWindow, clients: &ClientsView) -> Markup {
+pub(super) fn card(site: &Site<'_>, window: ChartWindow, clients: &ClientsView) -> Html {
     let body = html! {
         @for it in clients.askers.iter().take(MAX_CLIENTS) {
             tr data-key={ (it.node) " " (it.address) } {
@@ -51,6 +51,6 @@ pub(super) fn card(site: &Site<'_>, window: ChartWindow, clients: &ClientsView) 
 }
 
 /// A number of failed queries.
-pub(super) fn failures(failed: u64) -> Markup {
+pub(super) fn failures(failed: u64) -> Html {
     html! { @if failed > 0 { (widgets::marked("critical", &failed.to_string())) } @else { span.quiet { "0" } } }
 }

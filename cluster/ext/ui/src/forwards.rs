@@ -1,6 +1,6 @@
 //! Page with the forwarded ports of this agent: their instances, traffic and clients.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_http::{
     context::AgentContext,
     reply::{ApiError, Reply},
@@ -30,7 +30,7 @@ pub(crate) async fn forwards(cx: AgentContext) -> Result<Reply, ApiError> {
     Ok(site.page(UiSection::Forwards, "Forwards", &content))
 }
 
-fn section(site: &Site<'_>, forward: &ForwardReport, domain: &str) -> Markup {
+fn section(site: &Site<'_>, forward: &ForwardReport, domain: &str) -> Html {
     let ForwardReport { listen, target, .. } = forward;
     let name = if target.contains('.') { target.clone() } else { format!("{target}.service.{domain}") };
     html! {
@@ -48,7 +48,7 @@ fn section(site: &Site<'_>, forward: &ForwardReport, domain: &str) -> Markup {
     }
 }
 
-fn instances_table(forward: &ForwardReport) -> Markup {
+fn instances_table(forward: &ForwardReport) -> Html {
     let head = widgets::columns(&["Instance", "State", "Open", "Connections", "Errors", "Sent", "Received"]);
     let rows = html! {
         @for it in &forward.instances {
@@ -62,7 +62,7 @@ fn instances_table(forward: &ForwardReport) -> Markup {
     widgets::table(&format!("Instances of {}", forward.listen), &head, &rows)
 }
 
-fn clients_table(forward: &ForwardReport) -> Markup {
+fn clients_table(forward: &ForwardReport) -> Html {
     let rows = html! {
         @for it in &forward.clients {
             tr data-key=(it.address) { th scope="row" { code { (it.address) } } td { (it.open) } td { (it.connections) } }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use usher_gossip::membership::Member;
 use usher_http::reply::Reply;
@@ -156,12 +156,12 @@ impl<'a> Site<'a> {
     }
 
     /// Renders a whole page.
-    pub(super) fn page(&self, section: UiSection, title: &str, content: &Markup) -> Reply {
+    pub(super) fn page(&self, section: UiSection, title: &str, content: &Html) -> Reply {
         self.page_with(section, title, &html! {}, content)
     }
 
     /// Renders a whole page that has more in the line of its title.
-    pub(super) fn page_with(&self, section: UiSection, title: &str, beside_title: &Markup, content: &Markup) -> Reply {
+    pub(super) fn page_with(&self, section: UiSection, title: &str, beside_title: &Html, content: &Html) -> Reply {
         let page = html! {
             (DOCTYPE)
             html lang="en" data-at=(self.root_path) data-still[section == UiSection::Login] {
@@ -201,7 +201,7 @@ impl<'a> Site<'a> {
             .with_header("referrer-policy", "same-origin")
     }
 
-    fn header(&self, section: UiSection) -> Markup {
+    fn header(&self, section: UiSection) -> Html {
         let own = |page: &str| format!("{}{page}", self.root_path);
         let entry = |name: &str, to: String, its: UiSection| {
             html! { li { a href=(to) aria-current=[(its == section).then_some("page")] { (name) } } }
@@ -240,7 +240,7 @@ impl<'a> Site<'a> {
     }
 
     /// Warnings that the whole page may be stale.
-    fn warnings(&self) -> Markup {
+    fn warnings(&self) -> Html {
         html! {
             @if let Some(leaderless) = self.leaderless { (out_of_date(leaderless.last_contact)) }
             @if self.is_held_back {
@@ -259,7 +259,7 @@ impl<'a> Site<'a> {
     }
 }
 
-fn out_of_date(since: Option<Duration>) -> Markup {
+fn out_of_date(since: Option<Duration>) -> Html {
     let since = since.filter(|since| since.as_secs() > 0).map(|since| format!(" for {}", time::exact_words(since)));
     html! {
         p.notice.critical role="status" {

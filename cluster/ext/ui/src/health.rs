@@ -1,6 +1,6 @@
 //! The state of a service and that of a host, each in one word, and the numbers of instances behind them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_api::{problems::effective_status, v1::catalog::views::aggregated_status};
 use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, service_verdict::ServiceVerdict};
 use usher_http::context::{ItemPermission, RequestContext};
@@ -70,7 +70,7 @@ impl InstanceCounts {
     }
 
     /// The healthy instances as a number, and a mark for each instance.
-    pub(super) fn meter(self) -> Markup {
+    pub(super) fn meter(self) -> Html {
         let marks = |count: usize| (count * MAX_MARKS).div_ceil(self.total().max(MAX_MARKS));
         let states = [
             ("passing", self.passing),

@@ -1,6 +1,6 @@
 //! Pages of the key/value store: folders, and single keys.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_catalog::CatalogState;
 use usher_consul::kv::authorize_listing;
 use usher_http::{context::RequestContext, reply::Reply};
@@ -93,7 +93,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, p
 }
 
 /// The session that holds a key; its ID alone if the caller may not read it.
-fn holder(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, id: &Uuid) -> Markup {
+fn holder(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, id: &Uuid) -> Html {
     let session = state.session(id).value.filter(|it| cx.may_see(&Permission::read(Resource::Session, &it.node)));
     html! {
         p {
@@ -129,7 +129,7 @@ fn editable(bytes: &[u8]) -> Option<(&str, bool)> {
 }
 
 /// The edit form, which the script shows and sends. A change is saved only if the key still has this index.
-fn editor(site: &Site<'_>, edited: &KvEdit<'_>) -> Markup {
+fn editor(site: &Site<'_>, edited: &KvEdit<'_>) -> Html {
     let KvEdit { key, value, windows, index, flags } = edited;
     let is_new = *index == 0;
     html! {
@@ -145,7 +145,7 @@ fn editor(site: &Site<'_>, edited: &KvEdit<'_>) -> Markup {
 }
 
 /// Links to the folders of a key.
-fn breadcrumbs(site: &Site<'_>, key: &str) -> Markup {
+fn breadcrumbs(site: &Site<'_>, key: &str) -> Html {
     let above = key.trim_end_matches('/');
     let ends = above.match_indices('/').map(|(at, _)| at + 1);
     html! {
@@ -159,7 +159,7 @@ fn breadcrumbs(site: &Site<'_>, key: &str) -> Markup {
 }
 
 /// A value as text, or the first bytes of a binary one in hexadecimal.
-fn value(bytes: &[u8]) -> Markup {
+fn value(bytes: &[u8]) -> Html {
     let is_text = |text: &&str| !text.chars().any(|character| character.is_control() && !character.is_whitespace());
     match std::str::from_utf8(bytes).ok().filter(is_text) {
         Some("") => html! { p { "The value is empty." } },

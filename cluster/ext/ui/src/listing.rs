@@ -1,6 +1,6 @@
 //! The parameters of a long list (`?filter=`, `?status=`, `?sort=`, `?page=`), and the links that change them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_http::context::RequestContext;
 
 /// The part of a list that a request asks for.
@@ -36,7 +36,7 @@ impl<'a> ListQuery<'a> {
     }
 
     /// The title of a column as a link that sorts by it, or reverses the order. `default` sorts without `?sort=`.
-    pub(super) fn sortable_column(&self, column: &str, title: &str, default: &str, class: Option<&str>) -> Markup {
+    pub(super) fn sortable_column(&self, column: &str, title: &str, default: &str, class: Option<&str>) -> Html {
         let sort = if self.sort.is_empty() { default } else { self.sort };
         let next = if sort == column { format!("-{column}") } else { column.to_owned() };
         let order = if sort.starts_with('-') { "descending" } else { "ascending" };
@@ -48,7 +48,7 @@ impl<'a> ListQuery<'a> {
     }
 
     /// Links to the neighbouring pages of a list of `rows` rows; nothing if they fit on the first.
-    pub(super) fn pager(&self, rows: usize) -> Markup {
+    pub(super) fn pager(&self, rows: usize) -> Html {
         let page = self.page;
         let pages = rows.div_ceil(self.rows_per_page).max(1);
         html! {

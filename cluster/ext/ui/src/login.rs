@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Instant};
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_catalog::{
     acl::AclToken,
     authz::{Authorizer, EntryPoint},
@@ -102,7 +102,7 @@ async fn page(cx: &AgentContext, error: Option<&str>) -> Reply {
 }
 
 /// Describes the current token.
-fn token_notice(authorizer: &Authorizer) -> Markup {
+fn token_notice(authorizer: &Authorizer) -> Html {
     let rules = authorizer.compiled_rules();
     html! {
         @match rules.as_ref().map(|rules| rules.token_rules()) {

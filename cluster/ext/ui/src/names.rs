@@ -3,7 +3,7 @@
 
 use std::time::SystemTime;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_api::v1::agent::{
     dns::explain_to_caller,
     query_stats::{name_history, top_names},
@@ -71,7 +71,7 @@ fn name_page(cx: &AgentContext, explanation: &Explanation, history: Result<NameH
     page(cx, &site, &found)
 }
 
-fn page(cx: &AgentContext, site: &Site<'_>, found: &Markup) -> Reply {
+fn page(cx: &AgentContext, site: &Site<'_>, found: &Html) -> Reply {
     let (name, kind) = question(cx);
     let content = html! {
         form.filter.lookup role="search" data-keep {
@@ -87,7 +87,7 @@ fn page(cx: &AgentContext, site: &Site<'_>, found: &Markup) -> Reply {
 }
 
 /// Tables of the names that the cluster was queried for most.
-async fn top_names_tables(cx: &AgentContext, site: &Site<'_>) -> Markup {
+async fn top_names_tables(cx: &AgentContext, site: &Site<'_>) -> Html {
     let top = match top_names(cx, MAX_NAMES).await {
         Ok(top) => top,
         Err(failure) => return html! { p.notice { (failure.message) "." } },
@@ -119,7 +119,7 @@ async fn top_names_tables(cx: &AgentContext, site: &Site<'_>) -> Markup {
     }
 }
 
-fn names_card(site: &Site<'_>, title: &str, names: &[&NameStatsView]) -> Markup {
+fn names_card(site: &Site<'_>, title: &str, names: &[&NameStatsView]) -> Html {
     let head = html! {
         (widgets::columns(&["State", "Name"])) th.extra scope="col" { "Queries" } th.extra scope="col" { "Failed" }
         th scope="col" { "Clients" } th.extra scope="col" { "Last query" }
@@ -137,14 +137,14 @@ fn names_card(site: &Site<'_>, title: &str, names: &[&NameStatsView]) -> Markup 
     widgets::card(title, "", &html! { div.stacks { (widgets::table(title, &head, &body)) } })
 }
 
-fn client_labels(name: &NameStatsView) -> Markup {
+fn client_labels(name: &NameStatsView) -> Html {
     let labels: Vec<String> = name.askers.iter().take(MAX_NAMED_CLIENTS).map(|client| client.label()).collect();
     let more = name.clients.saturating_sub(labels.len());
     html! { (labels.join(", ")) @if more > 0 { span.quiet { " and " (more) " more" } } }
 }
 
 /// The secondaries that this agent notifies, if there are any.
-fn secondaries_table(secondaries: &[SecondaryStatus]) -> Markup {
+fn secondaries_table(secondaries: &[SecondaryStatus]) -> Html {
     let serial = |serial: Option<u32>| html! { @match serial { Some(serial) => (serial), None => "unknown" } };
     let head = widgets::columns(&["Server", "Zone", "Its serial", "Newest serial", "Last NOTIFY", "Last error"]);
     let body = html! {
@@ -163,7 +163,7 @@ fn secondaries_table(secondaries: &[SecondaryStatus]) -> Markup {
     }
 }
 
-fn explained(site: &Site<'_>, explanation: &Explanation, changes: &[ChangeView]) -> Markup {
+fn explained(site: &Site<'_>, explanation: &Explanation, changes: &[ChangeView]) -> Html {
     let since = |node: &str, id: &str| {
         let last = changes.iter().find(|it| it.node == node && it.service_id == id && it.before != it.after);
         html! { @if let Some(change) = last { (time::ago(&change.time)) } }
@@ -203,7 +203,7 @@ fn explained(site: &Site<'_>, explanation: &Explanation, changes: &[ChangeView])
     }
 }
 
-fn last_hour(site: &Site<'_>, history: NameHistoryView) -> Markup {
+fn last_hour(site: &Site<'_>, history: NameHistoryView) -> Html {
     let NameHistoryView { questions, failed, minutes, failed_minutes, names, askers, clients, coverage, .. } = history;
     let clients = ClientsView { questions, failed, minutes, failed_minutes, names, askers, clients, coverage };
     let changes = html! {

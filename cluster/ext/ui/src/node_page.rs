@@ -1,6 +1,6 @@
 //! Page of one node: its state, instances, checks and neighbours.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_catalog::{KnownCatalog, NodeEntry};
 use usher_cluster::agent::Datacenter;
 use usher_http::{
@@ -84,7 +84,7 @@ pub(super) fn view(
 }
 
 /// The instances that the caller may read, the worst first.
-fn instances(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, entry: &NodeEntry) -> Markup {
+fn instances(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, entry: &NodeEntry) -> Html {
     let mut rows: Vec<_> = instances_on(cx, state, entry).map(|it| (instance_state(it), it)).collect();
     rows.sort_by_key(|(state, _)| widgets::severity(state));
     let body = html! {
@@ -118,7 +118,7 @@ fn instances(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, entry: 
 }
 
 /// Round-trip times to the nearest other nodes that the caller may read, if they are known.
-fn distances(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, node: &str) -> Markup {
+fn distances(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, node: &str) -> Html {
     let Some(own) = state.coordinate_of(node) else { return html! {} };
     let all = state.coordinates().value;
     let others = all.iter().filter(|it| it.node != node);

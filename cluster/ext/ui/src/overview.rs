@@ -1,6 +1,6 @@
 //! Page about the cluster: its servers with their Raft roles, its agents, and the size of the catalog.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_catalog::KnownCatalog;
 use usher_cluster::agent::{Datacenter, ServerRole};
 use usher_gossip::membership::{Member, MemberStatus};
@@ -76,7 +76,7 @@ pub(super) fn view(
 }
 
 /// The gossip members; those that are not alive come first.
-fn agents(cx: &RequestContext, site: &Site<'_>, mut members: Vec<Member>, gossip_keys: usize) -> Markup {
+fn agents(cx: &RequestContext, site: &Site<'_>, mut members: Vec<Member>, gossip_keys: usize) -> Html {
     members.retain(|member| cx.may_read_item(&ItemPermission::node(&member.name)));
     members.sort_by_key(|member| member.status == MemberStatus::Alive);
     let body = html! {

@@ -1,6 +1,6 @@
 //! The problems of a [`StatusReport`], each in one line that unfolds to what it affects and what to do.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_model::api::{ProblemKind, ProblemSeverity, ProblemView, StatusReport, StatusVerdict, parse_time};
 
 use super::{frame::Site, time, widgets};
@@ -9,7 +9,7 @@ use super::{frame::Site, time, widgets};
 const MAX_UNFOLDED: usize = 8;
 
 /// Renders a card with the verdict and the problems.
-pub(super) fn card(site: &Site<'_>, report: &StatusReport) -> Markup {
+pub(super) fn card(site: &Site<'_>, report: &StatusReport) -> Html {
     let (first, rest) = report.problems.split_at(report.problems.len().min(MAX_UNFOLDED));
     let count = |severity| report.problems.iter().filter(|it| it.severity == severity).count();
     let critical = count(ProblemSeverity::Critical);
@@ -46,7 +46,7 @@ pub(super) fn card(site: &Site<'_>, report: &StatusReport) -> Markup {
     }
 }
 
-pub(super) fn row(site: &Site<'_>, problem: &ProblemView) -> Markup {
+pub(super) fn row(site: &Site<'_>, problem: &ProblemView) -> Html {
     let state = match (problem.kind, problem.severity) {
         (ProblemKind::FailedHosts, _) => "failed",
         (ProblemKind::Maintenance, _) => "maintenance",

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, time::SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_api::{
     problems::status_report,
     v1::catalog::{query_reports::minutes_by_service, service_rules::judge_service},
@@ -145,7 +145,7 @@ fn table(
     rows: &[ServiceRow<'_>],
     history: Option<&History>,
     has_queries: bool,
-) -> Markup {
+) -> Html {
     let window = ChartWindow::new(SystemTime::now(), history.map(History::since));
     let column = |column, title, class| query.sortable_column(column, title, "state", class);
     let head = html! {

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, collections::HashMap, time::SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use regex::{Captures, Regex};
 use usher_api::{
@@ -138,7 +138,7 @@ fn instances(
     entry: &ServiceEntry,
     counts: InstanceCounts,
     verdict: &ServiceVerdict<'_>,
-) -> Markup {
+) -> Html {
     let query = ListQuery::new(cx, site.link(&["services", entry.name()]), INSTANCES_PER_PAGE);
     let is_shown = |it: &&ServiceInstance| {
         let endpoint = endpoint_of(it);
@@ -191,7 +191,7 @@ fn instance_row(
     verdict: &ServiceVerdict<'_>,
     stable_domain: Option<&str>,
     actions: &Actions<'_>,
-) -> Markup {
+) -> Html {
     let service = &*instance.service;
     let node = &instance.node.name;
     let state = instance_state(instance);
@@ -248,7 +248,7 @@ fn past(
     name: &str,
     counts: InstanceCounts,
     changes: Vec<InstanceTransition>,
-) -> Markup {
+) -> Html {
     let Some(since) = datacenter.agent().server().and_then(ServerRole::history).map(History::since) else {
         return html! { p.quiet { "This server records neither changes nor clients: dns_config.history is false." } };
     };

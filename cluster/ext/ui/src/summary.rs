@@ -1,6 +1,6 @@
 //! The numbers at the head of the first page: services, instances, hosts and servers. Pure.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_model::api::StatusReport;
 
 use super::{
@@ -10,7 +10,7 @@ use super::{
 };
 
 /// Renders a tile for each. `services` are those that the caller may read.
-pub(super) fn tiles(site: &Site<'_>, report: &StatusReport, services: &[(ServiceState, InstanceCounts)]) -> Markup {
+pub(super) fn tiles(site: &Site<'_>, report: &StatusReport, services: &[(ServiceState, InstanceCounts)]) -> Html {
     let count = |state: ServiceState| (state.as_str(), services.iter().filter(|it| it.0 == state).count());
     let sick = [ServiceState::Down, ServiceState::FailsOpen, ServiceState::Degraded].map(count);
     let up = services.iter().filter(|(state, counts)| *state != ServiceState::Down && counts.healthy() > 0).count();
@@ -34,7 +34,7 @@ pub(super) fn tiles(site: &Site<'_>, report: &StatusReport, services: &[(Service
 }
 
 /// A tile that says `good of all`, or only `all` if the other is not known.
-fn tile(link: &str, title: &str, good: Option<usize>, all: usize, remarks: &Markup) -> Markup {
+fn tile(link: &str, title: &str, good: Option<usize>, all: usize, remarks: &Html) -> Html {
     html! {
         a.tile href=(link) {
             span.quiet { (title) }
@@ -45,7 +45,7 @@ fn tile(link: &str, title: &str, good: Option<usize>, all: usize, remarks: &Mark
 }
 
 /// The states that occur with their numbers, or else that all is well.
-fn remarks(states: impl IntoIterator<Item = (&'static str, usize)>) -> Markup {
+fn remarks(states: impl IntoIterator<Item = (&'static str, usize)>) -> Html {
     let mut states = states.into_iter().filter(|(_, count)| *count > 0).peekable();
     html! {
         @if states.peek().is_none() { (widgets::marked("passing", "none failing")) }
@@ -53,12 +53,12 @@ fn remarks(states: impl IntoIterator<Item = (&'static str, usize)>) -> Markup {
     }
 }
 
-fn servers(report: &StatusReport) -> Markup {
+fn servers(report: &StatusReport) -> Html {
     let failed = report.living_voters.map_or(0, |living| report.voters.saturating_sub(living));
     html! { @if failed > 0 { (widgets::state_count("failed", failed)) " " } (leader(report)) }
 }
 
-fn leader(report: &StatusReport) -> Markup {
+fn leader(report: &StatusReport) -> Html {
     match report.leader.as_str() {
         "" => widgets::marked("critical", "no leader"),
         leader => widgets::marked("passing", &format!("{leader} leads")),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_api::{
     problems::{ClusterFacts, own_conditions},
     v1::catalog::service_rules::judge_service,
@@ -66,7 +66,7 @@ fn render(cx: &AgentContext) -> Result<Reply, ApiError> {
     Ok(site.page(UiSection::Agent, "This agent", &content))
 }
 
-fn own_services(cx: &AgentContext, site: &Site<'_>, node: &str) -> Markup {
+fn own_services(cx: &AgentContext, site: &Site<'_>, node: &str) -> Html {
     let local = cx.api.agent.local().state();
     let own = cx.api.agent.local().node_entry(&local);
     let readable = local.services.values().filter(|it| cx.may_read_item(&ItemPermission::instance(node, &it.name)));
@@ -93,7 +93,7 @@ fn own_services(cx: &AgentContext, site: &Site<'_>, node: &str) -> Markup {
     }
 }
 
-fn known_services(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog) -> Markup {
+fn known_services(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog) -> Html {
     let readable = state.service_entries().filter(|entry| cx.may_read_item(&ItemPermission::service(entry.name())));
     let row = |entry: &ServiceEntry| {
         let counts = InstanceCounts::of_service(cx, entry);
@@ -126,7 +126,7 @@ fn known_services(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog) ->
     }
 }
 
-fn explain_link(cx: &RequestContext, site: &Site<'_>, service: &str) -> Markup {
+fn explain_link(cx: &RequestContext, site: &Site<'_>, service: &str) -> Html {
     let name = format!("{service}.service.{}", cx.options.ui.domain);
     html! { a href=(site.link_to_name(&name, "SRV")) { (name) } }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_model::api::{format_time, parse_time};
 
 use super::widgets::counted;
@@ -23,7 +23,7 @@ pub(super) fn exact_words(time: Duration) -> String {
 }
 
 /// The time since a timestamp of the API. Invalid text is shown as it is.
-pub(super) fn ago(timestamp: &str) -> Markup {
+pub(super) fn ago(timestamp: &str) -> Html {
     html! {
         @match parse_time(timestamp) {
             Some(time) => { (since(time, " ago")) }
@@ -33,7 +33,7 @@ pub(super) fn ago(timestamp: &str) -> Markup {
 }
 
 /// The time since `time`, followed by the text `suffix`.
-pub(super) fn since(time: SystemTime, suffix: &str) -> Markup {
+pub(super) fn since(time: SystemTime, suffix: &str) -> Html {
     let exact = format_time(time);
     let passed = SystemTime::now().duration_since(time).unwrap_or_default();
     html! { time datetime=(exact) title=(exact) { (words(passed)) (suffix) } }

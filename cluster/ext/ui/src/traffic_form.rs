@@ -2,13 +2,13 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_catalog::traffic::TrafficRule;
 
 use super::frame::Site;
 
 /// Renders the form with the `rule` in force, which may be that of a prefix.
-pub(super) fn card(site: &Site<'_>, service: &str, rule: Option<&TrafficRule>, now: SystemTime) -> Markup {
+pub(super) fn card(site: &Site<'_>, service: &str, rule: Option<&TrafficRule>, now: SystemTime) -> Html {
     // A rule with such a name would match other services.
     if service.contains('*') {
         return html! {};

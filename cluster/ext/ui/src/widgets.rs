@@ -5,7 +5,7 @@
 
 use std::fmt::Display;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use usher_model::{Check, HealthStatus, Node};
 
 /// Tags shown in a row, and their length together. The first one is always shown.
@@ -34,17 +34,17 @@ pub(super) fn tone(state: &str) -> &'static str {
 }
 
 /// A state as a word with its mark.
-pub(super) fn status(state: &str) -> Markup {
+pub(super) fn status(state: &str) -> Html {
     marked(state, state)
 }
 
 /// Any text with the mark of a state.
-pub(super) fn marked(state: &str, text: &str) -> Markup {
+pub(super) fn marked(state: &str, text: &str) -> Html {
     html! { span class={ "status " (tone(state)) } { (text) } }
 }
 
 /// A number of things in a state.
-pub(super) fn state_count(state: &str, count: usize) -> Markup {
+pub(super) fn state_count(state: &str, count: usize) -> Html {
     let words = match (state, count) {
         ("maintenance", _) => "in maintenance",
         ("no server", _) => "without a server",
@@ -55,7 +55,7 @@ pub(super) fn state_count(state: &str, count: usize) -> Markup {
 }
 
 /// A box with a title, and a remark beside it.
-pub(super) fn card(title: &str, remark: &str, content: &Markup) -> Markup {
+pub(super) fn card(title: &str, remark: &str, content: &Html) -> Html {
     html! {
         section.card data-key=(title) {
             div.head { h2 { (title) } @if !remark.is_empty() { span.quiet { (remark) } } }
@@ -65,17 +65,17 @@ pub(super) fn card(title: &str, remark: &str, content: &Markup) -> Markup {
 }
 
 /// The text in place of a list without entries.
-pub(super) fn empty(text: &str) -> Markup {
+pub(super) fn empty(text: &str) -> Html {
     html! { p.empty { (text) } }
 }
 
 /// Says that a list was cut; nothing if it was not.
-pub(super) fn cut_notice(shown: usize, all: usize) -> Markup {
+pub(super) fn cut_notice(shown: usize, all: usize) -> Html {
     html! { @if all > shown { p.quiet { "The first " (shown) " of " (all) " are shown." } } }
 }
 
 /// A table that scrolls on its own in a narrow window.
-pub(super) fn table(label: &str, head: &Markup, rows: &Markup) -> Markup {
+pub(super) fn table(label: &str, head: &Html, rows: &Html) -> Html {
     html! {
         div.table role="region" aria-label=(label) tabindex="0" {
             table { thead { tr { (head) } } tbody { (rows) } }
@@ -84,13 +84,13 @@ pub(super) fn table(label: &str, head: &Markup, rows: &Markup) -> Markup {
 }
 
 /// The head of a table.
-pub(super) fn columns(titles: &[&str]) -> Markup {
+pub(super) fn columns(titles: &[&str]) -> Html {
     html! { @for title in titles { th scope="col" { (title) } } }
 }
 
 /// A form that selects entries: by `?filter=` if `search` has a label and the present text, and by `?status=` if there
 /// are `statuses`.
-pub(super) fn filter_form(search: Option<(&str, &str)>, selected: &str, statuses: &[&str]) -> Markup {
+pub(super) fn filter_form(search: Option<(&str, &str)>, selected: &str, statuses: &[&str]) -> Html {
     html! {
         form.filter role="search" data-keep {
             @if let Some((label, text)) = search {
@@ -122,7 +122,7 @@ fn check_name(check: &Check) -> &str {
 }
 
 /// A list of checks with their output, the worst first.
-pub(super) fn checks<'c>(checks: impl Iterator<Item = &'c Check>) -> Markup {
+pub(super) fn checks<'c>(checks: impl Iterator<Item = &'c Check>) -> Html {
     let mut checks: Vec<&Check> = checks.collect();
     checks.sort_by_key(|check| severity(check.status.as_str()));
     html! {
@@ -151,13 +151,13 @@ pub(super) fn failure_reason<'c>(checks: impl Iterator<Item = &'c Check>, node: 
 }
 
 /// Tags in one line.
-pub(super) fn tags<T: AsRef<str>>(tags: &[T]) -> Markup {
+pub(super) fn tags<T: AsRef<str>>(tags: &[T]) -> Html {
     html! { @for tag in tags { span.tag title=(tag.as_ref()) { (tag.as_ref()) } " " } }
 }
 
 /// The first tags for a row of a list, and the number of the others. Those like `KEY=VALUE` are mostly settings of other
 /// programs, and come last.
-pub(super) fn first_tags<T: AsRef<str>>(all: &[T]) -> Markup {
+pub(super) fn first_tags<T: AsRef<str>>(all: &[T]) -> Html {
     let mut sorted: Vec<&str> = all.iter().map(AsRef::as_ref).collect();
     sorted.sort_by_key(|tag| tag.contains('='));
     let fits = |count: &usize| sorted.iter().take(*count).map(|tag| tag.len()).sum::<usize>() <= MAX_TAG_BYTES;
@@ -167,17 +167,17 @@ pub(super) fn first_tags<T: AsRef<str>>(all: &[T]) -> Markup {
 }
 
 /// The ID of an instance in one line. A long one is cut, and shown whole under the pointer.
-pub(super) fn instance_id(id: &str) -> Markup {
+pub(super) fn instance_id(id: &str) -> Html {
     html! { span.id title=(id) { (id) } }
 }
 
 /// The entries of a `dl` of names and values.
-pub(super) fn pairs<'p>(pairs: impl Iterator<Item = (&'p String, &'p String)>) -> Markup {
+pub(super) fn pairs<'p>(pairs: impl Iterator<Item = (&'p String, &'p String)>) -> Html {
     html! { @for (name, value) in pairs { dt { (name) } dd { (value) } } }
 }
 
 /// An address with its port.
-pub(super) fn endpoint(address: &str, port: impl Display) -> Markup {
+pub(super) fn endpoint(address: &str, port: impl Display) -> Html {
     html! { code.endpoint { (endpoint_text(address, port)) } }
 }
 

@@ -55,5 +55,5 @@ pub fn format_time(time: SystemTime) -> String {
 
 /// Parses a time written by [`format_time`].
 pub fn parse_time(text: &str) -> Option<SystemTime> {
-    text.parse::<jiff::Timestamp>().ok().map(SystemTime::from)
+    text.parse::<jiff::Timestamp>().ok()?.try_into().ok()
 }
