@@ -69,11 +69,11 @@ impl RotatingFile {
         let written = metadata.len();
         // Not every file system records the creation time.
         let begun = metadata.created().ok().filter(|created| written > 0 && *created < now).unwrap_or(now);
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         if let Some(at) = written.checked_sub(1) {
             file.read_exact_at(&mut last, at)?;
         }
-        Ok(Self { rotation, mode, file, written, begun, failed_rotation: None, is_torn: last != [b'\n'] })
+        Ok(Self { rotation, mode, file, written, begun, failed_rotation: None, is_torn: last != *b"\n" })
     }
 
     /// Writes a line, after a rotation if one is due. An error does not prevent writing the next line.

@@ -44,7 +44,7 @@ impl TagIndex {
 
     /// Whether a tag ends in a dot and `name`.
     pub(super) fn has_tag_below(&self, name: &str) -> bool {
-        let end = backwards(name).chain([b'.']);
+        let end = backwards(name).chain(*b".");
         let first = self.0.partition_point(|(own, _)| backwards(own).lt(end.clone()));
         self.0.get(first).is_some_and(|(own, _)| backwards(own).take(name.len() + 1).eq(end))
     }

@@ -81,13 +81,11 @@ impl SuffixTable {
 /// The hash of a suffix: its first label, and the hash of the rest (0 for the root).
 pub(super) fn hash(label: &[u8], rest: u32) -> u32 {
     let mut hash = rest ^ 0x9e37_79b9;
-    let mut chunks = label.chunks_exact(4);
-    for chunk in &mut chunks {
-        let mut word = [0; 4];
-        word.copy_from_slice(chunk);
-        hash = mix(hash ^ u32::from_le_bytes(word));
+    let (words, remainder) = label.as_chunks();
+    for word in words {
+        hash = mix(hash ^ u32::from_le_bytes(*word));
     }
-    for byte in chunks.remainder() {
+    for byte in remainder {
         hash = mix(hash ^ u32::from(*byte));
     }
     hash ^ hash >> 15

@@ -13,8 +13,8 @@ const DEFAULT_PRECISION: [i64; 3] = [100, 1_000_000, 1_000];
 
 /// Appends `52 22 23.000 N 4 53 32.000 E -2.00m 0.00m 10000m 10m`.
 pub(super) fn encode(words: &mut Words<'_, '_>, out: &mut Vec<u8>) -> Result<(), LineError> {
-    let latitude = angle(words, "latitude", 90, [b'N', b'S'])?;
-    let longitude = angle(words, "longitude", 180, [b'E', b'W'])?;
+    let latitude = angle(words, "latitude", 90, *b"NS")?;
+    let longitude = angle(words, "longitude", 180, *b"EW")?;
     let altitude = metres(words, "the altitude")?;
     let altitude = u32::try_from(altitude + ALTITUDE_BASE);
     let altitude = altitude.map_err(|_| words.error("the altitude is between -100000m and 42849672.95m"))?;

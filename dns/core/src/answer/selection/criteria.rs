@@ -64,7 +64,7 @@ pub(super) struct ChunkMatch {
 impl ChunkMatch {
     /// The first one of `members`, which have these traits, together with all that are equal to it.
     pub(super) fn first_group(&self, chunk: u32, mut members: u64, traits: InstanceTraits) -> InstanceGroup {
-        let first = members & members.wrapping_neg();
+        let first = members.isolate_lowest_one();
         let mut is_in = |set: u64| {
             let has_first = set & first != 0;
             members &= if has_first { set } else { !set };
