@@ -290,7 +290,7 @@ fn run_with(
         let agent = start.await?;
         tokio::select! {
             end = agent.until_end(addresses) => Ok(end),
-            never = usher_platform::process::reap_orphans() => match never {},
+            never = usher_platform::process::reap_orphans() => never,
         }
     };
     let ended = runtime.block_on(async {

@@ -2,7 +2,6 @@
 //! the ports and the TLS settings of the API.
 
 use std::{
-    convert::Infallible,
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -42,6 +41,6 @@ pub(crate) async fn serve(path: PathBuf, api: Arc<ApiState>) {
             }
         }
     };
-    let Err(error): io::Result<Infallible> = serving.await;
+    let Err(error): io::Result<!> = serving.await;
     warn!(target: "agent", path = %path.display(), %error, "The container's health check has to use the HTTP API");
 }

@@ -63,7 +63,7 @@ pub(crate) async fn serve(path: PathBuf, control: mpsc::Sender<Control>) {
             }
         }
     };
-    let Err(error): io::Result<std::convert::Infallible> = serving.await;
+    let Err(error): io::Result<!> = serving.await;
     warn!(target: "agent", path = %path.display(), %error, "The service manager cannot reload this agent");
 }
 

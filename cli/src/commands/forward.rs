@@ -1,6 +1,6 @@
 //! `usher forward`: lists the forwards of an agent, or forwards itself.
 
-use std::{collections::BTreeMap, convert::Infallible, process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
 use usher_agent::{
     forward_sockets::{ForwardSockets, InheritedForwardSockets},
@@ -113,7 +113,7 @@ async fn forward_until_signal(
     }
 }
 
-async fn forward(forwards: &[String], client: &ApiClient, out: &mut Output) -> Result<Infallible, CommandError> {
+async fn forward(forwards: &[String], client: &ApiClient, out: &mut Output) -> Result<!, CommandError> {
     open_files::raise_limit();
     let forwarder = Forwarder::default();
     let mut opened = Vec::new();

@@ -2,7 +2,6 @@
 
 use std::{
     cell::RefCell,
-    convert::Infallible,
     path::{Path, PathBuf},
     process::ExitCode,
     time::Duration,
@@ -193,7 +192,7 @@ fn docker(args: &DockerArgs, out: &mut Output) -> Result<ExitCode, CommandError>
         tags: args.tag.clone(),
         published_keys: args.publish_meta.clone(),
     };
-    run_until_signal(out, async |report| Ok(usher_registrar::docker::run(&docker, &usher, &options, report).await))
+    run_until_signal(out, async |report| usher_registrar::docker::run(&docker, &usher, &options, report).await)
 }
 
 fn kubernetes(args: KubernetesArgs, out: &mut Output) -> Result<ExitCode, CommandError> {
@@ -231,7 +230,7 @@ fn change_user(socket: Option<&Path>, out: &mut Output) -> Result<(), CommandErr
 
 fn run_until_signal(
     out: &mut Output,
-    run: impl AsyncFnOnce(&dyn Fn(RegistrarReport)) -> Result<Infallible, CommandError>,
+    run: impl AsyncFnOnce(&dyn Fn(RegistrarReport)) -> Result<!, CommandError>,
 ) -> Result<ExitCode, CommandError> {
     let out = RefCell::new(out);
     let report = |report| match report {

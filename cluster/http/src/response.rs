@@ -2,7 +2,7 @@
 //!
 //! All of it is pure except for endless streams and the compression of large bodies.
 
-use std::{borrow::Cow, convert::Infallible, io, time::Duration};
+use std::{borrow::Cow, io, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream, stream::BoxStream};
@@ -264,7 +264,7 @@ fn whole(bytes: Vec<u8>) -> ResponseBody {
 }
 
 fn full(bytes: Bytes) -> ResponseBody {
-    Full::new(bytes).map_err(|never: Infallible| match never {}).boxed_unsync()
+    Full::new(bytes).map_err(|never| never).boxed_unsync()
 }
 
 /// A streamed body.

@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     sync::{Arc, Mutex},
 };
 
@@ -84,7 +83,7 @@ async fn serve(services: Services, stream: impl AsyncRead + AsyncWrite + Unpin +
     let _ = http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), answer).await;
 }
 
-async fn answer(services: Services, request: Request<Incoming>) -> Result<Response<BackendBody>, Infallible> {
+async fn answer(services: Services, request: Request<Incoming>) -> Result<Response<BackendBody>, !> {
     if request.uri().path() != CHECK {
         return Ok(refused(UNIMPLEMENTED));
     }

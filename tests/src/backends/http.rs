@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     fmt,
     sync::{
         Arc, Mutex,
@@ -213,7 +212,7 @@ async fn serve(state: Arc<BackendState>, stream: impl AsyncRead + AsyncWrite + U
     let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), answer).await;
 }
 
-async fn answer(state: Arc<BackendState>, request: Request<Incoming>) -> Result<Response<BackendBody>, Infallible> {
+async fn answer(state: Arc<BackendState>, request: Request<Incoming>) -> Result<Response<BackendBody>, !> {
     let _under_way = RequestInProgress::enter(&state);
     let seen = seen(request).await;
     let mode = state.mode_of(&seen);

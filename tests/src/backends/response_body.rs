@@ -1,7 +1,6 @@
 //! Response bodies of the test servers: complete, endless, streamed, and with gRPC's trailers.
 
 use std::{
-    convert::Infallible,
     future::Future as _,
     pin::Pin,
     sync::{Arc, Mutex},
@@ -57,12 +56,9 @@ impl BackendBody {
 
 impl Body for BackendBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = !;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         match &mut *self {
             Self::Frames(frames) => Poll::Ready(frames.next().map(Ok)),
             Self::Flood => Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(PIECE))))),

@@ -80,7 +80,7 @@ fn start(watching: &ConfiguredWatch, listeners: &[HttpListenAddr]) -> Option<Wat
     let configured = watching.clone();
     let task = tasks::spawn(async move {
         let mut observer = LoggingObserver { watching: &configured };
-        match engine::run(&client, &configured.watch, &mut observer).await {}
+        engine::run(&client, &configured.watch, &mut observer).await
     });
     Some(WatchTask { watching: watching.clone(), task })
 }
@@ -105,13 +105,11 @@ struct LoggingObserver<'a> {
     watching: &'a ConfiguredWatch,
 }
 
-/// A configured watch does not end by itself.
-enum NoStop {}
-
 impl WatchObserver for LoggingObserver<'_> {
-    type Stop = NoStop;
+    /// A configured watch does not end by itself.
+    type Stop = !;
 
-    async fn on_update(&mut self, change: &WatchUpdate) -> Result<(), NoStop> {
+    async fn on_update(&mut self, change: &WatchUpdate) -> Result<(), !> {
         let watch = &self.watching.watch;
         let result = match &self.watching.handler {
             WatchHandler::Command(command) => {

@@ -4,7 +4,6 @@
 use std::{
     cell::{Cell, RefCell},
     collections::HashSet,
-    convert::Infallible,
     fmt::Display,
     rc::Rc,
     time::Duration,
@@ -131,7 +130,7 @@ pub(super) async fn run<I: RegistrarInstance>(
     source: impl InstanceSource<Instance = I>,
     store: impl InstanceStore<Instance = I>,
     report: &dyn Fn(RegistrarReport),
-) -> Infallible {
+) -> ! {
     let feed = SourceFeed {
         reconciler: RefCell::new(Reconciler::new()),
         is_listing: Cell::new(false),
@@ -152,7 +151,7 @@ pub(super) async fn run<I: RegistrarInstance>(
 async fn follow_source<I: RegistrarInstance>(
     mut source: impl InstanceSource<Instance = I>,
     feed: &SourceFeed<'_, I>,
-) -> Infallible {
+) -> ! {
     let mut pauses = SOURCE_PAUSES;
     // The first list follows the first read of the store, so that it has all that other replicas have written.
     feed.list_requested.notified().await;
@@ -179,10 +178,7 @@ async fn follow_source<I: RegistrarInstance>(
 }
 
 /// Reads the store periodically and on request, and has the source listed if it differs from what was written.
-async fn audit_store<I: RegistrarInstance>(
-    store: &impl InstanceStore<Instance = I>,
-    feed: &SourceFeed<'_, I>,
-) -> Infallible {
+async fn audit_store<I: RegistrarInstance>(store: &impl InstanceStore<Instance = I>, feed: &SourceFeed<'_, I>) -> ! {
     loop {
         feed.reconciler.borrow_mut().begin_read();
         let read = store.read().await.inspect_err(|error| feed.report_store_error(error));
@@ -209,7 +205,7 @@ struct StoreWriter<'a, S: InstanceStore> {
 }
 
 impl<S: InstanceStore<Instance: RegistrarInstance>> StoreWriter<'_, S> {
-    async fn run(mut self) -> Infallible {
+    async fn run(mut self) -> ! {
         loop {
             if let Err(error) = self.step().await {
                 self.feed.report_store_error(&error);

@@ -1,6 +1,6 @@
 //! The application of the demo's services: an HTTP server that responds to every request with one line.
 
-use std::{convert::Infallible, future::ready, net::Ipv4Addr, process::ExitCode};
+use std::{future::ready, net::Ipv4Addr, process::ExitCode};
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -18,7 +18,7 @@ pub(super) async fn serve(port: u16, text: &str) -> Result<ExitCode, CommandErro
     loop {
         let (stream, _) = listener.accept().await.map_err(failed)?;
         let body = body.clone();
-        let respond = service_fn(move |_| ready(Ok::<_, Infallible>(Response::new(body.clone()))));
+        let respond = service_fn(move |_| ready(Ok::<_, !>(Response::new(body.clone()))));
         // A connection that fails concerns only its client.
         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), respond));
     }

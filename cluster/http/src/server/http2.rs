@@ -3,7 +3,7 @@
 //! The limits are equivalent to those of HTTP/1.1: the size of the head is limited, and a connection is closed when it
 //! is idle and the agent is not working on a response (see [`IdleTracker`]).
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use http::{
     HeaderValue, Method, Request, Response, Uri,
@@ -49,7 +49,7 @@ pub(super) async fn serve_connection<S>(
             let is_head = request.method() == Method::HEAD;
             let response = respond(server, peer, NoHalfClose, request).await?;
             let response = if is_head { remove_body(response) } else { drop_if_unread(response, write_timeout) };
-            Ok::<_, Infallible>(response.map(|body| work.track_body(body)))
+            Ok::<_, !>(response.map(|body| work.track_body(body)))
         }
     });
     let mut http = http2::Builder::new(TokioExecutor::new());

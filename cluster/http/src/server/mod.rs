@@ -17,7 +17,6 @@ pub(crate) mod write_timeout;
 
 use std::{
     collections::HashMap,
-    convert::Infallible,
     net::IpAddr,
     pin::pin,
     sync::{Arc, Weak},
@@ -272,7 +271,7 @@ async fn respond_within(
     peer: RequestSource,
     client: impl HalfCloseSignal,
     request: Request<Incoming>,
-) -> Result<Response<ResponseBody>, Infallible> {
+) -> Result<Response<ResponseBody>, !> {
     let uri = request.uri().path_and_query().map_or("", |uri| uri.as_str());
     let limit = connection_limit - connection_limit / 8;
     let slot =
@@ -304,7 +303,7 @@ async fn respond(
     peer: RequestSource,
     client: impl HalfCloseSignal,
     request: Request<Incoming>,
-) -> Result<Response<ResponseBody>, Infallible> {
+) -> Result<Response<ResponseBody>, !> {
     let api = Arc::clone(&server.api);
     let end_wait = server.shutdown.child_token();
     let mut answer = pin!(dispatch::answer_client(api, &server.cache_misses, peer, end_wait.clone(), request));

@@ -57,7 +57,7 @@ mod tests {
         let limit = Duration::from_secs(2);
         let content = Bytes::from(vec![7; 10 * PIECE_SIZE]);
         let respond = || {
-            let body = Full::new(content.clone()).map_err(|never| match never {}).boxed_unsync();
+            let body = Full::new(content.clone()).map_err(|never| never).boxed_unsync();
             drop_if_unread(Response::new(body), Some(limit))
         };
         let stalled = respond();

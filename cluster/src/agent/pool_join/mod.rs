@@ -15,7 +15,7 @@
 mod missing;
 mod originals;
 
-use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::{
@@ -93,8 +93,8 @@ impl PoolJoin {
             () = self.agent.leaving.cancelled() => {}
             () = self.follow_missing() => {}
             Err(error) = self.join_configured() => node.fail(error.to_string()),
-            never = self.join_known() => match never {},
-            never = watch_originals, if is_lan_server => match never {},
+            never = self.join_known() => never,
+            never = watch_originals, if is_lan_server => never,
         }
     }
 
@@ -167,7 +167,7 @@ impl PoolJoin {
         Backoff::new(first.min(self.interval()), self.interval())
     }
 
-    async fn join_configured(&self) -> Result<Infallible, RetriesExhausted> {
+    async fn join_configured(&self) -> Result<!, RetriesExhausted> {
         if self.targets.is_empty() {
             self.first_attempt.cancel();
             return std::future::pending().await;
@@ -283,7 +283,7 @@ impl PoolJoin {
         }
     }
 
-    async fn join_known(&self) -> Infallible {
+    async fn join_known(&self) -> ! {
         tokio::select! {
             () = self.first_attempt.cancelled() => {}
             () = sleep(CONFIGURATION_LEAD), if !self.gossip.had_left() => {}

@@ -3,7 +3,7 @@
 //!
 //! The former servers are asked, but not joined: while one of them restarts, a join would link the two pools.
 
-use std::{convert::Infallible, net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::time::sleep;
@@ -15,7 +15,7 @@ use super::missing::live_servers;
 const SUBJECT: &str = "former servers";
 
 /// Asks the servers that have vanished without leaving, at each `interval`.
-pub(super) async fn watch(gossip: &Gossip, conditions: &ConditionRegistry, interval: Duration) -> Infallible {
+pub(super) async fn watch(gossip: &Gossip, conditions: &ConditionRegistry, interval: Duration) -> ! {
     loop {
         sleep(interval).await;
         let mut former = gossip.known_peers().servers;

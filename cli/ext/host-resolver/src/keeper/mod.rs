@@ -20,7 +20,6 @@ mod resolv_file;
 mod state;
 
 use std::{
-    convert::Infallible,
     fs,
     future::pending,
     io,
@@ -95,18 +94,18 @@ pub async fn keep_relay_alone(path: &Path, stop: impl Future<Output = ()>) -> io
     let firewall_changed = Notify::new();
     tokio::select! {
         failure = keep_file(&mut file, state.subscribe()) => return failure.map(drop),
-        never = keep_firewall_open(firewall_changes, &firewall_log, &firewall_changed) => match never {},
-        never = watch_relay(&state) => match never {},
-        never = watch_other_names(&state, path, &firewall_changed) => match never {},
-        never = limit_first_comparison(&state) => match never {},
-        never = watch_namespaces(&state, path) => match never {},
+        never = keep_firewall_open(firewall_changes, &firewall_log, &firewall_changed) => never,
+        never = watch_relay(&state) => never,
+        never = watch_other_names(&state, path, &firewall_changed) => never,
+        never = limit_first_comparison(&state) => never,
+        never = watch_namespaces(&state, path) => never,
         () = stop => {}
     }
     file.update(RelayRole::Unreliable, Instant::now());
     file.restore_copy(Path::new(RESOLVCONF_RECORD))
 }
 
-async fn keep_file(file: &mut ResolvFile, mut state: watch::Receiver<KeeperState>) -> io::Result<Infallible> {
+async fn keep_file(file: &mut ResolvFile, mut state: watch::Receiver<KeeperState>) -> io::Result<!> {
     let changes = DirectoryWatch::open()?;
     let mut is_ready = false;
     loop {
@@ -127,7 +126,7 @@ async fn keep_file(file: &mut ResolvFile, mut state: watch::Receiver<KeeperState
 }
 
 /// The rules stay after an obstacle, for the containers that have the relay already.
-async fn keep_firewall_open(mut changes: FirewallChanges, log: &LogThrottle, changed: &Notify) -> Infallible {
+async fn keep_firewall_open(mut changes: FirewallChanges, log: &LogThrottle, changed: &Notify) -> ! {
     loop {
         changes.next().await;
         try_to_open_firewall(log).await;
@@ -147,7 +146,7 @@ async fn try_to_open_firewall(log: &LogThrottle) {
     }
 }
 
-async fn watch_relay(state: &watch::Sender<KeeperState>) -> Infallible {
+async fn watch_relay(state: &watch::Sender<KeeperState>) -> ! {
     loop {
         let result = probe_relay().await;
         if state.send_if_modified(|state| state.record_probe(result.is_ok())) {
@@ -170,7 +169,7 @@ async fn probe_relay() -> io::Result<()> {
     probe::relay_from_host().await
 }
 
-async fn watch_other_names(state: &watch::Sender<KeeperState>, path: &Path, firewall_changed: &Notify) -> Infallible {
+async fn watch_other_names(state: &watch::Sender<KeeperState>, path: &Path, firewall_changed: &Notify) -> ! {
     loop {
         wait_until_probes_matter(state).await;
         // The servers of such a file are another resolver's business.
@@ -190,7 +189,7 @@ async fn watch_other_names(state: &watch::Sender<KeeperState>, path: &Path, fire
     }
 }
 
-async fn limit_first_comparison(state: &watch::Sender<KeeperState>) -> Infallible {
+async fn limit_first_comparison(state: &watch::Sender<KeeperState>) -> ! {
     wait_until_probes_matter(state).await;
     sleep(FIRST_COMPARISON_TIME).await;
     state.send_if_modified(KeeperState::assume_relaying);
@@ -227,7 +226,7 @@ fn server_list(path: &Path) -> ServerList {
     read_server_list(path, RelayPlacement::Alone, (FORWARDER, DNS_PORT).into())
 }
 
-async fn watch_namespaces(state: &watch::Sender<KeeperState>, path: &Path) -> Infallible {
+async fn watch_namespaces(state: &watch::Sender<KeeperState>, path: &Path) -> ! {
     let mut namespaces = NamespaceWatch::default();
     loop {
         wait_until_probes_matter(state).await;

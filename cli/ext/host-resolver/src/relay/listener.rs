@@ -1,7 +1,6 @@
 //! The sockets of one address of the relay, and the tasks of its queries and connections.
 
 use std::{
-    convert::Infallible,
     io,
     net::{SocketAddr, TcpListener as StdListener},
     pin::pin,
@@ -93,11 +92,7 @@ impl RelayListener {
     }
 
     /// Runs until the socket fails. The tasks of the queries are in `queries`.
-    pub(super) async fn serve_udp(
-        self: Arc<Self>,
-        router: Arc<QueryRouter>,
-        queries: TaskSet,
-    ) -> io::Result<Infallible> {
+    pub(super) async fn serve_udp(self: Arc<Self>, router: Arc<QueryRouter>, queries: TaskSet) -> io::Result<!> {
         let mut buffer = Vec::with_capacity(u16::MAX.into());
         loop {
             buffer.clear();
@@ -112,7 +107,7 @@ impl RelayListener {
         }
     }
 
-    pub(super) async fn serve_tcp(self: Arc<Self>, router: Arc<QueryRouter>) -> io::Result<Infallible> {
+    pub(super) async fn serve_tcp(self: Arc<Self>, router: Arc<QueryRouter>) -> io::Result<!> {
         loop {
             let Ok((stream, address)) = self.tcp.accept().await else {
                 sleep(RETRY_PAUSE).await;

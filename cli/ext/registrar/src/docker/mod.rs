@@ -12,8 +12,6 @@ mod networks;
 mod source;
 mod stopping;
 
-use std::convert::Infallible;
-
 use usher_client::ApiClient;
 
 pub use self::container::ContainerOptions;
@@ -26,7 +24,7 @@ pub async fn run(
     agent: &ApiClient,
     options: &ContainerOptions,
     report: &dyn Fn(RegistrarReport),
-) -> Infallible {
+) -> ! {
     sync_loop::run(DockerSource::new(docker, agent.address(), options), AgentStore::new(agent, options, report), report)
         .await
 }

@@ -26,8 +26,6 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-use std::convert::Infallible;
-
 use usher_client::{ApiClient, settings::process_environment};
 use usher_cloud::cluster_access::{AccessOptions, ClusterAccess};
 
@@ -48,7 +46,7 @@ pub async fn run(
     agent: &ApiClient,
     options: &KubernetesOptions,
     report: &dyn Fn(RegistrarReport),
-) -> Result<Infallible, KubernetesAccessError> {
+) -> Result<!, KubernetesAccessError> {
     let access = AccessOptions { kubeconfig: options.kubeconfig.clone(), ..AccessOptions::default() };
     let access = ClusterAccess::new(access, &process_environment).map_err(KubernetesAccessError)?;
     let access = access.pin_context(options.context.as_deref()).await;
@@ -62,5 +60,5 @@ pub async fn run(
         forbidden: ForbiddenNamespaces::default(),
         last_valid: Default::default(),
     };
-    Ok(sync_loop::run(source, CatalogStore::new(agent, &options.cluster), report).await)
+    sync_loop::run(source, CatalogStore::new(agent, &options.cluster), report).await
 }

@@ -17,7 +17,6 @@ mod renewal;
 
 use std::{
     cell::Cell,
-    convert::Infallible,
     io,
     ops::ControlFlow::{Break, Continue},
     process::{ExitCode, ExitStatus},
@@ -303,7 +302,7 @@ impl LeasedService<'_> {
         }
     }
 
-    async fn renew_for_ever(&self, out: &mut Output) -> Infallible {
+    async fn renew_for_ever(&self, out: &mut Output) -> ! {
         let mut renewal = LeaseRenewal::new(self.id(), self.lease);
         let mut step = renewal.first_step();
         while self.may_be_registered() {

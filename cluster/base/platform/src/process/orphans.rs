@@ -1,12 +1,12 @@
 //! Reaps the processes that the first process of a container inherits.
 
-use std::{convert::Infallible, future::pending};
+use std::future::pending;
 
 /// Runs until it is dropped. It has to be polled on the main thread, which must start no programs meanwhile.
 ///
 /// Linux gives orphans to the main thread. Only its children are reaped here, so the runtime still gets the exit statuses of
 /// the programs that its other threads have started.
-pub async fn reap_orphans() -> Infallible {
+pub async fn reap_orphans() -> ! {
     #[cfg(target_os = "linux")]
     if std::process::id() == 1 {
         use tokio::signal::unix::{SignalKind, signal};

@@ -222,7 +222,7 @@ pub fn raise_open_file_limit(wanted: u64) -> io::Result<()> {
 }
 
 /// Replaces this process by a new start of its program, with the same process id and arguments. Returns only if that fails.
-pub fn restart_in_place() -> io::Result<std::convert::Infallible> {
+pub fn restart_in_place() -> io::Result<!> {
     let mut arguments = env::args_os();
     let mut command = std::process::Command::new(env::current_exe()?);
     std::os::unix::process::CommandExt::arg0(&mut command, arguments.next().unwrap_or_default());

@@ -163,7 +163,7 @@ pub fn raise_open_file_limit(_wanted: u64) -> io::Result<()> {
 }
 
 /// Windows cannot replace a process.
-pub fn restart_in_place() -> io::Result<std::convert::Infallible> {
+pub fn restart_in_place() -> io::Result<!> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
