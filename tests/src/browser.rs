@@ -89,7 +89,7 @@ impl Browser {
     pub fn wait_for_text(&self, text: &str) {
         eventually("text on the page", || {
             let seen = self.text();
-            if seen.contains(text) { Ok(()) } else { Err(format!("{text:?} is not in {seen}")) }
+            seen.contains(text).ok_or_else(|| format!("{text:?} is not in {seen}"))
         });
     }
 

@@ -31,11 +31,11 @@ impl AgentConditions {
     }
 
     pub fn wait_until_raised(&self, kind: &str) {
-        eventually(&format!("{kind} is raised"), || self.is_raised(kind)?.then_some(()).ok_or("it is not".to_owned()));
+        eventually(&format!("{kind} is raised"), || self.is_raised(kind)?.ok_or("it is not".to_owned()));
     }
 
     pub fn wait_until_cleared(&self, kind: &str) {
-        eventually(&format!("{kind} clears"), || (!self.is_raised(kind)?).then_some(()).ok_or("it stays".to_owned()));
+        eventually(&format!("{kind} clears"), || (!self.is_raised(kind)?).ok_or("it stays".to_owned()));
     }
 }
 

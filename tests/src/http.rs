@@ -350,7 +350,7 @@ fn read_body(reader: &mut impl BufRead, response: &Response) -> io::Result<Vec<u
 fn read_exactly(reader: &mut impl BufRead, size: usize, into: &mut Vec<u8>) -> io::Result<()> {
     let start = into.len();
     reader.take(size as u64).read_to_end(into)?;
-    if into.len() - start == size { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+    (into.len() - start == size).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
 fn read_line(reader: &mut impl BufRead) -> io::Result<String> {

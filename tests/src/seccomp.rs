@@ -56,5 +56,5 @@ fn install(filter: &[sock_filter]) -> io::Result<()> {
         libc::prctl(libc::PR_SET_NO_NEW_PRIVS, on, unused, unused, unused) == 0
             && libc::prctl(libc::PR_SET_SECCOMP, mode, &raw const program) == 0
     };
-    if is_installed { Ok(()) } else { Err(io::Error::last_os_error()) }
+    is_installed.ok_or_else(io::Error::last_os_error)
 }

@@ -76,7 +76,7 @@ impl NewEvent {
     pub fn validate(&self) -> Result<(), EventError> {
         let Self { name, payload, node_filter, service_filter, tag_filter } = self;
         let length = name.len() + payload.len() + node_filter.len() + service_filter.len() + tag_filter.len();
-        if length <= MAX_EVENT_BYTES { Ok(()) } else { Err(EventError::TooLong) }
+        (length <= MAX_EVENT_BYTES).ok_or(EventError::TooLong)
     }
 }
 

@@ -244,11 +244,9 @@ async fn ensure_consistency_within(
         Consistency::Consistent => LeaderProof::Quorum,
     };
     let server = datacenter.agent().server().ok_or(ClusterError::NoLeader)?;
-    if Box::pin(server.catch_up(proof, max_lag)).await? {
-        Ok(())
-    } else {
-        Err(ApiError { needs_leader: true, ..ClusterError::NoLeader.into() })
-    }
+    Box::pin(server.catch_up(proof, max_lag))
+        .await?
+        .ok_or_else(|| ApiError { needs_leader: true, ..ClusterError::NoLeader.into() })
 }
 
 /// Waits until a server has loaded its state. The leader has it at once, and the others soon after they find a leader.

@@ -121,7 +121,7 @@ impl ServerLookup {
 
     /// Refuses a request that is addressed to another holder of this server's Raft id.
     pub(super) fn check_recipient(&self, to: Option<Recipient>) -> Result<(), NotHolder> {
-        if to.is_none_or(|to| to == self.own_recipient) { Ok(()) } else { Err(NotHolder) }
+        to.is_none_or(|to| to == self.own_recipient).ok_or(NotHolder)
     }
 
     /// Refuses to act under a Raft id that this server's configuration gives to another holder.

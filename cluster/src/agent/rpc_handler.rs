@@ -270,11 +270,7 @@ impl ServerRpcHandler {
             }),
             _ => None,
         });
-        if writer.is_none_or(|writer| self.api.admit_write(writer, token)) {
-            Ok(())
-        } else {
-            Err(ClusterError::RateLimited)
-        }
+        writer.is_none_or(|writer| self.api.admit_write(writer, token)).ok_or(ClusterError::RateLimited)
     }
 
     async fn propose(

@@ -96,7 +96,7 @@ impl RequestAttempts {
         if error.may_have_happened() && self.repetition == RepetitionSafety::Unsafe {
             return Err(ClusterError::OutcomeUnknown);
         }
-        if self.retries.wait().await { Ok(()) } else { Err(route.timeout_error()) }
+        self.retries.wait().await.ok_or_else(|| route.timeout_error())
     }
 }
 

@@ -344,7 +344,7 @@ async fn serve_streams(
                 exchanges.spawn(async move { serve_stream(&state, &client, sending, receiving, buffered).await });
             }
             () = sleep_until(last + wait), if finishing || exchanges.is_empty() => {
-                return if finishing { Ok(()) } else { Err(QuicClose::SILENT) };
+                return finishing.ok_or(QuicClose::SILENT);
             }
         }
     }
@@ -394,7 +394,7 @@ async fn serve_stream(
 }
 
 fn set_buffered(buffered: &mut BufferedBytes, bytes: usize) -> Result<(), QuicClose> {
-    if buffered.set(bytes) { Ok(()) } else { Err(QuicClose::TOO_MUCH_BUFFERED) }
+    buffered.set(bytes).ok_or(QuicClose::TOO_MUCH_BUFFERED)
 }
 
 /// Reads everything the client sends on a stream; `None` if the client resets it.

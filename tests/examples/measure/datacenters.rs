@@ -64,7 +64,7 @@ fn sees(cluster: &TestCluster, address: &str) {
     eventually("the other datacenter", || {
         let (answers, nodes) = (here.answers(QUESTION)?, here.try_json(REQUEST)?);
         let is_told = answers.iter().any(|answer| answer.ends_with(address)) && nodes[0]["Node"]["Address"] == address;
-        if is_told { Ok(()) } else { Err(format!("{answers:?} {nodes}")) }
+        is_told.ok_or_else(|| format!("{answers:?} {nodes}"))
     });
 }
 

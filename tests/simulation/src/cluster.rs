@@ -244,7 +244,7 @@ impl ClusterSimulation {
         self.shared.set_now(now);
         self.restart_due_hosts(now);
         self.look(now);
-        if self.shared.violations().is_empty() { Ok(()) } else { Err(Violated) }
+        self.shared.violations().is_empty().ok_or(Violated)
     }
 
     fn look(&mut self, now: Duration) {

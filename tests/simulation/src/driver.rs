@@ -60,7 +60,7 @@ impl SimulationDriver {
         self.sim.step().map_err(|error| format!("a host ended: {error}"))?;
         time::set(self.sim.elapsed());
         let panics = log::take_panics();
-        if panics.is_empty() { Ok(()) } else { Err(format!("a panic: {}", panics.join("\n"))) }
+        panics.is_empty().ok_or_else(|| format!("a panic: {}", panics.join("\n")))
     }
 
     /// Kills the process of a host, unless it has ended by itself.

@@ -43,7 +43,7 @@ pub(super) fn take_crash_images() -> Option<Vec<TempDir>> {
 pub(super) fn check(agent: &Agent) -> Result<(), String> {
     let state = agent.local().state();
     let checks: Vec<&str> = CHECKS.into_iter().filter(|id| state.checks.contains_key(*id)).collect();
-    if checks.len() == 1 { Ok(()) } else { Err(format!("the service has the checks {checks:?}")) }
+    (checks.len() == 1).ok_or_else(|| format!("the service has the checks {checks:?}"))
 }
 
 fn definition(check: &str) -> ServiceDefinition {

@@ -306,7 +306,7 @@ mod tests {
 
         server.set(HttpBehavior::Hang);
         let held = client.open(&Request::new("GET", "/")).unwrap();
-        eventually("the request is under way", || if server.count() == 5 { Ok(()) } else { Err(server.count()) });
+        eventually("the request is under way", || (server.count() == 5).ok_or_else(|| server.count()));
         server.down();
         assert!(held.response().is_err(), "an open connection breaks");
         assert_eq!(client.get("/").unwrap_err().kind(), std::io::ErrorKind::ConnectionRefused);

@@ -86,7 +86,7 @@ impl TestCluster {
         let leader = self.try_leader()?;
         let configuration = self[&leader].try_json("/v1/operator/raft/configuration")?;
         let voters = voters(&configuration, "Node");
-        if voters.len() == expected { Ok(()) } else { Err(format!("{leader} counts these voters: {voters:?}")) }
+        (voters.len() == expected).ok_or_else(|| format!("{leader} counts these voters: {voters:?}"))
     }
 
     /// Waits until the cluster has this number of voters.
@@ -108,7 +108,7 @@ impl TestCluster {
             .filter(|host| host.is_running() && !healthy(host))
             .map(|host| host.name.as_str())
             .collect();
-        if missing.is_empty() { Ok(()) } else { Err(format!("not healthy yet: {missing:?}")) }
+        missing.is_empty().ok_or_else(|| format!("not healthy yet: {missing:?}"))
     }
 
     /// The catalog has a new host before gossip has told all others of it.
@@ -142,7 +142,7 @@ impl TestCluster {
         for name in seen_by {
             eventually("members as expected", || {
                 let seen = self[name].try_members()?;
-                if seen == expected { Ok(()) } else { Err(format!("{name} sees {seen:?}")) }
+                (seen == expected).ok_or_else(|| format!("{name} sees {seen:?}"))
             });
         }
     }
@@ -179,7 +179,7 @@ impl ClusterHost {
             found.sort_unstable();
             let mut expected = expected.to_vec();
             expected.sort_unstable();
-            if found == expected { Ok(()) } else { Err(format!("{}: {question}: {found:?}", self.name)) }
+            (found == expected).ok_or_else(|| format!("{}: {question}: {found:?}", self.name))
         });
     }
 
@@ -197,7 +197,7 @@ impl ClusterHost {
             found.sort();
             let mut nodes = nodes.to_vec();
             nodes.sort_unstable();
-            if found == nodes { Ok(()) } else { Err(format!("{}: {service}: {found:?}", self.name)) }
+            (found == nodes).ok_or_else(|| format!("{}: {service}: {found:?}", self.name))
         });
     }
 }

@@ -125,8 +125,7 @@ impl Sandbox {
             let nodes = one.get(&format!("/v1/catalog/nodes?dc={}", other.datacenter()));
             nodes.is_some_and(|nodes| nodes.as_array().is_some_and(|nodes| !nodes.is_empty()))
         };
-        let joined =
-            within(JOINED, || if all().all(|one| all().all(|other| knows(one, other))) { Ok(()) } else { Err(()) });
+        let joined = within(JOINED, || all().all(|one| all().all(|other| knows(one, other))).ok_or(()));
         joined.map_err(|()| anyhow::anyhow!("the datacenters do not know each other"))
     }
 

@@ -208,7 +208,7 @@ fn a_log_that_works_again_tells_its_gap_without_another_event() {
     disk.fill();
     eventually("a failed write", || {
         agent.put_ok("/v1/kv/a", &json!("x"));
-        agent.output().contains("Cannot write the audit log").then_some(()).ok_or("the last block has room")
+        agent.output().contains("Cannot write the audit log").ok_or("the last block has room")
     });
     agent.conditions().wait_until_raised("audit-log-failing");
     disk.free();

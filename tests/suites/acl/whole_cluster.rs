@@ -91,7 +91,7 @@ fn an_agent_without_access_control_gives_no_orders() {
             let events = cluster[name].try_json("/v1/event/list")?;
             let names: Vec<&str> =
                 events.as_array().into_iter().flatten().filter_map(|it| it["Name"].as_str()).collect();
-            if names.len() == 2 { Ok(()) } else { Err(format!("{name}: {names:?}")) }
+            (names.len() == 2).ok_or_else(|| format!("{name}: {names:?}"))
         });
     }
     cluster["s1"].wait_for_service("web", &["c1"]);

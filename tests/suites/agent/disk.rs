@@ -138,7 +138,7 @@ fn a_leader_with_a_full_disk_has_another_one_lead() {
         let own = report["Problems"].as_array().unwrap().iter().filter(|it| it["Nodes"].to_string().contains(&first));
         let ids = Vec::from_iter(own.map(|it| it["ID"].as_str().unwrap()));
         let is_reported = health["FailureTolerance"] == 0 && ids == ["critical agent-condition disk-full"];
-        is_reported.then_some(()).ok_or(format!("{health} {ids:?}"))
+        is_reported.ok_or(format!("{health} {ids:?}"))
     });
 
     disks.iter().filter(|(name, _)| *name != first).for_each(|(_, disk)| disk.fill());

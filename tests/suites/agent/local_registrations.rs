@@ -206,7 +206,7 @@ fn a_replaced_registration_survives_kill_9_whole() {
                     port += 1;
                 }
             });
-            eventually("a registration", || if last.load(Ordering::Relaxed) > before { Ok(()) } else { Err(()) });
+            eventually("a registration", || (last.load(Ordering::Relaxed) > before).ok_or(()));
             thread::park_timeout(Duration::from_millis(random.random_range(0..60)));
             agent.kill();
             killed.store(true, Ordering::Relaxed);

@@ -12,7 +12,7 @@ fn a_background_task_runs_again_after_a_panic_and_raises_a_condition() {
         let mut gauges = metrics["Gauges"].as_array().into_iter().flatten();
         let raised =
             gauges.any(|gauge| gauge["Labels"]["kind"] == "task-ended" && gauge["Value"].as_f64() == Some(1.0));
-        raised.then_some(()).ok_or(metrics)
+        raised.ok_or(metrics)
     });
     assert!(agent.cli(&["status"]).out().contains("A task has panicked"));
 }

@@ -190,7 +190,7 @@ fn it_writes_its_log_and_its_process_id_where_told() {
         let texts = files.iter().map(|file| fs::read_to_string(file).unwrap());
         texts.collect::<String>()
     };
-    eventually("a log in the directory", || if text().contains("[INFO]") { Ok(()) } else { Err(text()) });
+    eventually("a log in the directory", || text().contains("[INFO]").ok_or_else(text));
     agent.signal(Signal::TERM);
     agent.wait();
     assert!(!pid.exists(), "the file of the process id goes with the process");

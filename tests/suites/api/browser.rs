@@ -79,7 +79,7 @@ fn an_update_keeps_rows_typed_text_and_what_was_unfolded() {
         .for_each(|(status, note)| report(status, note));
     eventually("the registration and three changes", || {
         let rows = browser.run_script("return document.querySelectorAll('.changes tbody tr').length", &json!([]));
-        if rows == 4 { Ok(()) } else { Err(browser.text()) }
+        (rows == 4).ok_or_else(|| browser.text())
     });
 
     browser.open(&url(&agent, "/ui/dc1/services"));
@@ -106,7 +106,7 @@ fn an_instance_is_taken_out_by_the_agent_that_registered_it() {
     cluster["c2"].wait_for_answer("web.service.consul A", &[&cluster.address("c2").to_string()]);
     eventually("c2 to subscribe", || {
         let agents = cluster["s1"].try_json("/v1/internal/ui/answering?service=web&node=c2&id=web")?;
-        if agents["With"] == json!(["c2", "s1"]) { Ok(()) } else { Err(agents.to_string()) }
+        (agents["With"] == json!(["c2", "s1"])).ok_or_else(|| agents.to_string())
     });
     browser.open(&format!("http://{}/ui/dc1/services/web", cluster["c1"].http()));
     browser.click("//summary[contains(., 'web')]");

@@ -153,7 +153,7 @@ fn an_instance_that_registers_again_as_its_lease_ends_stays() {
     };
     register(LEASE);
     let registered = Instant::now();
-    let wait = |time| eventually("time passes", || if registered.elapsed() > time { Ok(()) } else { Err("not yet") });
+    let wait = |time| eventually("time passes", || (registered.elapsed() > time).ok_or("not yet"));
     wait(LEASE * 3 / 4);
     cluster[&follower].freeze();
     thread::scope(|scope| {

@@ -46,7 +46,7 @@ fn the_version_they_read_is_that_of_the_api() {
     // The leader registers the servers shortly after its election.
     eventually("the server as a service", || {
         let consul = agent.get("/v1/catalog/service/consul").json();
-        if consul[0]["ServiceMeta"]["version"] == version.as_str() { Ok(()) } else { Err(consul) }
+        (consul[0]["ServiceMeta"]["version"] == version.as_str()).ok_or(consul)
     });
     let members = agent.cli(&["members"]).out();
     assert!(members.contains(&format!(" {version} ")), "{members}");

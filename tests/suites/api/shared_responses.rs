@@ -78,7 +78,7 @@ fn without_enforcement_the_denials_of_each_reader_are_recorded() {
         assert_eq!(nodes(&agent.http(), &format!("/v1/health/service/web?token={secret}")).unwrap(), ["n1"]);
         eventually("the denial is listed", || {
             let denials = agent.get(&format!("/v1/acl/refused?token={ROOT}")).text();
-            if denials.contains(accessor) { Ok(()) } else { Err(denials) }
+            denials.contains(accessor).ok_or(denials)
         });
     }
 }

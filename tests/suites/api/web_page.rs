@@ -65,7 +65,7 @@ fn a_reader_finds_a_broken_service_and_why_it_is_not_answered() {
 fn wait_for_problems(host: &ClusterHost, parts: &[&str]) {
     eventually(&format!("{parts:?}"), || {
         let page = host.try_get("/ui/dc1/services")?.text();
-        if parts.iter().all(|part| page.contains(part)) { Ok(()) } else { Err(page) }
+        parts.iter().all(|part| page.contains(part)).ok_or(page)
     });
 }
 
@@ -119,7 +119,7 @@ fn a_server_that_went_is_a_problem() {
     // Under load the leader may change.
     eventually("the host", || {
         let page = cluster[&cluster.try_leader()?].try_get("/ui/dc1/services")?.text();
-        if parts.iter().all(|part| page.contains(part)) { Ok(()) } else { Err(page) }
+        parts.iter().all(|part| page.contains(part)).ok_or(page)
     });
     let survivor = ["s1", "s2", "s3"].into_iter().find(|name| **name != leader && **name != follower).unwrap();
     cluster[survivor].kill();
@@ -149,7 +149,7 @@ fn each_service_shows_its_last_hour() {
         has(&web, &["Healthy instances over time, at least 1"]);
         let queries = |row: &str| row.rsplit("\"number\">").next()?.split('<').next()?.parse::<u32>().ok();
         let is_counted = queries(&web) >= Some(3) && web.contains("Queries by minute") && queries(&db) == Some(0);
-        if is_counted { Ok(()) } else { Err(web + &db) }
+        is_counted.ok_or(web + &db)
     });
     // The history reads the catalog's changes ten times a second.
     eventually("the registration in the history", || match page(&agent, "/ui/dc1/services/web") {
@@ -256,7 +256,7 @@ fn a_client_agent_has_the_page_where_its_own_settings_say() {
             "/tools/assets/style.css",
             "Agent <b>c1</b>",
         ];
-        if parts.iter().all(|part| page.contains(part)) { Ok(()) } else { Err(page) }
+        parts.iter().all(|part| page.contains(part)).ok_or(page)
     });
     assert_eq!(get("c1", "/tools/").header("location"), Some("/tools/dc1/services"));
     assert_eq!(get("c1", "/tools/assets/style.css").header("content-type"), Some("text/css; charset=utf-8"));
@@ -364,7 +364,7 @@ fn the_warning_before_a_removal_counts_only_instances_in_service() {
         assert_eq!(agent.cli(&command.split(' ').collect::<Vec<_>>()).code, 0);
         eventually(&format!("after {command}: {effect}"), || {
             let page = agent.get("/ui/dc1/services/shop").text();
-            if page.contains(&format!("data-id=\"{id}\" data-effect=\"{effect}")) { Ok(()) } else { Err(page) }
+            page.contains(&format!("data-id=\"{id}\" data-effect=\"{effect}")).ok_or(page)
         });
     };
     expect("services drain -id=c", "a", "One other healthy instance");

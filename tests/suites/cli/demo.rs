@@ -78,7 +78,7 @@ impl Demo {
     fn wait_for_output_of(&self, arguments: &[&str], text: &str) {
         eventually(text, || {
             let output = self.cli(arguments).out();
-            if output.contains(text) { Ok(()) } else { Err(output) }
+            output.contains(text).ok_or(output)
         });
     }
 
@@ -139,7 +139,7 @@ fn the_demo_survives_its_suggestions_and_ctrl_c_leaves_nothing() {
     demo.wait_for_output_of(&["status"], "1 instance of web: connection refused");
     eventually("a write without the first leader", || {
         let shifted = demo.cli(&["services", "traffic", "web", "v2=100"]);
-        if shifted.code == 0 { Ok(()) } else { Err(shifted.err()) }
+        (shifted.code == 0).ok_or_else(|| shifted.err())
     });
     demo.wait_for_responses(&["web-3 v2"]);
 

@@ -40,7 +40,7 @@ fn a_removed_service_goes_while_its_node_stays() {
     let has = |expected: &[&str]| {
         eventually("the services of the other side", || {
             let found = ids(&agent, "web");
-            if found == expected { Ok(()) } else { Err(format!("{found:?}: {}", following.output())) }
+            (found == expected).ok_or_else(|| format!("{found:?}: {}", following.output()))
         });
     };
     has(&["web1", "web2"]);
@@ -61,7 +61,7 @@ fn what_was_refused_for_a_while_comes_over() {
     let following = follow(&consul, &agent, &["-keys=app/"], &agent.directory().join("follow"));
     eventually("the refusal is reported", || {
         let output = following.output();
-        if output.contains("refused") { Ok(()) } else { Err(output) }
+        output.contains("refused").ok_or(output)
     });
     assert_eq!(agent.get("/v1/kv/app/small?raw").status, 200, "the others are there");
     assert_eq!(agent.get("/v1/kv/app/large?raw").status, 404);
@@ -72,6 +72,6 @@ fn what_was_refused_for_a_while_comes_over() {
     assert_eq!(agent.cli(&["reload"]).code, 0);
     eventually("it comes over", || {
         let found = agent.get("/v1/kv/app/large?raw");
-        if found.status == 200 { Ok(()) } else { Err(following.output()) }
+        (found.status == 200).ok_or_else(|| following.output())
     });
 }

@@ -407,7 +407,7 @@ fn assert_locks_last_through_a_restart(builder: AgentBuilder) {
     let before = sessions(&agent, 2);
     // A command learns of the stop by its blocking query, which it opens well before its first renewal.
     for renewal in before.iter().map(|id| format!("/v1/session/renew/{id}")) {
-        eventually("a renewal", || agent.output().contains(&renewal).then_some(()).ok_or("none yet"));
+        eventually("a renewal", || agent.output().contains(&renewal).ok_or("none yet"));
     }
 
     agent.signal(Signal::TERM);

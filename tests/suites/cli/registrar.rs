@@ -82,7 +82,7 @@ fn wait_for_addresses(agent: &TestAgent, expected: &[&str]) {
         let found = agent.dns_answers("nginx.service.consul A");
         let mut found: Vec<&str> = found.iter().filter_map(|line| line.rsplit(' ').next()).collect();
         found.sort_unstable();
-        if found == expected { Ok(()) } else { Err(format!("{found:?}")) }
+        (found == expected).ok_or_else(|| format!("{found:?}"))
     });
 }
 
@@ -112,7 +112,7 @@ fn a_container_that_nobody_reaches_is_reported() {
     let registrar = registrar(&agent, &address, &[]);
     eventually("the reason", || {
         let output = registrar.output();
-        if output.contains("web is not registered: it has no published port") { Ok(()) } else { Err(output) }
+        output.contains("web is not registered: it has no published port").ok_or(output)
     });
 }
 
@@ -157,7 +157,7 @@ fn a_registration_replaces_only_the_checks_of_the_registrar() {
         engine.change(with_labels(labels), json!({"Type": "container", "Action": "start", "Actor": {"ID": "c1"}}));
         eventually(own, || {
             let checks = agent.get("/v1/agent/checks").json();
-            if checks.as_object().unwrap().keys().eq(["added", own]) { Ok(()) } else { Err(checks) }
+            checks.as_object().unwrap().keys().eq(["added", own]).ok_or(checks)
         });
     }
 }

@@ -116,7 +116,7 @@ impl ApiServer {
     fn wait_for_request(&self, part: &str) {
         eventually(part, || {
             let targets: Vec<_> = self.http.requests().into_iter().map(|request| request.target).collect();
-            if targets.iter().any(|target| target.contains(part)) { Ok(()) } else { Err(targets) }
+            targets.iter().any(|target| target.contains(part)).ok_or(targets)
         });
     }
 
@@ -355,7 +355,7 @@ fn a_plugin_runs_once_for_all_watches_and_again_after_a_refusal() {
     eventually("four new watches", || {
         let is_new =
             |it: &&ReceivedRequest| it.headers["authorization"].ends_with("second") && it.target.contains("watch");
-        (api.http.requests().iter().filter(is_new).count() >= 4).then_some(()).ok_or(())
+        (api.http.requests().iter().filter(is_new).count() >= 4).ok_or(())
     });
     assert_eq!(fs::read(api.directory.path().join("runs")).unwrap().len(), 2);
 }

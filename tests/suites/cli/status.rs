@@ -24,7 +24,7 @@ fn wait_for_status(agent: &TestAgent, code: i32, texts: &[&str]) {
     eventually(&format!("the status has {texts:?}"), || {
         let status = agent.cli(&["status"]);
         let is_expected = status.code == code && texts.iter().all(|text| status.out().contains(text));
-        if is_expected { Ok(()) } else { Err(format!("{}: {}{}", status.code, status.out(), status.err())) }
+        is_expected.ok_or_else(|| format!("{}: {}{}", status.code, status.out(), status.err()))
     });
 }
 
@@ -101,7 +101,7 @@ fn a_flapping_check_is_shown_while_it_passes() {
         report(&agent, "s1", status, "timeout");
         eventually("the change is recorded", || {
             let history = agent.get("/v1/catalog/history/search").json();
-            if history["Changes"][0]["After"] == status { Ok(()) } else { Err(history) }
+            (history["Changes"][0]["After"] == status).ok_or(history)
         });
     }
     wait_for_status(&agent, 2, &["1 instance of search is flapping, with 3 failures", "$ usher dns history search"]);
@@ -114,8 +114,7 @@ fn watching_prints_each_change() {
     let mut command = clean_command(usher_tests::binary::usher());
     command.args(["status", "-watch", &format!("-http-addr=127.0.0.1:{}", agent.ports.http)]);
     let watch = usher_tests::process::ChildProcess::spawn(&mut command, &agent.directory().join("watch")).unwrap();
-    let wait_for =
-        |text: &str| eventually(text, || if watch.output().contains(text) { Ok(()) } else { Err(watch.output()) });
+    let wait_for = |text: &str| eventually(text, || watch.output().contains(text).ok_or_else(|| watch.output()));
     wait_for("all is well");
     report(&agent, "w1", "critical", "broken");
     wait_for("1 instance of web: broken");
@@ -155,7 +154,7 @@ fn every_interface_has_the_same_cause() {
     for words in [&["status"][..], &["services", "list"], &["dns", "explain", "shop"], &["dns", "history", "shop"]] {
         eventually(&words.join(" "), || {
             let shown = agent.cli(words).out();
-            if shown.contains(cause) { Ok(()) } else { Err(shown) }
+            shown.contains(cause).ok_or(shown)
         });
     }
     agent.wait_for_output(&format!("reason={cause:?}"));
@@ -212,12 +211,12 @@ fn a_failed_host_does_not_hide_a_failed_server() {
         cluster[host].kill();
         eventually(host, || {
             let status = cluster["s1"].cli(&["status"]).out();
-            if status.contains(&format!("{severity}  Host {host} does not respond")) { Ok(()) } else { Err(status) }
+            status.contains(&format!("{severity}  Host {host} does not respond")).ok_or(status)
         });
     }
     eventually("the metric of the server", || {
         let metrics = cluster["s1"].try_get("/v1/agent/metrics?format=prometheus")?.text();
-        if metrics.contains(r#"node_critical{kind="failed-servers",node="s3"} 1"#) { Ok(()) } else { Err(metrics) }
+        metrics.contains(r#"node_critical{kind="failed-servers",node="s3"} 1"#).ok_or(metrics)
     });
 }
 
@@ -232,7 +231,7 @@ fn the_report_follows_only_passing_of_the_agent_that_is_asked() {
     for (host, text) in [("c1", "critical  web has no healthy"), ("s1", "warning   web has no instance that passes")] {
         eventually(text, || {
             let status = cluster[host].cli(&["status"]).out();
-            if status.contains(text) { Ok(()) } else { Err(status) }
+            status.contains(text).ok_or(status)
         });
     }
 }
@@ -300,7 +299,7 @@ fn a_selection_in_use_that_has_lost_its_last_instance_is_critical() {
         let critical = report["Problems"].as_array().unwrap().iter().filter(|it| it["Severity"] == "critical");
         let mut causes: Vec<_> = critical.map(|it| it["Cause"].as_str().unwrap().replace(".consul", "")).collect();
         causes.sort();
-        if causes == expected { Ok(()) } else { Err(causes) }
+        (causes == expected).ok_or(causes)
     });
 }
 

@@ -167,7 +167,7 @@ fn watches_go_by_the_agents_unix_socket() {
     register(&agent, "n1", "web");
     eventually("the services to be told", || {
         let told: Value = serde_json::from_slice(&fs::read(&file).unwrap_or_default()).unwrap_or_default();
-        if told["web"] == json!([]) { Ok(()) } else { Err(told) }
+        (told["web"] == json!([])).ok_or(told)
     });
 }
 
@@ -259,7 +259,7 @@ fn an_http_handler_is_verified_unless_that_is_not_wanted() {
     let agent =
         AgentBuilder::dev().config(json!({"watches": [watch("/verified", false), watch("/any", true)]})).start();
     agent.wait_for_output("Failed to run watch handler");
-    eventually("the other to be told", || if server.count() > 0 { Ok(()) } else { Err("nothing was sent") });
+    eventually("the other to be told", || (server.count() > 0).ok_or("nothing was sent"));
     assert!(server.requests().iter().all(|seen| seen.target == "/any"));
 }
 
@@ -308,7 +308,7 @@ fn handlers_that_fail_are_told_in_the_log_and_the_watch_goes_on() {
     register(&agent, "n1", "web");
     eventually("the second change", || {
         let text = fs::read_to_string(&file).unwrap_or_default();
-        if text.contains("\"web\"") { Ok(()) } else { Err(text) }
+        text.contains("\"web\"").ok_or(text)
     });
 }
 
@@ -404,7 +404,7 @@ fn the_command_outlasts_its_agent() {
     agent.kill();
     eventually("the watch to notice", || {
         let output = process.output();
-        if output.contains("Watch errored") { Ok(()) } else { Err(output) }
+        output.contains("Watch errored").ok_or(output)
     });
     let agent = builder.ports(ports).start();
     register(&agent, "n1", "web");

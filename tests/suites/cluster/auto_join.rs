@@ -59,7 +59,7 @@ impl JoinScene {
         let client = client.spawn();
         eventually("two members", || {
             let members = self.server.get("/v1/agent/members").json();
-            if members.as_array().unwrap().len() == 2 { Ok(()) } else { Err(client.output()) }
+            (members.as_array().unwrap().len() == 2).ok_or_else(|| client.output())
         });
         client
     }

@@ -107,7 +107,7 @@ fn a_server_whose_join_is_refused_does_not_found_another_cluster() {
     cluster.wait_until_formed();
     cluster["s1"].freeze();
     cluster.add("s2", HostRole::Server { bootstrap_expect: 1 }, json!({"encrypt": "AAECAwQFBgcICQoLDA0ODw=="}));
-    eventually("it asks", || cluster["s2"].log().contains("whether there is a cluster").then_some(()).ok_or("not yet"));
+    eventually("it asks", || cluster["s2"].log().contains("whether there is a cluster").ok_or("not yet"));
     // The fault lasts longer than an ordinary call between servers, or its connection, may take.
     std::thread::sleep(Duration::from_millis(3200));
     cluster["s1"].thaw();

@@ -38,11 +38,7 @@ fn add_public_interface(cluster: &TestCluster, name: &str) {
 fn wait_for_advertised(host: &ClusterHost, address: &str) {
     eventually(&format!("a leader at {address}"), || {
         let peers = host.cli(&["operator", "raft", "list-peers", LOCAL_API]).out();
-        peers
-            .lines()
-            .any(|line| line.contains(&format!("{address}:8300")) && line.contains("leader"))
-            .then_some(())
-            .ok_or(peers)
+        peers.lines().any(|line| line.contains(&format!("{address}:8300")) && line.contains("leader")).ok_or(peers)
     });
 }
 
@@ -69,11 +65,11 @@ fn servers_wait_for_their_addresses_also_through_a_restart() {
     }
     eventually("the status says what to do", || {
         let status = cluster["s1"].cli(&["status", LOCAL_API]).out().split_whitespace().collect::<Vec<_>>().join(" ");
-        status.contains("remove advertise-address").then_some(()).ok_or(status)
+        status.contains("remove advertise-address").ok_or(status)
     });
     eventually("the condition", || {
         let status = cluster["s2"].cli(&["status", LOCAL_API]).out();
-        status.contains("The agent's address is gone").then_some(()).ok_or(status)
+        status.contains("The agent's address is gone").ok_or(status)
     });
     names.iter().for_each(|name| ip(&cluster, name, &["address add OWN dev lan0"]));
     for name in names {
@@ -175,7 +171,7 @@ fn a_late_address_gets_its_listeners_and_a_further_one_is_reported() {
     let wait_for_status = |address: &str, expected: &str| {
         eventually(expected, || {
             let status = cluster["s1"].cli(&["status", &format!("-http-addr={address}:8500")]).out();
-            if status.contains(expected) { Ok(()) } else { Err(status) }
+            status.contains(expected).ok_or(status)
         });
     };
     wait_for_status("127.0.0.1", "fewer listeners");

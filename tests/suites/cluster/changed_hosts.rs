@@ -123,7 +123,7 @@ fn sessions_outlive_a_server_that_stands_still() {
     }
     cluster["s1"].freeze();
     let since = Instant::now();
-    eventually("the sessions would have ended", || if since.elapsed() > 3 * TTL { Ok(()) } else { Err("not yet") });
+    eventually("the sessions would have ended", || (since.elapsed() > 3 * TTL).ok_or("not yet"));
     cluster["s1"].thaw();
     for round in 0..2 {
         for session in &sessions {

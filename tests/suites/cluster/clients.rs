@@ -68,7 +68,7 @@ fn a_client_follows_the_deploy_of_a_large_service() {
                 let reply = reply.map_err(|error| error.to_string())?;
                 let mut found: Vec<String> = reply.answers.iter().map(|record| record.data.to_string()).collect();
                 found.sort();
-                if found == expected { Ok(()) } else { Err(format!("{found:?}")) }
+                (found == expected).ok_or_else(|| format!("{found:?}"))
             });
         }
     };

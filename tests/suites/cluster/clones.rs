@@ -44,7 +44,7 @@ fn all_there(cluster: &TestCluster, acknowledged: &[String]) {
             let keys = cluster[&server].try_json("/v1/kv/?keys&stale")?;
             let keys: Vec<String> = serde_json::from_value(keys).map_err(|error| error.to_string())?;
             let missing: Vec<_> = acknowledged.iter().filter(|key| !keys.contains(key)).collect();
-            if missing.is_empty() { Ok(()) } else { Err(format!("{server} has lost {missing:?}")) }
+            missing.is_empty().ok_or_else(|| format!("{server} has lost {missing:?}"))
         });
     }
 }
@@ -84,7 +84,7 @@ fn a_copy_beside_its_original_is_refused() {
 fn wait_for_status(host: &ClusterHost, text: &str) {
     eventually("the status", || {
         let status = host.cli(&["status"]).out();
-        if status.contains(text) { Ok(()) } else { Err(status) }
+        status.contains(text).ok_or(status)
     });
 }
 
@@ -123,7 +123,7 @@ fn a_refused_copy_stays_refused_and_is_reported() {
     let other = cluster.running_servers().into_iter().find(|name| name != "copy").unwrap();
     eventually("it has replaced its original", || {
         let peers = cluster[&other].try_json("/v1/status/peers")?.to_string();
-        if peers.contains(&format!("{}:8300", cluster.address("copy"))) { Ok(()) } else { Err(peers) }
+        peers.contains(&format!("{}:8300", cluster.address("copy"))).ok_or(peers)
     });
     cluster[&leader].conditions().wait_until_cleared("server-copied");
 }
@@ -147,7 +147,7 @@ fn a_copy_and_a_minority_are_no_quorum() {
     eventually("the copy says that it does not vote", || {
         assert!(cluster["s3"].try_put("/v1/kv/minority", &json!("x")).is_err(), "there is a second quorum");
         let status = cluster["copy"].cli(&["status"]).out();
-        if status.contains("does not vote under its new name") { Ok(()) } else { Err(status) }
+        status.contains("does not vote under its new name").ok_or(status)
     });
 
     cluster.network().heal();
@@ -276,7 +276,7 @@ fn copies_of_all_servers_report_originals_that_return() {
     eventually("the join", || cluster["copy-s1"].try_put(&join, &json!(null)));
     eventually("the refusal", || {
         let logs = cluster["s2"].log() + &cluster["s3"].log();
-        if logs.contains("has a copy of the data directory of s1") { Ok(()) } else { Err("not in the logs") }
+        logs.contains("has a copy of the data directory of s1").ok_or("not in the logs")
     });
     assert!(!cluster["s2"].json("/v1/operator/raft/configuration?stale").to_string().contains("copy"));
 
@@ -401,7 +401,7 @@ fn a_server_may_move() {
     eventually("all know where it is", || {
         let address = format!("{}:8300", cluster.address(moved));
         let told = cluster[&leader].try_json("/v1/operator/raft/configuration")?.to_string();
-        if told.contains(&address) { Ok(()) } else { Err(told) }
+        told.contains(&address).ok_or(told)
     });
     cluster[other].kill();
     acknowledged.extend(write(&cluster[moved], "after"));
@@ -431,7 +431,7 @@ fn all_servers_may_move_at_once() {
     all_there(&cluster, &acknowledged);
     eventually("the configuration has the new addresses", || {
         let told = cluster[&servers[0]].try_json("/v1/operator/raft/configuration")?.to_string();
-        if found.iter().all(|address| told.contains(&format!("{address}:8300"))) { Ok(()) } else { Err(told) }
+        found.iter().all(|address| told.contains(&format!("{address}:8300"))).ok_or(told)
     });
 }
 

@@ -22,7 +22,7 @@ fn is_told_to_be_dead(seen_by: &ClusterHost, node: &str, service: &str) {
     eventually("the dead host is critical", || {
         let checks = seen_by.try_json(&format!("/v1/health/node/{node}"))?;
         let health = checks.as_array().into_iter().flatten().find(|check| check["CheckID"] == "serfHealth");
-        if health.is_some_and(|check| check["Status"] == "critical") { Ok(()) } else { Err(checks.to_string()) }
+        health.is_some_and(|check| check["Status"] == "critical").ok_or_else(|| checks.to_string())
     });
     seen_by.wait_for_answer(&format!("{service}.service.consul A"), &[]);
 }

@@ -15,7 +15,7 @@ fn told(cluster: &TestCluster, expected: &[&str]) {
     for host in cluster.hosts() {
         eventually(&format!("{expected:?} at {}", host.name), || {
             let names = names(host);
-            if names == expected { Ok(()) } else { Err(names) }
+            (names == expected).ok_or(names)
         });
     }
 }

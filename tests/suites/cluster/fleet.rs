@@ -44,7 +44,7 @@ fn in_a_large_datacenter_only_an_agent_that_is_flooded_has_the_list_of_names() {
     let wait_for_code = |cluster: &TestCluster, agent: &str, service: &str, expected: &str| {
         eventually(expected, || {
             let code = code_text(cluster[agent].try_dns(&format!("{service}.service.consul A"))?.response_code);
-            if code == expected { Ok(()) } else { Err(code) }
+            (code == expected).ok_or(code)
         });
     };
     wait_for_code(cluster, "c1", "awaited", "NXDOMAIN");

@@ -35,7 +35,7 @@ fn a_wrong_key_or_none_is_refused() {
         for name in ["wrong", "none"] {
             eventually("several attempts", || {
                 let count = cluster[name].log().lines().filter(|line| line.contains("Join cluster failed")).count();
-                if count >= 5 { Ok(()) } else { Err(count) }
+                (count >= 5).ok_or(count)
             });
         }
         let log = cluster["s1"].log();
@@ -114,7 +114,7 @@ fn a_cluster_that_runs_gets_a_key() {
             for other in names {
                 eventually(&format!("{other} hears of {event}"), || {
                     let heard = cluster[other].try_json(&format!("/v1/event/list?name={event}"))?;
-                    if heard.as_array().is_some_and(|list| !list.is_empty()) { Ok(()) } else { Err(heard.to_string()) }
+                    heard.as_array().is_some_and(|list| !list.is_empty()).ok_or_else(|| heard.to_string())
                 });
             }
         }

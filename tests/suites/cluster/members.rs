@@ -131,11 +131,7 @@ fn a_client_leaves_on_sigterm_and_a_server_does_not() {
     eventually("the client left, the server failed", || {
         let members = cluster[&leader].try_members()?;
         let state = |name: &str| members.get(name).map(String::as_str);
-        if (state("c1"), state(&server)) == (Some("left"), Some("failed")) {
-            Ok(())
-        } else {
-            Err(format!("{members:?}"))
-        }
+        ((state("c1"), state(&server)) == (Some("left"), Some("failed"))).ok_or_else(|| format!("{members:?}"))
     });
 }
 
@@ -156,7 +152,7 @@ fn a_dead_member_is_made_to_leave() {
     cluster.wait_for_members(&["s1"], &[("s1", "alive"), ("c1", "left")]);
     eventually("both nodes are gone from the catalog", || {
         let nodes = cluster["s1"].try_json("/v1/catalog/nodes")?;
-        if nodes.as_array().is_some_and(|nodes| nodes.len() == 1) { Ok(()) } else { Err(nodes.to_string()) }
+        nodes.as_array().is_some_and(|nodes| nodes.len() == 1).ok_or_else(|| nodes.to_string())
     });
     // A removed member may join again.
     cluster["c2"].start();
@@ -175,7 +171,7 @@ fn a_client_that_asks_for_it_is_forgotten_soon() {
     cluster.wait_for_members(&["s1"], &[("s1", "alive"), ("c1", "failed")]);
     eventually("its node is gone from the catalog", || {
         let nodes = cluster["s1"].try_json("/v1/catalog/nodes")?;
-        if nodes.as_array().is_some_and(|nodes| nodes.len() == 2) { Ok(()) } else { Err(nodes.to_string()) }
+        nodes.as_array().is_some_and(|nodes| nodes.len() == 2).ok_or_else(|| nodes.to_string())
     });
 }
 
@@ -237,7 +233,7 @@ fn two_hosts_with_one_id_are_told_apart() {
     eventually("the conflict is told with both addresses", || {
         let logs: String = cluster.hosts().iter().map(ClusterHost::log).collect();
         let told = logs.lines().any(|line| line.contains(&first) && line.contains(&second));
-        if told { Ok(()) } else { Err("no log names both") }
+        told.ok_or("no log names both")
     });
     cluster.wait_for_members(&["s1"], &[("s1", "alive"), ("c1", "alive")]);
 }
@@ -253,7 +249,7 @@ fn two_hosts_with_one_name_are_told_apart() {
     eventually("the conflict is told with both addresses", || {
         let logs: String = cluster.hosts().iter().map(ClusterHost::log).collect();
         let told = logs.lines().any(|line| line.contains(&first) && line.contains(&second) && line.contains("c1"));
-        if told { Ok(()) } else { Err("no log names both") }
+        told.ok_or("no log names both")
     });
     // The first host keeps its name.
     cluster["s1"].wait_for_answer("c1.node.consul A", &[&first]);

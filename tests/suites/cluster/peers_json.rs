@@ -82,7 +82,7 @@ fn try_one_state(cluster: &TestCluster, acknowledged: &[String]) -> Result<(), S
         }
         all.push(keys);
     }
-    if all.windows(2).all(|pair| pair[0] == pair[1]) { Ok(()) } else { Err(format!("{all:?}")) }
+    all.windows(2).all(|pair| pair[0] == pair[1]).ok_or_else(|| format!("{all:?}"))
 }
 
 /// The leader has writes that no other server received. After the recovery the others continue before it joins.

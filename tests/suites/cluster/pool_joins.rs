@@ -27,7 +27,7 @@ fn two_clusters() -> TestCluster {
     cluster["a"].wait_for_service("web", &["host"]);
     eventually("the host has stored its peers", || {
         let stored = fs::read_to_string(cluster["host"].data_dir().join("serf/local.snapshot")).unwrap_or_default();
-        if stored.contains(&cluster.address("a").to_string()) { Ok(()) } else { Err(stored) }
+        stored.contains(&cluster.address("a").to_string()).ok_or(stored)
     });
     cluster
 }
@@ -46,7 +46,7 @@ fn a_host_is_moved(signal: Signal) {
     cluster["host"].start();
     eventually("seven attempts, which take longer than the former cluster needs for a probe", || {
         let attempts = cluster["host"].log().matches("Join cluster failed").count();
-        if attempts >= 7 { Ok(()) } else { Err(attempts) }
+        (attempts >= 7).ok_or(attempts)
     });
     assert_eq!(member_names(&cluster["host"]), ["host"]);
     cluster["b"].start();
@@ -122,7 +122,7 @@ fn a_configuration_with_an_address_of_another_cluster_links_nothing() {
     cluster["b"].start();
     eventually("the server reports it", || {
         let status = cluster["b"].cli(&["status"]).out();
-        if status.contains("'a' belongs to another cluster") { Ok(()) } else { Err(status) }
+        status.contains("'a' belongs to another cluster").ok_or(status)
     });
     assert_eq!(member_names(&cluster["a"]), ["a", "host"]);
 }
@@ -184,7 +184,7 @@ fn a_partition_heals_however_long_it_was() {
     for name in names {
         eventually("the other side is reaped", || {
             let members = cluster[name].try_members()?;
-            if members.len() == 2 { Ok(()) } else { Err(format!("{members:?}")) }
+            (members.len() == 2).ok_or_else(|| format!("{members:?}"))
         });
     }
     cluster.network().heal();
@@ -208,7 +208,7 @@ fn a_datacenter_that_was_forgotten_is_reported_and_joined_again() {
             let all = members.as_array().into_iter().flatten();
             let statuses: BTreeMap<_, _> = all.map(|it| (it["Name"].as_str().unwrap(), it["Status"] == 1)).collect();
             let is_expected = statuses.keys().eq(expected) && statuses.values().all(|is_alive| *is_alive);
-            if is_expected { Ok(()) } else { Err(members.to_string()) }
+            is_expected.ok_or_else(|| members.to_string())
         });
     };
     wait_for_wan(&cluster["near"], &["far.dc2", "near.dc1"]);
@@ -216,7 +216,7 @@ fn a_datacenter_that_was_forgotten_is_reported_and_joined_again() {
     wait_for_wan(&cluster["near"], &["near.dc1"]);
     eventually("the status", || {
         let status = cluster["near"].cli(&["status"]).out();
-        if status.contains("retry_join_wan") { Ok(()) } else { Err(status) }
+        status.contains("retry_join_wan").ok_or(status)
     });
     cluster["near"].conditions().wait_until_raised("wan-join-failing");
     cluster["far"].wipe();
@@ -238,14 +238,14 @@ fn a_datacenter_that_was_removed_is_not_looked_for() {
     let wait_for_stored = |near: &ClusterHost, name: &str, expected: bool| {
         eventually("the stored peers", || {
             let stored = fs::read_to_string(near.data_dir().join("serf/remote.snapshot")).unwrap_or_default();
-            if stored.contains(name) == expected { Ok(()) } else { Err(stored) }
+            (stored.contains(name) == expected).ok_or(stored)
         });
     };
     wait_for_stored(&cluster["near"], "reaped.dc3", true);
     cluster["pruned"].kill();
     eventually("the failure", || {
         let members = cluster["near"].cli(&["members", "-wan"]).out();
-        if members.contains("failed") { Ok(()) } else { Err(members) }
+        members.contains("failed").ok_or(members)
     });
     eventually("a removal", || cluster["near"].try_put("/v1/agent/force-leave/pruned.dc2?wan=1&prune=1", &Value::Null));
     wait_for_stored(&cluster["near"], "pruned.dc2", false);

@@ -163,7 +163,7 @@ fn leadership_is_handed_on() {
         let state = cluster[&leader].json("/v1/operator/autopilot/state");
         let voters = state["Voters"].as_array().map_or(0, Vec::len);
         let known = (voters, state["Leader"].as_str(), state["Servers"][&id]["Status"].as_str());
-        if known == (3, Some(&id), Some("leader")) { Ok(()) } else { Err(state.to_string()) }
+        (known == (3, Some(&id), Some("leader"))).ok_or_else(|| state.to_string())
     });
     let refused = transfer(&leader, "nobody");
     assert!(refused.code != 0 && refused.err().contains("there is no other voter with the id"), "{}", refused.err());

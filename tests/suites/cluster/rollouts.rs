@@ -11,9 +11,7 @@ fn status_of(host: &ClusterHost, query: &str) -> Result<u16, String> {
 }
 
 fn wait_until_ready(host: &ClusterHost, query: &str) {
-    eventually(query, || {
-        status_of(host, query).and_then(|status| if status == 200 { Ok(()) } else { Err(host.log()) })
-    });
+    eventually(query, || status_of(host, query).and_then(|status| (status == 200).ok_or_else(|| host.log())));
 }
 
 #[test]

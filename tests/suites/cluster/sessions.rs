@@ -60,7 +60,7 @@ fn a_lock_outlasts_its_leader_and_ends_when_nobody_renews_it() {
     let client = &cluster["c1"];
     eventually("the next leader renews it", || {
         let renewed = client.http().put(&format!("/v1/session/renew/{first}"), &Value::Null);
-        renewed.map_err(|error| error.to_string()).and_then(|it| if it.status == 200 { Ok(()) } else { Err(it.text()) })
+        renewed.map_err(|error| error.to_string()).and_then(|it| (it.status == 200).ok_or_else(|| it.text()))
     });
     assert_eq!(holder(client, "lock"), Ok(json!(first)));
     assert_eq!(put(client, &format!("/v1/kv/lock?acquire={second}"), b"mine"), Ok(false));

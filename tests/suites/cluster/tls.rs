@@ -71,7 +71,7 @@ impl BackgroundLoad {
         eventually("further writes and questions", || {
             assert!(self.working.iter().all(|working| !working.is_finished()), "a write or a question has failed");
             let now = done();
-            if (0..2).all(|which| now[which] >= before[which] + 4 * ALL.len()) { Ok(()) } else { Err(now) }
+            (0..2).all(|which| now[which] >= before[which] + 4 * ALL.len()).ok_or(now)
         });
     }
 
@@ -150,7 +150,7 @@ fn a_cluster_is_switched_to_tls_and_to_another_authority_while_it_works() {
     // An agent that still uses plain RPC logs why others reject it.
     cluster.add("plain", HostRole::Client, json!({}));
     let told = "this server accepts only TLS connections";
-    eventually(told, || if cluster["plain"].log().contains(told) { Ok(()) } else { Err("not told") });
+    eventually(told, || cluster["plain"].log().contains(told).ok_or("not told"));
     assert!(cluster["plain"].try_put("/v1/kv/x", &json!(1)).is_err());
 }
 

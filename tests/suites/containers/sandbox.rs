@@ -99,9 +99,7 @@ impl EngineSandbox {
     /// Repeats a script until it succeeds with this output.
     #[track_caller]
     pub(crate) fn wait_for(&self, script: &str, expected: &str) {
-        eventually(script, || {
-            self.try_run(script).and_then(|output| if output == expected { Ok(()) } else { Err(output) })
-        });
+        eventually(script, || self.try_run(script).and_then(|output| (output == expected).ok_or(output)));
     }
 }
 

@@ -90,7 +90,7 @@ fn clients_are_told_what_the_token_for_them_may_read() {
     authority.usher(&["tls", "cert", "create", "-client"]);
     let plain = agent.ports.dns.to_string();
     let plain = ["-p", &plain];
-    eventually("the token of DNS", || if told(&plain) == ["all"] { Ok(()) } else { Err(()) });
+    eventually("the token of DNS", || (told(&plain) == ["all"]).ok_or(()));
     let ask = |more: &[&str]| told(&[&plain, more].concat());
     assert_eq!(ask(&["-b", "127.0.0.2"]), ["net"]);
     for transport in ["+notcp", "+tcp"] {

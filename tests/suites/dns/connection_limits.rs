@@ -121,7 +121,7 @@ fn a_listener_without_descriptors_is_reported_until_there_are_some() {
         if (0..limit).any(|descriptor| is_free(&descriptor)) {
             streams.push(dns::connect(([127, 0, 0, 1], agent.ports.dns).into(), TIMEOUT).unwrap());
         }
-        is_raised()?.then_some(()).ok_or(format!("none with {} connections", streams.len()))
+        is_raised()?.ok_or(format!("none with {} connections", streams.len()))
     });
     limit_open_files(agent.id(), former_limit);
     agent.conditions().wait_until_cleared("listener-down");

@@ -38,7 +38,7 @@ fn the_resolvers_of_the_host_find_registered_names_and_no_others() {
                 let reply = dns::ask_with(agent.ports.dns, &format!("{name}.service.consul A"), options).unwrap();
                 assert_eq!(reply.metadata.response_code, ResponseCode::NoError);
                 let records = dns::lines(&reply.answers);
-                if records.last().is_some_and(|last| last.ends_with(expected)) { Ok(()) } else { Err(records) }
+                records.last().is_some_and(|last| last.ends_with(expected)).ok_or(records)
             });
         }
     }
@@ -69,7 +69,7 @@ fn addresses(records: &[Record]) -> Vec<String> {
 fn wait_for_addresses(agent: &TestAgent, expected: &[&str]) {
     eventually("the addresses of web", || {
         let found = addresses(&ask_with_edns(agent, "web.service.consul A").answers);
-        if found == expected { Ok(()) } else { Err(found) }
+        (found == expected).ok_or(found)
     });
 }
 
@@ -151,7 +151,7 @@ fn the_name_of_a_node_keeps_its_address_across_a_restart_and_follows_the_resolve
 
     let silent = DnsBackend::scripted(|_| None);
     let mut agent = start(&silent);
-    eventually("a lookup", || if silent.udp().count() > 0 { Ok(()) } else { Err("none") });
+    eventually("a lookup", || (silent.udp().count() > 0).ok_or("none"));
     wait_for_addresses(&agent, &["192.0.2.1"]);
     agent.kill();
 

@@ -22,7 +22,7 @@ fn wait_for_password(host: &ClusterHost, is_shown: bool) {
         eventually(question, || {
             let response = host.try_dns(question)?.to_string();
             let found = ["rack=a1", "v=spf1", "hunter2", "dns-publish"].map(|text| response.contains(text));
-            if found == [true, true, is_shown, false] { Ok(()) } else { Err(response) }
+            (found == [true, true, is_shown, false]).ok_or(response)
         });
     }
 }
@@ -74,6 +74,6 @@ fn the_first_query_for_metadata_needs_no_server() {
     cluster["s1"].kill();
     eventually("the metadata", || {
         let response = cluster["c1"].try_dns("web.service.consul TXT")?.to_string();
-        if response.contains("a=b") { Ok(()) } else { Err(response) }
+        response.contains("a=b").ok_or(response)
     });
 }

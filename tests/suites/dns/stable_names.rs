@@ -36,7 +36,7 @@ fn a_name_follows_its_member_and_outlasts_the_servers() {
     cluster["s1"].kill();
     eventually("the agent has noticed", || {
         let explained = cluster["c2"].cli(&["dns", "explain", "db.instance.consul"]).out();
-        if explained.contains("s old") { Ok(()) } else { Err(explained) }
+        explained.contains("s old").ok_or(explained)
     });
     cluster["c2"].wait_for_answer("db.instance.consul A", &["10.0.0.2", "10.0.0.3"]);
 }
@@ -66,7 +66,7 @@ fn a_member_has_no_name_while_a_stranger_has_its_address() {
     cluster["c1"].kill();
     eventually("the catalog has the host as failed", || {
         let checks = cluster["s1"].try_json("/v1/health/state/critical")?.to_string();
-        if checks.contains("serfHealth") { Ok(()) } else { Err(checks) }
+        checks.contains("serfHealth").ok_or(checks)
     });
     let stranger = json!({"Name": "cache", "Address": "10.0.0.1", "Port": 5432});
     cluster["c2"].put("/v1/agent/service/register", &stranger);

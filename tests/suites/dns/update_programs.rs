@@ -74,7 +74,7 @@ fn certificates_by_acme_are_proven() {
     let line = format!("{name}. 0 IN TXT \"first\"");
     eventually("it is in copies", || {
         let zone = crate::interop::resolvers::secondaries::zone_at((Ipv4Addr::LOCALHOST, agent.ports.dns).into());
-        if zone.0.contains(&line) { Ok(()) } else { Err(zone.1) }
+        zone.0.contains(&line).ok_or(zone.1)
     });
     assert_eq!(update(&agent, "one", "consul", &[&format!("update delete {name} TXT \"first\"")]), "");
     assert_eq!(texts(&format!("{name} TXT")), [format!("{name}. 0 TXT \"second\"")]);

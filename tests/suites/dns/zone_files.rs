@@ -102,6 +102,6 @@ fn resolvers_get_a_hundred_records_of_a_larger_set() {
     let mut seen = std::collections::BTreeSet::new();
     eventually("every record is in some answer", || {
         seen.extend(ask(true));
-        if seen.len() == 150 { Ok(()) } else { Err(seen.len()) }
+        (seen.len() == 150).ok_or(seen.len())
     });
 }

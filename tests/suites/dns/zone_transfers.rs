@@ -252,7 +252,7 @@ fn a_secondary_that_accepts_a_notify_and_stays_behind_is_notified_again() {
     let mut seen = HashSet::new();
     eventually("a second NOTIFY of one version", || {
         let is_repeated = serials.try_iter().any(|serial| serial != first && !seen.insert(serial));
-        if is_repeated { Ok(()) } else { Err(format!("{seen:?}")) }
+        is_repeated.ok_or_else(|| format!("{seen:?}"))
     });
 }
 

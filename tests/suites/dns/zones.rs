@@ -28,7 +28,7 @@ fn wait_for_instances(host: &ClusterHost, expected: usize) {
     eventually("the healthy instances", || {
         let reply = dns::ask_at(host.dns_address(), "web.service.consul SRV", &options, TIMEOUT);
         let found = reply.map_err(|error| error.to_string())?.answers.len();
-        if found == expected { Ok(()) } else { Err(format!("{found}")) }
+        (found == expected).ok_or_else(|| format!("{found}"))
     });
 }
 

@@ -48,10 +48,7 @@ fn a_new_reader_starts_an_agent_and_finds_out_what_it_is() {
     assert!(shown(&banner, "Encrypt").contains("Gossip: false"), "{banner}");
     let log =
         Regex::new(r"(?m)^ *\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d+(Z|[+-]\d{4}) \[(INFO|WARN|DEBUG)\] +\w+").unwrap();
-    eventually(
-        "a log with time and level",
-        || if log.is_match(&agent.output()) { Ok(()) } else { Err(agent.output()) },
-    );
+    eventually("a log with time and level", || log.is_match(&agent.output()).ok_or_else(|| agent.output()));
 }
 
 #[test]

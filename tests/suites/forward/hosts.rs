@@ -61,7 +61,7 @@ fn a_loop_between_hosts_ends_at_the_second() {
     eventually("the second host refuses", || {
         assert!(exchange(&cluster["s1"]).is_err());
         let refusal = cluster["c1"].json("/v1/agent/forwards")[0]["LastRefusal"].take();
-        if refusal.as_str().unwrap().contains("may run in a loop") { Ok(()) } else { Err(refusal) }
+        refusal.as_str().unwrap().contains("may run in a loop").ok_or(refusal)
     });
 }
 
@@ -78,7 +78,7 @@ fn a_forward_does_not_connect_to_itself_from_the_port_of_a_stopped_instance() {
     eventually("the forward gets the port", || {
         assert_eq!(exchange(host).ok(), None);
         let refusal = host.json("/v1/agent/forwards")[0]["LastRefusal"].take();
-        if refusal.as_str().is_some_and(|it| it.contains("refused")) { Ok(()) } else { Err(refusal) }
+        refusal.as_str().is_some_and(|it| it.contains("refused")).ok_or(refusal)
     });
 }
 
@@ -100,7 +100,7 @@ fn a_check_does_not_fail_because_a_forward_has_used_all_source_ports() {
     let status = || host.json("/v1/agent/checks")["service:web"]["Status"].take();
     eventually("the check has run", || {
         assert_eq!(status(), "passing");
-        host.log().contains("Check could not be run on this host").then_some(()).ok_or(())
+        host.log().contains("Check could not be run on this host").ok_or(())
     });
     assert!(host.wait_for_output("Refused").contains("run out of ephemeral ports"));
     assert_eq!(status(), "passing");

@@ -63,7 +63,7 @@ fn wait_for_instances(agent: &TestAgent, count: usize) {
     eventually("the instances of the forwards", || {
         let listed = agent.get("/v1/agent/forwards").json();
         let has_all = |forward: &Value| forward["Instances"].as_array().unwrap().len() == count;
-        if listed.as_array().unwrap().iter().all(has_all) { Ok(()) } else { Err(listed) }
+        listed.as_array().unwrap().iter().all(has_all).ok_or(listed)
     });
 }
 
@@ -126,7 +126,7 @@ fn wait_for_state(agent: &HttpClient, port: u16, state: &str) {
     eventually(state, || {
         let listed = agent.get("/v1/agent/forwards").map_err(|error| error.to_string())?.json();
         let is_it = |it: &Value| it["Address"].as_str().unwrap().ends_with(&format!(":{port}")) && it["State"] == state;
-        if listed[0]["Instances"].as_array().unwrap().iter().any(is_it) { Ok(()) } else { Err(listed.to_string()) }
+        listed[0]["Instances"].as_array().unwrap().iter().any(is_it).ok_or_else(|| listed.to_string())
     });
 }
 
@@ -324,7 +324,7 @@ fn the_page_lists_forwards_with_instances_and_clients() {
     ];
     eventually("the page has all of it", || {
         let page = agent.get("/ui/forwards").text();
-        if expected.iter().all(|part| page.contains(part)) { Ok(()) } else { Err(page) }
+        expected.iter().all(|part| page.contains(part)).ok_or(page)
     });
 }
 

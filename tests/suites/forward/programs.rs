@@ -94,7 +94,7 @@ fn changes_under_load(program: &impl ServerProgram) {
             let listed = agent.get("/v1/agent/forwards").json();
             let instances = listed[0]["Instances"].as_array().cloned().unwrap_or_default();
             let drained = |it: &Value| it["State"] == "draining" && it["Open"] == 0;
-            if instances.iter().any(drained) { Ok(()) } else { Err(listed) }
+            instances.iter().any(drained).ok_or(listed)
         });
         first.kill();
         more_requests();
@@ -210,7 +210,7 @@ impl ServerProgram for PostgreSql {
             "postgres",
         ]);
         let ended = run(&mut command, &RunOptions::default()).map_err(|error| error.to_string())?;
-        if ended.out() == "42\n" { Ok(()) } else { Err(ended.out() + &ended.err()) }
+        (ended.out() == "42\n").ok_or_else(|| ended.out() + &ended.err())
     }
 }
 

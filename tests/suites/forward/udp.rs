@@ -35,7 +35,7 @@ fn becomes(client: &UdpSocket, name: &str) {
         let mut reply = [0; 16];
         let length = client.send(b"?").and_then(|_| client.recv(&mut reply)).map_err(|error| error.to_string())?;
         let reply = String::from_utf8_lossy(&reply[..length]).into_owned();
-        if reply == name { Ok(()) } else { Err(reply) }
+        (reply == name).ok_or(reply)
     });
 }
 

@@ -31,7 +31,7 @@ fn status(host: &ClusterHost, service: &str, expected: &str) {
     eventually(&format!("{service} {expected}"), || {
         let checks = host.try_json(&format!("/v1/health/checks/{service}"))?;
         let found = checks.as_array().and_then(|checks| checks.iter().find(|it| it["CheckID"] == id(service).as_str()));
-        if found.is_some_and(|check| check["Status"] == expected) { Ok(()) } else { Err(checks.to_string()) }
+        found.is_some_and(|check| check["Status"] == expected).ok_or_else(|| checks.to_string())
     });
 }
 

@@ -73,11 +73,7 @@ fn sees(agent: &TestAgent, service: &str, instances: usize) {
         let dns = agent.dns_answers(&format!("{service}.service.consul A"));
         let passing = agent.get(&format!("/v1/health/service/{service}?passing")).json();
         let counts = (dns.len(), passing.as_array().map_or(0, Vec::len));
-        if counts == (instances, instances) {
-            Ok(())
-        } else {
-            Err(format!("{counts:?} {}", in_catalog(agent, service)))
-        }
+        (counts == (instances, instances)).ok_or_else(|| format!("{counts:?} {}", in_catalog(agent, service)))
     });
 }
 

@@ -31,7 +31,7 @@ fn wait_for_port(agent: &TestAgent, port: u16) {
             passing(&agent.get("/v1/query/web/execute").json()["Nodes"]),
             up.map(|it| it.split_once("</port>").unwrap().0.rsplit('>').next().unwrap().to_owned()).collect(),
         ];
-        if found.iter().all(|ports| *ports == [port.to_string()]) { Ok(()) } else { Err(found) }
+        found.iter().all(|ports| *ports == [port.to_string()]).ok_or(found)
     });
     let listed = agent.get("/v1/health/service/web?passing").json();
     assert_eq!((&listed[0]["Service"]["Port"], listed.get(1)), (&json!(port), None));
@@ -113,16 +113,16 @@ fn an_interrupted_deregistration_drains_only_for_its_time() {
     for id in ["kept", "brief"] {
         agent.put_ok(&format!("/v1/agent/service/drain/{id}?enable=true&ttl=1ms"), &Value::Null);
     }
-    eventually("the time is over", || (!is_draining(&agent, "brief")).then_some(()).ok_or(()));
+    eventually("the time is over", || (!is_draining(&agent, "brief")).ok_or(()));
 
     let mut command = clean_command(usher());
     command.args(["services", "deregister", "-id=web", "-drain=5s", &format!("-http-addr={}", agent.http())]);
     let command = ChildProcess::spawn(&mut command, &agent.directory().join("deregister")).unwrap();
-    eventually("it drains", || is_draining(&agent, "web").then_some(()).ok_or(()));
+    eventually("it drains", || is_draining(&agent, "web").ok_or(()));
     drop(command);
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "web"}));
     agent.kill();
     let agent = builder.start();
-    eventually("it returns", || (!is_draining(&agent, "web")).then_some(()).ok_or(()));
+    eventually("it returns", || (!is_draining(&agent, "web")).ok_or(()));
     assert!(is_draining(&agent, "kept"));
 }

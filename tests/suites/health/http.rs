@@ -173,7 +173,7 @@ fn servers_that_misbehave_hold_nothing_up() {
     }
     let before = agent.resident_memory();
     let runs = server.count();
-    eventually("more runs", || if server.count() > runs + 12 { Ok(()) } else { Err(server.count()) });
+    eventually("more runs", || (server.count() > runs + 12).ok_or_else(|| server.count()));
     let grown = agent.resident_memory().saturating_sub(before);
     assert!(grown < 32 << 20, "{grown} bytes more");
 }
@@ -203,10 +203,10 @@ fn runs_of_one_check_do_not_overlap() {
     let server = HttpBackend::start();
     server.set(HttpBehavior::Hang);
     register(&agent, "web", json!({"HTTP": server.url("/"), "Interval": "1s", "Timeout": "10m"}));
-    eventually("the first run", || if server.count() >= 1 { Ok(()) } else { Err("none") });
+    eventually("the first run", || (server.count() >= 1).ok_or("none"));
     // A second check counts the intervals.
     let clock = HttpBackend::start();
     register(&agent, "clock", json!({"HTTP": clock.url("/"), "Interval": "1s"}));
-    eventually("several intervals", || if clock.count() >= 3 { Ok(()) } else { Err(clock.count()) });
+    eventually("several intervals", || (clock.count() >= 3).ok_or_else(|| clock.count()));
     assert_eq!(server.count(), 1);
 }

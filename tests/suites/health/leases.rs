@@ -94,7 +94,7 @@ fn a_lease_lasts_as_long_as_it_is_renewed() {
         eventually(service, || {
             let answer = agent.put("/v1/agent/service/renew/db", &json!({}));
             assert_eq!(answer.status, 200, "{}", answer.text());
-            if done() { Ok(()) } else { Err("not yet") }
+            done().ok_or("not yet")
         });
     };
     let answers = |service: &str| agent.dns_answers(&format!("{service}.service.consul A")).len();
@@ -138,9 +138,7 @@ fn the_history_tells_what_has_removed_an_instance() {
     for (definition, cause) in removals {
         agent.put_ok("/v1/agent/service/register", &definition);
         if cause == "deregistered" {
-            eventually("it is recorded", || {
-                last_cause().as_str().unwrap().starts_with("registered").then_some(()).ok_or(())
-            });
+            eventually("it is recorded", || last_cause().as_str().unwrap().starts_with("registered").ok_or(()));
             agent.put_ok("/v1/agent/service/deregister/web", &json!({}));
         }
         eventually(cause, || Some(last_cause()).filter(|found| found != cause).map_or(Ok(()), Err));
@@ -156,7 +154,7 @@ fn a_lease_that_others_removed_is_registered_again() {
     agent.put_ok("/v1/agent/check/deregister/lease:web", &json!({}));
     eventually("the lease is there again", || {
         let checks = agent.get("/v1/agent/checks").json();
-        if checks["lease:web"]["Status"] == "passing" { Ok(()) } else { Err(checks) }
+        (checks["lease:web"]["Status"] == "passing").ok_or(checks)
     });
     exec.end();
 }
@@ -415,7 +413,7 @@ fn a_registration_that_a_frozen_agent_stores_late_is_removed() {
     eventually("only its own ID is registered", || {
         let services = agent.get("/v1/agent/services").json();
         let is_alone = services.as_object().unwrap().keys().eq([&format!("web-{port}")]);
-        if is_alone { Ok(()) } else { Err(format!("{services}: {}", exec.process.output())) }
+        is_alone.ok_or_else(|| format!("{services}: {}", exec.process.output()))
     });
 }
 

@@ -20,7 +20,7 @@ fn what_cannot_be_looked_at_stays_what_it_is() {
     let usual = limit(Rlimit { current: Some(3), ..rustix::process::getrlimit(Resource::Nofile) });
     eventually("several looks that failed", || {
         let failed = agent.output().matches("Check could not be run on this host").count();
-        if failed > 5 { Ok(()) } else { Err(failed) }
+        (failed > 5).ok_or(failed)
     });
     limit(usual);
     answered(&agent, "web");

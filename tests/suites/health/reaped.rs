@@ -88,7 +88,7 @@ fn a_restart_of_the_agent_does_not_end_the_probation() {
     names.iter().for_each(|name| report(&agent, name, "pass", ""));
     eventually("both results are stored", || {
         let results = std::fs::read_to_string(data.path().join("check-results")).unwrap();
-        if results.matches("probation_index").count() >= 2 { Ok(()) } else { Err(results) }
+        (results.matches("probation_index").count() >= 2).ok_or(results)
     });
 
     agent.kill();
@@ -110,7 +110,7 @@ fn a_companion_that_the_catalog_still_has_is_no_stranger() {
     }
     eventually("both are removed", || {
         let services = host.try_json("/v1/agent/services")?;
-        if services == json!({}) { Ok(()) } else { Err(services.to_string()) }
+        (services == json!({})).ok_or_else(|| services.to_string())
     });
     for name in ["web", "metrics"] {
         host.put(&format!("/v1/agent/check/pass/{name}-check"), &Value::Null);
@@ -156,7 +156,7 @@ fn services_that_have_passed_at_one_port_return_together() {
         );
     }
     let requests = backend.count();
-    eventually("both checks run again", || (backend.count() > requests + 10).then_some(()).ok_or(()));
+    eventually("both checks run again", || (backend.count() > requests + 10).ok_or(()));
     backend.status(503);
     names.iter().for_each(|name| is_gone(&agent, name));
     backend.status(200);
@@ -173,7 +173,7 @@ fn an_instance_of_another_node_at_the_same_address_and_port_ends_the_return() {
         let wait_until_registered = |name: &str, expected: bool| {
             eventually(&format!("{name} is registered at {}: {expected}", host.name), || {
                 let services = host.try_json("/v1/agent/services")?;
-                if services[name].is_object() == expected { Ok(()) } else { Err(services.to_string()) }
+                (services[name].is_object() == expected).ok_or_else(|| services.to_string())
             });
         };
         let (first, second) = (format!("{network}.1"), format!("{network}.2"));

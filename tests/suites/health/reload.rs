@@ -63,7 +63,7 @@ fn a_reload_changes_what_differs_and_keeps_the_rest() {
     assert_eq!(["kept", "by-api"].map(|name| moved_by(&agent, name)), before);
     assert_eq!(check(&agent, &id("kept"))["Output"], "well");
     let runs = new.count();
-    eventually("more runs", || if new.count() > runs + 1 { Ok(()) } else { Err(()) });
+    eventually("more runs", || (new.count() > runs + 1).ok_or(()));
     assert!(old.count() <= asked + 1, "the old address is left alone");
 }
 

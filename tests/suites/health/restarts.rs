@@ -14,7 +14,7 @@ fn kept(data: &Path, service: &str, status: &str) {
         let text = std::fs::read_to_string(data.join("check-results")).unwrap_or_default();
         let mut lines = text.lines().filter_map(|line| serde_json::from_str::<Value>(line.split_once(' ')?.1).ok());
         let last = lines.rfind(|line| line["result"]["check"] == id(service));
-        if last.is_some_and(|last| last["result"]["result"]["status"] == status) { Ok(()) } else { Err(text) }
+        last.is_some_and(|last| last["result"]["result"]["status"] == status).ok_or(text)
     });
 }
 
@@ -66,7 +66,7 @@ fn a_restart_makes_nobody_ill() {
     agent.kill();
     let agent = builder.start();
     let count = server.count();
-    eventually("it looks again", || if server.count() > count { Ok(()) } else { Err(()) });
+    eventually("it looks again", || (server.count() > count).ok_or(()));
     answered(&agent, "web");
     assert_eq!(moved_by(&agent, "web"), before);
 }

@@ -47,7 +47,7 @@ fn scripts_are_off_unless_switched_on() {
     let refused = local.put("/v1/agent/service/register", &definition("web", runs(&script)));
     assert!(refused.text().contains("Scripts are disabled on this agent from remote calls"), "{}", refused.text());
     let runs = script.runs();
-    eventually("it runs", || if script.runs() > runs { Ok(()) } else { Err(()) });
+    eventually("it runs", || (script.runs() > runs).ok_or(()));
 }
 
 /// Scripts registered while they were allowed do not run on an agent that does not allow them.
@@ -84,7 +84,7 @@ fn ends_are_judged() {
         register(&agent, name, runs(script));
     }
     for (name, script, expected) in &scripts {
-        eventually("it ran", || if script.runs() > 0 { Ok(()) } else { Err(*name) });
+        eventually("it ran", || (script.runs() > 0).ok_or(*name));
         let output = becomes(&agent, name, expected)["Output"].clone();
         let length = output.as_str().map_or(0, str::len);
         assert!(length < 5_000, "{name}: {length} bytes");

@@ -52,7 +52,7 @@ fn a_change_of_the_leader_makes_nobody_ill() {
         let others: Vec<String> = cluster.running_servers().into_iter().filter(|name| *name != leader).collect();
         eventually("another leader", || cluster[&others[0]].try_register_external("after"));
         let (count, wanted) = (backend.count(), 4);
-        eventually("runs meanwhile", || if backend.count() > count + wanted { Ok(()) } else { Err(()) });
+        eventually("runs meanwhile", || (backend.count() > count + wanted).ok_or(()));
         if leader == staying {
             cluster[&leader].thaw();
         } else {

@@ -22,11 +22,11 @@ fn a_few_bad_results_do_not_count() {
     // One or two failures in a row are fewer than three.
     server.set(HttpBehavior::Cycle(vec![500, 200, 500, 500, 200]));
     let count = server.count();
-    eventually("two rounds", || if server.count() >= count + 7 { Ok(()) } else { Err(server.count()) });
+    eventually("two rounds", || (server.count() >= count + 7).ok_or_else(|| server.count()));
     assert_eq!(moved_by(&agent, "web"), before);
     server.status(200);
     let count = server.count();
-    eventually("a good one", || if server.count() > count + 1 { Ok(()) } else { Err(server.count()) });
+    eventually("a good one", || (server.count() > count + 1).ok_or_else(|| server.count()));
     let count = server.count();
     server.status(500);
     not_answered(&agent, "web");
@@ -46,11 +46,11 @@ fn a_few_good_results_do_not_count() {
     });
     let before = moved_by(&agent, "web");
     let count = server.count();
-    eventually("two rounds", || if server.count() >= count + 6 { Ok(()) } else { Err(server.count()) });
+    eventually("two rounds", || (server.count() >= count + 6).ok_or_else(|| server.count()));
     assert_eq!(moved_by(&agent, "web"), before);
     server.status(500);
     let count = server.count();
-    eventually("a bad one", || if server.count() > count + 1 { Ok(()) } else { Err(server.count()) });
+    eventually("a bad one", || (server.count() > count + 1).ok_or_else(|| server.count()));
     let count = server.count();
     server.status(200);
     answered(&agent, "web");

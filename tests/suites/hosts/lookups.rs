@@ -69,7 +69,7 @@ impl<'n> RunningLookups<'n> {
             let now = self.counts();
             let advances =
                 |library| self.names.iter().all(|it| found(&now, library, it) >= found(&before, library, it) + 2);
-            if LIBRARIES.into_iter().all(advances) { Ok(()) } else { Err(now) }
+            LIBRARIES.into_iter().all(advances).ok_or(now)
         });
     }
 

@@ -57,9 +57,7 @@ impl TestMachine<'_> {
     /// Repeats a script until it succeeds with this output.
     #[track_caller]
     pub(super) fn wait_for(&self, script: &str, expected: &str) {
-        eventually(script, || {
-            self.try_run(script).and_then(|output| if output == expected { Ok(()) } else { Err(output) })
-        });
+        eventually(script, || self.try_run(script).and_then(|output| (output == expected).ok_or(output)));
     }
 
     /// Runs `machine VERB`: `reboot`, `poweroff`, `boot`, `unplug` and so on.

@@ -47,7 +47,7 @@ fn the_public_board_finds_its_series() {
         let told = agent.get("/v1/agent/metrics?format=prometheus").text();
         let there = |series: &str| told.lines().any(|line| line.starts_with(series));
         let missing: Vec<&str> = READ.into_iter().filter(|it| !there(it)).collect();
-        if missing.is_empty() { Ok(()) } else { Err(format!("{missing:?} are not in\n{told}")) }
+        missing.is_empty().ok_or_else(|| format!("{missing:?} are not in\n{told}"))
     })
     .unwrap();
 }

@@ -29,7 +29,7 @@ fn instance(seconds: u64) -> String {
 fn answered(agent: &TestAgent, count: usize) {
     eventually("the instances that are up", || {
         let records = agent.dns_answers("orders.service.consul SRV");
-        if records.len() == count { Ok(()) } else { Err(records) }
+        (records.len() == count).ok_or(records)
     });
 }
 
@@ -153,11 +153,11 @@ fn found_and_finds(program: &str, script: &str) {
     let mut client = ChildProcess::spawn(&mut command, &directory.path().join("log")).unwrap();
     eventually("it is answered", || {
         assert_eq!(client.exit_status(), None, "{}", client.output());
-        if agent.dns_answers("orders.service.consul SRV").len() == 1 { Ok(()) } else { Err(client.output()) }
+        (agent.dns_answers("orders.service.consul SRV").len() == 1).ok_or_else(|| client.output())
     });
     eventually("it has found the other", || {
         let told = client.output();
-        if told.contains("found 10.0.0.9:7000") { Ok(()) } else { Err(told) }
+        told.contains("found 10.0.0.9:7000").ok_or(told)
     });
     fs::write(&stop, "").unwrap();
     let ended = client.wait(usher_tests::poll::MAX_WAIT);

@@ -61,7 +61,7 @@ fn containers_are_services_while_they_run() {
             let records = agent.dns_answers(&format!("{service}.service.consul SRV"));
             let mut told: Vec<u16> = records.iter().filter_map(|it| it.split(' ').nth_back(1)?.parse().ok()).collect();
             told.sort_unstable();
-            if told == ports { Ok(()) } else { Err(format!("{records:?}: {}", registrar.output())) }
+            (told == ports).ok_or_else(|| format!("{records:?}: {}", registrar.output()))
         });
     };
 

@@ -79,7 +79,7 @@ fn an_agent_tells_what_alerts_and_board_read() {
             let answer = answer.map_err(|error| format!("{error}\n{}", prometheus.output()))?.json();
             let found = answer["data"]["result"].as_array().is_some_and(|found| !found.is_empty());
             let place = name.strip_prefix("board:").and_then(|at| asked.get(at.parse::<usize>().unwrap()));
-            if found { Ok(()) } else { Err(format!("{name} {place:?}: {answer}")) }
+            found.ok_or_else(|| format!("{name} {place:?}: {answer}"))
         });
     }
 }

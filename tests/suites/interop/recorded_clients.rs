@@ -69,7 +69,7 @@ fn wait_for_addresses(agent: &TestAgent, expected: &[&str]) {
     eventually("the addresses in DNS", || {
         let records = agent.dns_answers("orders.service.consul A");
         let data = records.iter().filter_map(|record| record.rsplit(' ').next());
-        if data.eq(expected.iter().copied()) { Ok(()) } else { Err(records) }
+        data.eq(expected.iter().copied()).ok_or(records)
     });
 }
 

@@ -262,7 +262,7 @@ fn boot_host(podman: &Podman<'_>, directory: &Path) {
     podman.run(&["exec", "host", "rm", "-f", "/var/lib/man-db/auto-update", "/usr/sbin/policy-rc.d"]);
     eventually("systemd runs", || {
         let asked = podman.ask(&["exec", "host", "systemctl", "is-system-running"]);
-        if asked.code == 0 { Ok(()) } else { Err(asked.out()) }
+        (asked.code == 0).ok_or_else(|| asked.out())
     });
 }
 

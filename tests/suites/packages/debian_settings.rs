@@ -22,7 +22,7 @@ fn a_packaged_client_agent_leaves_only_when_it_is_told_to() {
             let web = json!({"Name": "web", "Port": 80});
             agent.http().put("/v1/agent/service/register", &web).map_err(|error| error.to_string())?;
             let found = server.get("/v1/catalog/service/web").text();
-            if found.contains("client") { Ok(()) } else { Err(found) }
+            found.contains("client").ok_or(found)
         });
         agent
     };

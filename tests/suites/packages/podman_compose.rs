@@ -47,12 +47,12 @@ fn containers_of_one_host_find_each_other() {
         let up = scope.spawn(|| output_of(&mut compose(engine, &["up", "--detach"])));
         eventually("the services are started", || {
             let health = engine.check_health("usher-one-host-usher-1");
-            if up.is_finished() { Ok(()) } else { Err(health) }
+            up.is_finished().ok_or(health)
         });
     });
     let fetch = |from: &str, url: &str| {
         let page = engine.try_podman(&["exec", &format!("usher-one-host-{from}-1"), "wget", "-q", "-O-", url]);
-        page.and_then(|page| if page.starts_with("Hello from ") { Ok(()) } else { Err(page) })
+        page.and_then(|page| page.starts_with("Hello from ").ok_or(page))
             .map_err(|error| error + &engine.log("usher-one-host-registrar-1"))
     };
     // The visitor serves what it has fetched from web.
@@ -64,7 +64,7 @@ fn containers_of_one_host_find_each_other() {
 
     let addresses_of_web = |expected: usize| {
         let answer = engine.on_host(&["dig", "@127.0.0.1", "-p8600", "+short", "web.service.consul"])?;
-        if answer.lines().count() == expected { Ok(()) } else { Err(answer) }
+        (answer.lines().count() == expected).ok_or(answer)
     };
     eventually("the host gets the answer, too", || addresses_of_web(1));
     output_of(&mut compose(engine, &["stop", "web"]));

@@ -42,17 +42,17 @@ fn an_image_of_a_static_program_holds_all_it_needs() {
     podman.start("agent", &["usher", "agent", "-server", "-bootstrap-expect=1", "-data-dir=/usher/data"]);
     eventually("it says that it is healthy", || {
         let asked = podman.ask(&["healthcheck", "run", "agent"]);
-        if asked.code == 0 { Ok(()) } else { Err(podman.ask(&["logs", "agent"]).err()) }
+        (asked.code == 0).ok_or_else(|| podman.ask(&["logs", "agent"]).err())
     });
     eventually("it takes in a key", || {
         let asked = podman.ask(&["exec", "agent", "/usr/bin/usher", "kv", "put", "a", "b"]);
-        if asked.code == 0 { Ok(()) } else { Err(asked.err()) }
+        (asked.code == 0).ok_or_else(|| asked.err())
     });
     // Stored data is in the container's volume.
     podman.run(&["restart", "--time", "10", "agent"]);
     eventually("the key is there again", || {
         let asked = podman.ask(&["exec", "agent", "/usr/bin/usher", "kv", "get", "a"]);
-        if asked.out().trim() == "b" { Ok(()) } else { Err(asked.err()) }
+        (asked.out().trim() == "b").ok_or_else(|| asked.err())
     });
 }
 

@@ -47,9 +47,7 @@ impl ClosedCluster {
     }
 
     pub(crate) fn wait_for_leader(&self) {
-        eventually("the first token counts", || {
-            self.is_valid(&self.token()).then_some(()).ok_or_else(|| self.server.output())
-        });
+        eventually("the first token counts", || self.is_valid(&self.token()).ok_or_else(|| self.server.output()));
     }
 
     pub(crate) fn read(&self, file: &str) -> String {
@@ -139,7 +137,7 @@ impl ClosedCluster {
         eventually("a member's status", || {
             let members = self.get("/v1/agent/members");
             let member = members.as_array().into_iter().flatten().find(|member| member["Name"] == node);
-            if member.is_some_and(|member| member["Status"] == status) { Ok(()) } else { Err(members) }
+            member.is_some_and(|member| member["Status"] == status).ok_or(members)
         });
     }
 
@@ -153,7 +151,7 @@ impl ClosedCluster {
     pub(crate) fn wait_until_all_agree(&self, agents: usize) {
         eventually("all agree", || {
             let checked = self.run_at(&self.server, &["secure", "check"]);
-            if checked.out().contains(&format!("No differences (agents: {agents})")) { Ok(()) } else { Err(checked) }
+            checked.out().contains(&format!("No differences (agents: {agents})")).ok_or(checked)
         });
     }
 

@@ -44,7 +44,7 @@ fn wait_until_renewed(cluster: &ClosedCluster, node: &str, files: &[&str], day: 
             let text = cluster.read(&format!("{node}/secure/{file}"));
             let (_, validity) = first_certificate(&text).unwrap();
             let days = validity.end.duration_since(SystemTime::now()).unwrap().as_secs() as i64 / 86_400;
-            if days > day + 2 * YEAR { Ok(()) } else { Err(days) }
+            (days > day + 2 * YEAR).ok_or(days)
         });
     }
 }
@@ -54,7 +54,7 @@ fn wait_for_days_left(agent: &TestAgent, token: &str, days: f64) {
         let metrics = agent.get(&format!("/v1/agent/metrics?token={token}")).json();
         let gauge = metrics["Gauges"].as_array().unwrap().iter().find(|it| it["Name"] == "consul.usher.expiry");
         let left = gauge.and_then(|gauge| gauge["Value"].as_f64()).map(|seconds| (seconds / 86_400.0).round());
-        if left == Some(days) { Ok(()) } else { Err(left) }
+        (left == Some(days)).ok_or(left)
     });
 }
 

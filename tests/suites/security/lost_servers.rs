@@ -146,7 +146,7 @@ impl Recovery {
             let metrics =
                 self.cluster["c1"].try_get(&format!("/v1/agent/metrics?format=prometheus&token={}", self.root))?.text();
             let age = metrics.lines().find_map(|line| line.strip_prefix("consul_usher_catalog_stale_seconds "));
-            if age.is_some_and(|age| age != "0") { Ok(()) } else { Err(format!("{age:?}")) }
+            age.is_some_and(|age| age != "0").ok_or_else(|| format!("{age:?}"))
         });
     }
 
@@ -203,7 +203,7 @@ impl Recovery {
             scope.spawn(|| {
                 let until_over = || {
                     probe.round().unwrap();
-                    is_over.load(Ordering::Relaxed).then_some(()).ok_or("the steps have not ended")
+                    is_over.load(Ordering::Relaxed).ok_or("the steps have not ended")
                 };
                 within(4 * MAX_WAIT, until_over).unwrap();
             });
@@ -235,7 +235,7 @@ impl Probe {
         }
         let heartbeat = Request::new("PUT", &format!("/v1/agent/check/pass/service:own?token={}", self.token));
         let response = self.http.send(&heartbeat).map_err(|error| format!("heartbeat: {error}"))?;
-        if response.status == 200 { Ok(()) } else { Err(format!("heartbeat: {}", response.text())) }
+        (response.status == 200).ok_or_else(|| format!("heartbeat: {}", response.text()))
     }
 }
 
@@ -264,14 +264,14 @@ fn recover_by_the_manual(security: Security, servers: &[&str]) {
         recovery.start_servers(servers, &json!({"await_restore": true}));
         recovery.wait_for_clients("s1");
         eventually("the leader waits", || {
-            servers.iter().any(|it| is_awaiting_restore(&recovery.cluster[*it])).then_some(()).ok_or(())
+            servers.iter().any(|it| is_awaiting_restore(&recovery.cluster[*it])).ok_or(())
         });
         let is_tagged = |member: &Value| member["Tags"]["role"] == "consul" && member["Tags"]["cluster"].is_string();
         let members = recovery.cluster["s1"].json(&format!("/v1/agent/members?token={}", recovery.root));
         assert!(!members.as_array().unwrap().iter().any(is_tagged), "{members}");
         let conditions = |server: &str| recovery.cluster[server].conditions().with_token(&recovery.root);
         eventually("the condition", || {
-            servers.iter().any(|it| conditions(it).is_raised("awaiting-restore") == Ok(true)).then_some(()).ok_or(())
+            servers.iter().any(|it| conditions(it).is_raised("awaiting-restore") == Ok(true)).ok_or(())
         });
         recovery.restore("s1");
         recovery.wait_until_recovered();

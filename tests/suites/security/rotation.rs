@@ -30,7 +30,7 @@ fn all_secrets_are_replaced_while_the_cluster_works() {
     let agents = [&cluster.server, &s2, &c1, &c2];
     for agent in agents {
         agent.wait_for_output("Started DNS server");
-        eventually("DNS knows the service", || if answers(agent).len() == 1 { Ok(()) } else { Err(agent.output()) });
+        eventually("DNS knows the service", || (answers(agent).len() == 1).ok_or_else(|| agent.output()));
     }
     let files = ["ca.pem", "agent.json", "token", "server.pem", "server-key.pem", "ca-key.pem", "join-clients"];
     let secrets = |node: &str| files.map(|file| cluster.read(&format!("{node}/secure/{file}")));
@@ -60,7 +60,7 @@ fn all_secrets_are_replaced_while_the_cluster_works() {
     cluster.run(&["event", "-name=after"]);
     eventually("events arrive", || {
         let events = c2.get(&format!("/v1/event/list?token={}", cluster.token())).text();
-        if events.contains("after") { Ok(()) } else { Err(c2.output()) }
+        events.contains("after").ok_or_else(|| c2.output())
     });
 
     for (node, before) in nodes.iter().zip(&before) {

@@ -191,7 +191,7 @@ fn the_certificate_of_a_server_has_the_names_by_which_it_is_reached() {
         let ca = format!("-ca-file={}", cluster.directory.path().join("s1/secure/ca.pem").display());
         let name = format!("-tls-server-name={name}");
         let ended = cluster.run_at(&cluster.server, &["catalog", "nodes", &address, &ca, &name]);
-        if ended.code == 0 { Ok(()) } else { Err(ended.err()) }
+        (ended.code == 0).ok_or_else(|| ended.err())
     };
     for name in ["s1", "s1.node.consul", "s1.node.dc1.corp", "consul.service.consul", "127.0.0.9", "server.dc1.consul"]
     {
@@ -227,7 +227,7 @@ fn a_host_joins_the_successor_of_the_server_that_admitted_it() {
     cluster.wait_for_voters(2);
     let before = cluster.read("c1/secure/agent.json");
     assert_eq!(cluster.server.cli(&["leave", &format!("-token={}", cluster.token())]).code, 0);
-    eventually("other addresses", || (cluster.read("c1/secure/agent.json") != before).then_some(()).ok_or(()));
+    eventually("other addresses", || (cluster.read("c1/secure/agent.json") != before).ok_or(()));
     stop(host);
     cluster.host("c1", "").spawn().wait_for_output("Join cluster completed");
 }
@@ -266,7 +266,7 @@ fn a_deleted_initial_token_does_not_return_at_a_replacement_server() {
     let sees = |cluster: &TestCluster, host: &str, member: &str| {
         let members = cluster[host].try_json("/v1/agent/members?token=first")?;
         let tags = members.as_array().into_iter().flatten().find(|it| it["Name"] == member).map(|it| &it["Tags"]);
-        if tags.is_some_and(|tags| tags["cluster"].is_string()) { Ok(()) } else { Err(members.to_string()) }
+        tags.is_some_and(|tags| tags["cluster"].is_string()).ok_or_else(|| members.to_string())
     };
     eventually("the client agent is in the cluster", || sees(&cluster, "c1", "c1"));
     let own = cluster["s1"].try_json("/v1/acl/token/self?token=first").unwrap();

@@ -104,7 +104,7 @@ fn the_name_of_a_host_that_is_gone_is_free() {
         cluster.wait_for_status(node, LEFT);
     }
     cluster.run(&["force-leave", "-prune", "pruned"]);
-    eventually("its token ends", || (!cluster.is_valid(&cluster.host_token("pruned"))).then_some(()).ok_or("valid"));
+    eventually("its token ends", || (!cluster.is_valid(&cluster.host_token("pruned"))).ok_or("valid"));
     let _back_by_itself = cluster.join("pruned", "");
 
     let _next = cluster.host("next", &image).flag("-node=left").spawn();

@@ -109,10 +109,7 @@ fn files_that_change_are_read_by_themselves() {
 
     authority.renew(1, 365);
     let new = read(&authority.file("dc1-server-consul-1.pem"));
-    eventually(
-        "the new certificate",
-        || if ask(port, &authority).1 == new { Ok(()) } else { Err("still the old one") },
-    );
+    eventually("the new certificate", || (ask(port, &authority).1 == new).ok_or("still the old one"));
 
     fs::copy(authority.file("dc1-server-consul-0-key.pem"), authority.file("server-key.pem")).unwrap();
     let told = "The changed certificates are invalid, keeping the current ones";

@@ -31,7 +31,7 @@ fn a_server_and_a_client_agent_work_with_other_servers() {
     // From here on every write needs the server under test.
     s1.kill();
     let has_failed = |agent: &TestAgent| agent.cli(&["members", "-status=failed"]).out().contains("s1");
-    eventually("s1 has failed", || has_failed(&c1).then_some(()).ok_or("alive"));
+    eventually("s1 has failed", || has_failed(&c1).ok_or("alive"));
     c1.put_ok("/v1/agent/service/register", &json!({"Name": "api", "Address": "10.0.0.2"}));
     wait_for_answer(&s2, "api.service.consul A", &["api.service.consul. 0 A 10.0.0.2"]);
 }

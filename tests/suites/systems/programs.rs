@@ -29,7 +29,7 @@ fn child_of_shell(agent: &TestAgent) -> (String, u16) {
 
 fn wait_for_port(port: u16, is_open: bool) {
     let what = if is_open { "the program runs" } else { "the program has ended" };
-    eventually(what, || (TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok() == is_open).then_some(()).ok_or(port));
+    eventually(what, || (TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok() == is_open).ok_or(port));
 }
 
 fn check_after_its_run(agent: &TestAgent, mut check: Value) -> Value {

@@ -27,7 +27,7 @@ fn cluster_with_snapshot() -> TestCluster {
 fn wait_for_output(host: &ClusterHost, command: &[&str], expected: &str) {
     eventually(expected, || {
         let output = host.cli(command).out().split_whitespace().collect::<Vec<_>>().join(" ");
-        if output.contains(expected) { Ok(()) } else { Err(output) }
+        output.contains(expected).ok_or(output)
     });
 }
 

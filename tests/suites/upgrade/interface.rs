@@ -106,6 +106,6 @@ fn metrics_stay() {
     eventually("all metrics", || {
         let text = agent.get("/v1/agent/metrics?format=prometheus").text();
         missing.retain(|name| !text.lines().any(|line| line.split([' ', '{']).next() == Some(name)));
-        if missing.is_empty() { Ok(()) } else { Err(missing.clone()) }
+        missing.is_empty().ok_or_else(|| missing.clone())
     });
 }

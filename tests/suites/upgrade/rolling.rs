@@ -138,7 +138,7 @@ fn restarts_keep_locks_and_deaths_end_them_under_a_leader_of_either_release() {
         }
         assert_eq!(sessions(&cluster), 2);
         ["c1", "c2"].iter().for_each(|name| cluster[*name].kill());
-        eventually("the sessions end", || if sessions(&cluster) == 0 { Ok(()) } else { Err(()) });
+        eventually("the sessions end", || (sessions(&cluster) == 0).ok_or(()));
     }
 }
 
@@ -196,7 +196,7 @@ fn agents_of_two_releases_leave_a_cluster_with_access_control() {
         let nodes = cluster["s1"].try_json("/v1/catalog/nodes")?;
         let names: Vec<&str> =
             nodes.as_array().into_iter().flatten().filter_map(|node| node["Node"].as_str()).collect();
-        if names == servers { Ok(()) } else { Err(format!("{names:?}")) }
+        (names == servers).ok_or_else(|| format!("{names:?}"))
     });
 }
 
@@ -216,7 +216,7 @@ pub(super) fn assert_reaches_all(cluster: &TestCluster, host: &str, what: &str) 
             let value = cluster[other].try_json(&format!("/v1/kv/{what}?raw"))?;
             let heard = cluster[other].try_json(&format!("/v1/event/list?name={what}"))?;
             let all = value == what && heard.as_array().is_some_and(|list| !list.is_empty());
-            if all { Ok(()) } else { Err(format!("{value} {heard}")) }
+            all.ok_or_else(|| format!("{value} {heard}"))
         });
     }
 }

@@ -207,7 +207,7 @@ fn assert_stays_secured(archive: &Path) {
     ];
     eventually("the service, with the stored authority and token", || {
         let listed = agent.cli(&[&["catalog", "services"], &over_tls.each_ref().map(String::as_str)[..]].concat());
-        if listed.out().lines().any(|line| line == "web") { Ok(()) } else { Err(listed.err()) }
+        listed.out().lines().any(|line| line == "web").ok_or_else(|| listed.err())
     });
     assert_eq!(agent.get("/v1/catalog/services").json(), json!({}), "without a token");
     assert!(agent.wait_for_output("Encrypt: ").contains("Gossip: true, TLS-Outgoing: true, TLS-Incoming: true"));

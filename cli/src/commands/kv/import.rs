@@ -133,7 +133,7 @@ async fn import_one(entry: &ExportedPair, args: &Args, client: &ApiClient) -> Re
     let value = entry.value().map_err(CommandError::Other)?;
     let request = args.kv.write_request(client, &entry.key).with("flags", &entry.flags.to_string());
     let done: bool = client.put_bytes(request, value).await.context(&failed)?;
-    if done { Ok(()) } else { Err(CommandError::Other(failed)) }
+    done.ok_or(CommandError::Other(failed))
 }
 
 /// Parses all entries. The first invalid one is an error.

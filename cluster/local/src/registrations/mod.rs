@@ -445,11 +445,7 @@ impl RegistrationTable {
     ) -> Result<(), LocalError> {
         spec.id = spec.effective_id();
         let service_id = spec.service_id.clone();
-        if self.put_check(spec, source, None, effect) {
-            Ok(())
-        } else {
-            Err(LocalError::UnknownService(service_id.to_string()))
-        }
+        self.put_check(spec, source, None, effect).ok_or_else(|| LocalError::UnknownService(service_id.to_string()))
     }
 
     /// Adds or replaces a service without its checks. Returns its id.

@@ -84,7 +84,7 @@ impl Zone {
     /// Whether so many more records are allowed.
     pub(super) fn check_room_for(&self, records: usize) -> Result<(), String> {
         let has_room = self.records.len() + records <= MAX_RECORDS && self.bytes.len() < MAX_RECORD_BYTES;
-        if has_room { Ok(()) } else { Err(too_large()) }
+        has_room.ok_or_else(too_large)
     }
 
     /// Adds a record, whose RDATA `encode` appends to a buffer. Returns the RDATA.

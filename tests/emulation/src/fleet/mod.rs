@@ -144,7 +144,7 @@ fn measure_phases(cluster: &mut TestCluster, meter: &FleetMeter, phase: Duration
     let start = meter.begin(cluster)?;
     let killed = Instant::now();
     cluster[&leader].kill();
-    let has_moved = || (meter.context.moves.load(Ordering::Relaxed) > 0).then_some(()).ok_or(());
+    let has_moved = || (meter.context.moves.load(Ordering::Relaxed) > 0).ok_or(());
     let recovery = within(MAX_WAIT, has_moved).ok().and_then(|()| wait_until_current(&meter.context));
     let recovery = recovery.map(|()| killed.elapsed());
     cluster.wait_for_leader();
@@ -154,7 +154,7 @@ fn measure_phases(cluster: &mut TestCluster, meter: &FleetMeter, phase: Duration
 
 fn wait_until_current(context: &FleetContext) -> Option<()> {
     let are_current = || context.current_agents.load(Ordering::Relaxed) == context.layout.hosts;
-    within(MAX_WAIT, || are_current().then_some(()).ok_or(())).ok()
+    within(MAX_WAIT, || are_current().ok_or(())).ok()
 }
 
 struct FleetMeter {

@@ -56,7 +56,7 @@ fn settle(cluster: &TestCluster) {
         eventually("everybody is known to be alive", || {
             let members = host.try_members()?;
             let alive = members.values().filter(|state| *state == "alive").count();
-            if alive == cluster.hosts().len() { Ok(()) } else { Err(format!("{}: {members:?}", host.name)) }
+            (alive == cluster.hosts().len()).ok_or_else(|| format!("{}: {members:?}", host.name))
         });
     }
 }

@@ -208,7 +208,7 @@ impl SplitSimulation {
         if until.as_millis().is_multiple_of(10_000) {
             self.note_status();
         }
-        if self.shared.violations().is_empty() { Ok(()) } else { Err(Violated) }
+        self.shared.violations().is_empty().ok_or(Violated)
     }
 
     /// Acts as the service manager of each host, and as the part of its agent that follows the address.

@@ -340,7 +340,7 @@ fn use_several_servers(client: &mut CheckingClient<'_>) {
     cluster["s2"].start();
     eventually("the new name is not accepted", || {
         let status = cluster["s2"].cli(&["status"]).out();
-        if status.contains("accept-renamed") { Ok(()) } else { Err(status) }
+        status.contains("accept-renamed").ok_or(status)
     });
     client.send_all("POST /v1/operator/raft/accept-renamed");
 }

@@ -89,7 +89,7 @@ fn who_reaches_only_a_server_that_is_cut_off_is_told_so() {
     cluster.network().heal();
     eventually("it is up to date again", || {
         let response = cluster["c1"].try_get("/v1/health/service/web?stale")?;
-        if response.header("X-Consul-KnownLeader") == Some("true") { Ok(()) } else { Err("still old".to_owned()) }
+        (response.header("X-Consul-KnownLeader") == Some("true")).ok_or_else(|| "still old".to_owned())
     });
 }
 

@@ -33,7 +33,7 @@ fn begin_outage(cluster: &mut TestCluster) {
                 let mut copied = copy.as_array().into_iter().flatten();
                 copied.any(|it| it["CheckID"] == check["CheckID"] && it["Status"] == check["Status"])
             };
-            if own.as_object().unwrap().values().all(is_copied) { Ok(()) } else { Err(copy.to_string()) }
+            own.as_object().unwrap().values().all(is_copied).ok_or_else(|| copy.to_string())
         });
     }
     cluster["s1"].kill();

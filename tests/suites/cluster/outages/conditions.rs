@@ -62,7 +62,7 @@ fn dead_recursors_are_reported_until_one_responds() {
         let name = format!("back{number}.example.com");
         recursor.set(&name, &[Ipv4Addr::new(10, 0, 0, 1)]);
         let reply = ask(&cluster["s1"], &format!("{name} A"))?;
-        if reply.records == 1 { Ok(()) } else { Err(format!("{reply:?}")) }
+        (reply.records == 1).ok_or_else(|| format!("{reply:?}"))
     });
     wait_for_command(&cluster["s1"], "status", 0, &["all is well"]);
 }

@@ -63,7 +63,7 @@ fn a_rule_needs_the_right_to_write_all_its_services() {
     let secret = "22222222-2222-4222-8222-222222222222";
     eventually("a token for web", || {
         let created = server.cli(&["acl", "token", "create", &as_root, "-service-identity=web", "-secret", secret]);
-        if created.code == 0 { Ok(()) } else { Err(created.err()) }
+        (created.code == 0).ok_or_else(|| created.err())
     });
     for (pattern, is_allowed) in [("web", true), ("web*", false), ("database", false)] {
         for (kind, setting) in [("fail-open", "-below=50"), ("traffic", "v2=10")] {

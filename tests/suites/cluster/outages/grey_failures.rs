@@ -113,7 +113,7 @@ fn a_follower_that_catches_up_keeps_working() {
     eventually("a long backlog", || {
         let response = follower.try_get("/v1/kv/last?stale")?;
         let lag: u64 = response.header("x-consul-lastcontact").unwrap().parse().unwrap();
-        if lag >= 7000 { Ok(()) } else { Err(format!("{lag} ms")) }
+        (lag >= 7000).ok_or_else(|| format!("{lag} ms"))
     });
     assert_eq!(ask(follower, WEB).unwrap().code, NoError);
     assert_eq!(follower.try_get("/v1/status/ready").unwrap().status, 503);

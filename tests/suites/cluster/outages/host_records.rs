@@ -117,7 +117,7 @@ fn a_full_record_is_broadcast_and_has_all_failures() {
     let wait_for_passing = |cluster: &TestCluster, count| {
         eventually("the passing instances", || {
             let passing = cluster["c2"].try_json("/v1/health/service/many?stale&passing")?;
-            if passing.as_array().unwrap().len() == count { Ok(()) } else { Err(passing.to_string()) }
+            (passing.as_array().unwrap().len() == count).ok_or_else(|| passing.to_string())
         });
     };
     wait_for_passing(&cluster, ids.len());

@@ -46,7 +46,7 @@ fn wait_for_reply(host: &ClusterHost, question: &str, expected: (ResponseCode, u
     eventually(&format!("{} answers {question} with {expected:?} and {reason:?}", host.name), || {
         let reply = ask(host, question)?;
         let is_expected = (reply.code, reply.records) == expected && reply.reason.contains(reason);
-        if is_expected { Ok(()) } else { Err(format!("{reply:?}")) }
+        is_expected.ok_or_else(|| format!("{reply:?}"))
     });
 }
 
@@ -87,7 +87,7 @@ fn wait_for_gauge(host: &ClusterHost, name: &str, expected: f64) {
 fn wait_for_page(host: &ClusterHost, path: &str, words: &str) {
     eventually(&format!("{path} says {words:?}"), || {
         let page = host.try_get(path)?.text();
-        if page.contains(words) { Ok(()) } else { Err(page) }
+        page.contains(words).ok_or(page)
     });
 }
 
@@ -97,6 +97,6 @@ fn wait_for_command(host: &ClusterHost, command: &str, code: i32, texts: &[&str]
         let ended = host.cli(&command.split(' ').collect::<Vec<_>>());
         let output = ended.out() + &ended.err();
         let is_expected = ended.code == code && texts.iter().all(|text| output.contains(text));
-        if is_expected { Ok(()) } else { Err(format!("{}: {output}", ended.code)) }
+        is_expected.ok_or_else(|| format!("{}: {output}", ended.code))
     });
 }

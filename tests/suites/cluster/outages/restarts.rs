@@ -130,7 +130,7 @@ fn a_crash_loop_renews_no_ttl_and_is_reported_until_it_ends() {
             0 => Err(String::new()),
             _ => cluster["c1"].try_json("/v1/agent/checks"),
         });
-        if checks["service:web"]["Status"] == "critical" { Ok(()) } else { Err(checks) }
+        (checks["service:web"]["Status"] == "critical").ok_or(checks)
     });
     wait_for_command(&cluster["s1"], "status", 2, &["The agent is in a crash loop on c1"]);
     wait_for_reply(&cluster["s1"], WEB, (NXDomain, 0), "");
@@ -204,7 +204,7 @@ fn a_rolling_restart_gives_no_wrong_answer_and_loses_no_lock() {
             let stopped = Instant::now();
             let other = if name == "s1" { "s2" } else { "s1" };
             wait_for_status(&cluster[other], name, "failed");
-            eventually("the downtime is over", || if stopped.elapsed() >= DOWNTIME { Ok(()) } else { Err(()) });
+            eventually("the downtime is over", || (stopped.elapsed() >= DOWNTIME).ok_or(()));
             cluster[name].start();
             wait_for_command(&cluster[name], "status -ready -current", 0, &[]);
             wait_for_status(&cluster[other], name, "alive");

@@ -62,7 +62,7 @@ fn a_server_logs_the_node_and_token_behind_a_request() {
                 let log = cluster["s1"].log();
                 let is_named =
                     |line: &str| line.contains(message) && line.contains("\"c1 127.") && line.contains(&accessor);
-                log.lines().any(is_named).then_some(()).ok_or(log)
+                log.lines().any(is_named).ok_or(log)
             });
         }
     }

@@ -29,7 +29,7 @@ fn leave(cluster: &TestCluster, name: &str) -> usize {
                 back += usize::from(is_in);
             }
             was_in = is_in;
-            leaving.is_finished().then_some(()).ok_or("it runs")
+            leaving.is_finished().ok_or("it runs")
         });
         assert!(!was_in, "{name} has left and is still in the configuration");
         assert_eq!(leaving.join().unwrap().code, 0);
@@ -45,7 +45,7 @@ fn a_server_that_leaves_is_out_at_once_and_stays_out() {
     cluster.wait_until_formed();
     // After some time without contact a leader asks a server for its identity. It must not add a leaving server again.
     let known = Instant::now() + Duration::from_secs(11);
-    eventually("some time has passed", || if Instant::now() >= known { Ok(()) } else { Err("not yet") });
+    eventually("some time has passed", || (Instant::now() >= known).ok_or("not yet"));
     let (leader, follower) = cluster.wait_for_roles();
     for name in [follower, leader] {
         assert_eq!(leave(&cluster, &name), 0, "{name} is taken back");

@@ -62,7 +62,7 @@ fn writing_through(
 
 fn wrote(host: &ClusterHost, service: &str) -> Result<(), String> {
     let services = host.try_json("/v1/catalog/services?stale")?;
-    if services.get(service).is_some() { Ok(()) } else { Err(format!("{service} is not there")) }
+    services.get(service).is_some().ok_or_else(|| format!("{service} is not there"))
 }
 
 /// Checks that every server has all of these services.
@@ -71,7 +71,7 @@ fn all_there(cluster: &TestCluster, names: &[String]) {
         eventually("everything acknowledged", || {
             let services = cluster[&server].try_json("/v1/catalog/services?stale")?;
             let missing: Vec<&String> = names.iter().filter(|name| services.get(name.as_str()).is_none()).collect();
-            if missing.is_empty() { Ok(()) } else { Err(format!("{server} has lost {missing:?}")) }
+            missing.is_empty().ok_or_else(|| format!("{server} has lost {missing:?}"))
         });
     }
 }
@@ -119,7 +119,7 @@ fn a_leader_that_hangs_is_replaced_and_comes_back_as_a_follower() {
     cluster[&hung].thaw();
     eventually("the one that hung follows", || {
         let told = cluster[&hung].try_json("/v1/status/leader")?;
-        if told == leader.as_str() { Ok(()) } else { Err(told.to_string()) }
+        (told == leader.as_str()).ok_or_else(|| told.to_string())
     });
     cluster.wait_until_formed();
     all_there(&cluster, &acknowledged);

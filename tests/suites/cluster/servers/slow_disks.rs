@@ -86,14 +86,14 @@ fn the_first_leader_returns_after_it_has_left_at_once() {
     eventually("the first sync of an id", || {
         let names = ["cluster-id.tmp", "cluster-id"];
         let mut files = cluster.hosts().iter().flat_map(|host| names.map(|name| host.data_dir().join(name)));
-        if files.any(|file| file.exists()) { Ok(()) } else { Err("there is no file") }
+        files.any(|file| file.exists()).ok_or("there is no file")
     });
     cluster[&leader].cli_ok(&["leave"]);
     assert!(cluster[&leader].wait().success());
     cluster.wait_for_voters(2);
     eventually("the end of the others' syncs", || {
         let has_id = |name: &String| cluster[name].data_dir().join("cluster-id").exists();
-        if cluster.running_servers().iter().all(has_id) { Ok(()) } else { Err("an id is not stored") }
+        cluster.running_servers().iter().all(has_id).ok_or("an id is not stored")
     });
     cluster[&leader].start();
     cluster.wait_until_formed();

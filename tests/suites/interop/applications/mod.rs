@@ -60,7 +60,7 @@ fn wait_for_addresses(cluster: &TestCluster, hosts: &[&str]) {
         for service in SERVICES {
             eventually(&format!("the addresses of {} at {agent}", service.name), || {
                 let found = dig(&cluster[agent], service, "A");
-                if found == expected { Ok(()) } else { Err(found) }
+                (found == expected).ok_or(found)
             });
         }
     }
@@ -91,7 +91,7 @@ fn wait_until_calls_reach(callers: &[Application], hosts: &[&str]) {
             eventually(&format!("{} calls {} on {hosts:?}", caller.label, service.name), || {
                 call_all(callers).unwrap();
                 let reached: BTreeSet<String> = (0..SAMPLE).map(|_| caller.call(service).unwrap()).collect();
-                if reached.iter().eq(hosts) { Ok(()) } else { Err(reached) }
+                reached.iter().eq(hosts).ok_or(reached)
             });
         }
     }
@@ -138,7 +138,7 @@ fn they_find_each_other_and_a_rolling_deploy_loses_no_request() {
         let has_left = || {
             instance.process.exit_status().ok_or("it runs")?;
             let listed = cluster["app2"].json(&format!("/v1/catalog/service/{}", service.name));
-            if listed.as_array().unwrap().len() == 1 { Ok(()) } else { Err(listed.to_string()) }
+            (listed.as_array().unwrap().len() == 1).ok_or_else(|| listed.to_string())
         };
         holds_until(|| call_all(&new), "the old instance has left", has_left);
     }
@@ -151,7 +151,7 @@ fn all_work_while_the_check_becomes(status: &str, cluster: &TestCluster, applica
     let all_work = || all_are_in_dns(cluster).and_then(|()| call_all(applications));
     holds_until(all_work, &format!("Spring's check is {status}"), || {
         let checks = cluster["app1"].json("/v1/agent/checks");
-        if checks["service:orders-8081"]["Status"] == status { Ok(()) } else { Err(checks) }
+        (checks["service:orders-8081"]["Status"] == status).ok_or(checks)
     });
     let failure = within(Duration::from_secs(EUREKA_LEASE_SECONDS + 5), || all_work().err().ok_or(()));
     assert_eq!(failure.ok(), None, "after Spring's check has become {status}");

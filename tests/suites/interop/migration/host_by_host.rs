@@ -50,7 +50,7 @@ fn knows_all(host: &ClusterHost, services: &BTreeMap<String, Vec<String>>) {
             let found: Vec<&str> =
                 found.as_array().unwrap().iter().filter_map(|it| it["Node"]["Address"].as_str()).collect();
             let all = found.len() == addresses.len() && addresses.iter().all(|it| found.contains(&&**it));
-            if all { Ok(()) } else { Err(format!("{found:?}")) }
+            all.ok_or_else(|| format!("{found:?}"))
         });
     }
 }

@@ -151,7 +151,7 @@ fn other_name_servers_follow_ten_thousand_changes() {
             eventually(&format!("{front:?} has the zone"), || {
                 let (there, serial) = zone(front.address.port());
                 let differing: Vec<_> = there.symmetric_difference(expected).take(5).cloned().collect();
-                if differing.is_empty() { Ok(()) } else { Err((serial, there.len(), differing)) }
+                differing.is_empty().ok_or((serial, there.len(), differing))
             });
         }
     };

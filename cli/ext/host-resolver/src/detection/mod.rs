@@ -379,7 +379,7 @@ fn mentions(comments: &[&str], words: &str) -> bool {
 }
 
 fn require(facts: &ResolverFacts, program: &'static str, package: &'static str) -> Result<(), ResolverRefusal> {
-    if facts.programs.contains(program) { Ok(()) } else { Err(ResolverRefusal::MissingProgram { program, package }) }
+    facts.programs.contains(program).ok_or(ResolverRefusal::MissingProgram { program, package })
 }
 
 impl ResolverKind {

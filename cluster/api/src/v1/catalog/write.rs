@@ -242,7 +242,7 @@ pub fn validate_uuid(text: &str) -> Result<(), &'static str> {
         8 | 13 | 18 | 23 => byte == b'-',
         _ => byte.is_ascii_hexdigit(),
     });
-    if shaped { Ok(()) } else { Err("uuid is improperly formatted") }
+    shaped.ok_or("uuid is improperly formatted")
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ fn allow_options_after_shutdown(socket: &Socket) -> io::Result<()> {
             length,
         )
     };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    (result == 0).ok_or_else(io::Error::last_os_error)
 }
 
 #[cfg(test)]

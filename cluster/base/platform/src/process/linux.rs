@@ -26,7 +26,7 @@ impl ParentTie {
         unsafe {
             command.pre_exec(move || {
                 set_parent_process_death_signal(Some(Signal::TERM))?;
-                if getppid() == Some(parent) { Ok(()) } else { Err(io::ErrorKind::Interrupted.into()) }
+                (getppid() == Some(parent)).ok_or_else(|| io::ErrorKind::Interrupted.into())
             });
         }
         Ok(Self { _guard: has_group.then(|| GuardProcess::prepare(command, true).ok()).flatten() })

@@ -155,7 +155,7 @@ fn keep_only(kept: u32) -> io::Result<()> {
 }
 
 fn check(result: impl Into<i64>) -> io::Result<()> {
-    if result.into() == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    (result.into() == 0).ok_or_else(io::Error::last_os_error)
 }
 
 /// Adds the path to an error.

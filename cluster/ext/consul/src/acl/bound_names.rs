@@ -27,7 +27,7 @@ pub(super) fn validate(kind: BindType, name: &str) -> Result<(), InvalidBoundNam
     let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || is_punctuation(c))
         && !(is_identity && name.trim_matches(is_punctuation) != name);
-    if is_valid { Ok(()) } else { Err(InvalidBoundName { name: name.to_owned(), expected }) }
+    is_valid.ok_or_else(|| InvalidBoundName { name: name.to_owned(), expected })
 }
 
 /// The role with this name, or else the only one whose name differs in case alone.

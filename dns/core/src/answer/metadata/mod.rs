@@ -132,7 +132,7 @@ fn check_digest(rtype: u16, data: &[u8]) -> Result<(), &'static str> {
         rtype::TLSA => "needs usage 0 to 3, selector 0 or 1, type 0 to 2, and 32 bytes for type 1, 64 for type 2",
         _ => "needs an algorithm from 1 and type 1 or 2, with 20 bytes for type 1 and 32 for type 2",
     };
-    if is_valid { Ok(()) } else { Err(expected) }
+    is_valid.ok_or(expected)
 }
 
 /// Describes the errors in an instance's or node's metadata.
