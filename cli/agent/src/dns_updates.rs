@@ -132,7 +132,7 @@ fn update_event(client: &DnsClient, refusal: Option<&UpdateRefusal>) -> AuditEve
     AuditEvent {
         interface: AuditInterface::DnsUpdate,
         operation: "UPDATE".to_owned(),
-        remote_addr: client.address.map(|address| address.to_string()).unwrap_or_default(),
+        remote_addr: client.address.map_or_default(|address| address.to_string()),
         certificate: Some(certificate).filter(|names| !names.is_empty()),
         status: refusal.map_or("NOERROR", UpdateRefusal::rcode_name).to_owned(),
         error: refusal.map(|refusal| refusal.reason().to_owned()),

@@ -271,7 +271,7 @@ fn print_error(text: &str) {
 
 fn open_log(config: &Config, audit_gaps: &Arc<AuditGaps>) -> Result<LogHub, AgentError> {
     let log = LogHub::open(config.log.clone()).map_err(|source| AgentError::Log {
-        path: config.log.file.as_ref().map(|file| file.path.clone()).unwrap_or_default(),
+        path: config.log.file.as_ref().map_or_default(|file| file.path.clone()),
         source,
     })?;
     log.set_audit_log(config.audit.as_ref().map(|options| AuditLog::open(options, audit_gaps)).transpose()?);

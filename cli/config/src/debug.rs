@@ -45,7 +45,7 @@ fn add_as_configured(table: &KeyTable, values: &Map<String, Value>, shown: &mut 
 }
 
 fn path(path: Option<&PathBuf>) -> String {
-    path.map(|path| path.display().to_string()).unwrap_or_default()
+    path.map_or_default(|path| path.display().to_string())
 }
 
 fn port(port: Option<u16>) -> i64 {
@@ -102,7 +102,7 @@ impl Config {
             "RetryJoinWAN": agent.wan.retry_join.addresses,
             "SkipLeaveOnInt": process.skip_leave_on_interrupt,
             "TaggedAddresses": agent.tagged_addresses,
-            "UnixSocketMode": self.http.sockets.mode.map(|mode| format!("{mode:o}")).unwrap_or_default(),
+            "UnixSocketMode": self.http.sockets.mode.map_or_default(|mode| format!("{mode:o}")),
             "VerifyIncoming": tls.verify_incoming && self.http.encrypted.tls.verify_incoming,
             "VerifyIncomingHTTPS": self.http.encrypted.tls.verify_incoming,
             "VerifyIncomingRPC": tls.verify_incoming,
@@ -119,7 +119,7 @@ impl Config {
         let dns: [Vec<String>; 2] = [dns("tcp"), dns("udp")];
         let encrypted_port = |addresses: &[SocketAddr]| port(addresses.first().map(SocketAddr::port));
         let tcp = |ip, port| format!("tcp://{}", SocketAddr::new(ip, port));
-        let wan = |ip| agent.serf_wan_port.map(|port| tcp(ip, port)).unwrap_or_default();
+        let wan = |ip| agent.serf_wan_port.map_or_default(|port| tcp(ip, port));
         let http = |addresses: &[HttpListenAddr]| -> Vec<String> {
             let listen = |listen: &HttpListenAddr| match listen {
                 HttpListenAddr::Tcp(address) => format!("tcp://{address}"),

@@ -38,7 +38,7 @@ impl ConfigFormat {
 
 /// Whether a file is the lock of an editor (`.#web.json`) or metadata of macOS (`._web.json`).
 fn is_editor_leftover(path: &Path) -> bool {
-    let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
+    let name = path.file_name().map_or_default(|name| name.to_string_lossy());
     name.starts_with(".#") || name.starts_with("._")
 }
 

@@ -109,7 +109,7 @@ impl<'de> Visitor<'de> for ValueReader<'_> {
             let earlier = definitions.extract_if(.., |(key, _)| *key == list).flat_map(|(_, value)| into_items(value));
             let mut items: Vec<Value> = earlier.collect();
             if !items.is_empty() {
-                items.extend(object.remove(list).map(into_items).unwrap_or_default());
+                items.extend(object.remove(list).map_or_default(into_items));
                 object.insert(list.to_owned(), items.into());
             }
         }

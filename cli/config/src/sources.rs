@@ -142,7 +142,7 @@ impl MergedConfig {
 
     fn parse(&mut self, name: &str, text: &str, format: ConfigFormat) -> Result<(), ConfigError> {
         let failed = |location: Option<hcl::TextPosition>, problem: String| {
-            let location = location.map(|at| format!(":{}:{}", at.line, at.column)).unwrap_or_default();
+            let location = location.map_or_default(|at| format!(":{}:{}", at.line, at.column));
             ConfigError::Parse { place: format!("{name}{location}"), problem }
         };
         if format == ConfigFormat::Hcl {

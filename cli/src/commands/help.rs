@@ -69,7 +69,7 @@ fn simplify_argument(argument: Arg) -> Arg {
     if !argument.get_num_args().is_some_and(|count| count.min_values() == 0 && count.takes_values()) {
         return argument;
     }
-    let mut help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+    let mut help = argument.get_help().map_or_default(ToString::to_string);
     if argument.get_default_values().iter().any(|value| value == "true") {
         help = format!("{}. This is on unless -{long}=false is given", help.trim_end_matches('.'));
     }
@@ -84,7 +84,7 @@ fn simplify_argument(argument: Arg) -> Arg {
 /// Help of the command at `path`, such as `catalog nodes`. The general help for an empty one.
 pub fn render(root: &Command, path: &str) -> String {
     let command = find_command(root, path);
-    let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
+    let about = command.get_long_about().or(command.get_about()).map_or_default(ToString::to_string);
     let part = |template: &str| {
         let text = command.clone().help_template(template.to_owned()).render_help().to_string();
         text.trim_end().lines().map(with_one_dash).collect::<Vec<_>>().join("\n")
@@ -129,7 +129,7 @@ fn command_groups(root: &Command) -> String {
     let groups = grouped_commands(root);
     let width = groups.iter().flat_map(|(_, listed)| listed).map(|it| it.get_name().len()).max().unwrap_or_default();
     let line = |command: &Command| {
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let about = command.get_about().map_or_default(ToString::to_string);
         format!("\n  {:width$}  {about}", command.get_name())
     };
     let groups: Vec<_> = groups

@@ -128,7 +128,7 @@ fn status_name(status: i64) -> &'static str {
 
 /// Segment of a member. Servers are in all segments, others in the one that their tags name.
 fn segment_of(member: &AgentMember) -> String {
-    match member.tags.get("segment").map(String::as_str).unwrap_or_default() {
+    match member.tags.get("segment").map_or_default(String::as_str) {
         "" if member.tags.get("role").is_some_and(|role| role == "consul") => "<all>".into(),
         "" => "<default>".into(),
         named => named.into(),
@@ -187,7 +187,7 @@ fn clusters(rows: &[MemberRow]) -> BTreeSet<&str> {
 
 /// ID of the cluster that an agent belongs to, from its tags.
 fn cluster_of(row: &MemberRow) -> &str {
-    row.member.tags.get("cluster").map(String::as_str).unwrap_or_default()
+    row.member.tags.get("cluster").map_or_default(String::as_str)
 }
 
 fn standard_row(row: &MemberRow) -> [String; 9] {

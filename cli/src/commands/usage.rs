@@ -112,7 +112,7 @@ impl UsageMessage {
     pub fn unused_word(word: &str, root: &Command, argv: &[String]) -> Self {
         let path = command_path(root, argv);
         let meant = surplus::suggestion(help::find_command(root, &path), argv, word);
-        let meant = meant.map(|meant| format!(" (did you mean {meant}?)")).unwrap_or_default();
+        let meant = meant.map_or_default(|meant| format!(" (did you mean {meant}?)"));
         Self::problem(with_help_hint(&format!("Too many arguments: '{word}' was not expected{meant}"), &path), FAILURE)
     }
 
@@ -122,7 +122,7 @@ impl UsageMessage {
         let guess = GUESSES.iter().find(|(guess, _)| *guess == typed).map(|(_, command)| (*command).to_owned());
         let names = help::find_command(root, path).get_subcommands().map(Command::get_name);
         let meant = guess.or_else(|| did_you_mean(name, names).map(below));
-        let meant = meant.map(|meant| format!(" (did you mean '{meant}'?)")).unwrap_or_default();
+        let meant = meant.map_or_default(|meant| format!(" (did you mean '{meant}'?)"));
         let code = if path.is_empty() { NO_COMMAND } else { FAILURE };
         Self::problem(with_help_hint(&format!("there is no command '{typed}'{meant}"), path), code)
     }

@@ -36,7 +36,7 @@ impl ProgressLine {
         self.done += more;
         if self.is_watched && Instant::now() >= self.next {
             self.next = Instant::now() + PAUSE;
-            let of = self.all.map(|all| format!(" of {}", number(all))).unwrap_or_default();
+            let of = self.all.map_or_default(|all| format!(" of {}", number(all)));
             // Errors of writing are ignored.
             let _ = write!(io::stderr(), "\r{}{of} {}", number(self.done), self.unit);
         }

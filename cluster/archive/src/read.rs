@@ -313,7 +313,7 @@ impl<'a> DumpedRecord<'a> {
                 // Serde writes an enum as an object with one field, named after the variant.
                 let outer = serde_json::to_value(record).unwrap_or_default();
                 let mut inner = match outer {
-                    Value::Object(fields) => fields.into_iter().next().map(|(_, inner)| inner).unwrap_or_default(),
+                    Value::Object(fields) => fields.into_iter().next().map_or_default(|(_, inner)| inner),
                     other => other,
                 };
                 if let SnapshotRecord::Key(pair) = record

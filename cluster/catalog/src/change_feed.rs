@@ -42,7 +42,7 @@ impl ServiceChangeFeed {
             return;
         }
         let mut pending = self.pending.lock();
-        let mut changed = pending.take().map(|(changed, _)| changed).unwrap_or_default();
+        let mut changed = pending.take().map_or_default(|(changed, _)| changed);
         changed.everything |= changes.is_everything();
         changed.services.extend(changes.services().cloned());
         for removal in &changes.expired {

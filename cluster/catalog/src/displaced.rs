@@ -213,10 +213,8 @@ mod tests {
         /// Does the leader's work, and returns the number of changes.
         fn review(&mut self) -> usize {
             let state = self.state.clone();
-            let changes = state
-                .stored_node("h1")
-                .map(|entry| state.displacement_changes(entry, self.alive_index))
-                .unwrap_or_default();
+            let changes =
+                state.stored_node("h1").map_or_default(|entry| state.displacement_changes(entry, self.alive_index));
             for change in &changes {
                 match change {
                     DisplacementChange::Begins { check, .. } => self.register("h1", None, vec![Check::clone(check)]),

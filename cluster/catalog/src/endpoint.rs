@@ -52,7 +52,7 @@ impl CatalogState {
     /// The instances at an endpoint, each with the name of its node. Only IP addresses are indexed. A partial catalog has them
     /// once it holds the address, and the [subscriptions](Self::subscriptions_at) for it.
     pub fn instances_at(&self, endpoint: &Endpoint) -> Vec<(&NodeName, &Service)> {
-        let mut found = endpoint.ip().map(|address| self.instances_near(address)).unwrap_or_default();
+        let mut found = endpoint.ip().map_or_default(|address| self.instances_near(address));
         found.retain(|(node, service)| endpoint.is_of(service, &node.address));
         found.into_iter().map(|(node, service)| (&node.name, service)).collect()
     }

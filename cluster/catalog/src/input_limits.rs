@@ -106,7 +106,7 @@ struct PlannedNode<'a> {
 impl<'a> PlannedNode<'a> {
     fn of(state: &'a CatalogState, name: &'a str) -> Self {
         let entry = state.nodes.get(&AnyCase(name)).map(|entry| &**entry);
-        let before = entry.map(NodeEntry::size).unwrap_or_default();
+        let before = entry.map_or_default(NodeEntry::size);
         Self { name, entry, before, after: before, instances: BTreeMap::new() }
     }
 

@@ -379,7 +379,7 @@ impl QueryResult {
 
 impl From<QueryResult> for SubscriptionSnapshot {
     fn from(QueryResult { entry, traffic }: QueryResult) -> Self {
-        let instances = entry.map(|entry| entry.instances.clone()).unwrap_or_default();
+        let instances = entry.map_or_default(|entry| entry.instances.clone());
         Self::Service { instances, index: 0, checks_index: 0, below: false, fail_open: Vec::new(), traffic }
     }
 }

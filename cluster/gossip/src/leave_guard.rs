@@ -66,7 +66,7 @@ impl LeaveGuard {
 
     /// Fingerprints of the members that have announced signatures.
     pub(super) fn fingerprints(&self) -> Vec<u64> {
-        self.0.as_ref().map(|guard| guard.announced.lock().iter().copied().collect()).unwrap_or_default()
+        self.0.as_ref().map_or_default(|guard| guard.announced.lock().iter().copied().collect())
     }
 
     /// Whether this guard ever needs a signature.

@@ -241,7 +241,7 @@ pub struct Gossip {
 impl Gossip {
     /// Starts a pool member on these sockets, which runs until `stop`.
     pub fn start(options: Options, udp: UdpSocket, tcp: TcpListener, tasks: &TaskSet, stop: CancellationToken) -> Self {
-        let mut known = options.snapshot.as_deref().map(MemberSnapshot::read).unwrap_or_default();
+        let mut known = options.snapshot.as_deref().map_or_default(MemberSnapshot::read);
         options.leave_guard.remember(std::mem::take(&mut known.signed_leaves));
         let is_server = options.tags.get("role").is_some_and(|role| role == "consul");
         // A server belongs to the cluster whose log it has, whatever it is configured to join.

@@ -15,7 +15,7 @@ impl SecurityReporter {
     }
 
     pub(super) fn describe(&self) -> Vec<u8> {
-        self.0.as_ref().map(|describe| describe()).unwrap_or_default()
+        self.0.as_ref().map_or_default(|describe| describe())
     }
 }
 

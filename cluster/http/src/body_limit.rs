@@ -28,7 +28,7 @@ impl BodyLimit {
 
     /// Error text for a larger body; `length` is its size in bytes, if known.
     pub(crate) fn too_large_text(self, max_bytes: usize, length: Option<u64>) -> String {
-        let length = length.map(|length| format!("({length} bytes)")).unwrap_or_default();
+        let length = length.map_or_default(|length| format!("({length} bytes)"));
         let setting = match self {
             Self::File => "",
             Self::Plain => ". See limits.http_max_request_body_size",

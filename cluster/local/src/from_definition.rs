@@ -77,9 +77,9 @@ pub(crate) fn check(
         name: spec.name.clone(),
         status: prior.map(|prior| prior.status.clone()).or_else(|| spec.status.clone()).unwrap_or_default(),
         notes: spec.notes.clone(),
-        output: prior.map(|prior| prior.output.clone()).unwrap_or_default(),
-        service_id: service.map(|service| service.id.clone()).unwrap_or_default(),
-        service_name: service.map(|service| service.name.clone()).unwrap_or_default(),
+        output: prior.map_or_default(|prior| prior.output.clone()),
+        service_id: service.map_or_default(|service| service.id.clone()),
+        service_name: service.map_or_default(|service| service.name.clone()),
         kind: kind.to_owned(),
         definition: CheckDefinition {
             interval_ns: nanos(spec.interval),

@@ -57,7 +57,7 @@ impl LocalRegistry {
     /// Judges by the catalog's entry of this node, in which the node's own checks are found without reading the others.
     fn check_node_growth(&self, grow: impl FnOnce(&mut NodeSize)) -> Result<(), LimitExceeded> {
         let name = self.node_name();
-        let before = self.sync.catalog_entry().map(|entry| entry.size()).unwrap_or_default();
+        let before = self.sync.catalog_entry().map_or_default(|entry| entry.size());
         let mut after = before;
         grow(&mut after);
         after.check_growth(before, &name)

@@ -268,8 +268,7 @@ mod tests {
     fn refusal(definition: &ServiceDefinition) -> String {
         service(definition, RegistrationSource::Api, ScriptPolicy::default())
             .err()
-            .map(|error| error.to_string())
-            .unwrap_or_default()
+            .map_or_default(|error| error.to_string())
     }
 
     #[test]
@@ -461,7 +460,7 @@ mod tests {
         ];
         for (case, expected) in cases {
             let refusal = check(&case, RegistrationSource::Api, ScriptPolicy::default()).err();
-            assert_eq!(refusal.map(|error| error.to_string()).unwrap_or_default(), expected, "{case:?}");
+            assert_eq!(refusal.map_or_default(|error| error.to_string()), expected, "{case:?}");
         }
     }
 }

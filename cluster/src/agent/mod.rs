@@ -208,14 +208,14 @@ impl Agent {
 
     /// Raft status of this server; empty on a client agent.
     pub fn status(&self) -> RaftStatus {
-        self.inner.role.consensus().map(Consensus::status).unwrap_or_default()
+        self.inner.role.consensus().map_or_default(Consensus::status)
     }
 
     /// Leader contact, as far as reads need it; empty on a client agent.
     pub fn leadership(&self) -> Leadership {
         let leadership =
             |consensus: &Consensus| freshness::with_true_age(consensus.leadership(), &self.inner.node.catalog);
-        self.inner.role.consensus().map(leadership).unwrap_or_default()
+        self.inner.role.consensus().map_or_default(leadership)
     }
 
     /// Whether a rolling update may go on to the next agent: this server has been a voter with a current log since its

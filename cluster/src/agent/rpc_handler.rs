@@ -159,7 +159,7 @@ impl RpcHandler for ServerRpcHandler {
                 self.require(token.reveal(), &Permission::write(Resource::Node, &node))?;
                 let signature =
                     self.agent.pools.approval.signer().and_then(|signer| signer.sign_leave(&node, &node_id, started));
-                Ok(RpcResponse::Signature(signature.map(Vec::from).unwrap_or_default()))
+                Ok(RpcResponse::Signature(signature.map_or_default(Vec::from)))
             }
             .boxed(),
             RpcRequest::DnsUpdate(message) => self.answer_signed_dns(message, false).boxed(),

@@ -53,7 +53,7 @@ pub(super) fn diff_service(
     at: SystemTime,
 ) -> Vec<InstanceTransition> {
     let instances =
-        |state: &CatalogState| state.stored_service(service).map(|entry| entry.instances.clone()).unwrap_or_default();
+        |state: &CatalogState| state.stored_service(service).map_or_default(|entry| entry.instances.clone());
     let (old, new) = (instances(before), instances(after));
     new.changes_since(&old).filter_map(|it| change(it.before(), it.after(), after, changed, at)).collect()
 }
@@ -96,7 +96,7 @@ fn change(
         before: before.to_owned(),
         after: now.to_owned(),
         cause,
-        origin: new.map(|new| origin_of(old.map_or(&[], |old| &old.checks), new)).unwrap_or_default(),
+        origin: new.map_or_default(|new| origin_of(old.map_or(&[], |old| &old.checks), new)),
     })
 }
 

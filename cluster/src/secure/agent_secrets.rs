@@ -25,7 +25,7 @@ impl AgentSecrets {
 
     /// The servers in the Raft configuration; none on a client agent.
     pub(super) fn peers(&self) -> Vec<usher_raft::RaftPeer> {
-        self.role.consensus().map(|consensus| consensus.status().peers).unwrap_or_default()
+        self.role.consensus().map_or_default(|consensus| consensus.status().peers)
     }
 }
 

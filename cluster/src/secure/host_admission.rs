@@ -117,7 +117,7 @@ impl HostAdmission for ServerAdmission {
             Ok(JoinReply {
                 gossip_key: gossip_key.unwrap_or_default(),
                 join: servers.map(|server| SocketAddr::new(server.address, server.port).to_string()).collect(),
-                authority: tls.signing_authority().map(pem::to_text).unwrap_or_default(),
+                authority: tls.signing_authority().map_or_default(pem::to_text),
                 must_renew,
                 replaced: state.rotations().replaced.iter().rev().take(MAX_REPLACED).cloned().collect(),
             })

@@ -77,11 +77,11 @@ fn settings(acl: &AclSettings, transport: &AgentTransport, keyring: &Keyring) ->
         } else {
             hash(identities.iter().map(AuthorityIdentity::as_bytes))
         },
-        signer: tls.signing_authority().map(|authority| hash([authority.as_ref()])).unwrap_or_default(),
+        signer: tls.signing_authority().map_or_default(|authority| hash([authority.as_ref()])),
         certificate_ends: tls.dates().iter().map(|it| since_1970(it.validity.end).as_secs()).min(),
         signed_until: transport.signed_until().map(|ends| since_1970(ends).as_secs()),
         problem: String::new(),
-        gossip_key: keyring.primary_key().map(|key| hash([key.as_bytes()])).unwrap_or_default(),
+        gossip_key: keyring.primary_key().map_or_default(|key| hash([key.as_bytes()])),
         gossip_keys: keyring.key_count(),
         clock: milliseconds(since_1970(clock::now())),
     }

@@ -125,9 +125,9 @@ impl AgentSecrets {
         RotationStatus {
             phase: phase.unwrap_or_default().to_owned(),
             gossip_only: table.current.as_ref().is_some_and(|rotation| rotation.secrets.is_none()),
-            started: table.current.as_ref().map(|rotation| time_text(rotation.started)).unwrap_or_default(),
-            waiting: phase.map(|_| self.rotation_report.get()).unwrap_or_default(),
-            last_ended: table.last.as_ref().map(|last| time_text(last.ended)).unwrap_or_default(),
+            started: table.current.as_ref().map_or_default(|rotation| time_text(rotation.started)),
+            waiting: phase.map_or_default(|_| self.rotation_report.get()),
+            last_ended: table.last.as_ref().map_or_default(|last| time_text(last.ended)),
             away: away.collect(),
             revoked: tokens.iter().filter_map(|token| token.revoked_host()).map(str::to_owned).collect(),
         }
@@ -248,7 +248,7 @@ impl AgentSecrets {
             Ok(RevokedHost {
                 had_token: known.iter().any(|token| is_own(token)),
                 tickets: reusable.iter().map(|ticket| ticket.accessor.to_string()).collect(),
-                gossip_error: self.rotate_gossip_key().await.err().map(|error| error.to_string()).unwrap_or_default(),
+                gossip_error: self.rotate_gossip_key().await.err().map_or_default(|error| error.to_string()),
             })
         })
     }

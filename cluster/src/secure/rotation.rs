@@ -102,7 +102,7 @@ async fn complete_phase(context: &AgentSecrets, rotation: &RunningRotation) -> R
 
 /// Waits until the servers, or the hosts, have the new secrets.
 async fn await_agents(context: &AgentSecrets, rotation: &RunningRotation) {
-    let authority = rotation.secrets.as_ref().map(|secrets| authority_hash(&secrets.ca)).unwrap_or_default();
+    let authority = rotation.secrets.as_ref().map_or_default(|secrets| authority_hash(&secrets.ca));
     let mut ready = BTreeSet::new();
     let mut pauses = POLL_BACKOFF;
     let mut reminded = None::<Instant>;

@@ -49,7 +49,7 @@ impl<'r> AnsweredQuery<'r> {
         let answers = message.iter().flat_map(|message| &message.answers);
         AnsweredQueryView {
             time: format_time(at),
-            client: client.address.map(|address| address.to_string()).unwrap_or_default(),
+            client: client.address.map_or_default(|address| address.to_string()),
             transport: client.transport.as_str().to_owned(),
             name: display_name(self.qname),
             qtype: TypeName(self.qtype).to_string(),

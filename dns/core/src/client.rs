@@ -82,8 +82,7 @@ impl DnsClient {
 
     /// The same client, its query signed with `key`.
     pub fn with_key(&self, key: TsigCredential) -> Self {
-        let certificate =
-            self.credentials.as_ref().map(|credentials| credentials.certificate_names.clone()).unwrap_or_default();
+        let certificate = self.credentials.as_ref().map_or_default(|credentials| credentials.certificate_names.clone());
         Self {
             credentials: Some(Arc::new(ClientCredentials { tsig: Some(key), certificate_names: certificate })),
             ..self.clone()

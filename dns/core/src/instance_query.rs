@@ -122,7 +122,7 @@ impl InstanceQuery {
     fn list_of(&self, found: &Answer<'_>, resolution: &NameResolution<'_>) -> InstanceList {
         let mut instances = listed_instances(found, self.query.name.wire());
         let mut reason =
-            found.ede.map(|(_, text)| String::from_utf8_lossy(text.of(&found.buffer)).into_owned()).unwrap_or_default();
+            found.ede.map_or_default(|(_, text)| String::from_utf8_lossy(text.of(&found.buffer)).into_owned());
         if !instances.is_empty() {
             instances.retain(|instance| instance.port != 0);
             reason = if instances.is_empty() { "its instances have no port".to_owned() } else { String::new() };

@@ -35,7 +35,7 @@ impl RemoteSources {
     }
 
     pub(super) fn snapshots(&self) -> RemoteSnapshots {
-        let names = self.datacenters.as_ref().map(|datacenters| datacenters.names_by_distance()).unwrap_or_default();
+        let names = self.datacenters.as_ref().map_or_default(|datacenters| datacenters.names_by_distance());
         RemoteSnapshots { snapshots: names.iter().map(|_| OnceCell::new()).collect(), names }
     }
 

@@ -268,8 +268,8 @@ impl DnsServerState {
                 zone: display_name(origin),
                 serial: copy.serial,
                 newest_serial: self.zone_version(origin).map(|version| version.serial()),
-                notified: copy.notified_at.map(format_time).unwrap_or_default(),
-                failed: failed.map(format_time).unwrap_or_default(),
+                notified: copy.notified_at.map_or_default(format_time),
+                failed: failed.map_or_default(format_time),
                 error: error.unwrap_or_default(),
             }
         };

@@ -176,7 +176,7 @@ fn check_client(state: &DnsServerState, request: &VerifiedRequest) -> Result<Str
                 credentials.and_then(|credentials| credentials.certificate_names.first()).map_or("", String::as_str)
             )
         }
-        DnsClientMatcher::Network(_) => client.address.map(|address| address.to_string()).unwrap_or_default(),
+        DnsClientMatcher::Network(_) => client.address.map_or_default(|address| address.to_string()),
     })
 }
 
@@ -222,7 +222,7 @@ fn encode_reply(
     let snapshot = state.snapshot();
     let context = snapshot.context_for(&request.client);
     if let Some(opt) = reply_opt(request.head.edns, code, reason, &request.client, &context) {
-        opt.write(&lease.map(lease_option).unwrap_or_default(), UDP_PAYLOAD_SIZE.into(), &mut reply);
+        opt.write(&lease.map_or_default(lease_option), UDP_PAYLOAD_SIZE.into(), &mut reply);
         count_additional_record(&mut reply);
     }
     Ok(reply)

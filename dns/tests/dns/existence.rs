@@ -28,7 +28,7 @@ fn summary(fixture: &DnsFixture, query_text: &str) -> String {
         (ResponderOutcome::NeedsLookup(AsyncLookup::Forward), _) => "passed on".into(),
         (ResponderOutcome::Replied, reply) => {
             let reply = Message::from_vec(&reply).unwrap();
-            let zone = reply.authorities.first().map(|soa| format!(" {}", soa.name)).unwrap_or_default();
+            let zone = reply.authorities.first().map_or_default(|soa| format!(" {}", soa.name));
             let authority = if reply.metadata.authoritative { " aa" } else { "" };
             let answers = if reply.answers.is_empty() { "" } else { " answered" };
             format!("{:?}{authority}{answers}{zone}", reply.metadata.response_code)

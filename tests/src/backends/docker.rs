@@ -104,7 +104,7 @@ impl Drop for DockerBackend {
 
 async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Result<Response<BackendBody>, !> {
     let path = request.uri().path().to_owned();
-    let body = request.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+    let body = request.into_body().collect().await.map_or_default(|body| body.to_bytes());
     let body: Value = serde_json::from_slice(&body).unwrap_or(Value::Null);
     let words: Vec<&str> = path.split('/').filter(|word| !word.is_empty()).collect();
     let (version, words) = match words.split_first() {
@@ -137,7 +137,7 @@ fn create(state: &Mutex<State>, container: &str, body: &Value) -> Response<Backe
         let text = json!({"message": format!("No such container: {container}")});
         return response(404, BackendBody::whole(text.to_string()));
     }
-    let words = body["Cmd"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let words = body["Cmd"].as_array().map_or_default(Vec::as_slice);
     let command = words.iter().map(|word| word.as_str().unwrap_or_default().to_owned()).collect();
     state.runs.push(ContainerExec { container: container.to_owned(), command });
     response(201, BackendBody::whole(json!({"Id": container}).to_string()))
@@ -145,7 +145,7 @@ fn create(state: &Mutex<State>, container: &str, body: &Value) -> Response<Backe
 
 /// Returns the output in the engine's frame: one byte for the stream, three zero bytes and four bytes of length.
 fn start(state: &Mutex<State>, container: &str) -> Response<BackendBody> {
-    let output = lock(state).containers.get(container).map(|(_, output)| output.clone()).unwrap_or_default();
+    let output = lock(state).containers.get(container).map_or_default(|(_, output)| output.clone());
     let mut frame = vec![1, 0, 0, 0];
     frame.extend_from_slice(&u32::try_from(output.len()).unwrap_or(u32::MAX).to_be_bytes());
     frame.extend_from_slice(output.as_bytes());

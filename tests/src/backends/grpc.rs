@@ -87,7 +87,7 @@ async fn answer(services: Services, request: Request<Incoming>) -> Result<Respon
     if request.uri().path() != CHECK {
         return Ok(refused(UNIMPLEMENTED));
     }
-    let body = request.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+    let body = request.into_body().collect().await.map_or_default(|body| body.to_bytes());
     let health = lock(&services).get(&service_in(&body)).copied();
     let status = match health {
         None => return Ok(refused(NOT_FOUND)),

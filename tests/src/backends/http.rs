@@ -255,7 +255,7 @@ async fn seen(request: Request<Incoming>) -> ReceivedRequest {
         method: head.method.to_string(),
         target: head.uri.to_string(),
         headers: head.headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect(),
-        body: body.collect().await.map(|body| body.to_bytes().to_vec()).unwrap_or_default(),
+        body: body.collect().await.map_or_default(|body| body.to_bytes().to_vec()),
     }
 }
 

@@ -243,7 +243,7 @@ impl ClusterHost {
 
     /// The output of all its runs.
     pub fn log(&self) -> String {
-        let now = self.process.as_ref().map(ChildProcess::output).unwrap_or_default();
+        let now = self.process.as_ref().map_or_default(ChildProcess::output);
         format!("{}{now}", self.before)
     }
 

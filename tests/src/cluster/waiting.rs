@@ -164,7 +164,7 @@ impl ClusterHost {
             let number = usize::try_from(member["Status"].as_u64().unwrap_or(0)).unwrap_or(0);
             STATES.get(number).copied().unwrap_or("unknown").to_owned()
         };
-        let members = members.as_array().map(Vec::as_slice).unwrap_or_default();
+        let members = members.as_array().map_or_default(Vec::as_slice);
         Ok(members
             .iter()
             .map(|member| (member["Name"].as_str().unwrap_or_default().to_owned(), state(member)))
@@ -189,8 +189,7 @@ impl ClusterHost {
             let found = self.try_json(&format!("/v1/health/service/{service}?passing&stale"))?;
             let mut found: Vec<String> = found
                 .as_array()
-                .map(Vec::as_slice)
-                .unwrap_or_default()
+                .map_or_default(Vec::as_slice)
                 .iter()
                 .map(|entry| entry["Node"]["Node"].as_str().unwrap_or_default().to_owned())
                 .collect();
@@ -203,7 +202,7 @@ impl ClusterHost {
 }
 
 fn voters(configuration: &Value, key: &str) -> Vec<String> {
-    let servers = configuration["Servers"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let servers = configuration["Servers"].as_array().map_or_default(Vec::as_slice);
     let voting = servers.iter().filter(|server| server["Voter"] == true);
     voting.map(|server| server[key].as_str().unwrap_or_default().to_owned()).collect()
 }

@@ -221,7 +221,7 @@ pub(super) fn pick(bindings: &Bindings, what: &str, expected: &Map<String, Value
 
 /// The strings in a list.
 pub(super) fn strings(value: Option<&Value>) -> Vec<String> {
-    let list = value.and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
+    let list = value.and_then(Value::as_array).map_or_default(Vec::as_slice);
     list.iter().map(super::text::plain).collect()
 }
 

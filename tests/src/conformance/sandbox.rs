@@ -366,7 +366,7 @@ impl Sandbox {
 
     /// The last lines of the agent's log.
     pub fn log_tail(&self, lines: usize) -> String {
-        self.process.as_ref().map(|process| process.output_tail(lines)).unwrap_or_default()
+        self.process.as_ref().map_or_default(|process| process.output_tail(lines))
     }
 }
 

@@ -141,7 +141,7 @@ fn work_until_killed(agent: &mut TestAgent, round: u32, random: &mut StdRng) -> 
 fn check(agent: &TestAgent, told: &AcknowledgedServices) -> Result<(), String> {
     let keys = |target: &str| -> BTreeSet<String> {
         let json = agent.get(target).json();
-        json.as_object().map(|map| map.keys().cloned().collect()).unwrap_or_default()
+        json.as_object().map_or_default(|map| map.keys().cloned().collect())
     };
     let (catalog, local) = (keys("/v1/catalog/services"), keys("/v1/agent/services"));
     for (way, seen) in

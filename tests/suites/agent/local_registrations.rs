@@ -70,7 +70,7 @@ fn becomes_healthy(agent: &TestAgent, service: &str, expected: usize) {
 }
 
 fn keys(agent: &TestAgent, target: &str) -> BTreeSet<String> {
-    agent.get(target).json().as_object().map(|map| map.keys().cloned().collect()).unwrap_or_default()
+    agent.get(target).json().as_object().map_or_default(|map| map.keys().cloned().collect())
 }
 
 fn set(ids: &[&str]) -> BTreeSet<String> {

@@ -22,7 +22,7 @@ use usher_tests::{
 
 fn services(agent: &TestAgent) -> Vec<String> {
     let services = agent.get("/v1/agent/services").json();
-    let mut names: Vec<String> = services.as_object().map(|map| map.keys().cloned().collect()).unwrap_or_default();
+    let mut names: Vec<String> = services.as_object().map_or_default(|map| map.keys().cloned().collect());
     names.sort();
     names
 }

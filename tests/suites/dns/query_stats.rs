@@ -11,7 +11,7 @@ use usher_tests::{
 
 /// Names and query counts of a list.
 fn counted(list: &Value) -> Vec<(&str, u64)> {
-    let names = list.as_array().map(Vec::as_slice).unwrap_or_default();
+    let names = list.as_array().map_or_default(Vec::as_slice);
     names.iter().map(|it| (it["Name"].as_str().unwrap(), it["Questions"].as_u64().unwrap())).collect()
 }
 

@@ -77,7 +77,7 @@ fn checks_are_replaced_only_when_asked_for() {
     };
     let there = || {
         let checks = agent.get("/v1/agent/checks").json();
-        let mut names: Vec<String> = checks.as_object().map(|it| it.keys().cloned().collect()).unwrap_or_default();
+        let mut names: Vec<String> = checks.as_object().map_or_default(|it| it.keys().cloned().collect());
         names.sort();
         names
     };

@@ -283,7 +283,7 @@ impl Evaluation<'_> {
 
 /// The first address, or an empty text.
 fn first_address(interfaces: &[HostInterface]) -> TemplateValue {
-    TemplateValue::Text(interfaces.first().map(|each| each.address.addr().to_string()).unwrap_or_default())
+    TemplateValue::Text(interfaces.first().map_or_default(|each| each.address.addr().to_string()))
 }
 
 /// All addresses, separated by spaces.

@@ -22,8 +22,8 @@ pub fn parse(text: &str) -> Result<Value, String> {
                 open.push((anchor, Vec::new()));
                 continue;
             }
-            Event::SequenceEnd => open.pop().map(|(anchor, items)| (anchor, items.into())).unwrap_or_default(),
-            Event::MappingEnd => open.pop().map(|(anchor, items)| (anchor, mapping(items))).unwrap_or_default(),
+            Event::SequenceEnd => open.pop().map_or_default(|(anchor, items)| (anchor, items.into())),
+            Event::MappingEnd => open.pop().map_or_default(|(anchor, items)| (anchor, mapping(items))),
             Event::Scalar(text, ScalarStyle::Plain, anchor, _) if matches!(&*text, "" | "~" | "null") => {
                 (anchor, Value::Null)
             }

@@ -166,7 +166,7 @@ fn read_if_exists(path: &Path) -> Result<Option<String>, ExecutorError> {
 /// If the program fails here, it does so in the plan, too, which reports that.
 fn printed_by(program: &str, arguments: &[&str]) -> String {
     let ended = process_for(&HostCommand::new(program, arguments)).into_std().output();
-    ended.map(|ended| String::from_utf8_lossy(&ended.stdout).into_owned()).unwrap_or_default()
+    ended.map_or_default(|ended| String::from_utf8_lossy(&ended.stdout).into_owned())
 }
 
 fn upstream_servers() -> Vec<IpAddr> {

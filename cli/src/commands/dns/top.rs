@@ -53,7 +53,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         .agent_request("/v1/agent/dns/top")
         .with("cluster", &(!args.local).to_string())
         .with_nonempty("node", args.node.as_deref().unwrap_or_default())
-        .with_nonempty("limit", &args.limit.map(|limit| limit.to_string()).unwrap_or_default());
+        .with_nonempty("limit", &args.limit.map_or_default(|limit| limit.to_string()));
     let response: serde_json::Value = client.get(request).await.context("Error listing queries")?;
     if args.node.is_some() && response.get("Coverage").is_none() {
         return Err(CommandError::Other(

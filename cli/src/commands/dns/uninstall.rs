@@ -36,7 +36,7 @@ pub(super) fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandErro
         ));
     }
     if args.dry_run {
-        let steps = record.map(|record| record.plan().steps).unwrap_or_default();
+        let steps = record.map_or_default(|record| record.plan().steps);
         steps.iter().rev().filter_map(PlanStep::undo_summary).try_for_each(|line| out.step(format!("  {line}")))?;
         out.step("This was a dry run: nothing has been changed.")?;
         return Ok(ExitCode::SUCCESS);

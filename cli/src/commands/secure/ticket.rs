@@ -62,7 +62,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let lifetime = args.ttl.map(duration::format).unwrap_or_default();
+    let lifetime = args.ttl.map_or_default(duration::format);
     let mut body = json!({"Node": args.node, "Reusable": args.reusable, "ExpirationTTL": lifetime});
     // Servers of 0.1.0 refuse the field.
     if let Some(fields) = body.as_object_mut().filter(|_| !args.services.is_empty()) {

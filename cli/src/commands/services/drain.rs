@@ -70,7 +70,7 @@ pub(super) async fn set_draining(
     client: &ApiClient,
 ) -> Result<Vec<String>, ClientError> {
     let request = client.agent_request("/v1/agent/service/drain").segment(id).with("enable", &enable.to_string());
-    let request = request.with_nonempty("ttl", &ttl.map(duration::format).unwrap_or_default());
+    let request = request.with_nonempty("ttl", &ttl.map_or_default(duration::format));
     match client.put_for_warnings(request, None).await {
         // Agents up to 0.3.0 take the path for that of a service.
         Err(ClientError::Status { code: 405, .. }) => register_again(id, enable, client).await,

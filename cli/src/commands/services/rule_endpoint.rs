@@ -30,7 +30,7 @@ impl RuleEndpoint<'_> {
         let request = self.client.cluster_request(self.path()).segment(service);
         let warnings = self.client.put_for_warnings(request, Some(rule)).await;
         let warnings = warnings.map_err(|error| self.failure("Error storing the rule", error))?;
-        let end = rule.get("For").and_then(Value::as_str).map(|time| format!(", for {time}")).unwrap_or_default();
+        let end = rule.get("For").and_then(Value::as_str).map_or_default(|time| format!(", for {time}"));
         out.step(format!("{summary}{end}"))?;
         warnings.into_iter().for_each(|warning| out.problem(warning));
         Ok(())

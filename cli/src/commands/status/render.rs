@@ -139,7 +139,7 @@ fn counts(counts: &HealthCounts, [good, warning, bad]: [&str; 3]) -> StyledText 
 fn problem_line(problem: &ProblemView, source: &StatusSource, width: Option<usize>) -> StyledText {
     let cause = if problem.cause.is_empty() { String::new() } else { format!(": {}", problem.cause) };
     let more = if problem.began_earlier { "more than " } else { "" };
-    let time = time_since(&problem.since, source).map(|time| format!(", for {more}{time}")).unwrap_or_default();
+    let time = time_since(&problem.since, source).map_or_default(|time| format!(", for {more}{time}"));
     let severity = style_of(problem.severity).paint(format!("{:LABEL_WIDTH$}", problem.severity.as_str()));
     labelled(severity, TextStyle::Plain, &one_line(&format!("{}{cause}{time}", problem.summary)), width)
 }

@@ -175,8 +175,7 @@ impl<'a> ClusterFacts<'a> {
                 .agent()
                 .server()
                 .and_then(ServerRole::cluster_health)
-                .map(|health| health.servers)
-                .unwrap_or_default(),
+                .map_or_default(|health| health.servers),
         });
         let history = datacenter.agent().server().and_then(ServerRole::history).map(|history| HistoryFacts {
             start: history.since().max(now.checked_sub(HISTORY_SPAN).unwrap_or(now)),
@@ -202,8 +201,7 @@ impl<'a> ClusterFacts<'a> {
                     .agent()
                     .server()
                     .and_then(ServerRole::query_reports)
-                    .map(|table| table.reports_at(now))
-                    .unwrap_or_default();
+                    .map_or_default(|table| table.reports_at(now));
                 failed_names(&reports, now.checked_sub(USAGE_SPAN).unwrap_or(now))
             })),
             caller: Box::new(cx),

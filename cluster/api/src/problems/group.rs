@@ -147,7 +147,7 @@ impl<'a> ProblemGroup<'a> {
             severity,
             summary,
             cause: self.cause.clone(),
-            since: self.since.or(start).map(format_time).unwrap_or_default(),
+            since: self.since.or(start).map_or_default(format_time),
             began_earlier: start.is_some(),
             services: named(&self.services),
             service_count: self.services.len(),

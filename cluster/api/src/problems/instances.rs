@@ -49,10 +49,10 @@ pub fn list_instances(facts: &ClusterFacts<'_>, filter: InstanceFilter<'_>) -> I
                 report.omitted += 1;
                 continue;
             }
-            let since = timeline.since(instance).map(format_time).unwrap_or_default();
+            let since = timeline.since(instance).map_or_default(format_time);
             let exclusion = verdict.judge(instance).err().filter(|reason| *reason != ExclusionReason::Unhealthy);
-            let exclusion = exclusion.map(|reason| reason.describe(instance)).unwrap_or_default();
-            let dns_name = facts.stable_domain.as_ref().map(|domain| instance.stable_name(domain)).unwrap_or_default();
+            let exclusion = exclusion.map_or_default(|reason| reason.describe(instance));
+            let dns_name = facts.stable_domain.as_ref().map_or_default(|domain| instance.stable_name(domain));
             report.instances.push(InstanceStatus {
                 dns_name,
                 since,
@@ -84,7 +84,7 @@ fn instance_status(instance: &ServiceInstance, fault: Option<&InstanceFault>) ->
         tags: service.tags.clone(),
         health: health.to_owned(),
         flapping: matches!(fault, Some(InstanceFault::Flapping(_))),
-        reason: fault.map(InstanceFault::describe).unwrap_or_default(),
+        reason: fault.map_or_default(InstanceFault::describe),
         ..InstanceStatus::default()
     }
 }

@@ -44,8 +44,7 @@ impl CatalogState {
         if !force && known.is_some_and(|meta| meta.applied_index > applied_index) {
             return false;
         }
-        let meta =
-            SubscriptionMeta { applied_index, usage: known.map(|meta| Arc::clone(&meta.usage)).unwrap_or_default() };
+        let meta = SubscriptionMeta { applied_index, usage: known.map_or_default(|meta| Arc::clone(&meta.usage)) };
         match (key, snapshot) {
             (
                 SubscriptionKey::Service(name),

@@ -86,7 +86,7 @@ impl KvTree {
         while let TreeNode::Branch(subtrees) = &*self.0
             && subtrees.len() <= 1
         {
-            self.0 = subtrees.first().map(|only| only.node.clone()).unwrap_or_default();
+            self.0 = subtrees.first().map_or_default(|only| only.node.clone());
         }
         old
     }

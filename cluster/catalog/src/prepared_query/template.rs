@@ -73,7 +73,7 @@ pub(super) fn render(
         full: name,
         suffix: name.get(template.name.len()..).unwrap_or_default(),
         prefix: &template.name,
-        captures: regexp.map(|regexp| regexp.captures(name)).unwrap_or_default(),
+        captures: regexp.map_or_default(|regexp| regexp.captures(name)),
     };
     render_with(template, &variables)
 }

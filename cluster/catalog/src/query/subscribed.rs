@@ -33,7 +33,7 @@ impl CatalogState {
                 let found = self.service(name);
                 let entry = found.value.as_deref();
                 SubscriptionSnapshot::Service {
-                    instances: entry.map(|entry| entry.instances.clone()).unwrap_or_default(),
+                    instances: entry.map_or_default(|entry| entry.instances.clone()),
                     index: found.index,
                     checks_index: entry.map_or(found.index, |entry| entry.checks_index),
                     below: self.has_services_below(name),

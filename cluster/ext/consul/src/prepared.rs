@@ -191,8 +191,7 @@ async fn execute(name: String, request: RequestContext) -> Result<Reply, ApiErro
     let limit = limit(cx.params.value("limit"))?;
     let own = cx.datacenter()?;
     // A token stored in the query replaces the caller's, who needs no permission for the query itself.
-    let query_token =
-        own.catalog().load().resolve_stored_query(name).map(|query| query.token.clone()).unwrap_or_default();
+    let query_token = own.catalog().load().resolve_stored_query(name).map_or_default(|query| query.token.clone());
     let authorizer =
         if query_token.is_empty() { cx.authorizer.clone() } else { own.resolve_token(query_token.reveal()).await };
     authorizer.require_known_token()?;

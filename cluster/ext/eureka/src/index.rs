@@ -26,7 +26,7 @@ impl EurekaIndex {
         let before = std::mem::replace(&mut self.state, state.clone());
         for name in state.diff_since(&before).services {
             let [old, new] = [&before, &state]
-                .map(|state| state.stored_service(&name).map(|entry| entry.instances.clone()).unwrap_or_default());
+                .map(|state| state.stored_service(&name).map_or_default(|entry| entry.instances.clone()));
             for change in new.changes_since(&old) {
                 if let Some(old) = change.before() {
                     keys_of(old).iter().for_each(|key| self.remove(key, old));

@@ -411,7 +411,7 @@ fn password(headers: &HeaderMap) -> String {
     let decoded =
         encoded.and_then(|(_, encoded)| base64::Engine::decode(&base64::prelude::BASE64_STANDARD, encoded.trim()).ok());
     let text = decoded.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
-    text.split_once(':').map(|(_, password)| password.to_owned()).unwrap_or_default()
+    text.split_once(':').map_or_default(|(_, password)| password.to_owned())
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ impl RouteProtocol for EurekaProtocol {
     /// The format becomes a parameter. Eureka's server writes XML unless the client accepts JSON.
     fn forwarded_uri(&self, _: &Options, _: &str, head: &Parts) -> String {
         let format = if accepts_json(&head.headers) { "json" } else { "xml" };
-        let query = head.uri.query().map(|query| format!("{query}&")).unwrap_or_default();
+        let query = head.uri.query().map_or_default(|query| format!("{query}&"));
         format!("{}?{query}{FORMAT_PARAM}={format}", head.uri.path())
     }
 

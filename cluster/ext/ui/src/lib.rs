@@ -152,7 +152,7 @@ fn is_ui_view(options: &Options, path: &str) -> bool {
 
 /// The URI of a forwarded request.
 fn forwarded_uri(options: &Options, path: &str, query: Option<&str>) -> String {
-    let query = query.map(|query| format!("{query}&")).unwrap_or_default();
+    let query = query.map_or_default(|query| format!("{query}&"));
     format!("{path}?{query}{ROOT_PARAM}={}", options.ui.path.as_deref().unwrap_or(PATH))
 }
 

@@ -46,7 +46,7 @@ impl Logins {
     pub(crate) fn id_in(&self, headers: &HeaderMap) -> String {
         let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
         let mut pairs = cookies.flat_map(|text| text.split(';')).filter_map(|pair| pair.trim().split_once('='));
-        pairs.find(|(name, _)| *name == self.cookie).map(|(_, id)| id.to_owned()).unwrap_or_default()
+        pairs.find(|(name, _)| *name == self.cookie).map_or_default(|(_, id)| id.to_owned())
     }
 
     /// Opens a login with this token, and returns its ID.

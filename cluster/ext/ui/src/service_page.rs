@@ -77,8 +77,7 @@ pub(super) fn view(
         .agent()
         .server()
         .and_then(ServerRole::history)
-        .map(|history| readable_changes(cx, history, name))
-        .unwrap_or_default();
+        .map_or_default(|history| readable_changes(cx, history, name));
     let Some(entry) = entry else {
         if changes.is_empty() {
             return site.not_found(&absence);

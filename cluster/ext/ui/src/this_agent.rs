@@ -43,7 +43,7 @@ fn render(cx: &AgentContext) -> Result<Reply, ApiError> {
     let node = &agent.options().node_name;
     let known = agent.catalog().known(Duration::MAX);
     let may_see_agent = cx.may_read_item(&ItemPermission::node(node));
-    let age = known.age().map(|age| format!("{} old", time::exact_words(age))).unwrap_or_default();
+    let age = known.age().map_or_default(|age| format!("{} old", time::exact_words(age)));
     let conditions = own_conditions(&ClusterFacts::gather(cx, &agent.datacenter("", &cx.authorizer)?));
     let content = html! {
         @if let Some(reason) = agent.role().server_outage() {

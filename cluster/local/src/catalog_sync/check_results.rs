@@ -30,7 +30,7 @@ impl CatalogSync {
         let records = self.registrations.load();
         let mut by_token: BTreeMap<Secret, Vec<CheckId>> = BTreeMap::new();
         for key in keys {
-            let token = records.target_of_check(key).map(|target| self.token_of(&target)).unwrap_or_default();
+            let token = records.target_of_check(key).map_or_default(|target| self.token_of(&target));
             by_token.entry(token).or_default().push(key.clone());
         }
         for (token, keys) in by_token {

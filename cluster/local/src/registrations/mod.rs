@@ -344,7 +344,7 @@ impl RegistrationTable {
 
     /// Checks of the service with this id.
     pub(crate) fn checks_of(&self, key: &ServiceId) -> impl Iterator<Item = &Arc<Check>> {
-        let keys = self.services.get(key).map(|entry| entry.checks.as_slice()).unwrap_or_default();
+        let keys = self.services.get(key).map_or_default(|entry| entry.checks.as_slice());
         keys.iter().filter_map(|key| self.check(key))
     }
 
@@ -420,7 +420,7 @@ impl RegistrationTable {
         let specs = from_definition::checks(definition);
         if replace {
             let declared: HashSet<CheckId> = specs.iter().map(|spec| spec.id.clone()).collect();
-            let old = self.services.get(&key).map(|entry| entry.checks.clone()).unwrap_or_default();
+            let old = self.services.get(&key).map_or_default(|entry| entry.checks.clone());
             for check in old.iter().filter(|check| !declared.contains(*check) && !maintenance::is_maintenance_id(check))
             {
                 self.remove_check(check, effect);
@@ -492,7 +492,7 @@ impl RegistrationTable {
             snapshot.services.remove(old.service.id.as_str());
         }
         snapshot.services.insert(service.id.to_string(), service.clone());
-        let (checks, arrival) = old.map(|old| (old.checks, old.arrival)).unwrap_or_default();
+        let (checks, arrival) = old.map_or_default(|old| (old.checks, old.arrival));
         let token = definition.token.clone();
         let entry = LocalService { source, token, service, declared_tags, declares_draining, checks, arrival };
         self.services.insert(key.clone(), entry);

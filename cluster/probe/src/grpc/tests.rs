@@ -24,7 +24,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin) {
     let mut hung = Vec::new();
     while let Some(Ok((request, mut respond))) = connection.accept().await {
         assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
-        let authority = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+        let authority = request.uri().authority().map_or_default(ToString::to_string);
         let data = tokio::select! {
             data = read(request.into_body()) => data,
             _ = std::future::poll_fn(|context| connection.poll_closed(context)) => return,

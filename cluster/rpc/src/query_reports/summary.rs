@@ -125,7 +125,7 @@ impl QuerySummary<'_> {
             questions: total.queries,
             failed: total.entries.iter().map(NameAtNode::failed).sum(),
             failing: total.is_failing,
-            last: total.last.map(format_time).unwrap_or_default(),
+            last: total.last.map_or_default(format_time),
             askers,
             clients,
             nearest: None,
@@ -156,8 +156,8 @@ impl QuerySummary<'_> {
             address: (*address).to_owned(),
             questions: total.queries,
             failed: total.failed,
-            last: total.last.map(format_time).unwrap_or_default(),
-            last_failed: total.last_failed.map(format_time).unwrap_or_default(),
+            last: total.last.map_or_default(format_time),
+            last_failed: total.last_failed.map_or_default(format_time),
         };
         (totals.iter().take(limit).map(view).collect(), totals.len())
     }

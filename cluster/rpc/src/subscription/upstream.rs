@@ -171,7 +171,7 @@ impl SubscriptionUpstream for RpcUpstream {
     }
 
     fn relay_tokens(&self) -> Vec<Secret> {
-        self.relayed.as_ref().map(|_| self.tokens.current()).unwrap_or_default()
+        self.relayed.as_ref().map_or_default(|_| self.tokens.current())
     }
 }
 

@@ -137,7 +137,7 @@ impl InstanceTraits {
                 status => weight(instance, status),
             },
             readiness: InstanceReadiness::of(instance),
-            locality: locality.map(|it| LocalityId::new(&it.region, &it.zone)).unwrap_or_default(),
+            locality: locality.map_or_default(|it| LocalityId::new(&it.region, &it.zone)),
             address_kinds: AddressFamily::ALL.map(kind),
         }
     }

@@ -280,7 +280,7 @@ fn read_as(target: &QueryTarget<'_>, labels: &[u8], context: &AnswerContext<'_>)
             name: Some(name),
             filter: InstanceFilter { tags, port_name: port, label: instance },
         } => {
-            let port = port.map(|port| format!(", with the port {port:?}")).unwrap_or_default();
+            let port = port.map_or_default(|port| format!(", with the port {port:?}"));
             let tags = match tags {
                 TagFilter::All(tags) => format!(" with all of the tags {:?}", tags.split('.').collect::<Vec<_>>()),
                 TagFilter::Any => String::new(),

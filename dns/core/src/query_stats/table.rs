@@ -236,7 +236,7 @@ impl NameEntry {
         let last_outcome = self.last_outcome;
         let streak =
             |it: FailedAttempts| FailureStreak { attempts: it.count, seconds: self.last.saturating_sub(it.first) };
-        let failures = self.failures.map(streak).unwrap_or_default();
+        let failures = self.failures.map_or_default(streak);
         NameStats {
             name,
             service: String::new(),

@@ -22,7 +22,7 @@ fn read(text: &str, qtype: u16, policy: DnsPolicy) -> String {
         QueryTarget::ServiceTypes => "types".into(),
         QueryTarget::BrowsingDomain => "browsed".into(),
         QueryTarget::Service { name, filter: InstanceFilter { tags, port_name: port, label: instance } } => {
-            let port = port.map(|port| format!(" port {port}")).unwrap_or_default();
+            let port = port.map_or_default(|port| format!(" port {port}"));
             let label_note = instance.map(|label| format!(" called {}", String::from_utf8_lossy(label)));
             let tags = match tags {
                 TagFilter::All(tags) => format!(" tags {tags}"),

@@ -206,7 +206,7 @@ impl Reader<'_> {
             let text = format!("a zone generates at most {MAX_RECORDS} lines and {megabytes} MiB: use smaller ranges");
             return Err(words.error(text));
         }
-        let ttl = header.ttl.map(|ttl| ttl.to_string()).unwrap_or_default();
+        let ttl = header.ttl.map_or_default(|ttl| ttl.to_string());
         let name = String::from_utf8_lossy(header.type_text);
         for number in range.numbers() {
             let mut line = Vec::new();

@@ -158,7 +158,7 @@ fn records(version: &ZoneVersion) -> BTreeSet<Vec<u8>> {
 /// The transferred records, parsed by hickory-proto.
 fn transferred_records(version: &Arc<ZoneVersion>, since: Option<u32>) -> Vec<String> {
     let qtype = if since.is_some() { 251 } else { 252 };
-    let soa = since.map(|serial| super::records::with_serial(version.soa(), serial)).unwrap_or_default();
+    let soa = since.map_or_default(|serial| super::records::with_serial(version.soa(), serial));
     let header = [1, 2, 0, 0, 0, 1, 0, 0, 0, u8::from(since.is_some()), 0, 0];
     let packet = [&header, ORIGIN, &[0, 0, qtype, 0, 1], &soa].concat();
     let client = crate::client::DnsClient::by(crate::client::DnsTransport::Tcp);

@@ -179,7 +179,7 @@ impl<'v> ZoneContent<'v> {
     pub(super) fn soa(&mut self) -> Vec<u8> {
         let encoded =
             self.answered_records(self.origin, rtype::SOA, &mut InstancePicker::new(0), &mut FoundRecords::default());
-        encoded.into_iter().find(|encoded| encoded.rtype == rtype::SOA).map(|encoded| encoded.bytes).unwrap_or_default()
+        encoded.into_iter().find(|encoded| encoded.rtype == rtype::SOA).map_or_default(|encoded| encoded.bytes)
     }
 
     fn add_service(&mut self, name: &str, entry: &ServiceEntry, picker: &mut InstancePicker, found: &mut FoundRecords) {

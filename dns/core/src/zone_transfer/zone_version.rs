@@ -78,7 +78,7 @@ impl ZoneVersion {
         }
         builder.sign_soa(&soa);
         let change = builder.take_diff();
-        let mut steps = continued.map(|before| before.steps.clone()).unwrap_or_default();
+        let mut steps = continued.map_or_default(|before| before.steps.clone());
         if let Some(before) = continued {
             steps.push(Arc::new(VersionStep { from: before.serial, to: serial, at: now, diff: change }));
         }

@@ -138,7 +138,7 @@ struct TcpAcceptor {
 
 impl TcpAcceptor {
     async fn accept_connections(self, listener: Arc<TcpListener>, ending: CancellationToken) {
-        let subject = listener.local_addr().map(|address| format!("tcp {address}")).unwrap_or_default();
+        let subject = listener.local_addr().map_or_default(|address| format!("tcp {address}"));
         let down = self.state.conditions().guard(ConditionKind::ListenerDown, &subject);
         let mut has_failed = false;
         loop {

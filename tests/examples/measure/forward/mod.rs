@@ -58,7 +58,7 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
         proxies.extend(RunningProxy::haproxy(&settings, agents[0].dns, splices)?);
     }
     for proxy in &proxies {
-        let output = || proxy.child.as_ref().map(|child| child.output()).unwrap_or_default();
+        let output = || proxy.child.as_ref().map_or_default(|child| child.output());
         within(START_TIMEOUT, || load.run(ForwardWorkload::Connections, proxy.address, SETTLE_TIME))
             .with_context(|| format!("{} does not forward: {}", proxy.name, output()))?;
     }

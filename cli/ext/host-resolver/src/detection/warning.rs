@@ -90,7 +90,7 @@ impl fmt::Display for ResolverWarning {
                 write!(f, "The route has a side effect: {harm}. To have the mechanism chosen anew, {TO_CHANGE}.")
             }
             Self::OtherServers(obstacle) => {
-                let because = obstacle.as_ref().map(|it| format!(", because {it}")).unwrap_or_default();
+                let because = obstacle.as_ref().map_or_default(|it| format!(", because {it}"));
                 let first = if obstacle.is_some() { "remove the cause, " } else { "" };
                 write!(
                     f,

@@ -93,7 +93,7 @@ impl ResolvFile {
 
     /// Restores the servers in a copy from which another program writes the file, if there is one.
     pub(super) fn restore_copy(&self, copy: &Path) -> io::Result<()> {
-        let former = |content: &[u8]| self.saved.as_ref().map(|saved| saved.former(content)).unwrap_or_default();
+        let former = |content: &[u8]| self.saved.as_ref().map_or_default(|saved| saved.former(content));
         match shared_file::edit(copy, |content| hidden_servers::restore_copy(content, &former(content))) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),

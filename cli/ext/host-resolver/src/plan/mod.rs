@@ -66,7 +66,7 @@ impl ResolverPlan {
             ResolverKind::NetworkManager { is_queried } => network_manager(route, is_queried),
             ResolverKind::Dnsmasq { owner } => {
                 let file = file(format!("{DNSMASQ_DIRECTORY}/{ROUTE_FILE}"), &dnsmasq_file(route, owner.is_none()));
-                [followed_by(restart("dnsmasq"), [file]), owner.map(first_name_server).unwrap_or_default()].concat()
+                [followed_by(restart("dnsmasq"), [file]), owner.map_or_default(first_name_server)].concat()
             }
             ResolverKind::Unbound => unbound(route),
             ResolverKind::NewForwarder { owner, has_systemd: true } if resolver.uses_relay => {

@@ -72,7 +72,7 @@ impl AgentClient {
                 Ok(response) => return Some(response),
                 // The agent is not down, so waiting is in vain.
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                    let source = source.map(|source| format!(" from {source}")).unwrap_or_default();
+                    let source = source.map_or_default(|source| format!(" from {source}"));
                     self.log.report(format_args!("a firewall drops the queries{source}"));
                     return None;
                 }

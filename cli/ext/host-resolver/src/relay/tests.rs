@@ -50,7 +50,7 @@ struct FakeServer {
 impl FakeServer {
     async fn respond(&self, query: &[u8], client: SocketAddr) -> Vec<u8> {
         let mut response = Message::from_vec(query).unwrap().into_response();
-        let name = response.queries.first().map(|question| question.name().to_string()).unwrap_or_default();
+        let name = response.queries.first().map_or_default(|question| question.name().to_string());
         self.received.lock().push((client.ip(), name.clone()));
         if self.is_silent.load(Ordering::Relaxed) || name.starts_with(LOST_NAME) || name == "." {
             pending::<()>().await;

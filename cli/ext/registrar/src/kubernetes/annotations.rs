@@ -104,7 +104,7 @@ impl ServiceSettings {
     pub(super) fn of_instance(instance: &Service, service: &KubeService) -> Option<Self> {
         let port = match instance.ports.iter().find(|port| port.default) {
             Some(port) if port.name == ANNOTATED_PORT => port.port.to_string(),
-            port => port.map(|port| port.name.clone()).unwrap_or_default(),
+            port => port.map_or_default(|port| port.name.clone()),
         };
         let mut meta = instance.meta.clone();
         // Any other label is from `service-meta-dns-label`.
@@ -129,7 +129,7 @@ fn choose_port(service: &KubeService, text: &str) -> Option<PortChoice> {
         Err(_) => {
             let ports = &service.spec.ports;
             let port = ports.iter().find(|port| port.name == text).or(ports.first());
-            Some(PortChoice::Named(port.map(|port| port.name.clone()).unwrap_or_default()))
+            Some(PortChoice::Named(port.map_or_default(|port| port.name.clone())))
         }
     }
 }

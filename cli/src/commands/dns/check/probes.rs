@@ -127,7 +127,7 @@ async fn system_resolver(server: SocketAddr, missed: Option<&str>) -> Result<Sys
     let drops_container_queries = has_containers && is_unreachable_from(SHARED_ADDRESS.into(), server).await;
     let route = DnsRoute { domains: Vec::new(), server };
     Ok(SystemResolver {
-        warnings: detected.as_ref().map(|resolver| warnings(&facts, *resolver, &route)).unwrap_or_default(),
+        warnings: detected.as_ref().map_or_default(|resolver| warnings(&facts, *resolver, &route)),
         detected,
         installed: record.map(|record| record.route),
         servers,

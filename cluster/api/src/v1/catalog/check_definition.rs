@@ -18,7 +18,7 @@ impl Serialize for CheckDefinitionView<'_> {
         let times = times.into_iter().filter(|(_, nanoseconds)| *nanoseconds != 0);
         let text = |nanoseconds| duration::format(duration::from_nanos(nanoseconds)).into();
         let times = times.map(|(name, nanoseconds)| (name.to_owned(), text(nanoseconds)));
-        let target = definition.target.as_deref().map(check_to_json).unwrap_or_default();
+        let target = definition.target.as_deref().map_or_default(check_to_json);
         serializer.collect_map(times.chain(target))
     }
 }

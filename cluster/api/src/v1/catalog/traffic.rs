@@ -42,7 +42,7 @@ pub(crate) async fn remove(cx: RequestContext) -> Result<Reply, ApiError> {
 
 fn old_agents_warning(cx: &RequestContext, old: &[Member]) -> Option<String> {
     let readable = old.iter().find(|member| cx.may_read_item(&ItemPermission::node(&member.name)));
-    let example = readable.map(|member| format!(", such as {:?}", member.name)).unwrap_or_default();
+    let example = readable.map_or_default(|member| format!(", such as {:?}", member.name));
     (!old.is_empty()).then(|| {
         format!(
             "Agents of an older version ignore this rule until they are upgraded. The datacenter has {}{example}.",

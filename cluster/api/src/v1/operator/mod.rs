@@ -166,7 +166,7 @@ pub(crate) async fn state(cx: RequestContext) -> Result<Reply, ApiError> {
         failure_tolerance,
         optimistic_failure_tolerance: failure_tolerance,
         servers: servers.iter().map(|it| (it.id.clone(), server(it))).collect(),
-        leader: servers.iter().find(|it| it.leader).map(|it| it.id.clone()).unwrap_or_default(),
+        leader: servers.iter().find(|it| it.leader).map_or_default(|it| it.id.clone()),
         voters: servers.iter().filter(|it| it.voter).map(|it| it.id.clone()).collect(),
     })
 }

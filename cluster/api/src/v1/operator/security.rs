@@ -173,7 +173,7 @@ impl<'a> ExpectedSettings<'a> {
         }
         let ends = settings.certificate_ends.and_then(|ends| UNIX_EPOCH.checked_add(Duration::from_secs(ends)));
         if let Some(ends) = ends.filter(|ends| *ends <= now + EXPIRY_NOTICE) {
-            let date = Timestamp::try_from(ends).map(|date| date.to_string()).unwrap_or_default();
+            let date = Timestamp::try_from(ends).map_or_default(|date| date.to_string());
             add("TLS", format!("its certificate or its CA expires on {date}"), "replace it");
         }
         if settings.signed_until.is_some_and(|ends| Duration::from_secs(ends) <= clock::since_1970(now)) {

@@ -132,7 +132,7 @@ async fn ask(cx: &AgentContext, uri: String, destination: Destination, limit: Du
         method: "GET".to_owned(),
         uri,
         node: cx.source_node.clone(),
-        client: cx.client_ip.map(|client| client.to_string()).unwrap_or_default(),
+        client: cx.client_ip.map_or_default(|client| client.to_string()),
         token: cx.authorizer.secret().to_owned(),
         ..ApiRequest::default()
     };

@@ -68,7 +68,7 @@ pub fn renew_certificate(
 /// The DNS names and addresses of the first certificate in a `chain`; none if it is damaged.
 pub fn names_in(chain: &str) -> Vec<String> {
     let Ok((certificate, _)) = issuing::first_certificate(chain) else { return Vec::new() };
-    let subject = validity::parse(&certificate).as_ref().map(subject_of).unwrap_or_default();
+    let subject = validity::parse(&certificate).as_ref().map_or_default(subject_of);
     subject.names.into_iter().chain(subject.addresses.iter().map(IpAddr::to_string)).collect()
 }
 

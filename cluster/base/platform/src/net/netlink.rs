@@ -61,7 +61,7 @@ fn parse_link(link: &[u8]) -> Option<NetworkLink> {
     Some(NetworkLink {
         index: number(link.get(LINK_INDEX_OFFSET..)?)?,
         name: text(attribute(attributes, libc::IFLA_IFNAME)?),
-        kind: kind.map(text).unwrap_or_default(),
+        kind: kind.map_or_default(text),
         master: attribute(attributes, libc::IFLA_MASTER).and_then(number),
     })
 }

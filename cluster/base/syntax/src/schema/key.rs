@@ -405,7 +405,7 @@ impl FileText for Duration {
 
 impl<T: FileText> FileText for Option<T> {
     fn file_text(&self) -> String {
-        self.as_ref().map(T::file_text).unwrap_or_default()
+        self.as_ref().map_or_default(T::file_text)
     }
 }
 

@@ -51,7 +51,7 @@ pub(crate) async fn explain(cx: RequestContext) -> Result<Reply, ApiError> {
         permission: requested.to_owned(),
         name: permission.name.to_owned(),
         token: TokenSummary { accessor_id: token.accessor.to_string(), description: token.description.clone() },
-        rule: reason.rule.map(|rule| rule.to_string()).unwrap_or_default(),
+        rule: reason.rule.map_or_default(|rule| rule.to_string()),
         sources: reason.sources,
         words: format!("{permission} is {verdict}: {because}"),
     })

@@ -119,7 +119,7 @@ pub(super) async fn put_in_primary<T: AclObject>(
     cx: &RequestContext,
     id: Option<Uuid>,
 ) -> Result<Option<Reply>, ApiError> {
-    let id = id.map(|id| format!("/{id}")).unwrap_or_default();
+    let id = id.map_or_default(|id| format!("/{id}"));
     forward_to_primary(cx, "PUT", &format!("/v1/acl/{}{id}", T::KIND)).await
 }
 

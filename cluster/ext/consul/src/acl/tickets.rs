@@ -72,7 +72,7 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
             kind: kind.to_owned(),
             node: ticket.node.to_owned(),
             services: token.services.iter().map(|service| service.name.clone()).collect(),
-            expiration_time: token.until.map(views::format_time).unwrap_or_default(),
+            expiration_time: token.until.map_or_default(views::format_time),
         })
     };
     super::read_list(cx, move |_, state| Reply::json(&Vec::from_iter(state.tokens().value.iter().filter_map(entry))))

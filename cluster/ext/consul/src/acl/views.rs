@@ -64,7 +64,7 @@ pub(super) fn token(token: &AclToken, state: &CatalogState, with_secret: bool) -
         links,
         local: token.local,
         auth_method: token.method.clone(),
-        expiration_time: token.until.map(format_time).unwrap_or_default(),
+        expiration_time: token.until.map_or_default(format_time),
         create_time: format_time(token.created),
         create_index: token.create_index,
         modify_index: token.modify_index,

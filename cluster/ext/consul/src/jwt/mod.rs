@@ -59,7 +59,7 @@ impl JwtConfig {
     /// Renders the name that a binding rule gives: `${value.team}-svc` becomes `ops-svc`. Claims are put in lower case,
     /// and one that the token lacks is empty. The caller checks that the name is valid for the kind of object.
     pub(crate) fn bind_name(&self, template: &str, claims: &Claims) -> Result<String, String> {
-        let value = |name: &str| claims.values.get(name).map(|value| value.to_ascii_lowercase()).unwrap_or_default();
+        let value = |name: &str| claims.values.get(name).map_or_default(|value| value.to_ascii_lowercase());
         binding::render_name(template, |name| self.is_mapped(name).then(|| value(name)))
     }
 

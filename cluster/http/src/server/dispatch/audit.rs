@@ -85,7 +85,7 @@ impl AuditedRequest {
             caller: remote.caller.or_else(|| access?.caller()),
             endpoint,
             objects: access.map(|access| access.objects()).into_iter().flatten().chain(remote.objects).collect(),
-            permissions: access.map(|access| access.permissions()).unwrap_or_default(),
+            permissions: access.map_or_default(|access| access.permissions()),
             status: status.as_str().to_owned(),
             error: Some(error.chars().take(MAX_ERROR).collect()).filter(|error: &String| !error.is_empty()),
             ..self.event

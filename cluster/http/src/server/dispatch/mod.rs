@@ -304,7 +304,7 @@ fn caller_secret(
 ) -> (String, String) {
     let is_page = peer != RequestSource::Agent && origin_check::is_same_origin(headers);
     let pages = if is_page { api.web_pages.as_deref() } else { None };
-    let login = pages.map(|pages| pages.login(headers)).unwrap_or_default();
+    let login = pages.map_or_default(|pages| pages.login(headers));
     let secret = match request_token(params, headers) {
         "" => route.protocol.token(headers).or_else(|| Some(pages?.token(&login))).unwrap_or_default(),
         secret => secret.to_owned(),

@@ -19,7 +19,7 @@ pub(super) struct RequestLog {
 
 impl RequestLog {
     pub(super) fn of<B>(request: &Request<B>) -> Self {
-        let url = request.uri().path_and_query().map(PathAndQuery::as_str).unwrap_or_default();
+        let url = request.uri().path_and_query().map_or_default(PathAndQuery::as_str);
         Self { method: request.method().clone(), url: url.to_owned() }
     }
 

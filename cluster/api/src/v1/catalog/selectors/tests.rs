@@ -38,7 +38,7 @@ fn instances(registered: Vec<(Service, Vec<Check>)>) -> Vec<Arc<ServiceInstance>
         registration.checks.extend(checks);
         state.apply(index, Command::Register(registration), &mut ChangeSet::default()).unwrap();
     }
-    state.service("web").value.map(|entry| entry.instances.iter().cloned().collect()).unwrap_or_default()
+    state.service("web").value.map_or_default(|entry| entry.instances.iter().cloned().collect())
 }
 
 fn check() -> Check {
