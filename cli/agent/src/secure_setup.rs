@@ -124,7 +124,7 @@ pub(crate) fn server_banner(directory: &SecureDirectory) -> [String; 4] {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
+    use std::{assert_matches, path::Path};
 
     use usher_config::{AgentFlags, ConfigFiles};
 
@@ -165,11 +165,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let mut without_directory = AgentFlags::default();
         without_directory.values.insert("secure".to_owned(), true.into());
-        assert!(matches!(prepared(&without_directory), Err(SetupError::NoDataDir)));
-        assert!(matches!(
-            prepared(&flags(directory.path(), false)),
-            Err(SetupError::Secure(SecureError::NoJoinString))
-        ));
+        assert_matches!(prepared(&without_directory), Err(SetupError::NoDataDir));
+        assert_matches!(prepared(&flags(directory.path(), false)), Err(SetupError::Secure(SecureError::NoJoinString)));
     }
 
     #[test]
@@ -183,6 +180,6 @@ mod tests {
         };
         assert!(!start(None).unwrap() && !start(Some(false)).unwrap());
         assert!(start(Some(true)).unwrap() && start(None).unwrap());
-        assert!(matches!(start(Some(false)), Err(SetupError::IsSecured(_))));
+        assert_matches!(start(Some(false)), Err(SetupError::IsSecured(_)));
     }
 }

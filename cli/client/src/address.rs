@@ -131,6 +131,8 @@ impl fmt::Display for HttpListenAddr {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn tcp(host: &str, port: u16, tls: bool, prefix: &str) -> ApiAddress {
@@ -165,7 +167,7 @@ mod tests {
         for text in
             ["", "http://", "h:x", "h:70000", "::1:8500", "[::1", "[::1]8500", "unix://", "a b:1", "u@h:1", "h:"]
         {
-            assert!(matches!(ApiAddress::parse(text, false), Err(ApiAddressError::Form { .. })), "{text}");
+            assert_matches!(ApiAddress::parse(text, false), Err(ApiAddressError::Form { .. }), "{text}");
         }
         let scheme = ApiAddress::parse("ftp://x", false).unwrap_err();
         assert_eq!(scheme.to_string(), "Unknown protocol scheme: ftp");

@@ -350,6 +350,8 @@ pub fn generate_key() -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use usher_platform::simulation::VolatileDisk;
 
     use super::*;
@@ -367,7 +369,7 @@ mod tests {
             assert!(Keyring::load(Some(&STANDARD.encode(vec![7u8; bytes])), None).unwrap().is_encrypting());
         }
         for invalid in [STANDARD.encode([7u8; 20]), "no base64!".to_owned(), String::new()] {
-            assert!(matches!(Keyring::load(Some(&invalid), None), Err(KeyringError::Invalid(_))), "{invalid}");
+            assert_matches!(Keyring::load(Some(&invalid), None), Err(KeyringError::Invalid(_)), "{invalid}");
         }
         assert!(!Keyring::load(None, None).unwrap().is_encrypting());
     }
@@ -454,7 +456,7 @@ mod tests {
         assert_eq!((saved.primary.as_str(), saved.keys.as_slice()), (B, &[B.to_owned(), A.to_owned()][..]));
         for torn in ["", "[", "[]", "{}", "[\"AAAA\"]", "[1]"] {
             fs::write(&file, torn).unwrap();
-            assert!(matches!(load(Some(A)), Err(KeyringError::File { .. })), "{torn}");
+            assert_matches!(load(Some(A)), Err(KeyringError::File { .. }), "{torn}");
         }
     }
 

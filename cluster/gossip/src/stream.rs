@@ -203,6 +203,8 @@ fn sanitize_reason(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::EncryptionPolicy;
 
@@ -232,11 +234,11 @@ mod tests {
     async fn a_length_costs_nothing_and_too_long_a_frame_is_refused() {
         let transport = transport();
         let read = async |bytes: &[u8]| transport.read(&mut &bytes[..]).await;
-        assert!(matches!(read(&u32::MAX.to_be_bytes()).await, Err(FrameError::TooLong(_))));
-        assert!(matches!(read(b"GET / HTTP/1.1\r\n\r\n").await, Err(FrameError::TooLong(_))));
-        assert!(matches!(read(&[0, 0, 1]).await, Err(FrameError::Io(_))));
-        assert!(matches!(read(&[0, 0, 1, 0, 7]).await, Err(FrameError::Io(_) | FrameError::Rejected(_))));
-        assert!(matches!(read(&[0, 0, 0, 0]).await, Err(FrameError::Rejected(RejectReason::NotGossip))));
+        assert_matches!(read(&u32::MAX.to_be_bytes()).await, Err(FrameError::TooLong(_)));
+        assert_matches!(read(b"GET / HTTP/1.1\r\n\r\n").await, Err(FrameError::TooLong(_)));
+        assert_matches!(read(&[0, 0, 1]).await, Err(FrameError::Io(_)));
+        assert_matches!(read(&[0, 0, 1, 0, 7]).await, Err(FrameError::Io(_) | FrameError::Rejected(_)));
+        assert_matches!(read(&[0, 0, 0, 0]).await, Err(FrameError::Rejected(RejectReason::NotGossip)));
     }
 
     #[test]

@@ -356,6 +356,8 @@ fn is_same_name(one: &str, other: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use serde_json::json;
 
     use super::{BodyError, BodyFields, parse};
@@ -365,7 +367,7 @@ mod tests {
         assert_eq!(parse(b""), Err(BodyError::Empty));
         assert_eq!(parse(b" \n"), Err(BodyError::Empty));
         assert_eq!(parse(b"{"), Err(BodyError::Truncated));
-        assert!(matches!(parse(b"{]"), Err(BodyError::Syntax(_))));
+        assert_matches!(parse(b"{]"), Err(BodyError::Syntax(_)));
         assert_eq!(parse(b"{\"a\":1} junk"), Ok(json!({"a": 1})));
         let deep = "[".repeat(100_000);
         assert!(parse(deep.as_bytes()).is_err());
@@ -434,7 +436,7 @@ mod tests {
     fn base64_with_line_ends() {
         let mut fields = BodyFields::of(json!({"a": "eHh4\r\neA==\n", "b": "eHh4 eA=="}), "Body").unwrap();
         assert_eq!(fields.base64("a").unwrap(), b"xxxx");
-        assert!(matches!(fields.base64("b"), Err(BodyError::Base64(_))));
+        assert_matches!(fields.base64("b"), Err(BodyError::Base64(_)));
         assert_eq!(fields.base64("c").unwrap(), b"");
     }
 }

@@ -1,6 +1,7 @@
 //! Registrations from the call to the catalog. A catalog that applies commands at once takes the place of consensus.
 
 use std::{
+    assert_matches,
     path::Path,
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
@@ -194,7 +195,7 @@ async fn without_a_leader_a_registration_is_kept_and_follows_later() {
     host.consensus.leaderless.store(true, Ordering::SeqCst);
     host.register(service("a", 1)).await;
     assert_eq!(host.local.state().services.len(), 1);
-    assert!(matches!(host.local.sync_full().await, Err(ClusterError::NoLeader)));
+    assert_matches!(host.local.sync_full().await, Err(ClusterError::NoLeader));
     assert_eq!(host.shown(), Vec::<String>::new());
     host.consensus.leaderless.store(false, Ordering::SeqCst);
     host.local.sync_full().await.unwrap();
@@ -354,7 +355,7 @@ async fn a_registration_that_cannot_be_saved_is_refused_and_reported_until_the_d
     let services = directory.path().join("services");
     std::fs::remove_dir_all(&services).unwrap();
     let refused = host.local.register_service(service("a", 1), RegistrationSource::Api, false).await.err();
-    assert!(matches!(refused, Some(LocalError::Io(_))), "{refused:?}");
+    assert_matches!(refused, Some(LocalError::Io(_)));
     assert!(host.local.state().services.is_empty());
     assert_eq!(host.writes(), 0);
     let kinds_after_a_minute = async || {
@@ -398,5 +399,5 @@ async fn a_stopped_agent_refuses() {
     let local = host.local.clone();
     host.stop().await;
     let refused = local.register_service(service("a", 1), RegistrationSource::Api, false).await.err();
-    assert!(matches!(refused, Some(LocalError::Stopped)), "{refused:?}");
+    assert_matches!(refused, Some(LocalError::Stopped));
 }

@@ -348,6 +348,8 @@ impl StoredConfiguration {
 mod tests {
     //! Encoding of stored records: current ones, ones of earlier versions, and damaged ones.
 
+    use std::assert_matches;
+
     use proptest::prelude::*;
     use usher_catalog::command::{Deregistration, Registration};
     use usher_model::{Check, HealthStatus, Service};
@@ -490,7 +492,7 @@ mod tests {
             decode_entry(7, &with_head(99, 1, &record)).unwrap_err(),
             CodecError::Kind { found: 99, expected: 1 }
         );
-        assert!(matches!(decode_entry(8, &record).unwrap_err(), CodecError::Body(_)));
+        assert_matches!(decode_entry(8, &record).unwrap_err(), CodecError::Body(_));
 
         #[derive(Serialize)]
         struct Later {

@@ -154,6 +154,8 @@ fn is_later(proof: &AclToken, revocation: &AclToken) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use usher_catalog::{
         ChangeSet,
         acl::Secret,
@@ -258,14 +260,14 @@ mod tests {
     #[test]
     fn a_replaced_secret_is_never_that_of_the_next_token() {
         let same = JoinRequest { token: FORMER.into(), ..request("away", FORMER) };
-        assert!(matches!(admit(&state(), &same, None, "dc1", 100), Ok(AdmissionDecision::MustRenew)));
+        assert_matches!(admit(&state(), &same, None, "dc1", 100), Ok(AdmissionDecision::MustRenew));
         assert!(admit(&state(), &same, None, "dc1", 1000).is_err(), "its time is over");
         let of_released = JoinRequest { can_return: false, ..same };
         assert_eq!(exchange(&state(), &of_released, None).created.secret, FORMER.into(), "no rotation has replaced it");
         let mut rotating = state();
         let begin = Command::Rotation(usher_catalog::rotation::RotationChange::Begin(Box::default()));
         rotating.apply(99, begin, &mut ChangeSet::default()).unwrap();
-        assert!(matches!(admit(&rotating, &of_released, None, "dc1", 100), Ok(AdmissionDecision::MustRenew)));
+        assert_matches!(admit(&rotating, &of_released, None, "dc1", 100), Ok(AdmissionDecision::MustRenew));
     }
 
     #[test]
@@ -284,7 +286,7 @@ mod tests {
         let second = JoinRequest { token: FORMER.into(), ..request("other", "10") };
         let [won, lost] = [&first, &second].map(|request| exchange(&state, request, None).into_change());
         assert_eq!((apply(&mut state, won), apply(&mut state, lost)), (Ok(()), Err(CommandRefusal::Stale)));
-        assert!(matches!(admit(&state, &first, None, "dc1", 100), Ok(AdmissionDecision::Known)));
+        assert_matches!(admit(&state, &first, None, "dc1", 100), Ok(AdmissionDecision::Known));
     }
 
     #[test]

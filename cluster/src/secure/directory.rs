@@ -433,6 +433,8 @@ fn merge(base: &mut Value, over: Value) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use usher_platform::simulation::VolatileDisk;
 
     use super::*;
@@ -532,7 +534,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let directory = of_server(&data);
         let refused = directory.use_secrets(&ClusterSecrets::default());
-        assert!(matches!(refused, Err(SecureError::Certificate(_))), "{refused:?}");
+        assert_matches!(refused, Err(SecureError::Certificate(_)));
         assert!(directory.read_journal().unwrap().is_none() && !directory.trusts_former_authorities().unwrap());
     }
 

@@ -160,6 +160,8 @@ fn cost(key: &CacheKey, entry: &RecursorCacheEntry) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use usher_dns_core::wire::rtype;
 
     use super::{super::upstream_query::UpstreamQuery, *};
@@ -272,7 +274,7 @@ mod tests {
         }
         assert!(cache.bytes > 50 * BYTES_EACH, "it is used");
         cache.insert_reply(&key(1), &reply(1, 10, 60_000), now);
-        assert!(matches!(cache.lookup(&key(1), now), CacheLookup::Fresh(_)), "one large answer has room");
+        assert_matches!(cache.lookup(&key(1), now), CacheLookup::Fresh(_), "one large answer has room");
         let sum: usize = cache.entries.iter().map(|(key, entry)| cost(key, entry)).sum();
         assert_eq!(cache.bytes, sum);
         cache.insert_reply(&key(2), &reply(2, 10, 65_000), now);

@@ -168,6 +168,8 @@ impl Drop for FollowerFeed {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use usher_dns_core::{client::DnsTransport, explain::ExplainQuery};
 
     use super::*;
@@ -186,7 +188,7 @@ mod tests {
         let events = all.next().await;
         assert_eq!((events.len(), events.last()), (MAX_QUEUED + 1, Some(&TailEvent::Dropped { queries: 7 })));
         let events = some.next().await;
-        assert!(matches!(&events[..], [TailEvent::Query(query)] if query.name == "Rare.service.consul."), "{events:?}");
+        assert_matches!(&events[..], [TailEvent::Query(query)] if query.name == "Rare.service.consul.", "{events:?}");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Aliases to external names: the response code, and the TTLs.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use hickory_proto::op::{Message, ResponseCode};
 use usher_dns_core::{
@@ -195,10 +195,10 @@ fn minimal_any_returns_the_alias() {
     let (packet, transport) = query("good.service.consul ANY");
     assert_eq!(fixture.packet(1, &packet, transport).0, ResponderOutcome::Replied);
     let (packet, transport) = query("good2.service.consul ANY");
-    assert!(matches!(
+    assert_matches!(
         fixture.packet(1, &packet, transport).0,
         ResponderOutcome::NeedsLookup(AsyncLookup::ResolveNames(_))
-    ));
+    );
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! The instances that answers have: by weight, draining, traffic rule and zone, and as a service changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    assert_matches,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use hickory_proto::{op::Message, rr::RData};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -172,7 +175,7 @@ fn an_instance_whose_address_does_not_resolve_gives_way_to_any_other() {
         fixture.add("other", "10.2.0.1", service("db", "", 80));
         assert_eq!(values(&fixture, "web.service.consul A"), ["10.2.0.1"]);
         let listed = values(&fixture, "web.service.consul SRV tcp");
-        assert!(matches!(&*listed, [only] if only.contains(" 80 ")), "{listed:?}");
+        assert_matches!(&*listed, [only] if only.contains(" 80 "));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Targets for what agents send each other: MessagePack, RPC, gossip and join strings.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use serde::{
@@ -30,7 +30,7 @@ pub(crate) fn msgpack(input: &[u8]) {
     catalog::apply(parts(input).filter_map(|bytes| {
         if decode::<IgnoredAny>(bytes).is_ok() {
             let other = rmpv::decode::read_value_ref_with_max_depth(&mut &*bytes, 200);
-            assert!(matches!(other, Ok(_) | Err(rmpv::decode::Error::DepthLimitExceeded)), "{other:?}");
+            assert_matches!(other, Ok(_) | Err(rmpv::decode::Error::DepthLimitExceeded));
         }
         decode_stable::<Command>(bytes)
     }));

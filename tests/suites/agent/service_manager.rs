@@ -1,6 +1,6 @@
 //! The agent's side of the package's unit. The tests have systemd's part; `hosts::` has the real one.
 
-use std::{fs, os::unix::net::UnixDatagram};
+use std::{assert_matches, fs, os::unix::net::UnixDatagram};
 
 use serde_json::json;
 use usher_tests::{
@@ -49,7 +49,7 @@ fn a_reload_through_the_socket_has_a_result() {
         let ended = run(command.arg("reload").env("USHER_RELOAD_SOCKET", &socket), &RunOptions::default()).unwrap();
         (ended.code, ended.err())
     };
-    assert!(matches!(reload(), (2, error) if error.contains("cannot reach the agent")));
+    assert_matches!(reload(), (2, error) if error.contains("cannot reach the agent"));
     let agent = AgentBuilder::dev()
         .flag(&format!("-config-file={}", file.display()))
         .env("USHER_RELOAD_SOCKET", socket.to_str().unwrap())
@@ -57,7 +57,7 @@ fn a_reload_through_the_socket_has_a_result() {
     fs::write(&file, r#"service { name = "web" }"#).unwrap();
     eventually("the reload succeeds", || Some(reload()).filter(|(code, _)| *code == 0).ok_or(()));
     fs::write(&file, "service {").unwrap();
-    assert!(matches!(reload(), (2, error) if error.contains("web.hcl")));
+    assert_matches!(reload(), (2, error) if error.contains("web.hcl"));
     assert!(agent.get("/v1/agent/services").text().contains("web"));
 }
 

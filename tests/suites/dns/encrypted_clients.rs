@@ -1,6 +1,7 @@
 //! Clients for encrypted DNS, and an agent that serves it: TLS by rustls, HTTP/2 by h2, QUIC by quinn.
 
 use std::{
+    assert_matches,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     sync::Arc,
@@ -228,7 +229,7 @@ impl Doq {
     /// Waits until the server closes the connection.
     pub(crate) async fn end(&self) {
         let closed = timeout(TIMEOUT, self.connection.closed()).await.expect("the end");
-        assert!(matches!(closed, quinn::ConnectionError::ApplicationClosed(_)), "{closed}");
+        assert_matches!(closed, quinn::ConnectionError::ApplicationClosed(_));
     }
 
     /// Sends a query on its own stream (RFC 9250 section 4.2).

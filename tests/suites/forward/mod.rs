@@ -15,6 +15,7 @@ mod transparency;
 mod udp;
 
 use std::{
+    assert_matches,
     io::{ErrorKind, Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     os::unix::net::UnixStream,
@@ -220,7 +221,7 @@ fn a_reload_changes_forwards_and_leaves_the_others() {
     server.read_exact(&mut [0; 10]).unwrap();
 
     assert_eq!(set(json!({})).code, 0);
-    assert!(matches!(client.read(&mut [0]), Ok(0) | Err(_)), "its forward is gone");
+    assert_matches!(client.read(&mut [0]), Ok(0) | Err(_), "its forward is gone");
     assert!(!socket.exists());
     assert!(served(port).is_err());
 }

@@ -1,6 +1,6 @@
 //! Replays `testdata/clients`: what the applications of `tests/clients` have sent as the service `orders` at `app1:8080`.
 
-use std::{collections::BTreeMap, fs};
+use std::{assert_matches, collections::BTreeMap, fs};
 
 use regex::Regex;
 use serde::Deserialize;
@@ -89,7 +89,7 @@ fn replay_life(client: &str, address: &str, lookup_path: &str) -> Value {
     replay_phase(Phase::Running);
     wait_for_addresses(&agent, &[address]);
     let records = agent.dns_answers("orders.service.consul SRV");
-    assert!(matches!(&records[..], [record] if record.contains(" 8080 ")), "{records:?}");
+    assert_matches!(&records[..], [record] if record.contains(" 8080 "), "{records:?}");
     assert_eq!(agent.get("/v1/catalog/service/orders").json()[0]["ServicePort"], 8080);
     assert_eq!(agent.get("/eureka/apps/ORDERS").status, 200);
     let lookup = requests.iter().find(|request| request.path() == lookup_path).expect("the lookup is recorded");

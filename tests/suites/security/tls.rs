@@ -1,7 +1,7 @@
 //! TLS in practice: certificates made with `usher tls`, an agent that uses them, and their renewal and expiry.
 
 use std::{
-    fs,
+    assert_matches, fs,
     io::{self, BufReader, Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
@@ -152,7 +152,7 @@ fn who_speaks_something_else_is_told_so() {
         let over_tls = HttpClient::Tls(local(agent.ports.http), authority.client(&[])).get("/v1/status/leader");
         // An agent that waits would cause a timeout or a clean end, not a plain-text response or a reset.
         let error = over_tls.unwrap_err();
-        assert!(matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::ConnectionReset), "{error}");
+        assert_matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::ConnectionReset, "{error}");
     }
 }
 

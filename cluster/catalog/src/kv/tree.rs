@@ -271,7 +271,7 @@ impl<'a> Iterator for PairIter<'a> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use std::{assert_matches, collections::BTreeMap};
 
     use proptest::{collection::vec, prelude::*};
 
@@ -315,6 +315,6 @@ mod tests {
                 assert_eq!(tree.highest_index(prefix), indexes.max().unwrap_or_default(), "{prefix}");
             }
         }
-        assert!(matches!(&*tree.0, TreeNode::Leaf(pairs) if pairs.is_empty()));
+        assert_matches!(&*tree.0, TreeNode::Leaf(pairs) if pairs.is_empty());
     }
 }

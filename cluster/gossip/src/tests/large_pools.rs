@@ -1,6 +1,6 @@
 //! Large pools in which many members start, fail or restart at the same time.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{assert_matches, collections::BTreeMap, time::Duration};
 
 use crate::{
     JoinReason,
@@ -124,9 +124,9 @@ fn a_pull_falls_back_to_the_list_of_fingerprints() {
             }
         })
     };
-    assert!(matches!(request_after(ExchangeReply::SketchTooSmall(2)), ExchangeRequest::Pull { .. }));
+    assert_matches!(request_after(ExchangeReply::SketchTooSmall(2)), ExchangeRequest::Pull { .. });
     for reply in [ExchangeReply::SketchTooSmall(16), ExchangeReply::DigestMatches(false)] {
-        assert!(matches!(request_after(reply), ExchangeRequest::PushPull { state, .. } if state.known.len() == 80));
+        assert_matches!(request_after(reply), ExchangeRequest::PushPull { state, .. } if state.known.len() == 80);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Pool members over real sockets on loopback.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{assert_matches, collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::{
     FutureExt as _,
@@ -226,7 +226,7 @@ async fn foreign_members_are_refused_with_a_reason() {
         assert_eq!((from.gossip.members().len(), to.gossip.members().len()), (1, 1));
     }
     let free_address = clear.kill().await;
-    assert!(matches!(encrypted.gossip.join(free_address).await, Err(JoinError::Unreachable { .. })));
+    assert_matches!(encrypted.gossip.join(free_address).await, Err(JoinError::Unreachable { .. }));
 }
 
 #[tokio::test]

@@ -63,6 +63,8 @@ impl LastingOutage {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use futures_util::poll;
     use tokio::sync::Mutex;
 
@@ -74,7 +76,7 @@ mod tests {
         let mut change = pin!(outage.cut_short(std::future::pending::<Result<(), _>>()));
         assert!(poll!(&mut change).is_pending());
         outage.set(true);
-        assert!(matches!(poll!(&mut change), std::task::Poll::Ready(Err(ClusterError::NoLeader))));
+        assert_matches!(poll!(&mut change), std::task::Poll::Ready(Err(ClusterError::NoLeader)));
     }
 
     #[tokio::test]
@@ -90,6 +92,6 @@ mod tests {
         }
         outage.set(true);
         let (attempt, _guard) = tokio::join!(attempt, change);
-        assert!(matches!(attempt, Err(ClusterError::NoLeader)));
+        assert_matches!(attempt, Err(ClusterError::NoLeader));
     }
 }

@@ -1,6 +1,6 @@
 //! Damaged files: refused by name, left as they are, and never taken for a first start.
 
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::{assert_matches, collections::BTreeMap, fs, path::PathBuf};
 
 use super::*;
 use crate::{
@@ -147,7 +147,7 @@ async fn another_file_in_the_logs_place_is_refused() {
         let directory = copy(original.path());
         fs::write(directory.path().join(&name), bytes).unwrap();
         let error = everything_or_nothing(directory.path(), 5, "another file").await;
-        assert!(matches!(error, Some(RaftStartError::Damaged { .. })), "{error:?}");
+        assert_matches!(error, Some(RaftStartError::Damaged { .. }));
     }
 }
 

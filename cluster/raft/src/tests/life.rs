@@ -1,5 +1,7 @@
 //! Starts, writes, stops and restarts of a single server.
 
+use std::assert_matches;
+
 use futures_util::FutureExt as _;
 use usher_catalog::proposal::ClusterError;
 
@@ -113,7 +115,7 @@ async fn changes_of_leadership_are_reported() {
     assert!(!server.consensus.leadership_changed(true).await);
     assert!(server.consensus.leadership_changed(false).now_or_never().is_none());
     assert_eq!(server.consensus.status().role, "Shutdown");
-    assert!(matches!(server.consensus.try_propose(registration(1)).await, Err(ClusterError::Stopped(_))));
+    assert_matches!(server.consensus.try_propose(registration(1)).await, Err(ClusterError::Stopped(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,7 +197,7 @@ async fn the_node_stops_when_the_disk_no_longer_takes_writes() {
     server.register(1).await;
     server.consensus.log.break_disk();
     let error = server.consensus.try_propose(registration(2)).await.unwrap_err();
-    assert!(matches!(error, ClusterError::Stopped(_)), "{error}");
+    assert_matches!(error, ClusterError::Stopped(_));
     let reason = server.consensus.wait_for_failure().await;
     assert!(reason.contains(&directory.path().join("log").display().to_string()), "{reason}");
     server.consensus.shutdown().await;

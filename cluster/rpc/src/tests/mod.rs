@@ -7,6 +7,7 @@ mod silent_links;
 mod trust;
 
 use std::{
+    assert_matches,
     net::SocketAddr,
     sync::{
         Arc,
@@ -287,7 +288,7 @@ async fn calls_are_answered_whatever_their_size_and_order() {
     for call in calls {
         call.await.unwrap();
     }
-    assert!(matches!(connections.call(served.address, &RpcRequest::Identify, DEADLINE).await, Ok(RpcResponse::Done)));
+    assert_matches!(connections.call(served.address, &RpcRequest::Identify, DEADLINE).await, Ok(RpcResponse::Done));
     served.stop().await;
 }
 
@@ -371,11 +372,11 @@ async fn errors_say_what_may_have_happened() {
     let served = Served::start().await;
     let connections = ServerConnections::default();
     let refused = connections.call(served.address, &api("no", Vec::new()), DEADLINE).await;
-    assert!(matches!(refused, Err(ClusterError::Refused(reason)) if reason == "because"));
+    assert_matches!(refused, Err(ClusterError::Refused(reason)) if reason == "because");
     let late = connections.call(served.address, &api("never", Vec::new()), Duration::from_millis(50)).await;
-    assert!(matches!(late, Err(error) if error == ClusterError::deadline(served.address)));
+    assert_matches!(late, Err(error) if error == ClusterError::deadline(served.address));
     let too_large = connections.call(served.address, &api("echo", vec![0; 9 * 1024 * 1024]), DEADLINE).await;
-    assert!(matches!(too_large, Err(ClusterError::Refused(_))));
+    assert_matches!(too_large, Err(ClusterError::Refused(_)));
 
     let address = served.address;
     let asking = tokio::spawn({
@@ -385,9 +386,9 @@ async fn errors_say_what_may_have_happened() {
     let under_way = served.echo.under_way.clone();
     until("it is under way", || under_way.load(Ordering::SeqCst) == 1).await;
     served.stop().await;
-    assert!(matches!(asking.await.unwrap(), Err(ClusterError::Lost(_))));
+    assert_matches!(asking.await.unwrap(), Err(ClusterError::Lost(_)));
     let gone = connections.call(address, &RpcRequest::Identify, DEADLINE).await;
-    assert!(matches!(gone, Err(ClusterError::Unreachable(_))), "{gone:?}");
+    assert_matches!(gone, Err(ClusterError::Unreachable(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -454,7 +455,7 @@ async fn a_subscriber_gets_the_newest_state_and_no_pile_of_old_ones() {
     drop(subscription);
     until("it has ended at the server", || served.echo.state.receiver_count() == 1).await;
     served.stop().await;
-    assert!(matches!(other.next().await, Err(ClusterError::Lost(_))));
+    assert_matches!(other.next().await, Err(ClusterError::Lost(_)));
 }
 
 async fn until_newest(subscription: &mut UpdateStream, newest: u64) {
@@ -467,7 +468,7 @@ async fn a_subscription_at_a_server_that_is_not_there_says_so() {
     let address = listener.local_addr().unwrap();
     drop(listener);
     let mut subscription = ServerConnections::default().subscribe(address, &SubscriptionKey::Node("n".into())).unwrap();
-    assert!(matches!(subscription.next().await, Err(ClusterError::Unreachable(_))));
+    assert_matches!(subscription.next().await, Err(ClusterError::Unreachable(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -610,7 +611,7 @@ async fn a_call_ends_when_its_server_is_replaced() {
         stream.read_u8().await.unwrap();
     });
     let answer = ServerConnections::default().call_until(address, &RpcRequest::Identify, DEADLINE, received).await;
-    assert!(matches!(&answer, Err(ClusterError::Lost(text)) if text.ends_with("has taken its place")), "{answer:?}");
+    assert_matches!(&answer, Err(ClusterError::Lost(text)) if text.ends_with("has taken its place"));
 }
 
 /// The server sends nothing, and the link ends by itself.
@@ -631,7 +632,7 @@ async fn a_server_without_a_sign_of_life_is_given_up() {
     let connections = ServerConnections::default();
     let call = connections.call(address, &RpcRequest::Identify, Duration::from_secs(600));
     let answer = tokio::time::timeout(Duration::from_secs(300), call).await.unwrap();
-    assert!(matches!(&answer, Err(ClusterError::Lost(text)) if text.ends_with(": no response")), "{answer:?}");
+    assert_matches!(&answer, Err(ClusterError::Lost(text)) if text.ends_with(": no response"));
     silent.abort();
 }
 
@@ -640,7 +641,7 @@ async fn a_snapshot_comes_whole_or_with_an_error() {
     let served = Served::start().await;
     let fetch = async |token| snapshot_rpc::fetch(&AgentTransport::default(), served.address, token, true).await;
     let refused = fetch("nobody").await.unwrap_err();
-    assert!(matches!(refused, ClusterError::NoLeader), "{refused}");
+    assert_matches!(refused, ClusterError::NoLeader);
     for (token, expected) in [("somebody", None), ("broken", Some("the disk is gone"))] {
         let mut saved = fetch(token).await.unwrap();
         assert_eq!((saved.freshness.index, saved.freshness.known_leader), (7, false));

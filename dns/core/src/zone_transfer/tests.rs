@@ -1,6 +1,7 @@
 //! Incremental versions against zones built from scratch, and secondaries that follow at different speeds.
 
 use std::{
+    assert_matches,
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, LazyLock},
     time::{Duration, Instant},
@@ -409,7 +410,7 @@ fn differences_are_kept_for_an_hour() {
     fixture.register("n3", "10.0.0.3", None);
     fixture.publish();
     assert_eq!(fixture.newest().ixfr_since(old), IxfrAnswer::WholeZone);
-    assert!(matches!(fixture.newest().ixfr_since(newest), IxfrAnswer::Diff(_)));
+    assert_matches!(fixture.newest().ixfr_since(newest), IxfrAnswer::Diff(_));
 }
 
 /// The records of a type, each with its owner and its data.
@@ -465,7 +466,7 @@ fn serials_between_signed_versions_get_the_whole_zone() {
     fixture.index += 1;
     fixture.register("n2", "10.0.0.2", None);
     fixture.publish();
-    assert!(matches!(fixture.newest().ixfr_since(middle), IxfrAnswer::Diff(_)));
+    assert_matches!(fixture.newest().ixfr_since(middle), IxfrAnswer::Diff(_));
     assert_eq!(fixture.newest().ixfr_since(middle + 1), IxfrAnswer::WholeZone);
     assert!(old < middle);
 }

@@ -4,6 +4,7 @@
 mod loops;
 
 use std::{
+    assert_matches,
     collections::BTreeSet,
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
@@ -404,7 +405,7 @@ async fn negative_answers_are_cached_with_a_soa() {
     assert!(first.starts_with("NON-EXISTENT DOMAIN rd ra\nau . 600 SOA"), "{first}");
     let second = agent.ask("no.example.com A").await;
     let ttl = second.split(' ').nth(5).map(|word| word.parse::<u32>());
-    assert!(matches!(ttl, Some(Ok(1..=60))), "as long as it is kept: {second}");
+    assert_matches!(ttl, Some(Ok(1..=60)), "as long as it is kept: {second}");
     assert_eq!(upstream.received_names().len(), 1);
     upstream.set_script(|received| Some(reply(&received.packet, 3, &[])));
     for _ in 0..2 {

@@ -1,6 +1,6 @@
 //! Installations on a host whose commands and lookups are faked.
 
-use std::fs;
+use std::{assert_matches, fs};
 
 use super::*;
 use crate::{
@@ -118,7 +118,7 @@ fn every_failure_leaves_the_former_state() {
             let root = prepared();
             let before = root.snapshot();
             let error = host.install(&root, 8653).unwrap_err();
-            assert!(matches!(error, InstallError::RolledBack(_) | InstallError::Refused(_)), "{error}");
+            assert_matches!(error, InstallError::RolledBack(_) | InstallError::Refused(_));
             assert_eq!(root.snapshot(), before, "{error}");
         }
     }
@@ -175,7 +175,7 @@ fn an_edited_installation_is_not_replaced() {
     host.install(&root, 8600).unwrap();
     fs::write(root.path("etc/systemd/system/usher-dns.service"), "mine").unwrap();
     let before = root.snapshot();
-    assert!(matches!(host.install(&root, 8653), Err(InstallError::Executor(ExecutorError::ForeignFile(_)))));
+    assert_matches!(host.install(&root, 8653), Err(InstallError::Executor(ExecutorError::ForeignFile(_))));
     assert_eq!(root.snapshot(), before);
 }
 

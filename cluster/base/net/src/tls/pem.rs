@@ -197,6 +197,8 @@ pub fn to_text(certificate: &CertificateDer<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const CERTIFICATE: &str = "subject=Käse\n-----BEGIN CERTIFICATE-----\nAAEC\n-----END CERTIFICATE-----\n";
@@ -233,15 +235,15 @@ mod tests {
 
     #[test]
     fn missing_items_are_reported() {
-        assert!(matches!(with(KEY.as_bytes(), read_certificates), Err(PemError::NoCertificate)));
-        assert!(matches!(with(CERTIFICATE.as_bytes(), read_private_key), Err(PemError::NoKey)));
-        assert!(matches!(read_certificates(Path::new("/nowhere")), Err(PemError::Io(_))));
-        assert!(matches!(with(b"-----BEGIN CERTIFICATE-----\n?\n", read_certificates), Err(PemError::Damaged(_))));
-        assert!(matches!(with(&[0x30, 0x82, 1, 0, 2, 1, 0], read_private_key), Err(PemError::Der)));
+        assert_matches!(with(KEY.as_bytes(), read_certificates), Err(PemError::NoCertificate));
+        assert_matches!(with(CERTIFICATE.as_bytes(), read_private_key), Err(PemError::NoKey));
+        assert_matches!(read_certificates(Path::new("/nowhere")), Err(PemError::Io(_)));
+        assert_matches!(with(b"-----BEGIN CERTIFICATE-----\n?\n", read_certificates), Err(PemError::Damaged(_)));
+        assert_matches!(with(&[0x30, 0x82, 1, 0, 2, 1, 0], read_private_key), Err(PemError::Der));
         let in_pkcs8 = KEY.replace("PRIVATE", "ENCRYPTED PRIVATE");
         let in_header = KEY.replace("AAEC", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nAAEC");
         for text in [in_pkcs8, in_header.replace("PRIVATE", "RSA PRIVATE")] {
-            assert!(matches!(with(text.as_bytes(), read_private_key), Err(PemError::EncryptedKey)), "{text}");
+            assert_matches!(with(text.as_bytes(), read_private_key), Err(PemError::EncryptedKey), "{text}");
         }
     }
 

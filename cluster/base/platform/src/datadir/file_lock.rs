@@ -28,6 +28,8 @@ impl Drop for FileLock {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -35,7 +37,7 @@ mod tests {
         let named = tempfile::NamedTempFile::new().unwrap();
         let other = named.reopen().unwrap();
         let lock = FileLock::try_acquire(named.as_file()).unwrap();
-        assert!(matches!(FileLock::try_acquire(&other), Err(TryLockError::WouldBlock)));
+        assert_matches!(FileLock::try_acquire(&other), Err(TryLockError::WouldBlock));
         drop(lock);
         FileLock::try_acquire(&other).unwrap();
     }

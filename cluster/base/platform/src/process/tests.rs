@@ -1,6 +1,6 @@
 //! Tests with real children. Their program is this test program, so that they are the same on every system.
 
-use std::{env, io::Read as _, net::TcpStream, process::Stdio};
+use std::{assert_matches, env, io::Read as _, net::TcpStream, process::Stdio};
 
 use tokio::{
     io::AsyncReadExt as _,
@@ -42,7 +42,7 @@ async fn started(role: &str, start: fn(&mut Command) -> io::Result<ChildProcess>
 
 async fn assert_ends(mut leaf: Connection) {
     let read = timeout(MAX_TEST_WAIT, leaf.read(&mut [0])).await.expect("the leaf ends");
-    assert!(matches!(read, Ok(0) | Err(_)), "{read:?}");
+    assert_matches!(read, Ok(0) | Err(_));
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ mod faults;
 mod udp;
 
 use std::{
+    assert_matches,
     io::{ErrorKind, Read as _, Write as _},
     net::{Shutdown, SocketAddr, TcpListener, TcpStream},
     sync::mpsc,
@@ -277,7 +278,7 @@ fn forwards_are_replaced_without_touching_others() {
     fixture.feed.send(set(vec![one.instance(1)]));
     assert_eq!(fixture.connect().1, "b", "the old feed has ended");
     assert!(is_alive());
-    assert!(matches!(local.read(&mut name), Ok(0) | Err(_)), "its forward is gone");
+    assert_matches!(local.read(&mut name), Ok(0) | Err(_), "its forward is gone");
 
     fixture.forwarder.replace(Vec::new(), ForwardOptions::default()).unwrap();
     assert!(is_reset(stream));

@@ -7,6 +7,7 @@ mod service_names;
 mod slow_servers;
 
 use std::{
+    assert_matches,
     collections::{HashMap, HashSet, VecDeque},
     net::SocketAddr,
     sync::{
@@ -566,7 +567,7 @@ async fn the_own_node_shows_what_was_written() {
     assert_eq!(node(), Some(1), "it stays though nobody reads it");
     client.cluster.kill(1);
     for at_least in [0, index + 1] {
-        assert!(matches!(client.cache.refresh_own_node(at_least).await, Err(NoServers)));
+        assert_matches!(client.cache.refresh_own_node(at_least).await, Err(NoServers));
     }
     client.end().await;
 }

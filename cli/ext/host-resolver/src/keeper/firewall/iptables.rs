@@ -87,6 +87,8 @@ fn command(program: &str, arguments: &str) -> HostCommand {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -95,7 +97,7 @@ mod tests {
         let listing = format!("-P INPUT DROP\n-A INPUT -j ufw-input\n-A INPUT -i docker0 -j DROP\n-A {own}\n");
         let chain = parse_chain("iptables", FirewallHook::Input, &listing);
         assert!(chain.drops_by_default);
-        assert!(matches!(chain.rules[..], [FirewallRule::Other, FirewallRule::Drop, FirewallRule::Own { .. }]));
+        assert_matches!(chain.rules[..], [FirewallRule::Other, FirewallRule::Drop, FirewallRule::Own { .. }]);
         let commands: Vec<_> = chain.opening().iter().map(ToString::to_string).collect();
         let expected = [format!("-D {own}"), format!("-I {own}"), format!("-I {}", own.replace("udp", "tcp"))];
         assert_eq!(commands, expected.map(|arguments| format!("iptables -w {arguments}")));

@@ -107,6 +107,8 @@ fn objects<T: for<'de> Deserialize<'de>>(listing: &str, kind: &str) -> Vec<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn chain(family: &str, table: &str, name: &str, hook: &str) -> BaseChain {
@@ -142,7 +144,7 @@ mod tests {
         ]});
         let chain = chain("inet", "a b", "in", "input").with_rules(FirewallHook::Input, &listing.to_string());
         assert!(chain.drops_by_default);
-        assert!(matches!(chain.rules[..], [FirewallRule::Other, FirewallRule::Drop, FirewallRule::Own { .. }]));
+        assert_matches!(chain.rules[..], [FirewallRule::Other, FirewallRule::Drop, FirewallRule::Own { .. }]);
         let rule = json!({"family": "inet", "table": "a b", "chain": "in", "handle": 6});
         assert_eq!(chain.closing(), [command(json!({"delete": {"rule": rule}}))]);
     }

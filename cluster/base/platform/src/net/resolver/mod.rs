@@ -102,6 +102,8 @@ fn getaddrinfo(name: &str) -> Result<Vec<SocketAddr>, ResolveError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[tokio::test]
@@ -115,6 +117,6 @@ mod tests {
 
     #[test]
     fn an_invalid_name_is_unknown() {
-        assert!(matches!(getaddrinfo("a\0b"), Err(ResolveError::Unknown)));
+        assert_matches!(getaddrinfo("a\0b"), Err(ResolveError::Unknown));
     }
 }
