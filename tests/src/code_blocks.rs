@@ -50,7 +50,7 @@ pub fn parse(document: &str) -> Vec<CodeBlock> {
 }
 
 fn without_indent<'a>(lines: impl Iterator<Item = &'a str>, indent: &str) -> String {
-    let lines: Vec<&str> = lines.map(|line| line.strip_prefix(indent).unwrap_or(line)).collect();
+    let lines: Vec<&str> = lines.map(|line| line.trim_prefix(indent)).collect();
     format!("{}\n", lines.join("\n").trim_end())
 }
 

@@ -26,7 +26,7 @@ pub struct ApiKvPair {
 
 /// Removes a leading slash, because keys seldom begin with one. A key that does is typed with two.
 pub fn strip_leading_slash(key: &str) -> &str {
-    key.strip_prefix('/').unwrap_or(key)
+    key.trim_prefix('/')
 }
 
 fn decoded<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {

@@ -131,7 +131,7 @@ impl LockOptions {
         let Ok(retries) = args.monitor_retry.map(u32::try_from).transpose() else {
             return usage("Number for 'monitor-retry' must be >= 0");
         };
-        let prefix = prefix.strip_prefix('/').unwrap_or(prefix).to_owned();
+        let prefix = prefix.trim_prefix('/').to_owned();
         let name = match args.name.as_str() {
             "" => format!("Consul lock for '{}' at '{prefix}'", child.join(" ")),
             name => name.to_owned(),

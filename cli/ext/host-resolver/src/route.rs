@@ -50,7 +50,7 @@ impl FromStr for DomainName {
     type Err = InvalidDomain;
 
     fn from_str(text: &str) -> Result<Self, InvalidDomain> {
-        let name = text.strip_suffix('.').unwrap_or(text);
+        let name = text.trim_suffix('.');
         if name.len() > MAX_NAME_BYTES || !are_host_labels(name) {
             return Err(InvalidDomain(text.to_owned()));
         }

@@ -18,7 +18,7 @@ pub fn complete(service: &mut ServiceDefinition) -> Result<(), String> {
             check.http = format!("http://{}{}", own_endpoint(&check.http)?, check.http);
         }
         for target in check.service_addresses_mut() {
-            if let Ok(port) = target.strip_prefix(':').unwrap_or(target).parse::<u16>() {
+            if let Ok(port) = target.trim_prefix(':').parse::<u16>() {
                 *target = format!("{host}:{port}");
             } else if target == "true" {
                 *target = own_endpoint(target)?;

@@ -210,9 +210,7 @@ fn parse(text: &str) -> (Vec<AclRule>, Option<String>) {
 fn parse_known_words(text: &str) -> Option<(Vec<AclRule>, Vec<String>)> {
     let mut rules = hcl::parse(text).ok()?.value;
     let mut ignored = Vec::new();
-    retain_words(&mut rules, &mut ignored, |word| {
-        Resource::parse(word.strip_suffix("_prefix").unwrap_or(word)).is_some()
-    });
+    retain_words(&mut rules, &mut ignored, |word| Resource::parse(word.trim_suffix("_prefix")).is_some());
     for names in rules.values_mut().flat_map(objects) {
         for rule in names.values_mut().flat_map(objects) {
             retain_words(rule, &mut ignored, |word| RULE_WORDS.contains(&word));

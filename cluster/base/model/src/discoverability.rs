@@ -119,7 +119,7 @@ fn address_warning(kind: &str, name: &str, address: &str) -> String {
 
 /// Underscores count as letters, since containers have such names. The last label is no number (RFC 1123 section 2.1).
 fn is_host_name(address: &str) -> bool {
-    let name = address.strip_suffix('.').unwrap_or(address);
+    let name = address.trim_suffix('.');
     let ends_in_number = name.rsplit_once('.').is_some_and(|(_, last)| last.bytes().all(|it| it.is_ascii_digit()));
     name.len() <= MAX_NAME_BYTES && name.split('.').all(is_host_label) && !ends_in_number
 }

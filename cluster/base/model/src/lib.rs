@@ -187,7 +187,7 @@ impl Check {
     /// the notes they see a change whenever the others do, and so keep the same indexes.
     #[must_use]
     pub fn with_excuse(self, is_excused: bool) -> Self {
-        let own = self.notes.strip_prefix(OUTAGE_NOTE).unwrap_or(&self.notes);
+        let own = self.notes.trim_prefix(OUTAGE_NOTE);
         let notes = [if is_excused { OUTAGE_NOTE } else { "" }, own].concat();
         Self { notes, is_excused, ..self }
     }

@@ -76,7 +76,7 @@ impl ResolvedNames {
 impl Node {
     /// The form in which `address` is this node's name. A node without an IP address has no host name of its own.
     pub fn name_form_of(&self, address: &str) -> Option<NodeNameForm> {
-        let name = address.strip_suffix('.').unwrap_or(address);
+        let name = address.trim_suffix('.');
         let mut forms = [NodeNameForm::Whole, NodeNameForm::Short].into_iter();
         let form = forms.find(|form| !name.is_empty() && name.eq_ignore_ascii_case(self.name_in(*form)))?;
         (parse_address(name).is_none() && parse_address(&self.address).is_some()).then_some(form)

@@ -68,7 +68,7 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, TextDecodeError> {
         TextEncoding::Utf16Le => decode_utf16(bytes, u16::from_le_bytes)?,
         TextEncoding::Utf16Be => decode_utf16(bytes, u16::from_be_bytes)?,
     };
-    let text = text.strip_prefix('\u{FEFF}').unwrap_or(&text).trim_end_matches(['\u{1A}', '\0']).to_owned();
+    let text = text.trim_prefix('\u{FEFF}').trim_end_matches(['\u{1A}', '\0']).to_owned();
     Ok(if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
 }
 

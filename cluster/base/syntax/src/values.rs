@@ -48,7 +48,7 @@ pub fn go_bool(text: &str) -> Option<bool> {
 pub fn go_int(text: &str) -> Result<i64, String> {
     let (sign, digits) = match text.strip_prefix('-') {
         Some(digits) => ("-", digits),
-        None => ("", text.strip_prefix('+').unwrap_or(text)),
+        None => ("", text.trim_prefix('+')),
     };
     let (base, digits) = split_radix(digits)?;
     i64::from_str_radix(&format!("{sign}{digits}"), base).map_err(|error| parse_error_text(&error))

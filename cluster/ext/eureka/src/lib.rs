@@ -106,7 +106,7 @@ enum EurekaPath<'a> {
 
 fn parse_path(tail: &str) -> Result<EurekaPath<'_>, ApiError> {
     // Netflix's own servers have a version in the path.
-    let tail = tail.strip_prefix("v2/").unwrap_or(tail).trim_end_matches('/');
+    let tail = tail.trim_prefix("v2/").trim_end_matches('/');
     let (kind, rest) = tail.split_once('/').unwrap_or((tail, ""));
     let (name, more) = rest.split_once('/').unwrap_or((rest, ""));
     Ok(match (kind, name, more) {

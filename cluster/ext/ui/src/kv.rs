@@ -49,7 +49,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, p
     let query = ListQuery::new(cx, site.link(&["kv", path]), MAX_KEYS);
     // A search goes through the folders below, too.
     let separator = if query.filter.is_empty() { "/" } else { "" };
-    let is_listed = |key: &str| query.matches(&std::iter::once(key.strip_prefix(path).unwrap_or(key))) && may(key);
+    let is_listed = |key: &str| query.matches(&std::iter::once(key.trim_prefix(path))) && may(key);
     let varies_in = |folder: &str| cx.authorizer.has_key_rules_below(folder);
     let mut names =
         if permitted.is_ok() { state.key_names(path, separator, is_listed, varies_in).value } else { Vec::new() };
@@ -73,7 +73,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, p
                             @if name == path {
                                 a href=(site.link(&["kv", name, "edit"])) { "Value of " (name) }
                             } @else {
-                                a href=(site.link(&["kv", name])) { (name.strip_prefix(path).unwrap_or(name)) }
+                                a href=(site.link(&["kv", name])) { (name.trim_prefix(path)) }
                             }
                             @if let Some(pair) = state.key(name).value {
                                 @if pair.session.is_some() { span.tag { "locked" } }

@@ -103,7 +103,7 @@ fn host_name(host: &str) -> &str {
         Some((address, _)) => address,
         None => host.rsplit_once(':').map_or(host, |(name, _)| name),
     };
-    name.strip_suffix('.').unwrap_or(name)
+    name.trim_suffix('.')
 }
 
 fn is_allowed_host(name: &str, options: &Options) -> bool {

@@ -440,9 +440,7 @@ fn parse_service_type(name: &QName, parts: usize) -> Option<QueryTarget<'_>> {
             let filter = InstanceFilter { label: Some(first), ..InstanceFilter::by_tags(tags) };
             Some(QueryTarget::Service { name: service, filter })
         }
-        2 if name.label(1) == SUB && tag == b"tcp" => {
-            Some(service_by_tag(name, service, first.strip_prefix(b"_").unwrap_or(first)))
-        }
+        2 if name.label(1) == SUB && tag == b"tcp" => Some(service_by_tag(name, service, first.trim_prefix(b"_"))),
         _ => None,
     }
 }

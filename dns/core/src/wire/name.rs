@@ -108,7 +108,7 @@ pub struct InvalidName;
 /// Appends the labels of `text`, which may end in a dot, to `out`. On an error `out` is unchanged.
 pub fn encode_name(text: &str, out: &mut Vec<u8>) -> Result<(), InvalidName> {
     let start = out.len();
-    let text = text.strip_suffix('.').unwrap_or(text);
+    let text = text.trim_suffix('.');
     for label in text.split('.') {
         let len = u8::try_from(label.len()).ok().filter(|len| (1..=MAX_LABEL).contains(&usize::from(*len)));
         let Some(len) = len else {

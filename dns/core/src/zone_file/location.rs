@@ -68,7 +68,7 @@ fn finish(words: &Words<'_, '_>, example: &str, angle: i64, degrees: i64) -> Res
 /// A length in centimetres. The `m` behind it may be left out.
 fn metres(words: &mut Words<'_, '_>, what: &str) -> Result<i64, LineError> {
     let word = words.next(what)?;
-    let number = word.text.strip_suffix(b"m").unwrap_or(word.text);
+    let number = word.text.trim_suffix(b"m");
     decimal(number, 2).ok_or_else(|| words.error(format!("{what} is a length in metres, such as 10.50m")))
 }
 

@@ -84,7 +84,7 @@ impl SignedNames {
         }
         let mut concerned = BTreeSet::new();
         for (owner, [removed, added]) in by_name {
-            let owner = owner.strip_suffix(&[0]).unwrap_or(owner).to_ascii_lowercase();
+            let owner = owner.trim_suffix(&[0]).to_ascii_lowercase();
             let key = NameKey::from(order_key(&owner));
             let entry = self.names.entry(key.clone()).or_insert_with(|| SignedName::new(owner));
             let kept = entry.records.iter().filter(|record| !removed.contains(record));

@@ -64,7 +64,7 @@ pub(crate) fn limit_param(cx: &RequestContext) -> Result<usize, ApiError> {
 
 /// A DNS name as the statistics have it.
 pub(crate) fn absolute_name(name: &str) -> String {
-    format!("{}.", name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase())
+    format!("{}.", name.trim_suffix('.').to_ascii_lowercase())
 }
 
 /// The reports that the caller may read: of all nodes, or of `only_node` unless that is empty.

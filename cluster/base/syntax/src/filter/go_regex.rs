@@ -340,7 +340,7 @@ impl RegexTranslator<'_> {
         if ahead.next() != Some(':') || ahead.next() != Some(']') {
             return Ok(None);
         }
-        if !NAMED.contains(&given.strip_prefix('^').unwrap_or(&given)) {
+        if !NAMED.contains(&given.trim_prefix('^')) {
             return Err(format!("invalid character class range: `[:{given}:]`"));
         }
         self.rest = ahead;

@@ -293,7 +293,7 @@ impl<'t> HclLexer<'t> {
             let line = self.take_while(|c| c != '\n' && c != '\0');
             let end = self.bump();
             // The last line may lack its line ending, and Windows editors write CR LF.
-            let line = line.strip_suffix('\r').unwrap_or(&line);
+            let line = line.trim_suffix('\r');
             if matches!(end, Some('\n') | None) && line.trim_start() == anchor {
                 let indent: String = line.chars().take_while(|c| c.is_whitespace()).collect();
                 return Ok(HclToken::Text(join_heredoc(&lines, unindent.then_some(indent.as_str()))));
@@ -309,7 +309,7 @@ impl<'t> HclLexer<'t> {
 /// Joins the lines, each with a line feed. Removes `indent`, that of the closing line, if every line begins with it.
 fn join_heredoc(lines: &[String], indent: Option<&str>) -> String {
     let strip = indent.filter(|indent| lines.iter().all(|line| line.starts_with(indent))).unwrap_or("");
-    lines.iter().map(|line| format!("{}\n", line.strip_prefix(strip).unwrap_or(line))).collect()
+    lines.iter().map(|line| format!("{}\n", line.trim_prefix(strip))).collect()
 }
 
 /// Hint for characters that word CPUs and web pages substitute for ASCII ones.

@@ -56,7 +56,7 @@ impl AwsProfiles {
     pub(super) fn parse(config: &str, credentials: &str, selected: Option<String>) -> Self {
         let mut by_name = BTreeMap::<String, ProfileSettings>::new();
         for (heading, settings) in sections(config).into_iter().chain(sections(credentials)) {
-            let name = heading.strip_prefix("profile ").unwrap_or(heading).trim().trim_matches('"');
+            let name = heading.trim_prefix("profile ").trim().trim_matches('"');
             by_name.entry(name.to_owned()).or_default().extend(settings);
         }
         // The default profile need not be written down.

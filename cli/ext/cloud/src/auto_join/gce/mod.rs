@@ -115,7 +115,7 @@ impl GoogleCloud {
 
     /// The name of a zone begins with `zones/`.
     fn is_zone_selected(&self, zone: &str) -> bool {
-        let name = zone.strip_prefix("zones/").unwrap_or(zone);
+        let name = zone.trim_prefix("zones/");
         self.zones.as_ref().is_none_or(|zones| zones.is_match(name))
     }
 
