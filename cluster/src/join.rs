@@ -132,7 +132,7 @@ pub(crate) fn split_host_port(address: &str, default_port: u16) -> Result<(&str,
     if address.parse::<IpAddr>().is_ok() {
         return Ok((address, default_port));
     }
-    if let Some(bare) = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+    if let Some(bare) = address.strip_circumfix('[', ']') {
         return Ok((bare, default_port));
     }
     let Some((host, port)) = address.rsplit_once(':') else {

@@ -41,7 +41,7 @@ pub fn found_in(bindings: &Bindings, pattern: &str, text: &str) -> bool {
 
 /// The port for a text of the form `<port:name>`.
 pub fn port_of(bindings: &Bindings, text: &str) -> Option<u16> {
-    bindings.ports.get(text.strip_prefix("<port:")?.strip_suffix('>')?).copied()
+    bindings.ports.get(text.strip_circumfix("<port:", '>')?).copied()
 }
 
 fn made(source: &str) -> Regex {
@@ -70,10 +70,10 @@ fn token_source(bindings: &Bindings, token: &str) -> String {
     if token.starts_with("<port:") {
         return port_of(bindings, token).map_or_else(|| r"\?".to_owned(), |port| port.to_string());
     }
-    if let Some(name) = token.strip_prefix("<var:").and_then(|rest| rest.strip_suffix('>')) {
+    if let Some(name) = token.strip_circumfix("<var:", '>') {
         return regex::escape(&bindings.vars.get(name).map_or_else(|| "?".to_owned(), SavedValue::text));
     }
-    if let Some(inner) = token.strip_prefix("<re:").and_then(|rest| rest.strip_suffix(":re>")) {
+    if let Some(inner) = token.strip_circumfix("<re:", ":re>") {
         return format!("(?:{inner})");
     }
     match token {

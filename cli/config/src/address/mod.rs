@@ -100,7 +100,7 @@ pub(crate) fn expand_list(list: &[String], host: &[HostInterface]) -> Result<Vec
 
 /// Parses an IP address. An IPv6 address may be in brackets.
 pub(crate) fn ip(text: &str) -> Result<IpAddr, AddressError> {
-    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
+    let bare = text.strip_circumfix('[', ']').unwrap_or(text);
     bare.parse().map_err(|_| AddressError::Invalid(text.to_owned()))
 }
 

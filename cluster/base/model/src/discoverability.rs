@@ -28,7 +28,7 @@ pub enum DottedNames {
 
 /// Parses the address of a node or instance. An IPv6 address may be in brackets, as in a URL.
 pub fn parse_address(address: &str) -> Option<IpAddr> {
-    match address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+    match address.strip_circumfix('[', ']') {
         Some(bare) => bare.parse::<Ipv6Addr>().ok().map(IpAddr::V6),
         None => address.parse().ok(),
     }

@@ -167,7 +167,7 @@ impl LogRotation {
 }
 
 fn stamp_of(path: &Path, before: &str, after: &str) -> Option<u128> {
-    path.file_name()?.to_str()?.strip_prefix(before)?.strip_suffix(after)?.parse().ok()
+    path.file_name()?.to_str()?.strip_circumfix(before, after)?.parse().ok()
 }
 
 #[cfg(test)]

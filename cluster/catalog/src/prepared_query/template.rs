@@ -160,7 +160,7 @@ impl TemplateVariables<'_> {
     }
 
     fn variable(&self, word: &str) -> Result<&str, String> {
-        if let Some(number) = word.strip_prefix("match(").and_then(|word| word.strip_suffix(')')) {
+        if let Some(number) = word.strip_circumfix("match(", ')') {
             let number: i64 = number.trim().parse().map_err(|_| format!("{number:?} is not the number of a group"))?;
             let group = usize::try_from(number).ok().and_then(|number| self.captures.get(number));
             return Ok(group.copied().unwrap_or_default());

@@ -79,7 +79,7 @@ impl AgentHoldings {
 
 fn resident_memory(host: &ClusterHost) -> Result<f64> {
     let status = fs::read_to_string(format!("/proc/{}/status", host.id()))?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB")).context("no VmRSS")?;
+    let kib = status.lines().find_map(|line| line.strip_circumfix("VmRSS:", "kB")).context("no VmRSS")?;
     Ok(kib.trim().parse::<f64>()? / 1024.0)
 }
 

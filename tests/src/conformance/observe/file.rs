@@ -18,7 +18,7 @@ pub(super) fn observe(sandbox: &Sandbox, name: &str) -> anyhow::Result<Observati
     seen.set("mode", format!("{:o}", std::os::unix::fs::MetadataExt::mode(&fs::metadata(&path)?) & 0o777));
     let text = fs::read_to_string(&path)?;
     let first = text.lines().next().unwrap_or_default();
-    let Some(kind) = first.strip_prefix("-----BEGIN ").and_then(|rest| rest.strip_suffix("-----")) else {
+    let Some(kind) = first.strip_circumfix("-----BEGIN ", "-----") else {
         return Ok(seen);
     };
     seen.set("pem", kind);

@@ -95,7 +95,7 @@ impl ProviderArgs {
 fn split_key(text: &str) -> Option<(&str, &str)> {
     let (key, after) = text.split_once('=')?;
     let key = key.trim_end();
-    let key = key.strip_prefix('"').and_then(|key| key.strip_suffix('"')).unwrap_or(key);
+    let key = key.strip_circumfix('"', '"').unwrap_or(key);
     let is_name = !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
     is_name.then_some((key, after))
 }

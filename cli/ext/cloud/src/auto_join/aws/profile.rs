@@ -82,7 +82,7 @@ fn sections(text: &str) -> Vec<(&str, ProfileSettings)> {
     for line in text.trim_start_matches('\u{feff}').lines() {
         let indentation = line.len() - line.trim_start().len();
         let line = without_comment(line).trim();
-        if let Some(heading) = line.strip_prefix('[').and_then(|line| line.strip_suffix(']')) {
+        if let Some(heading) = line.strip_circumfix('[', ']') {
             sections.push((heading.trim(), ProfileSettings::new()));
             parent = None;
         } else if let (Some((key, value)), Some((_, settings))) = (line.split_once('='), sections.last_mut())
