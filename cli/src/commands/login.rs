@@ -58,7 +58,7 @@ pub async fn run(args: &Args, acl: &AclClient, _out: &mut Output) -> Result<Exit
     if args.method.is_empty() {
         return Err(missing("-method"));
     }
-    let path = args.token_sink_file.as_deref().filter(|path| !path.as_os_str().is_empty());
+    let path = args.token_sink_file.as_deref().filter(|path| !path.is_empty());
     let path = path.ok_or_else(|| missing("-token-sink-file"))?;
     if args.bearer_token_file.is_empty() {
         return Err(missing("-bearer-token-file"));
@@ -100,7 +100,7 @@ impl<'a> TokenSink<'a> {
         if fs::metadata(path).is_ok_and(|known| !known.is_file()) {
             return Err(io::Error::other("it exists and is not a file"));
         }
-        let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let directory = path.parent().filter(|directory| !directory.is_empty()).unwrap_or(Path::new("."));
         fs::create_dir_all(directory)?;
         Ok(Self {
             path,

@@ -161,7 +161,7 @@ impl RaftDirectory {
     /// Syncs the directory and its parent, so that new and renamed files are durable.
     pub(super) fn sync(&self) -> io::Result<()> {
         sync_directory(&self.path)?;
-        match self.path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+        match self.path.parent().filter(|parent| !parent.is_empty()) {
             Some(parent) => sync_directory(parent),
             None => Ok(()),
         }

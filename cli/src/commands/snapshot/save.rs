@@ -102,7 +102,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         .map_err(|error| CommandError::Other(format!("Error verifying snapshot file: {error}")))?;
     rename(&unverified.path, path).map_err(failed)?;
     // The new name is durable once the directory is synced.
-    let directory = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory = path.parent().filter(|it| !it.is_empty()).unwrap_or(Path::new("."));
     sync_directory(directory).map_err(failed)?;
     out.line(format!("Saved and verified snapshot to index {}", info.index))?;
     Ok(ExitCode::SUCCESS)

@@ -339,7 +339,7 @@ fn entry_location(file: u64, start: usize, record: &[u8]) -> Result<EntryLocatio
 /// directory and the two above it.
 fn sync_recovered(log: &Path, newest: &Segment, unsynced: &UnsyncedBatches) -> io::Result<()> {
     newest.rewrite_unsynced(unsynced)?;
-    let directories = log.ancestors().take(3).filter(|directory| !directory.as_os_str().is_empty());
+    let directories = log.ancestors().take(3).filter(|directory| !directory.is_empty());
     directories.clone().take(2).for_each(restrict_to_owner);
     directories.into_iter().try_for_each(sync_directory)
 }

@@ -102,7 +102,7 @@ pub fn own_directory(data_dir: &Path) -> PathBuf {
 /// existing directory stays unchanged.
 pub fn create_directory(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> =
-        path.ancestors().take_while(|directory| !directory.as_os_str().is_empty() && !directory.exists()).collect();
+        path.ancestors().take_while(|directory| !directory.is_empty() && !directory.exists()).collect();
     if missing.is_empty() && path.is_file() {
         return Err(io::ErrorKind::AlreadyExists.into());
     }
@@ -323,7 +323,7 @@ fn temporary_of(path: &Path) -> PathBuf {
 
 fn directory_of(path: &Path) -> &Path {
     match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        Some(parent) if !parent.is_empty() => parent,
         _ => Path::new("."),
     }
 }
