@@ -362,7 +362,7 @@ fn read_line(reader: &mut impl BufRead) -> io::Result<String> {
     if line.last() == Some(&b'\r') {
         line.pop();
     }
-    Ok(String::from_utf8_lossy(&line).into_owned())
+    Ok(String::from_utf8_lossy_owned(line))
 }
 
 fn invalid(reason: String) -> io::Error {

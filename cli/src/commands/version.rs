@@ -72,7 +72,7 @@ fn json() -> Result<String, CommandError> {
     version
         .serialize(&mut Serializer::with_formatter(&mut text, PrettyFormatter::with_indent(b"   ")))
         .map_err(failed)?;
-    Ok(String::from_utf8_lossy(&text).into_owned())
+    Ok(String::from_utf8_lossy_owned(text))
 }
 
 #[cfg(test)]

@@ -119,7 +119,7 @@ fn render_json(change: &WatchUpdate) -> Result<String, CommandError> {
     let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
     let mut serializer = serde_json::Serializer::with_formatter(&mut text, formatter);
     serde::Serialize::serialize(&value, &mut serializer).map_err(broken)?;
-    Ok(String::from_utf8_lossy(&text).into_owned())
+    Ok(String::from_utf8_lossy_owned(text))
 }
 
 /// Runs the command at every change, until it fails.

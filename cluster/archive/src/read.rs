@@ -169,7 +169,7 @@ fn walk(
                 info = Some(serde_json::from_slice(&text).map_err(ArchiveError::Meta)?);
             }
             STATE => take_state(&mut hashing, length).map_err(ArchiveError::File)?,
-            SUMS => sums = Some(String::from_utf8_lossy(&read_small(&mut hashing)?).into_owned()),
+            SUMS => sums = Some(String::from_utf8_lossy_owned(read_small(&mut hashing)?)),
             _ => return Err(ArchiveError::Unexpected(name)),
         }
         if found.contains_key(&name) {

@@ -114,7 +114,7 @@ pub(crate) fn decode_path(text: &str) -> Option<Cow<'_, str>> {
 /// output they report at any byte.
 fn decode_query(text: &str) -> Option<String> {
     let bytes = decode_bytes(&text.replace('+', " "))?;
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+    Some(String::from_utf8_lossy_owned(bytes))
 }
 
 fn decode_bytes(text: &str) -> Option<Vec<u8>> {

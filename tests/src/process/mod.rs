@@ -83,7 +83,7 @@ impl ChildProcess {
 
     /// The output so far.
     pub fn output(&self) -> String {
-        String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy_owned(fs::read(&self.log).unwrap_or_default())
     }
 
     /// The last lines of the output.

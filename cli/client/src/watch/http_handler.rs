@@ -64,7 +64,7 @@ mod tests {
                 while !request.windows(4).any(|it| it == b"\r\n\r\n") {
                     let _ = stream.read_buf(&mut request).await;
                 }
-                let text = String::from_utf8_lossy(&request).into_owned();
+                let text = String::from_utf8_lossy_owned(request);
                 let path = text.split(' ').nth(1).unwrap_or_default().to_owned();
                 let response = match path.trim_start_matches('/').split_once('/') {
                     Some((status, rest)) => format!("{status} Moved\r\nLocation: /{rest}"),

@@ -35,5 +35,5 @@ pub(crate) async fn output_of(mut command: Command) -> Result<String, LookupErro
         let message = message.trim_start().lines().next().unwrap_or_default().to_owned();
         return Err(LookupError::CommandFailed { status: output.status, message });
     }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }

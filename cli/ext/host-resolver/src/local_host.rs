@@ -141,7 +141,7 @@ fn process_for(command: &HostCommand) -> Command {
 fn judge(command: &HostCommand, ended: io::Result<Output>) -> Result<String, CommandFailure> {
     let ended = ended.map_err(|source| CommandFailure::NotStarted { program: command.program.clone(), source })?;
     if ended.status.success() || command.absent_code.is_some_and(|code| ended.status.code() == Some(code)) {
-        return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
+        return Ok(String::from_utf8_lossy_owned(ended.stdout));
     }
     let output = String::from_utf8_lossy(&[ended.stderr, ended.stdout].concat()).trim().to_owned();
     let output = if output.is_empty() { ended.status.to_string() } else { output };
@@ -157,7 +157,7 @@ fn is_root_privileged(status: &str) -> bool {
 
 fn read_if_exists(path: &Path) -> Result<Option<String>, ExecutorError> {
     match fs::read(path) {
-        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy_owned(bytes))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(ExecutorError::at(path)(error)),
     }
@@ -166,7 +166,7 @@ fn read_if_exists(path: &Path) -> Result<Option<String>, ExecutorError> {
 /// If the program fails here, it does so in the plan, too, which reports that.
 fn printed_by(program: &str, arguments: &[&str]) -> String {
     let ended = process_for(&HostCommand::new(program, arguments)).into_std().output();
-    ended.map_or_default(|ended| String::from_utf8_lossy(&ended.stdout).into_owned())
+    ended.map_or_default(|ended| String::from_utf8_lossy_owned(ended.stdout))
 }
 
 fn upstream_servers() -> Vec<IpAddr> {
@@ -184,7 +184,7 @@ fn dnsmasq_settings() -> String {
     let further = fs::read_dir(DNSMASQ_DIRECTORY).into_iter().flatten().flatten().map(|entry| entry.path());
     let further = further.filter(|path| !path.ends_with(ROUTE_FILE));
     let contents = further.chain([DNSMASQ_FILE.into()]).filter_map(|path| fs::read(path).ok());
-    contents.map(|bytes| String::from_utf8_lossy(&bytes).into_owned() + "\n").collect()
+    contents.map(|bytes| String::from_utf8_lossy_owned(bytes) + "\n").collect()
 }
 
 /// The names of the processes by their IDs. Those that end meanwhile, or that this user may not see, are left out.

@@ -13,7 +13,7 @@ use crate::{
 fn encoded_text<T: serde::Serialize>(value: &T) -> String {
     let mut bytes = Vec::new();
     msgpack::encode(&mut bytes, value).unwrap();
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 #[test]

@@ -121,7 +121,7 @@ fn read_foreign_file(path: &Path) -> String {
         let _ended_meanwhile =
             open_without_waiting(path).and_then(|it| it.take(MAX_FILE_BYTES).read_to_end(&mut content));
     }
-    String::from_utf8_lossy(&content).into_owned()
+    String::from_utf8_lossy_owned(content)
 }
 
 fn file_names(directory: &str) -> impl Iterator<Item = OsString> {

@@ -152,7 +152,7 @@ pub async fn read_answer<R: AsyncRead + Unpin>(stream: &mut R) -> io::Result<()>
             let length = stream.read_u8().await?;
             let mut text = vec![0; usize::from(length)];
             stream.read_exact(&mut text).await?;
-            Err(io::Error::new(io::ErrorKind::PermissionDenied, String::from_utf8_lossy(&text).into_owned()))
+            Err(io::Error::new(io::ErrorKind::PermissionDenied, String::from_utf8_lossy_owned(text)))
         }
         _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the process at this address is not an Usher server")),
     }

@@ -92,7 +92,7 @@ fn send(message: &str, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
 pub async fn status_of(unit: &str) -> io::Result<ServiceStatus> {
     let mut command = Command::new("systemctl");
     let output = command.args(["is-active", "--", unit]).stdin(Stdio::null()).kill_on_drop(true).output().await?;
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let text = String::from_utf8_lossy_owned([output.stdout, output.stderr].concat());
     // With 1 the manager was not reached.
     Ok(ServiceStatus { is_running: (output.status.code() != Some(1)).then(|| output.status.success()), text })
 }
