@@ -65,8 +65,8 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, TextDecodeError> {
     }
     let text = match TextEncoding::detect(bytes) {
         TextEncoding::Utf8 | TextEncoding::Utf8WithBom => decode_utf8(bytes)?.to_owned(),
-        TextEncoding::Utf16Le => decode_utf16(bytes, u16::from_le_bytes)?,
-        TextEncoding::Utf16Be => decode_utf16(bytes, u16::from_be_bytes)?,
+        TextEncoding::Utf16Le => String::from_utf16le(bytes).map_err(|_| TextDecodeError::Utf16)?,
+        TextEncoding::Utf16Be => String::from_utf16be(bytes).map_err(|_| TextDecodeError::Utf16)?,
     };
     let text = text.trim_prefix('\u{FEFF}').trim_end_matches(['\u{1A}', '\0']).to_owned();
     Ok(if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
@@ -78,14 +78,6 @@ fn decode_utf8(bytes: &[u8]) -> Result<&str, TextDecodeError> {
         let line = 1 + good.iter().filter(|byte| **byte == b'\n').count();
         TextDecodeError::Utf8 { line, byte: bad.first().copied().unwrap_or_default() }
     })
-}
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, TextDecodeError> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    if !rest.is_empty() {
-        return Err(TextDecodeError::Utf16);
-    }
-    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().map_err(|_| TextDecodeError::Utf16)
 }
 
 /// Brings a text to one line: each line break becomes one space, together with the white space around it.
