@@ -44,7 +44,7 @@ fn without_mark(certificate: &[u8]) -> Option<Vec<u8>> {
     let (_, parsed) = parse_x509_certificate(certificate).ok()?;
     let constraints = parsed.get_extension_unique(&OID_X509_EXT_BASIC_CONSTRAINTS).ok()??.value;
     // The mark is the first value of a short sequence.
-    let start = constraints.as_ptr().addr().checked_sub(certificate.as_ptr().addr())? + 2;
+    let start = certificate.subslice_range(constraints)?.start + 2;
     let mut copy = certificate.to_vec();
     *copy.get_mut(start..start + MARK.len()).filter(|found| **found == MARK)?.last_mut()? = 0;
     Some(copy)
