@@ -4,6 +4,7 @@
 
 use std::{
     fmt::Debug,
+    mem::DropGuard,
     sync::atomic::{AtomicBool, Ordering},
     thread::sleep,
     time::{Duration, Instant},
@@ -19,12 +20,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(200);
 
 /// Sets the flag when dropped, also during a panic. Scoped threads that poll the flag then end, so the scope can
 /// return.
-pub struct SetOnDrop<'a>(pub &'a AtomicBool);
-
-impl Drop for SetOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
+pub fn set_on_drop(flag: &AtomicBool) -> impl Drop {
+    DropGuard::new(flag, |flag| flag.store(true, Ordering::Relaxed))
 }
 
 /// Calls `look` until it returns `Ok`. Panics with its last error after [`MAX_WAIT`].

@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 use usher_tests::{
     cluster::{ClusterHost, TestCluster},
     dns,
-    poll::{SetOnDrop, within},
+    poll::{set_on_drop, within},
 };
 
 use crate::{
@@ -177,7 +177,7 @@ fn under_queries<T>(clients: &[ClusterHost], work: impl FnOnce() -> T) -> Result
         };
         let threads: Vec<_> = clients.iter().map(start_asking).collect();
         let result = {
-            let _done = SetOnDrop(is_done);
+            let _done = set_on_drop(is_done);
             work()
         };
         let mut queries = Vec::new();

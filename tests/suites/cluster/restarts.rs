@@ -13,7 +13,7 @@ use usher_tests::{
     cluster::{ClusterHost, HostRole, TestCluster},
     dns,
     http::Response,
-    poll::{SetOnDrop, eventually},
+    poll::{eventually, set_on_drop},
     process::Signal,
 };
 
@@ -47,7 +47,7 @@ fn a_rolling_restart_loses_no_answer() {
     let dns_address = cluster["c1"].dns_address();
     let (asked, bad) = thread::scope(|scope| {
         let asking = scope.spawn(|| asking(dns_address, &address, &end));
-        let ending = SetOnDrop(&end);
+        let ending = set_on_drop(&end);
         for name in ["s1", "s2", "s3"] {
             // A leader that leaves transfers its leadership first. A server that is to return is only stopped.
             cluster[name].stop(Signal::TERM);
@@ -90,7 +90,7 @@ fn a_rolling_restart_fails_no_read() {
         let targets =
             ["/v1/health/service/consul", "/v1/kv/large?recurse", "/v1/operator/autopilot/configuration", "/v1/txn"];
         let readers = targets.map(|target| scope.spawn(move || read_until_end(target)));
-        let ending = SetOnDrop(&end);
+        let ending = set_on_drop(&end);
         for name in ["s1", "s2", "s3"] {
             cluster[name].stop(Signal::TERM);
             cluster[name].start();

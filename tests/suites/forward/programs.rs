@@ -23,7 +23,7 @@ use usher_tests::{
     environment::clean_command,
     http::HttpClient,
     nginx::start_nginx,
-    poll::{MAX_WAIT, SetOnDrop, eventually},
+    poll::{MAX_WAIT, eventually, set_on_drop},
     ports::free_port,
     process::ChildProcess,
     programs::find_program,
@@ -76,7 +76,7 @@ fn changes_under_load(program: &impl ServerProgram) {
         });
     };
     thread::scope(|scope| {
-        let _ends_clients = SetOnDrop(&is_over);
+        let _ends_clients = set_on_drop(&is_over);
         for _ in 0..CLIENTS {
             scope.spawn(|| {
                 while !is_over.load(Ordering::Relaxed) {

@@ -13,7 +13,7 @@ use usher_tests::{
     cluster::{ClusterHost, HostRole, TestCluster},
     dns,
     http::{HttpClient, Request},
-    poll::{MAX_WAIT, SetOnDrop, eventually, within},
+    poll::{MAX_WAIT, eventually, set_on_drop, within},
     process::Signal,
 };
 
@@ -199,7 +199,7 @@ impl Recovery {
     fn assert_costs_nothing(&mut self, steps: impl FnOnce(&mut Self)) {
         let (probe, is_over) = (self.probe(), AtomicBool::new(false));
         thread::scope(|scope| {
-            let _end = SetOnDrop(&is_over);
+            let _end = set_on_drop(&is_over);
             scope.spawn(|| {
                 let until_over = || {
                     probe.round().unwrap();

@@ -30,7 +30,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use usher_tests::{
     cluster::TestCluster,
-    poll::{SetOnDrop, within},
+    poll::{set_on_drop, within},
 };
 
 pub use self::dns_probe::ProbeResults;
@@ -117,7 +117,7 @@ pub fn run(cluster: TestCluster, size: FleetSize) -> Result<FleetReport> {
     let meter = FleetMeter { context, responses: api.responses.clone(), probes: Arc::default() };
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
-        let _stop = SetOnDrop(&stop);
+        let _stop = set_on_drop(&stop);
         for (number, agent) in (0..).zip(datacenter.clients()) {
             let probe = DnsProbe {
                 number,

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Result, anyhow};
 use usher_tests::{
     dns::{QuestionOptions, query},
-    poll::SetOnDrop,
+    poll::set_on_drop,
 };
 
 /// Pause between a reply and the next query, so that the queries are no load themselves.
@@ -37,7 +37,7 @@ pub(super) fn latencies_during(port: u16, question: &str, work: impl FnOnce() ->
         Ok(latencies)
     };
     thread::scope(|scope| {
-        let (probing, ends_probe) = (scope.spawn(probe), SetOnDrop(&is_over));
+        let (probing, ends_probe) = (scope.spawn(probe), set_on_drop(&is_over));
         work()?;
         drop(ends_probe);
         probing.join().map_err(|_| anyhow!("the DNS client panicked"))?

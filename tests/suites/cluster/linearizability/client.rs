@@ -17,7 +17,7 @@ use usher_tests::{
     cluster::TestCluster,
     http::{HttpClient, Request, Response},
     linearizability::{CallHistory, CallResult, RegisterOperation, RegisterValue},
-    poll::{SetOnDrop, eventually},
+    poll::{eventually, set_on_drop},
     seed,
 };
 
@@ -62,7 +62,7 @@ impl Workload {
         eventually("a node", || cluster.hosts()[0].try_put("/v1/catalog/register", &node));
         let workload = Self::default();
         thread::scope(|scope| {
-            let _over = SetOnDrop(&workload.is_over);
+            let _over = set_on_drop(&workload.is_over);
             let mut seeds = seed::seeded_rng();
             for plan in plans {
                 let mut client = Client { workload: &workload, plan, random: StdRng::from_rng(&mut seeds) };

@@ -13,7 +13,7 @@ use usher_tests::{
     binary::usher,
     cluster::{ClusterHost, TestCluster},
     dns::{self, QuestionOptions},
-    poll::eventually,
+    poll::{eventually, set_on_drop},
     process::{Signal, write_script},
     programs::{find_program, require_root},
 };
@@ -198,7 +198,7 @@ fn a_rolling_restart_gives_no_wrong_answer_and_loses_no_lock() {
     };
     let right = thread::scope(|scope| {
         let load = scope.spawn(query_all);
-        let _ends_the_load = SetOnDrop(&is_over);
+        let _ends_the_load = set_on_drop(&is_over);
         for name in &names {
             cluster[name].stop(Signal::TERM);
             let stopped = Instant::now();
@@ -214,13 +214,4 @@ fn a_rolling_restart_gives_no_wrong_answer_and_loses_no_lock() {
     });
     assert!(right.unwrap() > 100);
     assert_eq!(names.iter().map(|name| holder(&cluster["c1"], name)).collect::<Vec<_>>(), sessions);
-}
-
-/// Sets a flag, also if the test panics.
-struct SetOnDrop<'f>(&'f AtomicBool);
-
-impl Drop for SetOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }

@@ -14,7 +14,7 @@ use usher_tests::{
     cluster::{ClusterHost, HostRole, TestCluster},
     dns::{self, QuestionOptions, TIMEOUT},
     http::{HttpClient, Request},
-    poll::{SetOnDrop, eventually},
+    poll::{eventually, set_on_drop},
 };
 
 /// Registers services in sequence, through any server that responds, until `end` is set. Returns the acknowledged ones.
@@ -43,7 +43,7 @@ fn writing_through(
     let end = AtomicBool::new(false);
     let servers: Vec<HttpClient> = survivors.iter().map(|name| cluster[name].http()).collect();
     thread::scope(|scope| {
-        let ending = SetOnDrop(&end);
+        let ending = set_on_drop(&end);
         let writers: Vec<_> = (0..3)
             .map(|number| {
                 let (servers, end) = (&servers, &end);

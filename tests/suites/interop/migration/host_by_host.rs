@@ -17,7 +17,7 @@ use usher_tests::{
     cluster::{ClusterHost, TestCluster},
     dns,
     environment::clean_command,
-    poll::{SetOnDrop, eventually},
+    poll::{eventually, set_on_drop},
     process::ChildProcess,
     programs::find_program,
 };
@@ -106,7 +106,7 @@ fn every_name_is_answered_while_the_hosts_of_consul_come_over() {
     let (done, wrong) = (AtomicBool::new(false), Mutex::new(Vec::new()));
     let join: Vec<String> = (1..=3).map(|number| new[&format!("s{number}")].address.to_string()).collect();
     thread::scope(|scope| {
-        let _done = SetOnDrop(&done);
+        let _done = set_on_drop(&done);
         for number in 0..HOSTS {
             let (servers, services, done, wrong) = (&servers, &services, &done, &wrong);
             scope.spawn(move || {
