@@ -24,7 +24,7 @@ const PID_FILE_VARIABLE: &str = "USHER_UNIT_PID_FILE";
 const MAX_READY_WAIT: Duration = Duration::from_secs(5);
 /// The `WatchdogSec=100y` by which a unit leaves it to the agent to arm the watchdog. An agent that systemd does not hear,
 /// such as the child of a wrapper, is then never killed.
-const UNARMED_TIMEOUT: Duration = Duration::from_secs(36_525 * 24 * 3600);
+const UNARMED_TIMEOUT: Duration = Duration::from_hours(36_525 * 24);
 const ARMED_TIMEOUT: Duration = Duration::from_secs(30);
 /// Signs of life within the watchdog's timeout.
 const SIGNS_PER_TIMEOUT: u32 = 3;

@@ -13,7 +13,7 @@ use super::{SourceContent, Warning};
 const MAX_REPORTED: usize = 20;
 const MAX_REPORTED_CHARS: usize = 400;
 /// TTL of the check that reports them: longer than an agent runs.
-const REPORT_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const REPORT_TTL: Duration = Duration::from_hours(10 * 365 * 24);
 
 /// Warnings of services that DNS cannot answer as they are meant, each with its source.
 pub(crate) fn warnings(

@@ -146,7 +146,7 @@ pub struct PoolSettings {
 impl Default for PoolSettings {
     fn default() -> Self {
         Self {
-            reconnect_timeout: Duration::from_secs(72 * 3600),
+            reconnect_timeout: Duration::from_hours(72),
             encryption_policy: EncryptionPolicy::default(),
             tuning: GossipTuning::default(),
             rejoin_after_leave: false,
@@ -201,7 +201,7 @@ pub enum ProbeResult {
 }
 
 /// Time until members that left are reaped, as in Consul.
-const TOMBSTONE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const TOMBSTONE_TIMEOUT: Duration = Duration::from_hours(24);
 /// Timeout of a key operation at one member, and of a question about its settings.
 const KEYRING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Message for a member that has failed, and so misses key operations.

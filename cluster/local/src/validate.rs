@@ -25,7 +25,7 @@ const CONSUL_POLLED_KINDS: [CheckKind; 4] = [CheckKind::Script, CheckKind::Http,
 /// Shortest lease, and shortest time for which a service is kept after its lease.
 const MIN_LEASE: Duration = Duration::from_secs(1);
 /// Longest lease. Leases are for applications that register themselves, which can renew them more often.
-const MAX_LEASE: Duration = Duration::from_secs(24 * 3600);
+const MAX_LEASE: Duration = Duration::from_hours(24);
 
 /// Whether checks may run commands, by the source of their definition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

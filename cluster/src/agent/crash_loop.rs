@@ -12,7 +12,7 @@ const FILE: &str = "recent-starts";
 /// Crashes in a row that are a loop.
 const LOOP_CRASHES: usize = 3;
 /// A process that has run for longer was in no loop.
-const MAX_PERIOD: Duration = Duration::from_secs(5 * 60);
+const MAX_PERIOD: Duration = Duration::from_mins(5);
 /// The loop has ended when a process has run for this many of its periods, and at least for [`SETTLING_TIME`].
 const RECOVERY_PERIODS: u32 = 3;
 

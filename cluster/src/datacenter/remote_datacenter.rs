@@ -28,7 +28,7 @@ use super::{
 };
 
 /// Time limit for a request of the HTTP API: the longest wait of a blocking query, and a little more.
-const API_TIME: Duration = Duration::from_secs(11 * 60);
+const API_TIME: Duration = Duration::from_mins(11);
 /// How long servers are tried. With one last attempt the total stays within seven seconds.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 /// A call that failed after this long met a silent server, or was a blocking query that had been waiting.

@@ -206,9 +206,9 @@ mod tests {
             log.add(&web, vec![change(at, &minute.to_string())], at);
         }
         let ids = |now| log.of("Web", now).into_iter().map(|change| change.id).collect::<Vec<_>>();
-        let all = ids(start + Duration::from_secs(59 * 60));
+        let all = ids(start + Duration::from_mins(59));
         assert_eq!((all.len(), all[0].as_str()), (60, "59"));
-        assert_eq!(ids(start + HOUR + Duration::from_secs(58 * 60)), ["59"]);
+        assert_eq!(ids(start + HOUR + Duration::from_mins(58)), ["59"]);
         assert!(log.of("db", start).is_empty());
     }
 

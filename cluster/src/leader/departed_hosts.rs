@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::LeaderContext;
 
 /// Time for which a host that has left keeps its token: a restart needs no leader, and no write.
-const RESTART_TIME: Duration = Duration::from_secs(60 * 60);
+const RESTART_TIME: Duration = Duration::from_hours(1);
 /// Lifetime of a return ticket, in milliseconds.
 const RETURN_TIME_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 /// Longest time between two looks, and the shortest for each token that there is.

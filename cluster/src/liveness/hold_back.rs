@@ -24,7 +24,7 @@ pub struct HoldBackOptions {
 
 impl Default for HoldBackOptions {
     fn default() -> Self {
-        Self { percent: 75, min_hosts: 3, max_time: Duration::from_secs(30 * 60) }
+        Self { percent: 75, min_hosts: 3, max_time: Duration::from_mins(30) }
     }
 }
 

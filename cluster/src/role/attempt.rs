@@ -20,7 +20,7 @@ use crate::context::NodeContext;
 /// Time limit for the commit of a write that reached the leader (Consul's enqueue limit).
 pub(super) const COMMIT_TIME: Duration = Duration::from_secs(30);
 /// Time limit for a forwarded request of the HTTP API: the longest wait of a blocking query, and a little more.
-const API_TIME: Duration = Duration::from_secs(11 * 60);
+const API_TIME: Duration = Duration::from_mins(11);
 /// Pauses between attempts.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(100));
 /// Delay before a call starts to watch for a change of server. Most calls finish earlier and avoid that cost.

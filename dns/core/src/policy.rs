@@ -204,7 +204,7 @@ impl Default for DnsPolicy {
             region: String::new(),
             zone: String::new(),
             prefer_zone: Vec::new(),
-            max_stale: Duration::from_secs(87_600 * 3600),
+            max_stale: Duration::from_hours(87_600),
             only_passing: false,
             truncation: TcPolicy::default(),
             udp_payload_size: None,

@@ -39,7 +39,7 @@ use super::{
 };
 
 /// Rotation age of log files, also if the configured one is not positive.
-pub(crate) const LOG_ROTATE_AGE: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const LOG_ROTATE_AGE: Duration = Duration::from_hours(24);
 
 /// Table of the top-level keys.
 pub(crate) const AGENT_TABLE: &KeyTable = Settings::TABLE;

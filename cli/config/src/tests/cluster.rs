@@ -13,7 +13,7 @@ fn cluster_settings_apply() {
         (agent.lan.retry_join.max_attempts, agent.wan.retry_join.max_attempts, agent.wan.gossip.rejoin_after_leave),
         (0, 0, false)
     );
-    assert_eq!(agent.lan.gossip.reconnect_timeout, Duration::from_secs(72 * 3600));
+    assert_eq!(agent.lan.gossip.reconnect_timeout, Duration::from_hours(72));
     assert_eq!(agent.autopilot, usher_catalog::autopilot::AutopilotConfig::default());
     assert!(agent.encrypt.is_none() && !agent.disable_keyring_file && !agent.server);
 

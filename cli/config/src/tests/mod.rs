@@ -314,7 +314,7 @@ fn recursor_settings_apply() {
                 recursor_stale_max = \"36h\" }";
     let dns = load_text(text).unwrap().dns.policy;
     assert!(dns.recursor_random);
-    assert_eq!((dns.recursor_cache_size, dns.recursor_stale_max), (0, Duration::from_secs(36 * 3600)));
+    assert_eq!((dns.recursor_cache_size, dns.recursor_stale_max), (0, Duration::from_hours(36)));
 }
 
 #[test]

@@ -13,9 +13,9 @@ use super::facts::ClusterFacts;
 
 /// An instance flaps if its health has become worse this often within the window. A deployment does that once or twice.
 const FLAP_FAILURES: usize = 3;
-pub(super) const FLAP_WINDOW: Duration = Duration::from_secs(10 * 60);
+pub(super) const FLAP_WINDOW: Duration = Duration::from_mins(10);
 /// Time without a change after which it has stopped flapping.
-const CALM_AFTER: Duration = Duration::from_secs(3 * 60);
+const CALM_AFTER: Duration = Duration::from_mins(3);
 
 /// The changes of health of a service's instances.
 #[derive(Default)]

@@ -31,7 +31,7 @@ const DEFAULT_LOCK_DELAY: Duration = Duration::from_secs(15);
 /// Interval between attempts while this agent's `serfHealth` check is missing.
 const SERF_HEALTH_RETRY: Duration = Duration::from_millis(100);
 /// The longest TTL.
-const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+const MAX_TTL: Duration = Duration::from_hours(24);
 /// A number below this is a lock delay in seconds; others are in nanoseconds.
 const SECONDS_BELOW: i64 = 1000;
 

@@ -14,7 +14,7 @@ use uuid::Uuid;
 /// Limit of logins; a further one ends the one that was not used for the longest time.
 const MAX_LOGINS: usize = 10_000;
 /// Time without a request after which a login ends.
-const MAX_IDLE: Duration = Duration::from_secs(24 * 60 * 60);
+const MAX_IDLE: Duration = Duration::from_hours(24);
 
 /// The logins at this agent.
 pub struct Logins {

@@ -71,7 +71,7 @@ pub(crate) const MAX_BROADCAST_BYTES: usize = 1000;
 /// The value with which that tag is published for [`MemberPhase::Looping`].
 pub(crate) const LOOPING: &str = "looping";
 /// Longest restart grace that counts.
-pub const MAX_RESTART_GRACE: Duration = Duration::from_secs(30 * 60);
+pub const MAX_RESTART_GRACE: Duration = Duration::from_mins(30);
 
 /// Tag of a member that reaches others, but receives nothing at its advertised address. They list it as failed.
 pub(crate) const UNREACHABLE: &str = "unreachable";

@@ -121,10 +121,7 @@ impl SimulatedPool {
             sides: BTreeMap::new(),
             unplugged: BTreeSet::new(),
             cuts: BTreeSet::new(),
-            reap_timeouts: ReapTimeouts {
-                failed: Duration::from_secs(72 * 3600),
-                left: Duration::from_secs(24 * 3600),
-            },
+            reap_timeouts: ReapTimeouts { failed: Duration::from_hours(72), left: Duration::from_hours(24) },
             sent: (0, 0),
             asked: 0,
             timer_calls: 0,

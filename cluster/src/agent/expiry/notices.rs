@@ -12,7 +12,7 @@ use usher_net::tls::{DatedCertificate, ValidityPeriod};
 use usher_platform::conditions::ConditionKind;
 
 /// Time before an expiry from which it is announced, unless a third of the lifetime is shorter.
-pub const EXPIRY_NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
+pub const EXPIRY_NOTICE: Duration = Duration::from_hours(30 * 24);
 
 /// Something that stops working at a date.
 #[derive(Clone, Debug)]

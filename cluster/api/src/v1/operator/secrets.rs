@@ -21,7 +21,7 @@ use usher_platform::backoff::{Backoff, Retries};
 use usher_syntax::{duration, values::go_duration_or_zero};
 
 /// Time in which hosts that are down may return, unless the request has another: as long as a failed host is a member.
-const DEFAULT_GRACE: Duration = Duration::from_secs(72 * 60 * 60);
+const DEFAULT_GRACE: Duration = Duration::from_hours(72);
 /// Time that `/v1/operator/secrets` waits for a rotation to get on.
 const PROGRESS_TIME: Duration = Duration::from_secs(5);
 

@@ -24,7 +24,7 @@ use rustls::{
 use super::{issuing, pem, provider};
 
 /// Validity of a signed certificate.
-const LIFETIME: Duration = Duration::from_secs(72 * 3600);
+const LIFETIME: Duration = Duration::from_hours(72);
 
 /// The reason why a server cannot sign a client agent's certificate.
 #[derive(Debug, thiserror::Error)]

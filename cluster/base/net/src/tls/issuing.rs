@@ -18,7 +18,7 @@ use super::validity::ValidityPeriod;
 pub const DEFAULT_DAYS: u32 = 1825;
 /// Certificates cannot have dates after the year 9999.
 const MAX_DAYS: u32 = 365 * 1000;
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 pub(super) const DEFAULT_LIFETIME: Duration = DAY.saturating_mul(DEFAULT_DAYS);
 /// A server's certificate starts this long before it is issued, for peers whose clocks are behind.
 pub(super) const CLOCK_TOLERANCE: Duration = Duration::from_secs(3600);

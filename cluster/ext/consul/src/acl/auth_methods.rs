@@ -24,7 +24,7 @@ use super::{
 use crate::{jwt, jwt::JwtConfig};
 
 /// The limit of `MaxTokenTTL`.
-const MAX_TOKEN_TTL: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);
+const MAX_TOKEN_TTL: std::time::Duration = std::time::Duration::from_hours(24);
 
 /// `GET /v1/acl/auth-methods`.
 pub(crate) async fn list_methods(cx: RequestContext) -> Result<Reply, ApiError> {

@@ -16,9 +16,9 @@ use uuid::Uuid;
 use super::{links, milliseconds, now, views};
 
 /// Lifetime of a ticket without one of its own.
-const DEFAULT_LIFETIME: Duration = Duration::from_secs(60 * 60);
+const DEFAULT_LIFETIME: Duration = Duration::from_hours(1);
 /// The shortest and the longest lifetime.
-const LIFETIMES: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(365 * 24 * 60 * 60)];
+const LIFETIMES: [Duration; 2] = [Duration::from_secs(60), Duration::from_hours(365 * 24)];
 
 /// `PUT /v1/acl/ticket`. Only a server has what a ticket contains.
 pub(crate) async fn create(cx: AgentContext) -> Result<Reply, ApiError> {

@@ -31,7 +31,7 @@ use super::{
 /// The shortest lifetime of a token that expires.
 const MIN_LIFETIME: Duration = Duration::from_secs(60);
 /// The longest lifetime of a token that expires.
-const MAX_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
+const MAX_LIFETIME: Duration = Duration::from_hours(24);
 
 /// `GET /v1/acl/tokens`. `?policy=`, `?role=`, `?authmethod=` and `?servicename=` select tokens that have these.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
