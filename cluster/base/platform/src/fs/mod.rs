@@ -7,38 +7,42 @@
 
 mod disk_usage;
 mod fallback;
-#[cfg(linux)]
-mod linux;
 mod names;
 #[cfg(any(windows, test))]
 mod retry;
 mod sync;
-#[cfg(unix)]
-mod unix;
-#[cfg(windows)]
-mod windows;
 
 use std::{fs::File, io, path::Path};
 
-#[cfg(not(linux))]
-pub use self::fallback::{DirectoryWatch, FileLease};
-#[cfg(not(linux))]
-pub(crate) use self::fallback::{exchange, start_write_back};
-#[cfg(linux)]
-pub use self::linux::{DirectoryWatch, FileLease};
-#[cfg(linux)]
-pub(crate) use self::linux::{exchange, start_write_back};
 pub(crate) use self::system::{open_directory, restrict_to_owner};
-#[cfg(unix)]
-use self::unix as system;
-#[cfg(windows)]
-use self::windows as system;
 pub use self::{
     disk_usage::DiskUsage,
     names::{create_owner_only_directory, remove_directory, remove_file, rename},
     sync::{sync_all, sync_data},
     system::{FileExt, allocate, allocated_bytes, disk_usage, file_identity, set_mode, set_owner},
 };
+
+cfg_select! {
+    linux => {
+        mod linux;
+        pub use self::linux::{DirectoryWatch, FileLease};
+        pub(crate) use self::linux::{exchange, start_write_back};
+    }
+    _ => {
+        pub use self::fallback::{DirectoryWatch, FileLease};
+        pub(crate) use self::fallback::{exchange, start_write_back};
+    }
+}
+cfg_select! {
+    unix => {
+        mod unix;
+        use self::unix as system;
+    }
+    windows => {
+        mod windows;
+        use self::windows as system;
+    }
+}
 
 /// The mode of a file that only its owner can read.
 pub const PRIVATE: u32 = 0o600;

@@ -1,35 +1,37 @@
 //! The host: its name, accounts and resolvers, and the kernel's statistics.
 
-#[cfg(all(unix, not(linux)))]
-mod fallback;
-#[cfg(linux)]
-mod linux;
 mod resolvers;
 #[cfg(unix)]
 mod unix;
 mod usage;
-#[cfg(windows)]
-mod windows;
 
 use std::{io, path::PathBuf};
 
-#[cfg(all(unix, not(linux)))]
-pub use self::fallback::{group_id, process_usage, user_id};
-#[cfg(linux)]
-pub use self::linux::{group_id, process_usage, user_id};
 #[cfg(unix)]
 pub use self::unix::{kernel_version, name, resolver_settings, use_builtin_name_sources};
-#[cfg(windows)]
-pub(crate) use self::windows::version as windows_version;
-#[cfg(windows)]
-pub use self::windows::{
-    group_id, kernel_version, name, process_usage, resolver_settings, use_builtin_name_sources, user_id,
-};
 pub use self::{
     resolvers::{HIDDEN_SERVER_KEYWORD, ResolverSettings, SERVER_KEYWORD, name_server_in},
     usage::ProcessUsage,
 };
 use crate::system::{IS_LINUX, unavailable};
+
+cfg_select! {
+    linux => {
+        mod linux;
+        pub use self::linux::{group_id, process_usage, user_id};
+    }
+    unix => {
+        mod fallback;
+        pub use self::fallback::{group_id, process_usage, user_id};
+    }
+    windows => {
+        mod windows;
+        pub(crate) use self::windows::version as windows_version;
+        pub use self::windows::{
+            group_id, kernel_version, name, process_usage, resolver_settings, use_builtin_name_sources, user_id,
+        };
+    }
+}
 
 /// The path of one of Linux's reports, such as `meminfo` or `self/task`.
 pub fn kernel_report(name: &str) -> io::Result<PathBuf> {

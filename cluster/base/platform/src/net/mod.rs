@@ -5,56 +5,19 @@ mod between_agents;
 mod client_stream;
 mod connect;
 mod datagrams;
-#[cfg(any(target_os = "linux", target_vendor = "apple"))]
-mod destinations;
-#[cfg(not(linux))]
-mod fallback;
 mod interface;
 mod interface_changes;
 mod linger;
-#[cfg(linux)]
-mod linux;
-#[cfg(linux)]
-mod netlink;
-#[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
-mod one_destination;
 pub mod own_address;
 mod resolve_error;
 pub mod resolver;
 mod routing;
 mod shared_ports;
-#[cfg(unix)]
-mod unix;
-#[cfg(windows)]
-mod windows;
 
 use std::{io, net::SocketAddr};
 
 use socket2::{Domain, Socket, Type};
 
-#[cfg(any(target_os = "linux", target_vendor = "apple"))]
-pub use self::destinations::ReplyingSocket;
-#[cfg(not(linux))]
-pub use self::fallback::{
-    KernelPipe, NetlinkEvents, discard_icmp_errors, force_receive_buffer, network_links, report_icmp_errors, route_to,
-    udp_socket_in, unanswered_time,
-};
-#[cfg(not(linux))]
-use self::fallback::{default_interface, tentative_addresses};
-#[cfg(linux)]
-pub use self::linux::{
-    KernelPipe, discard_icmp_errors, force_receive_buffer, report_icmp_errors, udp_socket_in, unanswered_time,
-};
-#[cfg(linux)]
-use self::linux::{default_interface, tentative_addresses};
-#[cfg(linux)]
-pub use self::netlink::{NetlinkEvents, network_links, route_to};
-#[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
-pub use self::one_destination::ReplyingSocket;
-#[cfg(unix)]
-use self::unix as system;
-#[cfg(windows)]
-use self::windows as system;
 pub use self::{
     between_agents::{TcpListener, TcpStream, UdpSocket, connect_from, listen, listen_udp, move_to_current_runtime},
     client_stream::{ClientStream, ClientTcpStream},
@@ -67,6 +30,46 @@ pub use self::{
     shared_ports::{check_tcp_port, check_udp_port},
     system::{interface_index, local},
 };
+
+cfg_select! {
+    linux => {
+        mod linux;
+        mod netlink;
+        pub use self::linux::{
+            KernelPipe, discard_icmp_errors, force_receive_buffer, report_icmp_errors, udp_socket_in, unanswered_time,
+        };
+        use self::linux::{default_interface, tentative_addresses};
+        pub use self::netlink::{NetlinkEvents, network_links, route_to};
+    }
+    _ => {
+        mod fallback;
+        pub use self::fallback::{
+            KernelPipe, NetlinkEvents, discard_icmp_errors, force_receive_buffer, network_links, report_icmp_errors,
+            route_to, udp_socket_in, unanswered_time,
+        };
+        use self::fallback::{default_interface, tentative_addresses};
+    }
+}
+cfg_select! {
+    any(target_os = "linux", target_vendor = "apple") => {
+        mod destinations;
+        pub use self::destinations::ReplyingSocket;
+    }
+    _ => {
+        mod one_destination;
+        pub use self::one_destination::ReplyingSocket;
+    }
+}
+cfg_select! {
+    unix => {
+        mod unix;
+        use self::unix as system;
+    }
+    windows => {
+        mod windows;
+        use self::windows as system;
+    }
+}
 
 /// A listener for clients. Like all their sockets it is for one address family, so that IPv4 clients have IPv4 addresses.
 pub fn bind_tcp(address: SocketAddr, backlog: i32) -> io::Result<Socket> {

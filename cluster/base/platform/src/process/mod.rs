@@ -4,15 +4,11 @@
 
 #[cfg(unix)]
 mod guard;
-#[cfg(linux)]
-mod linux;
 mod orphans;
 mod program;
 mod signal;
 #[cfg(unix)]
 mod unix;
-#[cfg(windows)]
-mod windows;
 #[cfg(target_os = "linux")]
 mod zombies;
 
@@ -23,16 +19,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-#[cfg(all(unix, not(linux)))]
-use self::guard::GuardProcess as ParentTie;
-#[cfg(linux)]
-use self::linux::ParentTie;
 #[cfg(unix)]
 use self::unix as system;
-#[cfg(windows)]
-pub(crate) use self::windows::raise;
-#[cfg(windows)]
-use self::windows::{self as system, ParentTie};
 pub use self::{
     orphans::reap_orphans,
     program::command,
@@ -43,6 +31,21 @@ pub use self::{
         user_shell, with_main_stack,
     },
 };
+
+cfg_select! {
+    linux => {
+        mod linux;
+        use self::linux::ParentTie;
+    }
+    unix => {
+        use self::guard::GuardProcess as ParentTie;
+    }
+    windows => {
+        mod windows;
+        pub(crate) use self::windows::raise;
+        use self::windows::{self as system, ParentTie};
+    }
+}
 
 /// Interval of checks for processes that the program has left running.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
