@@ -7,6 +7,7 @@ use std::{
 };
 
 use hashbrown::HashTable;
+use usher_invariant::DebugUnwrap as _;
 
 /// A value of an [`AddressMap`]. Its address must not change while it is in there.
 pub(super) trait HasAddress {
@@ -47,7 +48,7 @@ impl<T: HasAddress> AddressMap<T> {
     /// Adds a value whose address is not in the map.
     pub(super) fn insert_new(&mut self, value: T) {
         let Self { values, index, hasher } = self;
-        let rehash = |at: &u32| values.get(*at as usize).map_or(0, |value| hasher.hash_one(value.address()));
+        let rehash = |at: &u32| values.get(*at as usize).map(|value| hasher.hash_one(value.address())).debug_unwrap();
         index.insert_unique(hasher.hash_one(value.address()), values.len() as u32, rehash);
         values.push(value);
     }

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use bytes::{Buf, BufMut};
 use foca::{Member, State};
+use usher_invariant::DebugUnwrap as _;
 
 use super::identity::MemberIdentity;
 
@@ -96,11 +97,16 @@ pub(super) fn get_member(buf: &mut impl Buf) -> Result<Member<MemberIdentity>, W
     Ok(Member::new(identity, incarnation, state))
 }
 
-/// Writes a text of at most 65,535 bytes. The caller must have refused longer ones.
+/// Writes a text after its length.
 pub(super) fn put_text(buf: &mut impl BufMut, text: &str) {
-    let length = u16::try_from(text.len()).unwrap_or(u16::MAX);
+    put_packet(buf, text.as_bytes());
+}
+
+/// Writes at most 65,535 bytes after their length. The caller must have refused more.
+pub(super) fn put_packet(buf: &mut impl BufMut, packet: &[u8]) {
+    let length = u16::try_from(packet.len()).debug_unwrap_or(u16::MAX);
     buf.put_u16(length);
-    buf.put_slice(text.as_bytes().get(..usize::from(length)).unwrap_or_default());
+    buf.put_slice(packet.get(..usize::from(length)).debug_unwrap());
 }
 
 pub(super) fn get_text(buf: &mut &[u8], max: usize, field: &'static str) -> Result<String, WireError> {

@@ -12,10 +12,13 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut};
 use foca::{Codec, Header, Member, Message, State};
 use parking_lot::Mutex;
+use usher_invariant::DebugUnwrap as _;
 use usher_model::coordinate::{Coordinate, DIMENSIONS};
 
 use super::{
-    codec::{MAX_IDENTITY_BYTES, MAX_MEMBER_BYTES, WireError, get_identity, get_member, put_identity, put_member},
+    codec::{
+        MAX_IDENTITY_BYTES, MAX_MEMBER_BYTES, WireError, get_identity, get_member, put_identity, put_member, put_packet,
+    },
     identity::MemberIdentity,
 };
 
@@ -91,12 +94,9 @@ pub(super) fn encode_header(header: &Header<MemberIdentity>) -> Vec<u8> {
 /// The part of a message of foca that follows its header: updates, then broadcasts.
 pub(super) fn encode_news(updates: &[Member<MemberIdentity>], broadcasts: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    bytes.put_u16(u16::try_from(updates.len()).unwrap_or(u16::MAX));
+    bytes.put_u16(u16::try_from(updates.len()).debug_unwrap_or(u16::MAX));
     updates.iter().for_each(|update| put_member(&mut bytes, update));
-    for broadcast in broadcasts {
-        bytes.put_u16(u16::try_from(broadcast.len()).unwrap_or(u16::MAX));
-        bytes.put_slice(broadcast);
-    }
+    broadcasts.iter().for_each(|broadcast| put_packet(&mut bytes, broadcast));
     bytes
 }
 

@@ -15,6 +15,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
+use usher_invariant::DebugUnwrap as _;
 use usher_platform::{
     net::{TcpListener, TcpStream, UdpSocket},
     tasks::TaskSet,
@@ -123,7 +124,7 @@ impl GossipDriver {
             // Datagrams that arrived while this task was delayed count before it judges any member.
             for _ in 0..DATAGRAMS_AT_ONCE {
                 let Ok((length, sender)) = self.udp.try_recv_from(&mut buffer) else { break };
-                self.on_datagram(sender.ip(), buffer.get(..length).unwrap_or_default());
+                self.on_datagram(sender.ip(), buffer.get(..length).debug_unwrap());
             }
             self.core.on_timer(Instant::now());
             self.process_outputs();
@@ -133,7 +134,7 @@ impl GossipDriver {
                 Some(command) = self.commands.recv() => self.on_command(command),
                 Ok(()) = self.tags.changed() => self.apply_tags(),
                 received = self.udp.recv_from(&mut buffer) => match received {
-                    Ok((length, sender)) => self.on_datagram(sender.ip(), buffer.get(..length).unwrap_or_default()),
+                    Ok((length, sender)) => self.on_datagram(sender.ip(), buffer.get(..length).debug_unwrap()),
                     Err(error) => {
                         pool_log!(self.shared.pool, debug, "receiving: {error}");
                         // A persistent error must not keep a CPU busy.

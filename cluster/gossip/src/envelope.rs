@@ -12,6 +12,7 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
+use usher_invariant::DebugUnwrap as _;
 
 use super::{
     GossipPool,
@@ -109,7 +110,7 @@ impl Envelope {
         }
         let head = self.head(ENCRYPTED);
         // The keyring is not empty and stays so: its last key cannot be removed.
-        let mut sealed = self.keyring.seal(&head, payload).unwrap_or_default();
+        let mut sealed = self.keyring.seal(&head, payload).debug_unwrap();
         sealed.splice(..0, head);
         sealed
     }

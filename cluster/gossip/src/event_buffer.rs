@@ -19,7 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::codec::{WireError, get_bytes, get_text, put_text};
+use super::codec::{WireError, get_bytes, get_text, put_packet, put_text};
 use crate::event::{
     EVENT_VERSION, MAX_EVENT_BYTES, NewEvent, SIGNATURE_BYTES, ServerSignature, SignedEvent, UserEvent,
 };
@@ -201,9 +201,7 @@ impl WireEvent {
         for text in [&event.name, &event.node_filter, &event.service_filter, &event.tag_filter] {
             put_text(&mut buf, text);
         }
-        let length = u16::try_from(event.payload.len()).unwrap_or(u16::MAX);
-        buf.put_u16(length);
-        buf.put_slice(event.payload.get(..usize::from(length)).unwrap_or_default());
+        put_packet(&mut buf, &event.payload);
         if let Some(signature) = &self.signature {
             buf.put_slice(signature);
         }

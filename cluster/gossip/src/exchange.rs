@@ -7,10 +7,11 @@ use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 use bytes::{Buf, BufMut};
 use foca::{Member, State};
 use sha2::{Digest as _, Sha256};
+use usher_invariant::DebugUnwrap as _;
 
 use super::{
     admission::JoinReason,
-    codec::{WireError, get_bytes, get_member, get_text, put_address, put_identity, put_member, put_text},
+    codec::{WireError, get_bytes, get_member, get_text, put_address, put_identity, put_member, put_packet, put_text},
     event_buffer::{EVENT_TYPE_BYTE, MAX_BUFFERED_EVENTS, WireEvent},
     fingerprint::Fingerprint,
     identity::MemberIdentity,
@@ -433,18 +434,11 @@ fn get_records(buf: &mut &[u8]) -> Result<Vec<Arc<MemberRecord>>, WireError> {
 }
 
 fn put_count(buf: &mut Vec<u8>, count: usize) {
-    buf.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
+    buf.put_u32(u32::try_from(count).debug_unwrap_or(u32::MAX));
 }
 
 fn get_count(buf: &mut &[u8], max: usize, field: &'static str) -> Result<usize, WireError> {
     usize::try_from(buf.try_get_u32()?).ok().filter(|count| *count <= max).ok_or(WireError::TooLong(field))
-}
-
-/// Writes at most 65,535 bytes. Datagrams and records are far smaller.
-fn put_packet(buf: &mut Vec<u8>, packet: &[u8]) {
-    let length = u16::try_from(packet.len()).unwrap_or(u16::MAX);
-    buf.put_u16(length);
-    buf.put_slice(packet.get(..usize::from(length)).unwrap_or_default());
 }
 
 fn get_packet(buf: &mut &[u8]) -> Result<Vec<u8>, WireError> {

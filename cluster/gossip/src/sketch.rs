@@ -6,6 +6,7 @@
 
 use bytes::{Buf, BufMut};
 use hashbrown::HashSet;
+use usher_invariant::DebugUnwrap as _;
 
 use crate::{
     codec::WireError,
@@ -39,7 +40,7 @@ impl StateSketch {
     }
 
     pub(super) fn capacity(&self) -> u16 {
-        u16::try_from(self.rows.len()).unwrap_or(u16::MAX)
+        u16::try_from(self.rows.len()).debug_unwrap_or(u16::MAX)
     }
 
     /// The fingerprints that are either in the sketch or in `items`, but not in both. `None` if there are too many.

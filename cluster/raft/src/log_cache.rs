@@ -7,6 +7,7 @@ use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use openraft::EntryPayload;
 use parking_lot::Mutex;
+use usher_invariant::DebugUnwrap as _;
 
 use super::{
     entry_locations::EntryRecord,
@@ -144,7 +145,7 @@ impl LogCacheState {
     /// and is emptied.
     pub(super) fn append(&mut self, last: LogId, records: &[EntryRecord], entries: Vec<LogEntry>) {
         for (_, record) in records {
-            self.sizes.push_back(u32::try_from(record.len()).unwrap_or(u32::MAX));
+            self.sizes.push_back(u32::try_from(record.len()).debug_unwrap_or(u32::MAX));
             self.records.push(record.clone());
         }
         self.last = Some(last);

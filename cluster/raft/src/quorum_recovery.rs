@@ -36,6 +36,7 @@ use openraft::EntryPayload;
 use serde::Deserialize;
 use serde_json::Value;
 use usher_catalog::{CatalogState, ChangeSet};
+use usher_invariant::DebugUnwrap as _;
 use usher_model::AnyCase;
 use usher_platform::datadir::{sync_directory, write_atomically};
 use usher_platform::fs::rename;
@@ -318,7 +319,7 @@ impl UncommittedTail {
                 self.changes.push(LogChange::TruncateFrom(index));
             }
         }
-        self.sizes.push_back(u32::try_from(record.len()).unwrap_or(u32::MAX));
+        self.sizes.push_back(u32::try_from(record.len()).debug_unwrap_or(u32::MAX));
         if !self.changes.is_empty() {
             self.changes.push(LogChange::Append(index, record));
         }

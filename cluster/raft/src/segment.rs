@@ -20,6 +20,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use usher_invariant::DebugUnwrap as _;
 use usher_platform::{
     datadir::{free_space, sync_directory},
     error_codes,
@@ -83,13 +84,12 @@ impl BatchBuffer {
     /// Completes the batch and returns its whole sectors.
     fn finish(&mut self, salt: u64, sequence: u64) -> io::Result<&[u8]> {
         let length = u32::try_from(self.0.len() - BATCH_HEAD).map_err(io::Error::other)?;
-        if let Some((head, records)) = self.0.split_first_chunk_mut::<BATCH_HEAD>() {
-            let (checksum, covered) = head.split_at_mut(4);
-            let (length_at, sequence_at) = covered.split_at_mut(4);
-            length_at.copy_from_slice(&length.to_le_bytes());
-            sequence_at.copy_from_slice(&sequence.to_le_bytes());
-            checksum.copy_from_slice(&checksum_of(salt, covered, records).to_le_bytes());
-        }
+        let (head, records) = self.0.split_at_mut(BATCH_HEAD);
+        let (checksum, covered) = head.split_at_mut(4);
+        let (length_at, sequence_at) = covered.split_at_mut(4);
+        length_at.copy_from_slice(&length.to_le_bytes());
+        sequence_at.copy_from_slice(&sequence.to_le_bytes());
+        checksum.copy_from_slice(&checksum_of(salt, covered, records).to_le_bytes());
         self.0.resize(self.0.len().next_multiple_of(SECTOR), 0);
         Ok(&self.0)
     }
@@ -174,7 +174,7 @@ impl ParsedSegment<'_> {
     pub(super) fn batches_after(&self, sequence: u64, bytes: &[u8]) -> UnsyncedBatches {
         let first = self.batches.iter().find(|batch| batch.sequence > sequence);
         let start = first.map_or(self.end, |batch| batch.start - BATCH_HEAD);
-        UnsyncedBatches { start, bytes: bytes.get(start..self.end).unwrap_or_default().to_vec() }
+        UnsyncedBatches { start, bytes: bytes.get(start..self.end).debug_unwrap().to_vec() }
     }
 }
 

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 use usher_catalog::acl::Secret;
+use usher_invariant::DebugUnwrap as _;
 use usher_net::tls::issuing::{self, IssuedCertificate};
 use uuid::Uuid;
 
@@ -70,8 +71,7 @@ impl JoinString {
     }
 
     pub fn to_text(&self) -> String {
-        // Plain values can always be encoded.
-        BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).unwrap_or_default())
+        BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).debug_unwrap())
     }
 }
 

@@ -3,6 +3,8 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use usher_invariant::DebugUnwrap as _;
+
 use crate::wire::{flag, rcode, read_u16, rtype};
 
 /// Query types with a counter of their own. All others share a further one.
@@ -62,7 +64,7 @@ impl QueryCounters {
     /// Counts a response by its header.
     pub fn count_reply(&mut self, message: &[u8]) {
         let flags = read_u16(message, 2).unwrap_or(u16::from(rcode::SERVFAIL));
-        let code = u8::try_from(flags & 15).unwrap_or(rcode::SERVFAIL);
+        let code = u8::try_from(flags & 15).debug_unwrap_or(rcode::SERVFAIL);
         add(&mut self.by_rcode, CODES.iter().position(|(own, _)| *own == code), 1);
         self.truncated += u64::from(flags & flag::TC != 0);
     }

@@ -13,6 +13,8 @@
 
 use std::{fmt, str::from_utf8};
 
+use usher_invariant::DebugUnwrap as _;
+
 use crate::wire::rtype;
 
 /// A field of RDATA in a zone file.
@@ -311,7 +313,7 @@ pub(crate) fn add_type_bitmap(types: impl Iterator<Item = u16> + Clone, out: &mu
         }
         let length = bits.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         if length > 0 {
-            out.extend([block, u8::try_from(length).unwrap_or_default()]);
+            out.extend([block, u8::try_from(length).debug_unwrap()]);
             out.extend(bits.iter().take(length));
         }
     }

@@ -66,7 +66,7 @@ impl ResponseRateLimiter {
             self.slots.resize(SLOTS, RrlBucket::default());
         }
         let key = key(client, class);
-        let index = usize::try_from(key % SLOTS as u64).unwrap_or(0);
+        let index = (key % SLOTS as u64) as usize;
         let Some(slot) = self.slots.get_mut(index) else { return RrlAction::Send };
         if slot.key != key || slot.second != second {
             *slot = RrlBucket { key, second, ..RrlBucket::default() };
@@ -83,7 +83,7 @@ impl ResponseRateLimiter {
 fn key(client: IpAddr, class: ResponseClass<'_>) -> u64 {
     let network = match client {
         IpAddr::V4(address) => u64::from(u32::from(address) >> (32 - V4_BITS)),
-        IpAddr::V6(address) => u64::try_from(u128::from(address) >> (128 - V6_BITS)).unwrap_or(0) | 1 << 63,
+        IpAddr::V6(address) => (u128::from(address) >> (128 - V6_BITS)) as u64 | 1 << 63,
     };
     let class_hash = match class {
         ResponseClass::Answer(name, qtype) => u64::from(suffix_table::hash_name(name)) << 16 | u64::from(qtype),

@@ -23,6 +23,8 @@
 //! Answers without EDNS have few addresses because glibc prefers those nearest to its own. Among 20 instances in the
 //! client's subnet, the busiest gets 15 % of the connections with three addresses, 40 % with eight, and all with 20.
 
+use usher_invariant::DebugUnwrap as _;
+
 use crate::{
     answer::{
         Answer, AnswerLimit, TruncationStyle,
@@ -178,15 +180,15 @@ impl TruncationPlan {
         scratch: &'s TruncationScratch,
     ) -> impl Iterator<Item = &'s ResourceRecord<'a>> + use<'s, 'a> {
         let (first, picked) = match self.additional {
-            AdditionalPlan::First(count) => (answer.additional.get(..count).unwrap_or_default(), &[][..]),
-            AdditionalPlan::Picked(count) => (&[][..], scratch.picked.get(..count).unwrap_or_default()),
+            AdditionalPlan::First(count) => (answer.additional.get(..count).debug_unwrap(), &[][..]),
+            AdditionalPlan::Picked(count) => (&[][..], scratch.picked.get(..count).debug_unwrap()),
         };
         first.iter().chain(picked.iter().filter_map(|at| answer.additional.get(*at as usize)))
     }
 
     /// The answers of the plan.
     pub fn answers<'s, 'a>(&self, answer: &'s Answer<'a>) -> &'s [ResourceRecord<'a>] {
-        answer.answers.get(..self.answers).unwrap_or_default()
+        answer.answers.get(..self.answers).debug_unwrap()
     }
 }
 
@@ -376,7 +378,7 @@ impl Truncator<'_, '_> {
                 return;
             }
             bytes += self.length(record, tight);
-            let before = answers.get(..index).unwrap_or_default();
+            let before = answers.get(..index).debug_unwrap();
             let RecordData::Srv(srv) = &record.data else {
                 steps.push((bytes, picked.len()));
                 targets.push(0);
@@ -393,7 +395,7 @@ impl Truncator<'_, '_> {
                 let is_target = |record: &ResourceRecord<'_>| record.owner.same(&target, self.question, buffer);
                 let found = (from..additional.len()).find(|at| additional.get(*at).is_some_and(is_target));
                 let Some((at, found)) = found.and_then(|at| Some((at, additional.get(at)?))) else { break };
-                let number = u32::try_from(at).unwrap_or(u32::MAX);
+                let number = u32::try_from(at).debug_unwrap_or(u32::MAX);
                 is_picked = picked.contains(&number);
                 if !is_picked {
                     from = from.max(at);

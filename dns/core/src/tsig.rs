@@ -10,6 +10,7 @@ use std::{fmt, str::FromStr};
 
 use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use usher_invariant::DebugUnwrap as _;
 
 use crate::wire::{
     HEADER, count_additional_record,
@@ -183,7 +184,7 @@ impl TsigSigner {
 
     /// The previous MAC with its length, and the message.
     fn signed_prefix(&self, reply: &[u8]) -> Vec<u8> {
-        let length = u16::try_from(self.mac.len()).unwrap_or(0);
+        let length = u16::try_from(self.mac.len()).debug_unwrap();
         [&length.to_be_bytes()[..], &self.mac, reply].concat()
     }
 
@@ -198,7 +199,7 @@ impl TsigSigner {
         // response by it (RFC 8945 5.2.3).
         let tsig = self.tsig.with_id(message_id(reply));
         let (tsig, other) = match self.error {
-            error::BADTIME => (tsig, server_time.get(8 - TIME..).unwrap_or_default()),
+            error::BADTIME => (tsig, server_time.get(8 - TIME..).debug_unwrap()),
             _ => (tsig.at_time(now), &[][..]),
         };
         let mac = match self.error {
@@ -215,7 +216,7 @@ impl TsigSigner {
 }
 
 fn message_id(message: &[u8]) -> u16 {
-    read_u16(message, 0).unwrap_or_default()
+    read_u16(message, 0).debug_unwrap()
 }
 
 /// Bytes of a time.

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use usher_dns_core::client::DnsTransport;
+use usher_dns_core::{client::DnsTransport, wire::write_u16};
 use usher_net::dns::{DnsQuerier, ExchangeError, QueryTransport};
 
 /// Sends `query` to `server` under a random id (RFC 5452), which the reply has as well. Each transport may take `wait`.
@@ -13,9 +13,7 @@ pub(super) async fn exchange_messages(
     wait: Duration,
 ) -> Result<Vec<u8>, ExchangeError> {
     let mut query = query.to_vec();
-    if let Some(id) = query.first_chunk_mut::<2>() {
-        *id = rand::random();
-    }
+    write_u16(&mut query, 0, rand::random());
     match DnsQuerier::new(server).ask(transport_for(transport), &query, wait).await {
         // The client may get further with its own attempt over TCP.
         Err(ExchangeError::Truncated { reply, .. }) => Ok(reply),

@@ -66,6 +66,7 @@ use usher_dns_core::{
         rcode,
     },
 };
+use usher_invariant::DebugUnwrap as _;
 use usher_net::dns::{
     is_answer,
     upstream::{InflightLimit, ReplyKind, UpstreamSearch, UpstreamServer},
@@ -325,7 +326,7 @@ impl Inner {
         if upstreams.is_empty() {
             return AskOutcome::Abandoned;
         }
-        let Ok(question) = Query::from_bytes(query.get(HEADER..).unwrap_or_default()) else {
+        let Ok(question) = Query::from_bytes(query.get(HEADER..).debug_unwrap()) else {
             return AskOutcome::Failed;
         };
         let search = UpstreamSearch {

@@ -14,8 +14,9 @@
 
 use usher_dns_core::{
     answer::ede::info_code,
-    wire::{HEADER, edns::ReplyOpt, rcode, read_u16, request::DnsRequest, rtype},
+    wire::{HEADER, edns::ReplyOpt, rcode, read_u16, request::DnsRequest, rtype, write_u16},
 };
+use usher_invariant::DebugUnwrap as _;
 
 use super::{
     record_frames::{FrameSection, RecordFrame, parse_frames},
@@ -74,9 +75,7 @@ pub(crate) fn rewrite_for(
     edns: EdnsRewrite<'_>,
 ) -> Vec<u8> {
     let name = request.qname.wire();
-    if let Some(id) = reply.get_mut(..2) {
-        id.copy_from_slice(&request.id.to_be_bytes());
-    }
+    write_u16(&mut reply, 0, request.id);
     let sent_name = reply.get_mut(HEADER..HEADER + name.len()).filter(|sent_name| sent_name.eq_ignore_ascii_case(name));
     if let Some(sent_name) = sent_name {
         sent_name.copy_from_slice(name);
@@ -152,10 +151,8 @@ fn end_to_end_options(options: &[u8]) -> Vec<u8> {
 
 /// Adjusts ARCOUNT for a removed and an added record.
 fn count_additional(reply: &mut [u8], removed: bool, added: bool) {
-    let count = read_u16(reply, HEADER - 2).unwrap_or(0).saturating_sub(removed.into()).saturating_add(added.into());
-    if let Some(slot) = reply.get_mut(HEADER - 2..HEADER) {
-        slot.copy_from_slice(&count.to_be_bytes());
-    }
+    let count = read_u16(reply, HEADER - 2).debug_unwrap().saturating_sub(removed.into()).saturating_add(added.into());
+    write_u16(reply, HEADER - 2, count);
 }
 
 #[cfg(test)]

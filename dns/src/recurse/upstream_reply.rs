@@ -13,6 +13,7 @@
 use std::time::Duration;
 
 use usher_dns_core::wire::{HEADER, flag, rcode, read_u16, rtype};
+use usher_invariant::DebugUnwrap as _;
 use usher_net::dns::is_answer;
 
 use super::record_frames::{FrameSection, RecordFrame, parse_frames, read_u32};
@@ -105,9 +106,7 @@ pub(super) fn truncate(reply: &mut Vec<u8>, length: usize) {
     if let Some(high) = reply.get_mut(2) {
         *high |= high_byte(flag::TC);
     }
-    if let Some(counts) = reply.get_mut(6..HEADER) {
-        counts.fill(0);
-    }
+    reply.get_mut(6..HEADER).debug_unwrap().fill(0);
 }
 
 /// The minimum field of the SOA record, which is the last one.

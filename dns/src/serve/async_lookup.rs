@@ -26,6 +26,7 @@ use usher_dns_core::{
     responder::ResponseSource,
     wire::{HEADER, flag, rcode, read_u16, rtype, skip_name},
 };
+use usher_invariant::DebugUnwrap as _;
 
 use super::{
     answer_snapshot::LookupProgress,
@@ -228,7 +229,7 @@ impl<'q> LookupRounds<'q> {
                 self.progress.has_tried_discovery = true;
             }
             AsyncLookup::FollowAlias(name) => {
-                let packet = with_qname(self.query.packet, &name).unwrap_or_default();
+                let packet = with_qname(self.query.packet, &name).debug_unwrap();
                 let client = DnsClient { is_internal: true, ..self.query.client.clone() };
                 let mut rounds = LookupRounds::new(ClientQuery { packet: &packet, client: &client, ..self.query });
                 // The name is in no zone file, so this recursion ends.

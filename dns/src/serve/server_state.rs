@@ -320,7 +320,7 @@ impl DnsServerState {
     ) -> AnswerSnapshot<'_> {
         let unix_time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         // The time is also a serial, which has 32 bits and wraps.
-        let now = u32::try_from(unix_time.as_secs() & u64::from(u32::MAX)).unwrap_or_default();
+        let now = unix_time.as_secs() as u32;
         AnswerSnapshot {
             acl: self.acl_snapshot(&catalog, unix_time),
             acl_resolver: &self.sources.acl_resolver,

@@ -209,9 +209,9 @@ fn find_cycle(uses: &Uses) -> Option<Vec<String>> {
 #[test]
 fn no_two_modules_beside_each_other_need_each_other() {
     let mut cycles = Vec::new();
-    // The simulation and the tests are no part of the program.
-    let is_product = |name: &String| !matches!(name.as_str(), "tests/simulation" | "tests");
-    for name in super::workspace_members().into_iter().filter(is_product) {
+    // The simulation and the tests are no part of the program, and the third crate is one file.
+    let is_checked = |name: &String| !matches!(name.as_str(), "tests/simulation" | "tests" | "cluster/base/invariant");
+    for name in super::workspace_members().into_iter().filter(is_checked) {
         let modules = Modules::read(&workspace().join(&name).join("src"));
         assert!(modules.sources.len() > 2, "{name} has modules");
         for (module, uses) in modules.uses() {

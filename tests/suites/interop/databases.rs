@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use usher_tests::{code_blocks::of_section, programs::{find_program, python_package}};
+use usher_tests::{
+    code_blocks::of_section,
+    programs::{find_program, python_package},
+};
 
 use crate::containers::sandbox::EngineSandbox;
 

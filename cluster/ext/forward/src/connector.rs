@@ -9,6 +9,7 @@ use std::{
 
 use socket2::SockRef;
 use tokio::time::timeout;
+use usher_invariant::DebugUnwrap as _;
 use usher_model::forward::destination;
 use usher_platform::net::{allow_large_datagrams, connect_tcp, explain_connect_error, resolver};
 
@@ -21,7 +22,7 @@ pub(crate) async fn connect(
     check: impl Fn(SocketAddr) -> io::Result<()>,
 ) -> io::Result<RelaySocket> {
     let addresses = resolve(instance, time).await?;
-    let time = time / u32::try_from(addresses.len()).unwrap_or(u32::MAX).max(1);
+    let time = time / u32::try_from(addresses.len()).debug_unwrap_or(u32::MAX).max(1);
     let mut last_error = None;
     for address in addresses.iter().copied() {
         let connecting = async {

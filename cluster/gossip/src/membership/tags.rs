@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use bytes::{Buf, BufMut};
+use usher_invariant::DebugUnwrap as _;
 
 use crate::codec::{WireError, put_text, take_text};
 
@@ -57,7 +58,7 @@ impl MemberTags {
             take_text(buf, MAX_TAG_BYTES, "a tag")?;
             is_ordered &= std::mem::replace(&mut last_key, key) < key;
         }
-        let tags = Self { texts: texts.get(..texts.len() - buf.len()).unwrap_or_default().into(), count };
+        let tags = Self { texts: texts.get(..texts.len() - buf.len()).debug_unwrap().into(), count };
         Ok(if is_ordered { tags } else { tags.iter().collect() })
     }
 
@@ -86,7 +87,7 @@ impl From<&BTreeMap<String, String>> for MemberTags {
             put_text(&mut texts, key);
             put_text(&mut texts, value);
         }
-        Self { texts: texts.into(), count: u16::try_from(tags.len()).unwrap_or(u16::MAX) }
+        Self { texts: texts.into(), count: u16::try_from(tags.len()).debug_unwrap_or(u16::MAX) }
     }
 }
 

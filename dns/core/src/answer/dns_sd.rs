@@ -10,6 +10,8 @@
 
 use std::collections::HashSet;
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{
     InstancePicker,
     context::AnswerContext,
@@ -73,7 +75,7 @@ pub(super) fn answer_service_types<'a>(query: &RecordQuery<'a>, context: &Answer
     };
     for name in names.iter().filter(is_listed).take(query.list_max()) {
         let start = out.buffer.len();
-        out.buffer.push(u8::try_from(name.len() + 1).unwrap_or_default());
+        out.buffer.push(u8::try_from(name.len() + 1).debug_unwrap());
         out.buffer.push(b'_');
         out.buffer.extend_from_slice(name.as_bytes());
         out.buffer.extend_from_slice(b"\x04_tcp");

@@ -3,6 +3,8 @@
 
 use std::fmt::{Arguments, Write};
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::response::{Answer, buffered};
 
 /// Info codes (RFC 8914 section 5.2).
@@ -50,7 +52,7 @@ impl Write for BoundedText<'_> {
     fn write_str(&mut self, text: &str) -> std::fmt::Result {
         let room = self.end.saturating_sub(self.out.len());
         let fits = text.floor_char_boundary(room);
-        self.out.extend_from_slice(text.get(..fits).unwrap_or_default().as_bytes());
+        self.out.extend_from_slice(text.get(..fits).debug_unwrap().as_bytes());
         if fits < text.len() { Err(std::fmt::Error) } else { Ok(()) }
     }
 }

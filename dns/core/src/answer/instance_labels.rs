@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet};
 
 use usher_catalog::ServiceInstance;
+use usher_invariant::DebugUnwrap as _;
 use usher_model::HealthStatus;
 
 use crate::wire::{MAX_LABEL, suffix_table::hash_name};
@@ -106,7 +107,7 @@ impl InstanceLabels {
 
 /// A label without its length byte.
 fn text_of(list: &[InstanceLabel], (index, form): (u32, LabelForm)) -> &[u8] {
-    list.get(index as usize).and_then(|labels| labels.in_form(form).get(1..)).unwrap_or_default()
+    list.get(index as usize).and_then(|labels| labels.in_form(form).get(1..)).debug_unwrap()
 }
 
 fn folded(text: &[u8]) -> impl Iterator<Item = u8> {
@@ -119,10 +120,10 @@ fn label(text: &str) -> Box<[u8]> {
     let short = if text.len() <= MAX_LABEL {
         text
     } else {
-        let head = text.get(..text.floor_char_boundary(MAX_LABEL - HASH)).unwrap_or_default();
+        let head = text.get(..text.floor_char_boundary(MAX_LABEL - HASH)).debug_unwrap();
         format!("{head}~{:08x}", hash_name(text.as_bytes()))
     };
-    let length = u8::try_from(short.len()).unwrap_or_default();
+    let length = u8::try_from(short.len()).debug_unwrap();
     [&[length], short.as_bytes()].concat().into()
 }
 

@@ -6,6 +6,7 @@ use std::{
 };
 
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
+use usher_invariant::DebugUnwrap as _;
 
 use super::selection::{InstanceDraw, SelectionCache};
 
@@ -68,12 +69,12 @@ impl InstancePicker {
 
     /// Chooses `count` of the numbers below `all`, in a random order.
     pub(crate) fn choose(&mut self, count: usize, all: usize) -> &[u32] {
-        let all = u32::try_from(all).unwrap_or(0);
+        let all = u32::try_from(all).debug_unwrap();
         self.order.clear();
         self.order.extend(0..all);
         for at in (0..all.saturating_sub(1)).take(count) {
             self.order.swap(at as usize, self.rng.random_range(at..all) as usize);
         }
-        self.order.get(..count).unwrap_or_default()
+        self.order.get(..count).debug_unwrap()
     }
 }

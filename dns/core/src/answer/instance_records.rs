@@ -4,6 +4,7 @@
 use std::{net::IpAddr, ops::Deref};
 
 use usher_catalog::ServiceInstance;
+use usher_invariant::DebugUnwrap as _;
 
 use super::{
     InstancePicker,
@@ -125,7 +126,7 @@ impl<'a> ServiceLookup<'a, '_> {
             }
             let (address, key) = match rendered.address(family) {
                 RenderedAddress::Node(address) | RenderedAddress::Other(address) => {
-                    (address, rendered.record_keys.get(family as usize).copied().unwrap_or(0))
+                    (address, rendered.record_keys.get(family as usize).copied().debug_unwrap())
                 }
                 RenderedAddress::Invalid => continue,
                 RenderedAddress::HostName(host) => {

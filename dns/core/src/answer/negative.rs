@@ -37,7 +37,7 @@ fn serial(origin: RecordName<'_>, context: &AnswerContext<'_>) -> u32 {
         RecordName::Parts(RecordBytes::Borrowed(labels), []) => context.config.transferable_zones.at(labels),
         _ => None,
     };
-    let low = |index: u64| u32::try_from(index & u64::from(u32::MAX)).unwrap_or_default();
+    let low = |index: u64| index as u32;
     match zone {
         Some(zone) => zone.serial().unwrap_or_else(|| low(context.own_catalog().client_index())),
         None => low(context.own_catalog().applied_index()),

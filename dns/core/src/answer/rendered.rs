@@ -12,6 +12,7 @@ use std::{
 };
 
 use usher_catalog::{NodeEntry, ReaderCache, ServiceInstance, fail_open::FailOpenFacts, in_service::InstanceReadiness};
+use usher_invariant::DebugUnwrap as _;
 use usher_model::{
     HealthStatus, LAN_IPV4, LAN_IPV6, Node, Service,
     discoverability::{are_host_labels, parse_address},
@@ -542,17 +543,15 @@ fn weight(instance: &ServiceInstance, status: &HealthStatus) -> u16 {
 
 /// The low 16 bits, as Consul sends numbers that are too large.
 pub(super) fn low_word(number: i64) -> u16 {
-    u16::try_from(number & 0xffff).unwrap_or(0)
+    number as u16
 }
 
 fn byte_range(start: usize, end: usize) -> ByteRange {
-    match (u32::try_from(start), u32::try_from(end.saturating_sub(start))) {
-        (Ok(at), Ok(len)) => ByteRange { at, len },
-        _ => ByteRange::default(),
-    }
+    let len = end.checked_sub(start).debug_unwrap();
+    ByteRange { at: start.try_into().debug_unwrap(), len: len.try_into().debug_unwrap() }
 }
 
 fn slice(bytes: &[u8], byte_range: ByteRange) -> &[u8] {
     let at = byte_range.at as usize;
-    bytes.get(at..at + byte_range.len as usize).unwrap_or_default()
+    bytes.get(at..at + byte_range.len as usize).debug_unwrap()
 }

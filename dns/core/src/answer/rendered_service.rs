@@ -11,6 +11,7 @@ use std::{
 };
 
 use usher_catalog::{InstanceChunk, ServiceEntry, ServiceInstance};
+use usher_invariant::DebugUnwrap as _;
 
 use super::{
     address_style::AddressStyle,
@@ -79,7 +80,7 @@ pub(super) struct EncodedLabels {
 
 impl EncodedLabels {
     fn of(instance: &ServiceInstance) -> Self {
-        let encode = |label: String| encoded_name(&label).unwrap_or_default().into();
+        let encode = |label: String| encoded_name(&label).debug_unwrap().into();
         Self { first: encode(instance.stable_label()), second: instance.second_label().map(encode) }
     }
 }
@@ -286,7 +287,7 @@ impl RenderedService {
         let mut chunks = Vec::with_capacity(entry.instances.chunks().len());
         let mut len = 0;
         for chunk in entry.instances.chunks().iter().filter_map(|chunk| RenderedChunk::of(chunk, style)) {
-            chunks.push((u32::try_from(len).unwrap_or(u32::MAX), chunk));
+            chunks.push((u32::try_from(len).debug_unwrap_or(u32::MAX), chunk));
             len += chunk.instances.len();
         }
         Self {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use usher_catalog::{ServiceEntry, SubscriptionKey};
+use usher_invariant::DebugUnwrap as _;
 
 use crate::{
     lookup::{AsyncLookup, LookupFailure, MissingData},
@@ -108,7 +109,7 @@ impl<'a> Answer<'a> {
         let mut start = 0;
         self.answers.iter().enumerate().map(move |(index, record)| {
             let end = self.additional_ends.get(index).copied().unwrap_or(start);
-            (record, self.additional.get(std::mem::replace(&mut start, end)..end).unwrap_or_default())
+            (record, self.additional.get(std::mem::replace(&mut start, end)..end).debug_unwrap())
         })
     }
 

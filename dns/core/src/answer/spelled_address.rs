@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{
     context::AnswerContext,
     ede::info_code,
@@ -43,7 +45,7 @@ pub(super) fn answer<'a>(
     let start = out.buffer.len();
     for at in 0..domain_match.labels_before {
         let label = name.label(at);
-        out.buffer.push(u8::try_from(label.len()).unwrap_or(0));
+        out.buffer.push(u8::try_from(label.len()).debug_unwrap());
         out.buffer.extend_from_slice(label);
     }
     let owner = RecordName::Parts(buffered(start, out.buffer.len()), context.config.domain().wire());

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use usher_catalog::displaced::LastMembers;
+use usher_invariant::DebugUnwrap as _;
 
 use super::{
     rendered::get_or_set,
@@ -44,7 +45,7 @@ impl RenderedService {
         let labels = self.stable_labels(claim.location);
         let label =
             labels.and_then(|labels| if claim.is_second { labels.second.as_ref() } else { Some(&labels.first) });
-        label.and_then(|label| label.get(1..)).unwrap_or_default()
+        label.map_or_default(|label| label.get(1..).debug_unwrap())
     }
 
     /// Whether another member on its host has taken the address and port of an instance.

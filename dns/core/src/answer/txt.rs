@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use usher_invariant::DebugUnwrap as _;
 use usher_model::Service;
 
 /// Maximum length of a character string in bytes (RFC 1035 3.3.14). Longer texts are split.
@@ -93,7 +94,7 @@ fn encode(text: &str, out: &mut Vec<u8>) {
     let mut rest = text.as_bytes();
     loop {
         let (string, after) = rest.split_at(rest.len().min(MAX_STRING));
-        out.push(u8::try_from(string.len()).unwrap_or(u8::MAX));
+        out.push(u8::try_from(string.len()).debug_unwrap_or(u8::MAX));
         out.extend_from_slice(string);
         rest = after;
         if rest.is_empty() {

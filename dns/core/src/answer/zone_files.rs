@@ -4,6 +4,7 @@
 //! result is an [`AliasTarget`].
 
 use rand::RngExt as _;
+use usher_invariant::DebugUnwrap as _;
 
 use super::{
     AnswerContext, InstancePicker,
@@ -106,7 +107,7 @@ impl<'a> ZoneSearch<'_, 'a> {
                 self.out.failure = Some(LookupFailure::UNUSABLE_ZONE);
                 return None;
             }
-            let target_of = |alias| RecordName::lent(zone.rdata(alias).strip_suffix(&[0]).unwrap_or_default(), &[]);
+            let target_of = |alias| RecordName::lent(zone.rdata(alias).strip_suffix(&[0]).debug_unwrap(), &[]);
             owner = match zone.lookup(&labels, qtype) {
                 ZoneLookup::Found(set) => {
                     let records = self.records(zone, flattened.unwrap_or(owner), set);
@@ -181,7 +182,7 @@ impl<'a> ZoneSearch<'_, 'a> {
     fn deny(&mut self, zone: &'a Zone, rcode: u8) {
         self.out.rcode = rcode;
         for soa in zone.records_of(&[], rtype::SOA) {
-            let minimum = zone.rdata(soa).last_chunk().map_or(soa.ttl, |bytes| u32::from_be_bytes(*bytes));
+            let minimum = zone.rdata(soa).last_chunk().copied().map(u32::from_be_bytes).debug_unwrap_or(soa.ttl);
             let soa = record(zone, RecordName::lent(zone.origin(), &[]), soa);
             self.out.authority.push(ResourceRecord { ttl: soa.ttl.min(minimum), ..soa });
         }

@@ -114,7 +114,7 @@ fn tag(record: &[u8]) -> u16 {
         _ => 0,
     });
     let sum: u32 = words.sum();
-    u16::try_from((sum + (sum >> 16)) & 0xffff).unwrap_or_default()
+    (sum + (sum >> 16)) as u16
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 
+use usher_invariant::DebugUnwrap as _;
 use usher_model::api::QueryOutcome;
 
 /// Samples in a second after which the average sampling interval doubles, each time.
@@ -89,7 +90,7 @@ impl QuerySamples {
     pub(crate) fn drain(&mut self, mut each: impl FnMut(&[u8], QuerySample)) {
         let mut start = 0;
         for sample in self.samples.drain(..) {
-            each(self.names.get(start..sample.end).unwrap_or_default(), sample);
+            each(self.names.get(start..sample.end).debug_unwrap(), sample);
             start = sample.end;
         }
         self.names.clear();

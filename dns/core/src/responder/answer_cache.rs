@@ -11,6 +11,7 @@ use std::{
 
 use hashbrown::DefaultHashBuilder;
 use usher_catalog::{CatalogState, Lookup, ServiceEntry};
+use usher_invariant::DebugUnwrap as _;
 
 use super::reply::{WriteBuffers, name_style, reply_opt};
 use crate::{
@@ -234,8 +235,8 @@ impl CachedAnswer {
 
     /// The name of the service in lower case, and as it is registered.
     fn service_names(&self) -> (&str, &str) {
-        let both = self.names.get(self.qname_len.into()..).unwrap_or_default();
-        both.split_at_checked(both.len() / 2).unwrap_or_default()
+        let both = self.names.get(self.qname_len.into()..).debug_unwrap();
+        both.split_at_checked(both.len() / 2).debug_unwrap()
     }
 
     fn heap_bytes(&self) -> usize {

@@ -15,6 +15,7 @@ use usher_catalog::{
     transaction::TxnOp,
     virtual_node::VirtualNode,
 };
+use usher_invariant::DebugUnwrap as _;
 use usher_model::{Check, HealthStatus, LAN_IPV4, LAN_IPV6, Service, Weights, discoverability::MAX_SERVICE_DOTS};
 
 use super::{
@@ -92,7 +93,7 @@ impl UpdateTarget {
 /// A name's labels, lower case.
 pub(crate) fn wire(name: &Name) -> Vec<u8> {
     let labels = name.iter().flat_map(|label| {
-        let length = u8::try_from(label.len()).unwrap_or_default();
+        let length = u8::try_from(label.len()).debug_unwrap();
         std::iter::once(length).chain(label.iter().map(u8::to_ascii_lowercase))
     });
     labels.collect()

@@ -13,7 +13,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::{read_u16, rtype};
+use usher_invariant::DebugUnwrap as _;
+
+use super::{read_u16, rtype, write_u16};
 use crate::compat::CompatMode;
 
 /// Option code of the name server identifier.
@@ -94,7 +96,7 @@ impl ClientSubnetOption {
 
     /// The address bytes that are sent.
     pub fn bytes(&self) -> &[u8] {
-        self.address.get(..usize::from(self.prefix).div_ceil(8)).unwrap_or_default()
+        self.address.get(..usize::from(self.prefix).div_ceil(8)).debug_unwrap()
     }
 }
 
@@ -222,10 +224,8 @@ impl ReplyOpt<'_> {
         out.extend_from_slice(&[0; 2]);
         out.extend_from_slice(others);
         self.write_options(max, out);
-        let length = u16::try_from(out.len() - at - 2).unwrap_or(0);
-        if let Some(slot) = out.get_mut(at..at + 2) {
-            slot.copy_from_slice(&length.to_be_bytes());
-        }
+        let length = u16::try_from(out.len() - at - 2).debug_unwrap();
+        write_u16(out, at, length);
     }
 
     /// Appends the options to the message, which may have `max` bytes in all. If there is not enough room, the error's
@@ -274,7 +274,7 @@ pub(crate) fn padding(length: usize, block: usize, max: usize) -> Option<usize> 
 fn option(code: u16, pieces: &[&[u8]], out: &mut Vec<u8>) {
     let length: usize = pieces.iter().map(|piece| piece.len()).sum();
     out.extend_from_slice(&code.to_be_bytes());
-    out.extend_from_slice(&u16::try_from(length).unwrap_or(0).to_be_bytes());
+    out.extend_from_slice(&u16::try_from(length).debug_unwrap().to_be_bytes());
     pieces.iter().for_each(|piece| out.extend_from_slice(piece));
 }
 

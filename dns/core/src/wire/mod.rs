@@ -16,6 +16,8 @@
 //! | 8945 | TSIG | parsed and written; `crate::tsig` verifies and signs |
 //! | 4034 | DNSSEC | written as raw RDATA, which `dnssec` makes |
 
+use usher_invariant::DebugUnwrap as _;
+
 pub mod edns;
 pub mod name;
 pub mod qname;
@@ -153,9 +155,13 @@ pub const MAX_LABEL: usize = 63;
 
 /// Adds one to ARCOUNT, for a record that is appended to a complete message.
 pub fn count_additional_record(message: &mut [u8]) {
-    if let Some([.., high, low]) = message.first_chunk_mut::<HEADER>() {
-        [*high, *low] = u16::from_be_bytes([*high, *low]).saturating_add(1).to_be_bytes();
-    }
+    write_u16(message, HEADER - 2, read_u16(message, HEADER - 2).debug_unwrap().saturating_add(1));
+}
+
+/// Overwrites a number that the message has at offset `at`.
+#[inline]
+pub fn write_u16(message: &mut [u8], at: usize, value: u16) {
+    *message.get_mut(at..).and_then(<[u8]>::first_chunk_mut).debug_unwrap_or(&mut [0; 2]) = value.to_be_bytes();
 }
 
 /// The 16-bit number at offset `at`.

@@ -4,6 +4,8 @@
 //! (`node1.node` + `dc1.consul`): the head belongs to an instance, the tail to the configuration. Neither is copied
 //! before the message is written.
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{MAX_LABEL, MAX_NAME, suffix_table::hash_name};
 
 /// Bytes borrowed from the catalog's cache or the configuration, or stored in the answer's buffer.
@@ -24,7 +26,7 @@ impl<'a> RecordBytes<'a> {
             Self::Borrowed(bytes) => bytes,
             Self::InBuffer(at, len) => {
                 let at = at as usize;
-                buffer.get(at..at + usize::from(len)).unwrap_or_default()
+                buffer.get(at..at + usize::from(len)).debug_unwrap()
             }
         }
     }
@@ -94,7 +96,7 @@ pub fn is_at_or_below(labels: &[u8], ancestor: &[u8]) -> bool {
     let mut rest = labels;
     while rest.len() > ancestor.len() {
         let label = rest.first().map_or(0, |length| usize::from(*length));
-        rest = rest.get(1 + label..).unwrap_or_default();
+        rest = rest.get(1 + label..).debug_unwrap();
     }
     // Length bytes are at most 63, so the comparison leaves them as they are.
     rest.eq_ignore_ascii_case(ancestor)

@@ -3,6 +3,8 @@
 //! The text is a copy of the labels with each length byte replaced by a dot. So any run of labels is one slice of it: a
 //! tag of several labels, or a node name with dots, is looked up without building a string.
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{MAX_LABEL, MAX_NAME};
 
 /// Maximum number of labels in a name of 255 bytes.
@@ -77,12 +79,12 @@ impl QName {
 
     /// The labels as received, without the root label.
     pub fn wire(&self) -> &[u8] {
-        self.wire.get(..usize::from(self.len)).unwrap_or_default()
+        self.wire.get(..usize::from(self.len)).debug_unwrap()
     }
 
     /// The labels in lower case, each after a dot.
     pub(crate) fn text(&self) -> &[u8] {
-        self.text.get(..usize::from(self.len)).unwrap_or_default()
+        self.text.get(..usize::from(self.len)).debug_unwrap()
     }
 
     /// The number of labels.
@@ -97,7 +99,7 @@ impl QName {
         }
         let end = self.starts().get(to).copied().unwrap_or(self.len);
         let Some(start) = self.starts().get(from) else { return &[] };
-        self.text.get(usize::from(*start) + 1..usize::from(end)).unwrap_or_default()
+        self.text.get(usize::from(*start) + 1..usize::from(end)).debug_unwrap()
     }
 
     /// One label in lower case.
@@ -126,7 +128,7 @@ impl QName {
     }
 
     fn starts(&self) -> &[u8] {
-        self.starts.get(..self.label_count()).unwrap_or_default()
+        self.starts.get(..self.label_count()).debug_unwrap()
     }
 
     #[inline]

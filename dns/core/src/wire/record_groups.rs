@@ -3,6 +3,8 @@
 //! A group is one answer, whose owner is the question, with its additional records. Its names are compressed against each
 //! other only, so it depends neither on other groups nor on the case of the question.
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{
     read_u16,
     record::ResourceRecord,
@@ -79,7 +81,7 @@ impl RecordGroups {
     /// Writes the groups with these indexes, after the question.
     pub(crate) fn write(&self, order: &[u32], writer: &mut MessageWriter<'_>) {
         let groups = || order.iter().filter_map(|index| self.bounds.get(*index as usize));
-        let part = |from: u16, to: u16| self.bytes.get(from.into()..to.into()).unwrap_or_default();
+        let part = |from: u16, to: u16| self.bytes.get(from.into()..to.into()).debug_unwrap();
         let mut answer_at = writer.len();
         for group in groups() {
             writer.encoded(MessageSection::Answer, part(group.answer, group.additional), |_| 1);
@@ -109,7 +111,7 @@ fn move_pointers(records: &mut [u8], place: impl Fn(usize) -> usize) -> u16 {
     while let Some([first, second, ..]) = records.get_mut(at..) {
         let word = u16::from_be_bytes([*first, *second]);
         if word >= POINTER {
-            let moved = u16::try_from(place(usize::from(word & !POINTER))).unwrap_or(0);
+            let moved = u16::try_from(place(usize::from(word & !POINTER))).debug_unwrap();
             [*first, *second] = (POINTER | moved).to_be_bytes();
             at += 2;
         } else if *first == 0 {

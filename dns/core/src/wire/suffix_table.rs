@@ -3,6 +3,8 @@
 //! A fixed hash table with open addressing, reused for each message. Entries carry the message's stamp, so clearing is
 //! free. When the table is full, later suffixes are not compressed: the message gets longer, but stays correct.
 
+use usher_invariant::DebugUnwrap as _;
+
 /// Number of slots, a power of two.
 const SLOTS: usize = 2048;
 /// Maximum number of entries, so that probes stay short.
@@ -73,7 +75,7 @@ impl SuffixTable {
 
     fn probe(&self, hash: u32) -> impl Iterator<Item = &SuffixSlot> {
         let start = hash as usize % SLOTS;
-        let (before, from) = self.slots.split_at_checked(start).unwrap_or((&[], &self.slots[..]));
+        let (before, from) = self.slots.split_at_checked(start).debug_unwrap_or((&[], &self.slots[..]));
         from.iter().chain(before)
     }
 }

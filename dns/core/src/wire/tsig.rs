@@ -2,7 +2,9 @@
 
 use std::ops::Range;
 
-use super::{qname::QName, read_u16, rtype};
+use usher_invariant::DebugUnwrap as _;
+
+use super::{qname::QName, read_u16, rtype, write_u16};
 
 /// Class ANY, the class of TSIG records.
 const ANY: u16 = 255;
@@ -91,33 +93,30 @@ impl TsigRecord {
 
     /// The MAC. `packet` is the one the record was parsed from.
     pub fn mac<'p>(&self, packet: &'p [u8]) -> &'p [u8] {
-        packet.get(self.mac.clone()).unwrap_or_default()
+        packet.get(self.mac.clone()).debug_unwrap()
     }
 
     /// The packet without its TSIG record. `as_signed` restores the original id, which differs if a forwarder has
     /// changed it.
     pub fn unsigned(&self, packet: &[u8], as_signed: bool) -> Vec<u8> {
-        let mut unsigned = packet.get(..self.at).unwrap_or_default().to_vec();
-        let records = read_u16(&unsigned, 10).unwrap_or(0).saturating_sub(1);
-        let set = |unsigned: &mut Vec<u8>, at: usize, value: u16| {
-            unsigned.iter_mut().skip(at).zip(value.to_be_bytes()).for_each(|(slot, byte)| *slot = byte);
-        };
-        set(&mut unsigned, 10, records);
+        let mut unsigned = packet.get(..self.at).debug_unwrap().to_vec();
+        let records = read_u16(&unsigned, 10).debug_unwrap().saturating_sub(1);
+        write_u16(&mut unsigned, 10, records);
         if as_signed {
-            set(&mut unsigned, 0, self.id);
+            write_u16(&mut unsigned, 0, self.id);
         }
         unsigned
     }
 
     /// Appends the signed fields of the request's record (section 4.3.3).
     pub fn write_request_variables(&self, packet: &[u8], out: &mut Vec<u8>) {
-        let rest = packet.get(self.rest.clone()).unwrap_or_default();
+        let rest = packet.get(self.rest.clone()).debug_unwrap();
         self.write_variables(rest, out);
     }
 
     /// Appends the signed fields of a response's record.
     pub fn write_reply_variables(&self, error: u16, other: &[u8], out: &mut Vec<u8>) {
-        let length = u16::try_from(other.len()).unwrap_or(0);
+        let length = u16::try_from(other.len()).debug_unwrap();
         self.write_variables(&[&error.to_be_bytes()[..], &length.to_be_bytes(), other].concat(), out);
     }
 
@@ -145,7 +144,7 @@ impl TsigRecord {
 
     /// Appends the response's record.
     pub fn write(&self, mac: &[u8], error: u16, other: &[u8], out: &mut Vec<u8>) {
-        let length = |bytes: usize| u16::try_from(bytes).unwrap_or(0);
+        let length = |bytes: usize| u16::try_from(bytes).debug_unwrap();
         let data = self.algorithm.wire().len() + 1 + REST + mac.len() + other.len();
         out.extend_from_slice(self.key.wire());
         out.push(0);

@@ -5,6 +5,8 @@
 //! shortcuts avoid most of this: a name whose parts are at the same addresses as those of a recent one is replaced by a
 //! pointer at once, and the suffixes of the question are added only when another name may share them.
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{
     HEADER, IN,
     edns::ReplyOpt,
@@ -13,6 +15,7 @@ use super::{
     request::DnsRequest,
     suffix_table::{SuffixTable, hash},
     tsig::{self, TsigRecord},
+    write_u16,
 };
 
 /// Maximum number of labels whose suffixes are added. Longer names (reverse names) share few suffixes with others.
@@ -131,7 +134,7 @@ impl<'w> MessageWriter<'w> {
     pub(super) fn encoded(&mut self, section: MessageSection, records: &[u8], adjust: impl FnOnce(&mut [u8]) -> u16) {
         let start = self.out.len();
         self.out.extend_from_slice(records);
-        let added = adjust(self.out.get_mut(start..).unwrap_or_default());
+        let added = adjust(self.out.get_mut(start..).debug_unwrap());
         self.count(section, added);
     }
 
@@ -154,8 +157,8 @@ impl<'w> MessageWriter<'w> {
 
     /// Writes the record counts, and returns the message's length.
     pub fn finish(self) -> usize {
-        if let Some(counts) = self.out.get_mut(4..HEADER) {
-            counts.copy_from_slice(self.counts.map(u16::to_be_bytes).as_flattened());
+        for (at, count) in (4..HEADER).step_by(2).zip(self.counts) {
+            write_u16(self.out, at, count);
         }
         self.out.len()
     }
@@ -231,7 +234,7 @@ impl<'w> MessageWriter<'w> {
 
     /// Writes a pointer if a recent name has the same parts.
     fn point_to_recent(&mut self, recent: RecentName) -> bool {
-        let recent_name = self.compression.recent.get(recent.slot_index()).copied().unwrap_or_default();
+        let recent_name = self.compression.recent.get(recent.slot_index()).copied().debug_unwrap();
         if recent_name != (RecentName { at: recent_name.at, ..recent }) {
             return false;
         }
@@ -251,11 +254,11 @@ impl<'w> MessageWriter<'w> {
 
     /// Adds the suffixes of the name at `start`, until one is known. Replaces that one by a pointer and returns true.
     fn point_to_suffix(&mut self, start: usize, may_point: bool) -> bool {
-        let (suffixes, count) = suffixes(self.out.get(start..).unwrap_or_default());
+        let (suffixes, count) = suffixes(self.out.get(start..).debug_unwrap());
         for (at, hash) in suffixes.iter().take(count) {
             let suffix = start + usize::from(*at);
             let out = &*self.out;
-            let same = |offset| is_suffix_at(out, offset, out.get(suffix..).unwrap_or_default());
+            let same = |offset| is_suffix_at(out, offset, out.get(suffix..).debug_unwrap());
             let Some(offset) = self.compression.suffixes.find(*hash, same) else {
                 self.compression.suffixes.insert(*hash, suffix);
                 continue;
@@ -272,10 +275,8 @@ impl<'w> MessageWriter<'w> {
     }
 
     fn set_length(&mut self, at: usize) {
-        let length = u16::try_from(self.out.len().saturating_sub(at + 2)).unwrap_or(u16::MAX);
-        if let Some(slot) = self.out.get_mut(at..at + 2) {
-            slot.copy_from_slice(&length.to_be_bytes());
-        }
+        let length = u16::try_from(self.out.len().saturating_sub(at + 2)).debug_unwrap_or(u16::MAX);
+        write_u16(self.out, at, length);
     }
 
     fn count(&mut self, section: MessageSection, added: u16) {
@@ -321,7 +322,7 @@ fn suffixes(name: &[u8]) -> ([(u8, u32); MAX_LABELS], usize) {
 /// The label at offset `at`.
 fn label(name: &[u8], at: usize) -> &[u8] {
     let len = name.get(at).copied().map_or(0, usize::from);
-    name.get(at + 1..at + 1 + len).unwrap_or_default()
+    name.get(at + 1..at + 1 + len).debug_unwrap()
 }
 
 /// Whether the message has the name `suffix` (labels without the root) at `offset`.

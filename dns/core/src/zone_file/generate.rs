@@ -2,6 +2,8 @@
 
 use std::str::from_utf8;
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{LineError, lexer::Word, words::Words};
 
 /// The numbers of a `$GENERATE`.
@@ -95,7 +97,7 @@ pub(super) fn expand(template: &[u8], number: i64, out: &mut Vec<u8>) -> Result<
             }
             [b'$', b'{', after @ ..] => {
                 let end = after.iter().position(|byte| *byte == b'}').ok_or("`${` has no `}`")?;
-                let (modifier, after) = after.split_at_checked(end).unwrap_or_default();
+                let (modifier, after) = after.split_at_checked(end).debug_unwrap();
                 let text = String::from_utf8_lossy(modifier);
                 let value = format_number(&text, number).ok_or_else(|| {
                     format!(
@@ -104,7 +106,7 @@ pub(super) fn expand(template: &[u8], number: i64, out: &mut Vec<u8>) -> Result<
                     )
                 })?;
                 out.extend(value.into_bytes());
-                after.get(1..).unwrap_or_default()
+                after.get(1..).debug_unwrap()
             }
             [b'$', after @ ..] => {
                 out.extend(number.to_string().into_bytes());

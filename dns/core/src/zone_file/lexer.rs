@@ -2,6 +2,8 @@
 //!
 //! Words keep their escapes: whether `\.` separates labels depends on what the word is.
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{LineError, MAX_WORDS};
 
 /// A word, or the text between quotes.
@@ -47,7 +49,7 @@ const ENDS_WORD: [bool; 256] = {
 };
 
 fn ends_word(byte: u8) -> bool {
-    ENDS_WORD.get(usize::from(byte)).copied().unwrap_or_default()
+    ENDS_WORD.get(usize::from(byte)).copied().debug_unwrap()
 }
 
 impl<'t> ZoneLexer<'t> {
@@ -119,7 +121,7 @@ impl<'t> ZoneLexer<'t> {
     }
 
     fn skip_comment(&mut self) {
-        let rest = self.text.get(self.at..).unwrap_or_default();
+        let rest = self.text.get(self.at..).debug_unwrap();
         self.at += rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
     }
 
@@ -132,7 +134,7 @@ impl<'t> ZoneLexer<'t> {
                 _ => self.at += 1,
             }
         }
-        self.text.get(start..self.at).unwrap_or_default()
+        self.text.get(start..self.at).debug_unwrap()
     }
 
     /// The length of a backslash and what it escapes, which is not the end of the line.
@@ -147,7 +149,7 @@ impl<'t> ZoneLexer<'t> {
             match self.text.get(self.at) {
                 Some(b'"') => {
                     self.at += 1;
-                    return Ok(self.text.get(start..self.at - 1).unwrap_or_default());
+                    return Ok(self.text.get(start..self.at - 1).debug_unwrap());
                 }
                 Some(b'\\') => self.at += self.escape_len(),
                 Some(b'\n') | None => {

@@ -1,6 +1,7 @@
 //! Domain names of a zone file: text to wire format, and names relative to a zone. Pure.
 
 use hickory_proto::rr::Name;
+use usher_invariant::DebugUnwrap as _;
 
 use crate::wire::{MAX_LABEL, MAX_NAME};
 
@@ -52,7 +53,7 @@ fn end_label(text: &[u8], label: usize, out: &mut [u8]) -> Result<(), String> {
         len if len > MAX_LABEL => {
             return Err(format!("{name:?} has a label of {len} bytes, but the maximum is {MAX_LABEL}"));
         }
-        len => u8::try_from(len).unwrap_or_default(),
+        len => u8::try_from(len).debug_unwrap(),
     };
     if let Some(byte) = out.get_mut(label) {
         *byte = len;

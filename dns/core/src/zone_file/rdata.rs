@@ -10,6 +10,7 @@ use hickory_proto::{
     rr::{RData, RecordType},
     serialize::binary::{BinDecoder, Restrict},
 };
+use usher_invariant::DebugUnwrap as _;
 
 use super::{
     LineError,
@@ -74,7 +75,7 @@ fn numbered(code: u16, words: &mut Words<'_, '_>, out: &mut Vec<u8>) -> Result<(
         let digits = words.joined("the data in hexadecimal digits")?;
         words.hex(&digits, out)?;
     }
-    let data = out.get(start..).unwrap_or_default();
+    let data = out.get(start..).debug_unwrap();
     if data.len() != usize::from(len) {
         return Err(words.error(format!("the data has {} bytes, and {len} were announced", data.len())));
     }

@@ -6,6 +6,8 @@ use std::{
     str::from_utf8,
 };
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{
     IncludeFiles, LineError, MAX_INCLUDE_DEPTH, MAX_INCLUDES, MAX_RECORD_BYTES, MAX_RECORDS, MAX_WARNINGS,
     ZoneFileProblem,
@@ -100,7 +102,7 @@ impl Zone {
 
 impl Reader<'_> {
     fn read_file(&mut self, path: &Path, text: &str, mut scope: FileScope) -> Result<(), ZoneFileProblem> {
-        scope.file = u16::try_from(self.files.len()).unwrap_or(u16::MAX);
+        scope.file = u16::try_from(self.files.len()).debug_unwrap_or(u16::MAX);
         self.files.push(path.to_owned());
         self.open_files.push(path.to_owned());
         let mut lexer = ZoneLexer::new(text.as_bytes(), 1);
@@ -120,7 +122,7 @@ impl Reader<'_> {
     }
 
     fn problem(&self, file: u16, error: LineError) -> ZoneFileProblem {
-        let path = self.files.get(usize::from(file)).cloned().unwrap_or_default();
+        let path = self.files.get(usize::from(file)).cloned().debug_unwrap();
         ZoneFileProblem { path, line: error.line, text: error.text }
     }
 
@@ -257,7 +259,7 @@ impl Reader<'_> {
         let ttl = match header.ttl.or(self.default_ttl).or(self.last_ttl) {
             Some(ttl) => ttl,
             None if header.code == rtype::SOA => {
-                let minimum = data.last_chunk().map_or(DEFAULT_TTL, |bytes| u32::from_be_bytes(*bytes));
+                let minimum = data.last_chunk().copied().map(u32::from_be_bytes).debug_unwrap_or(DEFAULT_TTL);
                 *self.default_ttl.insert(minimum)
             }
             None => DEFAULT_TTL,

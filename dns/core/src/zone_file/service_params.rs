@@ -6,6 +6,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use usher_invariant::DebugUnwrap as _;
 
 use super::{
     LineError,
@@ -39,7 +40,7 @@ pub(super) fn encode(words: &mut Words<'_, '_>, out: &mut Vec<u8>) -> Result<(),
     let mut params: Vec<(u16, Vec<u8>)> = Vec::new();
     while let Some(word) = words.next_if_any() {
         let at = word.text.iter().position(|byte| *byte == b'=');
-        let (name, value) = word.text.split_at_checked(at.unwrap_or(word.text.len())).unwrap_or_default();
+        let (name, value) = word.text.split_at_checked(at.unwrap_or(word.text.len())).debug_unwrap();
         let name = String::from_utf8_lossy(name).to_lowercase();
         let key = key(&name).ok_or_else(|| {
             let known = KEYS.map(|(name, _)| name).join(", ");

@@ -2,6 +2,8 @@
 
 use std::str::{FromStr, from_utf8};
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{LineError, lexer::Word, name};
 
 /// Maximum length of a `<character-string>` (RFC 1035 section 3.3).
@@ -132,9 +134,9 @@ impl<'w, 't> Words<'w, 't> {
 pub(super) fn unescape(text: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
     let mut rest = text;
     while let Some(at) = rest.iter().position(|byte| *byte == b'\\') {
-        let (plain, escaped) = rest.split_at_checked(at).unwrap_or_default();
+        let (plain, escaped) = rest.split_at_checked(at).debug_unwrap();
         out.extend_from_slice(plain);
-        let (byte, after) = name::unescape(escaped.get(1..).unwrap_or_default())?;
+        let (byte, after) = name::unescape(escaped.get(1..).debug_unwrap())?;
         out.push(byte);
         rest = after;
     }

@@ -5,6 +5,8 @@
 
 use std::collections::HashSet;
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{LineError, MAX_RECORD_BYTES, MAX_RECORDS, rdata::is_one_name};
 use crate::wire::rtype;
 
@@ -78,7 +80,7 @@ impl Zone {
             push_label(&mut self.bytes, label);
         }
         let at = u32::try_from(start).map_err(|_| too_large())?;
-        Ok(KeyRange { at, len: u16::try_from(self.bytes.len() - start).unwrap_or_default() })
+        Ok(KeyRange { at, len: u16::try_from(self.bytes.len() - start).debug_unwrap() })
     }
 
     /// Whether so many more records are allowed.
@@ -99,7 +101,7 @@ impl Zone {
         let too_large = || LineError::new(line, too_large());
         let start = self.bytes.len();
         encode(&mut self.bytes)?;
-        let rdata = self.bytes.get(start..).unwrap_or_default();
+        let rdata = self.bytes.get(start..).debug_unwrap();
         let rdata_at = u32::try_from(start).map_err(|_| too_large())?;
         let rdata_len = u16::try_from(rdata.len()).map_err(|_| too_large())?;
         self.records.push(RecordEntry { rtype, ttl: 0, key, rdata_at, rdata_len, file, line });
@@ -188,7 +190,7 @@ impl Zone {
     /// All records from a name on. Those of the name come first, then those below it.
     fn records_from(&self, key: &[u8]) -> &[RecordEntry] {
         let start = self.records.partition_point(|record| self.key(record) < key);
-        self.records.get(start..).unwrap_or_default()
+        self.records.get(start..).debug_unwrap()
     }
 
     /// Whether there are records at or below a name, and those of the name itself.
@@ -196,7 +198,7 @@ impl Zone {
         let rest = self.records_from(key);
         let exists = rest.first().is_some_and(|record| self.key(record).starts_with(key));
         let end = rest.partition_point(|record| self.key(record) == key);
-        (exists, rest.get(..end).unwrap_or_default())
+        (exists, rest.get(..end).debug_unwrap())
     }
 
     /// The records of a name and type, whether the zone delegates the name or not. Labels are those below the origin.
@@ -247,7 +249,7 @@ fn too_large() -> String {
 
 fn slice(bytes: &[u8], at: u32, len: u16) -> &[u8] {
     let at = at as usize;
-    bytes.get(at..at + usize::from(len)).unwrap_or_default()
+    bytes.get(at..at + usize::from(len)).debug_unwrap()
 }
 
 /// Appends a label in lower case. A zero ends it, so zeros within it are written as two bytes, in the order of RFC 4034
@@ -284,7 +286,7 @@ fn keep_distinct(bytes: &[u8], set: &[RecordEntry], kept: &mut Vec<RecordEntry>)
 fn of_type(records: &[RecordEntry], rtype: u16) -> &[RecordEntry] {
     let start = records.partition_point(|record| record.rtype < rtype);
     let end = records.partition_point(|record| record.rtype <= rtype);
-    records.get(start..end).unwrap_or_default()
+    records.get(start..end).debug_unwrap()
 }
 
 fn select(records: &[RecordEntry], qtype: u16) -> ZoneLookup<'_> {

@@ -8,6 +8,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use hickory_proto::rr::{RData, RecordType};
 use hickory_server::server::Request;
+use usher_invariant::DebugUnwrap as _;
 
 use super::{
     records::{length, name, with_serial},
@@ -90,7 +91,7 @@ impl<K> TransferMessages<K> {
                     continue;
                 }
             };
-            let rest = bytes.get(*at..).unwrap_or_default();
+            let rest = bytes.get(*at..).debug_unwrap();
             let Some(record) = length(rest).and_then(|length| rest.get(..length)) else {
                 self.records.pop_front();
                 continue;
@@ -151,7 +152,7 @@ struct OwnerCompressor {
 impl OwnerCompressor {
     /// Writes a record with its owner compressed.
     fn write(&mut self, record: &[u8], message: &mut Vec<u8>) {
-        let owner = name(record).unwrap_or_default();
+        let owner = name(record).debug_unwrap();
         let mut labels = Vec::new();
         let mut rest = owner;
         while let Some((label, after)) = rest
@@ -179,6 +180,6 @@ impl OwnerCompressor {
         if self.last.iter().any(|(_, at)| *at >= 0x4000) {
             self.last.clear();
         }
-        message.extend_from_slice(record.get(owner.len()..).unwrap_or_default());
+        message.extend_from_slice(record.get(owner.len()..).debug_unwrap());
     }
 }

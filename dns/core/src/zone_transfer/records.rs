@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use usher_invariant::DebugUnwrap as _;
+
 use crate::wire::IN;
 
 /// Bytes between a record's name and its RDATA.
@@ -77,9 +79,9 @@ impl<'r> RecordFields<'r> {
         Some(Self { rtype: u16::from_be_bytes([type_high, type_low]), ttl: u32::from_be_bytes(ttl), data })
     }
 
-    /// The record of `owner` (labels), of class IN. Data that is too long is cut off.
+    /// The record of `owner` (labels), of class IN.
     pub(super) fn encode(self, owner: &[u8]) -> Vec<u8> {
-        let length = u16::try_from(self.data.len()).unwrap_or(u16::MAX);
+        let length = u16::try_from(self.data.len()).debug_unwrap_or(u16::MAX);
         let mut record = Vec::with_capacity(owner.len() + 1 + FIXED + self.data.len());
         record.extend_from_slice(owner);
         record.push(0);

@@ -10,6 +10,8 @@ use std::{
     sync::Arc,
 };
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{
     records::{RecordFields, SortedRecords, each, name},
     transfer_signer::{CanonicalRrset, SignatureFingerprint, SigningTerms, TransferSigner},
@@ -78,7 +80,7 @@ impl SignedNames {
         let mut by_name: BTreeMap<&[u8], [BTreeSet<&[u8]>; 2]> = BTreeMap::new();
         for (records, at) in [(&changes.removed, 0), (&changes.added, 1)] {
             for record in each(records) {
-                let sets = by_name.entry(name(record).unwrap_or_default()).or_default();
+                let sets = by_name.entry(name(record).debug_unwrap()).or_default();
                 sets.get_mut(at).into_iter().for_each(|set| _ = set.insert(record));
             }
         }

@@ -12,6 +12,7 @@ use std::hash::Hasher as _;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use siphasher::sip::SipHasher13;
+use usher_invariant::DebugUnwrap as _;
 
 use super::records::{RecordFields, SortedRecords};
 use crate::{
@@ -79,7 +80,7 @@ impl TransferSigner {
         Some(Self {
             signer: ZoneSigner::deterministic(&keys.keys, keys.transfers_signed_at)?,
             // The times in signatures have 32 bits and wrap.
-            signed_at: u32::try_from(keys.transfers_signed_at & u64::from(u32::MAX)).unwrap_or_default(),
+            signed_at: keys.transfers_signed_at as u32,
             origin: origin.to_vec(),
             delegations,
             terms,
@@ -143,7 +144,7 @@ impl TransferSigner {
             hash.update(&part.len().to_be_bytes());
             hash.update(part);
         }
-        hash.finish().as_ref().try_into().unwrap_or_default()
+        hash.finish().as_ref().try_into().debug_unwrap()
     }
 
     /// The time in which the signatures of a name (labels, lower case) are valid. It begins at another time for each
@@ -151,7 +152,7 @@ impl TransferSigner {
     fn validity(&self, owner: &[u8]) -> SignatureValidity {
         let mut hasher = SipHasher13::new();
         hasher.write(owner);
-        let phase = u32::try_from(hasher.finish() % u64::from(RENEWAL)).unwrap_or_default();
+        let phase = (hasher.finish() % u64::from(RENEWAL)) as u32;
         let start = self.signed_at.wrapping_sub(self.signed_at.wrapping_sub(phase) % RENEWAL);
         SignatureValidity {
             // Clocks may be off by a day.

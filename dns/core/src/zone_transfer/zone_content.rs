@@ -33,6 +33,7 @@ use std::{
 
 use siphasher::sip::SipHasher13;
 use usher_catalog::ServiceEntry;
+use usher_invariant::DebugUnwrap as _;
 use usher_model::FoldedName;
 
 use super::{records::SortedRecords, signed_names::NameKey};
@@ -179,7 +180,7 @@ impl<'v> ZoneContent<'v> {
     pub(super) fn soa(&mut self) -> Vec<u8> {
         let encoded =
             self.answered_records(self.origin, rtype::SOA, &mut InstancePicker::new(0), &mut FoundRecords::default());
-        encoded.into_iter().find(|encoded| encoded.rtype == rtype::SOA).map_or_default(|encoded| encoded.bytes)
+        encoded.into_iter().find(|encoded| encoded.rtype == rtype::SOA).map(|encoded| encoded.bytes).debug_unwrap()
     }
 
     fn add_service(&mut self, name: &str, entry: &ServiceEntry, picker: &mut InstancePicker, found: &mut FoundRecords) {
@@ -413,7 +414,7 @@ fn limit_rrsets(encoded: &mut Vec<EncodedRecord>, max: usize) {
     let hash = |record: &EncodedRecord| {
         let mut hasher = SipHasher13::new();
         // The RDATA is behind the owner, type, class, TTL and length.
-        hasher.write(record.bytes.get(record.owner.len() + 1 + ResourceRecord::FIXED..).unwrap_or_default());
+        hasher.write(record.bytes.get(record.owner.len() + 1 + ResourceRecord::FIXED..).debug_unwrap());
         hasher.finish()
     };
     encoded.sort_by_cached_key(|record| (record.rtype, record.priority, hash(record)));

@@ -69,7 +69,7 @@ impl ZoneVersion {
         if !builder.is_served() {
             return None;
         }
-        let serial = u32::try_from(index & u64::from(u32::MAX)).unwrap_or_default();
+        let serial = index as u32;
         let soa = with_serial(&soa, serial);
         let is_continued = |before: &&Self| !missed && with_serial(&before.soa, serial) == soa;
         let continued = before.filter(is_continued);

@@ -25,6 +25,7 @@ use tokio::{
     time::{Instant, Sleep, sleep_until},
 };
 use usher_dns_core::{client::DnsClient, responder::Responder};
+use usher_invariant::DebugUnwrap as _;
 use usher_net::dns::frames;
 
 use crate::serve::{
@@ -319,7 +320,7 @@ impl<S: MessageStream> StreamConnection<S> {
             Poll::Ready(written) => written?,
             Poll::Pending => 0,
         };
-        self.unsent.extend_from_slice(batch.get(written..).unwrap_or_default());
+        self.unsent.extend_from_slice(batch.get(written..).debug_unwrap());
         Ok(())
     }
 

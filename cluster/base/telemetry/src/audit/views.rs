@@ -2,13 +2,13 @@
 
 use jiff::Timestamp;
 use serde::Serialize;
+use usher_invariant::DebugUnwrap as _;
 use uuid::Uuid;
 
 use super::{AuditEvent, AuditInterface, gaps::AuditGap};
 
 pub(super) fn render(view: &impl Serialize) -> String {
-    // Strings and numbers alone always serialise.
-    serde_json::to_string(view).unwrap_or_default()
+    serde_json::to_string(view).debug_unwrap()
 }
 
 #[derive(Serialize)]

@@ -11,6 +11,8 @@ mod socket;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use usher_invariant::DebugUnwrap as _;
+
 pub(crate) use self::socket::DatagramListener;
 use self::{
     queue::{DatagramSender, QueueBudget},
@@ -29,7 +31,7 @@ pub(crate) async fn receive(forward: Arc<Forward>, listener: DatagramListener) {
     let mut buffer = vec![0; MAX_DATAGRAM_SIZE];
     loop {
         match sessions.listener.receive(&mut buffer).await {
-            Ok((length, endpoints)) => sessions.dispatch(endpoints, buffer.get(..length).unwrap_or_default()),
+            Ok((length, endpoints)) => sessions.dispatch(endpoints, buffer.get(..length).debug_unwrap()),
             Err(error) => {
                 sessions.forward.refuse(&format!("cannot receive a datagram: {error}"));
                 tokio::time::sleep(RECEIVE_PAUSE).await;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use usher_invariant::DebugUnwrap as _;
 
 /// Maximum number of datagrams that wait for one session. Further ones are dropped. It is more than the receive buffer
 /// of the forward's socket holds, which may be emptied before the session runs. The queue takes memory only as it fills.
@@ -41,7 +42,7 @@ impl DatagramSender {
 
     /// Returns `false` if there is no room.
     pub(super) fn push(&self, datagram: &[u8], budget: &QueueBudget) -> bool {
-        let size = u32::try_from(datagram.len() + OVERHEAD_BYTES).unwrap_or(u32::MAX);
+        let size = u32::try_from(datagram.len() + OVERHEAD_BYTES).debug_unwrap_or(u32::MAX);
         let memory = budget.0.clone().try_acquire_many_owned(size);
         memory.is_ok_and(|memory| self.0.try_send((datagram.to_vec(), memory)).is_ok())
     }

@@ -17,6 +17,7 @@ use tokio::{
     net::UdpSocket,
     time::{Instant, sleep_until},
 };
+use usher_invariant::DebugUnwrap as _;
 use usher_platform::{
     error_codes::{is_exhausted, is_too_large},
     net::{discard_icmp_errors, report_icmp_errors},
@@ -180,7 +181,7 @@ async fn relay_reply(
 ) -> io::Result<usize> {
     let relay = |buffer: &mut Box<[u8]>| {
         let length = (&*SockRef::from(socket)).read(buffer)?;
-        Ok(listener.reply(endpoints, buffer.get(..length).unwrap_or_default()).map_or(0, |()| length))
+        Ok(listener.reply(endpoints, buffer.get(..length).debug_unwrap()).map_or(0, |()| length))
     };
     loop {
         match socket.async_io(Interest::READABLE | Interest::ERROR, || REPLY.with_borrow_mut(relay)).await {

@@ -6,6 +6,8 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{pipe::Pipe, socket::RelaySocket};
 
 /// Size of the buffer that each thread copies through. A sender that fills it has more, which goes through a pipe.
@@ -121,7 +123,7 @@ impl Direction {
             match &mut self.held {
                 HeldBytes::None => return Poll::Ready(Ok(())),
                 HeldBytes::Copied(bytes, at) => {
-                    *at += ready!(to.poll_write(cx, bytes.get(*at as usize..).unwrap_or_default()))? as u32;
+                    *at += ready!(to.poll_write(cx, bytes.get(*at as usize..).debug_unwrap()))? as u32;
                     if *at as usize >= bytes.len() {
                         self.held = HeldBytes::None;
                     }
@@ -156,7 +158,7 @@ impl Direction {
     ) -> Poll<io::Result<()>> {
         BUFFER.with_borrow_mut(|buffer| {
             let length = ready!(from.poll_read(cx, buffer))?;
-            let bytes = buffer.get(..length).unwrap_or_default();
+            let bytes = buffer.get(..length).debug_unwrap();
             if bytes.is_empty() {
                 self.progress = Progress::SenderEnded;
                 return Poll::Ready(Ok(()));

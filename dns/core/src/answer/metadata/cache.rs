@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{MetadataMap, SvcParams, parse_records, parse_svc_params, types_from_metadata};
 
 /// The records of one instance.
@@ -36,7 +38,7 @@ impl MetadataRecordCache {
         let mut all = Self::default();
         let mut indexes = HashMap::new();
         let mut index_of = |data: Vec<u8>| {
-            let next = u32::try_from(all.data.len()).unwrap_or(u32::MAX);
+            let next = u32::try_from(all.data.len()).debug_unwrap_or(u32::MAX);
             *indexes.entry(data.clone()).or_insert_with(|| {
                 all.data.push(data);
                 next
@@ -68,6 +70,6 @@ impl MetadataRecordCache {
 
     /// The RDATA at `index`.
     pub(in crate::answer) fn data(&self, index: u32) -> &[u8] {
-        self.data.get(index as usize).map_or(&[], Vec::as_slice)
+        self.data.get(index as usize).map(Vec::as_slice).debug_unwrap()
     }
 }

@@ -13,6 +13,8 @@ pub mod fuzzing;
 
 use std::collections::BTreeMap;
 
+use usher_invariant::DebugUnwrap as _;
+
 pub(super) use self::cache::{InstanceMetadataRecords, MetadataRecordCache};
 use crate::{
     record_types::{RecordSource, TYPES, TypeEntry, by_code},
@@ -90,10 +92,10 @@ fn parse_params(alpn: Option<&str>, more: &str) -> Result<SvcParams, String> {
     }
     let data = encode(more, "metadata dns-svcparams")?;
     let mut params = SvcParams::default();
-    let mut rest = data.get(BEFORE_PARAMS..).unwrap_or_default();
+    let mut rest = data.get(BEFORE_PARAMS..).debug_unwrap();
     while let Some(([key @ .., high, low], value)) = rest.split_first_chunk::<4>() {
         let length = usize::from(u16::from_be_bytes([*high, *low]));
-        let (param, after) = rest.split_at_checked(4 + length).unwrap_or((rest, &[]));
+        let (param, after) = rest.split_at_checked(4 + length).debug_unwrap_or((rest, &[]));
         match u16::from_be_bytes(*key) {
             PORT => params.port = value.first_chunk().map(|port| u16::from_be_bytes(*port)),
             ..PORT => params.before_port.extend(param),

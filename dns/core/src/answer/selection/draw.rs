@@ -7,6 +7,7 @@
 use std::ops::Range;
 
 use rand::{RngExt as _, rngs::SmallRng};
+use usher_invariant::DebugUnwrap as _;
 
 use super::{InstanceSelection, SelectedInstance, WeightClass, draw_weight};
 
@@ -34,7 +35,7 @@ impl InstanceDraw {
             }
         }
         let missing = selection.instances.len().saturating_sub(self.positions.len());
-        self.positions.extend((u32::try_from(self.positions.len()).unwrap_or(u32::MAX)..).take(missing));
+        self.positions.extend((u32::try_from(self.positions.len()).debug_unwrap_or(u32::MAX)..).take(missing));
         self.drawn.clear();
         self.weight_left = 0;
         let mut point = if selection.pools.len() > 1 { rng.random::<f64>() } else { 0.0 };

@@ -30,6 +30,7 @@ use usher_catalog::{
     in_service::{InstanceFacts, InstanceReadiness},
     traffic::TrafficShare,
 };
+use usher_invariant::DebugUnwrap as _;
 
 pub(super) use self::{cache::SelectionCache, criteria::InstanceCriteria, draw::InstanceDraw};
 use self::{criteria::ChunkMatch, rules::PoolKey};
@@ -308,7 +309,7 @@ impl InstanceSelection {
             added.sort_unstable_by_key(|instance| instance.location);
         }
         let max_weight = groups.iter().map(|group| group.rank.weight).max().unwrap_or_default();
-        let position = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
+        let position = |at: usize| u32::try_from(at).debug_unwrap_or(u32::MAX);
         self.classes.push(WeightClass {
             instances: position(start)..position(self.instances.len()),
             max_weight: draw_weight(max_weight),

@@ -12,6 +12,7 @@
 
 use std::{io, marker::PhantomData, net::UdpSocket, os::fd::AsRawFd, ptr};
 
+use usher_invariant::DebugUnwrap as _;
 use usher_platform::{error_codes::is_refusal, optional_call};
 
 use super::{
@@ -226,7 +227,7 @@ pub(super) fn send_nothing(socket: &UdpSocket) -> io::Result<()> {
 /// # Safety
 /// All pointers in the headers must be valid for reads of their lengths.
 unsafe fn send_messages(socket: &UdpSocket, messages: &mut [libc::mmsghdr]) -> io::Result<usize> {
-    let count = u32::try_from(messages.len()).unwrap_or(1);
+    let count = u32::try_from(messages.len()).debug_unwrap_or(1);
     // SAFETY: `messages` holds at least `count` headers, whose pointers the caller vouches for.
     let sent = unsafe { libc::sendmmsg(socket.as_raw_fd(), messages.as_mut_ptr(), count, SEND_FLAGS) };
     usize::try_from(sent).map_err(|_| io::Error::last_os_error())
@@ -256,7 +257,7 @@ fn add_segment(control: &mut [u64; CONTROL + SEGMENT], peer: &DatagramPeer, leng
     put(&mut bytes, 0, &(header + size_of::<u16>()).to_ne_bytes());
     put(&mut bytes, size_of::<usize>(), &libc::SOL_UDP.to_ne_bytes());
     put(&mut bytes, size_of::<usize>() + size_of::<libc::c_int>(), &UDP_SEGMENT.to_ne_bytes());
-    put(&mut bytes, header, &u16::try_from(length).unwrap_or_default().to_ne_bytes());
+    put(&mut bytes, header, &u16::try_from(length).debug_unwrap().to_ne_bytes());
     let (words, _) = bytes.as_chunks();
     for (word, value) in control.iter_mut().skip(own_words).zip(words) {
         *word = u64::from_ne_bytes(*value);

@@ -7,6 +7,8 @@
 
 use std::{io, net::UdpSocket, os::fd::AsRawFd, ptr};
 
+use usher_invariant::DebugUnwrap as _;
+
 use super::{
     BATCH, MAX_REQUEST,
     peer::{CONTROL, DatagramPeer, NAME, empty_header},
@@ -56,7 +58,7 @@ impl MmsgBatch {
     /// Waits for a datagram, and receives all that are queued. A packet of length 0 is an empty datagram, or the
     /// shutdown of the socket.
     pub(super) fn receive(&mut self, socket: &UdpSocket) -> io::Result<usize> {
-        let count = u32::try_from(BATCH).unwrap_or(1);
+        let count = u32::try_from(BATCH).debug_unwrap_or(1);
         // SAFETY: `received` holds BATCH headers; each points to a name, a control buffer and an iovec of this batch
         // that stay where they are while the batch lives, with their true lengths. No reference to them exists now.
         let received = unsafe {
@@ -73,7 +75,7 @@ impl MmsgBatch {
         // SAFETY: the kernel wrote at most MAX_REQUEST bytes there; it writes only within `receive`, which takes `&mut
         // self`. `at` is below BATCH where `received` has it, and with length 0 nothing is read.
         let packets = unsafe { &(*self.buffers).packets };
-        packets.get(at).and_then(|packet| packet.get(..length)).unwrap_or_default()
+        packets.get(at).and_then(|packet| packet.get(..length)).debug_unwrap()
     }
 
     /// The peer of datagram `at`.
@@ -128,5 +130,5 @@ impl Drop for MmsgBatch {
 /// The length of a datagram's control message; 0 if it was truncated or does not fit.
 fn kept_control(header: &libc::msghdr, max: usize) -> u32 {
     let length: usize = header.msg_controllen as _;
-    if header.msg_flags & libc::MSG_CTRUNC != 0 || length > max { 0 } else { u32::try_from(length).unwrap_or_default() }
+    if header.msg_flags & libc::MSG_CTRUNC != 0 || length > max { 0 } else { u32::try_from(length).debug_unwrap() }
 }

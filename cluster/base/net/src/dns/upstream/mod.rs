@@ -30,6 +30,7 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
+use usher_invariant::DebugUnwrap as _;
 use usher_platform::tasks;
 
 use self::policy::{PROBE_COUNT, PROBE_INTERVAL, ReplyChoice, UpstreamHealth};
@@ -243,7 +244,7 @@ impl UpstreamServer {
 
     /// Never resolves after an error.
     async fn wait_for_reply(&self, question: Query, transport: QueryTransport) -> Vec<u8> {
-        let query = recursive_query(question).to_vec().unwrap_or_default();
+        let query = recursive_query(question).to_vec().debug_unwrap();
         match DnsQuerier::new(self.address).resending(PROBE_RESEND).ask_only(transport, &query).await {
             Ok(reply) => reply,
             Err(_) => pending().await,
