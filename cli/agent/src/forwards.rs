@@ -10,14 +10,14 @@ use std::{
 use arc_swap::ArcSwap;
 use tracing::{debug, error, info, warn};
 use usher_config::Config;
-use usher_dns::serve::DnsHandle;
+use usher_dns::serve::{DnsHandle, DnsServer};
 use usher_forward::{
     ClientStatus, ForwardStatus, Forwarder, Instance, InstanceFeed, InstanceOrigin, InstanceSet, InstanceStatus,
-    UnlistedState,
+    PreparedForwards, UnlistedState,
 };
 use usher_model::{
     api::{ForwardClient, ForwardReport, ForwardedInstance, InstanceList, ListedInstance, UnlistedReason},
-    forward::{ForwardOptions, ForwardSpec, ListenAddress},
+    forward::{ForwardSpec, ListenAddress},
 };
 use usher_platform::{
     conditions::{ConditionKind, ConditionRegistry},
@@ -83,26 +83,30 @@ impl AgentForwards {
 
     /// Closes all connections. New ones wait for the next process, if a service manager keeps the sockets.
     pub(crate) fn stop(self) {
-        // Only starting forwards can fail.
-        let _none = self.forwarder.replace(Vec::new(), ForwardOptions::default());
+        self.forwarder.replace(PreparedForwards::default());
         self.sockets.into_values().for_each(ForwardSockets::hand_over);
     }
 
-    /// Replaces the forwards by those in `config`, for which `opened` has the new sockets.
+    /// Prepares the forwards in `config`, for which `sockets` has the new sockets.
+    pub(crate) fn prepare(&self, config: &Config, sockets: &OpenedSockets) -> io::Result<PreparedForwards> {
+        let with_listeners = |forward: &ForwardSpec| {
+            let listeners = sockets.opened.get(&forward.listen).map(ForwardSockets::listeners).transpose()?;
+            Ok((forward.clone(), listeners.unwrap_or_default()))
+        };
+        let forwards = config.forward.forwards.iter().filter(|forward| !sockets.blocked.contains_key(&forward.listen));
+        self.forwarder.prepare(forwards.map(with_listeners).collect::<io::Result<_>>()?, config.forward.options.clone())
+    }
+
+    /// Replaces the forwards by those that are prepared from `config` and these sockets.
     pub(crate) fn replace(
         &mut self,
         config: &Config,
         OpenedSockets { opened, blocked }: OpenedSockets,
-        dns: Option<&DnsHandle>,
+        prepared: PreparedForwards,
+        dns: Option<&DnsServer>,
         conditions: &ConditionRegistry,
-    ) -> io::Result<()> {
-        let with_listeners = |forward: &ForwardSpec| {
-            let listeners = opened.get(&forward.listen).map(ForwardSockets::listeners).transpose()?;
-            Ok((forward.clone(), listeners.unwrap_or_default()))
-        };
-        let forwards = config.forward.forwards.iter().filter(|forward| !blocked.contains_key(&forward.listen));
-        let forwards = forwards.map(with_listeners).collect::<io::Result<_>>()?;
-        let feeds = self.forwarder.replace(forwards, config.forward.options.clone())?;
+    ) {
+        let feeds = self.forwarder.replace(prepared);
         self.sockets.retain(|listen, _| config.forward.forwards.iter().any(|forward| forward.listen == *listen));
         self.sockets.extend(opened);
         conditions.retain(ConditionKind::ForwardDown, |_| false);
@@ -116,10 +120,9 @@ impl AgentForwards {
             info!(target: "agent", listen = %forward.listen, to = forward.target, "Forwarding");
             // Without DNS the configuration has no forwards.
             if let Some(dns) = dns {
-                tasks::spawn(supervisor::essential("forward-targets", follow(dns.clone(), forward.target, feed)));
+                tasks::spawn(supervisor::essential("forward-targets", follow(dns.handle(), forward.target, feed)));
             }
         }
-        Ok(())
     }
 }
 

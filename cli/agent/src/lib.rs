@@ -105,6 +105,7 @@ enum ReloadError {
     Config(#[from] ConfigError),
     Tls(#[from] TlsError),
     Certificates(#[from] AgentError),
+    Dns(#[from] usher_dns_core::answer_config::AnswerConfigError),
     Listen(#[from] BindError),
     Audit(#[from] AuditError),
     Registrations(#[from] usher_local::LocalError),

@@ -12,7 +12,10 @@ use tracing::{error, info, warn};
 use usher_client::{settings::process_environment, watch::agent::RunningWatches};
 use usher_cluster::agent::{Agent, Options, ReloadableConfig, SecureOptions};
 use usher_config::{AgentFlags, Config, EncryptedDns, HttpListenAddr, config_files, reload::SettingChange};
-use usher_dns::serve::{DnsListeners, DnsServer, DnsSources, EncryptedListeners, InheritedSockets, TlsIdentity};
+use usher_dns::serve::{
+    DnsListeners, DnsServer, DnsSources, EncryptedListeners, InheritedSockets, PreparedDnsPolicy, TlsIdentity,
+};
+use usher_forward::PreparedForwards;
 use usher_gossip::membership::MemberStatus;
 use usher_http::{ApiState, Control, ReloadedSettings, RequestLimiter, SharedReplies};
 use usher_platform::{
@@ -32,10 +35,10 @@ use usher_telemetry::{
 
 use super::{
     AgentError, ReloadError, auto_reload, banner,
-    certificates::AgentCertificates,
+    certificates::{AgentCertificates, PendingCertificates},
     dns_updates,
     file_stamps::FileStamps,
-    forwards::AgentForwards,
+    forwards::{AgentForwards, OpenedSockets},
     free_memory,
     host_address::HostAddresses,
     listeners,
@@ -142,7 +145,8 @@ impl RunningAgent {
         let dns = start_dns(&config, certificates.dns_identity(), inherited, &agent, &log).await?;
         resolver::set_own_domain(dns.as_ref().map(|dns| Arc::new(dns.handle()) as _));
         let node_names = NodeNameResolver::start(&agent, &config);
-        forwards.replace(&config, forward_sockets, dns.as_ref().map(DnsServer::handle).as_ref(), conditions)?;
+        let prepared = forwards.prepare(&config, &forward_sockets)?;
+        forwards.replace(&config, forward_sockets, prepared, dns.as_ref(), conditions);
         let (control_sender, control) = mpsc::channel(CONTROL_QUEUE);
         let stop_http = CancellationToken::new();
         let api = Arc::new(ApiState {
@@ -397,52 +401,74 @@ impl RunningAgent {
         }
     }
 
-    /// Applies the settings that can change at run time.
+    /// Applies all settings that can change at run time, or none.
     async fn apply_changed_config(&mut self) -> Result<ReloadedSettings, ReloadError> {
         info!(target: "agent", "Reloading configuration...");
         let flags = self.flags.clone();
         let before = self.config.clone();
         let (next, changes) = tokio::task::spawn_blocking(move || before.reload(&flags)).await??;
-        // Checks keep using the files that were named at the start.
-        let tls = self.agent.options().health.probe.tls.clone();
-        if next.agent.health.probe.tls != tls {
-            warn!(target: "agent", "Checks over TLS use the changed certificate files after a restart");
-        }
-        tokio::task::spawn_blocking(move || tls.check()).await??;
-        let certificates = self.certificates.prepare(&next).await?;
-        let forward_sockets = self.forwards.open(&next, Vec::new())?;
-        let audit = reopen_audit_log(self.log.clone(), next.audit.clone(), self.audit_gaps.clone()).await?;
+        let prepared = self.prepare_config(&next).await?;
         let declared = ReloadableConfig {
             services: next.agent.services.to_vec(),
             checks: next.agent.checks.clone(),
             node_meta: next.agent.node_meta.clone(),
             discard_check_output: next.agent.health.discard_output,
         };
+        // The last step that can fail, and the first that changes something.
         let removed_services = self.agent.registrations().reload(declared).await?;
+        self.activate_config(next, prepared);
+        log_changes(&changes);
+        let names =
+            |in_force| changes.iter().filter(|it| it.in_force == in_force).map(|it| it.setting.clone()).collect();
+        Ok(ReloadedSettings { in_force: names(true), after_restart: names(false), removed_services })
+    }
+
+    /// Takes the steps of a reload that can fail. None of them changes what the agent does.
+    async fn prepare_config(&self, next: &Config) -> Result<PreparedConfig, ReloadError> {
+        // Checks keep using the files that were named at the start.
+        let tls = self.agent.options().health.probe.tls.clone();
+        if next.agent.health.probe.tls != tls {
+            warn!(target: "agent", "Checks over TLS use the changed certificate files after a restart");
+        }
+        tokio::task::spawn_blocking(move || tls.check()).await??;
+        let certificates = self.certificates.prepare(next).await?;
+        let dns = self.dns.as_ref().map(|dns| dns.prepare(next.dns.policy.clone())).transpose()?;
+        let forward_sockets = self.forwards.open(next, Vec::new())?;
+        let forwards = self.forwards.prepare(next, &forward_sockets)?;
+        let audit = reopen_audit_log(self.log.clone(), next.audit.clone(), self.audit_gaps.clone()).await?;
+        Ok(PreparedConfig { certificates, dns, forward_sockets, forwards, audit })
+    }
+
+    fn activate_config(&mut self, next: Config, prepared: PreparedConfig) {
+        let PreparedConfig { certificates, dns, forward_sockets, forwards, audit } = prepared;
         self.agent
             .acl_resolver()
             .reload_agent_tokens(&self.config.agent.acl.agent_tokens, &next.agent.acl.agent_tokens);
         self.log.set_level(next.log.level);
         self.log.set_audit_log(audit);
         keep_audit_gaps(&self.log, &self.agent);
-        if let Some(dns) = &self.dns {
-            dns.reconfigure(next.dns.policy.clone());
+        if let Some((server, policy)) = self.dns.as_ref().zip(dns) {
+            server.reconfigure(policy);
         }
         self.node_names.reconfigure(&next);
-        let dns = self.dns.as_ref().map(DnsServer::handle);
-        self.forwards.replace(&next, forward_sockets, dns.as_ref(), self.agent.conditions())?;
+        self.forwards.replace(&next, forward_sockets, forwards, self.dns.as_ref(), self.agent.conditions());
         self.certificates.activate(certificates);
         self.api.options.store(Arc::new(next.http.options.clone()));
         self.watches.update(&next.watches, &next.http.addrs);
-        log_changes(&changes);
         for warning in next.warnings.iter().filter(|warning| !self.config.warnings.contains(warning)) {
             warn!(target: "agent", "{warning}");
         }
         self.config = next;
-        let names =
-            |in_force| changes.iter().filter(|it| it.in_force == in_force).map(|it| it.setting.clone()).collect();
-        Ok(ReloadedSettings { in_force: names(true), after_restart: names(false), removed_services })
     }
+}
+
+/// The parts of a new configuration whose creation can fail.
+struct PreparedConfig {
+    certificates: PendingCertificates,
+    dns: Option<PreparedDnsPolicy>,
+    forward_sockets: OpenedSockets,
+    forwards: PreparedForwards,
+    audit: Option<AuditLog>,
 }
 
 /// Opens the files of the audit log, even if its settings are unchanged: another program may have moved them away.

@@ -128,8 +128,8 @@ async fn forward(forwards: &[String], client: &ApiClient, out: &mut Output) -> R
         opened.push((spec, sockets.listeners().map_err(|error| CommandError::Other(error.to_string()))?));
         all_sockets.push(sockets);
     }
-    let feeds =
-        forwarder.replace(opened, ForwardOptions::default()).map_err(|error| CommandError::Other(error.to_string()))?;
+    let prepared = forwarder.prepare(opened, ForwardOptions::default());
+    let feeds = forwarder.replace(prepared.map_err(|error| CommandError::Other(error.to_string()))?);
     for (spec, _) in &feeds {
         out.line(format!("Forwarding {} to {}", spec.listen, spec.target))?;
     }

@@ -60,7 +60,10 @@ use std::{
 
 use socket2::{Socket, Type};
 use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle as TaskHandle};
-use usher_dns_core::policy::DnsPolicy;
+use usher_dns_core::{
+    answer_config::{AnswerConfig, AnswerConfigError},
+    policy::DnsPolicy,
+};
 
 pub use self::{
     address_families::expand_wildcard,
@@ -133,6 +136,9 @@ pub struct DnsServer {
     signer_refresh: TaskHandle<()>,
 }
 
+/// Settings that a running server has checked.
+pub struct PreparedDnsPolicy(AnswerConfig);
+
 impl DnsServer {
     /// Listens on every address over UDP and TCP, and answers from `sources` with the settings of `policy`.
     pub async fn start(
@@ -163,11 +169,14 @@ impl DnsServer {
         bound.serve(backend, Arc::new(state), node)
     }
 
-    /// Applies new settings. Invalid ones are logged and refused, and the previous ones stay in effect.
-    pub fn reconfigure(&self, policy: DnsPolicy) {
-        if let Err(error) = self.state.reconfigure(policy) {
-            tracing::error!(%error, "the changed DNS settings are invalid, keeping the current ones");
-        }
+    /// Checks new settings, and changes nothing.
+    pub fn prepare(&self, policy: DnsPolicy) -> Result<PreparedDnsPolicy, AnswerConfigError> {
+        self.state.compile(policy).map(PreparedDnsPolicy)
+    }
+
+    /// Applies new settings.
+    pub fn reconfigure(&self, PreparedDnsPolicy(config): PreparedDnsPolicy) {
+        self.state.reconfigure(config);
     }
 
     /// Returns the handle for the agent's API.

@@ -163,9 +163,12 @@ impl DnsServerState {
         })
     }
 
+    pub(crate) fn compile(&self, policy: DnsPolicy) -> Result<AnswerConfig, AnswerConfigError> {
+        compile_config(policy, &self.listening, self.cookie_secret)
+    }
+
     /// Applies new settings.
-    pub(crate) fn reconfigure(&self, policy: DnsPolicy) -> Result<(), AnswerConfigError> {
-        let config = compile_config(policy, &self.listening, self.cookie_secret)?;
+    pub(crate) fn reconfigure(&self, config: AnswerConfig) {
         config.transferable_zones.adopt_serials(&self.config.load().transferable_zones);
         zone_reports::report(&config.policy.zones, self.conditions());
         if let Some(new) = self.renew_recursors(&self.recursors, &config.policy) {
@@ -175,7 +178,6 @@ impl DnsServerState {
         self.query_log.set_logging(config.policy.log_queries);
         self.config.store(Arc::new(config));
         self.reloads.send_replace(());
-        Ok(())
     }
 
     /// Recursors whose settings have not changed stay, with an expired cache. Returns those that replace others.

@@ -239,13 +239,12 @@ async fn settings_are_replaced_while_serving(backend: DatagramBackend) {
     let address = free_address();
     let server = start(backend, &[address], DnsPolicy::consul_defaults(), &fixture()).await;
     assert_eq!(ask(address, "web.service.consul A").await, WEB);
-    server.reconfigure(DnsPolicy {
-        service_ttl: vec![("*".into(), Duration::from_secs(9))],
-        ..DnsPolicy::consul_defaults()
-    });
+    let policy = DnsPolicy { service_ttl: vec![("*".into(), Duration::from_secs(9))], ..DnsPolicy::consul_defaults() };
+    let prepared = server.prepare(policy).unwrap();
+    assert_eq!(ask(address, "web.service.consul A").await, WEB);
+    server.reconfigure(prepared);
     assert_eq!(ask(address, "web.service.consul A").await, "NO ERROR aa rd\nan web.service.consul. 9 A 10.0.0.1");
-    server.reconfigure(DnsPolicy { domain: "not..a.name".into(), ..DnsPolicy::consul_defaults() });
-    assert!(ask(address, "web.service.consul A").await.contains(" 9 A "), "settings that cannot be are not taken over");
+    assert!(server.prepare(DnsPolicy { domain: "not..a.name".into(), ..DnsPolicy::consul_defaults() }).is_err());
     stop(server, backend).await;
 }
 

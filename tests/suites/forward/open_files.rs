@@ -1,15 +1,17 @@
-//! Forwards leave open files for the rest of the agent.
+//! Forwards leave open files for the rest of the agent, and a reload that lacks them changes nothing.
 
 use std::{
-    fs,
+    assert_matches, fs,
     io::{Read as _, Write as _},
     net::TcpStream,
 };
 
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
-use serde_json::json;
+use serde_json::{Value, json};
 use usher_tests::{
+    agent::AgentBuilder,
     backends::TcpBackend,
+    open_files::limit_open_files,
     poll::{MAX_WAIT, eventually},
     ports::free_port,
 };
@@ -54,4 +56,30 @@ fn connections_and_pipes_have_only_their_share() {
 
     open.pop().unwrap().write_all(b"bye").unwrap();
     eventually("there is room again", || connect(0).ok_or("refused"));
+}
+
+#[test]
+fn a_reload_that_runs_out_of_files_changes_nothing() {
+    let agent = AgentBuilder::dev().start();
+    let mut config: Value = serde_json::from_slice(&fs::read(&agent.config).unwrap()).unwrap();
+    config["services"] = json!([{"name": "web", "port": 80}]);
+    config["forward"] = json!({free_port().to_string(): "web"});
+    config["dns_config"]["service_ttl"] = json!({"*": "7s"});
+    fs::write(&agent.config, config.to_string()).unwrap();
+
+    // With each further file, the reload fails at a later step.
+    let needed = (1..100).find(|spare| {
+        let open = fs::read_dir(format!("/proc/{}/fd", agent.id())).unwrap().count();
+        let limit = limit_open_files(agent.id(), open as u64 + spare);
+        let reload = agent.cli(&["reload"]);
+        limit_open_files(agent.id(), limit);
+        let changes = [
+            agent.get("/v1/agent/service/web").status == 200,
+            agent.get("/v1/agent/forwards").json() != json!([]),
+            agent.dns("consul.service.consul SRV").answers[0].ttl == 7,
+        ];
+        assert_eq!(changes, [reload.code == 0; 3], "{spare} spare files: {}", reload.err());
+        reload.code == 0
+    });
+    assert_matches!(needed, Some(2..));
 }

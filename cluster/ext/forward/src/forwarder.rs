@@ -45,9 +45,11 @@ pub enum ForwardListener {
     Unix(socket2::Socket),
 }
 
+/// Serves the clients of a listener.
+type ListenerFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
+
 impl ForwardListener {
-    /// The future that serves its clients.
-    fn serve(self, forward: Arc<Forward>) -> io::Result<Pin<Box<dyn Future<Output = ()> + Send>>> {
+    fn serve(self, forward: Arc<Forward>) -> io::Result<ListenerFuture> {
         Ok(match self {
             Self::Tcp(listener) => Box::pin(accept(forward, ClientListener::tcp(listener)?)),
             Self::Udp(socket) => Box::pin(datagrams::receive(forward, DatagramListener::new(socket)?)),
@@ -90,6 +92,19 @@ impl Drop for Forwarder {
     }
 }
 
+/// Forwards that can replace the running ones without an error. The default has none.
+#[derive(Default)]
+pub struct PreparedForwards {
+    forwards: Vec<(ForwardSpec, Option<NewForward>)>,
+    options: ForwardOptions,
+}
+
+/// A forward at a new address, which accepts no connection yet.
+struct NewForward {
+    forward: Arc<Forward>,
+    servers: Vec<ListenerFuture>,
+}
+
 /// Tells a forward the instances of its target.
 pub struct InstanceFeed {
     forward: Weak<Forward>,
@@ -111,19 +126,34 @@ impl InstanceFeed {
 }
 
 impl Forwarder {
-    /// Replaces all forwards. Those at the same address stay, with their connections, even if they have another target.
-    /// The others and their connections are closed. New forwards come with their sockets.
-    ///
-    /// Returns a feed for each forward that needs the instances of its target from now on.
-    pub fn replace(
+    /// Takes every step of a replacement that can fail, and changes no forward. New forwards come with their sockets.
+    pub fn prepare(
         &self,
         forwards: Vec<(ForwardSpec, Vec<ForwardListener>)>,
         options: ForwardOptions,
-    ) -> io::Result<Vec<(ForwardSpec, InstanceFeed)>> {
+    ) -> io::Result<PreparedForwards> {
         let mut runtime = self.runtime.lock();
         if runtime.is_none() && !forwards.is_empty() {
             *runtime = Some(self.start_runtime()?);
         }
+        let _entered = runtime.as_ref().map(Runtime::enter);
+        let running = self.forwards.lock();
+        let mut prepared = Vec::with_capacity(forwards.len());
+        for (spec, listeners) in forwards {
+            let new = if running.contains_key(&spec.listen) { None } else { Some(self.open(&spec, listeners)?) };
+            prepared.push((spec, new));
+        }
+        Ok(PreparedForwards { forwards: prepared, options })
+    }
+
+    /// Replaces all forwards. Those at the same address stay, with their connections, even if they have another target.
+    /// The others and their connections are closed. Connections to new ones wait until the instances are known.
+    ///
+    /// Returns a feed for each forward that needs the instances of its target from now on.
+    pub fn replace(
+        &self,
+        PreparedForwards { forwards, options }: PreparedForwards,
+    ) -> Vec<(ForwardSpec, InstanceFeed)> {
         self.shared.options.store(Arc::new(options));
         let budget = FileBudget::of_process();
         self.shared.affordable.store(budget.connections, Ordering::Relaxed);
@@ -131,22 +161,19 @@ impl Forwarder {
         let each = if forwards.len() > 1 { budget.connections - budget.connections / 8 } else { usize::MAX };
         self.shared.affordable_each.store(each, Ordering::Relaxed);
         set_max_pipes(budget.pipes);
-        let Some(runtime) = &*runtime else { return Ok(Vec::new()) };
+        let Some(runtime) = &*self.runtime.lock() else { return Vec::new() };
         let _entered = runtime.enter();
         let mut running = self.forwards.lock();
-        // All are opened before any is closed, so that an error changes nothing.
-        let mut opened = Vec::with_capacity(forwards.len());
-        for (spec, listeners) in forwards {
-            let new = if running.contains_key(&spec.listen) { None } else { Some(self.open(&spec, listeners)?) };
-            opened.push((spec, new));
-        }
         let mut previous = std::mem::take(&mut *running);
         let mut feeds = Vec::new();
-        for (spec, new) in opened {
+        for (spec, new) in forwards {
             let ended = CancellationToken::new();
             let feed = ended.clone().drop_guard();
             let next = match (new, previous.remove(&spec.listen)) {
-                (Some((forward, servers)), _) => RunningForward { forward, servers, feed },
+                (Some(NewForward { forward, servers }), _) => {
+                    let spawn = |server| tokio::spawn(supervisor::essential("forward", server));
+                    RunningForward { forward, servers: servers.into_iter().map(spawn).collect(), feed }
+                }
                 (None, Some(mut same)) => {
                     same.forward.set_proxy_protocol(spec.proxy_protocol);
                     if !same.forward.set_target(&spec.target) {
@@ -162,22 +189,13 @@ impl Forwarder {
             feeds.push((spec.clone(), InstanceFeed { forward: Arc::downgrade(&next.forward), ended }));
             running.insert(spec.listen, next);
         }
-        Ok(feeds)
+        feeds
     }
 
-    /// Starts to accept connections. They wait until the instances are known.
-    fn open(
-        &self,
-        spec: &ForwardSpec,
-        listeners: Vec<ForwardListener>,
-    ) -> io::Result<(Arc<Forward>, Vec<JoinHandle<()>>)> {
+    fn open(&self, spec: &ForwardSpec, listeners: Vec<ForwardListener>) -> io::Result<NewForward> {
         let forward = Arc::new(Forward::new(spec, self.shared.clone()));
         let servers = listeners.into_iter().map(|listener| listener.serve(forward.clone()));
-        let servers = servers.collect::<io::Result<Vec<_>>>()?;
-        Ok((
-            forward,
-            servers.into_iter().map(|server| tokio::spawn(supervisor::essential("forward", server))).collect(),
-        ))
+        Ok(NewForward { servers: servers.collect::<io::Result<_>>()?, forward })
     }
 
     /// The status of each forward, by address.

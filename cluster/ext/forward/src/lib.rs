@@ -28,7 +28,7 @@ mod status;
 mod tests;
 
 pub use self::{
-    forwarder::{ForwardListener, Forwarder, InstanceFeed},
+    forwarder::{ForwardListener, Forwarder, InstanceFeed, PreparedForwards},
     instances::{Instance, InstanceOrigin, InstanceSet, UnlistedState},
     status::{ClientStatus, ForwardStatus, InstanceStatus, Traffic},
 };

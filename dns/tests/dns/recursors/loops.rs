@@ -83,7 +83,9 @@ async fn looping_recursors_are_left_out() {
     }
     assert_eq!(looping.received(), received, "left out");
     let good = ScriptedUpstream::new(good);
-    agent.server.reconfigure(policy_with_short_timeout(&[looping.address, good.address]));
+    agent
+        .server
+        .reconfigure(agent.server.prepare(policy_with_short_timeout(&[looping.address, good.address])).unwrap());
     assert_eq!(agent.ask("www.example.com A").await, www(300), "others are asked");
     agent.server.shutdown().await;
 }

@@ -181,7 +181,9 @@ async fn a_silent_recursor_is_not_waited_for_and_the_denials_of_the_next_are_bri
         assert!(Instant::now() < end, "it is not demoted");
     }
     first.set_script(good);
-    agent.server.reconfigure(policy_with_short_timeout(&[first.address, second.address]));
+    agent
+        .server
+        .reconfigure(agent.server.prepare(policy_with_short_timeout(&[first.address, second.address])).unwrap());
     assert_eq!(agent.ask_until("www.example.com A", |reply| reply == www(300)).await, www(300));
     agent.server.shutdown().await;
 }
@@ -207,7 +209,7 @@ async fn host_resolvers_are_used_after_a_reload() {
     let resolver = ScriptedUpstream::new(good);
     let policy = DnsPolicy { host_resolvers: vec![resolver.address], ..policy(&[]) };
     let agent = RecursingAgent::start(policy.clone()).await;
-    agent.server.reconfigure(policy);
+    agent.server.reconfigure(agent.server.prepare(policy).unwrap());
     let reply = agent.ask("ext.service.consul A").await;
     assert!(reply.contains("192.0.2.80"), "{reply}");
     agent.server.shutdown().await;
@@ -576,10 +578,10 @@ async fn a_reload_expires_the_cache_and_new_recursors_start_with_an_empty_one() 
     let agent = RecursingAgent::start(with_stale(one.address)).await;
     agent.ask("www.example.com A").await;
     one.set_script(failing);
-    agent.server.reconfigure(with_stale(one.address));
+    agent.server.reconfigure(agent.server.prepare(with_stale(one.address)).unwrap());
     assert_eq!(agent.ask("www.example.com A").await, www(30), "it is stale");
     assert_eq!(one.received_names().len(), 2);
-    agent.server.reconfigure(with_stale(other.address));
+    agent.server.reconfigure(agent.server.prepare(with_stale(other.address)).unwrap());
     assert_eq!(agent.ask("www.example.com A").await, www(300));
     agent.server.shutdown().await;
 }

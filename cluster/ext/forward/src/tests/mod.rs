@@ -72,7 +72,7 @@ impl Fixture {
     fn start(spec: ForwardSpec, listener: ForwardListener, options: ForwardOptions, instances: InstanceSet) -> Self {
         let (ListenAddress::Tcp(address) | ListenAddress::Udp(address)) = spec.listen else { panic!("{spec:?}") };
         let forwarder = Forwarder::default();
-        let feeds = forwarder.replace(vec![(spec, vec![listener])], options).unwrap();
+        let feeds = forwarder.replace(forwarder.prepare(vec![(spec, vec![listener])], options).unwrap());
         let (_, feed) = feeds.into_iter().next().unwrap();
         feed.send(instances);
         Self { forwarder, feed, address }
@@ -262,7 +262,9 @@ fn forwards_are_replaced_without_touching_others() {
     let unix = ForwardSpec::parse(path.to_str().unwrap(), "cache").unwrap();
     let listener = ForwardListener::Unix(usher_platform::net::local::bind(&path).unwrap());
     let same = (spec(fixture.address, "db"), Vec::new());
-    let feeds = fixture.forwarder.replace(vec![same, (unix, vec![listener])], ForwardOptions::default()).unwrap();
+    let feeds = fixture
+        .forwarder
+        .replace(fixture.forwarder.prepare(vec![same, (unix, vec![listener])], ForwardOptions::default()).unwrap());
     assert_eq!(feeds.iter().map(|(spec, _)| spec.target.as_str()).collect::<Vec<_>>(), ["cache"]);
     assert!(is_alive());
     feeds[0].1.send(set(vec![other.instance(1)]));
@@ -273,14 +275,14 @@ fn forwards_are_replaced_without_touching_others() {
 
     // Another target at the same address: old connections stay.
     let changed = vec![(spec(fixture.address, "db2"), Vec::new())];
-    let feeds = fixture.forwarder.replace(changed, ForwardOptions::default()).unwrap();
+    let feeds = fixture.forwarder.replace(fixture.forwarder.prepare(changed, ForwardOptions::default()).unwrap());
     feeds[0].1.send(set(vec![other.instance(1)]));
     fixture.feed.send(set(vec![one.instance(1)]));
     assert_eq!(fixture.connect().1, "b", "the old feed has ended");
     assert!(is_alive());
     assert_matches!(local.read(&mut name), Ok(0) | Err(_), "its forward is gone");
 
-    fixture.forwarder.replace(Vec::new(), ForwardOptions::default()).unwrap();
+    fixture.forwarder.replace(PreparedForwards::default());
     assert!(is_reset(stream));
     eventually("the port is free", || TcpListener::bind(fixture.address).is_ok());
 }
