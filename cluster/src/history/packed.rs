@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use usher_model::api::RecordedState;
+
 use super::{ChangeOrigin, InstanceTransition};
 
 /// An [`InstanceTransition`] with its texts in one allocation instead of six.
@@ -18,7 +20,7 @@ pub(super) struct PackedTransition {
 impl PackedTransition {
     pub(super) fn new(change: &InstanceTransition) -> Self {
         let InstanceTransition { at, node, id, address, port, before, after, cause, origin } = change;
-        let texts = [node, id, address, before, after, cause].map(String::as_str);
+        let texts = [node, id, address, before.as_str(), after.as_str(), cause];
         // They come from commands, which are limited to a few MiB.
         Self {
             at: *at,
@@ -30,16 +32,16 @@ impl PackedTransition {
     }
 
     pub(super) fn unpack(&self) -> InstanceTransition {
-        let [node, id, address, before, after, cause] = self.texts().map(str::to_owned);
+        let [node, id, address, before, after, cause] = self.texts();
         InstanceTransition {
             at: self.at,
-            node,
-            id,
-            address,
+            node: node.into(),
+            id: id.into(),
+            address: address.into(),
             port: self.port,
-            before,
-            after,
-            cause,
+            before: before.into(),
+            after: after.into(),
+            cause: cause.into(),
             origin: self.origin,
         }
     }
@@ -47,7 +49,8 @@ impl PackedTransition {
     /// Node and ID of the instance, if it stays registered and has changed its state, as one with a flapping check does.
     pub(super) fn instance_with_new_state(&self) -> Option<(&str, &str)> {
         let [node, id, _, before, after, _] = self.texts();
-        (!before.is_empty() && !after.is_empty() && before != after).then_some((node, id))
+        let [before, after] = [before, after].map(RecordedState::from);
+        (before.is_registered() && after.is_registered() && before != after).then_some((node, id))
     }
 
     fn texts(&self) -> [&str; 6] {
@@ -66,16 +69,15 @@ mod tests {
 
     #[test]
     fn a_change_is_unpacked_as_it_was() {
-        let [node, id, address, before, after, cause] =
-            ["nöde", "web-1", "::1", "", "passing", "registered ✓"].map(Into::into);
+        let [node, id, address, cause] = ["nöde", "web-1", "::1", "registered ✓"].map(Into::into);
         let change = InstanceTransition {
             at: SystemTime::UNIX_EPOCH,
             node,
             id,
             address,
             port: 80,
-            before,
-            after,
+            before: RecordedState::Absent,
+            after: RecordedState::Draining,
             cause,
             origin: ChangeOrigin::Host,
         };

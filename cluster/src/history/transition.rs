@@ -3,7 +3,7 @@
 use std::{collections::HashSet, fmt::Display, sync::Arc, time::SystemTime};
 
 use usher_catalog::{CatalogState, ChangedServices, ServiceInstance};
-use usher_model::{Check, HealthStatus, SERF_HEALTH, lease_check_id};
+use usher_model::{Check, HealthStatus, SERF_HEALTH, api::RecordedState, lease_check_id};
 
 /// Change of a service instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,10 +14,9 @@ pub struct InstanceTransition {
     pub id: String,
     pub address: String,
     pub port: i64,
-    /// State before: a status, `draining`, or empty for a new instance.
-    pub before: String,
-    /// State after; empty if the instance was removed. It equals `before` if only its records have changed.
-    pub after: String,
+    pub before: RecordedState,
+    /// It equals `before` if only the instance's records have changed.
+    pub after: RecordedState,
     pub cause: String,
     pub origin: ChangeOrigin,
 }
@@ -31,15 +30,11 @@ pub enum ChangeOrigin {
     Other,
 }
 
+#[cfg(test)]
 impl InstanceTransition {
-    /// Whether DNS may return the instance after this change.
-    pub fn is_answered(&self) -> bool {
-        !self.after.is_empty() && self.after != HealthStatus::Critical.as_str()
-    }
-
-    #[cfg(test)]
     pub(super) fn at(at: SystemTime) -> Self {
-        let [node, id, address, before, after, cause] = [const { String::new() }; 6];
+        let [node, id, address, cause] = [const { String::new() }; 4];
+        let [before, after] = [const { RecordedState::Absent }; 2];
         Self { at, node, id, address, port: 0, before, after, cause, origin: ChangeOrigin::Other }
     }
 }
@@ -65,13 +60,13 @@ fn change(
     changed: &ChangedServices,
     at: SystemTime,
 ) -> Option<InstanceTransition> {
-    let before = old.map_or("", |it| state(it));
-    let now = new.map_or("", |it| state(it));
+    let before = old.map_or_default(|it| state(it));
+    let now = new.map_or_default(|it| state(it));
     let instance = new.or(old)?;
     let cause = match (old, new) {
-        (None, Some(new)) => match find_cause(&[], new, now) {
-            Some(check) if now != "passing" => format!("registered; {}", describe_check(check, new)),
-            _ => "registered".to_owned(),
+        (None, Some(new)) => match find_cause(&[], new) {
+            Some(check) => format!("registered; {}", describe_check(check, new)),
+            None => "registered".to_owned(),
         },
         (Some(old), None) => match changed.expired_check(&old.node.name, &old.service.id) {
             Some(check) if *check == lease_check_id(&old.service.id) => {
@@ -82,7 +77,7 @@ fn change(
             None => "its node was removed".to_owned(),
         },
         (Some(old), Some(new)) => {
-            let of_state = (before != now).then(|| reason(old, new, before, now));
+            let of_state = (before != now).then(|| reason(old, new));
             of_state.into_iter().chain(record_changes(old, new)).reduce(|all, next| format!("{all}; {next}"))?
         }
         (None, None) => return None,
@@ -93,8 +88,8 @@ fn change(
         id: instance.service.id.to_string(),
         address: instance.registered_address().to_owned(),
         port: instance.service.port,
-        before: before.to_owned(),
-        after: now.to_owned(),
+        before,
+        after: now,
         cause,
         origin: new.map_or_default(|new| origin_of(old.map_or(&[], |old| &old.checks), new)),
     })
@@ -102,7 +97,7 @@ fn change(
 
 fn origin_of(before: &[Arc<Check>], instance: &ServiceInstance) -> ChangeOrigin {
     let is_failed_host = |check: &Check| check.id.is_spelled(SERF_HEALTH) && check.status != HealthStatus::Passing;
-    match find_cause(before, instance, state(instance)) {
+    match find_cause(before, instance) {
         Some(check) if is_maintenance(check) => ChangeOrigin::Maintenance,
         Some(check) if is_failed_host(check) => ChangeOrigin::Host,
         None if before.iter().any(|check| is_failed_host(check)) => ChangeOrigin::Host,
@@ -145,23 +140,21 @@ fn describe_tags(verb: &str, tags: &[String], others: &[String]) -> Option<Strin
     }
 }
 
-/// State of an instance: `draining` or its status.
-fn state(instance: &ServiceInstance) -> &str {
-    match &instance.status {
-        HealthStatus::Critical => HealthStatus::Critical.as_str(),
-        _ if instance.service.draining => "draining",
-        status => status.as_str(),
+fn state(instance: &ServiceInstance) -> RecordedState {
+    if instance.service.draining && instance.status != HealthStatus::Critical {
+        return RecordedState::Draining;
     }
+    RecordedState::Health(instance.status.clone())
 }
 
-fn reason(old: &ServiceInstance, new: &ServiceInstance, before: &str, now: &str) -> String {
-    if now == "draining" {
+fn reason(old: &ServiceInstance, new: &ServiceInstance) -> String {
+    if state(new) == RecordedState::Draining {
         return "draining started".to_owned();
     }
-    if before == "draining" && old.status == new.status {
+    if state(old) == RecordedState::Draining && old.status == new.status {
         return "draining ended".to_owned();
     }
-    if let Some(check) = find_cause(&old.checks, new, now) {
+    if let Some(check) = find_cause(&old.checks, new) {
         return describe_check(check, new);
     }
     // The status improved: the checks behind the old one have changed or were removed.
@@ -175,8 +168,8 @@ fn reason(old: &ServiceInstance, new: &ServiceInstance, before: &str, now: &str)
 }
 
 /// First check that explains the new state and did not do so before.
-fn find_cause<'i>(before: &[Arc<Check>], instance: &'i ServiceInstance, now: &str) -> Option<&'i Check> {
-    if now == HealthStatus::Passing.as_str() {
+fn find_cause<'i>(before: &[Arc<Check>], instance: &'i ServiceInstance) -> Option<&'i Check> {
+    if state(instance) == RecordedState::PASSING {
         return None;
     }
     let had_status = |check: &Check| before.iter().any(|it| it.id == check.id && it.status == check.status);
@@ -251,8 +244,9 @@ mod tests {
             let before = self.state.clone();
             act(self);
             let changes = diff_service(&before, &self.state, &ChangedServices::default(), "web", SystemTime::now());
-            let describe =
-                |it: InstanceTransition| format!("{} {}: {}>{} {}", it.node, it.id, it.before, it.after, it.cause);
+            let describe = |it: InstanceTransition| {
+                format!("{} {}: {}>{} {}", it.node, it.id, it.before.as_str(), it.after.as_str(), it.cause)
+            };
             changes.into_iter().map(describe).collect()
         }
     }

@@ -106,9 +106,11 @@ fn describe_queries(history: &NameHistoryView) -> String {
 
 fn change_row(change: &ChangeView) -> [StyledText; 5] {
     let ChangeView { time, node, service_id, before, after, why, .. } = change;
-    let state = |state: &str, none: &str| paint_state(if state.is_empty() { none } else { state });
-    let transition =
-        if before == after { "changed".into() } else { state(before, "new") + " > " + state(after, "gone") };
+    let transition = if before == after {
+        "changed".into()
+    } else {
+        paint_state(before.text_or("new")) + " > " + paint_state(after.text_or("gone"))
+    };
     [time.as_str().into(), node.as_str().into(), service_id.as_str().into(), transition, why.as_str().into()]
 }
 

@@ -82,7 +82,8 @@ impl IncidentFixture {
     }
 
     fn change(&mut self, seconds_ago: u64, node: &str, service: &str, [before, after, cause]: [&str; 3]) {
-        let [node, id, address, before, after, cause] = [node, service, "", before, after, cause].map(str::to_owned);
+        let [node, id, address, cause] = [node, service, "", cause].map(str::to_owned);
+        let [before, after] = [before, after].map(Into::into);
         self.changes.push(InstanceTransition {
             at: ago(seconds_ago),
             node,

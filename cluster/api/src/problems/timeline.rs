@@ -7,7 +7,7 @@ use std::{
 
 use usher_catalog::ServiceInstance;
 use usher_cluster::history::{ChangeOrigin, InstanceTransition};
-use usher_model::HealthStatus;
+use usher_model::{HealthStatus, api::RecordedState};
 
 use super::facts::ClusterFacts;
 
@@ -56,7 +56,8 @@ impl ServiceTimeline {
     /// The change that gave an instance its health. An agent's own corrections of an old catalog are not recorded.
     fn current_change(&self, instance: &ServiceInstance) -> Option<&InstanceTransition> {
         let is_current = |change: &&InstanceTransition| {
-            change.after == instance.status.as_str() || change.is_answered() && instance.service.draining
+            change.after == RecordedState::Health(instance.status.clone())
+                || change.after.is_answered() && instance.service.draining
         };
         self.changes_of(instance).first().filter(is_current)
     }
@@ -69,16 +70,15 @@ impl ServiceTimeline {
     /// The same, if a fault of its host was the cause.
     pub(super) fn since_by_host(&self, instance: &ServiceInstance) -> Option<SystemTime> {
         let is_worse =
-            |change: &InstanceTransition| !change.is_answered() || change.before == HealthStatus::Passing.as_str();
+            |change: &InstanceTransition| !change.after.is_answered() || change.before == RecordedState::PASSING;
         let change = self.current_change(instance)?;
         (change.origin == ChangeOrigin::Host && is_worse(change)).then_some(change.at)
     }
 
     /// The time at which the service has lost its last healthy instance.
     pub(super) fn last_loss(&self) -> Option<SystemTime> {
-        let was_healthy =
-            |change: &InstanceTransition| !["", HealthStatus::Critical.as_str()].contains(&&*change.before);
-        let losses = self.changes.values().flatten().filter(|change| was_healthy(change) && !change.is_answered());
+        let losses =
+            self.changes.values().flatten().filter(|change| change.before.is_answered() && !change.after.is_answered());
         losses.map(|change| change.at).max()
     }
 
@@ -99,7 +99,10 @@ impl ServiceTimeline {
 
 /// Whether a check has made the health of an instance worse.
 fn is_failure(change: &InstanceTransition) -> bool {
-    let is_worse =
-        matches!((&*change.before, &*change.after), ("passing", "warning") | ("passing" | "warning", "critical"));
+    use HealthStatus::{Critical, Passing, Warning};
+    let (RecordedState::Health(before), RecordedState::Health(after)) = (&change.before, &change.after) else {
+        return false;
+    };
+    let is_worse = matches!((before, after), (Passing, Warning) | (Passing | Warning, Critical));
     is_worse && change.origin != ChangeOrigin::Maintenance
 }

@@ -29,7 +29,6 @@ pub(super) fn table(site: &Site<'_>, since: &str, changes: &[ChangeView]) -> Htm
 }
 
 fn rows(site: &Site<'_>, label: &str, changes: &[ChangeView]) -> Html {
-    let state = |state: &str, none: &str| widgets::status(if state.is_empty() { none } else { state });
     let body = html! {
         @for it in changes {
             tr data-key={ (it.time) " " (it.node) " " (it.service_id) } {
@@ -39,7 +38,7 @@ fn rows(site: &Site<'_>, label: &str, changes: &[ChangeView]) -> Html {
                     small { (widgets::endpoint(&it.address, it.port)) }
                 }
                 td.change {
-                    @if it.before == it.after { (widgets::status("changed")) } @else { (state(&it.before, "new")) " → " (state(&it.after, "gone")) }
+                    @if it.before == it.after { (widgets::status("changed")) } @else { (widgets::status(it.before.text_or("new"))) " → " (widgets::status(it.after.text_or("gone"))) }
                 }
                 td.reason { (it.why) }
             }

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use maud::{Html, html};
 use usher_cluster::history::InstanceTransition;
+use usher_model::api::RecordedState;
 
 use super::health::InstanceCounts;
 
@@ -93,8 +94,8 @@ impl ChartWindow {
         let slot_of = |time: SystemTime| {
             time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() / (self.minutes * 60 / SLOTS)
         };
-        let exists = |state: &str| usize::from(!state.is_empty());
-        let is_healthy = |state: &str| usize::from(!matches!(state, "" | "critical"));
+        let exists = |state: &RecordedState| usize::from(state.is_registered());
+        let is_healthy = |state: &RecordedState| usize::from(state.is_answered());
         let mut share = present;
         let mut changes = changes.iter().peekable();
         let mut slots = Vec::new();
@@ -142,7 +143,7 @@ mod tests {
     fn a_slot_shows_its_worst_moment() {
         let change = |minute: u64, before: &str, after: &str| {
             let [node, id, address, cause] = [const { String::new() }; 4];
-            let (before, after) = (before.to_owned(), after.to_owned());
+            let (before, after) = (before.into(), after.into());
             InstanceTransition {
                 at: at(minute),
                 node,

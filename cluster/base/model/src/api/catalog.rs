@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
+use crate::HealthStatus;
+
 api_types! {
     /// A rule of `/v1/catalog/fail-open`.
     pub struct FailOpenView {
@@ -29,8 +33,8 @@ api_types! {
         service_id: String,
         address: String,
         port: i64,
-        before: String,
-        after: String,
+        before: RecordedState,
+        after: RecordedState,
         answered: bool,
         why: String,
     }
@@ -95,5 +99,66 @@ api_types! {
 impl AgentCheck {
     pub fn is_critical(&self) -> bool {
         crate::HealthStatus::from(self.status.as_str()) == crate::HealthStatus::Critical
+    }
+}
+
+/// The state of an instance before or after a change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub enum RecordedState {
+    /// It is not registered.
+    #[default]
+    Absent,
+    /// It drains, and is not critical.
+    Draining,
+    Health(HealthStatus),
+}
+
+impl RecordedState {
+    pub const PASSING: Self = Self::Health(HealthStatus::Passing);
+
+    /// The text in the API.
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::Absent => "",
+            Self::Draining => "draining",
+            Self::Health(status) => status.as_str(),
+        }
+    }
+
+    /// The text for people, with the word for an instance that is not registered.
+    pub fn text_or<'a>(&'a self, absent: &'a str) -> &'a str {
+        if self.is_registered() { self.as_str() } else { absent }
+    }
+
+    pub fn is_registered(&self) -> bool {
+        *self != Self::Absent
+    }
+
+    /// Whether DNS may return the instance.
+    pub fn is_answered(&self) -> bool {
+        !matches!(self, Self::Absent | Self::Health(HealthStatus::Critical))
+    }
+}
+
+impl From<&str> for RecordedState {
+    fn from(text: &str) -> Self {
+        match text {
+            "" => Self::Absent,
+            "draining" => Self::Draining,
+            status => Self::Health(status.into()),
+        }
+    }
+}
+
+impl From<String> for RecordedState {
+    fn from(text: String) -> Self {
+        text.as_str().into()
+    }
+}
+
+impl From<RecordedState> for String {
+    fn from(state: RecordedState) -> Self {
+        state.as_str().to_owned()
     }
 }
