@@ -3,7 +3,7 @@
 use std::{collections::HashSet, fmt::Display, sync::Arc, time::SystemTime};
 
 use usher_catalog::{CatalogState, ChangedServices, ServiceInstance};
-use usher_model::{Check, HealthStatus, SERF_HEALTH, api::RecordedState, lease_check_id};
+use usher_model::{Check, HealthStatus, SERF_HEALTH, Service, Weights, api::RecordedState, lease_check_id};
 
 /// Change of a service instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,18 +110,53 @@ fn record_changes(old: &ServiceInstance, new: &ServiceInstance) -> Vec<String> {
     fn changed<T: PartialEq + Display>(field: &str, old: T, new: T) -> Option<String> {
         (old != new).then(|| format!("{field} changed from {old} to {new}"))
     }
+    // Without `..`, so that each new field needs a decision.
+    let Service {
+        port,
+        weights: Weights { passing, warning },
+        tags,
+        // Compared with their defaults filled in.
+        address: _,
+        priority: _,
+        locality: _,
+        // Part of the state.
+        draining: _,
+        // A change of these makes another instance.
+        id: _,
+        name: _,
+        // The history has only the main address and port, and no metadata, which some programs rewrite all the time.
+        tagged_addresses: _,
+        ports: _,
+        meta: _,
+        private_meta: _,
+        // In no record.
+        enable_tag_override: _,
+        create_index: _,
+        modify_index: _,
+        kept_endpoint_index: _,
+    } = &*new.service;
+    let [(old_region, old_zone), (region, zone)] = [old, new].map(|it| region_and_zone(&it.service));
     let fields = [
         changed("address", old.registered_address(), new.registered_address()),
-        changed("port", old.service.port, new.service.port),
+        changed("port", old.service.port, *port),
         changed("priority", old.service.srv_priority(), new.service.srv_priority()),
-        changed("weight", old.service.weights.passing, new.service.weights.passing),
+        changed("weight", old.service.weights.passing, *passing),
+        changed("warning weight", old.service.weights.warning, *warning),
+        changed("region", old_region, region),
+        changed("zone", old_zone, zone),
     ];
     let mut changes: Vec<String> = fields.into_iter().flatten().collect();
-    let (old, new) = (&old.service.tags, &new.service.tags);
+    let (old, new) = (&old.service.tags, tags);
     if old != new {
         changes.extend(describe_tags("added", new, old).into_iter().chain(describe_tags("removed", old, new)));
     }
     changes
+}
+
+fn region_and_zone(service: &Service) -> (&str, &str) {
+    let [region, zone] = service.locality.as_ref().map_or_default(|it| [it.region.as_str(), &it.zone]);
+    let or_none = |text| if str::is_empty(text) { "none" } else { text };
+    (or_none(region), or_none(zone))
 }
 
 /// Names the `tags` that are not among `others`; `None` if there are none.
@@ -196,7 +231,7 @@ mod tests {
         ChangeSet,
         command::{Command, Deregistration, Registration},
     };
-    use usher_model::Service;
+    use usher_model::service::Locality;
 
     use super::*;
 
@@ -313,6 +348,27 @@ mod tests {
             register("10.0.0.2", 81, &["v2"]),
             ["a w1: passing>passing tag \"v2\" added; tags \"blue\", \"v1\" removed"]
         );
+    }
+
+    #[test]
+    fn a_new_warning_weight_or_locality_is_a_change() {
+        let mut fixture = Fixture::default();
+        let mut register = |warning, region: &str, zone: &str| {
+            let locality = Locality { region: region.into(), zone: zone.into(), ..Locality::default() }.non_empty();
+            let weights = Weights { passing: 1, warning };
+            let service =
+                Some(Service { id: "w1".into(), name: "web".into(), weights, locality, ..Service::default() });
+            let (node, address) = ("a".into(), "10.0.0.1".into());
+            let registration = Registration { node, address, service, ..Registration::default() };
+            fixture.after(|fixture| fixture.apply(Command::Register(registration)))
+        };
+        register(1, "", "");
+        assert_eq!(register(2, "", ""), ["a w1: passing>passing warning weight changed from 1 to 2"]);
+        assert_eq!(
+            register(2, "eu", "a"),
+            ["a w1: passing>passing region changed from none to eu; zone changed from none to a"]
+        );
+        assert_eq!(register(2, "eu", "b"), ["a w1: passing>passing zone changed from a to b"]);
     }
 
     #[test]

@@ -109,13 +109,32 @@ pub fn is_run_by_agent(check: &Check) -> bool {
 
 impl InstanceState {
     pub fn new(service: &Service, health: InstanceHealth) -> Self {
-        Self {
-            service: NameChecksum::of(&service.name),
-            endpoint: endpoint_of(service),
-            health,
-            is_draining: service.draining,
-            tags: tags_of(service),
-        }
+        // Without `..`, so that each new field needs a decision.
+        let Service {
+            name,
+            draining,
+            // The key of the state.
+            id: _,
+            // As checksums.
+            address: _,
+            port: _,
+            tags: _,
+            // Without servers, other hosts keep the catalog's values: a record has to fit into a datagram.
+            tagged_addresses: _,
+            ports: _,
+            meta: _,
+            private_meta: _,
+            weights: _,
+            priority: _,
+            locality: _,
+            enable_tag_override: _,
+            // The servers assign these.
+            create_index: _,
+            modify_index: _,
+            kept_endpoint_index: _,
+        } = service;
+        let (endpoint, tags) = (endpoint_of(service), tags_of(service));
+        Self { service: NameChecksum::of(name), endpoint, health, is_draining: *draining, tags }
     }
 
     /// The state after its deregistration.

@@ -237,7 +237,30 @@ impl InstanceRendering {
         let bytes = &mut Vec::with_capacity(128);
         let at_wan = style.uses_wan.then(|| wan_addresses::service_at_wan(&instance.service, &instance.node));
         let service = at_wan.as_ref().unwrap_or(&instance.service);
-        let mut addresses = if service.tagged_addresses.is_empty() && instance.node.tagged_addresses.is_empty() {
+        // Without `..`, so that each new field needs a decision.
+        let Service {
+            tagged_addresses,
+            meta,
+            port,
+            // Rendered by the functions that this one calls.
+            address: _,
+            private_meta: _,
+            weights: _,
+            priority: _,
+            draining: _,
+            locality: _,
+            // Queries select by these, in indexes of the whole service.
+            id: _,
+            name: _,
+            tags: _,
+            ports: _,
+            // In no record.
+            enable_tag_override: _,
+            create_index: _,
+            modify_index: _,
+            kept_endpoint_index: _,
+        } = service;
+        let mut addresses = if tagged_addresses.is_empty() && instance.node.tagged_addresses.is_empty() {
             [render_address(&instance.node, Some(service), AddressFamily::Any, bytes); 3]
         } else {
             AddressFamily::ALL.map(|family| render_address(&instance.node, Some(service), family, bytes))
@@ -268,7 +291,7 @@ impl InstanceRendering {
             (_, RenderedAddress::Node(address)) if !has_host_name => render_name_head(bytes, &hex(address), "addr"),
             _ => None,
         };
-        let [txt, published_txt, mongodb_txt] = match service.meta.is_empty() {
+        let [txt, published_txt, mongodb_txt] = match meta.is_empty() {
             true => Default::default(),
             false => {
                 let meta = instance.service.public_meta();
@@ -311,7 +334,7 @@ impl InstanceRendering {
             has_usable_address: matches!(any, RenderedAddress::Node(_) | RenderedAddress::Other(_))
                 || instance.has_usable_address(),
             traits: InstanceTraits::new(instance, addresses, node_host_name.is_some()),
-            port: low_word(service.port),
+            port: low_word(*port),
             passing: instance.status == HealthStatus::Passing,
             is_critical: instance.status == HealthStatus::Critical,
             bytes: Arc::from(bytes.as_slice()),
