@@ -5,12 +5,11 @@ use std::{net::SocketAddr, time::Duration};
 
 use tokio::time::{Instant, sleep};
 use usher_gossip::{Gossip, membership::MemberList};
+use usher_model::TagKey;
 use usher_raft::Consensus;
 
 use crate::liveness::record::has_tag;
 
-/// Tag of a new leader, with the server address of the former one while that is silent.
-const DEPOSED: &str = "deposed";
 /// Time in which a former leader that is running responds to the new one, and the interval of further checks.
 const RESPONSE_TIME: Duration = Duration::from_millis(250);
 /// Longest announcement. Gossip lists a dead server as failed by then.
@@ -18,8 +17,8 @@ const MAX_ANNOUNCEMENT: Duration = Duration::from_secs(30);
 
 /// Whether a new leader says that it has replaced the server with this address.
 pub(crate) fn is_deposed(members: &MemberList, server: SocketAddr) -> bool {
-    let mut announcers = members.servers().iter().filter(|member| has_tag(member, DEPOSED));
-    announcers.any(|member| member.tags.get(DEPOSED).and_then(|address| address.parse().ok()) == Some(server))
+    let mut announcers = members.servers().iter().filter(|member| has_tag(member, TagKey::Deposed));
+    announcers.any(|member| member.tags.get(TagKey::Deposed).and_then(|address| address.parse().ok()) == Some(server))
 }
 
 /// Runs on every server, until it is dropped.
@@ -37,7 +36,7 @@ pub(crate) async fn announce_takeovers(consensus: Consensus, gossip: Gossip) {
             next = consensus.wait_for_other_leader(Some(leader)) => next,
             never = announcing => never,
         };
-        gossip.set_tag(DEPOSED, None);
+        gossip.set_tag(TagKey::Deposed, None);
         former = Some(std::mem::replace(&mut leader, next));
     }
 }
@@ -53,8 +52,8 @@ async fn announce_while_silent(consensus: &Consensus, gossip: &Gossip, former: S
     };
     sleep(RESPONSE_TIME).await;
     while is_silent() && elected.elapsed() < MAX_ANNOUNCEMENT {
-        gossip.set_tag(DEPOSED, Some(former.to_string()));
+        gossip.set_tag(TagKey::Deposed, Some(former.to_string()));
         sleep(RESPONSE_TIME).await;
     }
-    gossip.set_tag(DEPOSED, None);
+    gossip.set_tag(TagKey::Deposed, None);
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use usher_catalog::command::{Command, CommandRefusal};
 use usher_gossip::membership::{self, Member, MemberPhase, MemberStatus};
-use usher_model::NodeId;
+use usher_model::{NodeId, TagKey};
 
 /// A server as gossip knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,18 +33,18 @@ impl ServerMember {
     /// The server of a member, if its tags include a port.
     pub(crate) fn of(member: &Member) -> Option<Self> {
         let address = member.server_address()?;
-        let tag = |key: &str| member.tags.get(key).unwrap_or_default();
+        let tag = |key| member.tags.get(key).unwrap_or_default();
         Some(Self {
             name: member.name.clone(),
-            node_id: tag("id").into(),
-            datacenter: tag("dc").to_owned(),
+            node_id: tag(TagKey::Id).into(),
+            datacenter: tag(TagKey::Datacenter).to_owned(),
             address,
-            bootstrap_expect: tag("expect").parse().unwrap_or(0),
-            bootstrap: tag("bootstrap") == "1",
-            version: membership::api_version(tag("build")).to_owned(),
+            bootstrap_expect: tag(TagKey::Expect).parse().unwrap_or(0),
+            bootstrap: tag(TagKey::Bootstrap) == "1",
+            version: membership::api_version(tag(TagKey::Build)).to_owned(),
             command_generation: command_generation(member),
-            has_acl: !matches!(tag("acls"), "" | "0"),
-            acl_allows: tag("acl_allows") == "1",
+            has_acl: !matches!(tag(TagKey::Acls), "" | "0"),
+            acl_allows: tag(TagKey::AclAllows) == "1",
             status: member.status,
             is_restarting: matches!(member.phase(), MemberPhase::Restarting(_)),
         })
@@ -62,7 +62,7 @@ impl ServerMember {
 
 /// The generation of the commands that a member knows. Client agents up to 0.3.0 do not announce it.
 pub(crate) fn command_generation(member: &Member) -> u32 {
-    member.tags.get("commands").and_then(|text| text.parse().ok()).unwrap_or(1)
+    member.tags.get(TagKey::Commands).and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
 /// Whether every server that has not left knows this generation of commands.
@@ -99,7 +99,7 @@ mod tests {
 
     use super::*;
 
-    fn member(tags: &[(&str, &str)]) -> Member {
+    fn member(tags: &[(TagKey, &str)]) -> Member {
         Member::from(MemberInfo {
             name: "n1".to_owned(),
             address: "10.0.0.1".parse().unwrap(),
@@ -112,21 +112,21 @@ mod tests {
     #[test]
     fn tags_make_a_server_or_not() {
         let server = ServerMember::of(&member(&[
-            ("role", "consul"),
-            ("port", "8300"),
-            ("id", "u"),
-            ("dc", "dc1"),
-            ("expect", "3"),
-            ("build", "1.9.2:abc"),
+            (TagKey::Role, "consul"),
+            (TagKey::ServerPort, "8300"),
+            (TagKey::Id, "u"),
+            (TagKey::Datacenter, "dc1"),
+            (TagKey::Expect, "3"),
+            (TagKey::Build, "1.9.2:abc"),
         ]))
         .unwrap();
         assert_eq!(server.address, "10.0.0.1:8300".parse().unwrap());
         assert_eq!((server.bootstrap_expect, server.bootstrap, server.version.as_str()), (3, false, "1.9.2"));
         for tags in [
-            &[("role", "node"), ("port", "8300")][..],
-            &[("role", "consul")],
-            &[("role", "consul"), ("port", "0")],
-            &[("role", "consul"), ("port", "70000")],
+            &[(TagKey::Role, "node"), (TagKey::ServerPort, "8300")][..],
+            &[(TagKey::Role, "consul")],
+            &[(TagKey::Role, "consul"), (TagKey::ServerPort, "0")],
+            &[(TagKey::Role, "consul"), (TagKey::ServerPort, "70000")],
         ] {
             assert_eq!(ServerMember::of(&member(tags)), None, "{tags:?}");
         }
@@ -137,7 +137,7 @@ mod tests {
         let read = |verb| TxnOp::Key(KvOperation { verb, key: "k".into(), ..KvOperation::default() });
         let [known, new] = [KvVerb::Get, KvVerb::GetOrEmpty].map(|verb| Command::Transaction(vec![read(verb)]));
         let server = |commands, status| {
-            let tags = [("role", "consul"), ("port", "8300"), ("commands", commands)];
+            let tags = [(TagKey::Role, "consul"), (TagKey::ServerPort, "8300"), (TagKey::Commands, commands)];
             ServerMember { status, ..ServerMember::of(&member(&tags)).unwrap() }
         };
         let own = server("2", MemberStatus::Alive);
@@ -153,7 +153,12 @@ mod tests {
 
     #[test]
     fn a_server_with_its_own_version_has_consuls_api() {
-        let server = ServerMember::of(&member(&[("role", "consul"), ("port", "8300"), ("build", "0.1.0:")])).unwrap();
+        let server = ServerMember::of(&member(&[
+            (TagKey::Role, "consul"),
+            (TagKey::ServerPort, "8300"),
+            (TagKey::Build, "0.1.0:"),
+        ]))
+        .unwrap();
         assert_eq!(server.version, membership::API_VERSION);
     }
 }

@@ -85,9 +85,7 @@ fn port_setting(port: u16, endpoint: &str, config: &Config) -> Option<(&'static 
 
 /// Logs that a client agent knows no server, as long as that is so.
 pub(crate) async fn warn_while_serverless(agent: Agent, stop: CancellationToken) {
-    let has_server = || {
-        agent.pools().members_lan().iter().any(|member| member.tags.get("role").is_some_and(|role| role == "consul"))
-    };
+    let has_server = || agent.pools().members_lan().iter().any(|member| member.is_server());
     let text = "This client agent has not found a server, so its services are not in the catalog. Set the addresses of \
                 servers in retry_join (-retry-join)";
     repeat_until(has_server, text, stop).await;

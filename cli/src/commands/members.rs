@@ -10,7 +10,7 @@ use regex::Regex;
 use serde_json::Value;
 use usher_client::{ApiClient, flags::HttpFlags};
 use usher_gossip::membership::usher_version;
-use usher_model::api::AgentMember;
+use usher_model::{MemberRole, TagKey, api::AgentMember};
 
 use super::{
     CommandError, access_hint,
@@ -128,8 +128,8 @@ fn status_name(status: i64) -> &'static str {
 
 /// Segment of a member. Servers are in all segments, others in the one that their tags name.
 fn segment_of(member: &AgentMember) -> String {
-    match member.tags.get("segment").map_or_default(String::as_str) {
-        "" if member.tags.get("role").is_some_and(|role| role == "consul") => "<all>".into(),
+    match member.tag(TagKey::Segment).unwrap_or_default() {
+        "" if member.is_server() => "<all>".into(),
         "" => "<default>".into(),
         named => named.into(),
     }
@@ -162,7 +162,7 @@ fn add_column<'a>(table: &mut [Vec<String>], header: &'a str, cells: impl Iterat
 }
 
 fn version_of(row: &MemberRow) -> Option<&str> {
-    usher_version(row.member.tags.get("build")?)
+    usher_version(row.member.tag(TagKey::Build)?)
 }
 
 /// A table with its header in bold, and the statuses in their colours.
@@ -180,30 +180,29 @@ fn format_table(table: Vec<Vec<String>>, width: Option<usize>) -> StyledText {
 
 /// Cluster IDs of the servers that are alive.
 fn clusters(rows: &[MemberRow]) -> BTreeSet<&str> {
-    let server =
-        |row: &&MemberRow| row.status == "alive" && row.member.tags.get("role").is_some_and(|role| role == "consul");
+    let server = |row: &&MemberRow| row.status == "alive" && row.member.is_server();
     rows.iter().filter(server).map(cluster_of).filter(|id| !id.is_empty()).collect()
 }
 
 /// ID of the cluster that an agent belongs to, from its tags.
 fn cluster_of(row: &MemberRow) -> &str {
-    row.member.tags.get("cluster").map_or_default(String::as_str)
+    row.member.tag(TagKey::Cluster).unwrap_or_default()
 }
 
 fn standard_row(row: &MemberRow) -> [String; 9] {
     let member = &row.member;
-    let tag = |name: &str| member.tags.get(name).cloned().unwrap_or_default();
-    let kind = match tag("role").as_str() {
-        "consul" => "server",
-        "node" => "client",
-        _ => {
+    let tag = |key| member.tag(key).unwrap_or_default().to_owned();
+    let kind = match member.role() {
+        Some(MemberRole::Server) => "server",
+        Some(MemberRole::Client) => "client",
+        None => {
             let empty = String::new;
             let name = member.name.clone();
             let status = row.status.into();
             return [name, address_of(member), status, "unknown".into(), empty(), empty(), empty(), empty(), empty()];
         }
     };
-    let build = match tag("build").split(':').next().unwrap_or_default() {
+    let build = match tag(TagKey::Build).split(':').next().unwrap_or_default() {
         "" => "< 0.3".into(),
         build => build.to_owned(),
     };
@@ -211,7 +210,17 @@ fn standard_row(row: &MemberRow) -> [String; 9] {
     let address = address_of(member);
     let status = row.status.into();
     let segment = row.segment.clone();
-    [name, address, status, kind.into(), build, tag("vsn"), tag("dc"), "default".into(), segment]
+    [
+        name,
+        address,
+        status,
+        kind.into(),
+        build,
+        tag(TagKey::Protocol),
+        tag(TagKey::Datacenter),
+        "default".into(),
+        segment,
+    ]
 }
 
 fn detailed(rows: &[MemberRow]) -> Vec<Vec<String>> {
@@ -222,7 +231,7 @@ fn detailed(rows: &[MemberRow]) -> Vec<Vec<String>> {
 fn detailed_row(row: &MemberRow) -> [String; 4] {
     let mut tags: BTreeMap<&str, &str> =
         row.member.tags.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-    tags.insert("segment", &row.segment);
+    tags.insert(TagKey::Segment.as_str(), &row.segment);
     let tags: Vec<String> = tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
     [row.member.name.clone(), address_of(&row.member), row.status.into(), tags.join(",")]
 }

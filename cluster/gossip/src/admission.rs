@@ -12,7 +12,9 @@
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
-use crate::membership::{CLUSTER_TAG, Member, MemberStatus};
+use usher_model::TagKey;
+
+use crate::membership::{Member, MemberStatus};
 
 /// Reason why a member joins another one. The numbers are sent; releases up to 0.3.0 send and understand only the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +56,7 @@ pub(super) struct Affiliation<'a> {
 
 impl<'a> Affiliation<'a> {
     pub(super) fn new(member: &'a Member, servers: &[(&'a Member, MemberStatus)]) -> Self {
-        let cluster_of = |member: &'a Member| member.tags.get(CLUSTER_TAG).filter(|id| !id.is_empty());
+        let cluster_of = |member: &'a Member| member.tags.get(TagKey::Cluster).filter(|id| !id.is_empty());
         let present = servers.iter().filter(|(_, status)| *status != MemberStatus::Left);
         let mut clusters: BTreeSet<&str> = present.filter_map(|(server, _)| cluster_of(server)).collect();
         if clusters.is_empty() {
@@ -112,7 +114,7 @@ mod tests {
     #[test]
     fn a_side_stands_for_the_clusters_of_its_servers_before_its_own_tag() {
         let [a, b] = ["a", "b"].map(|cluster| {
-            let tags = [(CLUSTER_TAG, cluster)].into_iter().collect();
+            let tags = [(TagKey::Cluster, cluster)].into_iter().collect();
             Member::from(MemberInfo {
                 name: cluster.to_owned(),
                 address: [10, 0, 0, 1].into(),

@@ -2,7 +2,6 @@
 //! answer requests over TCP. Nothing slow runs in the first.
 
 use std::{
-    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -35,6 +34,7 @@ use super::{
 use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
     membership::MemberList,
+    membership::MemberTags,
 };
 
 /// Queued commands; further senders wait.
@@ -104,7 +104,7 @@ pub(super) struct GossipDriver {
     pub(super) udp: UdpSocket,
     pub(super) shared: GossipShared,
     pub(super) commands: mpsc::Receiver<DriverCommand>,
-    pub(super) tags: watch::Receiver<BTreeMap<String, String>>,
+    pub(super) tags: watch::Receiver<MemberTags>,
     pub(super) members: watch::Sender<Arc<MemberList>>,
     pub(super) events: broadcast::Sender<SignedEvent>,
     pub(super) request_permits: Arc<Semaphore>,

@@ -451,6 +451,7 @@ mod tests {
     use std::net::SocketAddr;
 
     use proptest::prelude::*;
+    use usher_model::TagKey;
 
     use super::*;
     use crate::event::{NewEvent, UserEvent};
@@ -460,7 +461,7 @@ mod tests {
     }
 
     fn record(last: u8) -> Arc<MemberRecord> {
-        let tags = [("role", "node")].into_iter().collect();
+        let tags = [(TagKey::Role, "node")].into_iter().collect();
         Arc::new(MemberRecord::new(address(last), 1, format!("n{last}"), String::new(), tags))
     }
 

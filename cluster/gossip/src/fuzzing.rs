@@ -3,7 +3,6 @@
 #![allow(clippy::expect_used, reason = "for `tests/fuzz`")]
 
 use std::{
-    collections::BTreeMap,
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -12,6 +11,7 @@ use std::{
 use futures_util::FutureExt as _;
 use rand::{SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
+use usher_model::{MemberRole, TagKey};
 
 use crate::{
     EncryptionPolicy, GossipPool, Keyring, LeaveGuard, NameRegistry,
@@ -85,7 +85,7 @@ fn settings() -> CoreSettings {
         name: "own".to_owned(),
         node_id: "id of own".to_owned(),
         advertise: OWN,
-        tags: BTreeMap::from([("role".to_owned(), "node".to_owned())]),
+        tags: [(TagKey::Role, MemberRole::Client.as_str())].into_iter().collect(),
         started: 1,
         reap_timeouts: ReapTimeouts { failed: Duration::from_secs(20), left: Duration::from_secs(10) },
         departed_limits: DepartedLimits::DEFAULT,

@@ -4,12 +4,12 @@ use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
+use usher_model::TagKey;
 
 use crate::{
     Gossip, JoinReason, consul_detection,
     driver::{DriverCommand, GossipShared},
     exchange::{ExchangeReply, ExchangeRequest},
-    membership::CLUSTER_TAG,
     stream::ExchangeError,
     table::MemberConflict,
 };
@@ -69,8 +69,8 @@ impl Gossip {
     fn would_change_to(&self, cluster: &str) -> bool {
         let members = self.members();
         let is_meant_to_move = self.has_new_join_entries && members.len() <= 1;
-        let is_in_pool = members.servers().iter().any(|server| server.tags.get(CLUSTER_TAG) == Some(cluster));
-        let is_other = !cluster.is_empty() && self.tags.borrow().get(CLUSTER_TAG).is_some_and(|own| own != cluster);
+        let is_in_pool = members.servers().iter().any(|server| server.tags.get(TagKey::Cluster) == Some(cluster));
+        let is_other = !cluster.is_empty() && self.tags.borrow().get(TagKey::Cluster).is_some_and(|own| own != cluster);
         is_other && !self.is_server && !is_meant_to_move && !is_in_pool
     }
 
@@ -86,7 +86,9 @@ impl Gossip {
         let _turn = self.join_turn.lock().await;
         // Before this member announces itself, so that the pool hears of one record instead of two.
         if !self.is_server && !cluster.is_empty() {
-            self.tags.send_modify(|tags| _ = tags.entry(CLUSTER_TAG.to_owned()).or_insert(cluster));
+            self.tags.send_if_modified(|tags| {
+                !tags.contains_key(TagKey::Cluster) && tags.set(TagKey::Cluster, Some(&cluster))
+            });
         }
         self.exchange_states(reason, address).await
     }
@@ -105,7 +107,7 @@ impl Gossip {
     /// The cluster tag of the member at `address`, which is empty if it has none. `None` if it does not tell; the join
     /// reports why. Fails only if there is no connection.
     async fn read_cluster_at(&self, address: SocketAddr) -> Result<Option<String>, JoinError> {
-        let request = ExchangeRequest::ReadTag(CLUSTER_TAG.to_owned());
+        let request = ExchangeRequest::ReadTag(TagKey::Cluster.as_str().to_owned());
         match self.shared.transport.exchange(address, &request, self.timing.exchange).await {
             Ok(ExchangeReply::Tag(cluster)) => Ok(Some(cluster)),
             Err(error @ (ExchangeError::ConnectionRefused | ExchangeError::NoConnection(_))) => {

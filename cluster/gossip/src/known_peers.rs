@@ -67,12 +67,14 @@ impl From<&Member> for KnownServer {
 
 #[cfg(test)]
 mod tests {
+    use usher_model::TagKey;
+
     use super::*;
     use crate::membership::{MemberInfo, MemberStatus::*};
 
     /// A member whose port is its number. Names of servers begin with `s`.
     fn member(kind: &str, number: u16, status: MemberStatus) -> Member {
-        let tags = [("role", if kind == "s" { "consul" } else { "node" })].into_iter().collect();
+        let tags = [(TagKey::Role, if kind == "s" { "consul" } else { "node" })].into_iter().collect();
         let name = format!("{kind}{number:04}");
         Member::from(MemberInfo { name, address: [10, 0, 0, 1].into(), port: number, tags, status })
     }

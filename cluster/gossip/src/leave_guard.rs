@@ -15,14 +15,11 @@ use std::{collections::BTreeSet, fmt, sync::Arc};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
+use usher_model::TagKey;
 
 use super::record::MemberRecord;
 use crate::event::ServerSignature;
 
-/// Tag with the signature of a server.
-const SIGNATURE_TAG: &str = "leave_signature";
-/// Tag by which a member announces that it leaves with such a signature.
-pub const ANNOUNCEMENT_TAG: &str = "signed_leave";
 /// Fingerprints remembered, two for each member. With more of them every member needs a signature.
 const MAX_FINGERPRINTS: usize = 40_000;
 
@@ -48,7 +45,7 @@ impl LeaveGuard {
 
     /// Remembers the member if its record announces signatures, whether or not another record replaces this one.
     pub(super) fn observe(&self, record: &MemberRecord) {
-        if self.is_checking() && record.tags().contains_key(ANNOUNCEMENT_TAG) {
+        if self.is_checking() && record.tags().contains_key(TagKey::SignedLeave) {
             self.remember(fingerprints(record));
         }
     }
@@ -80,7 +77,7 @@ impl LeaveGuard {
         if !guard.needs_signature(record) {
             return None;
         }
-        let signature = record.tags().get(SIGNATURE_TAG).and_then(|text| STANDARD.decode(text).ok());
+        let signature = record.tags().get(TagKey::LeaveSignature).and_then(|text| STANDARD.decode(text).ok());
         let signature: Option<ServerSignature> = signature.and_then(|bytes| bytes.try_into().ok());
         (guard.check)(record, signature.as_ref())
     }
@@ -106,7 +103,7 @@ fn fingerprints(record: &MemberRecord) -> impl Iterator<Item = u64> {
 impl MemberRecord {
     /// Adds the signature of a server that confirms that the member leaves.
     pub(super) fn confirm_leave(&mut self, signature: ServerSignature) {
-        self.set_tags(self.tags().with(SIGNATURE_TAG, &STANDARD.encode(signature)));
+        self.set_tags(self.tags().with(TagKey::LeaveSignature, &STANDARD.encode(signature)));
     }
 }
 

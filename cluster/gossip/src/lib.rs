@@ -68,7 +68,6 @@ mod timers;
 mod timing;
 
 use std::{
-    collections::BTreeMap,
     net::SocketAddr,
     path::PathBuf,
     sync::{Arc, atomic::AtomicBool},
@@ -83,6 +82,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
+use usher_model::TagKey;
 use usher_platform::{
     clock,
     net::{TcpListener, UdpSocket},
@@ -98,7 +98,7 @@ pub use self::{
     join::{IdentifiedAgent, JoinError},
     keyring::{Keyring, KeyringError, KeyringOperation, KeyringReport, generate_key},
     known_peers::{KnownPeers, KnownServer},
-    leave_guard::{ANNOUNCEMENT_TAG, LeaveGuard},
+    leave_guard::LeaveGuard,
     name_registry::NameRegistry,
     security_reporter::SecurityReporter,
     server_signature::{KeyringGuard, ServerKey, ServerSigner},
@@ -116,7 +116,7 @@ use self::{
 };
 use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
-    membership::{CLUSTER_TAG, Member, MemberList, MemberPhase, MemberStatus, STARTING_TAG, STOPPING},
+    membership::{Member, MemberList, MemberPhase, MemberStatus, MemberTags},
 };
 
 /// Gossip pool; decides the timing and the log target.
@@ -167,7 +167,7 @@ pub struct Options {
     pub node_id: String,
     /// Address at which other members reach this one (UDP and TCP).
     pub advertise: SocketAddr,
-    pub tags: BTreeMap<String, String>,
+    pub tags: MemberTags,
     /// Decides, with the tags, which strangers this member exchanges its state with.
     pub admission: PoolAdmission,
     pub settings: PoolSettings,
@@ -221,7 +221,7 @@ const MAX_QUEUED_EVENTS: usize = 256;
 pub struct Gossip {
     members: watch::Receiver<Arc<MemberList>>,
     events: broadcast::Sender<SignedEvent>,
-    tags: Arc<watch::Sender<BTreeMap<String, String>>>,
+    tags: Arc<watch::Sender<MemberTags>>,
     is_server: bool,
     name: Arc<str>,
     timing: timing::PoolTiming,
@@ -243,9 +243,9 @@ impl Gossip {
     pub fn start(options: Options, udp: UdpSocket, tcp: TcpListener, tasks: &TaskSet, stop: CancellationToken) -> Self {
         let mut known = options.snapshot.as_deref().map_or_default(MemberSnapshot::read);
         options.leave_guard.remember(std::mem::take(&mut known.signed_leaves));
-        let is_server = options.tags.get("role").is_some_and(|role| role == "consul");
+        let is_server = options.tags.is_server();
         // A server belongs to the cluster whose log it has, whatever it is configured to join.
-        let has_cluster = is_server && options.tags.contains_key(CLUSTER_TAG);
+        let has_cluster = is_server && options.tags.contains_key(TagKey::Cluster);
         let recollection = Recollection::new(known, &options, has_cluster);
         // Later than all previous start times, even if the clock was set back.
         let started = now_in_microseconds().max(recollection.stored.started.saturating_add(1));
@@ -398,19 +398,16 @@ impl Gossip {
     }
 
     /// Sets an advertised tag; `None` removes it.
-    pub fn set_tag(&self, key: &str, value: Option<String>) {
+    pub fn set_tag(&self, key: TagKey, value: Option<String>) {
         self.set_tags([(key, value)]);
     }
 
     /// The same for several tags, which the others get in one update.
-    pub fn set_tags<'k>(&self, changes: impl IntoIterator<Item = (&'k str, Option<String>)>) {
+    pub fn set_tags(&self, changes: impl IntoIterator<Item = (TagKey, Option<String>)>) {
         self.tags.send_if_modified(|tags| {
             let mut is_modified = false;
             for (key, value) in changes {
-                is_modified |= match value {
-                    Some(value) => tags.insert(key.to_owned(), value.clone()) != Some(value),
-                    None => tags.remove(key).is_some(),
-                };
+                is_modified |= tags.set(key, value.as_deref());
             }
             is_modified
         });
@@ -421,18 +418,18 @@ impl Gossip {
         Box::pin(async move {
             let is_confirmed = async {
                 let tag = match member.phase() {
-                    MemberPhase::Stopped => STOPPING,
-                    MemberPhase::Looping => STARTING_TAG,
+                    MemberPhase::Stopped => TagKey::Stopping,
+                    MemberPhase::Looping => TagKey::Starting,
                     MemberPhase::Starting | MemberPhase::Up | MemberPhase::Restarting(_) => return false,
                 };
                 self.read_tag(member, tag, deadline).await.is_some()
             };
             let (identity, cluster, is_confirmed) = tokio::join!(
                 self.shared.transport.exchange(member.gossip_address(), &ExchangeRequest::Identify, deadline),
-                self.read_tag(member, CLUSTER_TAG, deadline),
+                self.read_tag(member, TagKey::Cluster, deadline),
                 is_confirmed,
             );
-            let has_moved = cluster.zip(member.tags.get(CLUSTER_TAG)).is_some_and(|(now, before)| now != before);
+            let has_moved = cluster.zip(member.tags.get(TagKey::Cluster)).is_some_and(|(now, before)| now != before);
             match identity {
                 Ok(ExchangeReply::Identity { name, id }) if name == member.name && id == member.id() && !has_moved => {
                     if is_confirmed {
@@ -451,8 +448,13 @@ impl Gossip {
     }
 
     /// Asks the process at a member's address for the current value of a tag; `None` if it has none, or does not reply.
-    pub fn read_tag<'a>(&'a self, member: &'a Member, key: &str, deadline: Duration) -> BoxFuture<'a, Option<String>> {
-        let request = ExchangeRequest::ReadTag(key.to_owned());
+    pub fn read_tag<'a>(
+        &'a self,
+        member: &'a Member,
+        key: TagKey,
+        deadline: Duration,
+    ) -> BoxFuture<'a, Option<String>> {
+        let request = ExchangeRequest::ReadTag(key.as_str().to_owned());
         Box::pin(async move {
             match self.shared.transport.exchange(member.gossip_address(), &request, deadline).await {
                 Ok(ExchangeReply::Tag(value)) if !value.is_empty() => Some(value),

@@ -120,11 +120,12 @@ impl MemberRecord {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use usher_model::TagKey;
 
     use super::*;
 
     fn named(name: String) -> MemberRecord {
-        let tags = [("role", "consul"), ("segment", "")].into_iter().collect();
+        let tags = [(TagKey::Role, "consul"), (TagKey::Segment, "")].into_iter().collect();
         let first = MemberRecord::new("[::1]:8301".parse().unwrap(), 7, name, "some-id".to_owned(), tags);
         MemberRecord { version: 3, leave_intent: LeaveIntent::Leaving, ..first }
     }
@@ -154,11 +155,11 @@ mod tests {
         assert_eq!(long(|it| *it = named("x".repeat(513))), Err(WireError::TooLong("a member's name")));
         assert_eq!(long(|it| it.node_id = "x".repeat(129)), Err(WireError::TooLong("a member's id")));
         assert_eq!(
-            long(|it| it.set_tags((0..200).map(|n| (n.to_string(), String::new())).collect())),
+            long(|it| it.set_tags(MemberTags::from_texts((0..200).map(|n| (n.to_string(), ""))))),
             Err(WireError::TooLong("the list of a member's tags"))
         );
         assert_eq!(
-            long(|it| it.set_tags((0..20).map(|n| (n.to_string(), "x".repeat(1000))).collect())),
+            long(|it| it.set_tags(MemberTags::from_texts((0..20).map(|n| (n.to_string(), "x".repeat(1000)))))),
             Err(WireError::TooLong("a member's record"))
         );
     }

@@ -12,13 +12,14 @@ use tokio::{
     sync::oneshot,
     time::{sleep, timeout},
 };
+use usher_model::TagKey;
 use usher_syntax::duration;
 
 use crate::{
     Gossip, LeaveGuard, MAX_SERVERS,
     driver::DriverCommand,
     exchange::{ExchangeReply, ExchangeRequest},
-    membership::{Member, MemberList, MemberStatus, STOPPING},
+    membership::{Member, MemberList, MemberStatus},
     rng,
     snapshot::{MemberSnapshot, Recollection},
 };
@@ -39,7 +40,7 @@ impl Gossip {
     /// Announces that this member stops without leaving. It counts as restarting for `grace` after it has failed.
     pub fn announce_stop(&self, grace: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            self.set_tag(STOPPING, Some(duration::format(grace)));
+            self.set_tag(TagKey::Stopping, Some(duration::format(grace)));
             let (sender, request) = oneshot::channel();
             self.command(DriverCommand::SpreadOwnRecord(sender)).await;
             let Ok(request) = request.await else { return };
@@ -67,7 +68,8 @@ impl Gossip {
         if self.deliver_stop(&candidate, announcement).await.is_none() {
             return false;
         }
-        let reply = self.deliver_stop(&candidate, &ExchangeRequest::ReadTag(STOPPING.to_owned())).await;
+        let reply =
+            self.deliver_stop(&candidate, &ExchangeRequest::ReadTag(TagKey::Stopping.as_str().to_owned())).await;
         matches!(reply, Some(ExchangeReply::Tag(grace)) if grace.is_empty())
     }
 

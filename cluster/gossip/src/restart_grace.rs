@@ -9,10 +9,11 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use usher_model::TagKey;
 use usher_syntax::duration;
 
 use crate::{
-    membership::{LOOPING, Member, MemberInfo, MemberStatus, OVERDUE, STARTING_TAG, STOPPING},
+    membership::{LOOPING, Member, MemberInfo, MemberStatus, OVERDUE},
     record::MemberRecord,
 };
 
@@ -34,8 +35,8 @@ impl RestartGrace {
     /// Takes in a newer record of the member.
     pub(super) fn on_record(&mut self, record: &MemberRecord, now: Instant) {
         let is_new_process = std::mem::replace(&mut self.process, record.started) != record.started;
-        let stop = record.alive.grace_in(STOPPING);
-        let Some(grace) = record.alive.grace_in(STARTING_TAG) else {
+        let stop = record.alive.grace_in(TagKey::Stopping);
+        let Some(grace) = record.alive.grace_in(TagKey::Starting) else {
             let began = self.began.filter(|_| !is_new_process && self.starts == 0);
             *self = Self { announced: stop, began, process: record.started, ..Self::default() };
             return;
@@ -70,10 +71,10 @@ impl RestartGrace {
         let mut tags = member.tags.clone();
         if let Some(grace) = stop {
             let left = if is_over && !grace.is_zero() { OVERDUE.to_owned() } else { duration::format(grace) };
-            tags = tags.with(STOPPING, &left);
+            tags.insert(TagKey::Stopping, &left);
         }
         if self.is_looping {
-            tags = tags.with(STARTING_TAG, LOOPING);
+            tags.insert(TagKey::Starting, LOOPING);
         }
         MemberInfo { tags, ..(*member).clone() }.into()
     }
@@ -88,12 +89,12 @@ mod tests {
     };
 
     const GRACE: Duration = Duration::from_secs(20);
-    const STARTS: &[(&str, &str)] = &[(STARTING_TAG, "20s")];
-    const STOPS: &[(&str, &str)] = &[(STOPPING, "20s")];
-    const STARTS_AND_STOPS: &[(&str, &str)] = &[(STARTING_TAG, "20s"), (STOPPING, "20s")];
+    const STARTS: &[(TagKey, &str)] = &[(TagKey::Starting, "20s")];
+    const STOPS: &[(TagKey, &str)] = &[(TagKey::Stopping, "20s")];
+    const STARTS_AND_STOPS: &[(TagKey, &str)] = &[(TagKey::Starting, "20s"), (TagKey::Stopping, "20s")];
 
     /// The second, the process with its tags, the status, and the phase that is published.
-    type Step = (u64, u64, &'static [(&'static str, &'static str)], MemberStatus, MemberPhase);
+    type Step = (u64, u64, &'static [(TagKey, &'static str)], MemberStatus, MemberPhase);
 
     fn assert_course(steps: &[Step]) {
         let (start, mut grace) = (Instant::now(), RestartGrace::default());
@@ -155,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_shutdown_ends_the_grace() {
-        let shuts_down = &[(STARTING_TAG, "20s"), (STOPPING, "0s")];
+        let shuts_down = &[(TagKey::Starting, "20s"), (TagKey::Stopping, "0s")];
         assert_course(&[(0, 1, STOPS, Failed, Restarting(GRACE)), (1, 2, shuts_down, Failed, Stopped)]);
     }
 }

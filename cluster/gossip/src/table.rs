@@ -26,6 +26,7 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
+use usher_model::TagKey;
 use usher_syntax::duration;
 
 use super::{
@@ -39,7 +40,7 @@ use super::{
     record::{LeaveIntent, MemberRecord},
     restart_grace::RestartGrace,
 };
-use crate::membership::{Member, MemberPhase, MemberStatus, RECONNECT_TIMEOUT};
+use crate::membership::{Member, MemberPhase, MemberStatus};
 
 /// Members in the table; records of further ones are refused.
 pub(super) const MAX_MEMBERS: usize = 25_000;
@@ -218,7 +219,7 @@ impl ReapTimeouts {
 
     /// Reaping time of a failed member. Its tags may set one.
     fn of_failed(&self, record: &MemberRecord) -> Duration {
-        let timeout = record.tags().get(RECONNECT_TIMEOUT).and_then(|text| duration::parse(text).ok());
+        let timeout = record.tags().get(TagKey::ReconnectTimeout).and_then(|text| duration::parse(text).ok());
         timeout.filter(|timeout| *timeout > 0).map_or(self.failed, duration::from_nanos)
     }
 }

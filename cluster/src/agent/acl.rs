@@ -18,8 +18,8 @@ use usher_catalog::{
     command::Command,
     proposal::{AppliedCommand, ClusterError},
 };
-use usher_gossip::membership::CLUSTER_TAG;
 use usher_local::Proposer as _;
+use usher_model::TagKey;
 use usher_platform::datadir::{
     DataDirError, create_directory, data_dir_error, read_optional, remove_durably, write_atomically,
 };
@@ -257,7 +257,7 @@ impl Inner {
         let AgentRole::Server(server) = &self.role else { return None };
         let initial = self.node.options.acl.initial_management.as_ref()?;
         let knows_cluster = !server.consensus.status().peers.is_empty()
-            || self.pools.members_lan().iter().any(|member| member.tags.contains_key(CLUSTER_TAG));
+            || self.pools.members_lan().iter().any(|member| member.tags.contains_key(TagKey::Cluster));
         (self.node.options.bootstrap_expect > 0 && !knows_cluster).then_some(initial)
     }
 

@@ -24,9 +24,9 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::{sync::watch, time::Instant};
 use usher_gossip::{
     Gossip,
-    membership::{CLUSTER_TAG, Member, MemberList, MemberStatus},
+    membership::{Member, MemberList, MemberStatus, MemberTags},
 };
-use usher_model::NodeId;
+use usher_model::{NodeId, TagKey};
 use usher_platform::{clock, conditions::ConditionKind, datadir::StateFile};
 use usher_raft::{Consensus, RaftPeer, RaftStatus};
 use uuid::{Builder, Uuid};
@@ -49,7 +49,7 @@ pub(super) struct ClusterIdTracker {
     file: StateFile,
     id: Option<String>,
     /// The agent's other gossip tags.
-    tags: BTreeMap<String, String>,
+    tags: MemberTags,
     /// The last log message about other clusters: their ids, whether a server of this agent's own cluster was alive,
     /// and when.
     last_report: Option<(BTreeSet<String>, bool, Instant)>,
@@ -63,7 +63,7 @@ pub(super) struct ClusterIdTracker {
 impl ClusterIdTracker {
     /// Reads the stored id, unless this is a server whose Raft log is new (`is_new`). A damaged file is ignored: the id
     /// is learned again.
-    pub(super) fn new(data_dir: Option<&Path>, tags: BTreeMap<String, String>, is_new: bool) -> Self {
+    pub(super) fn new(data_dir: Option<&Path>, tags: MemberTags, is_new: bool) -> Self {
         let file = StateFile::synced(data_dir, FILE);
         let stored = if is_new { None } else { file.read_blocking::<Uuid>() };
         let id = stored.map(|id| id.to_string());
@@ -75,9 +75,10 @@ impl ClusterIdTracker {
     }
 
     /// All gossip tags of this agent, with the cluster id.
-    pub(super) fn tags(&self) -> BTreeMap<String, String> {
-        let id = self.id.clone().map(|id| (CLUSTER_TAG.to_owned(), id));
-        self.tags.clone().into_iter().chain(id).collect()
+    pub(super) fn tags(&self) -> MemberTags {
+        let mut tags = self.tags.clone();
+        tags.set(TagKey::Cluster, self.id.as_deref());
+        tags
     }
 
     /// Publishes the gossip members without servers of other clusters, until the future is dropped. Servers pass their
@@ -143,7 +144,7 @@ impl ClusterIdTracker {
             }
             if has_changed {
                 node.cluster_id.send_replace(self.id());
-                gossip.set_tag(CLUSTER_TAG, self.id.clone());
+                gossip.set_tag(TagKey::Cluster, self.id.clone());
             }
             is_moving &= !current.servers().iter().any(is_alive);
             self.report_other_clusters(current.servers(), Instant::now());
@@ -271,7 +272,7 @@ const GAUGE: &str = "usher.members.other_clusters";
 
 /// The cluster id in a server's tags.
 fn cluster_of(member: &Member) -> Option<&str> {
-    member.tags.get(CLUSTER_TAG).filter(|id| member.is_server() && !id.is_empty())
+    member.tags.get(TagKey::Cluster).filter(|id| member.is_server() && !id.is_empty())
 }
 
 fn is_alive(member: &Member) -> bool {
@@ -365,15 +366,15 @@ mod tests {
     /// A member whose id is its name, with the tag `cluster` unless that is empty. Names of client agents begin with `c`.
     fn member(name: &str, cluster: &str, status: MemberStatus) -> Member {
         let role = if name.starts_with('c') { "node" } else { "consul" };
-        let mut tags = BTreeMap::from([("id".to_owned(), name.to_owned()), ("role".to_owned(), role.to_owned())]);
+        let mut tags = MemberTags::from_iter([(TagKey::Id, name), (TagKey::Role, role)]);
         if !cluster.is_empty() {
-            tags.insert(CLUSTER_TAG.to_owned(), cluster.to_owned());
+            tags.insert(TagKey::Cluster, cluster);
         }
         Member::from(MemberInfo {
             name: name.to_owned(),
             address: "10.0.0.1".parse().unwrap(),
             port: 8301,
-            tags: (&tags).into(),
+            tags,
             status,
         })
     }
@@ -460,7 +461,7 @@ mod tests {
     #[test]
     fn a_client_that_starts_waits_for_its_own_servers() {
         let client = || {
-            let mut tracker = ClusterIdTracker::new(None, BTreeMap::new(), false);
+            let mut tracker = ClusterIdTracker::new(None, MemberTags::default(), false);
             tracker.id = Some("b".to_owned());
             tracker
         };
@@ -479,7 +480,7 @@ mod tests {
         assert!(!joined.may_miss_own_servers(&[other.clone(), own], start), "of_client() judges");
         assert!(!joined.may_miss_own_servers(&[other.clone(), gone], start), "it has gone before this agent's eyes");
         assert!(
-            !ClusterIdTracker::new(None, BTreeMap::new(), false).may_miss_own_servers(&[other], start),
+            !ClusterIdTracker::new(None, MemberTags::default(), false).may_miss_own_servers(&[other], start),
             "it knows no cluster"
         );
     }
@@ -518,10 +519,10 @@ mod tests {
     #[tokio::test]
     async fn the_id_outlasts_a_restart_and_damage_does_not_matter() {
         let directory = tempfile::tempdir().unwrap();
-        let stored = || ClusterIdTracker::new(Some(directory.path()), BTreeMap::new(), false).id;
+        let stored = || ClusterIdTracker::new(Some(directory.path()), MemberTags::default(), false).id;
         let id = new_cluster_id();
         let tracker =
-            |id| ClusterIdTracker { id, ..ClusterIdTracker::new(Some(directory.path()), BTreeMap::new(), false) };
+            |id| ClusterIdTracker { id, ..ClusterIdTracker::new(Some(directory.path()), MemberTags::default(), false) };
         tracker(Some(id.clone())).persist_id(false).await;
         assert_eq!(stored(), Some(id));
         std::fs::write(directory.path().join(FILE), "\u{0}garbage").unwrap();

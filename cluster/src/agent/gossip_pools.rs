@@ -10,7 +10,7 @@ use usher_gossip::{
     event::UserEvent,
     membership::{Member, MemberStatus},
 };
-use usher_model::coordinate::Coordinate;
+use usher_model::{TagKey, coordinate::Coordinate};
 use usher_rpc::message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse};
 
 use super::{events::EventService, server_approval::ServerApproval};
@@ -154,7 +154,7 @@ impl GossipPools {
     /// Names of the client agents that gossip, but reach no server.
     pub fn cut_off_agents(&self) -> Vec<String> {
         let members = self.lan.members();
-        members.iter().filter(|it| record::has_tag(it, record::CUT_OFF)).map(|it| it.name.clone()).collect()
+        members.iter().filter(|it| record::has_tag(it, TagKey::CutOff)).map(|it| it.name.clone()).collect()
     }
 
     /// The members that have not left, and do not know this generation of commands.

@@ -6,13 +6,13 @@ use std::{
 };
 
 use usher_catalog::command::Command;
-use usher_gossip::membership::{API_VERSION, RECONNECT_TIMEOUT, STARTING_TAG, protocol};
+use usher_gossip::membership::{API_VERSION, MemberTags, protocol};
 use usher_local::node::{OwnNode, with_segment};
+use usher_model::{MemberRole, TagKey};
 use usher_raft::ServerIdentity;
 use usher_syntax::duration;
 
 use super::Options;
-use crate::liveness::record::BOOT;
 
 /// The catalog node of an agent with these options.
 pub(super) fn own_node(options: &Options, id: &str) -> OwnNode {
@@ -49,59 +49,58 @@ fn tag(addresses: &mut BTreeMap<String, String>, purpose: &str, address: IpAddr)
 }
 
 /// Gossip tags in the datacenter's own pool. `options` has the ports that are in use.
-pub(super) fn lan_tags(options: &Options, node_id: &str) -> BTreeMap<String, String> {
+pub(super) fn lan_tags(options: &Options, node_id: &str) -> MemberTags {
     let mut tags = wan_tags(options, node_id);
-    tags.insert(usher_gossip::ANNOUNCEMENT_TAG.to_owned(), "1".to_owned());
-    tags.insert(STARTING_TAG.to_owned(), duration::format(options.restart_grace));
+    tags.insert(TagKey::SignedLeave, "1");
+    tags.insert(TagKey::Starting, &duration::format(options.restart_grace));
     if !options.boot_id.is_empty() {
-        tags.insert(BOOT.to_owned(), options.boot_id.clone());
+        tags.insert(TagKey::Boot, &options.boot_id);
     }
     if let Some(port) = options.serf_wan_port.filter(|_| options.server) {
-        tags.insert("wan_join_port".to_owned(), port.to_string());
+        tags.insert(TagKey::WanJoinPort, &port.to_string());
     }
-    tags.insert("commands".to_owned(), Command::GENERATION.to_string());
+    tags.insert(TagKey::Commands, &Command::GENERATION.to_string());
     if options.server {
         if options.acl.settings.enabled && !options.acl.settings.denies_by_default() {
-            tags.insert("acl_allows".to_owned(), "1".to_owned());
+            tags.insert(TagKey::AclAllows, "1");
         }
     } else if let Some(timeout) = options.advertise_reconnect_timeout {
-        tags.insert(RECONNECT_TIMEOUT.to_owned(), duration::format(timeout));
+        tags.insert(TagKey::ReconnectTimeout, &duration::format(timeout));
     }
     if options.server && options.dnssec.enabled {
-        tags.insert("dnssec".to_owned(), "1".to_owned());
+        tags.insert(TagKey::Dnssec, "1");
     }
     tags
 }
 
 /// Gossip tags in the pool between datacenters.
-pub(super) fn wan_tags(options: &Options, node_id: &str) -> BTreeMap<String, String> {
-    let mut tags: BTreeMap<String, String> = [
-        ("acls", if options.acl.settings.enabled { "1" } else { "0" }),
-        ("dc", &options.datacenter),
-        ("id", node_id),
-        ("segment", ""),
-        ("vsn", protocol::CONSUL),
-        ("vsn_max", protocol::CONSUL_MAX),
-        ("vsn_min", protocol::CONSUL_MIN),
+pub(super) fn wan_tags(options: &Options, node_id: &str) -> MemberTags {
+    let mut tags: MemberTags = [
+        (TagKey::Acls, if options.acl.settings.enabled { "1" } else { "0" }),
+        (TagKey::Datacenter, &options.datacenter),
+        (TagKey::Id, node_id),
+        (TagKey::Segment, ""),
+        (TagKey::Protocol, protocol::CONSUL),
+        (TagKey::ProtocolMax, protocol::CONSUL_MAX),
+        (TagKey::ProtocolMin, protocol::CONSUL_MIN),
     ]
     .into_iter()
-    .map(|(key, value)| (key.to_owned(), value.to_owned()))
     .collect();
     // Consul has a Git revision after the colon.
-    tags.insert("build".to_owned(), format!("{API_VERSION}:usher-{}", options.version));
+    tags.insert(TagKey::Build, &format!("{API_VERSION}:usher-{}", options.version));
     if !options.server {
-        tags.insert("role".to_owned(), "node".to_owned());
+        tags.insert(TagKey::Role, MemberRole::Client.as_str());
         return tags;
     }
-    tags.insert("role".to_owned(), "consul".to_owned());
-    tags.insert("port".to_owned(), options.server_port.to_string());
-    tags.insert("raft_vsn".to_owned(), protocol::RAFT.to_owned());
+    tags.insert(TagKey::Role, MemberRole::Server.as_str());
+    tags.insert(TagKey::ServerPort, &options.server_port.to_string());
+    tags.insert(TagKey::RaftProtocol, protocol::RAFT);
     // As Consul: a server in development mode does not announce its bootstrap.
     if options.bootstrap_expect == 1 && options.data_dir.is_some() {
-        tags.insert("bootstrap".to_owned(), "1".to_owned());
+        tags.insert(TagKey::Bootstrap, "1");
     }
     if options.bootstrap_expect > 1 {
-        tags.insert("expect".to_owned(), options.bootstrap_expect.to_string());
+        tags.insert(TagKey::Expect, &options.bootstrap_expect.to_string());
     }
     tags
 }
@@ -111,15 +110,15 @@ mod tests {
     use super::*;
     use crate::agent::tests::options;
 
-    fn tags_of(change: impl FnOnce(&mut Options)) -> (BTreeMap<String, String>, BTreeMap<String, String>) {
+    fn tags_of(change: impl FnOnce(&mut Options)) -> (MemberTags, MemberTags) {
         let mut options =
             Options { server_port: 8300, serf_lan_port: 8301, serf_wan_port: Some(8302), ..options("n1") };
         change(&mut options);
         (lan_tags(&options, "some-id"), wan_tags(&options, "some-id"))
     }
 
-    fn value_of<'a>(tags: &'a BTreeMap<String, String>, key: &str) -> Option<&'a str> {
-        tags.get(key).map(String::as_str)
+    fn value_of<'a>(tags: &'a MemberTags, key: &str) -> Option<&'a str> {
+        tags.iter().find(|(other, _)| *other == key).map(|(_, value)| value)
     }
 
     #[test]

@@ -65,7 +65,7 @@ pub use self::{
     node_names::HostNameResolver,
     registrations::{Registrations, ReloadableConfig},
     rpc_handler::ServerPort,
-    self_check::{CONDITIONS_TAG, published_conditions},
+    self_check::published_conditions,
     snapshot_service::{RestoreReport, SnapshotError, SnapshotRestoreError},
 };
 use self::{query_reporting::QueryReporting, rollout::RolloutGate};

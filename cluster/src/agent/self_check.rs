@@ -16,7 +16,7 @@ use usher_catalog::{
     authz::{AgentTokens, EntryPoint, NeedsSubscription},
 };
 use usher_gossip::membership::Member;
-use usher_model::STALL_TIME;
+use usher_model::{STALL_TIME, TagKey};
 use usher_platform::{
     conditions::{ConditionKind, ConditionRegistry},
     datadir::DataDir,
@@ -26,8 +26,6 @@ use usher_raft::{Consensus, Leadership, RefusedCopy, StallCause};
 
 use super::Inner;
 
-/// Gossip tag with the names of the active kinds, separated by commas.
-pub const CONDITIONS_TAG: &str = "conditions";
 /// 1 while a condition of the kind in its label is active, else 0.
 const GAUGE: &str = "usher.condition";
 
@@ -37,7 +35,7 @@ const TAG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The kinds of the conditions that a member has published, without those of later versions.
 pub fn published_conditions(member: &Member) -> impl Iterator<Item = ConditionKind> {
-    member.tags.get(CONDITIONS_TAG).unwrap_or_default().split(',').filter_map(ConditionKind::named)
+    member.tags.get(TagKey::Conditions).unwrap_or_default().split(',').filter_map(ConditionKind::named)
 }
 
 /// Runs until it is dropped.
@@ -63,7 +61,7 @@ async fn observe_and_publish(agent: &Inner) {
         gauges.iter().for_each(|(kind, gauge)| gauge.set(u8::from(active.contains(kind))));
         if active != tagged && Instant::now() >= next_tag {
             let names: Vec<&str> = active.iter().map(|kind| kind.name()).collect();
-            agent.pools.lan.set_tag(CONDITIONS_TAG, (!names.is_empty()).then(|| names.join(",")));
+            agent.pools.lan.set_tag(TagKey::Conditions, (!names.is_empty()).then(|| names.join(",")));
             tagged = active;
             next_tag = Instant::now() + TAG_INTERVAL;
         }

@@ -334,12 +334,12 @@ impl RemoteDatacenters for Router {
 #[cfg(test)]
 mod tests {
     use usher_gossip::membership::MemberInfo;
-    use usher_model::coordinate::Coordinate;
+    use usher_model::{TagKey, coordinate::Coordinate};
 
     use super::*;
 
     fn server(name: &str, datacenter: &str, status: MemberStatus) -> Member {
-        let tags = [("role", "consul"), ("dc", datacenter), ("port", "8300")];
+        let tags = [(TagKey::Role, "consul"), (TagKey::Datacenter, datacenter), (TagKey::ServerPort, "8300")];
         Member::from(MemberInfo {
             name: format!("{name}.{datacenter}"),
             address: [10, 0, 0, 1].into(),

@@ -15,6 +15,7 @@ use usher_catalog::{
     command::{Command, CommandRefusal},
     signing_keys::{SigningChange, SigningKey, SigningKeys},
 };
+use usher_model::TagKey;
 use usher_platform::clock;
 
 use super::{
@@ -48,7 +49,7 @@ pub(super) async fn roll_over_keys(context: &LeaderContext) {
         let mut changed = context.node.catalog.watch(Topic::Signing);
         let all_know = members.borrow_and_update().servers().iter().all(|member| {
             let is_server = ServerMember::of(member).is_some_and(|server| server.is_alive());
-            !is_server || member.tags.contains_key("dnssec")
+            !is_server || member.tags.contains_key(TagKey::Dnssec)
         });
         let known = context.node.catalog.state().signing_keys().cloned().unwrap_or_default();
         if !all_know {

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use tokio::{sync::watch, time::Instant};
 use usher_catalog::CatalogState;
 use usher_gossip::membership::{Member, MemberList};
-use usher_model::NodeName;
+use usher_model::{NodeName, TagKey};
 use usher_raft::{LeaderProof, RaftPeer};
 use usher_syntax::duration;
 
@@ -21,7 +21,6 @@ use crate::{
     liveness::{
         Sighting, UnknownReason, Verdict,
         hold_back::{HoldBackOptions, HoldChange, HoldPhase, HostCount},
-        record::HOLDS_BACK,
         roll_call::RollCall,
     },
     server_member::ServerMember,
@@ -150,7 +149,7 @@ impl<'c> HostCensus<'c> {
 
     fn publish(&self, held: Option<usize>) {
         metrics::gauge!(HELD_BACK_GAUGE).set(held.unwrap_or_default() as f64);
-        self.context.gossip.set_tag(HOLDS_BACK, held.map(|_| "1".to_owned()));
+        self.context.gossip.set_tag(TagKey::HoldsBack, held.map(|_| "1".to_owned()));
         self.holds_back.send_if_modified(|holds| std::mem::replace(holds, held.is_some()) != held.is_some());
     }
 }
@@ -318,7 +317,7 @@ mod tests {
                 name: name.to_owned(),
                 address: [10, 0, 0, host].into(),
                 port: 8301,
-                tags: [("role", "consul"), ("port", "8300"), ("id", id)].into_iter().collect(),
+                tags: [(TagKey::Role, "consul"), (TagKey::ServerPort, "8300"), (TagKey::Id, id)].into_iter().collect(),
                 status: MemberStatus::Alive,
             };
             assert_eq!(is_own_server(&member.into(), "s1", &peers), expected, "{name} {id} {host}");

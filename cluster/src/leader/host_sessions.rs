@@ -7,10 +7,10 @@ use usher_catalog::{
     session::{Session, SessionChange},
 };
 use usher_gossip::Gossip;
-use usher_model::NodeName;
+use usher_model::{NodeName, TagKey};
 
 use super::host_survey::SurveyedHost;
-use crate::liveness::{Verdict, record::BOOT, times::PROBE_TIME};
+use crate::liveness::{Verdict, times::PROBE_TIME};
 
 /// The sessions that end.
 #[derive(Debug, Default)]
@@ -52,13 +52,13 @@ fn is_of_other_boot(session: &Session, boot: &str) -> bool {
 
 /// The boot in the host's record, if it has a session of another one.
 fn new_boot<'h>(host: &'h SurveyedHost, state: &CatalogState) -> Option<&'h str> {
-    let boot = host.member.as_ref()?.tags.get(BOOT)?;
+    let boot = host.member.as_ref()?.tags.get(TagKey::Boot)?;
     has_session(host, state, |session| is_of_other_boot(session, boot)).then_some(boot)
 }
 
 /// The same if the host itself says so: its record may be older than its newest session.
 async fn confirmed_boot<'h>(host: &'h SurveyedHost, state: &CatalogState, gossip: &Gossip) -> Option<&'h str> {
     let boot = new_boot(host, state)?;
-    let current = gossip.read_tag(host.member.as_ref()?, BOOT, PROBE_TIME).await?;
+    let current = gossip.read_tag(host.member.as_ref()?, TagKey::Boot, PROBE_TIME).await?;
     (current == boot).then_some(boot)
 }

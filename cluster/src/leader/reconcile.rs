@@ -225,7 +225,11 @@ mod tests {
         kv::{KvOperation, KvVerb},
         session::{Session, SessionChange},
     };
-    use usher_gossip::membership::{MemberInfo, MemberStatus};
+    use usher_gossip::{
+        membership::MemberTags,
+        membership::{MemberInfo, MemberStatus},
+    };
+    use usher_model::TagKey;
 
     use super::*;
     use crate::{
@@ -239,22 +243,22 @@ mod tests {
     }
 
     fn member(name: &str, status: MemberStatus, server: bool) -> Member {
-        let mut tags = BTreeMap::from([("id".to_owned(), format!("id-{name}")), ("dc".to_owned(), "dc1".to_owned())]);
-        tags.insert("role".to_owned(), if server { "consul" } else { "node" }.to_owned());
+        let mut tags = MemberTags::from_iter([(TagKey::Id, &*format!("id-{name}")), (TagKey::Datacenter, "dc1")]);
+        tags.insert(TagKey::Role, if server { "consul" } else { "node" });
         if server {
-            tags.insert("port".to_owned(), "8300".to_owned());
-            tags.insert("build".to_owned(), "0.1.0:".to_owned());
+            tags.insert(TagKey::ServerPort, "8300");
+            tags.insert(TagKey::Build, "0.1.0:");
         }
         Member::from(MemberInfo {
             name: name.to_owned(),
             address: "10.0.0.1".parse().unwrap(),
             port: 8301,
-            tags: (&tags).into(),
+            tags,
             status,
         })
     }
 
-    fn with_tag(member: &Member, key: &str, value: &str) -> Member {
+    fn with_tag(member: &Member, key: TagKey, value: &str) -> Member {
         MemberInfo { tags: member.tags.with(key, value), ..MemberInfo::clone(member) }.into()
     }
 
@@ -382,7 +386,7 @@ mod tests {
     /// The same host reinstalled: same name, other node id.
     fn reinstalled(name: &str, status: MemberStatus) -> Member {
         let mut reinstalled = (*member(name, status, false)).clone();
-        reinstalled.tags = reinstalled.tags.with("id", &format!("new-id-{name}"));
+        reinstalled.tags = reinstalled.tags.with(TagKey::Id, &format!("new-id-{name}"));
         reinstalled.into()
     }
 
@@ -462,7 +466,7 @@ mod tests {
             let alive = member("n2", MemberStatus::Alive, false);
             fixture.reconcile(&alive);
             if let Some(grace) = grace {
-                fixture.reconcile(&with_tag(&alive, "stopping", grace)).unwrap();
+                fixture.reconcile(&with_tag(&alive, TagKey::Stopping, grace)).unwrap();
             }
             fixture.lasted = Duration::from_secs(seconds - 1);
             assert_eq!(fixture.plan(&[]), [], "{grace:?}");
@@ -477,7 +481,7 @@ mod tests {
     #[test]
     fn the_lock_delay_covers_a_grace_that_is_cut_short() {
         let alive = member("n2", MemberStatus::Alive, false);
-        let overdue = with_tag(&member("n2", MemberStatus::Failed, false), "stopping", "0s");
+        let overdue = with_tag(&member("n2", MemberStatus::Failed, false), TagKey::Stopping, "0s");
         let left = member("n2", MemberStatus::Left, false);
         for (later, seconds) in [(vec![&overdue], 15), (vec![&left], 35), (vec![&alive, &left], 15)] {
             let mut fixture = CatalogFixture::default();
@@ -488,7 +492,7 @@ mod tests {
                 KvOperation { verb: KvVerb::Lock, key: "k".into(), session: Some(session.id), ..Default::default() };
             fixture.apply(Command::Session(SessionChange::Create(session)));
             fixture.apply(Command::Key(lock));
-            fixture.reconcile(&with_tag(&alive, "stopping", "20s"));
+            fixture.reconcile(&with_tag(&alive, TagKey::Stopping, "20s"));
             later.iter().for_each(|member| _ = fixture.reconcile(member));
             assert_eq!(fixture.state.lock_delays()["k"].time, Duration::from_secs(seconds), "{later:?}");
         }
@@ -501,10 +505,10 @@ mod tests {
         fixture.reconcile(&alive);
         let service = Some(Service { id: "web".into(), name: "web".into(), ..Service::default() });
         fixture.apply(Command::Register(Registration { service, ..registration(&own(), "n2", "id-n2", "10.0.0.1") }));
-        let stopping = with_tag(&alive, "stopping", "20s");
-        fixture.reconcile(&with_tag(&stopping, "unreported", ",?,*"));
+        let stopping = with_tag(&alive, TagKey::Stopping, "20s");
+        fixture.reconcile(&with_tag(&stopping, TagKey::Unreported, ",?,*"));
         assert!(fixture.state.stored_service("web").unwrap().non_critical().iter().any(|it| it.is_excused));
-        for member in [with_tag(&stopping, "unreported", "*"), with_tag(&stopping, "starting", "20s")] {
+        for member in [with_tag(&stopping, TagKey::Unreported, "*"), with_tag(&stopping, TagKey::Starting, "20s")] {
             fixture.reconcile(&member);
             assert!(fixture.state.stored_service("web").unwrap().non_critical().is_empty(), "{member:?}");
         }
@@ -513,7 +517,7 @@ mod tests {
     #[test]
     fn a_host_returns_without_the_instances_that_it_lists_until_its_agent_has_reported() {
         let (alive, failed) = (member("n2", MemberStatus::Alive, false), member("n2", MemberStatus::Failed, false));
-        let listing = with_tag(&alive, "unreported", "*");
+        let listing = with_tag(&alive, TagKey::Unreported, "*");
         let register = |fixture: &mut CatalogFixture, port| {
             let service = Some(Service { id: "db".into(), name: "db".into(), port, ..Service::default() });
             let node = registration(&own(), "n2", "id-n2", "10.0.0.1");
@@ -550,14 +554,14 @@ mod tests {
         let mut fixture = CatalogFixture { generation: Some(Registration::STOPS_SINCE - 1), ..Default::default() };
         let alive = member("n2", MemberStatus::Alive, false);
         fixture.reconcile(&alive);
-        assert_eq!(fixture.plan(&[with_tag(&alive, "stopping", "20s")]), []);
+        assert_eq!(fixture.plan(&[with_tag(&alive, TagKey::Stopping, "20s")]), []);
     }
 
     #[test]
     fn a_start_adds_a_new_host_and_revives_none() {
         let mut fixture = CatalogFixture::default();
         let alive = member("n2", MemberStatus::Alive, false);
-        let (starting, failed) = (with_tag(&alive, "starting", "20s"), member("n2", MemberStatus::Failed, false));
+        let (starting, failed) = (with_tag(&alive, TagKey::Starting, "20s"), member("n2", MemberStatus::Failed, false));
         for (member, expected) in [
             (&starting, HealthStatus::Passing),
             (&failed, HealthStatus::Critical),
@@ -575,7 +579,7 @@ mod tests {
         let failed = member("n2", MemberStatus::Failed, false);
         for (gone, generation, remaining) in [
             (failed.clone(), None, 1),
-            (with_tag(&failed, "stopping", "0s"), None, 0),
+            (with_tag(&failed, TagKey::Stopping, "0s"), None, 0),
             (failed.clone(), Some(Registration::KEEPS_SESSIONS_SINCE - 1), 0),
         ] {
             let mut fixture = CatalogFixture { generation, ..CatalogFixture::default() };

@@ -3,22 +3,16 @@
 
 use usher_catalog::unreported::HostRecord;
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
-
-/// Tag with the id of the host's current boot.
-pub(crate) const BOOT: &str = "boot";
-/// Tag of a leader that holds back.
-pub(crate) const HOLDS_BACK: &str = "holds_back";
-/// Tag of a client agent that reaches no server, although gossip has one as alive.
-pub(crate) const CUT_OFF: &str = "cut_off";
+use usher_model::TagKey;
 
 /// Whether a member is alive and has the tag.
-pub(crate) fn has_tag(member: &Member, tag: &str) -> bool {
+pub(crate) fn has_tag(member: &Member, tag: TagKey) -> bool {
     member.status == MemberStatus::Alive && member.tags.get(tag).is_some_and(|value| !value.is_empty())
 }
 
 /// Whether the leader says that it holds back.
 pub(crate) fn is_held_back(members: &MemberList) -> bool {
-    members.servers().iter().any(|server| has_tag(server, HOLDS_BACK))
+    members.servers().iter().any(|server| has_tag(server, TagKey::HoldsBack))
 }
 
 /// A member's word on its instances. It stays valid after its process has ended.
@@ -40,7 +34,7 @@ mod tests {
             ("consul", "1", MemberStatus::Failed, false),
             ("node", "1", MemberStatus::Alive, false),
         ] {
-            let tags = [("role", role), (HOLDS_BACK, value)].into_iter().collect();
+            let tags = [(TagKey::Role, role), (TagKey::HoldsBack, value)].into_iter().collect();
             let member = MemberInfo { name: "n".to_owned(), address: [10, 0, 0, 1].into(), port: 8301, tags, status };
             assert_eq!(
                 is_held_back(&MemberList::from_iter([Member::from(member)])),

@@ -2,12 +2,9 @@
 
 use tokio::time::Instant;
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
+use usher_model::TagKey;
 
-use super::{
-    hold_back::HoldBackOptions,
-    record::{CUT_OFF, has_tag},
-    times::SETTLING_TIME,
-};
+use super::{hold_back::HoldBackOptions, record::has_tag, times::SETTLING_TIME};
 
 /// Waits until [`is_sole_outage`] has held for some time. After a server has come or gone, the other hosts need that time to
 /// say that they are cut off, too.
@@ -33,7 +30,7 @@ pub(crate) fn is_sole_outage(members: &MemberList, own_name: &str, rule: HoldBac
     let is_alive = |member: &Member| member.status == MemberStatus::Alive;
     let mut peers = members.iter().filter(|member| member.name != own_name && !member.is_server());
     if members.servers().iter().any(is_alive) {
-        return !peers.any(|peer| has_tag(peer, CUT_OFF));
+        return !peers.any(|peer| has_tag(peer, TagKey::CutOff));
     }
     // A host that hears nobody is more likely cut off itself, unless there are too few others to tell.
     let failed = members.iter().filter(|member| member.status == MemberStatus::Failed && !member.is_server()).count();
@@ -77,16 +74,16 @@ mod tests {
             (Failed, vec![Failed, Failed, Failed], 0, true),
             (Failed, vec![Failed, Failed, Left], 0, false),
         ] {
-            let member = |name: String, status, tags: &[(&str, &str)]| {
+            let member = |name: String, status, tags: &[(TagKey, &str)]| {
                 let tags = tags.iter().copied().collect();
                 Member::from(MemberInfo { name, address: [10, 0, 0, 1].into(), port: 1, tags, status })
             };
-            let cut_off = [(CUT_OFF, "1")];
+            let cut_off = [(TagKey::CutOff, "1")];
             let peer = |(rank, status): (usize, &MemberStatus)| {
                 member(format!("peer{rank}"), *status, if rank < cut_off_peers { &cut_off } else { &[] })
             };
             let others =
-                [member("own".into(), Alive, &cut_off), member("server".into(), server, &[("role", "consul")])];
+                [member("own".into(), Alive, &cut_off), member("server".into(), server, &[(TagKey::Role, "consul")])];
             let members = peers.iter().enumerate().map(peer).chain(others).collect();
             let found = is_sole_outage(&members, "own", HoldBackOptions::default());
             assert_eq!(found, expected, "{server:?} {peers:?} {cut_off_peers}");

@@ -7,10 +7,10 @@ use usher_gossip::{
     ProbeResult,
     membership::{Member, MemberPhase, MemberStatus},
 };
-use usher_model::SESSION_GRACE;
+use usher_model::{SESSION_GRACE, TagKey};
 
 use super::{
-    record::{self, CUT_OFF},
+    record::{self},
     times::SPREADING_TIME,
 };
 
@@ -84,7 +84,7 @@ impl HostEvidence {
     /// The evidence in a member's record and status.
     pub fn of(member: &Member) -> Self {
         let sighting = match member.status {
-            MemberStatus::Alive if record::has_tag(member, CUT_OFF) => Sighting::CutOff,
+            MemberStatus::Alive if record::has_tag(member, TagKey::CutOff) => Sighting::CutOff,
             MemberStatus::Alive => Sighting::Alive,
             MemberStatus::Leaving | MemberStatus::None => Sighting::Leaving,
             MemberStatus::Left => Sighting::Left,

@@ -94,7 +94,7 @@ pub(crate) fn other_tokens(state: &CatalogState, own: &BTreeSet<String>) -> BTre
 mod tests {
     use usher_catalog::{ChangeSet, acl::AclChange, command::Command};
     use usher_gossip::membership::MemberInfo;
-    use usher_model::api::SecuritySettings;
+    use usher_model::{TagKey, api::SecuritySettings};
     use uuid::Uuid;
 
     use super::*;
@@ -139,7 +139,7 @@ mod tests {
             state.apply(index, Command::Access(AclChange::CreateToken(token)), &mut ChangeSet::default()).unwrap();
         }
         let member = |(name, status): (&str, _)| {
-            let (address, tags) = ("10.0.0.1".parse().unwrap(), [("role", "node")].into_iter().collect());
+            let (address, tags) = ("10.0.0.1".parse().unwrap(), [(TagKey::Role, "node")].into_iter().collect());
             Member::from(MemberInfo { name: name.to_owned(), address, port: 8301, tags, status })
         };
         let members = [

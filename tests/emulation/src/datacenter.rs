@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use usher_gossip::{
     emulation::{EmulatedPool, PORT},
-    membership::{CLUSTER_TAG, MemberInfo, MemberStatus, MemberTags, STARTING_TAG},
+    membership::{MemberInfo, MemberStatus, MemberTags},
 };
+use usher_model::{MemberRole, TagKey};
 use usher_tests::{
     cluster::{ClusterHost, HostRole, TestCluster},
     isolation::enter_own_network,
@@ -22,7 +23,8 @@ const SERVERS: usize = 3;
 /// Hosts that are set up at the same time.
 const AT_ONCE: usize = 32;
 /// Tags that a client agent which is up does not have.
-const SERVER_TAGS: [&str; 6] = ["expect", "leader", "port", "raft_vsn", "wan_join_port", STARTING_TAG];
+const SERVER_TAGS: [TagKey; 5] =
+    [TagKey::Expect, TagKey::ServerPort, TagKey::RaftProtocol, TagKey::WanJoinPort, TagKey::Starting];
 
 pub struct EmulatedDatacenter {
     /// Runs all that is emulated.
@@ -41,7 +43,7 @@ pub(crate) struct EmulatedHosts {
 
 impl EmulatedHosts {
     pub(crate) fn member(&self, host: u32, status: MemberStatus) -> MemberInfo {
-        let tags = self.tags.with("id", &layout::node_id(host));
+        let tags = self.tags.with(TagKey::Id, &layout::node_id(host));
         MemberInfo {
             name: layout::node_name(host),
             address: layout::host_address(host).into(),
@@ -118,9 +120,13 @@ fn addresses(hosts: &[ClusterHost], port: u16) -> Vec<SocketAddr> {
 /// The tags of a client agent in this server's cluster.
 fn client_tags(server: &ClusterHost) -> Result<MemberTags> {
     let own = server.try_json("/v1/agent/self").map_err(anyhow::Error::msg)?;
-    let tags = own["Member"]["Tags"].as_object().filter(|tags| tags.contains_key(CLUSTER_TAG));
-    let tags = tags.context("the cluster has no id")?.iter().filter(|(key, _)| !SERVER_TAGS.contains(&key.as_str()));
-    Ok(tags.filter_map(|(key, value)| Some((key.as_str(), value.as_str()?))).chain([("role", "node")]).collect())
+    let tags = own["Member"]["Tags"].as_object().into_iter().flatten();
+    let mut tags = MemberTags::from_texts(tags.filter_map(|(key, value)| Some((key, value.as_str()?))));
+    tags.get(TagKey::Cluster).context("the cluster has no id")?;
+    for key in SERVER_TAGS {
+        tags.set(key, None);
+    }
+    Ok(tags.with(TagKey::Role, MemberRole::Client.as_str()))
 }
 
 fn alive_members(host: &ClusterHost) -> Option<usize> {

@@ -2,7 +2,6 @@
 
 use std::{
     cell::RefCell,
-    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     rc::Rc,
     sync::Arc,
@@ -162,7 +161,7 @@ pub(super) fn gossip_options(name: &str, node_id: &str, advertise: SocketAddr) -
         name: name.to_owned(),
         node_id: node_id.to_owned(),
         advertise,
-        tags: BTreeMap::new(),
+        tags: Default::default(),
         admission: usher_gossip::PoolAdmission::default(),
         settings: usher_gossip::PoolSettings::default(),
         keyring: Arc::default(),

@@ -12,7 +12,8 @@ use std::{
 
 use tokio_util::sync::CancellationToken;
 use usher_cluster::agent::Agent;
-use usher_gossip::{Gossip, Keyring, KeyringOperation, event::NewEvent, membership::RECONNECT_TIMEOUT};
+use usher_gossip::{Gossip, Keyring, KeyringOperation, event::NewEvent};
+use usher_model::{MemberRole, TagKey};
 use usher_platform::{
     net::{TcpListener, UdpSocket},
     tasks::TaskSet,
@@ -60,9 +61,14 @@ async fn visit(
     let at = SocketAddr::new(own, 8301);
     let (Ok(udp), Ok(tcp)) = (UdpSocket::bind(at).await, TcpListener::bind(at).await) else { return };
     let id = ids.get(&claimed).cloned().filter(|_| rand::random()).unwrap_or_else(|| hosts::node_id(hosts));
-    let tags = [("role", "node"), ("dc", "dc1"), ("id", &id), (RECONNECT_TIMEOUT, "1s")];
+    let tags = [
+        (TagKey::Role, MemberRole::Client.as_str()),
+        (TagKey::Datacenter, "dc1"),
+        (TagKey::Id, &id),
+        (TagKey::ReconnectTimeout, "1s"),
+    ];
     let options = usher_gossip::Options {
-        tags: tags.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        tags: tags.into_iter().collect(),
         keyring: Arc::new(Keyring::load(Some(GOSSIP_KEY), None).unwrap()),
         ..hosts::gossip_options(&claimed, &id, at)
     };

@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
 use usher_model::{
-    ServiceAddress, ServiceDefinition, Weights, api::AgentMember, definition::service_to_json,
+    ServiceAddress, ServiceDefinition, TagKey, Weights, api::AgentMember, definition::service_to_json,
     discoverability::are_host_labels,
 };
 use usher_syntax::values::go_int;
@@ -155,14 +155,13 @@ async fn leader_hint(client: &ApiClient, error: Option<ClientError>) -> String {
         Ok(members) => members,
         Err(error) => return format!("Cannot list the members of the cluster: {error}"),
     };
-    let is_server = |member: &AgentMember| member.tags.get("role").is_some_and(|role| role == "consul");
-    if let Some(error) = error.filter(|_| members.iter().any(is_server)) {
+    if let Some(error) = error.filter(|_| members.iter().any(AgentMember::is_server)) {
         return format!("This agent cannot ask its servers for the leader: {error}. 'usher status' shows the reason.");
     }
     // An empty list only says that the token may not see members.
-    if members.is_empty() || members.iter().any(|member| member.tags.contains_key("cluster")) {
+    if members.is_empty() || members.iter().any(|member| member.tag(TagKey::Cluster).is_some()) {
         "The cluster has no leader. 'usher status' shows the reason.".to_owned()
-    } else if members.iter().any(is_server) {
+    } else if members.iter().any(AgentMember::is_server) {
         "The cluster has no leader. The logs of its servers contain the reason (is -bootstrap-expect missing?)."
             .to_owned()
     } else {

@@ -1,10 +1,13 @@
 //! The leader, the quorum, and the problems of servers. Pure.
 
 use usher_gossip::membership::{Member, MemberPhase, MemberStatus};
-use usher_model::api::{
-    ProblemKind,
-    ProblemSeverity::{Critical, Warning},
-    StatusReport,
+use usher_model::{
+    TagKey,
+    api::{
+        ProblemKind,
+        ProblemSeverity::{Critical, Warning},
+        StatusReport,
+    },
 };
 use usher_platform::conditions::ConditionKind;
 use usher_raft::RaftPeer;
@@ -76,7 +79,7 @@ fn describe_quorum(voters: usize, living: usize) -> String {
 fn no_leader_cause(facts: &ClusterFacts<'_>, voters: usize, living: usize) -> String {
     if voters == 0 {
         let own = facts.members.iter().find(|member| member.name == facts.node);
-        return match own.and_then(|member| member.tags.get("expect")) {
+        return match own.and_then(|member| member.tags.get(TagKey::Expect)) {
             Some(expected) => format!("this server is in no cluster yet, and waits for {expected} servers to join"),
             None => "this server is in no cluster yet".to_owned(),
         };

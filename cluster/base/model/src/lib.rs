@@ -15,6 +15,7 @@ pub mod definition;
 pub mod discoverability;
 pub mod forward;
 pub mod limits;
+mod member;
 pub mod msgpack;
 pub mod name;
 mod name_keyword;
@@ -35,6 +36,7 @@ use serde::{Deserialize, Serialize};
 use self::{check::CheckDefinition, node_name::ResolvedNames};
 pub use self::{
     check::HealthStatus,
+    member::{MemberRole, TagKey},
     name::{AnyCase, CheckId, FoldedName, NodeId, NodeName, PreparedQueryName, ServiceId, ServiceName, fold_case},
     name_keyword::NameKeyword,
     service::{Locality, NamedPort, Service, ServiceAddress, ServiceDefinition, Weights},

@@ -13,7 +13,7 @@ mod state;
 use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
-use usher_model::{Service, fold_case};
+use usher_model::{Service, TagKey, fold_case};
 
 pub use self::{
     lists::{ChangeLists, ChecksumList},
@@ -66,8 +66,8 @@ impl fmt::Display for NameChecksum {
 }
 
 impl HostRecord {
-    /// The names of its gossip tags, in the order of [`Self::to_tags`].
-    pub const TAGS: [&str; 4] = ["instances", "unreported", "retagged", "recovered"];
+    /// The keys of its gossip tags, in the order of [`Self::to_tags`].
+    pub const TAGS: [TagKey; 4] = [TagKey::Instances, TagKey::Unreported, TagKey::Retagged, TagKey::Recovered];
 
     /// Parses the values of [`Self::to_tags`]. States in an unknown format are left out.
     pub fn from_tags([states, lists @ ..]: [Option<&str>; 4]) -> Self {

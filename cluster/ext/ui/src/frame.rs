@@ -7,6 +7,7 @@ use maud::{DOCTYPE, Html, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use usher_gossip::membership::Member;
 use usher_http::reply::Reply;
+use usher_model::TagKey;
 use usher_raft::Leadership;
 
 use super::time;
@@ -274,7 +275,7 @@ fn encoded(text: &str) -> String {
 
 /// An agent's version of Usher.
 pub(super) fn version(member: &Member) -> &str {
-    member.tags.get("build").and_then(usher_gossip::membership::usher_version).unwrap_or_default()
+    member.tags.get(TagKey::Build).and_then(usher_gossip::membership::usher_version).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -98,7 +98,7 @@ impl GossipCore {
             }
             ExchangeRequest::Identify => RequestOutcome::Reply(self.identity_reply()),
             ExchangeRequest::ReadTag(key) => {
-                let value = self.table.lock().own().tags().get(&key).unwrap_or_default().to_owned();
+                let value = self.table.lock().own().tags().get_by_text(&key).unwrap_or_default().to_owned();
                 RequestOutcome::Reply(ExchangeReply::Tag(value))
             }
             ExchangeRequest::Keyring { .. } | ExchangeRequest::DescribeSecurity => {

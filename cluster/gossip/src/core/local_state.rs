@@ -93,8 +93,6 @@ impl GossipCore {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use crate::simulation::pool::{SimulatedPool, address};
 
@@ -112,7 +110,7 @@ mod tests {
         assert_eq!(reply(&mut pool), PushPullState::default());
 
         pool.with_core(1, |core, now| core.declare_down(now, address(2)));
-        pool.with_core(1, |core, now| core.set_tags(now, BTreeMap::new()));
+        pool.with_core(1, |core, now| core.set_tags(now, Default::default()));
         pool.fire(1, "deploy");
         let PushPullState { members, records, events, .. } = reply(&mut pool);
         assert!(members.iter().map(|(it, _)| (it.id().address(), it.state())).eq([(address(2), State::Down)]));

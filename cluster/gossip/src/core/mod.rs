@@ -73,7 +73,7 @@ pub(super) struct CoreSettings {
     pub(super) name: String,
     pub(super) node_id: String,
     pub(super) advertise: SocketAddr,
-    pub(super) tags: BTreeMap<String, String>,
+    pub(super) tags: MemberTags,
     /// Start time of this process, as in [`MemberIdentity`].
     pub(super) started: u64,
     pub(super) reap_timeouts: ReapTimeouts,
@@ -166,7 +166,7 @@ impl GossipCore {
     pub(super) fn new(settings: CoreSettings, mut rng: StdRng, now: Instant) -> Self {
         let name = settings.name.clone();
         let node_id = settings.node_id.clone();
-        let tags = (&settings.tags).into();
+        let tags = settings.tags.clone();
         let own = MemberRecord::new(settings.advertise, settings.started, name, node_id, tags);
         let table = SharedMemberTable::new(own, now);
         table.lock().set_name_registry(settings.names.clone());
@@ -309,10 +309,9 @@ impl GossipCore {
     }
 
     /// Replaces the advertised tags.
-    pub(super) fn set_tags(&mut self, now: Instant, mut tags: BTreeMap<String, String>) {
+    pub(super) fn set_tags(&mut self, now: Instant, mut tags: MemberTags) {
         self.table.lock().set_now(now);
         self.reachability.apply_to(&mut tags);
-        let tags = MemberTags::from(&tags);
         if self.table.lock().own().tags() == &tags {
             return;
         }

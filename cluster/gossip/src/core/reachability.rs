@@ -3,12 +3,11 @@
 //! Such a member hears of every suspicion in the replies to its own TCP pings, and refutes it, so others cannot tell. It can:
 //! they reply on its connections, but none of their probes arrives. Behind a working NAT the probes arrive.
 
-use std::collections::BTreeMap;
-
 use tokio::time::Instant;
+use usher_model::TagKey;
 
 use super::GossipCore;
-use crate::{GossipPool, membership::UNREACHABLE};
+use crate::{GossipPool, membership::MemberTags};
 
 /// Probe intervals without inbound traffic. A member is probed once in each, on average.
 const SILENT_PROBES: u32 = 20;
@@ -25,11 +24,8 @@ pub(super) struct ReachabilityState {
 
 impl ReachabilityState {
     /// Sets or removes the tag by which others know the result.
-    pub(super) fn apply_to(&self, tags: &mut BTreeMap<String, String>) {
-        match self.is_unreachable {
-            true => tags.insert(UNREACHABLE.to_owned(), "1".to_owned()),
-            false => tags.remove(UNREACHABLE),
-        };
+    pub(super) fn apply_to(&self, tags: &mut MemberTags) {
+        tags.set(TagKey::Unreachable, self.is_unreachable.then_some("1"));
     }
 }
 
@@ -64,6 +60,6 @@ impl GossipCore {
 
     fn publish_reachability(&mut self, now: Instant) {
         let tags = self.table.lock().own().tags().clone();
-        self.set_tags(now, tags.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect());
+        self.set_tags(now, tags);
     }
 }

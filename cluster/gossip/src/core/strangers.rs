@@ -2,6 +2,7 @@
 //! which only its own pool knows.
 
 use foca::{Header, Message, State};
+use usher_model::TagKey;
 
 use super::GossipCore;
 use crate::{
@@ -9,7 +10,7 @@ use crate::{
     admission::{AdmittingMember, Affiliation, JoinReason},
     exchange::PushPullState,
     identity::MemberIdentity,
-    membership::{CLUSTER_TAG, Member, MemberStatus},
+    membership::{Member, MemberStatus},
     record::{LeaveIntent, MemberRecord},
 };
 
@@ -27,7 +28,7 @@ impl GossipCore {
         {
             return None;
         }
-        let servers = state.records.iter().filter(|it| it.alive.is_server() && it.tags().contains_key(CLUSTER_TAG));
+        let servers = state.records.iter().filter(|it| it.alive.is_server() && it.tags().contains_key(TagKey::Cluster));
         let servers: Vec<_> = servers.map(|record| (&record.alive, status_in(state, record))).collect();
         let stranger = Affiliation::new(&sender.alive, &servers);
         let is_admitted = self.as_admitting(|own| own.admits(join.unwrap_or(JoinReason::Remembered), &stranger));

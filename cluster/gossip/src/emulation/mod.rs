@@ -25,6 +25,7 @@ use tokio::{
     net::{TcpListener, UdpSocket},
     time::{Instant, sleep, timeout},
 };
+use usher_model::TagKey;
 
 use self::responder::{EXCHANGE_TIME, PoolResponder};
 pub use self::shared_table::PORT;
@@ -33,7 +34,7 @@ use crate::{
     envelope::{Envelope, OVERHEAD},
     exchange::{ExchangeReply, ExchangeRequest, PushPullState},
     identity::MemberIdentity,
-    membership::{MemberInfo, MemberStatus, STARTING_TAG},
+    membership::{MemberInfo, MemberStatus},
     record::{LeaveIntent, MemberRecord},
     stream::StreamTransport,
     timing::foca_config,
@@ -93,7 +94,7 @@ impl EmulatedPool {
     /// Has a starting member join a random server. It reads the server's state, but does not decode it.
     pub async fn join(&self, member: &MemberInfo) -> io::Result<()> {
         let mut record = first_record(member);
-        record.set_tags(member.tags.with(STARTING_TAG, "1m0s"));
+        record.set_tags(member.tags.with(TagKey::Starting, "1m0s"));
         let members = vec![(Member::alive(MemberIdentity::new(record.address, STARTED)), 0)];
         let state = PushPullState { members, records: vec![record.into()], ..PushPullState::default() };
         let request = ExchangeRequest::PushPull { join: Some(JoinReason::Configured), state: state.clone() };

@@ -124,7 +124,9 @@ impl PoolResponder {
             ExchangeRequest::Identify => {
                 ExchangeReply::Identity { name: record.name().to_owned(), id: record.node_id.clone() }
             }
-            ExchangeRequest::ReadTag(key) => ExchangeReply::Tag(record.tags().get(key).unwrap_or_default().to_owned()),
+            ExchangeRequest::ReadTag(key) => {
+                ExchangeReply::Tag(record.tags().get_by_text(key).unwrap_or_default().to_owned())
+            }
             ExchangeRequest::Keyring { .. } | ExchangeRequest::DescribeSecurity => {
                 ExchangeReply::Refused("this member is emulated".to_owned())
             }

@@ -106,6 +106,7 @@ impl FromIterator<Member> for MemberList {
 #[cfg(test)]
 mod tests {
     use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+    use usher_model::TagKey;
 
     use super::*;
     use crate::membership::MemberInfo;
@@ -113,7 +114,7 @@ mod tests {
     /// Every third port is a server's, and every second a failed member's.
     fn member(name: u16, port: u16) -> Member {
         let role = if port.is_multiple_of(3) { "consul" } else { "node" };
-        let tags = [("role", role)].into_iter().collect();
+        let tags = [(TagKey::Role, role)].into_iter().collect();
         let address = [10, 0, 0, 1].into();
         let status = if port.is_multiple_of(2) { MemberStatus::Failed } else { MemberStatus::Alive };
         Member::from(MemberInfo { name: format!("n{name}"), address, port, tags, status })

@@ -8,7 +8,7 @@ mod tags;
 
 use std::{net::SocketAddr, ops::Deref, sync::Arc, time::Duration};
 
-use usher_model::NodeName;
+use usher_model::{NodeName, TagKey};
 use usher_syntax::duration;
 
 pub use self::{member_list::MemberList, tags::MemberTags};
@@ -52,29 +52,15 @@ pub mod protocol {
     pub const SERF_MAX: &str = "5";
 }
 
-/// Tag with a client agent's own reconnect timeout: how long others try to reach it after it failed. The name is
-/// Consul's.
-pub const RECONNECT_TIMEOUT: &str = "rc_tm";
-
-/// Tag with the id of the cluster to which a member belongs.
-pub const CLUSTER_TAG: &str = "cluster";
-
-/// Tag of a member that has announced its stop, with its restart grace. It is `0s` if there is none.
-pub(crate) const STOPPING: &str = "stopping";
-/// The value with which that tag is published once the grace is over.
+/// The value with which [`TagKey::Stopping`] is published once the grace is over.
 pub(crate) const OVERDUE: &str = "overdue";
-/// Tag of a process until it has come up, with its restart grace.
-pub const STARTING_TAG: &str = "starting";
+/// The value with which [`TagKey::Starting`] is published for [`MemberPhase::Looping`].
+pub(crate) const LOOPING: &str = "looping";
 /// Largest broadcast: it has to fit into a datagram beside the header and a few updates. Larger records travel by
 /// push/pull.
 pub(crate) const MAX_BROADCAST_BYTES: usize = 1000;
-/// The value with which that tag is published for [`MemberPhase::Looping`].
-pub(crate) const LOOPING: &str = "looping";
 /// Longest restart grace that counts.
 pub const MAX_RESTART_GRACE: Duration = Duration::from_mins(30);
-
-/// Tag of a member that reaches others, but receives nothing at its advertised address. They list it as failed.
-pub(crate) const UNREACHABLE: &str = "unreachable";
 
 /// A member of a gossip pool. Clones share the description, because every change of one member creates a new list of
 /// all.
@@ -102,7 +88,6 @@ pub struct MemberInfo {
     pub name: String,
     pub address: std::net::IpAddr,
     pub port: u16,
-    /// Advertised tags: `role`, `dc`, `id`, `vsn`, `build`, `port`, …
     pub tags: MemberTags,
     pub status: MemberStatus,
 }
@@ -110,18 +95,18 @@ pub struct MemberInfo {
 impl MemberInfo {
     /// The node's UUID, from its tags.
     pub fn id(&self) -> &str {
-        self.tags.get("id").unwrap_or_default()
+        self.tags.get(TagKey::Id).unwrap_or_default()
     }
 
     /// The bytes that the values of these tags may have together, so that its record is still broadcast. A larger one spreads
     /// only by exchanges over TCP.
-    pub fn room_for_tags(&self, keys: &[&str]) -> usize {
+    pub fn room_for_tags(&self, keys: &[TagKey]) -> usize {
         /// For the fixed fields, and for tags that are set meanwhile.
         const RESERVE: usize = 96;
         /// The lengths of a key and its value.
         const TAG_OVERHEAD: usize = 4;
-        let others = self.tags.iter().filter(|(key, _)| !keys.contains(key));
-        let tags = others.chain(keys.iter().map(|key| (*key, "")));
+        let others = self.tags.iter().filter(|(text, _)| keys.iter().all(|key| key.as_str() != *text));
+        let tags = others.chain(keys.iter().map(|key| (key.as_str(), "")));
         let tag_bytes: usize = tags.map(|(key, value)| key.len() + value.len() + TAG_OVERHEAD).sum();
         MAX_BROADCAST_BYTES.saturating_sub(RESERVE + self.name.len() + self.id().len() + tag_bytes)
     }
@@ -133,12 +118,12 @@ impl MemberInfo {
 
     /// Whether it is a server, and not a client agent.
     pub fn is_server(&self) -> bool {
-        self.tags.get("role").is_some_and(|role| role == "consul")
+        self.tags.is_server()
     }
 
     /// The phase of its agent, by its latest record.
     pub fn phase(&self) -> MemberPhase {
-        match (self.tags.get(STARTING_TAG), self.grace_in(STOPPING)) {
+        match (self.tags.get(TagKey::Starting), self.grace_in(TagKey::Stopping)) {
             (Some(LOOPING), _) => MemberPhase::Looping,
             (_, Some(Duration::ZERO)) => MemberPhase::Stopped,
             (_, Some(grace)) => MemberPhase::Restarting(grace),
@@ -149,18 +134,18 @@ impl MemberInfo {
 
     /// Whether it has stopped without a grace, as its host shuts down.
     pub fn has_shut_down(&self) -> bool {
-        self.phase() == MemberPhase::Stopped && self.tags.get(STOPPING) != Some(OVERDUE)
+        self.phase() == MemberPhase::Stopped && self.tags.get(TagKey::Stopping) != Some(OVERDUE)
     }
 
     /// The grace in a tag, if the member has that. Any other text grants none.
-    pub(crate) fn grace_in(&self, tag: &str) -> Option<Duration> {
+    pub(crate) fn grace_in(&self, tag: TagKey) -> Option<Duration> {
         let nanos = duration::parse(self.tags.get(tag)?).unwrap_or_default();
         Some(duration::from_nanos(nanos.max(0)).min(MAX_RESTART_GRACE))
     }
 
     /// Whether it reports that nobody reaches it at its advertised address.
     pub fn is_unreachable(&self) -> bool {
-        self.tags.contains_key(UNREACHABLE)
+        self.tags.contains_key(TagKey::Unreachable)
     }
 
     pub fn gossip_address(&self) -> SocketAddr {
@@ -169,7 +154,7 @@ impl MemberInfo {
 
     /// Address of its server port, if it is a server.
     pub fn server_address(&self) -> Option<SocketAddr> {
-        let port = self.tags.get("port").filter(|_| self.is_server())?;
+        let port = self.tags.get(TagKey::ServerPort).filter(|_| self.is_server())?;
         let port = port.parse().ok().filter(|port| *port != 0)?;
         Some(SocketAddr::new(self.address, port))
     }

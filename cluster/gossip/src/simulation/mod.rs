@@ -74,7 +74,7 @@ pub fn print_cost_of_member() {
 /// The encoded reply to a pull that misses these members.
 fn state_of(numbers: std::ops::Range<usize>, started: u64, state: foca::State) -> Vec<u8> {
     let member = |number| (foca::Member::new(MemberIdentity::new(address(number), started), 0, state), 0);
-    let tags: MemberTags = (0..10).map(|tag| (format!("tag{tag}"), format!("value of tag {tag}"))).collect();
+    let tags = MemberTags::from_texts((0..10).map(|tag| (format!("tag{tag}"), format!("value of tag {tag}"))));
     let record =
         |number| MemberRecord::new(address(number), started, name(number), format!("id of {number}"), tags.clone());
     let records = numbers.clone().filter(|_| state == foca::State::Alive).map(record).map(Arc::new).collect();

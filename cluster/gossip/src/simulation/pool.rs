@@ -19,7 +19,7 @@ use crate::{
     envelope::OVERHEAD,
     event::NewEvent,
     exchange::{ExchangeReply, ExchangeRequest},
-    membership::{Member, MemberStatus},
+    membership::{Member, MemberStatus, MemberTags},
     name_registry::NameRegistry,
     table::ReapTimeouts,
 };
@@ -160,7 +160,7 @@ impl SimulatedPool {
             name: name.to_owned(),
             node_id: format!("id of {name}"),
             advertise: address(number),
-            tags: (0..10).map(|n| (format!("tag{n}"), format!("value of tag {n}"))).collect(),
+            tags: MemberTags::from_texts((0..10).map(|n| (format!("tag{n}"), format!("value of tag {n}")))),
             started: 1_000_000 + self.lives,
             reap_timeouts: self.reap_timeouts,
             departed_limits: DepartedLimits::DEFAULT,

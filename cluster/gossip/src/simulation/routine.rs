@@ -6,7 +6,7 @@ use super::{
     pool::{SimulatedPool, name},
     scenarios::{SERVERS, until_all_count},
 };
-use crate::membership::MemberStatus;
+use crate::membership::{MemberStatus, MemberTags};
 
 const PHASE: Duration = Duration::from_secs(60);
 /// An autoscaler replaces 50 hosts a minute.
@@ -45,8 +45,8 @@ pub(super) fn print_routine(pool: &mut SimulatedPool, members: usize) {
 
 /// The time until the first `hosts` members know a new tag of the last of them.
 fn spread_tag(pool: &mut SimulatedPool, hosts: usize, tag: &str) -> Duration {
-    pool.with_core(hosts - 1, |core, now| core.set_tags(now, [(tag.to_owned(), String::new())].into()));
-    until_all_count(pool, hosts, 1, |member| member.tags.contains_key(tag))
+    pool.with_core(hosts - 1, |core, now| core.set_tags(now, MemberTags::from_texts([(tag, "")])));
+    until_all_count(pool, hosts, 1, |member| member.tags.get_by_text(tag).is_some())
 }
 
 /// Replaces the last hosts in turn. Returns the times until the first server had them as failed, in ascending order.

@@ -2,6 +2,8 @@
 
 use std::{cell::Cell, time::Duration};
 
+use usher_model::{MemberRole, TagKey};
+
 use super::pool::{SimulatedPool, name};
 use crate::membership::{Member, MemberStatus};
 
@@ -24,15 +26,18 @@ pub(crate) fn start_all(pool: &mut SimulatedPool, members: usize) -> Duration {
     pool.records_statuses = false;
     let life = format!("{:?}", pool.elapsed());
     for number in 0..members {
-        let tags = [("life", &*life), ("role", if number < SERVERS { "consul" } else { "node" })];
+        let role = if number < SERVERS { MemberRole::Server } else { MemberRole::Client };
+        let tags = [(TagKey::Boot, &*life), (TagKey::Role, role.as_str())];
         pool.start_with(number, &name(number), |it| {
-            it.tags.extend(tags.map(|(key, value)| (key.into(), value.into())))
+            tags.into_iter().for_each(|(key, value)| it.tags.insert(key, value))
         });
     }
     for number in 1..members {
         pool.join(number, if number < SERVERS { 0 } else { number % SERVERS });
     }
-    until_all_count(pool, members, members, |it| it.status == MemberStatus::Alive && it.tags.get("life") == Some(&life))
+    until_all_count(pool, members, members, |it| {
+        it.status == MemberStatus::Alive && it.tags.get(TagKey::Boot) == Some(&life)
+    })
 }
 
 /// Ends the last hosts that are alive.

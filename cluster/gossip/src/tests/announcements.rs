@@ -1,10 +1,12 @@
 //! A member that announces its stop.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
+
+use usher_model::TagKey;
 
 use super::for_each_seed;
 use crate::{
-    membership::{MemberPhase, MemberStatus, STOPPING},
+    membership::{MemberPhase, MemberStatus},
     simulation::pool::{SimulatedPool, name},
 };
 
@@ -15,7 +17,7 @@ fn a_stopped_member_is_restarting_until_its_grace_is_over() {
     for_each_seed(5, |seed| {
         // With two members, nothing else wakes up the one that remains.
         let mut pool = SimulatedPool::with_members(seed, 2);
-        let tags = BTreeMap::from([(STOPPING.to_owned(), "20s".to_owned())]);
+        let tags = [(TagKey::Stopping, "20s")].into_iter().collect();
         pool.with_core(1, |core, now| core.set_tags(now, tags));
         pool.run_for(SECOND);
         pool.kill(1);

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use usher_model::TagKey;
+
 use super::for_each_seed;
 use crate::{
-    ANNOUNCEMENT_TAG, GossipPool, LeaveGuard, ServerSigner,
+    GossipPool, LeaveGuard, ServerSigner,
     core::CoreSettings,
     exchange::{ExchangeReply, PushPullState},
     identity::MemberIdentity,
-    membership::MemberStatus,
+    membership::{MemberStatus, MemberTags},
     name_registry::NameRegistry,
     record::{LeaveIntent, MAX_RECORD_BYTES, MemberRecord},
     simulation::pool::{SimulatedPool, address, name},
@@ -107,13 +109,13 @@ fn a_restarted_process_replaces_the_old_one() {
             pool.kill(5);
             pool.run_for(Duration::from_millis(pause));
             let life = format!("after {pause}");
-            let tags = [("life".to_owned(), life.clone())].into();
+            let tags = MemberTags::from_texts([("life", &life)]);
             pool.start_with(5, "n5", |it| it.tags = tags);
             pool.join(5, 0);
             let is_shown = |pool: &SimulatedPool| {
                 (0..10).all(|at| {
                     let member = pool.members(at).iter().find(|it| it.name == "n5").unwrap();
-                    member.status == MemberStatus::Alive && member.tags.get("life") == Some(&*life)
+                    member.status == MemberStatus::Alive && member.tags.get_by_text("life") == Some(&*life)
                 })
             };
             pool.within(3 * SECOND, "the new life is shown", is_shown);
@@ -155,12 +157,12 @@ fn a_process_restarted_at_another_address_replaces_the_old_one() {
 fn a_clock_that_was_set_back_does_not_keep_a_host_out() {
     let mut pool = SimulatedPool::with_members(1, 5);
     pool.kill(2);
-    pool.start_with(2, "n2", |it| (it.started, it.tags) = (5, [("life".to_owned(), "2".to_owned())].into()));
+    pool.start_with(2, "n2", |it| (it.started, it.tags) = (5, MemberTags::from_texts([("life", "2")])));
     pool.join(2, 0);
     pool.within(5 * SECOND, "alive", |pool| {
         (0..5).all(|at| {
             let member = pool.members(at).iter().find(|it| it.name == "n2").unwrap();
-            member.status == MemberStatus::Alive && member.tags.contains_key("life")
+            member.status == MemberStatus::Alive && member.tags.get_by_text("life").is_some()
         })
     });
 }
@@ -245,7 +247,7 @@ fn only_a_server_can_say_that_a_host_has_left() {
             let guard = if number < 4 { LeaveGuard::new(move || Some(signer().key())) } else { LeaveGuard::default() };
             pool.start_with(number, &name(number), |settings| {
                 settings.leave_guard = guard;
-                settings.tags.insert(ANNOUNCEMENT_TAG.to_owned(), "1".to_owned());
+                settings.tags.insert(TagKey::SignedLeave, "1");
             });
             if number > 0 {
                 pool.join(number, 0);
@@ -287,7 +289,7 @@ fn members_that_never_announced_signatures_leave_without_one() {
             pool.start_with(number, &name(number), |settings| {
                 settings.leave_guard = LeaveGuard::new(move || Some(signer().key()));
                 if number != 3 {
-                    settings.tags.insert(ANNOUNCEMENT_TAG.to_owned(), "1".to_owned());
+                    settings.tags.insert(TagKey::SignedLeave, "1");
                 }
             });
             if number > 0 {
@@ -365,10 +367,10 @@ fn tags_reach_everybody_although_packets_are_lost() {
         let mut pool = SimulatedPool::with_members(seed, 10);
         pool.loss = 0.25;
         for (value, size) in [("small", 10), ("large", MAX_RECORD_BYTES / 2)] {
-            let mut tags: std::collections::BTreeMap<_, _> = [("key".to_owned(), value.to_owned())].into();
-            tags.extend((0..size / 500).map(|n| (format!("filler{n}"), "x".repeat(480))));
+            let fillers = (0..size / 500).map(|n| (format!("filler{n}"), "x".repeat(480)));
+            let tags = MemberTags::from_texts(fillers.chain([("key".to_owned(), value.to_owned())]));
             pool.with_core(0, |core, now| core.set_tags(now, tags.clone()));
-            let everybody = |pool: &SimulatedPool| (0..10).all(|at| pool.members(at)[0].tags == (&tags).into());
+            let everybody = |pool: &SimulatedPool| (0..10).all(|at| pool.members(at)[0].tags == tags);
             // A large record travels by push/pull alone.
             let time = pool.until("everybody has the tags", everybody);
             assert!(value == "large" || time < 5 * SECOND, "{time:?}");
@@ -462,8 +464,7 @@ fn failed_members_are_reaped_in_time_and_everywhere() {
 fn a_member_may_advertise_its_reconnect_timeout() {
     let mut pool = SimulatedPool::with_members(1, 4);
     for (number, timeout) in [(4, "10m0s"), (5, "0s"), (6, "soon")] {
-        let set_timeout =
-            |settings: &mut CoreSettings| _ = settings.tags.insert("rc_tm".to_owned(), timeout.to_owned());
+        let set_timeout = |settings: &mut CoreSettings| settings.tags.insert(TagKey::ReconnectTimeout, timeout);
         pool.start_with(number, &name(number), set_timeout);
         pool.join(number, 0);
     }

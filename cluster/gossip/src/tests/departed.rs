@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use usher_model::TagKey;
+
 use crate::{
     departed::DepartedLimits,
     membership::MemberStatus::{self, Failed, Left},
@@ -24,7 +26,7 @@ fn pool_after(departures: &[MemberStatus], limits: DepartedLimits) -> SimulatedP
     }
     for (number, status) in (3..).zip(departures) {
         let role = if number == 3 { "consul" } else { "node" };
-        pool.start_with(number, &name(number), |settings| _ = settings.tags.insert("role".into(), role.into()));
+        pool.start_with(number, &name(number), |settings| settings.tags.insert(TagKey::Role, role));
         pool.join(number, 0);
         pool.until("everybody knows everybody", SimulatedPool::all_see_alive);
         if *status == Left {

@@ -1,6 +1,6 @@
 //! Large pools in which many members start, fail or restart at the same time.
 
-use std::{assert_matches, collections::BTreeMap, time::Duration};
+use std::{assert_matches, time::Duration};
 
 use crate::{
     JoinReason,
@@ -104,11 +104,11 @@ fn a_member_that_has_missed_changes_repairs_them_with_sketches() {
     // The second number is too large for the first sketch.
     for changed in [1, 40] {
         let mark = changed.to_string();
-        let tags = BTreeMap::from([("mark".to_owned(), mark.clone()), ("no datagram".to_owned(), "x".repeat(1000))]);
+        let tags = MemberTags::from_texts([("mark", &mark)]);
         for number in 10..10 + changed {
             pool.with_core(number, |core, now| core.set_tags(now, tags.clone()));
         }
-        until_all_count(&mut pool, MEMBERS, changed, |it| it.tags.get("mark") == Some(&mark));
+        until_all_count(&mut pool, MEMBERS, changed, |it| it.tags.get_by_text("mark") == Some(&mark));
     }
 }
 
@@ -164,8 +164,8 @@ fn frequent_changes_are_repeated_less_often_but_not_those_of_a_server() {
             let mut pool = pool_at_rest(MEMBERS);
             for number in (10..40).chain([changed]) {
                 let (role, length) = if number == changed { (role, length) } else { ("node", 0) };
-                let tags = [("role".to_owned(), role.to_owned()), ("new".to_owned(), "x".repeat(length))];
-                pool.with_core(number, |core, now| core.set_tags(now, tags.into()));
+                let tags = MemberTags::from_texts([("role", role), ("new", &"x".repeat(length))]);
+                pool.with_core(number, |core, now| core.set_tags(now, tags));
                 pool.run_for(Duration::from_millis(200));
             }
             pool.run_for(Duration::from_secs(10));
@@ -226,7 +226,7 @@ fn a_server_checks_late_verdicts_on_a_third_of_a_large_pool_in_half_a_minute() {
 fn a_member_tells_the_servers_of_its_own_news_directly() {
     let mut pool = pool_at_rest(60);
     let receivers = pool.with_core(50, |core, now| {
-        core.set_tags(now, [("new".to_owned(), String::new())].into());
+        core.set_tags(now, MemberTags::from_texts([("new", "")]));
         core.take_outputs()
     });
     for server in (0..SERVERS).map(address) {

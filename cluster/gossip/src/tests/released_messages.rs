@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use foca::{Codec as _, Header, Member, Message, State};
-use usher_model::coordinate::Coordinate;
+use usher_model::{MemberRole, TagKey, coordinate::Coordinate};
 use usher_tests::recorded_messages::RecordedMessages;
 use uuid::Uuid;
 
@@ -36,7 +36,7 @@ fn members() -> [Member<MemberIdentity>; 3] {
 }
 
 fn records() -> [MemberRecord; 4] {
-    let tags = [("dc", "dc1"), ("role", "consul")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let tags = [(TagKey::Datacenter, "dc1"), (TagKey::Role, MemberRole::Server.as_str())];
     let address = members()[0].id().address();
     let record = MemberRecord::new(address, 7, "nöde".to_owned(), "its id".to_owned(), tags.into_iter().collect());
     [LeaveIntent::Staying, LeaveIntent::Leaving, LeaveIntent::Left, LeaveIntent::Pruned]

@@ -1,6 +1,6 @@
 //! Pool members over real sockets on loopback.
 
-use std::{assert_matches, collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{assert_matches, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::{
     FutureExt as _,
@@ -11,6 +11,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
+use usher_model::TagKey;
 use usher_platform::{
     net::{TcpListener, TcpStream, UdpSocket},
     tasks::TaskSet,
@@ -20,7 +21,7 @@ use crate::{
     EncryptionPolicy, Gossip, GossipPool, JoinError, Keyring, KeyringGuard, KeyringOperation, LeaveGuard, NameRegistry,
     Options, SecurityReporter, ServerSigner,
     envelope::Envelope,
-    membership::{Member, MemberList, MemberStatus},
+    membership::{Member, MemberList, MemberStatus, MemberTags},
 };
 
 const A: &str = "AAECAwQFBgcICQoLDA0ODw==";
@@ -57,7 +58,7 @@ impl TestMember {
             name: name.to_owned(),
             node_id: format!("id of {name}"),
             advertise: tcp.local_addr().unwrap(),
-            tags: [("role".to_owned(), "node".to_owned())].into(),
+            tags: [(TagKey::Role, "node")].into_iter().collect(),
             admission: crate::PoolAdmission::default(),
             settings: crate::PoolSettings::default(),
             keyring: Arc::default(),
@@ -113,8 +114,7 @@ fn refusal(result: Result<(), JoinError>) -> String {
 
 #[tokio::test]
 async fn a_member_is_announced_with_the_tag_that_it_copies() {
-    let tagged =
-        |value: &'static str| move |options: &mut Options| _ = options.tags.insert("cluster".into(), value.into());
+    let tagged = |value: &'static str| move |options: &mut Options| options.tags.insert(TagKey::Cluster, value);
     let one = TestMember::start_with("n1", tagged("first")).await;
     let two = TestMember::start("n2").await;
     let three = TestMember::start_with("n3", tagged("own")).await;
@@ -122,7 +122,7 @@ async fn a_member_is_announced_with_the_tag_that_it_copies() {
         member.gossip.join(one.address).await.unwrap();
         one.until_status(name, MemberStatus::Alive).await;
         let members = one.gossip.members();
-        assert_eq!(members.iter().find(|it| it.name == name).unwrap().tags.get("cluster"), Some(expected));
+        assert_eq!(members.iter().find(|it| it.name == name).unwrap().tags.get(TagKey::Cluster), Some(expected));
     }
 }
 
@@ -140,7 +140,7 @@ async fn members_meet_and_part() {
     }
     let members = one.gossip.members();
     assert_eq!(members.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["n1", "n2", "n3"]);
-    assert_eq!(members[1].tags, [("role", "node")].into_iter().collect());
+    assert_eq!(members[1].tags, [(TagKey::Role, "node")].into_iter().collect());
     assert_eq!((members[1].address, members[1].port), (two.address.ip(), two.address.port()));
 
     three.gossip.leave(None).await;
@@ -164,9 +164,9 @@ async fn members_meet_and_part() {
 async fn tags_reach_everybody() {
     let (one, two) = (TestMember::start("n1").await, TestMember::start("n2").await);
     one.gossip.join(two.address).await.unwrap();
-    let tags: BTreeMap<_, _> = [("role".to_owned(), "consul".to_owned())].into();
-    tags.iter().for_each(|(key, value)| one.gossip.set_tag(key, Some(value.clone())));
-    two.until("new tags", |members| members.iter().any(|it| it.name == "n1" && it.tags == (&tags).into())).await;
+    one.gossip.set_tag(TagKey::Role, Some("consul".to_owned()));
+    let tags = MemberTags::from_texts([("role", "consul")]);
+    two.until("new tags", |members| members.iter().any(|it| it.name == "n1" && it.tags == tags)).await;
 }
 
 #[tokio::test]
@@ -175,10 +175,10 @@ async fn a_host_that_starts_again_wins_over_its_old_self() {
     two.gossip.join(one.address).await.unwrap();
     one.until_status("n2", MemberStatus::Alive).await;
     let address = two.kill().await;
-    let again = TestMember::start_at(address, "n2", |it| it.tags = [("life".to_owned(), "2".to_owned())].into()).await;
+    let again = TestMember::start_at(address, "n2", |it| it.tags = MemberTags::from_texts([("life", "2")])).await;
     again.gossip.join(one.address).await.unwrap();
     one.until("the second life", |members| {
-        members.iter().any(|it| it.status == MemberStatus::Alive && it.tags.contains_key("life"))
+        members.iter().any(|it| it.status == MemberStatus::Alive && it.tags.get_by_text("life").is_some())
     })
     .await;
     // The same at another address, before anybody noticed that the old process was gone.
@@ -246,8 +246,8 @@ async fn keys_are_rotated_in_a_running_pool() {
     assert_eq!(report.keys, [(B.to_owned(), 2)].into());
     assert_eq!(report.primary_keys, report.keys);
     // The members still understand each other.
-    one.gossip.set_tag("key", Some("b".to_owned()));
-    two.until("news under the new key", |members| members[0].tags.contains_key("key")).await;
+    one.gossip.set_tag(TagKey::Boot, Some("b".to_owned()));
+    two.until("news under the new key", |members| members[0].tags.contains_key(TagKey::Boot)).await;
     let refused = one.gossip.apply_keyring_operation(KeyringOperation::Remove(B.into()), None).await;
     assert_eq!((refused.nodes, refused.errors), (2, 2));
     assert_eq!(refused.messages["n2"], "Removing the primary key is not allowed");
@@ -355,8 +355,8 @@ async fn a_restarted_agent_knows_its_peers_unless_it_has_left_or_is_to_join_othe
 
 /// Starts a server of a cluster.
 async fn start_server(name: &str, cluster: &str) -> TestMember {
-    let tags = [("role", "consul"), ("cluster", cluster)].map(|(key, value)| (key.to_owned(), value.to_owned()));
-    TestMember::start_with(name, |options| options.tags = tags.into()).await
+    let tags = [(TagKey::Role, "consul"), (TagKey::Cluster, cluster)];
+    TestMember::start_with(name, |options| options.tags = tags.into_iter().collect()).await
 }
 
 #[tokio::test]
@@ -389,8 +389,8 @@ async fn garbage_changes_nothing() {
             let _ = tcp.write_all(&sealed).await;
         }
     }
-    one.gossip.set_tag("still", Some("here".to_owned()));
-    two.until("news", |members| members[0].tags.contains_key("still")).await;
+    one.gossip.set_tag(TagKey::Boot, Some("here".to_owned()));
+    two.until("news", |members| members[0].tags.contains_key(TagKey::Boot)).await;
     let statuses: Vec<_> = one.gossip.members().iter().map(|it| (it.name.clone(), it.status)).collect();
     assert_eq!(statuses, [("n1".to_owned(), MemberStatus::Alive), ("n2".to_owned(), MemberStatus::Alive)]);
 }

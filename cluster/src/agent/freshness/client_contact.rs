@@ -5,17 +5,14 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use usher_catalog::knowledge::Backlog;
-use usher_model::Service;
+use usher_model::{Service, TagKey};
 use usher_platform::backoff::Backoff;
 use usher_rpc::subscription::{CopyFile, server_selector::ServerSelector as _};
 
 use super::{leader_contact::LeaderContact, reported_node::ReportedNode};
 use crate::{
     agent::Inner,
-    liveness::{
-        record::CUT_OFF,
-        times::{ELECTION_TIME, RECONNECT_TIME, SPREADING_TIME},
-    },
+    liveness::times::{ELECTION_TIME, RECONNECT_TIME, SPREADING_TIME},
     role::ClientRole,
 };
 
@@ -128,7 +125,7 @@ impl ClientContact {
         let now = Instant::now();
         if !is_half_dead {
             if let Some((_, Some(_))) = self.half_dead.take() {
-                agent.pools.lan.set_tag(CUT_OFF, None);
+                agent.pools.lan.set_tag(TagKey::CutOff, None);
                 agent.local.request_full_sync();
             }
             return;
@@ -142,7 +139,7 @@ impl ClientContact {
             *logged = Some(now);
             self.warn_of_half_dead();
         }
-        agent.pools.lan.set_tag(CUT_OFF, Some("1".to_owned()));
+        agent.pools.lan.set_tag(TagKey::CutOff, Some("1".to_owned()));
     }
 
     fn warn_of_half_dead(&self) {

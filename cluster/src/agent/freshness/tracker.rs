@@ -8,9 +8,9 @@ use usher_catalog::{
     knowledge::{CatalogStaleness, HostKnowledge},
     unreported::{HostRecord, without_excuse},
 };
-use usher_gossip::membership::{MemberList, MemberPhase, MemberStatus, STARTING_TAG};
+use usher_gossip::membership::{MemberList, MemberPhase, MemberStatus};
 use usher_local::LocalState;
-use usher_model::{NodeName, Service};
+use usher_model::{NodeName, Service, TagKey};
 
 use super::{
     dead_hosts::DeadHosts,
@@ -199,7 +199,7 @@ impl<'a> FreshnessTracker<'a> {
         self.is_up =
             self.agent.local.has_synced() || joined.is_some_and(|it| has_listed || it.elapsed() >= SETTLING_TIME);
         if self.is_up {
-            self.agent.pools.lan.set_tag(STARTING_TAG, None);
+            self.agent.pools.lan.set_tag(TagKey::Starting, None);
         }
     }
 

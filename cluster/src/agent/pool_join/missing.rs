@@ -6,6 +6,7 @@ use usher_gossip::{
     KnownPeers,
     membership::{Member, MemberList, MemberStatus},
 };
+use usher_model::TagKey;
 use usher_raft::RaftPeer;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,8 +34,8 @@ pub(super) fn in_lan(members: &MemberList, own: &str, has_leader: bool, peers: &
 /// What a server misses in the pool between datacenters.
 pub(super) fn in_wan(wan: &MemberList, lan: &MemberList, known: &KnownPeers) -> BTreeSet<Missing> {
     let own_servers = live_servers(lan).filter_map(|server| {
-        let name = format!("{}.{}", server.name, server.tags.get("dc")?);
-        let address = SocketAddr::new(server.address, server.tags.get("wan_join_port")?.parse().ok()?);
+        let name = format!("{}.{}", server.name, server.tags.get(TagKey::Datacenter)?);
+        let address = SocketAddr::new(server.address, server.tags.get(TagKey::WanJoinPort)?.parse().ok()?);
         live_servers(wan).all(|it| it.name != name).then_some(Missing::WanMember(address))
     });
     let present: BTreeSet<&str> = live_servers(wan).map(|it| datacenter_of(&it.name)).collect();
@@ -68,7 +69,12 @@ mod tests {
 
     fn servers(all: &[(&str, MemberStatus)]) -> MemberList {
         let server = |(name, status): &(&str, MemberStatus)| {
-            let tags = [("role", "consul"), ("id", name), ("dc", "dc1"), ("wan_join_port", "8302")];
+            let tags = [
+                (TagKey::Role, "consul"),
+                (TagKey::Id, name),
+                (TagKey::Datacenter, "dc1"),
+                (TagKey::WanJoinPort, "8302"),
+            ];
             let tags = tags.into_iter().collect();
             let address = [10, 0, 0, 1].into();
             Member::from(MemberInfo { name: (*name).to_owned(), address, port: 8301, tags, status: *status })

@@ -88,6 +88,7 @@ fn decide(own: u64, own_node: &str, peers: &[RaftPeer], members: &[Member]) -> S
 #[cfg(test)]
 mod tests {
     use usher_gossip::membership::MemberInfo;
+    use usher_model::TagKey;
 
     use super::*;
 
@@ -103,8 +104,12 @@ mod tests {
         };
         let member = |(id, acls, status): &(u64, &str, MemberStatus)| {
             let (id, port) = (*id, "8300".to_owned());
-            let tags =
-                [("role", "consul".to_owned()), ("port", port), ("id", format!("ID{id}")), ("acls", (*acls).into())];
+            let tags = [
+                (TagKey::Role, "consul".to_owned()),
+                (TagKey::ServerPort, port),
+                (TagKey::Id, format!("ID{id}")),
+                (TagKey::Acls, (*acls).into()),
+            ];
             let tags = tags.into_iter().collect();
             Member::from(MemberInfo {
                 name: format!("s{id}"),

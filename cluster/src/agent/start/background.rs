@@ -6,9 +6,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use usher_gossip::{
     GossipPool,
-    membership::{self, CLUSTER_TAG, MemberList},
+    membership::{self, MemberList},
 };
 use usher_local::{self as local, LocalRegistry, node::OwnNode};
+use usher_model::TagKey;
 use usher_platform::supervisor::{essential, restarting};
 use usher_raft::{Consensus, RaftNode};
 
@@ -173,7 +174,7 @@ async fn compare_on_new_servers(mut lan: watch::Receiver<Arc<MemberList>>, local
             .iter()
             .filter(|member| member.status == membership::MemberStatus::Alive)
             .map(|member| {
-                let cluster = member.tags.get(CLUSTER_TAG).map(str::to_owned);
+                let cluster = member.tags.get(TagKey::Cluster).map(str::to_owned);
                 (member.name.clone(), SocketAddr::new(member.address, member.port), cluster)
             })
             .collect();

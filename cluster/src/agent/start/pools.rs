@@ -1,7 +1,6 @@
 //! The gossip pools of an agent: that of its datacenter, and, on a server, the one between datacenters.
 
 use std::{
-    collections::BTreeMap,
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
@@ -11,6 +10,7 @@ use tokio::sync::watch;
 use usher_catalog::Catalog;
 use usher_gossip::{
     Gossip, Keyring, LeaveGuard, NameRegistry, PoolAdmission, SecurityReporter, membership::MemberList,
+    membership::MemberTags,
 };
 use usher_local::LocalRegistry;
 use usher_model::SERF_HEALTH;
@@ -109,7 +109,7 @@ fn lan_admission(options: &Options, consensus: Option<Consensus>) -> PoolAdmissi
 fn start_lan(
     node: &NodeContext,
     keyrings: &PoolKeyrings,
-    tags: BTreeMap<String, String>,
+    tags: MemberTags,
     consensus: Option<Consensus>,
     approval: &Arc<ServerApproval>,
     sockets: PoolSockets,

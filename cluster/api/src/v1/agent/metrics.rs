@@ -97,11 +97,8 @@ pub(crate) fn current_metrics(api: &ApiState) -> &AgentMetrics {
         set("state.service_instances", services as f64);
         set("usher.services.down", down_services(&api.options.load(), &state).count() as f64);
         set("state.kv_entries", state.key_count() as f64);
-        let (servers, clients): (Vec<_>, Vec<_>) = agent
-            .pools()
-            .members_lan()
-            .into_iter()
-            .partition(|member| member.tags.get("role").is_some_and(|role| role == "consul"));
+        let (servers, clients): (Vec<_>, Vec<_>) =
+            agent.pools().members_lan().into_iter().partition(|member| member.is_server());
         set("members.servers", servers.len() as f64);
         set("members.clients", clients.len() as f64);
     }

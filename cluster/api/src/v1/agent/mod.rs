@@ -34,7 +34,7 @@ use usher_http::{
     state::Control,
 };
 use usher_local::LocalState;
-use usher_model::{Check, Service};
+use usher_model::{Check, Service, TagKey};
 use usher_rpc::message::ApiRequest;
 
 use self::views::{MEMBER, member_view};
@@ -57,7 +57,7 @@ pub(crate) fn members(cx: &AgentContext) -> Result<Reply, ApiError> {
 
 /// The node name of a member: in the WAN pool, member names end in `.DATACENTER`.
 fn member_node(member: &Member) -> &str {
-    let suffix = member.tags.get("dc").unwrap_or_default();
+    let suffix = member.tags.get(TagKey::Datacenter).unwrap_or_default();
     member.name.strip_suffix(suffix).and_then(|name| name.strip_suffix('.')).unwrap_or(&member.name)
 }
 
@@ -151,6 +151,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use usher_gossip::membership::{Member, MemberInfo, MemberStatus};
+    use usher_model::TagKey;
 
     use super::member_node;
 
@@ -161,7 +162,7 @@ mod tests {
                 name: name.to_owned(),
                 address: Ipv4Addr::LOCALHOST.into(),
                 port: 1,
-                tags: [("dc", "dc1")].into_iter().collect(),
+                tags: [(TagKey::Datacenter, "dc1")].into_iter().collect(),
                 status: MemberStatus::Alive,
             })
         };

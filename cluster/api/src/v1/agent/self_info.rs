@@ -108,9 +108,7 @@ fn count_checks(local: &LocalState, kinds: &[&str]) -> String {
 
 /// A client agent knows its servers from gossip.
 fn client_stats(members: &[Member]) -> BTreeMap<&'static str, String> {
-    let is_server = |member: &&Member| {
-        member.status == MemberStatus::Alive && member.tags.get("role").is_some_and(|role| role == "consul")
-    };
+    let is_server = |member: &&Member| member.status == MemberStatus::Alive && member.is_server();
     BTreeMap::from([
         ("known_servers", members.iter().filter(is_server).count().to_string()),
         ("server", "false".to_owned()),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use usher_gossip::membership::Member;
-use usher_model::{Service, api::AgentMember};
+use usher_model::{Service, TagKey, api::AgentMember};
 use usher_syntax::filter::{FieldGetter, FieldTable};
 
 use crate::v1::catalog::views::{CheckView, OptionalFields, TaggedAddressesView, WeightsView};
@@ -125,7 +125,7 @@ impl Default for EmptyDefinitionView {
 /// The protocol versions are those of a member of Consul 1.8.
 pub(super) fn member_view(member: Member) -> AgentMember {
     // The report of problems has the conditions. A filter on tags should not depend on them.
-    let tags = member.tags.iter().filter(|(key, _)| *key != usher_cluster::agent::CONDITIONS_TAG);
+    let tags = member.tags.iter().filter(|(key, _)| *key != TagKey::Conditions.as_str());
     AgentMember {
         name: member.name.clone(),
         addr: member.address.to_string(),
@@ -146,7 +146,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use usher_gossip::membership::{Member, MemberInfo, MemberStatus};
-    use usher_model::Service;
+    use usher_model::{Service, TagKey};
 
     use super::{AgentServiceView, ServiceHealthView, member_view};
 
@@ -156,7 +156,7 @@ mod tests {
             name: "n1".into(),
             address: Ipv4Addr::LOCALHOST.into(),
             port: 8301,
-            tags: [("role", "consul")].into_iter().collect(),
+            tags: [(TagKey::Role, "consul")].into_iter().collect(),
             status: MemberStatus::Failed,
         });
         assert_eq!(

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::{MemberRole, TagKey};
+
 use super::ApiCoordinate;
 
 api_types! {
@@ -90,5 +92,19 @@ api_types! {
         address: String,
         open: u64,
         connections: u64,
+    }
+}
+
+impl AgentMember {
+    pub fn tag(&self, key: TagKey) -> Option<&str> {
+        self.tags.get(key.as_str()).map(String::as_str)
+    }
+
+    pub fn role(&self) -> Option<MemberRole> {
+        MemberRole::from_tag(self.tag(TagKey::Role)?)
+    }
+
+    pub fn is_server(&self) -> bool {
+        self.role() == Some(MemberRole::Server)
     }
 }
