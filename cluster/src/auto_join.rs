@@ -94,10 +94,9 @@ impl JoinTargets {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::{FutureExt, future::BoxFuture};
-
     use std::sync::Arc;
 
+    use futures_util::{FutureExt, future::BoxFuture};
     use usher_net::AddressProvider;
 
     use super::*;

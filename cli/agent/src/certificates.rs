@@ -27,8 +27,7 @@ use usher_platform::{
     supervisor, tasks,
 };
 
-use super::ReloadError;
-use super::{AgentError, file_stamps::FileStamps};
+use super::{AgentError, ReloadError, file_stamps::FileStamps};
 
 /// Interval at which files are checked. A change counts once two checks in a row see the same files, because a
 /// certificate and its key are seldom replaced at the same moment.

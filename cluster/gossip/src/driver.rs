@@ -33,8 +33,7 @@ use super::{
 };
 use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
-    membership::MemberList,
-    membership::MemberTags,
+    membership::{MemberList, MemberTags},
 };
 
 /// Queued commands; further senders wait.

@@ -92,8 +92,7 @@ use usher_platform::{
 
 pub use self::{
     admission::{JoinReason, PoolAdmission},
-    core::ForceLeaveError,
-    core::PoolCoordinates,
+    core::{ForceLeaveError, PoolCoordinates},
     envelope::EncryptionPolicy,
     join::{IdentifiedAgent, JoinError},
     keyring::{Keyring, KeyringError, KeyringOperation, KeyringReport, generate_key},

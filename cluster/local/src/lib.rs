@@ -40,9 +40,9 @@ use futures_util::{FutureExt, future::BoxFuture};
 use imbl::OrdMap;
 use tokio::sync::{MutexGuard, watch};
 use tokio_util::sync::CancellationToken;
-use usher_catalog::acl::Secret;
 use usher_catalog::{
     Catalog, NodeEntry, SubscriptionSource, Topic, TopicWatch,
+    acl::Secret,
     authz::AclResolver,
     command::Command,
     proposal::{AppliedCommand, ClusterError},

@@ -38,8 +38,10 @@ use serde_json::Value;
 use usher_catalog::{CatalogState, ChangeSet};
 use usher_invariant::DebugUnwrap as _;
 use usher_model::AnyCase;
-use usher_platform::datadir::{sync_directory, write_atomically};
-use usher_platform::fs::rename;
+use usher_platform::{
+    datadir::{sync_directory, write_atomically},
+    fs::rename,
+};
 
 use super::{
     RaftStartError, codec,

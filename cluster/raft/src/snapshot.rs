@@ -16,8 +16,10 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use usher_catalog::CatalogState;
-use usher_platform::datadir::{create_file, create_private_directory, is_disk_full, sync_directory};
-use usher_platform::fs::{remove_file, rename, sync_all};
+use usher_platform::{
+    datadir::{create_file, create_private_directory, is_disk_full, sync_directory},
+    fs::{remove_file, rename, sync_all},
+};
 
 use super::{
     RaftStartError,

@@ -16,11 +16,13 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use usher_catalog::proposal::ClusterError;
-use usher_net::tls::{SignedIdentity, UnsignedIdentity};
-use usher_net::transport::{
-    AgentTransport, CertificateHolder,
-    frame::{FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline},
-    handshake::{self, Handshake, RpcType},
+use usher_net::{
+    tls::{SignedIdentity, UnsignedIdentity},
+    transport::{
+        AgentTransport, CertificateHolder,
+        frame::{FrameReader, MemoryBudget, RpcFrame, send_frame, with_write_deadline},
+        handshake::{self, Handshake, RpcType},
+    },
 };
 
 use super::{

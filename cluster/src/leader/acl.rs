@@ -14,8 +14,7 @@ use usher_catalog::{
 use usher_platform::clock;
 use uuid::Uuid;
 
-use super::duty_error::DutyError;
-use super::{LeaderContext, RETRY_PAUSES};
+use super::{LeaderContext, RETRY_PAUSES, duty_error::DutyError};
 use crate::{options::AclOptions, server_member::ServerMember};
 
 /// Maximum time that an expired token stays.

@@ -225,10 +225,7 @@ mod tests {
         kv::{KvOperation, KvVerb},
         session::{Session, SessionChange},
     };
-    use usher_gossip::{
-        membership::MemberTags,
-        membership::{MemberInfo, MemberStatus},
-    };
+    use usher_gossip::membership::{MemberInfo, MemberStatus, MemberTags};
     use usher_model::TagKey;
 
     use super::*;

@@ -9,8 +9,10 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use usher_model::NameKeyword;
-use usher_model::api::{InstanceList, ListedInstance, UnlistedInstance, UnlistedReason};
+use usher_model::{
+    NameKeyword,
+    api::{InstanceList, ListedInstance, UnlistedInstance, UnlistedReason},
+};
 
 use crate::{
     answer::{

@@ -9,8 +9,7 @@ use std::{
 };
 
 use tokio_util::sync::CancellationToken;
-use usher_cluster::agent::PoolOptions;
-use usher_cluster::agent::{Agent, Options};
+use usher_cluster::agent::{Agent, Options, PoolOptions};
 use usher_gossip::{Gossip, GossipPool};
 use usher_model::ServiceDefinition;
 use usher_platform::{

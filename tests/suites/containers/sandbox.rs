@@ -11,8 +11,8 @@ use std::{
 };
 
 use tempfile::TempDir;
-use usher_tests::binary::usher;
 use usher_tests::{
+    binary::usher,
     code_blocks,
     environment::clean_command,
     poll::{MAX_WAIT, eventually, within},

@@ -4,8 +4,7 @@ use std::process::ExitCode;
 
 use serde::Deserialize as _;
 use serde_json::Value;
-use usher_client::ClientError;
-use usher_client::request_target::RequestTarget;
+use usher_client::{ClientError, request_target::RequestTarget};
 use usher_model::api::{PermissionExplanation, TokenSummary};
 
 use super::{AclClient, AclFlags, client::TOKEN, render::AclOutputFlags};

@@ -6,8 +6,7 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 use tokio::time::timeout;
 use usher_client::ApiClient;
-use usher_model::NameKeyword;
-use usher_model::api::AgentSelf;
+use usher_model::{NameKeyword, api::AgentSelf};
 
 use crate::commands::typo::closest_name;
 

@@ -36,8 +36,7 @@ use usher_model::{
     api::{ActionKind, AgentCheck, HealthEntry, RemoteAction},
     permission::{Permission, Resource},
 };
-use usher_platform::blocking;
-use usher_platform::tasks;
+use usher_platform::{blocking, tasks};
 use usher_rpc::message::{ApiRequest, ApiResponse};
 
 /// Stands for the agents whose names the caller may not read.

@@ -1,7 +1,7 @@
 //! Resolves tokens to permissions on one agent, for HTTP, DNS and RPC.
 
-use std::collections::BTreeSet;
 use std::{
+    collections::BTreeSet,
     fmt,
     sync::Arc,
     time::{SystemTime, UNIX_EPOCH},

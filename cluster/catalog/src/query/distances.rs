@@ -1,8 +1,9 @@
 //! Reads of coordinates, and sorting by distance.
 
-use std::hash::{Hash, Hasher};
-
-use std::sync::Arc;
+use std::{
+    hash::{Hash, Hasher},
+    sync::Arc,
+};
 
 use usher_model::{AnyCase, coordinate::Coordinate};
 

@@ -108,12 +108,9 @@ impl ResultTicket {
 
 #[cfg(test)]
 mod tests {
-    use usher_model::HealthStatus;
-    use usher_model::check::CheckSpec;
-
     use std::time::Duration;
 
-    use usher_model::AnyCase;
+    use usher_model::{AnyCase, HealthStatus, check::CheckSpec};
 
     use super::*;
     use crate::{

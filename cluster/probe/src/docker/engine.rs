@@ -1,7 +1,6 @@
 //! Calls the Docker engine's API, with a new connection for each request.
 
-use std::path::Path;
-use std::{fmt, io};
+use std::{fmt, io, path::Path};
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, header};

@@ -24,8 +24,10 @@ mod segment_preallocator;
 use std::{collections::VecDeque, io, path::Path, sync::Arc};
 
 use parking_lot::RwLock;
-use usher_platform::datadir::{create_directory, is_disk_full, restrict_to_owner, sync_directory};
-use usher_platform::fs::{remove_directory, remove_file, rename};
+use usher_platform::{
+    datadir::{create_directory, is_disk_full, restrict_to_owner, sync_directory},
+    fs::{remove_directory, remove_file, rename},
+};
 
 use self::{scan::WalScan, segment_preallocator::SegmentPreallocator};
 use super::{

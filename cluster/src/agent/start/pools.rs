@@ -9,8 +9,8 @@ use std::{
 use tokio::sync::watch;
 use usher_catalog::Catalog;
 use usher_gossip::{
-    Gossip, Keyring, LeaveGuard, NameRegistry, PoolAdmission, SecurityReporter, membership::MemberList,
-    membership::MemberTags,
+    Gossip, Keyring, LeaveGuard, NameRegistry, PoolAdmission, SecurityReporter,
+    membership::{MemberList, MemberTags},
 };
 use usher_local::LocalRegistry;
 use usher_model::SERF_HEALTH;

@@ -38,8 +38,7 @@ use socket2::{SockRef, Socket};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use usher_dns_core::client::{DnsClient, DnsTransport};
-use usher_platform::optional_call::TCP_NODELAY;
-use usher_platform::{conditions::ConditionKind, supervisor};
+use usher_platform::{conditions::ConditionKind, optional_call::TCP_NODELAY, supervisor};
 
 use self::{connection::StreamConnection, tls::TlsHandshaker};
 use super::{TlsIdentity, connection_limits::ConnectionLimiter, server_state::DnsServerState};

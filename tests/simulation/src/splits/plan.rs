@@ -8,8 +8,7 @@ use rand::{
     seq::{IndexedRandom, IteratorRandom, SliceRandom},
 };
 
-use crate::Bug;
-use crate::faults::Host;
+use crate::{Bug, faults::Host};
 
 /// Client agents of the first cluster.
 const CLIENTS: usize = 2;

@@ -1,7 +1,12 @@
 //! Tests the routes as they are put together, and the server with other routes.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::{collections::HashSet, sync::LazyLock};
+use std::{
+    collections::HashSet,
+    sync::{
+        LazyLock,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use usher_cluster::agent::Agent;
 use usher_http::{

@@ -15,8 +15,8 @@ use usher_http::{
     context::{AgentContext, ItemPermission},
     reply::{ApiError, Reply},
 };
-use usher_model::NameKeyword;
 use usher_model::{
+    NameKeyword,
     api::{CatalogNode, ClientsView, NameHistoryView, QueryCoverage, QueryStats, ServiceHistoryView, TopNamesView},
     permission::{Permission, Resource},
 };

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::{MemberRole, TagKey};
-
 use super::ApiCoordinate;
+use crate::{MemberRole, TagKey};
 
 api_types! {
     /// `/v1/agent/self`.

@@ -29,8 +29,7 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 
 pub use self::{
     authorities::{CertificateAuthorities, TrustedRoots},
-    certificate_signer::SigningError,
-    certificate_signer::{SignedIdentity, UnsignedIdentity},
+    certificate_signer::{SignedIdentity, SigningError, UnsignedIdentity},
     client_verifier::ClientVerifier,
     config::{FIRST_BYTE, Options, TlsConfig, TlsConfigurator, client_config},
     error::{CertificateError, TlsError},

@@ -10,8 +10,10 @@ use nix::{
 };
 use socket2::Socket;
 
-use super::interface::{HostInterface, InterfaceFlags};
-use super::resolve_error::ResolveError;
+use super::{
+    interface::{HostInterface, InterfaceFlags},
+    resolve_error::ResolveError,
+};
 use crate::optional_call::{SO_REUSEADDR, SO_SNDBUF};
 
 /// Unix sockets.

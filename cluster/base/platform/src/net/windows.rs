@@ -9,8 +9,10 @@ use windows_sys::Win32::Networking::WinSock::{
     SIO_TCP_INITIAL_RTO, SIO_UDP_CONNRESET, SOCKET, TCP_INITIAL_RTO_PARAMETERS, WSAIoctl,
 };
 
-use super::interface::{HostInterface, InterfaceFlags};
-use super::resolve_error::ResolveError;
+use super::{
+    interface::{HostInterface, InterfaceFlags},
+    resolve_error::ResolveError,
+};
 
 /// Unix sockets, which tokio does not have here. The types stand in for theirs, and no function returns one.
 pub mod local {
