@@ -14,6 +14,7 @@ use usher_gossip::{
     Gossip, Keyring, SecurityReporter,
     membership::{Member, MemberStatus},
 };
+use usher_invariant::DebugUnwrap as _;
 use usher_model::api::SecuritySettings;
 use usher_net::{
     tls::{AuthorityIdentity, pem},
@@ -47,8 +48,7 @@ pub(crate) fn reporter(node: &NodeContext, keyring: Arc<Keyring>) -> SecurityRep
     let problem = node.secrets_problem.clone();
     SecurityReporter::new(move || {
         let settings = SecuritySettings { problem: problem.lock().clone(), ..settings(&acl, &transport, &keyring) };
-        // Plain values can always be encoded.
-        serde_json::to_vec(&settings).unwrap_or_default()
+        serde_json::to_vec(&settings).debug_unwrap()
     })
 }
 

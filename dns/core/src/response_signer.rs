@@ -17,7 +17,7 @@ use crate::{
     truncation::MessageLimit,
     wire::{
         HEADER, IN,
-        name::{RecordBytes, RecordName},
+        name::{RecordBytes, RecordName, split_label},
         rcode,
         record::{RecordData, ResourceRecord},
         request::DnsRequest,
@@ -286,7 +286,7 @@ fn prepare_denial(request: &DnsRequest, config: &AnswerConfig, compact_ok: bool,
 /// Adds the NSEC records that cover the name, and the wildcard beside it. `None` if there is no room for that.
 fn add_covering_nsecs(name: &[u8], ttl: u32, answer: &mut Answer<'_>) -> Option<()> {
     const WILDCARD: &[u8] = b"*";
-    let (label, parent) = denial::split_label(name);
+    let (label, parent) = split_label(name);
     let first = answer.authority.len();
     for covered in [WILDCARD, label].into_iter().skip(usize::from(label == WILDCARD)) {
         let owner = answer.buffer.len();

@@ -2,6 +2,8 @@
 
 use usher_model::discoverability::MAX_SERVICE_DOTS;
 
+use crate::wire::name::split_label;
+
 /// Whether the name begins with a service type: `_web._tcp`.
 pub(super) fn is_type(labels: &[u8]) -> bool {
     let has_underscore = |labels: &[u8]| labels.get(1) == Some(&b'_');
@@ -15,10 +17,7 @@ pub(super) fn is_subtype(labels: &[u8]) -> bool {
     labels_after(labels, 1).get(..5).is_some_and(|label| label.eq_ignore_ascii_case(b"\x04_sub"))
 }
 
-/// The labels after the first `count`.
+/// The labels after the first `count`; none if there are fewer.
 pub(super) fn labels_after(labels: &[u8], count: usize) -> &[u8] {
-    (0..count).fold(labels, |rest, _| {
-        let label = rest.first().map_or(0, |length| usize::from(*length));
-        rest.get(1 + label..).unwrap_or_default()
-    })
+    (0..count).fold(labels, |rest, _| split_label(rest).1)
 }

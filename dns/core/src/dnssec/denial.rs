@@ -12,7 +12,7 @@
 
 use crate::{
     record_types::{RecordSource, TYPES, TypeEntry, add_type_bitmap},
-    wire::{MAX_LABEL, MAX_NAME, rtype},
+    wire::{MAX_LABEL, MAX_NAME, name::split_label, rtype},
 };
 
 /// Types that come with the NSEC record itself.
@@ -44,12 +44,6 @@ pub(crate) fn add_nsec(name: &[u8], missing: Nonexistent, out: &mut Vec<u8>) -> 
     out.push(0);
     add_types(missing, out);
     Some(())
-}
-
-/// The first label, and the other ones.
-pub(crate) fn split_label(name: &[u8]) -> (&[u8], &[u8]) {
-    let length = name.first().map_or(0, |length| usize::from(*length));
-    (name.get(1..1 + length).unwrap_or_default(), name.get(1 + length..).unwrap_or_default())
 }
 
 /// Appends an NSEC record that covers the name `label` below `parent`, the names below it, and no name that a catalog

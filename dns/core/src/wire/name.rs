@@ -91,12 +91,17 @@ impl<'a> RecordName<'a> {
     }
 }
 
+/// The first label without its length, and the other labels. Both are empty for the root.
+#[inline]
+pub(crate) fn split_label(labels: &[u8]) -> (&[u8], &[u8]) {
+    labels.split_first().map_or_default(|(length, rest)| rest.split_at_checked(usize::from(*length)).debug_unwrap())
+}
+
 /// Whether the name `labels` is at or below `ancestor`, ignoring case.
 pub fn is_at_or_below(labels: &[u8], ancestor: &[u8]) -> bool {
     let mut rest = labels;
     while rest.len() > ancestor.len() {
-        let label = rest.first().map_or(0, |length| usize::from(*length));
-        rest = rest.get(1 + label..).debug_unwrap();
+        (_, rest) = split_label(rest);
     }
     // Length bytes are at most 63, so the comparison leaves them as they are.
     rest.eq_ignore_ascii_case(ancestor)

@@ -43,7 +43,7 @@ use crate::{
     update::texts::{TEXTS_NODE, name_of_id},
     wire::{
         HEADER, IN,
-        name::{RecordName, encode_name},
+        name::{RecordName, encode_name, split_label},
         record::{RecordData, ResourceRecord},
         request::DnsRequest,
         rtype,
@@ -355,8 +355,7 @@ impl<'v> ZoneContent<'v> {
         for record in response.answers.iter().chain(&response.additional) {
             let (head, tail) = record.owner.pieces(labels, &response.buffer);
             let owner = [head, tail].concat();
-            let after_first_label =
-                owner.first().and_then(|length| owner.get(usize::from(*length) + 1..)).unwrap_or_default();
+            let (_, after_first_label) = split_label(&owner);
             if owner != labels && after_first_label.starts_with(ADDR) {
                 found.targets.insert(owner);
                 continue;
