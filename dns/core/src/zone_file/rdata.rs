@@ -18,7 +18,10 @@ use super::{
     location, service_params,
     words::{Words, duration},
 };
-use crate::record_types::{Field, TypeEntry, add_type_bitmap, by_code, code_of};
+use crate::{
+    record_types::{Field, TypeEntry, add_type_bitmap, by_code, code_of},
+    wire::{MAX_LABEL, MAX_NAME},
+};
 
 /// Maximum length of RDATA.
 const MAX_RDATA: usize = u16::MAX as usize;
@@ -79,8 +82,39 @@ fn numbered(code: u16, words: &mut Words<'_, '_>, out: &mut Vec<u8>) -> Result<(
     if data.len() != usize::from(len) {
         return Err(words.error(format!("the data has {} bytes, and {len} were announced", data.len())));
     }
+    if after_names(by_code(code).map_or_default(|entry| entry.fields), data).is_none() {
+        return Err(words.error("these bytes lack a complete domain name without compression"));
+    }
     let read = RData::read(&mut BinDecoder::new(data), RecordType::from(code), Restrict::new(len));
     read.map(drop).map_err(|error| words.error(format!("these bytes are not valid data of this type: {error}")))
+}
+
+/// The RDATA after the last name among its fields; `None` if one of the names is cut off or compressed.
+fn after_names<'d>(fields: &[Field], data: &'d [u8]) -> Option<&'d [u8]> {
+    let count = fields.iter().rposition(|field| matches!(field, Field::Name)).map_or(0, |last| last + 1);
+    fields.iter().take(count).try_fold(data, |rest, field| {
+        let length = match field {
+            Field::U8 | Field::Keyword8(_) => 1,
+            Field::U16 | Field::Type => 2,
+            Field::Duration | Field::Time => 4,
+            Field::Text => 1 + usize::from(*rest.first()?),
+            Field::Name => plain_name_length(rest)?,
+            other => Err(other).debug_unwrap(),
+        };
+        rest.get(length..)
+    })
+}
+
+/// The length of the name at the start of `data`, if it has no compression pointer.
+fn plain_name_length(data: &[u8]) -> Option<usize> {
+    let mut at = 0;
+    loop {
+        match usize::from(*data.get(at)?) {
+            0 => return (at < MAX_NAME).then_some(at + 1),
+            length @ ..=MAX_LABEL => at += 1 + length,
+            _ => return None,
+        }
+    }
 }
 
 fn encode_field(field: Field, words: &mut Words<'_, '_>, origin: &[u8], out: &mut Vec<u8>) -> Result<(), LineError> {
@@ -310,4 +344,22 @@ fn prefix(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
 /// Whether the RDATA of a type is one domain name and no more.
 pub(super) fn is_one_name(code: u16) -> bool {
     by_code(code).is_some_and(|entry| matches!(entry.fields, [Field::Name]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_names_of_every_type_are_found() {
+        for entry in (0..=u16::MAX).filter_map(by_code) {
+            assert!(after_names(entry.fields, &[0; 32]).is_some(), "{}", entry.name);
+        }
+        let fields = |name: &str| by_code(code_of(name.as_bytes()).unwrap()).unwrap().fields;
+        assert_eq!(
+            after_names(fields("NAPTR"), b"\xff\xff\xff\xff\x01\xff\0\x02\xff\xff\x01a\0rest"),
+            Some(&b"rest"[..])
+        );
+        assert_eq!(after_names(fields("RRSIG"), &[&[0xff; 18][..], b"\x01a\0rest"].concat()), Some(&b"rest"[..]));
+    }
 }
