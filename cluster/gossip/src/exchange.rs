@@ -25,7 +25,7 @@ use crate::event::ServerSignature;
 const MAX_STATE_ENTRIES: usize = 2 * super::table::MAX_MEMBERS;
 /// Fingerprints in one pull; more are refused.
 const MAX_FINGERPRINTS: usize = 2 * MAX_STATE_ENTRIES + MAX_BUFFERED_EVENTS;
-const MAX_TEXT_BYTES: usize = 1024;
+pub(super) const MAX_TEXT_BYTES: usize = 1024;
 /// Longest value of a tag that a member copies into its record.
 const MAX_COPIED_TAG_BYTES: usize = 64;
 const MAX_KEYS: usize = 256;

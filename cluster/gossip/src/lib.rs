@@ -525,6 +525,11 @@ impl Gossip {
             let reply = usher_platform::blocking::run(move || keyring.apply(&operation)).await;
             return reply.map_err(|error| ExchangeError::NoReply(error.to_string()));
         }
+        if let KeyringOperation::Install(key) | KeyringOperation::Use(key) | KeyringOperation::Remove(key) = &operation
+            && key.len() > exchange::MAX_TEXT_BYTES
+        {
+            return Err(ExchangeError::Refused("the key is too long".to_owned()));
+        }
         let address = SocketAddr::new(member.address, member.port);
         let request = ExchangeRequest::Keyring { operation, signature };
         match self.shared.transport.exchange(address, &request, KEYRING_TIMEOUT).await? {

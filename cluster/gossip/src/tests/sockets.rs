@@ -251,6 +251,8 @@ async fn keys_are_rotated_in_a_running_pool() {
     let refused = one.gossip.apply_keyring_operation(KeyringOperation::Remove(B.into()), None).await;
     assert_eq!((refused.nodes, refused.errors), (2, 2));
     assert_eq!(refused.messages["n2"], "Removing the primary key is not allowed");
+    let refused = one.gossip.apply_keyring_operation(KeyringOperation::Install("A".repeat(70_000)), None).await;
+    assert_eq!((refused.errors, refused.messages["n2"].as_str()), (2, "the key is too long"));
 }
 
 #[tokio::test]
