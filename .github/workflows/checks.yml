@@ -57,6 +57,8 @@ jobs:
           micromamba create --yes --prefix /opt/toolchains --override-channels --channel conda-forge \
             "python=$(cat .python-version)" pip ${{ inputs.tier && 'openjdk=25 nodejs=26 gcc=16' || '' }}
           echo /opt/toolchains/bin >>"$GITHUB_PATH"
+          # Conda's GCC adds a run path, with which a static Rust program does not start.
+          printf '%s=/usr/bin/cc\n' CC CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER >>"$GITHUB_ENV"
       - name: Install Maven
         if: inputs.tier
         run: |
