@@ -15,9 +15,10 @@ use usher_tests::{
 };
 
 /// A name, a text without mistakes, and a line that adds one.
-const SCRIPTS: [(&str, &str, &str); 7] = [
+const SCRIPTS: [(&str, &str, &str); 8] = [
     ("tool", "#!/usr/bin/env bash\n", "echo $1\n"),
-    ("two words.sh", "#!/bin/sh\n", "echo $1\n"),
+    ("small", "#!/bin/dash\n", "echo $1\n"),
+    ("two words.bash", "", "echo $1\n"),
     ("sourced", "# Variables.\n# shellcheck shell=bash\n", "echo $1\n"),
     ("report", "#!/usr/bin/env python3\n", "print(undefined)\n"),
     ("größe.py", "print()\n", "print(undefined)\n"),
@@ -29,7 +30,7 @@ fn run_at(directory: &Path, program: impl AsRef<Path>, arguments: &[&str]) -> Fi
     let mut command = clean_command(program.as_ref());
     run_in(&mut command, directory).args(arguments);
     let variable = |name| env::var(name).expect("this test needs the variables of .ci/environment");
-    command.env("USHER_PYTHON", variable("USHER_PYTHON")).env("GOCACHE", variable("USHER_GO_CACHE"));
+    command.env("USHER_CACHE", variable("USHER_CACHE")).env("GOCACHE", variable("USHER_GO_CACHE"));
     run(&mut command, &RunOptions::default()).unwrap()
 }
 
@@ -56,6 +57,7 @@ fn a_mistake_fails_only_in_a_new_script() {
     git(&["add", "."]);
     git(&["-c", "user.name=Test", "-c", "user.email=test@example.com", "commit", "--message=Start"]);
     git(&["mv", "old.sh", "moved.sh"]);
+    write("page.md", "An example:\n```sh\n#!/bin/sh\necho $1\n```\n");
 
     for (name, text, mistake) in SCRIPTS {
         write(name, &format!("{text}{mistake}"));
