@@ -200,6 +200,14 @@ fn a_dead_host_hides_its_checks() {
 }
 
 #[test]
+fn the_removal_of_a_failed_instance_is_no_loss() {
+    let mut fixture = IncidentFixture::default();
+    fixture.change(900, "a", "web", ["passing", "critical", "check web"]);
+    fixture.change(60, "a", "web", ["critical", "", "deregistered"]);
+    assert_eq!(ServiceTimeline::of(&fixture.facts(""), "web").last_loss(), Some(ago(900)));
+}
+
+#[test]
 fn an_outage_is_not_dated_from_an_earlier_one() {
     let mut fixture = IncidentFixture::default();
     fixture.instance("a", "web", "critical", "refused");
