@@ -33,11 +33,14 @@ pub(super) fn render(report: &StatusReport, width: Option<usize>) -> StyledText 
     let mut omitted = report.omitted;
     for problems in report.problems.chunk_by(|one, other| (one.kind, one.severity) == (other.kind, other.severity)) {
         omitted += problems.len().saturating_sub(MAX_OF_KIND);
-        for (position, problem) in problems.iter().take(MAX_OF_KIND).enumerate() {
+        let mut previous: Option<&ProblemView> = None;
+        for problem in problems.iter().take(MAX_OF_KIND) {
             lines.push(problem_line(problem, &report.source, width));
             lines.extend(affected(problem).map(|text| labelled(label(""), TextStyle::Faint, &text, width)));
-            // The others of the kind would repeat it with another name.
-            if position == 0 {
+            // The others of a kind would repeat it with another name. Each condition of agents is a kind of its own.
+            let is_new =
+                |other: &ProblemView| other.kind == ProblemKind::AgentCondition && other.advice != problem.advice;
+            if previous.replace(problem).is_none_or(is_new) {
                 lines.extend(next_steps(problem, width));
             }
         }
@@ -171,6 +174,22 @@ fn next_steps(problem: &ProblemView, width: Option<usize>) -> impl Iterator<Item
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_condition_has_its_advice_once() {
+        let problem = |advice: &str| ProblemView {
+            kind: ProblemKind::AgentCondition,
+            advice: advice.into(),
+            ..ProblemView::default()
+        };
+        let problems = ["Check the disks.", "Check the disks.", "Accept the name."].map(problem).into();
+        let text = render(&StatusReport { problems, ..StatusReport::default() }, None).to_string();
+        assert_eq!(
+            ["Check the disks.", "Accept the name."].map(|advice| text.matches(advice).count()),
+            [1, 1],
+            "{text}"
+        );
+    }
 
     #[test]
     fn many_problems_of_one_kind_fit_a_screen() {
