@@ -29,6 +29,7 @@ async fn main() {
     let began = Instant::now();
     let consensus = Consensus::start(options(directory.clone()), Arc::new(Catalog::default())).await;
     let consensus = consensus.unwrap_or_else(|error| panic!("{error}"));
+    consensus.bootstrap_alone().await.unwrap_or_else(|error| panic!("{error}"));
     println!("started in {:?}, {} KiB resident", began.elapsed(), resident());
     for clients in [1, 4, 32, 128] {
         run(&consensus, clients).await;
@@ -88,7 +89,6 @@ fn options(directory: Option<PathBuf>) -> Options {
         address: ([127, 0, 0, 1], 8300).into(),
         node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".into(),
         node_name: "bench".to_owned(),
-        bootstrap: true,
         tuning: usher_raft::RaftTuning::default(),
         transport: AgentTransport::default(),
         threads: Default::default(),

@@ -113,8 +113,6 @@ pub struct Options {
     pub address: SocketAddr,
     pub node_id: NodeId,
     pub node_name: String,
-    /// Bootstraps a cluster of this one server if the log is empty.
-    pub bootstrap: bool,
     pub tuning: RaftTuning,
     /// Transport of connections to other servers.
     pub transport: AgentTransport,

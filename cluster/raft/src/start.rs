@@ -1,8 +1,8 @@
-//! Startup of Raft: opens log and snapshots, restores the state, and bootstraps a cluster of one server if the options
-//! say so.
+//! Startup of Raft: opens log and snapshots, and restores the state. A single voter becomes leader.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use openraft::{
     ChangeMembers, Config,
     async_runtime::watch::WatchReceiver as _,
@@ -108,18 +108,29 @@ async fn start_in_group(
         consensus.shutdown().await;
         return Err(RaftStartError::damaged(&options.directory.unwrap_or_default(), refusal?));
     }
-    join_elections(&consensus, options.bootstrap).await?;
+    join_elections(&consensus).await?;
     tasks::spawn(supervisor::essential("raft-claim", claim::run(consensus.clone())));
     Ok(consensus)
 }
 
-/// Takes part in elections. A server that is the only voter leads when this returns.
-async fn join_elections(consensus: &Consensus, bootstraps: bool) -> Result<(), RaftStartError> {
-    let Consensus { raft, raft_id, log, addresses, .. } = consensus;
-    if bootstraps && consensus.is_pristine() {
-        let members = BTreeMap::from([(*raft_id, addresses.own().clone())]);
-        raft.initialize(members).await.map_err(|error| RaftStartError::Stopped(error.to_string()))?;
+impl Consensus {
+    /// Bootstraps a cluster of this one server, which leads when this returns. Does nothing unless the log is pristine.
+    pub fn bootstrap_alone(&self) -> BoxFuture<'_, Result<(), RaftStartError>> {
+        let consensus = self.clone();
+        Box::pin(self.threads.run(async move {
+            if !consensus.is_pristine() {
+                return Ok(());
+            }
+            let members = BTreeMap::from([(consensus.raft_id, consensus.addresses.own().clone())]);
+            consensus.raft.initialize(members).await.map_err(|error| RaftStartError::Stopped(error.to_string()))?;
+            join_elections(&consensus).await
+        }))
     }
+}
+
+/// Takes part in elections. A server that is the only voter leads when this returns.
+async fn join_elections(consensus: &Consensus) -> Result<(), RaftStartError> {
+    let Consensus { raft, raft_id, log, addresses, .. } = consensus;
     if is_only_voter(raft, *raft_id).await? {
         become_leader(raft, log.cache().last()).await?;
         publish_address(raft, *raft_id, addresses.own().clone()).await?;

@@ -65,7 +65,6 @@ impl Host {
             address: ([127, 0, 0, 1], 0).into(),
             node_id: format!("00000000-0000-0000-0000-{number:012}").into(),
             node_name: format!("n{number}"),
-            bootstrap: false,
             // The default: many tests at once leave a server without a CPU for a while.
             tuning: crate::RaftTuning::default(),
             ..Options::for_tests(None)
@@ -83,7 +82,7 @@ impl Host {
             tokio::task::yield_now().await;
         };
         options.address = listener.local_addr().unwrap();
-        let server = Server::start(options.clone()).await.unwrap();
+        let server = Server::start_waiting(options.clone()).await.unwrap();
         let (stop, tasks) = (CancellationToken::new(), TaskSet::default());
         tasks.spawn_until(&stop, serve(listener, server.consensus.clone(), tasks.clone(), stop.clone()));
         Self { server, options, directory, stop, tasks }

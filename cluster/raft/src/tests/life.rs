@@ -89,8 +89,7 @@ async fn compaction_keeps_the_state_and_the_trailing_logs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_cluster_there_is_no_leader_and_the_call_says_so() {
     let directory = tempfile::tempdir().unwrap();
-    let options = Options { bootstrap: false, ..Options::for_tests(Some(directory.path())) };
-    let server = Server::start(options).await.unwrap();
+    let server = Server::start_waiting(Options::for_tests(Some(directory.path()))).await.unwrap();
     assert_eq!(server.consensus.try_propose(registration(1)).await, Err(ClusterError::NotLeader(None)));
     assert_eq!(server.consensus.read_index(LeaderProof::Quorum).await, Err(ClusterError::NotLeader(None)));
     let status = server.consensus.status();

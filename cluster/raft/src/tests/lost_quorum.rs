@@ -106,8 +106,8 @@ async fn a_bad_file_stops_the_start_and_changes_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn there_must_be_something_to_recover() {
     let directory = tempfile::tempdir().unwrap();
-    let options = || Options { bootstrap: false, ..Options::for_tests(Some(directory.path())) };
-    Server::start(options()).await.unwrap().consensus.shutdown().await;
+    let options = || Options::for_tests(Some(directory.path()));
+    Server::start_waiting(options()).await.unwrap().consensus.shutdown().await;
     write(directory.path(), &format!(r#"[{{"id": "{}", "address": "127.0.0.1:1"}}]"#, options().node_id));
     let error = Server::start(options()).await.err().unwrap().to_string();
     assert!(error.contains("there is nothing to recover"), "{error}");

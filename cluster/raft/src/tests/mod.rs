@@ -25,14 +25,12 @@ use super::*;
 pub(super) const HOLD: Duration = Duration::from_secs(30);
 
 impl Options {
-    /// Options of a server that bootstraps.
     pub(crate) fn for_tests(directory: Option<&Path>) -> Self {
         Self {
             directory: directory.map(Path::to_owned),
             address: ([127, 0, 0, 1], 8300).into(),
             node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".into(),
             node_name: "n1".to_owned(),
-            bootstrap: true,
             tuning: crate::RaftTuning { multiplier: 1, ..Default::default() },
             transport: AgentTransport::default(),
             threads: Default::default(),
@@ -47,7 +45,15 @@ pub(super) struct Server {
 }
 
 impl Server {
+    /// Starts a server that bootstraps alone.
     pub(super) async fn start(options: Options) -> Result<Self, RaftStartError> {
+        let server = Self::start_waiting(options).await?;
+        server.consensus.bootstrap_alone().await?;
+        Ok(server)
+    }
+
+    /// Starts a server that waits for others if its log is pristine.
+    pub(super) async fn start_waiting(options: Options) -> Result<Self, RaftStartError> {
         let catalog = Arc::new(Catalog::default());
         let consensus = Consensus::start(options, catalog.clone()).await?;
         Ok(Self { consensus, catalog })

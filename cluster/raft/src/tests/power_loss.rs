@@ -67,7 +67,8 @@ async fn a_snapshot_from_the_leader_is_kept() {
     cluster.stop().await;
 
     for loss in disk.power_losses() {
-        let server = Server::start(Options { address: stopped.address, ..joining_options(&loss.disk) }).await.unwrap();
+        let server =
+            Server::start_waiting(Options { address: stopped.address, ..joining_options(&loss.disk) }).await.unwrap();
         loss.assert_recovered(&server.registered(), &[vec![], vec![0, 1, 2]]);
         server.consensus.shutdown().await;
     }
@@ -100,7 +101,7 @@ async fn a_recovery_by_peers_json_is_repeated_only_until_it_is_complete() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bootstrap_vote_is_kept() {
     let disk = VolatileDisk::empty();
-    let server = Server::start(joining_options(&disk)).await.unwrap();
+    let server = Server::start_waiting(joining_options(&disk)).await.unwrap();
     let own = server.consensus.raft_id();
     let with = |other| [own, other].map(|raft_id| ServerIdentity { raft_id, ..ServerIdentity::default() });
     disk.settle();
@@ -109,7 +110,7 @@ async fn a_bootstrap_vote_is_kept() {
     server.consensus.shutdown().await;
 
     for loss in disk.power_losses() {
-        let server = Server::start(joining_options(&loss.disk)).await.unwrap();
+        let server = Server::start_waiting(joining_options(&loss.disk)).await.unwrap();
         loss.assert_recovered(&server.consensus.vote_for_bootstrap(&with(2)).await.is_ok(), &[true, false]);
         server.consensus.shutdown().await;
     }

@@ -216,7 +216,6 @@ impl Served {
             address,
             node_id: "9a1d6e0c-6f0e-4c7c-9f0d-6d1f0c6e7a10".into(),
             node_name: "n1".to_owned(),
-            bootstrap: false,
             tuning: usher_raft::RaftTuning { multiplier: 1, ..Default::default() },
             transport: AgentTransport::default(),
             threads: Default::default(),

@@ -28,9 +28,25 @@ pub(super) async fn start(node: Arc<NodeContext>) -> Result<AgentRole, AgentStar
     }
     node.catalog.withhold();
     let consensus = Consensus::start(consensus_options(&node), node.catalog.clone()).await?;
+    if consensus.is_pristine()
+        && let Err(error) = start_empty(&node, &consensus).await
+    {
+        consensus.shutdown().await;
+        return Err(error);
+    }
     let server = Arc::new(ServerRole::new(node, consensus));
     catalog_readiness::reveal_when_ready(&server, AclAgreement(server.clone()));
     Ok(AgentRole::Server(server))
+}
+
+/// The first steps of a server with a new Raft log.
+async fn start_empty(node: &NodeContext, consensus: &Consensus) -> Result<(), AgentStartError> {
+    let options = &node.options;
+    // With agents to join `bootstrap` joins them first, as they may know a cluster. Development mode stays alone.
+    if options.bootstrap_expect == 1 && (options.data_dir.is_none() || options.lan.retry_join.is_empty()) {
+        consensus.bootstrap_alone().await?;
+    }
+    Ok(())
 }
 
 fn consensus_options(node: &NodeContext) -> usher_raft::Options {
@@ -40,8 +56,6 @@ fn consensus_options(node: &NodeContext) -> usher_raft::Options {
         address: SocketAddr::new(options.advertise, options.server_port),
         node_id: node.node_id.clone(),
         node_name: options.node_name.clone(),
-        // With agents to join `bootstrap` joins them first, as they may know a cluster. Development mode stays alone.
-        bootstrap: options.bootstrap_expect == 1 && (options.data_dir.is_none() || options.lan.retry_join.is_empty()),
         tuning: options.raft,
         transport: node.transport.clone(),
         threads: options.raft_threads.clone(),
