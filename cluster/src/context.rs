@@ -5,7 +5,7 @@ use std::sync::{Arc, atomic::AtomicU64};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{Catalog, authz::AclResolver};
+use usher_catalog::{Catalog, authz::AclResolver, proposal::ClusterError};
 use usher_gossip::membership::MemberList;
 use usher_model::NodeId;
 use usher_net::transport::AgentTransport;
@@ -14,6 +14,7 @@ use usher_rpc::{ServerConnections, admission::AgentIdentity};
 
 use crate::{
     datacenter::{KnownServers, Router},
+    exposure::OpenCluster,
     options::Options,
 };
 
@@ -97,6 +98,14 @@ impl NodeContext {
     /// Ends the agent for this reason, unless there is an earlier one.
     pub(crate) fn fail(&self, reason: String) {
         self.failure.send_if_modified(|first| first.is_none() && first.replace(reason).is_none());
+    }
+
+    /// Ends the agent if the cluster that it is about to create would be open.
+    pub(crate) fn refuse_open_cluster(&self) -> Result<(), ClusterError> {
+        OpenCluster::check(&self.options.exposures).map_err(|refusal| {
+            self.fail(refusal.to_string());
+            ClusterError::refused("it does not create an open cluster: see its log")
+        })
     }
 
     /// Whether only a token, and not gossip, can give a node another id or address.

@@ -13,7 +13,7 @@
 //! - `leader`: duties of the leader, such as members in the catalog and servers in the Raft configuration.
 //! - [`liveness`]: whether a host counts as alive. `deposed_leader`: tells client agents of an election.
 //! - [`datacenter`]: routes to datacenters.
-//! - [`secure`]: the secrets of an agent that was started with `-secure`.
+//! - [`secure`]: the secrets of an agent that was started with `-secure`. `exposure`: what is open without them.
 //!
 //! This crate serves neither DNS nor HTTP and has no command line.
 
@@ -25,6 +25,7 @@ mod auto_join;
 mod context;
 pub mod datacenter;
 mod deposed_leader;
+mod exposure;
 pub mod history;
 mod join;
 mod leader;

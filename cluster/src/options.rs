@@ -19,7 +19,7 @@ use usher_net::{AddressProvider, tls::TlsConfigurator};
 use usher_platform::thread_group::ThreadGroup;
 use usher_raft::RaftTuning;
 
-use crate::liveness::hold_back::HoldBackOptions;
+use crate::{exposure::Exposure, liveness::hold_back::HoldBackOptions};
 
 /// Start options of an agent. The configuration builds them, already validated.
 #[derive(Clone)]
@@ -105,6 +105,8 @@ pub struct Options {
     pub tls: TlsConfigurator,
     /// `None` unless the agent was secured with `-secure`.
     pub secure: Option<SecureOptions>,
+    /// What strangers could use, unless `secure = false` permits it. The start removes `Gossip` if keys are required.
+    pub exposures: Vec<Exposure>,
     /// The threads of Raft and its connections.
     pub raft_threads: ThreadGroup,
     /// The threads of both gossip pools.
@@ -179,6 +181,7 @@ impl Default for Options {
             version: "0.0.0".to_owned(),
             tls: TlsConfigurator::default(),
             secure: None,
+            exposures: Vec::new(),
             raft_threads: ThreadGroup::default(),
             gossip_threads: ThreadGroup::default(),
         }

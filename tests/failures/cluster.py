@@ -4,6 +4,7 @@ import http.client
 import json
 import shutil
 import socket
+import os
 import subprocess
 import time
 import uuid
@@ -19,6 +20,8 @@ START_TIMEOUT = 60  # seconds, for each step in which the cluster forms
 
 # Each host has a boot ID of its own, by which an agent tells a reboot from a restart.
 WITH_BOOT_ID = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
+# Consul refuses this setting in a file, and ignores the variable.
+OPEN_CLUSTER = {"USHER_DEFAULT_CONFIG": '{"secure": false}'}
 
 
 class ApiError(Exception):
@@ -54,7 +57,9 @@ class Node:
         words = [*self.namespace.exec_prefix, "sh", "-c", WITH_BOOT_ID, self.directory / "boot-id", *agent]
         with open(self.log, "a") as log:
             print("---", *agent, file=log, flush=True)
-            self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory)
+            self.process = subprocess.Popen(
+                words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory, env=os.environ | OPEN_CLUSTER
+            )
 
     def is_running(self):
         return self.process is not None and self.process.poll() is None

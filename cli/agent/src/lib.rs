@@ -6,7 +6,7 @@
 //!   signals, HTTP requests, a failure ─► reload, leave, stop ─► exit code
 //! ```
 //!
-//! Only this module holds all parts at once. An error at the start is one line on standard error, with exit code 1.
+//! Only this module holds all parts at once. An error at the start goes to standard error, with exit code 1.
 
 #![forbid(unsafe_code)]
 
@@ -38,6 +38,7 @@ use std::{io::Write as _, net::IpAddr, process::ExitCode, sync::Arc};
 
 use usher_client::settings::process_environment;
 use usher_cloud::auto_join;
+use usher_cluster::agent::AgentStartError;
 use usher_config::{self as config, AddressSettings, AgentFlags, AgentVariables, Config, ConfigError, ConfigFiles};
 use usher_net::tls::TlsError;
 use usher_platform::{
@@ -77,7 +78,7 @@ enum AgentError {
     #[error(transparent)]
     Dns(#[from] usher_dns::serve::DnsListenError),
     #[error("Error starting agent: {0}")]
-    Start(#[from] usher_cluster::agent::AgentStartError),
+    Start(#[from] AgentStartError),
     #[error("Error starting agent: enable_agent_tls_for_checks: {0}")]
     Certificates(TlsError),
     #[error("Error starting agent: {0}")]
@@ -116,7 +117,6 @@ enum ReloadError {
 impl AgentError {
     /// Advice for the operator, if there is any for this error.
     fn hint(&self, config: &Config) -> Option<String> {
-        use usher_cluster::agent::AgentStartError;
         match self {
             Self::Listen(error) => startup_hints::listen_error_hint(&error.place, &error.source, config),
             Self::Dns(error) => startup_hints::listen_error_hint(&error.address.to_string(), &error.source, config),
@@ -194,6 +194,10 @@ fn run_to_end(mut flags: AgentFlags) -> Result<u8, AgentError> {
     Ok(match result {
         Ok(AgentEnd::Exit(code)) => code,
         Ok(AgentEnd::AddressChanged(address)) => restart_at(address),
+        Err(AgentError::Start(AgentStartError::Open(refusal))) => {
+            refusal.to_string().lines().for_each(print_error);
+            1
+        }
         Err(error) => {
             let advice = error.hint(&config).map(|advice| format!(" ({advice})"));
             print_error(&format!("{error}{}", advice.unwrap_or_default()));
@@ -252,8 +256,7 @@ fn keep_default_node_name(config: &Config) -> Result<(), AgentError> {
     if config.has_default_node_name
         && let Some(data_dir) = &config.agent.data_dir
     {
-        usher_platform::datadir::keep_node_name(data_dir, &config.agent.node_name)
-            .map_err(usher_cluster::agent::AgentStartError::from)?;
+        usher_platform::datadir::keep_node_name(data_dir, &config.agent.node_name).map_err(AgentStartError::from)?;
     }
     Ok(())
 }

@@ -297,7 +297,7 @@ impl RunningAgent {
                 reason = agent.wait_for_failure() => {
                     error!(target: "agent", reason, "Fatal error, the agent exits");
                     self.log.flush();
-                    print_error(&reason);
+                    reason.lines().for_each(print_error);
                     return AgentEnd::Exit(1);
                 }
                 address = &mut new_address => {

@@ -13,7 +13,7 @@ use usher_telemetry::logging::{self, LogRotation, SyslogTarget, level_by_name};
 use super::{
     AgentFlags, Config, ConfigError, DnsSettings, HttpSettings, HttpsSettings, ProcessSettings, VERSION, Warning, acl,
     address::{self, HostInterface},
-    audit, cluster, definitions, dns, forward, health, http, identity, invalid,
+    audit, cluster, definitions, dns, exposures, forward, health, http, identity, invalid,
     keys::{LOG_ROTATE_AGE, Ports, Settings, part_options},
     listen::{self, ListenAddresses, enabled_port},
     sources::{self, MergedConfig},
@@ -75,7 +75,7 @@ pub(crate) fn build(
         ..part_options(&value, Default::default())?
     };
     warnings.extend(dns::empty_zone_warnings(&dns.policy.zones));
-    let config = Config {
+    let mut config = Config {
         dev,
         bootstrap,
         has_default_node_name,
@@ -108,6 +108,7 @@ pub(crate) fn build(
         interfaces: host.to_vec(),
         parse_join,
     };
+    config.agent.exposures = exposures::find(&settings, &config.agent, &config.http);
     listen::check_distinct(&config)?;
     system::check_listeners(&config)?;
     Ok(config)

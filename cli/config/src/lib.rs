@@ -20,6 +20,7 @@ mod cluster;
 mod debug;
 mod definitions;
 mod dns;
+mod exposures;
 mod files;
 pub mod flags;
 mod forward;

@@ -281,7 +281,7 @@ fn block_on_boxed(command: LocalBoxFuture<'_, Result<ExitCode, CommandError>>) -
 ///
 /// Examples:
 ///     usher agent -dev
-///     usher agent -server -bootstrap-expect=1 -data-dir=/var/lib/usher
+///     usher agent -server -bootstrap-expect=1 -bind=127.0.0.1 -data-dir=/var/lib/usher
 ///     usher agent -config-dir=/etc/usher.d
 ///     usher agent -secure -server -bootstrap-expect=3 -data-dir=/var/lib/usher
 #[derive(clap::Args, Clone, Debug)]

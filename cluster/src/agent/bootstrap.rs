@@ -25,12 +25,9 @@ use usher_catalog::proposal::ClusterError;
 use usher_gossip::membership::{MemberList, MemberStatus};
 use usher_platform::backoff::Backoff;
 use usher_raft::{Consensus, ServerIdentity};
-use usher_rpc::{
-    ServerConnections,
-    message::{Identity, RpcRequest, RpcResponse},
-};
+use usher_rpc::message::{Identity, RpcRequest, RpcResponse};
 
-use crate::{auto_join::JoinTargets, server_member::ServerMember};
+use crate::{auto_join::JoinTargets, context::NodeContext, exposure::OpenCluster, server_member::ServerMember};
 
 /// How long a server with `bootstrap_expect` 1 waits for its join targets before it bootstraps alone. It does not wait
 /// if they refuse the connection.
@@ -46,14 +43,13 @@ const TELL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The bootstrap task of a server.
 pub(super) struct Bootstrap {
+    pub(super) node: Arc<NodeContext>,
     pub(super) expect: u32,
     pub(super) consensus: Consensus,
-    pub(super) connections: ServerConnections,
     pub(super) members: watch::Receiver<Arc<MemberList>>,
     /// Agents that may know an existing cluster. Joined before a server bootstraps alone.
     pub(super) join_first: JoinFirst,
     pub(super) own: ServerIdentity,
-    pub(super) datacenter: String,
 }
 
 /// Agents to join before the bootstrap.
@@ -83,6 +79,13 @@ impl Bootstrap {
     }
 
     async fn until_over(&mut self) {
+        // A server that has exited is missing to the others, so they would not get far enough to say why.
+        if self.expect > 1
+            && let Err(refusal) = OpenCluster::check(&self.node.options.exposures)
+        {
+            let refusal = usher_syntax::one_line(&refusal.to_string());
+            tracing::warn!(target: "agent.server", "{refusal} Until then it can only join a cluster that exists.");
+        }
         if self.expect == 1 {
             let JoinFirst { first_attempt, server_port, join_targets } = &self.join_first;
             tracing::info!(target: "agent.server", "asking {} whether there is a cluster", join_targets.names());
@@ -152,7 +155,7 @@ impl Bootstrap {
                 Ok(identity) if !identity.pristine => return CLUSTER_EXISTS,
                 // Only servers that bootstrap alone are candidates; the smallest Raft id among them wins.
                 Ok(_) if alone && !server.bootstrap => {}
-                Ok(identity) if identity.datacenter == self.datacenter => found.push(identity.server),
+                Ok(identity) if identity.datacenter == self.node.options.datacenter => found.push(identity.server),
                 Ok(_) => {}
                 Err(error) => return BootstrapProgress::Waiting(format!("{}: {error}", server.name)),
             }
@@ -177,14 +180,16 @@ impl Bootstrap {
     fn servers(&self, status: MemberStatus) -> Vec<ServerMember> {
         let members = self.members.borrow();
         let servers = members.servers().iter().filter_map(ServerMember::of);
-        servers.filter(|server| server.status == status && server.datacenter == self.datacenter).collect()
+        servers.filter(|server| server.status == status && server.datacenter == self.node.options.datacenter).collect()
     }
 
     /// Whether a server at one of these addresses responds within `time`, and is in a cluster.
     async fn is_cluster_among(&self, addresses: Vec<SocketAddr>, time: Duration) -> bool {
         let calls = addresses.into_iter().map(|address| self.identify_within(address, time));
         let is_in_cluster = |response| match response {
-            Ok(RpcResponse::Identity(identity)) => !identity.pristine && identity.datacenter == self.datacenter,
+            Ok(RpcResponse::Identity(identity)) => {
+                !identity.pristine && identity.datacenter == self.node.options.datacenter
+            }
             _ => false,
         };
         calls.collect::<FuturesUnordered<_>>().any(|response| ready(is_in_cluster(response))).await
@@ -195,7 +200,7 @@ impl Bootstrap {
         let deadline = Instant::now() + time;
         loop {
             let began = Instant::now();
-            let response = self.connections.call(address, &RpcRequest::Identify, deadline - began).await;
+            let response = self.node.connections.call(address, &RpcRequest::Identify, deadline - began).await;
             if response.is_ok() || began.elapsed() < ANSWER_TIME || Instant::now() >= deadline {
                 return response;
             }
@@ -206,12 +211,12 @@ impl Bootstrap {
         if server.node_id == self.own.node_id {
             return Ok(Identity {
                 server: self.own.clone(),
-                datacenter: self.datacenter.clone(),
+                datacenter: self.node.options.datacenter.clone(),
                 pristine: self.consensus.is_pristine(),
                 ..Identity::default()
             });
         }
-        match self.connections.call(server.address, &RpcRequest::Identify, ANSWER_TIME).await? {
+        match self.node.connections.call(server.address, &RpcRequest::Identify, ANSWER_TIME).await? {
             RpcResponse::Identity(identity) => Ok(identity),
             _ => Err(ClusterError::refused("it does not report its identity")),
         }
@@ -228,6 +233,9 @@ impl Bootstrap {
         let Some(first) = initial_servers.first() else {
             return BootstrapProgress::Waiting("no server has reported its identity".to_owned());
         };
+        if let Err(refusal) = self.node.refuse_open_cluster() {
+            return BootstrapProgress::Waiting(refusal.to_string());
+        }
         if first.raft_id != self.own.raft_id {
             return BootstrapProgress::Waiting(format!("{} will bootstrap the cluster", first.name));
         }
@@ -258,7 +266,7 @@ impl Bootstrap {
         let invalid = |_| ClusterError::refused(format!("its address {:?} is invalid", server.address));
         let address = server.address.parse().map_err(invalid)?;
         let request = RpcRequest::VoteForBootstrap { initial_servers: initial_servers.to_vec() };
-        self.connections.call(address, &request, VOTE_TIME).await.map(drop)
+        self.node.connections.call(address, &request, VOTE_TIME).await.map(drop)
     }
 }
 

@@ -71,6 +71,7 @@ pub use self::{
 use self::{query_reporting::QueryReporting, rollout::RolloutGate};
 pub use crate::{
     api_handler::{ApiHandler, HostJoin},
+    exposure::{Exposure, OpenCluster},
     join::{JoinFailure, TargetError},
     leader::{AclReplicationStatus, ClusterHealth, ServerHealth, is_only_restored},
     liveness::hold_back::HoldBackOptions,
@@ -107,6 +108,8 @@ pub enum AgentStartError {
     Keyring(#[from] KeyringError),
     #[error(transparent)]
     Secure(#[from] SecureError),
+    #[error(transparent)]
+    Open(#[from] OpenCluster),
 }
 
 /// The operator's way to name a server of the Raft configuration.

@@ -97,6 +97,7 @@ impl RpcHandler for ServerRpcHandler {
             }
             RpcRequest::Identify => async { Ok(RpcResponse::Identity(self.identity())) }.boxed(),
             RpcRequest::VoteForBootstrap { initial_servers } => async move {
+                self.server.node.refuse_open_cluster()?;
                 self.server.consensus.vote_for_bootstrap(&initial_servers).await.map_err(ClusterError::refused)?;
                 Ok(RpcResponse::Done)
             }

@@ -111,9 +111,12 @@ impl ClusterHost {
             "node_name": self.name, "bind_addr": self.address.to_string(), "client_addr": self.address.to_string(),
             "data_dir": self.data_dir(),
         });
-        // Consul refuses this setting, and the released binaries do not send registered names to the host's resolvers.
+        // Consul refuses these settings, and the released binaries do not send registered names to the host's resolvers.
         if self.launcher.binary.is_none() {
             merge(&mut config, json!({"dns_config": {"host_resolvers": []}}));
+            if !self.address.is_loopback() {
+                merge(&mut config, json!({"secure": false}));
+            }
         }
         if let HostRole::Server { bootstrap_expect } = self.role {
             merge(&mut config, json!({"server": true}));

@@ -114,7 +114,7 @@ const ADVERTISED: &str = "
 #[test]
 #[ignore = "needs root, unshare and ip"]
 fn a_host_that_nobody_reaches_tells_its_loopback_address() {
-    let script = format!("{ADVERTISED} told \"$1\" -server -bootstrap-expect=1 -data-dir=data");
+    let script = format!("{ADVERTISED} told \"$1\" -server -bootstrap-expect=1 -secure=false -data-dir=data");
     let told = in_a_network(&script, &[&usher().display().to_string()], "");
     assert_eq!(told.trim(), "127.0.0.1");
 }

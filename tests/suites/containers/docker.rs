@@ -5,7 +5,7 @@ use usher_tests::{agent::AgentBuilder, binary::other_build};
 
 use super::sandbox::{EngineSandbox, documented};
 
-const SERVER: &str = "agent -server -bootstrap-expect=1 -node=one";
+const SERVER: &str = "agent -server -bootstrap-expect=1 -secure=false -node=one";
 /// User, group and capabilities of a process that may only listen on low ports.
 const USHER_USER: &str = "8600 8600 0000000000000400";
 const CONSUL_USER: &str = "100 1000 0000000000000400";

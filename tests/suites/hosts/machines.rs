@@ -7,7 +7,7 @@ use usher_tests::poll::eventually;
 use crate::{containers::sandbox::EngineSandbox, packages::scripts::PACKAGE};
 
 /// Settings of an only server, and of a service on its host.
-pub(super) const SERVER: &str = "server = true\nbootstrap_expect = 1\n";
+pub(super) const SERVER: &str = "server = true\nbootstrap_expect = 1\nsecure = false\n";
 pub(super) const WEB: &str = "service { name = \"web\" port = 80 }\n";
 
 pub(super) struct MachineNetwork(EngineSandbox);

@@ -4,6 +4,7 @@ use std::{fs, path::Path};
 
 use tempfile::{NamedTempFile, TempDir};
 use usher_tests::{
+    binary::other_build,
     code_blocks,
     command::run,
     environment::clean_command,
@@ -12,7 +13,7 @@ use usher_tests::{
     programs::{find_program, require_root},
 };
 
-use super::scripts::{PACKAGE, long_timeout, output_of};
+use super::scripts::{PACKAGE, build_package, long_timeout, output_of};
 
 /// Installs the package `$1` on a temporary overlay of this system, with its own network.
 const ON_A_COPY: &str = r#"
@@ -38,7 +39,7 @@ unit=/lib/systemd/system/usher.service
 if type systemd-analyze >/dev/null; then systemd-analyze verify "$unit"; fi
 said() { sed -n "s/^$1=//p" "$unit"; }
 install --directory --mode="$(said StateDirectoryMode)" --owner="$(said User)" "/var/lib/$(said StateDirectory)"
-printf 'server = true\nbootstrap_expect = 1\n' >/etc/usher.d/server.hcl
+printf 'server = true\nbootstrap_expect = 1\nsecure = false\n' >/etc/usher.d/server.hcl
 chgrp usher /etc/usher.d/server.hcl
 setpriv --reuid="$(said User)" --regid=usher --clear-groups $(said ExecStart) >/tmp/agent.log 2>&1 &
 agent=$!
@@ -175,6 +176,19 @@ systemctl is-active usher || true
 find /etc/systemd -name usher.service
 "#;
 
+/// The release before, `/before.deb`, creates an open cluster, and the upgrade asks no question.
+const OPEN_UPGRADE: &str = r#"
+dpkg --install /before.deb >/dev/null
+printf 'server = true\nbootstrap_expect = 1\nadvertise_addr = "127.0.0.1"\nclient_addr = "0.0.0.0"\n' >>/etc/usher.d/usher.hcl
+systemctl enable --now usher
+until usher kv put a kept &>/dev/null; do sleep 0.1; done
+for package in usher before usher; do
+  dpkg --install "/$package.deb" </dev/null >/dev/null
+  until usher kv get a 2>/dev/null; do sleep 0.1; done
+done
+usher status | grep --only-matching 'The cluster is open'
+"#;
+
 /// Runs the agent with `/example-*.hcl`, whose settings need directories and privileges from the unit.
 const WITH_EXAMPLES: &str = r#"
 dpkg --install /usher.deb >/dev/null
@@ -294,6 +308,17 @@ fn an_upgrade_leaves_no_dns_query_unanswered_and_obeys_the_policy() {
     assert_eq!(out, "answers: 100 10.0.0.2\n", "{errors}");
     let (out, errors) = run_on_host(&podman, UNDER_A_POLICY);
     assert_eq!(out, "the agent was left alone\ninactive\n", "{errors}");
+}
+
+#[test]
+#[ignore = "needs root, podman, runc, dpkg-deb, strip, systemd, and the release before in USHER_BEFORE"]
+fn an_open_cluster_runs_after_an_unattended_upgrade() {
+    let directory = TempDir::new().unwrap();
+    let podman = Podman::new(directory.path());
+    boot_host(&podman, directory.path());
+    copy_to_host(&podman, directory.path(), "before.deb", &build_package(&other_build("USHER_BEFORE")));
+    let (out, errors) = run_on_host(&podman, OPEN_UPGRADE);
+    assert_eq!(out, "kept\nkept\nkept\nThe cluster is open\n", "{errors}");
 }
 
 #[test]

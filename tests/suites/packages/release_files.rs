@@ -39,7 +39,10 @@ fn an_image_of_a_static_program_holds_all_it_needs() {
     let directory = TempDir::new().unwrap();
     let podman = Podman::new(directory.path());
     package("image", &[Path::new("--bare"), &stripped(&static_build(), directory.path())], &[buildah(&podman)]);
-    podman.start("agent", &["usher", "agent", "-server", "-bootstrap-expect=1", "-data-dir=/usher/data"]);
+    podman.start(
+        "agent",
+        &["usher", "agent", "-server", "-bootstrap-expect=1", "-secure=false", "-data-dir=/usher/data"],
+    );
     eventually("it says that it is healthy", || {
         let asked = podman.ask(&["healthcheck", "run", "agent"]);
         (asked.code == 0).ok_or_else(|| podman.ask(&["logs", "agent"]).err())

@@ -20,12 +20,14 @@ use usher_tests::{
 };
 
 /// The Debian package of the binary under test. Packing takes seconds, so the tests share one.
-pub(crate) static PACKAGE: LazyLock<Vec<u8>> = LazyLock::new(|| {
+pub(crate) static PACKAGE: LazyLock<Vec<u8>> = LazyLock::new(|| build_package(usher()));
+
+pub(super) fn build_package(program: &Path) -> Vec<u8> {
     let directory = TempDir::new().unwrap();
     let packages = directory.path().join("packages");
-    package("deb", &[&stripped(usher(), directory.path()), &packages], &[]);
+    package("deb", &[&stripped(program, directory.path()), &packages], &[]);
     fs::read(packages.read_dir().unwrap().next().unwrap().unwrap().path()).unwrap()
-});
+}
 
 /// Runs a script of `packages/` with these arguments, and returns its output. Panics if it fails.
 pub(super) fn package(script: &str, arguments: &[&Path], environment: &[(&str, OsString)]) -> String {

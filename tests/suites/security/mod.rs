@@ -7,6 +7,8 @@ mod expiry;
 #[cfg(target_os = "linux")]
 mod lost_servers;
 #[cfg(target_os = "linux")]
+mod open_clusters;
+#[cfg(target_os = "linux")]
 mod remote_access;
 mod restore;
 mod rotation;

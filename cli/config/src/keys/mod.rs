@@ -56,10 +56,10 @@ settings! {
     data_dir: String { flags: &["data-dir"], help: "Directory in which the agent stores its state. Required without `-dev`." }
     server: bool { dev: "true", flags: &["server"], debug: "ServerMode",
         help: "Run as a server, which stores the catalog and takes part in Raft." }
-    secure: Option<bool> { default_text: "`true` if `data_dir` is that of a secured agent", flags: &["secure"],
-        help: "Secure the agent: the first start creates certificates, keys and tokens in `data_dir`. Further agents join with `USHER_JOIN` or `secure_join_file`." }
+    secure: Option<bool> { default_text: "unset", dev: "false", flags: &["secure"],
+        help: "`true` secures the agent: the first start creates certificates, keys and tokens in `data_dir`. `false` permits a server to create an [open cluster](security.md#open-clusters)." }
     secure_join_file: String { flags: &["secure-join-file"],
-        help: "File with the string that joins a secured agent to its cluster. Only the first start reads it." }
+        help: "File with the string that secures a new agent and joins it to its cluster, like `USHER_JOIN`. Only the first start reads it." }
     pid_file: String { flags: &["pid-file"], debug: "PidFile", help: "File that holds the process ID." }
     auto_reload_config: bool { flags: &["auto-reload-config"], help: "Reload the configuration when its files change." }
     enable_debug: bool => ApiOptions.enable_debug {

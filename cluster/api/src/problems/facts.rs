@@ -12,7 +12,7 @@ use usher_catalog::{
     service_verdict::{DnsCriteria, ServiceVerdict},
 };
 use usher_cluster::{
-    agent::{Datacenter, ServerHealth, ServerRole},
+    agent::{Datacenter, Exposure, ServerHealth, ServerRole},
     history::InstanceTransition,
 };
 use usher_gossip::membership::Member;
@@ -82,6 +82,7 @@ pub(super) struct JudgedService<'a> {
 pub(super) struct RaftFacts {
     pub(super) peers: Vec<RaftPeer>,
     pub(super) has_leader: bool,
+    pub(super) exposures: Vec<Exposure>,
     /// Empty except on the leader.
     pub(super) health: Vec<ServerHealth>,
 }
@@ -171,6 +172,7 @@ impl<'a> ClusterFacts<'a> {
         let raft = datacenter.agent().is_server().then(|| RaftFacts {
             peers: datacenter.agent().status().peers,
             has_leader: datacenter.agent().leadership().has_leader(),
+            exposures: datacenter.agent().options().exposures.clone(),
             health: datacenter
                 .agent()
                 .server()

@@ -202,6 +202,7 @@ impl<'a> ProblemGroup<'a> {
                 format!("{} {nodes} {} behind the leader", by_nodes("Server", "Servers"), by_nodes("lags", "lag"))
             }
             ProblemKind::NoSpareServer => "The quorum is lost if one more server fails".to_owned(),
+            ProblemKind::OpenCluster => "The cluster is open".to_owned(),
             ProblemKind::Flapping => format!(
                 "{instances} {}, with {} failures in {} min",
                 by_members("is flapping", "are flapping"),
@@ -276,6 +277,11 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::CutOffHosts => ("Run usher status there: it names the server and the error.", Vec::new()),
             ProblemKind::LaggingServers => ("", vec![plain("operator autopilot state")]),
             ProblemKind::NoSpareServer => ("Start or add a server.", vec![plain("operator raft list-peers")]),
+            ProblemKind::OpenCluster => (
+                "Close it by docs/security.md#open-clusters, or accept that with secure = false. Servers with these \
+                 settings cannot create the cluster again after a loss.",
+                Vec::new(),
+            ),
             ProblemKind::Flapping => ("With failures_before_critical a check ignores short failures.", vec![history]),
             ProblemKind::InvalidDefinition => ("Correct the file there, and run usher reload.", Vec::new()),
             ProblemKind::Maintenance => {

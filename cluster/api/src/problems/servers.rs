@@ -5,7 +5,7 @@ use usher_model::{
     TagKey,
     api::{
         ProblemKind,
-        ProblemSeverity::{Critical, Warning},
+        ProblemSeverity::{Critical, Notice, Warning},
         StatusReport,
     },
 };
@@ -58,6 +58,10 @@ pub(super) fn examine<'a>(facts: &'a ClusterFacts<'_>, report: &mut StatusReport
     }
     if facts.caller.is_operator() {
         add_lagging(facts, raft, groups);
+        if !raft.exposures.is_empty() {
+            let cause = Vec::from_iter(raft.exposures.iter().map(|exposure| exposure.describe())).join("; ");
+            groups.entry(Notice, ProblemKind::OpenCluster, "", &cause);
+        }
     }
 }
 

@@ -92,9 +92,9 @@ impl Inner {
         if options.bootstrap_expect > 0 && consensus.is_pristine() {
             let join_targets = self.join_targets();
             let bootstrap = Bootstrap {
+                node: self.node.clone(),
                 expect: options.bootstrap_expect,
                 consensus: consensus.clone(),
-                connections: self.node.connections.clone(),
                 members: self.pools.lan.watch_members(),
                 join_first: JoinFirst {
                     first_attempt: first_join_attempt,
@@ -102,7 +102,6 @@ impl Inner {
                     join_targets,
                 },
                 own: identity::own_server(options, &self.node.node_id, consensus.raft_id()),
-                datacenter: options.datacenter.clone(),
             };
             self.node.tasks.spawn(essential("bootstrap", bootstrap.run(self.node.stop.clone())));
         }

@@ -38,6 +38,7 @@ use super::{
 };
 use crate::{
     context::NodeContext,
+    exposure::Exposure,
     role::{AgentRole, ServerRole},
     secure::{AgentSecrets, SecureDirectory, own_secrets::OwnSecrets},
 };
@@ -48,6 +49,9 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
     let AgentSockets { server, lan, wan } = AgentSockets::bind(&mut options).await?;
     warn_of_names(&options);
     let keyrings = PoolKeyrings::load(&options)?;
+    if keyrings.are_required(&options) {
+        options.exposures.retain(|exposure| *exposure != Exposure::Gossip);
+    }
     let acl_resolver = acl::new_acl_resolver(&options)?;
     // Gossip starts last, as it makes this agent reachable. Parts that need the members follow a channel, empty until
     // then.

@@ -45,6 +45,12 @@ impl PoolKeyrings {
             )?),
         })
     }
+
+    /// Whether a server needs a key from the members of both pools.
+    pub(super) fn are_required(&self, options: &Options) -> bool {
+        let has_keys = self.lan.is_encrypting() && (self.wan.is_encrypting() || options.serf_wan_port.is_none());
+        has_keys && options.lan.gossip.encryption_policy.verify_incoming
+    }
 }
 
 /// Starts both pools, which makes the agent visible to others. The members of the datacenter's pool are published,

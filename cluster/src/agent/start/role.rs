@@ -9,6 +9,7 @@ use super::{acl_agreement::AclAgreement, catalog_readiness};
 use crate::{
     agent::AgentStartError,
     context::NodeContext,
+    exposure::OpenCluster,
     role::{AgentRole, ClientRole, PendingWrites, ServerRole},
 };
 
@@ -44,6 +45,7 @@ async fn start_empty(node: &NodeContext, consensus: &Consensus) -> Result<(), Ag
     let options = &node.options;
     // With agents to join `bootstrap` joins them first, as they may know a cluster. Development mode stays alone.
     if options.bootstrap_expect == 1 && (options.data_dir.is_none() || options.lan.retry_join.is_empty()) {
+        OpenCluster::check(&options.exposures)?;
         consensus.bootstrap_alone().await?;
     }
     Ok(())

@@ -49,7 +49,8 @@ fn a_rate_limit_counts_client_agents_and_spares_quiet_ones_and_renewals() {
 fn a_server_logs_the_node_and_token_behind_a_request() {
     for (rate, method) in [("read_rate", "GET"), ("write_rate", "PUT")] {
         let limits = json!({"request_limits": {"mode": "enforcing", rate: 1}});
-        let settings = json!({"limits": limits, "log_level": "debug", "acl": {"enabled": true, "tokens": {"initial_management": "root"}}});
+        let acl = json!({"enabled": true, "default_policy": "allow", "tokens": {"initial_management": "root"}});
+        let settings = json!({"limits": limits, "log_level": "debug", "acl": acl});
         let cluster = TestCluster::loopback().with(settings).servers(1).clients(1);
         cluster.wait_until_formed();
         let token = eventually("the token", || cluster["s1"].try_json("/v1/acl/token/self?token=root"));

@@ -205,6 +205,8 @@ pub enum ProblemKind {
     InvalidLabel,
     /// Instances on live hosts have no stable name, because others have taken their addresses and ports.
     TakenAddress,
+    /// Strangers can use the server that reports, and its configuration does not permit that.
+    OpenCluster,
     /// A kind of a later version.
     #[default]
     #[serde(other)]
