@@ -2,12 +2,12 @@
 //! `DATA/secure/`. That directory makes the agent a secured one: later starts need neither the flag nor the join
 //! string.
 
-use std::{fs, path::PathBuf};
+use std::fs;
 
 use usher_catalog::acl::Secret;
 use usher_cloud::auto_join;
 use usher_cluster::{
-    agent::SecureOptions,
+    agent::{SecureOptions, has_been_in_cluster},
     secure::{FirstStart, JOIN_VARIABLE, SecureDirectory, SecureError},
 };
 use usher_config::{self as config, ConfigError, MergedConfig, SecureSettings};
@@ -21,12 +21,6 @@ pub(crate) enum SetupError {
     Config(#[from] ConfigError),
     #[error("secure = true (-secure) needs data_dir (-data-dir), where the keys are stored")]
     NoDataDir,
-    /// `secure = false` in the data directory of a secured agent.
-    #[error(
-        "secure = false, but this agent is secured, because {0} exists. Remove the setting. To run the agent without \
-         protection, move that file away"
-    )]
-    IsSecured(PathBuf),
     #[error(transparent)]
     Secure(#[from] SecureError),
 }
@@ -37,8 +31,8 @@ pub(crate) struct SecuredAgent {
     pub(crate) options: SecureOptions,
 }
 
-/// Creates the files of a secured agent at its first start. An agent is secured if `secure` says so, or if its data directory
-/// is that of a secured agent.
+/// Creates the files of a secured agent at its first start. An agent is secured by `secure = true`, by its data directory, or
+/// by a join string if it is new. `secure = false` does not prevent that.
 pub(crate) fn prepare(merged: &MergedConfig, dev: bool) -> Result<Option<SecuredAgent>, SetupError> {
     let settings = config::secure_settings(merged, auto_join::parse_entry)?;
     // For development nothing of the data directory is used.
@@ -47,26 +41,22 @@ pub(crate) fn prepare(merged: &MergedConfig, dev: bool) -> Result<Option<Secured
     }
     let data_dir = settings.data_dir.clone().ok_or(SetupError::NoDataDir)?;
     let directory = SecureDirectory::new(&data_dir, &settings.datacenter, &settings.domain);
-    let join_string = match (directory.exists()?, settings.secure) {
-        (true, Some(false)) => return Err(SetupError::IsSecured(directory.config_file())),
-        (false, None | Some(false)) => {
-            if !matches!(join_string(&settings), Ok(None)) {
-                print_error(&format!(
-                    "The join string ({JOIN_VARIABLE}, secure_join_file) is not used, and this agent is not secured: \
-                     set secure = true (-secure)"
-                ));
-            }
-            return Ok(None);
+    let has_join_string = !matches!(join_string(&settings), Ok(None));
+    let join_string = if directory.exists()? {
+        directory.resume()?;
+        // Its file may be deleted after the first start.
+        join_string(&settings).ok().flatten()
+    } else if settings.secure == Some(true) || has_join_string && !has_been_in_cluster(&data_dir) {
+        create(&directory, &settings)?;
+        None
+    } else {
+        if has_join_string {
+            print_error(&format!(
+                "The join string ({JOIN_VARIABLE}, secure_join_file) is not used, because this agent has been in a \
+                 cluster without it. To secure the agent, set secure = true (-secure)"
+            ));
         }
-        (true, _) => {
-            directory.resume()?;
-            // Its file may be deleted after the first start.
-            join_string(&settings).ok().flatten()
-        }
-        (false, Some(true)) => {
-            create(&directory, &settings)?;
-            None
-        }
+        return Ok(None);
     };
     let has_foreign_join_string = join_string.as_ref().map_or(Ok(false), |given| directory.is_foreign(given))?;
     if has_foreign_join_string {
@@ -124,8 +114,12 @@ pub(crate) fn server_banner(directory: &SecureDirectory) -> [String; 4] {
 
 #[cfg(test)]
 mod tests {
-    use std::{assert_matches, path::Path};
+    use std::{
+        assert_matches,
+        path::{Path, PathBuf},
+    };
 
+    use usher_cluster::secure::{JoinBundle, JoinString};
     use usher_config::{AgentFlags, ConfigFiles};
 
     use super::*;
@@ -180,6 +174,25 @@ mod tests {
         };
         assert!(!start(None).unwrap() && !start(Some(false)).unwrap());
         assert!(start(Some(true)).unwrap() && start(None).unwrap());
-        assert_matches!(start(Some(false)), Err(SetupError::IsSecured(_)));
+        assert!(start(Some(false)).unwrap(), "false only permits an open cluster");
+    }
+
+    #[test]
+    fn a_join_string_secures_an_agent_that_has_been_in_no_cluster() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("join");
+        let start = |name: &str| {
+            let mut flags = flags(&directory.path().join(name), true);
+            flags.values.insert("secure".to_owned(), false.into());
+            flags.values.insert("secure_join_file".to_owned(), file.display().to_string().into());
+            prepared(&flags).map(|file| file.is_some())
+        };
+        assert_matches!(start("new"), Err(SetupError::Secure(SecureError::File { .. })));
+        let bundle = JoinBundle::for_new_cluster().unwrap();
+        fs::write(&file, JoinString::Bundle(Box::new(bundle)).to_text()).unwrap();
+        assert!(start("new").unwrap());
+        fs::create_dir(directory.path().join("member")).unwrap();
+        fs::write(directory.path().join("member/cluster-id"), "").unwrap();
+        assert!(!start("member").unwrap());
     }
 }

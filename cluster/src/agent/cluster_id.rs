@@ -27,7 +27,11 @@ use usher_gossip::{
     membership::{Member, MemberList, MemberStatus, MemberTags},
 };
 use usher_model::{NodeId, TagKey};
-use usher_platform::{clock, conditions::ConditionKind, datadir::StateFile};
+use usher_platform::{
+    clock,
+    conditions::ConditionKind,
+    datadir::{StateFile, own_directory},
+};
 use usher_raft::{Consensus, RaftPeer, RaftStatus};
 use uuid::{Builder, Uuid};
 
@@ -43,6 +47,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const OWN_SERVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which the presence of another cluster is logged again.
 const TELL_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Whether an agent with this data directory has known the id of a cluster.
+pub fn has_been_in_cluster(data_dir: &Path) -> bool {
+    own_directory(data_dir).join(FILE).exists()
+}
 
 /// Tracks the cluster this agent belongs to, and hides servers of other clusters from it.
 pub(super) struct ClusterIdTracker {

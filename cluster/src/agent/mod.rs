@@ -59,6 +59,7 @@ pub use usher_raft::RaftTuning;
 use usher_raft::{Consensus, Leadership, RaftStatus};
 
 pub use self::{
+    cluster_id::has_been_in_cluster,
     datacenter::{CommandObserver, Datacenter, PeerChangeError},
     expiry::{ApiNameLister, CertificateLister, EXPIRY_NOTICE},
     gossip_pools::{GossipPools, PoolKeyReport},

@@ -63,8 +63,8 @@ fn a_join_string_that_is_not_used_is_reported() {
     assert!(leader.output().contains("has other secrets than"), "{}", leader.output());
     let status = leader.cli(&["status", &format!("-token={token}")]).out();
     assert!(status.contains("dc1: ") && !status.contains("join string"), "{status}");
-    let unsecured = start_alone(&third, json!({"secure_join_file": string}));
-    assert!(unsecured.output().contains("set secure = true"), "{}", unsecured.output());
+    let new = start_alone(&third, json!({"secure_join_file": string}));
+    assert!(new.output().contains("This agent is secured"), "{}", new.output());
 }
 
 #[test]
@@ -98,8 +98,8 @@ fn an_agent_that_was_secured_stays_so() {
     assert!(empty.err().contains("without a token"), "a closed cluster does not look empty: {empty:?}");
     stop(again);
 
-    let refused = agent(&data, json!({"secure": false})).start_refused().err();
-    assert!(refused.contains("secure/agent.json"), "{refused}");
+    let (permitted, _) = start(&agent(&data, json!({"secure": false})), &data);
+    assert_ne!(permitted.get("/v1/kv/secret?raw").status, 200, "the setting only permits an open cluster");
 }
 
 #[test]
