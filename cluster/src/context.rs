@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use usher_catalog::{Catalog, authz::AclResolver, proposal::ClusterError};
 use usher_gossip::membership::MemberList;
 use usher_model::NodeId;
-use usher_net::transport::AgentTransport;
+use usher_net::transport::{AgentTransport, key_proof::ProofKeys};
 use usher_platform::{conditions::ConditionRegistry, tasks::TaskSet};
 use usher_rpc::{ServerConnections, admission::AgentIdentity};
 
@@ -52,11 +52,12 @@ impl NodeContext {
         node_id: NodeId,
         acl_resolver: Arc<AclResolver>,
         members: watch::Receiver<Arc<MemberList>>,
+        keys: ProofKeys,
     ) -> Arc<Self> {
         let datacenter = &options.datacenter;
         let tasks = TaskSet::default();
         let stop = CancellationToken::new();
-        let transport = AgentTransport::new(options.tls.clone(), datacenter);
+        let transport = AgentTransport::new(options.tls.clone(), datacenter).with_keys(keys);
         let servers = KnownServers::new(members.clone(), datacenter);
         // A server calls particular servers, such as its leader.
         let alternatives = (!options.server).then(|| servers.clone());

@@ -197,7 +197,7 @@ impl Keyring {
     }
 
     /// Encrypts with the primary key: nonce, then ciphertext and tag. `None` without keys.
-    pub(super) fn seal(&self, context: &[u8], mut text: Vec<u8>) -> Option<Vec<u8>> {
+    pub fn seal(&self, context: &[u8], mut text: Vec<u8>) -> Option<Vec<u8>> {
         let cipher = self.keys.read().first()?.cipher.clone();
         // Random nonces allow 2^32 messages with one key before a collision becomes likely. At ten messages a second
         // from each of a hundred members that is seven weeks. As in Consul, only a rotation starts the count anew.
@@ -210,7 +210,7 @@ impl Keyring {
     }
 
     /// Decrypts with the first key that fits.
-    pub(super) fn open(&self, context: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
+    pub fn open(&self, context: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
         let (nonce, text) = sealed.split_at_checked(NONCE_BYTES)?;
         let ciphers: Vec<_> = self.keys.read().iter().map(|key| key.cipher.clone()).collect();
         ciphers.into_iter().find_map(|cipher| {

@@ -78,6 +78,11 @@ pub trait RpcHandler: Send + Sync + 'static {
     /// Fails if the caller names a cluster, and this server does not belong to it.
     fn check_cluster(&self, cluster_id: Option<&str>) -> Result<(), ClusterError>;
 
+    /// Whether callers without a certificate need the gossip key.
+    fn requires_key(&self) -> bool {
+        false
+    }
+
     /// Admits client agents; `None` if this server admits none.
     fn admission(&self) -> Option<&dyn HostAdmission> {
         None

@@ -183,6 +183,7 @@ impl PortListener {
         counted: &CountedConnection,
     ) -> Result<(AcceptedConnection, Handshake), HandshakeError> {
         TCP_NODELAY.best_effort(stream.set_nodelay(true));
+        let local = stream.local_addr()?;
         let mut connection = self.transport.accept(stream).await?;
         let first = [connection.first];
         let handshake = handshake::receive(&mut first.as_slice().chain(&mut connection.stream)).await?;
@@ -192,6 +193,13 @@ impl PortListener {
         };
         match allowed {
             Ok(handshake) => {
+                if self.needs_key(&connection, handshake)
+                    && let Err(refusal) =
+                        handshake::demand_key(&self.transport, &mut connection.stream, local, handshake).await?
+                {
+                    self.transport.warn_refused(address.ip(), &refusal.to_string());
+                    return Err(HandshakeError::Refused);
+                }
                 handshake::accept(&mut connection.stream).await?;
                 Ok((connection, handshake))
             }
@@ -201,6 +209,13 @@ impl PortListener {
                 Err(HandshakeError::Refused)
             }
         }
+    }
+
+    /// A host that gets its certificate for a token or a ticket may not have the key yet.
+    fn needs_key(&self, connection: &AcceptedConnection, handshake: Handshake) -> bool {
+        let brings_token =
+            handshake.rpc_type == RpcType::Certificate && self.transport.current().options().signing_requires_token;
+        !connection.has_certificate && !brings_token && self.handler.requires_key()
     }
 
     async fn check_certificate(&self, token: Option<Uuid>) -> Result<(), String> {

@@ -23,6 +23,7 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::proposal::ClusterError;
 use usher_gossip::membership::{MemberList, MemberStatus};
+use usher_net::transport::handshake::{self, Handshake};
 use usher_platform::backoff::Backoff;
 use usher_raft::{Consensus, ServerIdentity};
 use usher_rpc::message::{Identity, RpcRequest, RpcResponse};
@@ -185,14 +186,17 @@ impl Bootstrap {
 
     /// Whether a server at one of these addresses responds within `time`, and is in a cluster.
     async fn is_cluster_among(&self, addresses: Vec<SocketAddr>, time: Duration) -> bool {
-        let calls = addresses.into_iter().map(|address| self.identify_within(address, time));
-        let is_in_cluster = |response| match response {
-            Ok(RpcResponse::Identity(identity)) => {
-                !identity.pristine && identity.datacenter == self.node.options.datacenter
-            }
-            _ => false,
-        };
-        calls.collect::<FuturesUnordered<_>>().any(|response| ready(is_in_cluster(response))).await
+        let calls = addresses.into_iter().map(|address| self.is_in_cluster(address, time));
+        calls.collect::<FuturesUnordered<_>>().any(ready).await
+    }
+
+    /// A server with another gossip key does not tell, so it counts as one that is.
+    async fn is_in_cluster(&self, address: SocketAddr, time: Duration) -> bool {
+        let dialled = handshake::dial(&self.node.transport, address, Handshake::CALLS, time);
+        match tokio::join!(self.identify_within(address, time), dialled) {
+            (Ok(RpcResponse::Identity(it)), _) => !it.pristine && it.datacenter == self.node.options.datacenter,
+            (_, dialled) => dialled.is_err_and(|error| handshake::is_key_refused(&error)),
+        }
     }
 
     /// Calls again while the server is slow, since a connection has a shorter time limit of its own.

@@ -24,6 +24,7 @@ mod expiry;
 mod freshness;
 mod gossip_pools;
 mod identity;
+mod key_gate;
 mod leave;
 mod listen;
 mod node_names;

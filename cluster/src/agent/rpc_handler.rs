@@ -26,7 +26,9 @@ use usher_rpc::{
     subscription::{self, SharedFilters, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
 };
 
-use super::{ApiHandler, Inner, freshness, identity, snapshot_service, snapshot_service::SnapshotError};
+use super::{
+    ApiHandler, Inner, freshness, identity, key_gate::KeyGate, snapshot_service, snapshot_service::SnapshotError,
+};
 use crate::{
     context::NodeContext,
     role::{AgentRole, CommandCaller, ServerRole},
@@ -62,7 +64,15 @@ impl ServerPort {
         let keyring = agent.pools.lan.keyring().clone();
         let admitting = tokio::sync::Mutex::default();
         let admission = ServerAdmission { server: server.clone(), keyring, api: api.clone(), admitting };
-        let handler = Arc::new(ServerRpcHandler { agent, server, feed, filters: Arc::default(), api, admission });
+        let handler = Arc::new(ServerRpcHandler {
+            agent,
+            server,
+            feed,
+            filters: Arc::default(),
+            api,
+            admission,
+            key_gate: KeyGate::default(),
+        });
         usher_rpc::serve(
             listener,
             node.transport.clone(),
@@ -83,6 +93,7 @@ struct ServerRpcHandler {
     filters: Arc<SharedFilters>,
     api: Arc<dyn ApiHandler>,
     admission: ServerAdmission,
+    key_gate: KeyGate,
 }
 
 impl RpcHandler for ServerRpcHandler {
@@ -195,6 +206,10 @@ impl RpcHandler for ServerRpcHandler {
             return Err(ClusterError::OtherCluster);
         }
         Ok(())
+    }
+
+    fn requires_key(&self) -> bool {
+        self.key_gate.is_closed(&self.agent.pools)
     }
 
     fn admission(&self) -> Option<&dyn HostAdmission> {

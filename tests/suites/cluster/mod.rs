@@ -26,6 +26,7 @@ mod peers_json;
 mod pool_joins;
 mod restarts;
 mod rollouts;
+mod server_port;
 mod servers;
 mod sessions;
 mod snapshots;

@@ -78,6 +78,8 @@ tag_keys! {
     CutOff = "cut_off",
     /// The names of its conditions, separated by commas.
     Conditions = "conditions",
+    /// Flag of a member that can prove its gossip key at the server port.
+    KeyProof = "key_proof",
     /// Flag of a member that knows signed leaves.
     SignedLeave = "signed_leave",
     /// A server's signature for its leave, in Base64.

@@ -56,7 +56,8 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
     // Gossip starts last, as it makes this agent reachable. Parts that need the members follow a channel, empty until
     // then.
     let (published_members, members) = watch::channel(Arc::default());
-    let node = NodeContext::new(options, node_id.into(), acl_resolver, members);
+    let keys = keyrings.proof_keys(&options);
+    let node = NodeContext::new(options, node_id.into(), acl_resolver, members, keys);
     if let Some(own) = OwnSecrets::of(&node) {
         let replaced = own.with_directory(SecureDirectory::replaced_tokens).await?;
         node.acl_resolver.update_agent_tokens(|tokens| tokens.replaced.clone_from(&replaced));

@@ -13,14 +13,15 @@ use usher_gossip::{
     membership::{MemberList, MemberTags},
 };
 use usher_local::LocalRegistry;
-use usher_model::SERF_HEALTH;
+use usher_model::{SERF_HEALTH, TagKey};
+use usher_net::transport::key_proof::ProofKeys;
 use usher_platform::supervisor;
 use usher_raft::Consensus;
 
 use crate::{
     agent::{
         AgentStartError, Options, acceptance::ClusterAcceptance, cluster_id::ClusterIdTracker, events::EventService,
-        identity, listen::PoolSockets, server_approval::ServerApproval,
+        identity, key_gate::PortKeyring, listen::PoolSockets, server_approval::ServerApproval,
     },
     context::NodeContext,
     role::AgentRole,
@@ -46,6 +47,14 @@ impl PoolKeyrings {
         })
     }
 
+    pub(super) fn proof_keys(&self, options: &Options) -> ProofKeys {
+        ProofKeys {
+            lan: Arc::new(PortKeyring(self.lan.clone())),
+            wan: Arc::new(PortKeyring(self.wan.clone())),
+            advertised: [options.advertise, options.advertise_wan].map(|ip| SocketAddr::new(ip, options.server_port)),
+        }
+    }
+
     /// Whether a server needs a key from the members of both pools.
     pub(super) fn are_required(&self, options: &Options) -> bool {
         let has_keys = self.lan.is_encrypting() && (self.wan.is_encrypting() || options.serf_wan_port.is_none());
@@ -67,7 +76,7 @@ pub(super) fn start(
     let NodeContext { options, node_id, tasks, stop, .. } = node;
     let consensus = role.consensus().cloned();
     let is_new = consensus.as_ref().is_some_and(Consensus::is_pristine);
-    let tags = identity::lan_tags(options, node_id);
+    let tags = announce_key(identity::lan_tags(options, node_id), &keyrings.lan);
     let cluster_id = ClusterIdTracker::new(options.data_dir.as_deref(), tags, is_new);
     node.cluster_id.send_replace(cluster_id.id());
     let lan = start_lan(node, keyrings, cluster_id.tags(), consensus.clone(), approval, lan);
@@ -86,6 +95,11 @@ pub(super) fn start(
         ),
     );
     (lan, wan, events)
+}
+
+fn announce_key(mut tags: MemberTags, keyring: &Keyring) -> MemberTags {
+    tags.set(TagKey::KeyProof, keyring.is_encrypting().then_some("1"));
+    tags
 }
 
 fn serf_file(options: &Options, name: &str) -> Option<PathBuf> {
@@ -154,7 +168,7 @@ fn start_wan(
         name: name.clone(),
         node_id: node.node_id.to_string(),
         advertise: SocketAddr::new(options.advertise_wan, options.serf_wan_port.unwrap_or_default()),
-        tags: identity::wan_tags(options, &node.node_id),
+        tags: announce_key(identity::wan_tags(options, &node.node_id), &keyrings.wan),
         admission: PoolAdmission { join_entries: options.wan.retry_join.entries(), is_own_server: None },
         settings: options.wan.gossip.clone(),
         keyring: keyrings.wan.clone(),

@@ -33,6 +33,7 @@ use tokio_rustls::{TlsConnector, TlsStream};
 use usher_platform::{net::TcpStream, optional_call::TCP_NODELAY};
 use uuid::Uuid;
 
+use super::key_proof::{ProofKeys, ProofRefusal};
 use crate::tls::{FIRST_BYTE, SignedIdentity, SigningError, TlsConfig, TlsConfigurator, TlsError, certificate};
 
 /// Label before the datacenter in the name that a certificate has for its agent's token.
@@ -46,6 +47,9 @@ pub struct AgentTransport {
     tls: TlsConfigurator,
     /// Datacenter of the servers at the other end.
     datacenter: Arc<str>,
+    /// Whether that is another datacenter than this agent's.
+    is_remote: bool,
+    keys: Option<Arc<ProofKeys>>,
     /// When it was last logged that a server cannot be reached, and that a caller was refused.
     last_warning: Arc<Mutex<Option<Instant>>>,
     last_refusal: Arc<Mutex<Option<Instant>>>,
@@ -61,6 +65,8 @@ pub struct AcceptedConnection {
     pub first: u8,
     /// The calls that the caller may make.
     pub privilege: CallerPrivilege,
+    /// Whether the caller has a certificate that was verified.
+    pub has_certificate: bool,
     /// Accessor id of the token that the caller's certificate was signed for, if it names one.
     pub token: Option<Uuid>,
 }
@@ -91,9 +97,23 @@ impl AgentTransport {
         Self { tls, datacenter: Arc::from(datacenter), ..Self::default() }
     }
 
+    /// The same with gossip keys, which servers may ask for.
+    #[must_use]
+    pub fn with_keys(self, keys: ProofKeys) -> Self {
+        Self { keys: Some(Arc::new(keys)), ..self }
+    }
+
+    pub(super) fn prove_key(&self, context: &[u8], server: SocketAddr) -> Option<Vec<u8>> {
+        self.keys.as_ref()?.prove(self.is_remote, context, server)
+    }
+
+    pub(super) fn verify_key(&self, context: &[u8], proof: &[u8], local: SocketAddr) -> Result<(), ProofRefusal> {
+        self.keys.as_ref().ok_or(ProofRefusal::UnknownKey)?.verify(context, proof, local)
+    }
+
     /// The same for servers of another datacenter.
     pub fn to_datacenter(&self, datacenter: &str) -> Self {
-        Self { datacenter: Arc::from(datacenter), ..self.clone() }
+        Self { datacenter: Arc::from(datacenter), is_remote: *self.datacenter != *datacenter, ..self.clone() }
     }
 
     /// The TLS configuration for new connections.
@@ -196,7 +216,7 @@ impl AgentTransport {
         }
     }
 
-    /// Logs at most every [`WARN_INTERVAL`] why an agent's certificate is refused.
+    /// Logs at most every [`WARN_INTERVAL`] why an agent's certificate or key is refused.
     pub fn warn_refused(&self, caller: IpAddr, reason: &str) {
         if is_due(&self.last_refusal) {
             tracing::warn!(target: "agent.rpc", "refusing the agent at {caller}: {reason}");
@@ -210,7 +230,8 @@ impl AgentTransport {
         let first = stream.read_u8().await?;
         if first != FIRST_BYTE {
             let privilege = if options.verify_incoming { CallerPrivilege::None } else { CallerPrivilege::Server };
-            return Ok(AcceptedConnection { stream: AgentStream::Plain(stream), first, privilege, token: None });
+            let stream = AgentStream::Plain(stream);
+            return Ok(AcceptedConnection { stream, first, privilege, has_certificate: false, token: None });
         }
         let mut stream = config.accept(first, stream).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
@@ -225,8 +246,10 @@ impl AgentTransport {
             Some(_) => CallerPrivilege::Server,
         };
         let token = certificate.and_then(|certificate| self.token_in(certificate, &config));
+        let has_certificate = options.verify_incoming && certificate.is_some();
         let first = stream.read_u8().await?;
-        Ok(AcceptedConnection { stream: AgentStream::Encrypted(Box::new(stream.into())), first, privilege, token })
+        let stream = AgentStream::Encrypted(Box::new(stream.into()));
+        Ok(AcceptedConnection { stream, first, privilege, has_certificate, token })
     }
 }
 

@@ -3,6 +3,10 @@
 //! ```text
 //!   caller:  type (1) │ "USH" │ version (1) │ sender (8, big endian) │ target (8)
 //!   server:  0 for accepted, or 1 and the reason (length (1), text) before it closes
+//!
+//!   first, if the server asks for the gossip key:
+//!   server:  2 │ challenge (32)
+//!   caller:  length (1) │ proof; the server responds as above, or with 3 for an unknown key
 //! ```
 //!
 //! On Raft connections sender and target are Raft ids, so that a server that was wiped, or has another one's old
@@ -16,16 +20,22 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     time::timeout,
 };
+use usher_invariant::DebugUnwrap as _;
 use usher_platform::net::TcpStream;
 use uuid::Uuid;
 
-use super::connection::{self, AgentStream, AgentTransport};
+use super::{
+    connection::{self, AgentStream, AgentTransport},
+    key_proof::{self, KeyChallenge, ProofRefusal},
+};
 
 const MAGIC: [u8; 3] = *b"USH";
 const VERSION: u8 = 1;
 const LENGTH: usize = 21;
 const WELCOME: u8 = 0;
 const REFUSED: u8 = 1;
+const CHALLENGE: u8 = 2;
+const UNKNOWN_KEY: u8 = 3;
 
 /// Value of the sender field for callers that accept a large response in several frames.
 pub const ACCEPTS_CHUNKS: u64 = 1;
@@ -128,7 +138,7 @@ pub(super) async fn exchange(
     let mut stream = transport.secure(stream, address).await?;
     stream.write_all(&handshake.to_bytes()).await?;
     stream.flush().await?;
-    if let Err(error) = read_answer(&mut stream).await {
+    if let Err(error) = await_welcome(transport, &mut stream, address, handshake).await {
         // With TLS 1.3 a server refuses a certificate only after the connection is there.
         let refused_certificate = connection::refused_certificate(&error);
         if (error.kind() == io::ErrorKind::PermissionDenied || refused_certificate.is_some()) && is_news {
@@ -140,20 +150,53 @@ pub(super) async fn exchange(
     Ok(stream)
 }
 
-/// Reads the server's response to a handshake. A refusal is an error.
-pub async fn read_answer<R: AsyncRead + Unpin>(stream: &mut R) -> io::Result<()> {
-    let answer = stream.read_u8().await.map_err(|error| match error.kind() {
+/// Reads the server's response to a handshake, and proves the gossip key if the server asks for it.
+async fn await_welcome(
+    transport: &AgentTransport,
+    stream: &mut AgentStream,
+    server: SocketAddr,
+    handshake: Handshake,
+) -> io::Result<()> {
+    let first = read_code(stream).await?;
+    if first != CHALLENGE {
+        return read_answer(&mut [first].as_slice().chain(stream)).await;
+    }
+    let mut challenge = KeyChallenge::default();
+    stream.read_exact(&mut challenge).await?;
+    let proof = transport.prove_key(&key_proof::context(&challenge, &handshake.to_bytes()), server).unwrap_or_default();
+    stream.write_all(&[&[u8::try_from(proof.len()).debug_unwrap()], proof.as_slice()].concat()).await?;
+    stream.flush().await?;
+    read_answer(stream).await
+}
+
+/// Whether a server has refused this agent's gossip key.
+pub fn is_key_refused(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|reason| reason.is::<ProofRefusal>())
+}
+
+async fn read_code<R: AsyncRead + Unpin>(stream: &mut R) -> io::Result<u8> {
+    stream.read_u8().await.map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => io::Error::new(error.kind(), "connection closed"),
         _ => error,
-    })?;
-    match answer {
+    })
+}
+
+/// Reads a length of one byte, and that many bytes.
+async fn read_counted<R: AsyncRead + Unpin>(stream: &mut R) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::from(stream.read_u8().await?)];
+    stream.read_exact(&mut bytes).await?;
+    Ok(bytes)
+}
+
+/// Reads the server's last response to a handshake. A refusal is an error.
+pub async fn read_answer<R: AsyncRead + Unpin>(stream: &mut R) -> io::Result<()> {
+    match read_code(stream).await? {
         WELCOME => Ok(()),
         REFUSED => {
-            let length = stream.read_u8().await?;
-            let mut text = vec![0; usize::from(length)];
-            stream.read_exact(&mut text).await?;
-            Err(io::Error::new(io::ErrorKind::PermissionDenied, String::from_utf8_lossy_owned(text)))
+            let reason = String::from_utf8_lossy_owned(read_counted(stream).await?);
+            Err(io::Error::new(io::ErrorKind::PermissionDenied, reason))
         }
+        UNKNOWN_KEY => Err(io::Error::new(io::ErrorKind::PermissionDenied, ProofRefusal::UnknownKey)),
         _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the process at this address is not an Usher server")),
     }
 }
@@ -163,6 +206,29 @@ pub async fn receive<R: AsyncRead + Unpin>(stream: &mut R) -> io::Result<Result<
     let mut bytes = [0; LENGTH];
     stream.read_exact(&mut bytes).await?;
     Ok(Handshake::from_bytes(bytes))
+}
+
+/// Asks a caller for the gossip key, on a connection that was accepted at `local`. A caller without it is refused.
+pub async fn demand_key(
+    transport: &AgentTransport,
+    stream: &mut AgentStream,
+    local: SocketAddr,
+    handshake: Handshake,
+) -> io::Result<Result<(), ProofRefusal>> {
+    let challenge: KeyChallenge = rand::random();
+    stream.write_all(&[&[CHALLENGE], challenge.as_slice()].concat()).await?;
+    stream.flush().await?;
+    let proof = read_counted(stream).await?;
+    let verdict = transport.verify_key(&key_proof::context(&challenge, &handshake.to_bytes()), &proof, local);
+    match &verdict {
+        Ok(()) => {}
+        Err(ProofRefusal::UnknownKey) => {
+            stream.write_all(&[UNKNOWN_KEY]).await?;
+            stream.shutdown().await?;
+        }
+        Err(refusal @ ProofRefusal::OtherAddress(_)) => reject(stream, &refusal.to_string()).await?,
+    }
+    Ok(verdict)
 }
 
 /// Accepts a caller.

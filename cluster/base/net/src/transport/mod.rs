@@ -5,13 +5,14 @@
 //! ```
 //!
 //! - [`AgentTransport`] opens and accepts connections, and determines what a caller may do.
-//! - [`handshake`]: the first bytes. [`frame`]: everything after them.
+//! - [`handshake`]: the first bytes, with a [`key_proof`] if the server asks for it. [`frame`]: everything after them.
 //! - [`link`]: the client side of one connection. `keepalive`: when that is dead. [`pool`]: the links to several servers.
 
 mod connection;
 pub mod frame;
 pub mod handshake;
 mod keepalive;
+pub mod key_proof;
 pub mod link;
 pub mod pool;
 
