@@ -1847,6 +1847,18 @@ paths:
             application/json: {schema: {type: array, items: {$ref: '#/components/schemas/AcceptedServer'}}}
         default: {$ref: '#/components/responses/Error'}
 
+  /v1/operator/start-over:
+    post:
+      tags: [operator]
+      operationId: startOver
+      summary: Take over the client agents of a lost cluster, without restoring its data
+      x-permission: operator:write
+      parameters:
+        - {$ref: '#/components/parameters/dc'}
+      responses:
+        '200': {description: Done., content: {application/json: {schema: {type: boolean}}}}
+        default: {$ref: '#/components/responses/Error'}
+
   /v1/operator/raft/transfer-leader:
     post:
       tags: [operator]

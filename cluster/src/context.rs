@@ -31,6 +31,8 @@ pub(crate) struct NodeContext {
     pub(crate) received_calls: AtomicU64,
     /// ID of the node's cluster, once it is known.
     pub(crate) cluster_id: watch::Sender<Option<String>>,
+    /// Whether an operator has given up the former cluster at this server.
+    pub(crate) starts_over: watch::Sender<bool>,
     /// Members of the node's cluster; empty until gossip has started.
     pub(crate) members: watch::Receiver<Arc<MemberList>>,
     pub(crate) servers: KnownServers,
@@ -79,6 +81,7 @@ impl NodeContext {
             connections,
             received_calls: AtomicU64::default(),
             cluster_id: watch::Sender::default(),
+            starts_over: watch::Sender::default(),
             members,
             servers,
             router,

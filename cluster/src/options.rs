@@ -35,8 +35,8 @@ pub struct Options {
     pub server: bool,
     /// Number of servers that bootstrap the cluster: 1 bootstraps alone, 0 waits to be added to one.
     pub bootstrap_expect: u32,
-    /// Whether a new cluster takes over the client agents of a former one only after a snapshot is restored.
-    pub await_restore: bool,
+    /// When a new cluster waits for a restore: always, never, or with `None` if client agents know another cluster.
+    pub await_restore: Option<bool>,
     /// The pool of this datacenter.
     pub lan: PoolOptions,
     /// The pool between datacenters; servers only.
@@ -142,7 +142,7 @@ impl Default for Options {
             data_dir: None,
             server: false,
             bootstrap_expect: 0,
-            await_restore: false,
+            await_restore: None,
             lan: PoolOptions::default(),
             wan: PoolOptions::default(),
             encrypt: None,

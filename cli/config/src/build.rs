@@ -147,6 +147,7 @@ fn agent_options(
         node_id: identity::node_id(&settings.node_id)?,
         datacenter: settings.datacenter.clone(),
         server: settings.server,
+        await_restore: settings.await_restore,
         bind: addresses.bind,
         serf_lan: Some(addresses.serf_lan),
         serf_wan: Some(addresses.serf_wan),

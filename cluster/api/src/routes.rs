@@ -144,6 +144,7 @@ fn operator_routes() -> Vec<Route> {
         delete("/v1/operator/raft/peer", Auth::OperatorWrite, operator::remove_peer).by(Leader),
         post("/v1/operator/raft/transfer-leader", Auth::OperatorWrite, operator::transfer_leader).by(Leader),
         post("/v1/operator/raft/accept-renamed", Auth::OperatorWrite, operator::accept_renamed).by(Server),
+        post("/v1/operator/start-over", Auth::OperatorWrite, operator::start_over).by(Leader),
         get("/v1/operator/autopilot/configuration", Auth::OperatorRead, operator::autopilot).by(Server),
         put("/v1/operator/autopilot/configuration", Auth::OperatorWrite, operator::set_autopilot),
         get("/v1/operator/autopilot/health", Auth::OperatorRead, operator::health).by(Leader),

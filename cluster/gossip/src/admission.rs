@@ -3,6 +3,7 @@
 //! | the stranger comes | admitted |
 //! |---|---|
 //! | by an operator's `join` | always |
+//! | as a server that awaits a restore, or to one | not if the other side has a live server of a cluster |
 //! | by its configuration | unless it brings live servers of another cluster; a server that does is admitted where all servers are lost |
 //! | because it remembers this address | if it is of this cluster, or of none |
 //!
@@ -26,6 +27,9 @@ pub enum JoinReason {
     /// A member had the address.
     Remembered = 3,
 }
+
+/// The refusal of a server that awaits a restore.
+pub const AWAITS_RESTORE: &str = "a server with await_restore joins no running cluster. To add it to this one, remove that setting, and raft/ from its data directory";
 
 type ServerLookup = dyn Fn(&str) -> bool + Send + Sync;
 
@@ -52,6 +56,7 @@ pub(super) struct Affiliation<'a> {
     clusters: BTreeSet<&'a str>,
     has_live_server: bool,
     is_server: bool,
+    awaits_restore: bool,
 }
 
 impl<'a> Affiliation<'a> {
@@ -64,7 +69,12 @@ impl<'a> Affiliation<'a> {
         }
         let has_live_server =
             servers.iter().any(|(server, status)| *status == MemberStatus::Alive && cluster_of(server).is_some());
-        Self { clusters, has_live_server, is_server: member.is_server() }
+        let awaits_restore = member.tags.contains_key(TagKey::AwaitsRestore);
+        Self { clusters, has_live_server, is_server: member.is_server(), awaits_restore }
+    }
+
+    fn avoids(&self, other: &Affiliation<'_>) -> bool {
+        self.awaits_restore && !self.has_live_server && other.has_live_server
     }
 }
 
@@ -77,6 +87,11 @@ pub(super) struct AdmittingMember<'a> {
 }
 
 impl AdmittingMember<'_> {
+    /// Whether a server that awaits a restore would join a running cluster.
+    pub(super) fn keeps_apart(&self, reason: JoinReason, stranger: &Affiliation<'_>) -> bool {
+        reason != JoinReason::Operator && (stranger.avoids(&self.affiliation) || self.affiliation.avoids(stranger))
+    }
+
     pub(super) fn admits(&self, reason: JoinReason, stranger: &Affiliation<'_>) -> bool {
         let own = &self.affiliation;
         let is_shared = !own.clusters.is_disjoint(&stranger.clusters);
@@ -105,10 +120,30 @@ mod tests {
         MemberStatus::{Alive, Failed, Left},
     };
 
-    /// A capital letter is a cluster with a live server, a small one a tag alone. `!` marks a server.
+    /// A capital letter is a cluster with a live server, a small one a tag alone. `!` marks a server, and `?` one that awaits a restore.
     fn affiliation(text: &str) -> Affiliation<'static> {
         let clusters = ["a", "b"].into_iter().filter(|id| text.to_lowercase().contains(id)).collect();
-        Affiliation { clusters, has_live_server: text != text.to_lowercase(), is_server: text.contains('!') }
+        Affiliation {
+            clusters,
+            has_live_server: text != text.to_lowercase(),
+            is_server: text.contains('!'),
+            awaits_restore: text.contains('?'),
+        }
+    }
+
+    #[test]
+    fn a_server_that_awaits_a_restore_meets_only_agents_without_a_live_server() {
+        for (one, other, is_apart) in
+            [("!?", "A", true), ("!?", "a", false), ("!?", "!?", false), ("!", "A", false), ("A!?", "A", false)]
+        {
+            for (own, stranger) in [(one, other), (other, one)] {
+                let member =
+                    AdmittingMember { affiliation: affiliation(own), has_join_entries: true, awaits_first_join: false };
+                let verdicts =
+                    [Configured, Remembered, Operator].map(|it| member.keeps_apart(it, &affiliation(stranger)));
+                assert_eq!(verdicts, [is_apart, is_apart, false], "{own} {stranger}");
+            }
+        }
     }
 
     #[test]

@@ -91,7 +91,7 @@ use usher_platform::{
 };
 
 pub use self::{
-    admission::{JoinReason, PoolAdmission},
+    admission::{AWAITS_RESTORE, JoinReason, PoolAdmission},
     core::{ForceLeaveError, PoolCoordinates},
     envelope::EncryptionPolicy,
     join::{IdentifiedAgent, JoinError},

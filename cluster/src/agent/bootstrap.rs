@@ -28,6 +28,7 @@ use usher_platform::backoff::Backoff;
 use usher_raft::{Consensus, ServerIdentity};
 use usher_rpc::message::{Identity, RpcRequest, RpcResponse};
 
+use super::replacement;
 use crate::{auto_join::JoinTargets, context::NodeContext, exposure::OpenCluster, server_member::ServerMember};
 
 /// How long a server with `bootstrap_expect` 1 waits for its join targets before it bootstraps alone. It does not wait
@@ -184,8 +185,11 @@ impl Bootstrap {
         servers.filter(|server| server.status == status && server.datacenter == self.node.options.datacenter).collect()
     }
 
-    /// Whether a server at one of these addresses responds within `time`, and is in a cluster.
+    /// Whether a server at one of these addresses responds within `time`, and is in a cluster that this one may join.
     async fn is_cluster_among(&self, addresses: Vec<SocketAddr>, time: Duration) -> bool {
+        if replacement::stays_apart(&self.node) {
+            return false;
+        }
         let calls = addresses.into_iter().map(|address| self.is_in_cluster(address, time));
         calls.collect::<FuturesUnordered<_>>().any(ready).await
     }

@@ -10,11 +10,11 @@
 //! its subscriptions, reads and writes, which a server of another cluster refuses.
 //!
 //! Raft does not depend on the id. It is neither in the log nor in snapshots, so it cannot travel from one cluster into
-//! another. A cluster that waits for a restore has no id yet, which keeps the client agents of the former one away from it.
-//! `acceptance` takes a client agent to another cluster.
+//! another. `replacement` decides whether a client agent may change to another cluster, and `acceptance` takes it there.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     path::Path,
     sync::Arc,
     time::Duration,
@@ -24,7 +24,7 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::{sync::watch, time::Instant};
 use usher_gossip::{
     Gossip,
-    membership::{Member, MemberList, MemberStatus, MemberTags},
+    membership::{Member, MemberList, MemberStatus},
 };
 use usher_model::{NodeId, TagKey};
 use usher_platform::{
@@ -35,7 +35,7 @@ use usher_platform::{
 use usher_raft::{Consensus, RaftPeer, RaftStatus};
 use uuid::{Builder, Uuid};
 
-use super::acceptance::ClusterAcceptance;
+use super::{acceptance::ClusterAcceptance, replacement};
 use crate::context::NodeContext;
 
 /// File in the data directory that keeps the id.
@@ -53,41 +53,44 @@ pub fn has_been_in_cluster(data_dir: &Path) -> bool {
     own_directory(data_dir).join(FILE).exists()
 }
 
+/// Removes the stored id of a server whose Raft log is new: it is that of a cluster whose data the server lacks.
+pub(super) async fn forget(data_dir: Option<&Path>) -> io::Result<()> {
+    StateFile::synced(data_dir, FILE).set(None).await
+}
+
+/// The gossip tags with which an agent tells the state of its cluster.
+pub(super) fn cluster_tags(node: &NodeContext) -> [(TagKey, Option<String>); 3] {
+    let flag = |is_set: bool| is_set.then(|| "1".to_owned());
+    let id = node.cluster_id.borrow().clone();
+    [
+        (TagKey::Cluster, id),
+        (TagKey::Unconfirmed, flag(node.options.server && !replacement::may_replace(node))),
+        (TagKey::AwaitsRestore, flag(replacement::stays_apart(node))),
+    ]
+}
+
 /// Tracks the cluster this agent belongs to, and hides servers of other clusters from it.
 pub(super) struct ClusterIdTracker {
     file: StateFile,
     id: Option<String>,
-    /// The agent's other gossip tags.
-    tags: MemberTags,
     /// The last log message about other clusters: their ids, whether a server of this agent's own cluster was alive,
     /// and when.
     last_report: Option<(BTreeSet<String>, bool, Instant)>,
     /// Until when a client agent keeps its cluster id although no server of that cluster is a member. Set when the
     /// first server of any cluster appears; ends at once when one of its own cluster does.
     grace_until: Option<Instant>,
-    /// Whether the log says that the cluster waits for a restore.
-    is_awaiting_restore: bool,
 }
 
 impl ClusterIdTracker {
-    /// Reads the stored id, unless this is a server whose Raft log is new (`is_new`). A damaged file is ignored: the id
-    /// is learned again.
-    pub(super) fn new(data_dir: Option<&Path>, tags: MemberTags, is_new: bool) -> Self {
+    /// Reads the stored id. A damaged file is ignored: the id is learned again.
+    pub(super) fn new(data_dir: Option<&Path>) -> Self {
         let file = StateFile::synced(data_dir, FILE);
-        let stored = if is_new { None } else { file.read_blocking::<Uuid>() };
-        let id = stored.map(|id| id.to_string());
-        Self { file, id, tags, last_report: None, grace_until: None, is_awaiting_restore: false }
+        let id = file.read_blocking::<Uuid>().map(|id| id.to_string());
+        Self { file, id, last_report: None, grace_until: None }
     }
 
     pub(super) fn id(&self) -> Option<String> {
         self.id.clone()
-    }
-
-    /// All gossip tags of this agent, with the cluster id.
-    pub(super) fn tags(&self) -> MemberTags {
-        let mut tags = self.tags.clone();
-        tags.set(TagKey::Cluster, self.id.as_deref());
-        tags
     }
 
     /// Publishes the gossip members without servers of other clusters, until the future is dropped. Servers pass their
@@ -102,6 +105,7 @@ impl ClusterIdTracker {
     ) {
         metrics::gauge!(GAUGE).set(0.0);
         let mut members = gossip.watch_members();
+        let mut starts_over = node.starts_over.subscribe();
         let mut is_leader = false;
         // Ends when the chosen cluster has accepted this agent. Until then the file has the cluster of its cache.
         let mut accepting: Option<BoxFuture<'static, ()>> = None;
@@ -116,12 +120,14 @@ impl ClusterIdTracker {
                 (Some(consensus), _) if consensus.is_pristine() => None,
                 (_, Some(status)) => {
                     let id = server_cluster_id(self.id.as_deref(), status, current.servers());
-                    let is_creator = id.is_none() && status.is_leader;
-                    let must_wait = self.awaits_restore(&node, is_creator);
-                    id.or_else(|| (is_creator && !must_wait).then(new_cluster_id))
+                    let must_wait = node.options.await_restore == Some(true) && !replacement::may_replace(&node);
+                    id.or_else(|| (status.is_leader && !must_wait).then(new_cluster_id))
                 }
                 (_, None) if self.may_miss_own_servers(current.servers(), Instant::now()) => self.id.clone(),
-                (_, None) => client_cluster_id(self.id.as_deref(), current.servers()),
+                (_, None) => {
+                    let cached = stored_id.as_deref().filter(|_| !is_moving);
+                    client_cluster_id(self.id.as_deref(), cached, current.servers())
+                }
             };
             let has_changed = id != self.id;
             if has_changed {
@@ -153,7 +159,9 @@ impl ClusterIdTracker {
             }
             if has_changed {
                 node.cluster_id.send_replace(self.id());
-                gossip.set_tag(TagKey::Cluster, self.id.clone());
+            }
+            if has_changed || consensus.is_some() {
+                gossip.set_tags(cluster_tags(&node));
             }
             is_moving &= !current.servers().iter().any(is_alive);
             self.report_other_clusters(current.servers(), Instant::now());
@@ -175,6 +183,7 @@ impl ClusterIdTracker {
             };
             tokio::select! {
                 changed = members.changed() => if changed.is_err() { return },
+                Ok(()) = starts_over.changed() => {}
                 now = leadership => is_leader = now,
                 Some(()) = OptionFuture::from(accepting.as_mut()) => {
                     accepting = None;
@@ -202,20 +211,6 @@ impl ClusterIdTracker {
             self.grace_until = Some(now);
         }
         now < *self.grace_until.get_or_insert(now + OWN_SERVER_TIMEOUT)
-    }
-
-    /// Whether this server would create the id (`is_creator`), but has to wait for a restore. Reports that.
-    fn awaits_restore(&mut self, node: &NodeContext, is_creator: bool) -> bool {
-        let is_waiting = is_creator && node.options.await_restore && node.catalog.load().min_client_index() == 0;
-        let detail = "client agents answer from their caches until a snapshot is restored";
-        node.conditions.set(ConditionKind::AwaitingRestore, "", is_waiting.then(|| detail.to_owned()));
-        if !std::mem::replace(&mut self.is_awaiting_restore, is_waiting) && is_waiting {
-            tracing::warn!(
-                target: "agent",
-                "This cluster is waiting for `usher snapshot restore` (await_restore): {detail}"
-            );
-        }
-        is_waiting
     }
 
     /// Writes the id to disk. `had_other`: the agent has belonged to another cluster.
@@ -268,7 +263,7 @@ impl ClusterIdTracker {
             tracing::warn!(
                 target: "agent",
                 "No server of this agent's cluster {own} is alive. If they are permanently gone, remove them (`usher \
-                 force-leave`), and this agent switches to the other one: {}",
+                 force-leave`), and this agent can switch to the other one: {}",
                 lost.join(", ")
             );
         }
@@ -315,12 +310,14 @@ fn is_settled(id: Option<&str>, own: &NodeId, status: &RaftStatus, members: &[Me
 
 /// Cluster id of a client agent: the known one while a server of that cluster may be a member, alive or failed; else
 /// the oldest.
-fn client_cluster_id(known: Option<&str>, members: &[Member]) -> Option<String> {
+/// It leaves the cluster of its cache (`cached`) only for a confirmed one.
+fn client_cluster_id(known: Option<&str>, cached: Option<&str>, members: &[Member]) -> Option<String> {
     let servers = || members.iter().filter(|it| it.is_server() && !has_left(it));
     if known.is_some() && servers().any(|it| cluster_of(it).is_none_or(|id| Some(id) == known)) {
         return known.map(str::to_owned);
     }
-    servers().filter(|it| is_alive(it)).filter_map(cluster_of).min().or(known).map(str::to_owned)
+    let may_join = |id: &&str| cached.is_none_or(|cached| cached == *id || replacement::is_confirmed(id, members));
+    servers().filter(|it| is_alive(it)).filter_map(cluster_of).filter(may_join).min().or(known).map(str::to_owned)
 }
 
 /// A UUIDv7, so that ids sort by age.
@@ -368,7 +365,7 @@ fn own_members(own: Option<&str>, status: Option<&RaftStatus>, members: Arc<Memb
 mod tests {
     //! Pools with servers of one, two and no clusters, as servers and client agents see them.
 
-    use usher_gossip::membership::MemberInfo;
+    use usher_gossip::membership::{MemberInfo, MemberTags};
 
     use super::*;
 
@@ -463,14 +460,32 @@ mod tests {
             (Some("b"), vec![alive("s2", ""), alive("s3", "a")], Some("b")),
             (None, vec![alive("s2", "")], None),
         ] {
-            assert_eq!(client_cluster_id(known, &members).as_deref(), expected, "{known:?} {members:?}");
+            assert_eq!(client_cluster_id(known, known, &members).as_deref(), expected, "{known:?} {members:?}");
+        }
+    }
+
+    #[test]
+    fn a_client_leaves_the_cluster_of_its_cache_only_for_a_confirmed_one() {
+        let unconfirmed = |name: &str| {
+            let mut info = MemberInfo::clone(&alive(name, "a"));
+            info.tags.insert(TagKey::Unconfirmed, "1");
+            Member::from(info)
+        };
+        for (cached, members, expected) in [
+            (Some("b"), vec![unconfirmed("s1"), unconfirmed("s2")], "b"),
+            (Some("b"), vec![unconfirmed("s1"), member("s2", "a", MemberStatus::Left)], "b"),
+            (Some("b"), vec![unconfirmed("s1"), alive("s2", "a")], "a"),
+            (Some("a"), vec![unconfirmed("s1")], "a"),
+            (None, vec![unconfirmed("s1")], "a"),
+        ] {
+            assert_eq!(client_cluster_id(Some("b"), cached, &members).unwrap(), expected, "{cached:?} {members:?}");
         }
     }
 
     #[test]
     fn a_client_that_starts_waits_for_its_own_servers() {
         let client = || {
-            let mut tracker = ClusterIdTracker::new(None, MemberTags::default(), false);
+            let mut tracker = ClusterIdTracker::new(None);
             tracker.id = Some("b".to_owned());
             tracker
         };
@@ -488,10 +503,7 @@ mod tests {
         assert!(joined.may_miss_own_servers(std::slice::from_ref(&other), start));
         assert!(!joined.may_miss_own_servers(&[other.clone(), own], start), "of_client() judges");
         assert!(!joined.may_miss_own_servers(&[other.clone(), gone], start), "it has gone before this agent's eyes");
-        assert!(
-            !ClusterIdTracker::new(None, MemberTags::default(), false).may_miss_own_servers(&[other], start),
-            "it knows no cluster"
-        );
+        assert!(!ClusterIdTracker::new(None).may_miss_own_servers(&[other], start), "it knows no cluster");
     }
 
     #[test]
@@ -528,10 +540,9 @@ mod tests {
     #[tokio::test]
     async fn the_id_outlasts_a_restart_and_damage_does_not_matter() {
         let directory = tempfile::tempdir().unwrap();
-        let stored = || ClusterIdTracker::new(Some(directory.path()), MemberTags::default(), false).id;
+        let stored = || ClusterIdTracker::new(Some(directory.path())).id;
         let id = new_cluster_id();
-        let tracker =
-            |id| ClusterIdTracker { id, ..ClusterIdTracker::new(Some(directory.path()), MemberTags::default(), false) };
+        let tracker = |id| ClusterIdTracker { id, ..ClusterIdTracker::new(Some(directory.path())) };
         tracker(Some(id.clone())).persist_id(false).await;
         assert_eq!(stored(), Some(id));
         std::fs::write(directory.path().join(FILE), "\u{0}garbage").unwrap();

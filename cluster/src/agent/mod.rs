@@ -31,6 +31,7 @@ mod node_names;
 mod pool_join;
 mod query_reporting;
 mod registrations;
+mod replacement;
 mod revisions;
 mod rollout;
 mod rpc_handler;

@@ -14,7 +14,7 @@ use usher_catalog::{
     proposal::ClusterError,
     transaction::TxnOp,
 };
-use usher_gossip::event::EventError;
+use usher_gossip::{AWAITS_RESTORE, event::EventError};
 use usher_model::permission::{Permission, Resource};
 use usher_platform::net::TcpListener;
 use usher_raft::LeaderProof;
@@ -27,7 +27,8 @@ use usher_rpc::{
 };
 
 use super::{
-    ApiHandler, Inner, freshness, identity, key_gate::KeyGate, snapshot_service, snapshot_service::SnapshotError,
+    ApiHandler, Inner, freshness, identity, key_gate::KeyGate, replacement, snapshot_service,
+    snapshot_service::SnapshotError,
 };
 use crate::{
     context::NodeContext,
@@ -105,6 +106,9 @@ impl RpcHandler for ServerRpcHandler {
             // The leader sends this before it adds a server.
             RpcRequest::Identify if self.server.consensus.is_leaving() => {
                 std::future::ready(Err(ClusterError::Refused("this server is leaving".to_owned()))).boxed()
+            }
+            RpcRequest::Identify if self.avoids_running_cluster() => {
+                std::future::ready(Err(ClusterError::refused(AWAITS_RESTORE))).boxed()
             }
             RpcRequest::Identify => async { Ok(RpcResponse::Identity(self.identity())) }.boxed(),
             RpcRequest::VoteForBootstrap { initial_servers } => async move {
@@ -259,6 +263,13 @@ impl ServerRpcHandler {
             .resolve_token(&self.server.node.catalog.load(), token, EntryPoint::Rpc)
             .map_err(|_| ClusterError::NoLeader)?;
         Ok(authorizer.require(permission)?)
+    }
+
+    /// Gossip keeps such a server out of the pool, unless an operator or an agent of 0.7.0 has let it in.
+    fn avoids_running_cluster(&self) -> bool {
+        replacement::stays_apart(&self.server.node)
+            && self.server.consensus.is_pristine()
+            && replacement::has_running_cluster(self.agent.pools.lan.members().servers())
     }
 
     fn identity(&self) -> Identity {

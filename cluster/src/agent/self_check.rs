@@ -24,7 +24,7 @@ use usher_platform::{
 };
 use usher_raft::{Consensus, Leadership, RefusedCopy, StallCause};
 
-use super::Inner;
+use super::{Inner, replacement};
 
 /// 1 while a condition of the kind in its label is active, else 0.
 const GAUGE: &str = "usher.condition";
@@ -47,7 +47,7 @@ pub(super) async fn run(agent: Arc<Inner>) {
             unknown = test_tokens(&agent, &unknown).await;
         }
     };
-    tokio::join!(observe_and_publish(&agent), testing_tokens);
+    tokio::join!(observe_and_publish(&agent), testing_tokens, replacement::report(&agent));
 }
 
 async fn observe_and_publish(agent: &Inner) {

@@ -6,6 +6,7 @@
 //! | `registrar` | `cli::registrar`, `cli::registrar_kubernetes` |
 //! | `dns install`, `dns uninstall` | the crate `usher-host-resolver`, `hosts::resolver` |
 //! | `operator raft accept-renamed` | `cluster::clones` |
+//! | `operator start-over` | `security::lost_servers` |
 
 use std::{fmt::Debug, fs};
 

@@ -40,7 +40,7 @@ fn servers_that_exchange_their_addresses_elect_a_leader() {
 #[test]
 #[ignore = "needs time"]
 fn client_agents_register_anew_at_a_server_that_returns_empty() {
-    let mut cluster = TestCluster::loopback().servers(1).clients(1);
+    let mut cluster = TestCluster::loopback().with(json!({"await_restore": false})).servers(1).clients(1);
     cluster.wait_until_formed();
     for number in 0..300 {
         cluster["s1"].put(&format!("/v1/kv/{number}"), &json!("x"));

@@ -36,6 +36,13 @@ fn member_names(host: &ClusterHost) -> Vec<String> {
     eventually("the members", || host.try_members()).into_keys().collect()
 }
 
+/// The host takes its former cluster for lost, and waits for the operator.
+fn take_over(server: &ClusterHost) {
+    server.conditions().wait_until_raised("awaiting-restore");
+    server.cli_ok(&["operator", "start-over"]);
+    server.wait_for_service("web", &["host"]);
+}
+
 /// The new cluster responds late, and the former one still looks for the host unless it has left.
 fn a_host_is_moved(signal: Signal) {
     let mut cluster = two_clusters();
@@ -50,7 +57,7 @@ fn a_host_is_moved(signal: Signal) {
     });
     assert_eq!(member_names(&cluster["host"]), ["host"]);
     cluster["b"].start();
-    cluster["b"].wait_for_service("web", &["host"]);
+    take_over(&cluster["b"]);
     assert_eq!(member_names(&cluster["b"]), ["b", "host"]);
     assert_eq!(member_names(&cluster["a"]), ["a", "host"]);
     cluster["a"].wait_for_answer("web.service.consul A", &[]);
@@ -163,7 +170,7 @@ fn the_address_of_a_lost_server_leads_only_to_one_with_its_name() {
     cluster["b"].kill();
     cluster["a"].wipe();
     cluster["a"].start();
-    cluster["a"].wait_for_service("web", &["host"]);
+    take_over(&cluster["a"]);
 }
 
 /// Each side has a live server, no agent has `retry_join`, and both sides have forgotten the other's members.

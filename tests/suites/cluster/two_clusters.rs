@@ -90,20 +90,23 @@ fn agents_keep_to_their_cluster() {
     writes_to(&cluster, "c1", "one", "s1", "s2");
     writes_to(&cluster, "c2", "two", "s2", "s1");
     cluster["s1"].conditions().wait_until_raised("foreign-cluster");
-    // Agents leave a lost cluster once its last server is removed from the members.
+    // Agents leave a lost cluster once its last server is removed from the members, and the other one takes them over.
     cluster["s2"].kill();
     cluster.wait_for_members(&["c2"], &[("s1", "alive"), ("s2", "failed"), ("c1", "alive"), ("c2", "alive")]);
     cluster["c2"].wait_for_output("No server of this agent's cluster");
     cluster["c2"].cli_ok(&["force-leave", "s2"]);
+    cluster["s1"].conditions().wait_until_raised("awaiting-restore");
+    cluster["s1"].cli_ok(&["operator", "start-over"]);
     cluster["s1"].wait_for_service("two", &["c2"]);
     cluster["s1"].conditions().wait_until_cleared("foreign-cluster");
 }
 
-/// All servers lost their disks and bootstrap a new cluster under the old names: agents switch to it by themselves.
+/// All servers lost their disks and bootstrap a new cluster under the old names. With `await_restore = false`, agents
+/// switch to it by themselves.
 #[test]
 #[ignore = "needs time"]
 fn a_cluster_founded_anew_gets_its_agents_back() {
-    let mut cluster = TestCluster::loopback().servers(3).clients(1);
+    let mut cluster = TestCluster::loopback().with(json!({"await_restore": false})).servers(3).clients(1);
     cluster.wait_until_formed();
     cluster["c1"].register("web", 80);
     eventually("its cluster", || cluster_of(&cluster["c1"], "c1"));

@@ -20,6 +20,7 @@ use usher_tests::{
 const ROOT: &str = "11111111-1111-1111-1111-111111111111";
 const ACCEPTED: &str = "This agent has changed to cluster";
 const NOT_ACCEPTED: &str = "This agent keeps its cache and its permissions";
+const WAITING: &str = "This cluster is waiting for `usher snapshot restore`";
 /// Of c1; of c2, from before and after the snapshot; of no agent.
 const SERVICES: [&str; 4] = ["own", "other", "late", "external"];
 
@@ -254,7 +255,7 @@ fn copy_directory(from: &Path, to: &Path) {
 }
 
 fn is_awaiting_restore(server: &ClusterHost) -> bool {
-    server.log().contains("This cluster is waiting for `usher snapshot restore`")
+    server.log().contains(WAITING)
 }
 
 /// The steps of the manual, for servers that keep their names.
@@ -295,6 +296,96 @@ fn a_cluster_with_access_control_recovers_by_the_manual() {
 #[ignore = "needs time"]
 fn a_secured_cluster_recovers_by_the_manual() {
     recover_by_the_manual(Security::Secured, &["s1", "s2", "s3"]);
+}
+
+/// The server keeps its file `cluster-id`, and creates its cluster before it meets an agent.
+fn lose_the_log(recovery: &mut Recovery, settings: &Value) {
+    recovery.cluster["s1"].kill();
+    fs::remove_dir_all(recovery.cluster["s1"].data_dir().join("raft")).unwrap();
+    recovery.cluster["s1"].change_settings(json!({"retry_join": []}));
+    recovery.start_servers(&["s1"], settings);
+}
+
+fn wait_until_status_gives_both_commands(host: &ClusterHost) {
+    eventually("both commands", || {
+        let status = host.cli(&["status"]).out().split_whitespace().collect::<Vec<_>>().join(" ");
+        (status.contains("usher snapshot restore") && status.contains("usher operator start-over")).ok_or(status)
+    });
+}
+
+#[test]
+fn an_empty_server_waits_for_a_restore_also_after_its_restart() {
+    Recovery::start(Security::Plain, 1).assert_costs_nothing(|recovery| {
+        lose_the_log(recovery, &json!({}));
+        ["s1", "c1"].iter().for_each(|host| wait_until_status_gives_both_commands(&recovery.cluster[*host]));
+        recovery.cluster["s1"].kill();
+        recovery.cluster["s1"].start();
+        recovery.cluster["s1"].wait_for_output(WAITING);
+        assert_eq!(recovery.cluster["c1"].try_get("/v1/kv/missing").unwrap().status, 500);
+        recovery.restore("s1");
+        recovery.wait_until_recovered();
+        ["s1", "c1"]
+            .iter()
+            .for_each(|host| recovery.cluster[*host].conditions().wait_until_cleared("awaiting-restore"));
+    });
+}
+
+#[test]
+#[ignore = "needs time"]
+fn an_operator_gives_up_a_lost_cluster_once() {
+    let mut recovery = Recovery::start(Security::Plain, 1);
+    for settings in [json!({}), json!({"await_restore": true})] {
+        lose_the_log(&mut recovery, &settings);
+        recovery.cluster["s1"].wait_for_output(WAITING);
+        recovery.cluster["c1"].kill();
+        recovery.run("s1", &["operator", "start-over"], &[]);
+        recovery.cluster["s1"].stop(Signal::TERM);
+        recovery.cluster["s1"].start();
+        recovery.cluster["c1"].start();
+        recovery.cluster["c1"].wait_for_output(ACCEPTED);
+        recovery.cluster["c1"].wait_for_answer("external.service.consul A", &[]);
+    }
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_throwaway_cluster_starts_over_by_itself() {
+    let mut recovery = Recovery::start(Security::Plain, 1);
+    lose_the_log(&mut recovery, &json!({"await_restore": false}));
+    recovery.wait_until_recovered();
+}
+
+/// It has production's secrets and addresses.
+#[test]
+fn a_server_that_awaits_a_restore_stays_apart_from_a_running_cluster() {
+    let mut recovery = Recovery::start(Security::Secured, 1);
+    recovery.put("s1", "/v1/kv/newer", &json!("than the backup"));
+    recovery.cluster.prepare("drill", HostRole::Server { bootstrap_expect: 1 }, json!({"await_restore": true}));
+    recovery.put_back_secrets("drill");
+    for refusal in ["await_restore joins no", "await_restore joins no", "belongs to another cluster"] {
+        recovery.cluster["drill"].start();
+        recovery.cluster["drill"].wait_for_output(refusal);
+        recovery.wait_for_writes("drill");
+        if recovery.cluster["drill"].log().matches("Starting Usher agent").count() == 2 {
+            recovery.restore("drill");
+            eventually("its id", || fs::metadata(recovery.cluster["drill"].data_dir().join("cluster-id")));
+        }
+        recovery.cluster["drill"].kill();
+    }
+    assert!(!recovery.run("s1", &["members"], &[]).contains("drill"));
+    recovery.run("s1", &["kv", "get"], &["newer"]);
+}
+
+/// Gossip lets an operator's join through, as agents of 0.7.0 do any.
+#[test]
+fn a_running_cluster_does_not_add_a_server_that_awaits_a_restore() {
+    let mut cluster = TestCluster::loopback().servers(1);
+    cluster.wait_until_formed();
+    cluster.add("s2", HostRole::Server { bootstrap_expect: 0 }, json!({"await_restore": true}));
+    cluster["s2"].wait_for_output("await_restore joins no");
+    cluster["s1"].cli_ok(&["join", &cluster.address("s2").to_string()]);
+    cluster["s1"].wait_for_output("await_restore joins no");
+    assert_eq!(cluster["s1"].json("/v1/status/peers").as_array().unwrap().len(), 1);
 }
 
 /// The new server has the address of the lost one, and a longer log. On another gossip port it stays unknown to c1.
@@ -348,13 +439,13 @@ fn a_secured_cluster_recovers_under_other_names() {
     recover_under_another_name(Security::Secured);
 }
 
-/// Without `await_restore` the client agents meet a cluster that does not know their tokens.
-fn recover_without_the_setting(security: Security) {
+/// The client agents meet a cluster that takes them over, and does not know their tokens.
+fn recover_without_waiting(security: Security) {
     let mut recovery = Recovery::start(security, 1);
     recovery.assert_costs_nothing(|recovery| {
         recovery.lose_servers();
         recovery.wait_until_loss_is_noticed();
-        recovery.start_servers(&["s1"], &json!({}));
+        recovery.start_servers(&["s1"], &json!({"await_restore": false}));
         let warning = recovery.cluster["c1"].wait_for_output(NOT_ACCEPTED);
         assert!(warning.contains("usher snapshot restore"), "{warning}");
     });
@@ -372,13 +463,13 @@ fn recover_without_the_setting(security: Security) {
 #[test]
 #[ignore = "needs time"]
 fn an_agent_keeps_its_permissions_until_its_token_is_known() {
-    recover_without_the_setting(Security::AccessControl);
+    recover_without_waiting(Security::AccessControl);
 }
 
 #[test]
 #[ignore = "needs time"]
 fn a_secured_agent_keeps_its_permissions_until_its_token_is_known() {
-    recover_without_the_setting(Security::Secured);
+    recover_without_waiting(Security::Secured);
 }
 
 /// A cluster that has deleted the tokens of c1 and its application while c1 is down, so its cache still has them.
@@ -423,7 +514,7 @@ fn revoked_tokens_lose_their_permissions_when_their_cluster_returns() {
     let (data, aside) = (recovery.cluster["s1"].data_dir(), recovery.cluster["s1"].directory().join("aside"));
     recovery.cluster["s1"].kill();
     fs::rename(&data, &aside).unwrap();
-    recovery.start_servers(&["s1"], &json!({}));
+    recovery.start_servers(&["s1"], &json!({"await_restore": false}));
     recovery.cluster["c1"].start();
     recovery.cluster["c1"].wait_for_output(NOT_ACCEPTED);
     recovery.probe().round().unwrap();
@@ -442,6 +533,7 @@ fn a_cluster_without_a_snapshot_accepts_an_agent_with_a_new_token() {
         let mut recovery = Recovery::start(security, 1);
         recovery.lose_servers();
         recovery.start_servers(&["s1"], &json!({}));
+        recovery.run("s1", &["operator", "start-over"], &[]);
         recovery.cluster["c1"].wait_for_output(NOT_ACCEPTED);
         if security == Security::Secured {
             let ticket = recovery.run("s1", &["secure", "ticket"], &["-node=c1"]);

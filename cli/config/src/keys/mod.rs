@@ -102,8 +102,8 @@ settings! {
         help: "Number of servers that bootstrap the cluster once all of them are present. With 0 the server waits until a cluster adds it." }
     bootstrap: bool { flags: &["bootstrap"],
         help: "Bootstrap a cluster of this single server, like `bootstrap_expect = 1`." }
-    await_restore: bool => AgentOptions.await_restore { flags: &["await-restore"],
-        help: "On the servers of a new cluster: leave the client agents of the lost one to their caches until a snapshot is restored." }
+    await_restore: Option<bool> { default_text: "unset", dev: "false", flags: &["await-restore"],
+        help: "On servers: `true` makes an empty one wait for a snapshot, and never join a running cluster. `false` lets a new cluster [take over the agents of a lost one](recovery.md#a-server-starts-without-its-data) at once." }
     retry_join: Vec<String> { secret: true, flags: &["retry-join"],
         help: "Agents to join. Attempts continue until one is reached, and resume while a server or the leader is missing." }
     retry_interval: DurationNs => AgentOptions.lan.retry_join.interval { flags: &["retry-interval"],

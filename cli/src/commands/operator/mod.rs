@@ -2,11 +2,12 @@
 
 mod autopilot;
 mod raft;
+mod start_over;
 mod usage;
 
 use std::process::ExitCode;
 
-use super::CommandError;
+use super::{CommandError, block_on, cluster_client};
 use crate::output::Output;
 
 /// Manage Raft servers and autopilot
@@ -20,6 +21,7 @@ pub enum Command {
     Autopilot(autopilot::Command),
     #[command(subcommand)]
     Raft(raft::Command),
+    StartOver(start_over::Args),
     #[command(subcommand)]
     Usage(usage::Command),
 }
@@ -29,6 +31,7 @@ impl Command {
         match self {
             Self::Autopilot(command) => command.run(out),
             Self::Raft(command) => command.run(out),
+            Self::StartOver(args) => block_on(start_over::run(&cluster_client(&args.cluster)?, out)),
             Self::Usage(command) => command.run(out),
         }
     }

@@ -16,7 +16,12 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
         AddressLost => (Critical, "The agent's address is gone", "Restore it, or change bind_addr and advertise_addr."),
         AddressUnreachable => (Critical, "No member reaches the agent", "Check advertise_addr and the firewall."),
         AuditLogFailing => (Critical, "Audit events are dropped", "Make the audit log writable."),
-        AwaitingRestore => (Critical, "The cluster is waiting for a snapshot", "Run usher snapshot restore."),
+        AwaitingRestore => (
+            Critical,
+            "The cluster is waiting for a snapshot",
+            "If a server only lacks its volume, start it with that. Otherwise run usher snapshot restore FILE on a server, or, \
+             to go on with the data that the servers have now, usher operator start-over.",
+        ),
         CertificateExpiring => (
             Warning,
             "A certificate or its CA needs renewal",

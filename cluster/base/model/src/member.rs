@@ -63,6 +63,10 @@ tag_keys! {
     AclAllows = "acl_allows",
     /// Flag of a server that signs its zone.
     Dnssec = "dnssec",
+    /// Flag of a server that takes over no client agents of another cluster, until a restore or an operator confirms its own.
+    Unconfirmed = "unconfirmed",
+    /// Flag of a server that is told to await a restore, and so joins no running cluster.
+    AwaitsRestore = "awaits_restore",
     /// Flag of a leader that holds back.
     HoldsBack = "holds_back",
     /// On a new leader, the server address of the former one while that is silent.

@@ -44,7 +44,7 @@ condition_kinds! {
     AddressLost = "address-lost", AT_ONCE;
     AddressUnreachable = "address-unreachable", AT_ONCE;
     AuditLogFailing = "audit-log-failing", LASTING;
-    AwaitingRestore = "awaiting-restore", AT_ONCE;
+    AwaitingRestore = "awaiting-restore", LASTING;
     CertificateExpiring = "certificate-expiring", AT_ONCE;
     CertificateInvalid = "certificate-invalid", AT_ONCE;
     CrashLoop = "crash-loop", AT_ONCE;

@@ -7,7 +7,7 @@ use usher_model::TagKey;
 use super::GossipCore;
 use crate::{
     GossipPool,
-    admission::{AdmittingMember, Affiliation, JoinReason},
+    admission::{AWAITS_RESTORE, AdmittingMember, Affiliation, JoinReason},
     exchange::PushPullState,
     identity::MemberIdentity,
     membership::{Member, MemberStatus},
@@ -31,7 +31,11 @@ impl GossipCore {
         let servers = state.records.iter().filter(|it| it.alive.is_server() && it.tags().contains_key(TagKey::Cluster));
         let servers: Vec<_> = servers.map(|record| (&record.alive, status_in(state, record))).collect();
         let stranger = Affiliation::new(&sender.alive, &servers);
-        let is_admitted = self.as_admitting(|own| own.admits(join.unwrap_or(JoinReason::Remembered), &stranger));
+        let reason = join.unwrap_or(JoinReason::Remembered);
+        if self.as_admitting(|own| own.keeps_apart(reason, &stranger)) {
+            return Some(AWAITS_RESTORE.to_owned());
+        }
+        let is_admitted = self.as_admitting(|own| own.admits(reason, &stranger));
         (!is_admitted).then(|| format!("'{}' belongs to another cluster", self.settings.name))
     }
 

@@ -20,8 +20,14 @@ use usher_raft::Consensus;
 
 use crate::{
     agent::{
-        AgentStartError, Options, acceptance::ClusterAcceptance, cluster_id::ClusterIdTracker, events::EventService,
-        identity, key_gate::PortKeyring, listen::PoolSockets, server_approval::ServerApproval,
+        AgentStartError, Options,
+        acceptance::ClusterAcceptance,
+        cluster_id::{ClusterIdTracker, cluster_tags},
+        events::EventService,
+        identity,
+        key_gate::PortKeyring,
+        listen::PoolSockets,
+        server_approval::ServerApproval,
     },
     context::NodeContext,
     role::AgentRole,
@@ -75,11 +81,13 @@ pub(super) fn start(
 ) -> (Gossip, Option<Gossip>, Arc<EventService>) {
     let NodeContext { options, node_id, tasks, stop, .. } = node;
     let consensus = role.consensus().cloned();
-    let is_new = consensus.as_ref().is_some_and(Consensus::is_pristine);
-    let tags = announce_key(identity::lan_tags(options, node_id), &keyrings.lan);
-    let cluster_id = ClusterIdTracker::new(options.data_dir.as_deref(), tags, is_new);
+    let cluster_id = ClusterIdTracker::new(options.data_dir.as_deref());
     node.cluster_id.send_replace(cluster_id.id());
-    let lan = start_lan(node, keyrings, cluster_id.tags(), consensus.clone(), approval, lan);
+    let mut tags = announce_key(identity::lan_tags(options, node_id), &keyrings.lan);
+    for (key, value) in cluster_tags(node) {
+        tags.set(key, value.as_deref());
+    }
+    let lan = start_lan(node, keyrings, tags, consensus.clone(), approval, lan);
     let events = EventService::start(role.node().clone(), approval.clone(), lan.clone());
     let wan = wan.map(|sockets| start_wan(node, keyrings, approval, sockets));
     if let Some(wan) = &wan {

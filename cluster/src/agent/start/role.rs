@@ -2,12 +2,13 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use usher_platform::datadir::data_dir_error;
 use usher_raft::Consensus;
 use usher_rpc::subscription::{LocalCacheOptions, SubscriptionCache};
 
 use super::{acl_agreement::AclAgreement, catalog_readiness};
 use crate::{
-    agent::AgentStartError,
+    agent::{AgentStartError, cluster_id, replacement},
     context::NodeContext,
     exposure::OpenCluster,
     role::{AgentRole, ClientRole, PendingWrites, ServerRole},
@@ -35,6 +36,7 @@ pub(super) async fn start(node: Arc<NodeContext>) -> Result<AgentRole, AgentStar
         consensus.shutdown().await;
         return Err(error);
     }
+    replacement::recall_decision(&node).await;
     let server = Arc::new(ServerRole::new(node, consensus));
     catalog_readiness::reveal_when_ready(&server, AclAgreement(server.clone()));
     Ok(AgentRole::Server(server))
@@ -43,6 +45,11 @@ pub(super) async fn start(node: Arc<NodeContext>) -> Result<AgentRole, AgentStar
 /// The first steps of a server with a new Raft log.
 async fn start_empty(node: &NodeContext, consensus: &Consensus) -> Result<(), AgentStartError> {
     let options = &node.options;
+    if let Some(path) = &options.data_dir {
+        let forgotten = cluster_id::forget(Some(path)).await.and(replacement::forget_decision(node).await);
+        forgotten
+            .map_err(|error| data_dir_error(path, format!("cannot remove the files of a former cluster: {error}")))?;
+    }
     // With agents to join `bootstrap` joins them first, as they may know a cluster. Development mode stays alone.
     if options.bootstrap_expect == 1 && (options.data_dir.is_none() || options.lan.retry_join.is_empty()) {
         OpenCluster::check(&options.exposures)?;

@@ -138,6 +138,8 @@ impl Machine {
             data_dir: Some(directory(self.host)),
             server: self.is_server,
             bootstrap_expect: if self.is_server { u32::try_from(servers.len()).unwrap() } else { 0 },
+            // Stands for the operator's `start-over` after a host was transferred without leaving.
+            await_restore: (self.home == Home::Second).then_some(false),
             lan,
             bind: address,
             advertise: address,

@@ -334,7 +334,7 @@ fn use_several_servers(client: &mut CheckingClient<'_>) {
     cluster.wait_until_formed();
     client.http = cluster["s1"].http();
     client.token = None;
-    client.send_all("POST /v1/operator/raft/transfer-leader");
+    client.send_all("POST /v1/operator/start-over\nPOST /v1/operator/raft/transfer-leader");
     ["s2", "s3"].into_iter().for_each(|server| cluster[server].kill());
     cluster["s2"].change_settings(json!({"node_name": "renamed"}));
     cluster["s2"].start();

@@ -207,6 +207,7 @@ pub(super) const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("PUT /v1/operator/autopilot/configuration", "", "{}", All(&["operator"])),
     ("GET /v1/operator/autopilot/state", "", "", All(&["operator"])),
     ("POST /v1/operator/raft/accept-renamed", "", "", All(&["operator"])),
+    ("POST /v1/operator/start-over", "", "", All(&["operator"])),
     ("POST /v1/operator/raft/transfer-leader", "", "", All(&["operator"])),
     ("GET /v1/operator/autopilot/health", "", "", All(&["operator"])),
     ("GET /v1/operator/usage", "", "", All(&["operator"])),

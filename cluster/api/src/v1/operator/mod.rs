@@ -67,6 +67,13 @@ pub(crate) async fn accept_renamed(cx: RequestContext) -> Result<Reply, ApiError
     Reply::json(&renamed.into_iter().map(view).collect::<Vec<_>>())
 }
 
+/// `POST /v1/operator/start-over`: lets this cluster take over the client agents of a lost one, without its data.
+pub(crate) async fn start_over(cx: RequestContext) -> Result<Reply, ApiError> {
+    let decided = cx.datacenter()?.start_over().await;
+    decided.map_err(|error| ApiError::internal(format!("cannot store the decision: {error}")))?;
+    Reply::json(&true)
+}
+
 /// `GET /v1/operator/autopilot/configuration`.
 pub(crate) async fn autopilot(cx: RequestContext) -> Result<Reply, ApiError> {
     let options = QueryOptions::of(&cx)?;
