@@ -1794,12 +1794,20 @@ paths:
       summary: Replace the whole state
       x-permission: acl:write
       parameters:
+        - name: force
+          in: query
+          schema: {$ref: '#/components/schemas/RemovalSwitch'}
+          description: Restore the snapshot of a cluster with ACLs even if this cluster has none.
+        - name: skip-backup
+          in: query
+          schema: {$ref: '#/components/schemas/RemovalSwitch'}
+          description: Do not save the present state first.
         - {$ref: '#/components/parameters/dc'}
       requestBody:
         description: The archive.
         content: {application/octet-stream: {schema: {type: string, format: binary}}}
       responses:
-        '200': {description: 'Notes on tokens that have returned or are lost, if any.', content: {text/plain: {}}}
+        '200': {description: 'The backups of the former state, and tokens that have returned or are lost.', content: {text/plain: {}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/operator/raft/configuration:

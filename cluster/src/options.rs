@@ -37,6 +37,8 @@ pub struct Options {
     pub bootstrap_expect: u32,
     /// When a new cluster waits for a restore: always, never, or with `None` if client agents know another cluster.
     pub await_restore: Option<bool>,
+    /// Time between a server's backups; zero for none.
+    pub backup_interval: Duration,
     /// The pool of this datacenter.
     pub lan: PoolOptions,
     /// The pool between datacenters; servers only.
@@ -143,6 +145,7 @@ impl Default for Options {
             server: false,
             bootstrap_expect: 0,
             await_restore: None,
+            backup_interval: Duration::from_hours(1),
             lan: PoolOptions::default(),
             wan: PoolOptions::default(),
             encrypt: None,

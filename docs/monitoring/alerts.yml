@@ -106,8 +106,15 @@ groups:
         annotations:
           summary: "The agent at {{ $labels.instance }} reaches no server: it answers from its cache"
           action: "usher status on that host gives the reason. Check retry_join, and the firewall and TLS of port 8300"
+      - alert: UsherBackupsFail
+        expr: consul_usher_condition{kind="backup-failing"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The server at {{ $labels.instance }} cannot write its backups"
+          action: "usher status on that host gives the reason. Free space on the disk of its data directory"
       - alert: UsherAgentHasCondition
-        expr: consul_usher_condition > 0
+        expr: consul_usher_condition{kind!="backup-failing"} > 0
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -9,10 +9,14 @@
 //! holds the whole archive in memory: writing reads from an immutable version of the catalog, restoring from the file.
 //! All calls block.
 //!
+//! [`BackupDirectory`] has the archives that a server keeps of itself.
+//!
 //! `meta.json` has a version that Consul's servers refuse: they would crash on a state that they cannot read.
 
 #![forbid(unsafe_code)]
 
+mod backup_directory;
+mod backup_names;
 mod consul;
 mod read;
 #[cfg(test)]
@@ -22,8 +26,9 @@ mod write;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    backup_directory::{BackupDirectory, BackupError},
     consul::{SkippedRecords, resolve_data_dir},
-    read::{ArchiveError, DumpedRecord, check, dump, inspect, read_pieces},
+    read::{ArchiveError, CheckedArchive, DumpedRecord, check, dump, inspect, read_pieces},
     write::Archive,
 };
 

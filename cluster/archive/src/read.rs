@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use usher_catalog::{
     SnapshotRecord,
+    acl::AclRecord,
     restore::{PIECE_BYTES, SnapshotPiece},
 };
 use usher_raft::{is_portable_state, read_portable_state};
@@ -61,10 +62,24 @@ pub fn inspect(file: &mut dyn Read) -> Result<ArchiveInfo, ArchiveError> {
     walk(file, |state, _| io::copy(state, &mut io::sink()).map(drop))
 }
 
-/// Verifies an archive before it is restored: checksums, and every record. Also returns which of Consul's records are
-/// unsupported.
-pub fn check(file: &mut dyn Read) -> Result<(ArchiveInfo, SkippedRecords), ArchiveError> {
-    records(file, &mut |_, _| Ok(()))
+/// What a verified archive contains.
+#[derive(Debug)]
+pub struct CheckedArchive {
+    pub info: ArchiveInfo,
+    /// Consul's records that are unsupported.
+    pub skipped: SkippedRecords,
+    /// Whether it is of a cluster with access control.
+    pub has_tokens: bool,
+}
+
+/// Verifies an archive before it is restored: checksums, and every record.
+pub fn check(file: &mut dyn Read) -> Result<CheckedArchive, ArchiveError> {
+    let mut has_tokens = false;
+    let (info, skipped) = records(file, &mut |record, _| {
+        has_tokens |= matches!(record, SnapshotRecord::Access(AclRecord::Token(_)));
+        Ok(())
+    })?;
+    Ok(CheckedArchive { info, skipped, has_tokens })
 }
 
 /// Reads the records of a verified archive, as pieces of about [`PIECE_BYTES`]. Each record passes through `adapt`

@@ -56,7 +56,7 @@ fn foreign(state: &[u8]) -> Vec<u8> {
 fn an_archive_comes_back_in_pieces() {
     let source = state(20_000);
     let bytes = archive(&source);
-    let (info, skipped) = check(&mut &*bytes).unwrap();
+    let CheckedArchive { info, skipped, .. } = check(&mut &*bytes).unwrap();
     assert!(skipped.is_empty());
     assert_eq!((info.index, info.term, info.version, info.id.as_str()), (20_000, 3, 1000, "3-20000-0"));
     assert_eq!(inspect(&mut &*bytes).unwrap(), info);

@@ -74,6 +74,15 @@ impl Archive {
         self.state.client_index()
     }
 
+    /// A checksum that is the same for archives with the same data, whatever their indexes and coordinates, and the bytes
+    /// of that data.
+    pub fn measure(&self) -> io::Result<(u32, u64)> {
+        let mut hashing = HashingWriter { output: LengthCounter(0), sum: Sha256::new() };
+        write_portable_state(&mut hashing, 0, 0, &self.state.portable().without_coordinates())?;
+        let [a, b, c, d, ..]: [u8; 32] = hashing.sum.finalize().into();
+        Ok((u32::from_be_bytes([a, b, c, d]), hashing.output.0))
+    }
+
     /// Writes the archive. The state is serialised twice, first only to learn its length.
     pub fn write<W: Write>(&self, output: W) -> io::Result<W> {
         let state = self.state.portable();

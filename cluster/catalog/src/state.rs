@@ -114,6 +114,16 @@ impl CatalogState {
 }
 
 impl CatalogState {
+    /// The catalog without network coordinates, which drift in an idle cluster, too.
+    #[must_use]
+    pub fn without_coordinates(self) -> Self {
+        Self {
+            coordinates: HashMap::new(),
+            table_indexes: TableIndexes { coordinates: 0, ..self.table_indexes },
+            ..self
+        }
+    }
+
     /// Index of the last log entry applied; 0 for none.
     pub fn applied_index(&self) -> u64 {
         self.applied_index.0

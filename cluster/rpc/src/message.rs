@@ -238,6 +238,12 @@ pub enum RpcRequest {
     },
     /// Replaces the DNS queries that the servers know of a node.
     ReportQueries(QueryReportRequest),
+    /// Has the server save the state that a staged restore is about to replace.
+    BackUp {
+        restore: Uuid,
+        /// Secret of the caller's token.
+        token: Secret,
+    },
 }
 
 impl RpcRequest {
@@ -269,7 +275,7 @@ impl RpcRequest {
             Self::ReportQueries(request) => request.is_relayed,
             Self::Fetch { .. } | Self::Api { .. } | Self::UpdateCoordinate { .. } | Self::FetchRemote { .. } => false,
             Self::FireEvent { .. } | Self::ServerKey | Self::ConfirmLeave { .. } => false,
-            Self::DnsUpdate(_) | Self::DnsQuery { .. } => false,
+            Self::DnsUpdate(_) | Self::DnsQuery { .. } | Self::BackUp { .. } => false,
         }
     }
 }
@@ -307,6 +313,8 @@ pub enum RpcResponse {
     /// Response to `DnsUpdate` and `DnsQuery`: the DNS message.
     DnsUpdated(Vec<u8>),
     Done,
+    /// Response to `BackUp`: the path of the file; `None` on a server that stores nothing.
+    Backup(Option<String>),
 }
 
 /// Identity of a server, with its state.

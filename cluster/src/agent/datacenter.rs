@@ -18,7 +18,7 @@ use usher_raft::{RaftPeer, RenamedServer};
 use usher_rpc::{SnapshotStream, subscription::SubscriberAcl};
 use uuid::Uuid;
 
-use super::{Agent, PeerName, RestoreReport, SnapshotError, SnapshotRestoreError, snapshot_service};
+use super::{Agent, PeerName, RestoreOptions, RestoreReport, SnapshotError, SnapshotRestoreError, snapshot_service};
 use crate::role::{AgentRole, LeaderForwarder, ServerRole};
 
 /// The reason why a server was not removed or accepted, or why leadership was not transferred.
@@ -194,14 +194,18 @@ impl Datacenter {
 
     /// Replaces the catalog by that of a snapshot, on every server or on none. Agents then register their services
     /// again. Once begun it runs to its end, even if the caller stops waiting.
-    pub fn restore_snapshot(&self, file: File) -> BoxFuture<'_, Result<RestoreReport, SnapshotRestoreError>> {
+    pub fn restore_snapshot(
+        &self,
+        file: File,
+        options: RestoreOptions,
+    ) -> BoxFuture<'_, Result<RestoreReport, SnapshotRestoreError>> {
         async move {
             // On a server the request is authorized already, and the restore replaces the tokens, perhaps the caller's,
             // too.
             let forwarder = if self.agent.is_server() { self.agent.inner.role.forwarder() } else { self.forwarder() };
             let stop = self.agent.inner.node.stop.clone();
-            let members = self.agent.pools().members_lan();
-            let restoring = async move { snapshot_service::restore(&forwarder, &members, file).await };
+            let (agent, token) = (self.agent.inner.clone(), self.authorizer.secret().into());
+            let restoring = async move { snapshot_service::restore(&agent, &forwarder, token, file, options).await };
             match self.agent.inner.node.tasks.spawn_until(&stop, restoring).await {
                 Ok(Some(restored)) => restored,
                 Ok(None) => {

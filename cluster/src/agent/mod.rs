@@ -14,6 +14,7 @@
 
 mod acceptance;
 pub mod acl;
+mod backups;
 mod bootstrap;
 mod cluster_id;
 mod coordinate_updates;
@@ -69,7 +70,7 @@ pub use self::{
     registrations::{Registrations, ReloadableConfig},
     rpc_handler::ServerPort,
     self_check::published_conditions,
-    snapshot_service::{RestoreReport, SnapshotError, SnapshotRestoreError},
+    snapshot_service::{RestoreOptions, RestoreReport, SnapshotError, SnapshotRestoreError},
 };
 use self::{query_reporting::QueryReporting, rollout::RolloutGate};
 pub use crate::{

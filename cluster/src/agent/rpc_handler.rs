@@ -27,7 +27,7 @@ use usher_rpc::{
 };
 
 use super::{
-    ApiHandler, Inner, freshness, identity, key_gate::KeyGate, replacement, snapshot_service,
+    ApiHandler, Inner, backups, freshness, identity, key_gate::KeyGate, replacement, snapshot_service,
     snapshot_service::SnapshotError,
 };
 use crate::{
@@ -181,6 +181,11 @@ impl RpcHandler for ServerRpcHandler {
             RpcRequest::DnsUpdate(message) => self.answer_signed_dns(message, false).boxed(),
             RpcRequest::DnsQuery { message, is_stream } => self.answer_signed_dns(message, is_stream).boxed(),
             RpcRequest::RemoveServer { raft_id, token } => self.remove_server(raft_id, token).boxed(),
+            RpcRequest::BackUp { restore, token } => async move {
+                self.require(token.reveal(), &Permission::write(Resource::Acl, ""))?;
+                backups::save_before_restore(&self.server, restore).await.map(RpcResponse::Backup)
+            }
+            .boxed(),
             RpcRequest::ReportQueries(request) => async move {
                 self.require(request.token.reveal(), &Permission::write(Resource::Node, &request.node))?;
                 if !self.server.node.servers.has_member(&request.node, &request.node_id) {

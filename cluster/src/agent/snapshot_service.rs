@@ -19,9 +19,10 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use usher_archive::{Archive, ArchiveError, SkippedRecords};
+use usher_archive::{Archive, ArchiveError, CheckedArchive, SkippedRecords};
 use usher_catalog::{
     SnapshotRecord,
+    acl::Secret,
     command::{Command, CommandRefusal, OperationResult},
     proposal::ClusterError,
     restore::{RestoreStep, SnapshotPiece},
@@ -36,6 +37,7 @@ use usher_platform::{
 use usher_rpc::{SnapshotFreshness, SnapshotStream};
 use uuid::Uuid;
 
+use super::{Inner, backups};
 use crate::role::{LeaderForwarder, ServerRole};
 
 /// Bytes per chunk.
@@ -66,6 +68,17 @@ pub enum SnapshotRestoreError {
     Archive(#[from] ArchiveError),
     #[error("{0}")]
     Refused(#[from] CommandRefusal),
+    #[error(
+        "the snapshot is of a cluster with ACLs, and this cluster has none, so anybody could read its keys and tokens. \
+         Enable ACLs first, or add -force (?force)"
+    )]
+    WouldBeOpen,
+    /// With the reasons of the servers.
+    #[error(
+        "the snapshot was not restored, because no server has saved the present state ({0}). To restore without a way \
+         back, add -skip-backup (?skip-backup)"
+    )]
+    NoBackup(String),
     /// Its pieces could not be committed.
     #[error("{0}: the snapshot was not restored")]
     Propose(ClusterError),
@@ -74,12 +87,20 @@ pub enum SnapshotRestoreError {
     OutcomeUnknown(ClusterError),
 }
 
+/// The safeguards that a restore does without.
+#[derive(Clone, Copy, Debug)]
+pub struct RestoreOptions {
+    /// Whether a cluster without access control takes the snapshot of one with it.
+    pub is_forced: bool,
+    pub skips_backup: bool,
+}
+
 /// What the operator has to know about a restore.
 #[derive(Debug)]
 pub struct RestoreReport {
     /// The kinds of Consul's records that were skipped.
     pub skipped: SkippedRecords,
-    /// Lines about tokens and hosts.
+    /// Lines about backups, tokens and hosts.
     pub notes: Vec<String>,
 }
 
@@ -92,7 +113,7 @@ pub(super) async fn save(server: &ServerRole, stale: bool) -> Result<SnapshotStr
         return Err(SnapshotError::NoLeader(ClusterError::NoLeader));
     }
     let status = server.consensus.status();
-    let archive = Archive::new(&server.node.catalog.state(), status.peers, status.term, usher_platform::clock::now());
+    let archive = server.archive();
     let freshness = SnapshotFreshness {
         index: archive.index().max(1),
         known_leader: status.leader.is_some(),
@@ -157,20 +178,40 @@ impl LiveNodeIds {
     }
 }
 
-/// Replaces the catalog by that of a snapshot.
+/// Replaces the catalog by that of a snapshot. `token` is the caller's.
 pub(super) async fn restore(
+    agent: &Inner,
     forwarder: &LeaderForwarder,
-    members: &[Member],
+    token: Secret,
     file: File,
+    options: RestoreOptions,
 ) -> Result<RestoreReport, SnapshotRestoreError> {
     let file = Arc::new(file);
     let checked = file.clone();
     let read = |error: io::Error| ArchiveError::File(error);
-    let (info, skipped) = usher_platform::blocking::run(move || usher_archive::check(&mut FileFromStart::of(&checked)))
-        .await
-        .map_err(read)??;
+    let CheckedArchive { info, skipped, has_tokens } =
+        usher_platform::blocking::run(move || usher_archive::check(&mut FileFromStart::of(&checked)))
+            .await
+            .map_err(read)??;
+    if has_tokens && !agent.pools.has_access_control() && !options.is_forced {
+        return Err(SnapshotRestoreError::WouldBeOpen);
+    }
     let restore = Uuid::new_v4();
-    let restored = replace(forwarder, LiveNodeIds::of(members), file, restore, info.index).await;
+    let replacing = async {
+        let last = stage(forwarder, LiveNodeIds::of(&agent.pools.members_lan()), file, restore, info.index).await?;
+        let backups = match options.skips_backup {
+            true => Vec::new(),
+            false => {
+                backups::request_backups(&agent.node, restore, token).await.map_err(SnapshotRestoreError::NoBackup)?
+            }
+        };
+        let notes = commit(forwarder, last).await.map_err(|failure| match failure {
+            RestoreStepError::Refused(refusal) => SnapshotRestoreError::Refused(refusal),
+            RestoreStepError::Propose(error) => SnapshotRestoreError::OutcomeUnknown(error),
+        })?;
+        Ok([backups, notes].concat())
+    };
+    let restored = replacing.await;
     if let Err(error) = &restored {
         tracing::warn!(target: "agent.server", %error, "A snapshot was not restored");
         // If this fails the leader abandons the restore later.
@@ -181,13 +222,14 @@ pub(super) async fn restore(
     restored.map(|notes| RestoreReport { skipped, notes })
 }
 
-async fn replace(
+/// Commits all pieces, and returns the step that activates them.
+async fn stage(
     forwarder: &LeaderForwarder,
     node_ids: LiveNodeIds,
     file: Arc<File>,
     restore: Uuid,
     index: u64,
-) -> Result<Vec<String>, SnapshotRestoreError> {
+) -> Result<RestoreStep, SnapshotRestoreError> {
     commit(forwarder, RestoreStep::Begin { restore }).await.map_err(not_done)?;
     let (sender, mut pieces) = mpsc::channel::<Arc<SnapshotPiece>>(WAITING);
     let reading = tasks::spawn(usher_platform::blocking::run(move || {
@@ -206,12 +248,7 @@ async fn replace(
     }
     let read = reading.await.map_err(io::Error::other).and_then(|read| read);
     read.map_err(ArchiveError::File)??;
-    let last =
-        RestoreStep::Finish { restore, pieces: number, checksum, index, keeps_members: false, wants_notes: true };
-    commit(forwarder, last).await.map_err(|failure| match failure {
-        RestoreStepError::Refused(refusal) => SnapshotRestoreError::Refused(refusal),
-        RestoreStepError::Propose(error) => SnapshotRestoreError::OutcomeUnknown(error),
-    })
+    Ok(RestoreStep::Finish { restore, pieces: number, checksum, index, keeps_members: false, wants_notes: true })
 }
 
 enum RestoreStepError {

@@ -4,6 +4,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::sync::Semaphore;
+use usher_archive::{Archive, BackupDirectory};
 use usher_catalog::{
     SubscriptionKey, SubscriptionSnapshot,
     authz::{self, Authorizer, CommandRejection},
@@ -55,6 +56,8 @@ pub struct ServerRole {
     pub(crate) query_reports: Option<QueryReportTable>,
     pub(crate) report_relays: Arc<Semaphore>,
     pub(crate) snapshot_permits: Arc<Semaphore>,
+    /// `None` without a data directory.
+    pub(crate) backups: Option<Arc<tokio::sync::Mutex<BackupDirectory>>>,
 }
 
 impl RequestRoute for ServerRole {
@@ -83,9 +86,16 @@ impl ServerRole {
             query_reports: node.options.history.then(QueryReportTable::default),
             report_relays: Arc::new(Semaphore::new(MAX_RELAYS)),
             snapshot_permits: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
+            backups: node.options.data_dir.as_deref().map(|path| Arc::new(BackupDirectory::in_data_dir(path).into())),
             node,
             consensus,
         }
+    }
+
+    /// This server's present state.
+    pub(crate) fn archive(&self) -> Archive {
+        let status = self.consensus.status();
+        Archive::new(&self.node.catalog.state(), status.peers, status.term, usher_platform::clock::now())
     }
 
     /// Health of the servers; `None` except on the leader.

@@ -3,6 +3,8 @@
 //! Every test starts its own agents on its own loopback addresses. `faults` needs network namespaces.
 
 mod auto_join;
+#[cfg(target_os = "linux")]
+mod backups;
 mod bootstrap;
 mod changed_addresses;
 mod changed_hosts;

@@ -53,7 +53,8 @@ fn a_restore_names_the_tokens_that_it_removes() {
         format!("    token {other} \"reports\", policy global-management"),
     ];
     assert!(said.contains("missing from DNS") && !said.contains(&kept), "{said}");
-    assert_eq!(said.lines().skip(2).collect::<Vec<_>>(), lost, "the host keeps its token");
+    let listed: Vec<&str> = said.lines().filter(|line| line.starts_with("    token ")).collect();
+    assert_eq!(listed, lost, "the host keeps its token");
 }
 
 #[test]

@@ -104,6 +104,8 @@ settings! {
         help: "Bootstrap a cluster of this single server, like `bootstrap_expect = 1`." }
     await_restore: Option<bool> { default_text: "unset", dev: "false", flags: &["await-restore"],
         help: "On servers: `true` makes an empty one wait for a snapshot, and never join a running cluster. `false` lets a new cluster [take over the agents of a lost one](recovery.md#a-server-starts-without-its-data) at once." }
+    backup_interval: DurationNs => AgentOptions.backup_interval {
+        help: "Time between a server's [automatic backups](backup.md#automatic-backups). With 0 it takes one only before a restore." }
     retry_join: Vec<String> { secret: true, flags: &["retry-join"],
         help: "Agents to join. Attempts continue until one is reached, and resume while a server or the leader is missing." }
     retry_interval: DurationNs => AgentOptions.lan.retry_join.interval { flags: &["retry-interval"],

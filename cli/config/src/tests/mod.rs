@@ -34,6 +34,7 @@ const OURS: &[&str] = &[
     "auto_encrypt.ca_key_file",
     "auto_encrypt.require_token",
     "await_restore",
+    "backup_interval",
     "dns_config.cert_file",
     "dns_config.compat",
     "dns_config.cookie_secret",

@@ -23,11 +23,20 @@ const CHUNK: usize = 64 * 1024;
 /// an error, none. A secured cluster keeps its own tokens, its hosts and its
 /// tickets. Deleted tokens that the restore brings back are listed.
 ///
+/// Each server first saves the present state. The command names these files, with
+/// which you can undo the restore.
+///
 /// Examples:
 ///     usher snapshot restore backup.snap
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, override_usage = "usher snapshot restore [OPTIONS] FILE")]
 pub struct Args {
+    /// Restore the snapshot of a cluster with ACLs even if this cluster has none.
+    #[arg(long)]
+    force: bool,
+    /// Do not save the present state, for example on a full disk. The restore is then final.
+    #[arg(long)]
+    skip_backup: bool,
     /// Snapshot file.
     #[arg(value_name = "file")]
     files: Vec<String>,
@@ -52,10 +61,13 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
             Err(error) => Some((Err(error), (file, progress))),
         }
     });
-    let response = client
-        .upload(client.leader_request("/v1/snapshot"), StreamBody::new(chunks))
-        .await
-        .context("Error restoring snapshot")?;
+    let mut request = client.leader_request("/v1/snapshot");
+    for (flag, is_set) in [("force", args.force), ("skip-backup", args.skip_backup)] {
+        if is_set {
+            request = request.with_flag(flag);
+        }
+    }
+    let response = client.upload(request, StreamBody::new(chunks)).await.context("Error restoring snapshot")?;
     out.line("Restored snapshot")?;
     let message = String::from_utf8_lossy(&response);
     if !message.trim().is_empty() {

@@ -22,6 +22,9 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
             "If a server only lacks its volume, start it with that. Otherwise run usher snapshot restore FILE on a server, or, \
              to go on with the data that the servers have now, usher operator start-over.",
         ),
+        BackupFailing => {
+            (Warning, "The server's backups fail", "Free space on its disk, and check backups/ in its data directory.")
+        }
         CertificateExpiring => (
             Warning,
             "A certificate or its CA needs renewal",

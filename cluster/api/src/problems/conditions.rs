@@ -31,9 +31,9 @@ pub(super) fn examine<'a>(facts: &'a ClusterFacts<'_>, groups: &mut ProblemGroup
 
 /// Whether a condition follows from one of the `others` of its agent, and so is no problem of its own.
 fn is_effect(kind: ConditionKind, mut others: impl Iterator<Item = ConditionKind>) -> bool {
-    use ConditionKind::{DiskFull, DiskHung, DiskSpaceLow, LeaderStalled, ServerLagging};
+    use ConditionKind::{BackupFailing, DiskFull, DiskHung, DiskSpaceLow, LeaderStalled, ServerLagging};
     let causes: &[ConditionKind] = match kind {
-        DiskHung | DiskSpaceLow => &[DiskFull],
+        BackupFailing | DiskHung | DiskSpaceLow => &[DiskFull],
         LeaderStalled | ServerLagging => &[DiskFull, DiskHung],
         _ => &[],
     };

@@ -45,6 +45,7 @@ condition_kinds! {
     AddressUnreachable = "address-unreachable", AT_ONCE;
     AuditLogFailing = "audit-log-failing", LASTING;
     AwaitingRestore = "awaiting-restore", LASTING;
+    BackupFailing = "backup-failing", AT_ONCE;
     CertificateExpiring = "certificate-expiring", AT_ONCE;
     CertificateInvalid = "certificate-invalid", AT_ONCE;
     CrashLoop = "crash-loop", AT_ONCE;

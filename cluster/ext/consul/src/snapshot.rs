@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use usher_cluster::agent::RestoreReport;
+use usher_cluster::agent::{RestoreOptions, RestoreReport};
 use usher_http::{
     context::RequestContext,
     query::QueryOptions,
@@ -27,12 +27,13 @@ pub(crate) async fn save(cx: RequestContext) -> Result<Reply, ApiError> {
     Ok(Reply { body, ..Reply::empty() }.with_meta(meta))
 }
 
-/// `PUT /v1/snapshot` replaces the catalog on all servers or on none. The reply lists the parts of a snapshot from
-/// Consul that Usher does not support, and the tokens that come back.
+/// `PUT /v1/snapshot` replaces the catalog on all servers or on none. The reply lists the backups of the former state, the
+/// parts of a snapshot from Consul that Usher does not support, and the tokens that come back.
 pub(crate) async fn restore(cx: RequestContext) -> Result<Reply, ApiError> {
+    let options = RestoreOptions { is_forced: cx.params.has("force"), skips_backup: cx.params.has("skip-backup") };
     let datacenter = cx.datacenter?;
     let file = cx.body_file.ok_or_else(|| ApiError::plain_bad_request("Missing snapshot"))?;
-    let RestoreReport { skipped, mut notes } = datacenter.restore_snapshot(file).await?;
+    let RestoreReport { skipped, mut notes } = datacenter.restore_snapshot(file, options).await?;
     notes.extend((!skipped.is_empty()).then(|| format!("Not restored, because it is not supported: {skipped}")));
     Ok(if notes.is_empty() { Reply::empty() } else { Reply::text(TEXT, notes.join("\n") + "\n") })
 }

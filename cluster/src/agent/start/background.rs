@@ -15,7 +15,7 @@ use usher_raft::{Consensus, RaftNode};
 
 use crate::{
     agent::{
-        Inner,
+        Inner, backups,
         bootstrap::{Bootstrap, JoinFirst},
         freshness, identity,
         pool_join::PoolJoin,
@@ -81,6 +81,7 @@ impl Inner {
         self.node.spawn(restarting("revisions", (self.clone(), consensus.clone()), |(agent, consensus)| {
             revisions::mark_revisions(agent.node.catalog.clone(), consensus, Arc::new(agent.role.forwarder()))
         }));
+        self.node.spawn(restarting("backups", server.clone(), backups::run_schedule));
         let role = server.clone();
         self.keep_running("leader", move |agent| leader::run(agent.leader_context(&role), agent.node.stop.clone()));
         let state = (self.node.members.clone(), consensus.clone());

@@ -46,7 +46,7 @@ fn a_snapshot_is_looked_at_restored_and_what_has_no_place_is_named() {
     assert!(of_kind("KVS").iter().any(|it| it["Key"] == "app/name" && it["Value"] == "VXNoZXI="), "{decoded}");
     assert_eq!(of_kind("ConfigEntry")[0]["Entry"]["Protocol"], "http");
 
-    let restored = agent.cli(&["snapshot", "restore", &path]);
+    let restored = agent.cli(&["snapshot", "restore", "-force", &path]);
     assert_eq!(restored.out().trim(), "Restored snapshot");
     let left = "Not restored, because it is not supported: 1 ConfigEntry, 1 service of kind \"connect-proxy\"";
     assert_eq!(restored.err().trim(), left);
