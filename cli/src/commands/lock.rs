@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 use usher_client::{
     ApiClient, ClientError,
@@ -27,7 +28,7 @@ use usher_client::{
         stop_notice::StopNotice,
         store::LockStore as _,
     },
-    subprocess::{ChildCommand, ChildProcess, Signal, describe_exit, listen_for_signals},
+    subprocess::{ChildCommand, ChildProcess, Signal, describe_exit, end_after, listen_for_signals},
 };
 use usher_model::{LOCK_DELAY, MAX_LOCK_DELAY};
 use usher_platform::process::SignalListener;
@@ -40,7 +41,7 @@ use crate::output::{Output, progress::waiting_for};
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The error after a signal or a timeout, as Consul words it.
 const NOT_ACQUIRED: &str = "Shutdown triggered or timeout during lock acquisition";
-/// Exit code for a failed child process with `-child-exit-code`.
+/// Exit code if the child process has failed, or has lost its lock.
 const CHILD_FAILED: u8 = 2;
 
 /// Run a command under a distributed lock
@@ -48,6 +49,8 @@ const CHILD_FAILED: u8 = 2;
 /// Waits until the lock at the given prefix is free, and runs the command with the environment variable
 /// CONSUL_LOCK_HELD. If the lock is lost, the command and all its child processes get SIGTERM, and SIGKILL five seconds
 /// later. The lock is compatible with those of Consul's clients.
+///
+/// Exits with 2 if the command fails or loses its lock, and with 1 after other errors.
 ///
 /// Examples:
 ///     usher lock jobs/backup /usr/local/bin/backup
@@ -58,7 +61,7 @@ pub struct Args {
     /// Maximum number of holders.
     #[arg(long, value_name = "number", value_parser = go_int, default_value = "1")]
     n: i64,
-    /// Name of the session. The default contains the command and the prefix.
+    /// Name of the session. The default contains the prefix.
     #[arg(long, value_name = "name", default_value = "", hide_default_value = true)]
     name: String,
     /// Number of consecutive failed requests, one second apart, after which the lock is considered lost. By default it is
@@ -76,8 +79,8 @@ pub struct Args {
     /// Pass standard input to the child process.
     #[arg(long)]
     pass_stdin: bool,
-    /// Exit with 2 if the child process fails.
-    #[arg(long)]
+    /// Exit with 2 if the command fails. With false, its failure is only printed.
+    #[arg(long, action = clap::ArgAction::Set, num_args = 0..=1, default_value_t = true, default_missing_value = "true")]
     child_exit_code: bool,
     /// Run the command in a shell. Otherwise it is executed directly.
     #[arg(long, action = clap::ArgAction::Set, num_args = 0..=1, default_value_t = true, default_missing_value = "true")]
@@ -125,6 +128,9 @@ impl LockOptions {
             [prefix, child @ ..] if !child.is_empty() => (prefix, child),
             _ => return usage("Key prefix and child command must be specified"),
         };
+        if child.first().is_some_and(|word| word.starts_with('-')) {
+            return usage("The command begins with a dash. Flags must come before the prefix");
+        }
         if args.timeout < 0 {
             return usage("Timeout must be positive");
         }
@@ -133,7 +139,8 @@ impl LockOptions {
         };
         let prefix = prefix.trim_prefix('/').to_owned();
         let name = match args.name.as_str() {
-            "" => format!("Consul lock for '{}' at '{prefix}'", child.join(" ")),
+            // All readers of sessions see the name, and a command line may have a password.
+            "" => format!("Consul lock at '{prefix}'"),
             name => name.to_owned(),
         };
         let timeout = (args.timeout > 0).then(|| duration::from_nanos(args.timeout));
@@ -171,10 +178,24 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         })?;
         let Some(held) = lock_run.acquire_and_run(time_left()).await.transpose() else { continue };
         let released = lock_run.release(held.is_ok()).await;
-        let code = held?;
+        let end = held?;
         released?;
-        return Ok(code);
+        return Ok(match end {
+            ChildEnd::Succeeded => ExitCode::SUCCESS,
+            ChildEnd::Failed if !args.child_exit_code => ExitCode::SUCCESS,
+            ChildEnd::Failed | ChildEnd::LostLock => ExitCode::from(CHILD_FAILED),
+            ChildEnd::Stopped(signal) => end_after(signal),
+        });
     }
+}
+
+/// The way in which the child process has ended.
+enum ChildEnd {
+    Succeeded,
+    Failed,
+    LostLock,
+    /// This command got the signal, and the child process did not end with success.
+    Stopped(Signal),
 }
 
 /// Future that completes when the session ends unexpectedly.
@@ -199,7 +220,7 @@ impl LockRun<'_> {
     }
 
     /// Acquires the lock and runs the child process. `None` if the session is lost before that.
-    async fn acquire_and_run(&mut self, limit: Option<Duration>) -> Result<Option<ExitCode>, CommandError> {
+    async fn acquire_and_run(&mut self, limit: Option<Duration>) -> Result<Option<ChildEnd>, CommandError> {
         self.print_verbose("Attempting lock acquisition")?;
         let store = self.store;
         let mut renewing = pin!(keep_session(store, self.keys, store.opened_at()));
@@ -222,35 +243,40 @@ impl LockRun<'_> {
     }
 
     /// Runs the child process until it ends or has to be terminated.
-    async fn run_child(&mut self, mut renewing: SessionEndFuture<'_>) -> Result<ExitCode, CommandError> {
+    async fn run_child(&mut self, mut renewing: SessionEndFuture<'_>) -> Result<ChildEnd, CommandError> {
         self.print_verbose("Starting handler")?;
         let command = ChildCommand::from_words(&self.plan.child, self.args.shell);
         let mut program = match start_child(&command, self.args.pass_stdin) {
             Ok(program) => program,
             Err(error) => {
                 self.out.problem(format!("Error starting handler: {error}"));
-                return Ok(self.code(false));
+                return Ok(ChildEnd::Failed);
             }
         };
         let mut watching = pin!(wait_until_lost(self.store, self.keys, self.plan.retries));
-        let reason = loop {
+        let stop_signal = loop {
             tokio::select! {
                 biased;
                 ended = program.wait() => {
                     let succeeded = self.report_exit(&ended);
                     self.print_verbose("Child terminated, releasing lock")?;
-                    return Ok(self.code(succeeded));
+                    // A service manager may signal both processes at once.
+                    let stop = next_shutdown_signal(self.signals).now_or_never();
+                    return Ok(if succeeded { ChildEnd::Succeeded } else { stop.map_or(ChildEnd::Failed, ChildEnd::Stopped) });
                 }
                 signal = self.signals.next() => match signal {
                     Signal::User1 | Signal::User2 => program.signal(signal),
-                    _ => break "Shutdown triggered, killing child",
+                    _ => break Some(signal),
                 },
-                _ = &mut watching => break "Lock lost, killing child",
-                _ = &mut renewing => break "Lock lost, killing child",
+                _ = &mut watching => break None,
+                _ = &mut renewing => break None,
             }
         };
         // The child process is terminated even if messages cannot be printed.
-        let _ignored = self.print_verbose(reason);
+        match stop_signal {
+            Some(_) => _ = self.print_verbose("Shutdown triggered, killing child"),
+            None => self.out.problem("Lock lost, killing child"),
+        }
         let _ignored = self.print_verbose(format!("Terminating child pid {}", program.id()));
         let ended = match program.terminate(STOP_TIME).await {
             Some(ended) => {
@@ -264,8 +290,11 @@ impl LockRun<'_> {
                 program.kill().await
             }
         };
-        let succeeded = self.report_exit(&ended);
-        Ok(self.code(succeeded))
+        Ok(match (self.report_exit(&ended), stop_signal) {
+            (_, None) => ChildEnd::LostLock,
+            (true, Some(_)) => ChildEnd::Succeeded,
+            (false, Some(signal)) => ChildEnd::Stopped(signal),
+        })
     }
 
     /// Reports a failure of the child process. Returns whether it succeeded.
@@ -277,10 +306,6 @@ impl LockRun<'_> {
         };
         self.out.problem(format!("Error running handler: {problem}"));
         false
-    }
-
-    fn code(&self, succeeded: bool) -> ExitCode {
-        if succeeded || !self.args.child_exit_code { ExitCode::SUCCESS } else { ExitCode::from(CHILD_FAILED) }
     }
 
     /// Releases the lock. If it was held, its key is deleted unless the lock is in use.
@@ -322,6 +347,11 @@ fn start_child(command: &ChildCommand, pass_stdin: bool) -> io::Result<ChildProc
 }
 
 /// Waits for a signal that ends this command.
-async fn next_shutdown_signal(signals: &mut SignalListener) {
-    while matches!(signals.next().await, Signal::User1 | Signal::User2) {}
+async fn next_shutdown_signal(signals: &mut SignalListener) -> Signal {
+    loop {
+        match signals.next().await {
+            Signal::User1 | Signal::User2 => {}
+            signal => return signal,
+        }
+    }
 }

@@ -142,10 +142,13 @@ fn what_is_not_whole_changes_nothing() {
 
 #[test]
 #[cfg(unix)]
-fn a_lock_reports_the_outcome_of_its_program_on_request() {
+fn a_lock_reports_the_outcome_of_its_program() {
     let agent = AgentBuilder::dev().start();
     for (line, expected) in [
-        ("lock job false", 0),
+        ("lock job false", 2),
+        ("lock -shell=false job /no/such/program", 2),
+        ("lock job -timeout=5s true", 1),
+        ("lock -child-exit-code=false job false", 0),
         ("lock -child-exit-code job false", 2),
         ("lock -child-exit-code job true", 0),
         ("lock -child-exit-code job -- true", 0),
@@ -236,10 +239,11 @@ fn a_session_waits_until_the_leader_vouches_for_a_new_agent() {
 fn a_lost_lock_ends_the_program_and_all_it_has_started() {
     let (directory, file) = directory();
     let agent = AgentBuilder::dev().start();
-    let words = ["lock", "-verbose", "-child-exit-code", "jobs/c", &two_idle(&file)];
+    let words = ["lock", "-verbose", "jobs/c", &format!("trap 'exit 0' TERM; PASSWORD=hunter2; {}", two_idle(&file))];
     let mut process = start(&agent, directory.path(), "output", &words);
     let running = ids(&file, 2);
     let session = held(&agent, "jobs/c/.lock");
+    assert_eq!(agent.get("/v1/session/list").json()[0]["Name"], "Consul lock at 'jobs/c'");
     agent.put_ok(&format!("/v1/session/destroy/{session}"), &Value::Null);
     assert_eq!(process.wait(MAX_WAIT).map(exit_code), Some(2));
     gone(&running, MAX_WAIT);
@@ -302,10 +306,28 @@ fn a_program_that_does_not_want_to_end_is_killed() {
     let mut process = start(&agent, directory.path(), "output", &["lock", "-verbose", "jobs/d", &line]);
     let running = ids(&file, 2);
     process.signal(Signal::INT);
-    assert_eq!(process.wait(MAX_WAIT).map(exit_code), Some(0), "{}", process.output());
+    assert_eq!(process.wait(MAX_WAIT).map(exit_code), Some(130), "{}", process.output());
     gone(&running, MAX_WAIT);
     assert!(process.output().contains("Killing child pid"), "{}", process.output());
     assert_eq!(agent.get("/v1/kv/jobs/d/.lock").status, 404);
+}
+
+// systemd takes an end by SIGTERM for a clean stop, and a shell for a failure.
+#[test]
+#[cfg(unix)]
+fn a_lock_that_is_stopped_ends_as_its_program_does() {
+    use std::os::unix::process::ExitStatusExt as _;
+    let agent = AgentBuilder::dev().start();
+    for (trap, expected) in [("", (None, Some(15))), ("trap 'exit 0' TERM;", (Some(0), None))] {
+        let (directory, file) = directory();
+        let mut process =
+            start(&agent, directory.path(), "output", &["lock", "jobs/k", &format!("{trap} {}", two_idle(&file))]);
+        ids(&file, 2);
+        process.signal(Signal::TERM);
+        let status = process.wait(MAX_WAIT).unwrap();
+        assert_eq!((status.code(), status.signal()), expected, "{}", process.output());
+        assert_eq!(agent.get("/v1/kv/jobs/k/.lock").status, 404);
+    }
 }
 
 // After the session has expired another client may hold the lock, without any notice.

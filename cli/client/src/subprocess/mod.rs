@@ -10,5 +10,5 @@ pub use usher_platform::process::{ChildProcess, Signal};
 
 pub use self::{
     child_command::{ChildCommand, describe_exit},
-    signals::{exit_code, listen_for_signals, signal_exit_code},
+    signals::{end_after, exit_code, listen_for_signals, signal_exit_code},
 };

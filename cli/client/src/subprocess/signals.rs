@@ -5,7 +5,7 @@ use std::{
     process::{ExitCode, ExitStatus},
 };
 
-use usher_platform::process::{Signal, SignalListener, exit_signal, is_ignored, signal_number};
+use usher_platform::process::{Signal, SignalListener, end_by, exit_signal, is_ignored, signal_number};
 
 /// Shells add this to the number of the signal that ended a child process.
 const SIGNAL_EXIT_BASE: i32 = 128;
@@ -21,6 +21,15 @@ pub fn listen_for_signals() -> io::Result<SignalListener> {
 /// Exit code for a child process that a signal ended.
 pub fn signal_exit_code(signal: Signal) -> ExitCode {
     ExitCode::from(u8::try_from(SIGNAL_EXIT_BASE + signal_number(signal)).unwrap_or(u8::MAX))
+}
+
+/// Ends after a signal that this process has received. systemd takes an end by SIGTERM for a clean stop, and the exit code
+/// 143 for a failure. A shell reports both as 143.
+pub fn end_after(signal: Signal) -> ExitCode {
+    if signal == Signal::Terminate {
+        end_by(signal);
+    }
+    signal_exit_code(signal)
 }
 
 /// Exit code of a child process as a shell reports it.

@@ -30,10 +30,10 @@ use usher_client::{
     ApiClient, ClientError,
     error::without_os_codes,
     request_target::RequestTarget,
-    subprocess::{Signal, exit_code, listen_for_signals, signal_exit_code},
+    subprocess::{Signal, end_after, exit_code, listen_for_signals},
 };
 use usher_model::{ServiceDefinition, definition::service_to_json};
-use usher_platform::process::{SignalListener, end_by, exit_signal, signal_number};
+use usher_platform::process::{SignalListener, exit_signal, signal_number};
 use usher_syntax::{
     duration,
     values::{go_duration, go_duration_or_zero},
@@ -173,15 +173,6 @@ pub async fn run(
         return Ok(end_after(Signal::Terminate));
     }
     Ok(exit_code(status))
-}
-
-/// Ends after a signal that this process has received. systemd takes an end by SIGTERM for a clean stop, and the exit code
-/// 143 for a failure. A shell reports both as 143.
-fn end_after(signal: Signal) -> ExitCode {
-    if signal == Signal::Terminate {
-        end_by(signal);
-    }
-    signal_exit_code(signal)
 }
 
 /// A service that is registered with a lease.
