@@ -41,8 +41,17 @@ use usher_platform::{error_codes::is_exhausted, net::is_out_of_ports};
 
 pub use self::service_target::CompletedCheck;
 use self::{
-    dns::DnsProbe, docker::DockerProbe, grpc::GrpcProbe, h2ping::H2PingProbe, http::HttpProbe, node_address::NodeProbe,
-    os_service::OsServiceProbe, script::ScriptProbe, service_target::complete_target, tcp::TcpProbe, udp::UdpProbe,
+    dns::DnsProbe,
+    docker::DockerProbe,
+    grpc::GrpcProbe,
+    h2ping::H2PingProbe,
+    http::HttpProbe,
+    node_address::{LocalFallback, NodeProbe},
+    os_service::OsServiceProbe,
+    script::ScriptProbe,
+    service_target::complete_target,
+    tcp::TcpProbe,
+    udp::UdpProbe,
 };
 
 /// Timeout of a run without a configured one (Consul's: 10 s, scripts 30 s).
@@ -150,10 +159,11 @@ impl Probe {
     pub fn for_service(check: &CompletedCheck, options: &ProbeOptions) -> Result<Option<Self>, ProbeError> {
         let parse = |spec: &Option<CheckSpec>| spec.as_ref().map_or(Ok(None), |spec| Self::new(spec, options));
         Ok(match (Self::new(&check.spec, options)?, parse(&check.of_localhost)?) {
-            (Some(of_node), Some(of_localhost)) => Some(Self {
-                timeout: of_node.timeout,
-                runner: Box::new(NodeProbe { of_node, of_localhost, of_loopback: parse(&check.of_loopback)? }),
-            }),
+            (Some(of_node), Some(of_localhost)) => {
+                let fallback = parse(&check.of_port)?.zip(parse(&check.of_loopback)?);
+                let fallback = fallback.map(|(of_port, of_loopback)| LocalFallback { of_port, of_loopback });
+                Some(Self { timeout: of_node.timeout, runner: Box::new(NodeProbe { of_node, of_localhost, fallback }) })
+            }
             (probe, _) => probe,
         })
     }

@@ -1,7 +1,7 @@
 //! A check of the node's own address, which may also be reached as localhost.
 //!
-//! A refused connection means that clients are refused, too. Any other failure may concern only the check: a status page
-//! may be open to localhost alone, a certificate may have only that name, and NAT may not lead back to its own host.
+//! Clients need that address to accept connections. Once it has, a failure may concern only the check: a status page may
+//! be open to localhost alone, and a certificate may have only that name.
 
 use std::time::Duration;
 
@@ -21,8 +21,16 @@ const REFUSAL_WAIT: Duration = Duration::from_secs(3);
 pub(super) struct NodeProbe {
     pub(super) of_node: Probe,
     pub(super) of_localhost: Probe,
-    /// Of 127.0.0.1, which is another name to a virtual host or a certificate. Without it localhost only explains a refusal.
-    pub(super) of_loopback: Option<Probe>,
+    /// Without it localhost only explains a refusal.
+    pub(super) fallback: Option<LocalFallback>,
+}
+
+/// The probes with which the results of this host count.
+pub(super) struct LocalFallback {
+    /// Opens a connection to the node's address.
+    pub(super) of_port: Probe,
+    /// Of 127.0.0.1, which is another name to a virtual host or a certificate.
+    pub(super) of_loopback: Probe,
 }
 
 #[async_trait]
@@ -45,13 +53,17 @@ impl ProbeRunner for NodeProbe {
 impl NodeProbe {
     async fn decide(&self, limit: TimeLimit) -> CheckOutcome {
         let mut of_node = self.of_node.runner.run(limit);
-        let Some(of_loopback) = &self.of_loopback else { return of_node.await };
+        let Some(LocalFallback { of_port, of_loopback }) = &self.fallback else { return of_node.await };
         match timeout(REFUSAL_WAIT.min(self.of_node.timeout / 2), &mut of_node).await {
             Ok(outcome) if is_final(&outcome) => return outcome,
             Ok(outcome) => of_node = Box::pin(ready(outcome)),
             Err(_is_slow) => {}
         }
         let of_localhost = Box::pin(async {
+            let connection = of_port.runner.run(limit).await;
+            if connection.status != HealthStatus::Passing {
+                return connection;
+            }
             let limit = TimeLimit::after(self.of_localhost.timeout);
             match self.of_localhost.runner.run(limit).await {
                 outcome if is_final(&outcome) => outcome,
@@ -93,25 +105,29 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_better_address_counts_unless_clients_are_refused() {
+    async fn the_better_address_counts_if_clients_can_connect() {
         let timeout = Duration::from_secs(10);
         let probe = |(seconds, status)| Probe { runner: Box::new(FakeRunner(seconds, status)), timeout };
-        for (of_node, of_localhost, accepts_localhost, expected) in [
-            ((0, Some(Passing)), (9, None), true, (0, Passing)),
-            ((5, Some(Passing)), (0, Some(Warning)), true, (5, Passing)),
-            ((0, Some(Critical)), (0, Some(Passing)), true, (0, Passing)),
-            ((0, Some(Critical)), (0, Some(Passing)), false, (0, Critical)),
-            ((0, Some(Critical)), (0, Some(Warning)), true, (0, Warning)),
-            ((0, Some(Warning)), (0, None), true, (0, Warning)),
-            ((10, Some(Critical)), (0, Some(Passing)), true, (3, Passing)),
-            ((10, Some(Critical)), (10, Some(Critical)), true, (13, Critical)),
-            ((2, None), (0, Some(Passing)), true, (4, Critical)),
+        let open = Some((0, Some(Passing)));
+        for (of_node, of_localhost, of_port, expected) in [
+            ((0, Some(Passing)), (9, None), open.clone(), (0, Passing)),
+            ((5, Some(Passing)), (0, Some(Warning)), open.clone(), (5, Passing)),
+            ((0, Some(Critical)), (0, Some(Passing)), open.clone(), (0, Passing)),
+            ((0, Some(Critical)), (0, Some(Passing)), None, (0, Critical)),
+            ((0, Some(Critical)), (0, Some(Warning)), open.clone(), (0, Warning)),
+            ((0, Some(Warning)), (0, None), open.clone(), (0, Warning)),
+            ((10, Some(Critical)), (0, Some(Passing)), open.clone(), (3, Passing)),
+            ((10, Some(Critical)), (10, Some(Critical)), open.clone(), (13, Critical)),
+            ((10, Some(Critical)), (0, Some(Passing)), Some((7, Some(Critical))), (10, Critical)),
+            ((0, Some(Critical)), (0, Some(Passing)), Some((0, Some(Critical))), (0, Critical)),
+            ((2, None), (0, Some(Passing)), open.clone(), (4, Critical)),
         ] {
             let case = format!("{of_node:?} {of_localhost:?}");
             let both = NodeProbe {
                 of_node: probe(of_node),
                 of_localhost: probe(of_localhost),
-                of_loopback: accepts_localhost.then(|| probe((0, None))),
+                fallback: of_port
+                    .map(|of_port| LocalFallback { of_port: probe(of_port), of_loopback: probe((0, None)) }),
             };
             let start = tokio::time::Instant::now();
             let status = both.run(TimeLimit::after(timeout)).await.status;

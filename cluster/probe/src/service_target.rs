@@ -10,6 +10,8 @@ pub struct CompletedCheck {
     pub(crate) of_localhost: Option<CheckSpec>,
     /// The same check of 127.0.0.1, if neither it nor its service names an address. The results of this host count then.
     pub(crate) of_loopback: Option<CheckSpec>,
+    /// Beside that one, a TCP check of the port at the node's address, which has to pass first.
+    pub(crate) of_port: Option<CheckSpec>,
 }
 
 impl CompletedCheck {
@@ -22,16 +24,20 @@ impl CompletedCheck {
                 spec: spec.clone(),
                 of_localhost: Some(complete_target(&hostless, "", 0)),
                 of_loopback: None,
+                of_port: None,
             });
         }
         let is_of_service =
             |port| port != 0 && (port == service.port || service.ports.iter().any(|it| it.port == port));
-        let has_node_address = service.address.is_empty() && is_of_service(target_port(spec).unwrap_or(service.port));
+        let port = target_port(spec).unwrap_or(service.port);
+        let has_node_address = service.address.is_empty() && is_of_service(port);
         let address = if has_node_address { node_address } else { &service.address };
         Some(Self {
             spec: complete_target(spec, address, service.port),
             of_localhost: (address == node_address).then(|| complete_target(spec, "", service.port)),
             of_loopback: has_node_address.then(|| complete_target(spec, "127.0.0.1", service.port)),
+            of_port: has_node_address
+                .then(|| CheckSpec { tcp: format!("{}:{port}", bracketed(address)), ..CheckSpec::default() }),
         })
     }
 }
