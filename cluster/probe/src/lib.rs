@@ -39,7 +39,7 @@ use usher_net::dial::{
 };
 use usher_platform::{error_codes::is_exhausted, net::is_out_of_ports};
 
-pub use self::service_target::CompletedCheck;
+pub use self::service_target::{CompletedCheck, follow_service};
 use self::{
     dns::DnsProbe,
     docker::DockerProbe,

@@ -42,6 +42,33 @@ impl CompletedCheck {
     }
 }
 
+/// The check of a service's `former` address and port, for those that it has now. `None` for any other check.
+pub fn follow_service(spec: &CheckSpec, former: &Service, service: &Service, node_address: &str) -> Option<CheckSpec> {
+    let [before, now] = [former, service].map(|it| if it.address.is_empty() { node_address } else { &it.address });
+    let mut hosts = vec![(former.address.as_str(), service.address.as_str()), (before, now), ("", "")];
+    if before == node_address {
+        hosts.extend(["localhost", "127.0.0.1", "::1"].map(|host| (host, host)));
+    }
+    let endpoint = |host: &str, service: &Service| format!("{}:{}", bracketed(host), service.port);
+    let endpoints =
+        Vec::from_iter(hosts.iter().map(|(before, now)| (endpoint(before, former), endpoint(now, service))));
+    let follow = |target: &mut String| {
+        let start = target
+            .split_once("://")
+            .filter(|(scheme, _)| !scheme.contains('/'))
+            .map_or(0, |(scheme, _)| scheme.len() + 3);
+        let (scheme, rest) = target.split_at(start);
+        let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+        if let Some((_, now)) = endpoints.iter().find(|(before, _)| before == authority) {
+            *target = format!("{scheme}{now}{path}");
+        }
+    };
+    let mut followed = spec.clone();
+    follow(&mut followed.http);
+    followed.service_addresses_mut().for_each(follow);
+    (service.port != 0 && followed != *spec).then_some(followed)
+}
+
 /// The check without the host of its target, if that is `address` and has a port.
 fn without_host(spec: &CheckSpec, address: &str) -> Option<CheckSpec> {
     let host = format!("{}:", bracketed(address));
@@ -129,5 +156,27 @@ mod tests {
         assert_eq!(complete_target(&spec, "10.0.0.1", 81).grpc, "10.0.0.1:9090/web");
         let spec = CheckSpec { dns_server: ":8600".to_owned(), ..CheckSpec::default() };
         assert_eq!(complete_target(&spec, "10.0.0.1", 81).dns_server, "10.0.0.1:8600");
+    }
+
+    #[test]
+    fn only_a_check_of_the_former_endpoint_follows_its_service() {
+        let service = |address: &str, port| Service { address: address.to_owned(), port, ..Service::default() };
+        for (former, now, target, expected) in [
+            ("", "", "http://:80/up?a=:80", Some("http://:81/up?a=:80")),
+            ("", "10.0.0.2", "https://:80", Some("https://10.0.0.2:81")),
+            ("fd00::1", "", "http://[fd00::1]:80/", Some("http://:81/")),
+            ("10.0.0.1", "10.0.0.2", ":80/svc", Some(":81/svc")),
+            ("", "", "http://localhost:80/", Some("http://localhost:81/")),
+            ("", "10.0.0.2", "10.0.0.9:80", Some("10.0.0.2:81")),
+            ("10.0.0.1", "10.0.0.1", "http://localhost:80/", None),
+            ("", "", "http://10.0.0.1:80/", None),
+            ("", "", "http://:8080/", None),
+            ("", "", "/up?next=http://:80", None),
+        ] {
+            let spec = CheckSpec { http: target.to_owned(), grpc: target.to_owned(), ..CheckSpec::default() };
+            let followed = follow_service(&spec, &service(former, 80), &service(now, 81), "10.0.0.9");
+            let expected = expected.map(|it| [it.to_owned(), it.to_owned()]);
+            assert_eq!(followed.map(|spec| [spec.http, spec.grpc]), expected, "{target}");
+        }
     }
 }

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use usher_model::{
     Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, check::CheckSpec,
 };
+use usher_probe::follow_service;
 
 pub use self::maintenance::maintenance_check;
 use self::{
@@ -426,9 +427,32 @@ impl RegistrationTable {
                 self.remove_check(check, effect);
             }
         }
+        if let Some(former) = &former {
+            self.redirect_checks(&key, former, &specs, effect);
+        }
         for spec in specs {
             let first_result = first_result.filter(|_| self.is_undecided(&spec));
             self.put_check(spec, source, first_result, effect);
+        }
+    }
+
+    /// Lets the checks that a service keeps probe its new address and port. Those of files say what they mean.
+    fn redirect_checks(
+        &mut self,
+        key: &ServiceId,
+        former: &Service,
+        declared: &[CheckSpec],
+        effect: &mut OperationEffect,
+    ) {
+        let has_moved =
+            |entry: &&LocalService| (&entry.service.address, entry.service.port) != (&former.address, former.port);
+        let Some(entry) = self.services.get(key).filter(has_moved) else { return };
+        let kept = entry.checks.iter().filter(|id| declared.iter().all(|spec| spec.id != **id));
+        let kept = kept.filter_map(|id| self.checks.get(id)).filter(|check| check.source == RegistrationSource::Api);
+        let follow = |check: &LocalCheck| follow_service(&check.spec, former, &entry.service, &self.node.address);
+        let moved: Vec<_> = kept.filter_map(follow).collect();
+        for spec in moved {
+            self.put_check(spec, RegistrationSource::Api, None, effect);
         }
     }
 
