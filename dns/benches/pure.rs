@@ -128,7 +128,6 @@ fn context<'a>(catalog: &'a KnownCatalog, config: &'a AnswerConfig, names: &'a E
         catalog,
         config,
         read_scope: ReadScope::All,
-        api_authorizer: None,
         acl_resolver: None,
         external_names: names,
         now: 1,

@@ -121,10 +121,6 @@ async fn test_tokens(agent: &Inner, unknown_before: &[Secret]) -> Vec<Secret> {
             unknown.push(secret.clone());
         }
     }
-    // DNS shows metadata by the permissions of requests without a token, and needs them in an outage, too.
-    if !is_stale && !tokens.dns.is_empty() {
-        is_unknown(agent, &tokens.default).await;
-    }
     let detail = (!invalid.is_empty()).then(|| format!("acl.tokens: {}", Vec::from_iter(invalid).join(", ")));
     agent.node.conditions.set(ConditionKind::TokenInvalid, "", detail);
     unknown

@@ -102,7 +102,7 @@ pub struct DnsPolicy {
     pub disable_compression: bool,
     /// Add the node's metadata as TXT records.
     pub node_meta_txt: bool,
-    /// Return the metadata of instances as TXT records. `None`: to the clients that the HTTP API would return it to.
+    /// Return the metadata of instances as TXT records. `None`: only the keys that an instance publishes.
     pub service_meta_txt: Option<bool>,
     /// Return the WAN addresses of instances in other datacenters.
     pub translate_wan_addrs: bool,

@@ -48,8 +48,6 @@ pub(super) struct LookupProgress {
 /// The permissions of DNS clients, and the versions they were resolved from.
 pub(super) struct AclSnapshot {
     authorizer: DnsAuthorizer,
-    /// Permissions of the same clients at the HTTP API.
-    api_authorizer: DnsAuthorizer,
     /// Permissions of particular clients. The first match applies.
     client_authorizers: Vec<(DnsClientMatcher, DnsAuthorizer)>,
     version: AclVersion,
@@ -63,7 +61,6 @@ impl AclSnapshot {
             own_tokens.dns_clients.iter().map(|(clients, token)| (clients.clone(), authorizer(token.reveal())));
         Self {
             authorizer: authorizer(""),
-            api_authorizer: DnsAuthorizer::of_api_without_token(acl_resolver, state),
             client_authorizers: clients.collect(),
             version: state.acl_version(),
             own_tokens,
@@ -72,11 +69,7 @@ impl AclSnapshot {
 
     /// Whether it holds for these tokens and this catalog, at this time since 1970.
     pub(super) fn is_current(&self, own_tokens: &Arc<AgentTokens>, state: &CatalogState, unix_time: Duration) -> bool {
-        let authorizers = self
-            .client_authorizers
-            .iter()
-            .map(|(_, authorizer)| authorizer)
-            .chain([&self.authorizer, &self.api_authorizer]);
+        let authorizers = self.client_authorizers.iter().map(|(_, authorizer)| authorizer).chain([&self.authorizer]);
         Arc::ptr_eq(&self.own_tokens, own_tokens)
             && self.version.is_current(state)
             && authorizers.filter_map(DnsAuthorizer::expires_at).all(|until| u128::from(until) > unix_time.as_millis())
@@ -84,10 +77,6 @@ impl AclSnapshot {
 
     fn authorizer_of(&self, client: Option<usize>) -> &DnsAuthorizer {
         client.and_then(|at| self.client_authorizers.get(at)).map_or(&self.authorizer, |(_, authorizer)| authorizer)
-    }
-
-    fn api_authorizer_of(&self, client: Option<usize>) -> &DnsAuthorizer {
-        if client.is_some() { self.authorizer_of(client) } else { &self.api_authorizer }
     }
 }
 
@@ -122,12 +111,10 @@ impl<'s> AnswerSnapshot<'s> {
     #[inline]
     fn context_of(&self, client: Option<usize>) -> AnswerContext<'_> {
         let DatacenterView { catalog, config, read_scope, stale_seconds } = self.own(client);
-        let enforced = self.acl.as_ref().filter(|_| self.acl_resolver.settings().enforce);
         AnswerContext {
             catalog,
             config,
             read_scope,
-            api_authorizer: enforced.map(|acl| acl.api_authorizer_of(client)),
             acl_resolver: self.acl.is_some().then_some(self.acl_resolver),
             external_names: &self.progress.external_names,
             now: self.now,

@@ -150,7 +150,6 @@ impl DnsFixture {
             catalog: &self.state,
             config: &self.config,
             read_scope: self.read_scope(),
-            api_authorizer: None,
             acl_resolver: None,
             external_names: &self.external_names,
             now: NOW,

@@ -18,7 +18,10 @@ fn fixture(policy: DnsPolicy) -> DnsFixture {
     fixture.add(
         "n1",
         "127.0.0.1",
-        meta(tagged(instance("web1", "Web", 80), &["v1"]), &[("rack", "a1"), ("path", "/")]),
+        meta(
+            tagged(instance("web1", "Web", 80), &["v1"]),
+            &[("rack", "a1"), ("path", "/"), ("dns-publish", "rack,path")],
+        ),
     );
     fixture.add("n2", "10.0.0.2", Service { address: "10.1.0.2".into(), ..instance("My web. 2", "web", 81) });
     fixture.add("n2", "10.0.0.2", instance("ill", "web", 82));

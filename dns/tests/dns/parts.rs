@@ -78,7 +78,6 @@ fn ask(fixture: &DnsFixture, state: &CatalogState, query_text: &str) -> Result<S
         catalog: &KnownCatalog::uncorrected(state.clone()),
         config: &fixture.config,
         read_scope: fixture.read_scope(),
-        api_authorizer: None,
         acl_resolver: None,
         external_names: &fixture.external_names,
         now: NOW,

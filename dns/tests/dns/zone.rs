@@ -522,9 +522,9 @@ fn instance_metadata_becomes_txt_records() {
         service: Some(Service { meta: pairs(meta), ..instance(id, "web", 80) }),
         ..with_meta("n1", "127.0.0.1", &[("os", "linux")])
     };
-    fixture.register(with("a", &[("v", "1"), ("zone", "eu")]));
-    fixture.register(with("b", &[("v", "1"), ("zone", "eu")]));
-    fixture.register(with("c", &[("v", "2")]));
+    fixture.register(with("a", &[("v", "1"), ("zone", "eu"), ("dns-publish", "v,zone")]));
+    fixture.register(with("b", &[("v", "1"), ("zone", "eu"), ("dns-publish", "v,zone")]));
+    fixture.register(with("c", &[("v", "2"), ("zone", "us"), ("dns-publish", "v")]));
     fixture.register(with("d", &[]));
     fixture.expect(&[(
         "web.service.consul TXT",

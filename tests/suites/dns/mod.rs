@@ -14,10 +14,10 @@ mod explain;
 mod failover;
 mod host_names;
 mod kdig;
-#[cfg(target_os = "linux")]
-mod metadata_permissions;
 mod payload_size;
 mod ports;
+#[cfg(target_os = "linux")]
+mod published_metadata;
 mod query_metrics;
 #[cfg(target_os = "linux")]
 mod query_reports;

@@ -51,7 +51,8 @@ fn code(agent: &TestAgent, question: &str) -> String {
 #[ignore = "needs nsupdate and dig"]
 fn certificates_by_acme_are_proven() {
     let agent = agent();
-    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Address": "10.0.0.1", "Meta": {"v": "1"}}));
+    let meta = json!({"v": "1", "dns-publish": "v"});
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Address": "10.0.0.1", "Meta": meta}));
     let name = "_acme-challenge.web.service.consul";
     assert_eq!(code(&agent, &format!("{name} TXT")), "NXDOMAIN");
     let add = |value: &str| update(&agent, "one", "consul", &[&format!("update add {name} 60 TXT \"{value}\"")]);

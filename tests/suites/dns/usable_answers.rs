@@ -72,7 +72,7 @@ fn mongodb_gets_only_its_options_as_txt() {
     let agent = AgentBuilder::dev().start();
     for (service, tags) in [("mongo", json!(["_mongodb._tcp"])), ("other", json!([]))] {
         for rack in ["r1", "r2"] {
-            let meta = json!({"rack": rack, "replicaSet": "rs0", "authSource": "admin"});
+            let meta = json!({"rack": rack, "replicaSet": "rs0", "authSource": "admin", "dns-publish": "rack"});
             register(&agent, rack, json!({"Service": service, "Tags": tags, "Meta": meta, "Port": 27017}));
         }
     }
@@ -84,8 +84,9 @@ fn mongodb_gets_only_its_options_as_txt() {
 #[test]
 fn keys_of_metadata_may_have_dots() {
     let agent = AgentBuilder::dev().start();
-    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Meta": {"management.port": "8081"}}));
-    assert_eq!(agent.get("/v1/catalog/service/web").json()[0]["ServiceMeta"], json!({"management.port": "8081"}));
+    let meta = json!({"management.port": "8081", "dns-publish": "management.port"});
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Meta": meta}));
+    assert_eq!(agent.get("/v1/catalog/service/web").json()[0]["ServiceMeta"], meta);
     assert!(data(&agent, "web.service.consul TXT")[0].contains("management.port=8081"));
 }
 

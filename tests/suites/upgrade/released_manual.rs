@@ -10,7 +10,8 @@ use usher_tests::{
     workspace,
 };
 
-/// A line of documented output that was wrong, or whose advice is extended. No other difference is accepted.
+/// A line of documented output that was wrong or whose advice is extended, or a command with an upgrade step of the
+/// changelog. No other difference is accepted.
 struct ChangedLine {
     release: &'static str,
     /// The end of the line in that manual, and what this build prints in its place.
@@ -19,7 +20,16 @@ struct ChangedLine {
     reason: &'static str,
 }
 
-const CHANGED_LINES: &[ChangedLine] = &[];
+const CHANGED_LINES: &[ChangedLine] = &[publishing_rack("9f62152"), publishing_rack("080e0ab6")];
+
+const fn publishing_rack(release: &'static str) -> ChangedLine {
+    ChangedLine {
+        release,
+        documented: "-meta=rack=a1",
+        printed: "-meta=rack=a1 -meta=dns-publish=rack",
+        reason: "TXT records have only the published metadata",
+    }
+}
 
 /// The pages of a commit by their paths.
 fn manual_of(release: &str) -> BTreeMap<String, String> {

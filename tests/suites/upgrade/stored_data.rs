@@ -220,7 +220,11 @@ fn what_consul_does_not_have_works_as_recorded() {
     let recordings: Vec<PathBuf> = files.map(|entry| entry.unwrap().path()).filter(is_recording).collect();
     assert!(recordings.len() >= 3, "{recordings:?}");
     for path in recordings {
-        let case = RecordedCase::read(&path).unwrap_or_else(|error| panic!("{error:#}"));
+        let mut case = RecordedCase::read(&path).unwrap_or_else(|error| panic!("{error:#}"));
+        if path.ends_with("7142e2d/own_registration.json") {
+            // The upgrade step of the changelog for programs that read metadata from TXT records.
+            case.config.insert("dns_config".into(), json!({"enable_service_meta_txt": true}));
+        }
         let report = run(usher(), &case, &PendingSteps::Nothing);
         assert!(report.is_good(), "{} ({})\n{report}", path.display(), case.name);
     }

@@ -391,7 +391,7 @@ settings! {
         debug: "DNSNodeMetaTXT",
         help: "Add a node's metadata to its answers." }
     enable_service_meta_txt: Option<bool> { default_text: "unset", reload: Now,
-        help: "Return the metadata of instances in TXT records and zone transfers. Unset: [if the client may read the service](dns.md#metadata)." }
+        help: "Return all metadata of instances in TXT records and zone transfers, or none. Unset: the [published keys](dns.md#metadata)." }
     minimal_any: bool => DnsPolicy.minimal_any { reload: Now, debug: "DNSMinimalANY",
         help: "Answer ANY queries with a single HINFO record (RFC 8482)." }
     responses_per_second: u32 => DnsPolicy.responses_per_second { reload: Now, debug: "DNSResponsesPerSecond",

@@ -32,8 +32,6 @@ pub struct AnswerContext<'a> {
     pub config: &'a AnswerConfig,
     /// The part of the catalog that the client may read.
     pub read_scope: ReadScope<'a>,
-    /// The client's permissions at the HTTP API of the agent's own datacenter. `None` if no ACLs are enforced.
-    pub api_authorizer: Option<&'a DnsAuthorizer>,
     /// Resolves the tokens of prepared queries. `None` without ACLs.
     pub acl_resolver: Option<&'a Arc<AclResolver>>,
     /// External names resolved so far.

@@ -145,7 +145,7 @@ impl<'a> ServiceLookup<'a, '_> {
             out.answers.truncate(answers);
             out.additional.insert(additional, srv_record);
         }
-        let text = self.text_of(rendered, out);
+        let text = self.text_of(rendered);
         out.additional.push(instance_lookup.description(text));
     }
 
@@ -160,15 +160,15 @@ impl<'a> ServiceLookup<'a, '_> {
         let mut seen = HashSet::new();
         for at in 0.. {
             let Some(rendered) = self.pick(at, picker) else { break };
-            let text = self.text_of(rendered, out);
+            let text = self.text_of(rendered);
             if seen.insert(text) {
                 out.answers.push(self.description(text));
             }
         }
     }
 
-    fn text_of(&self, rendered: DrawnInstance<'a>, out: &mut Answer<'a>) -> &'a [u8] {
-        let text = self.context.visible_txt(rendered.rendering, false, out);
+    fn text_of(&self, rendered: DrawnInstance<'a>) -> &'a [u8] {
+        let text = self.context.visible_txt(rendered.rendering, false);
         if text.is_empty() { NO_TEXT } else { text }
     }
 

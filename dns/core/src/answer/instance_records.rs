@@ -278,7 +278,7 @@ impl<'a> ServiceLookup<'a, '_> {
         picker.seen.clear();
         for at in 0.. {
             let Some(rendered) = self.pick(at, picker).filter(|_| !self.has_enough(out)) else { break };
-            let text = self.context.visible_txt(rendered.rendering, self.rendered_service.is_mongodb, out);
+            let text = self.context.visible_txt(rendered.rendering, self.rendered_service.is_mongodb);
             if text.is_empty() || !picker.seen.insert(record_key(text)) {
                 continue;
             }

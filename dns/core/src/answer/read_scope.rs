@@ -123,16 +123,7 @@ pub struct DnsAuthorizer {
 impl DnsAuthorizer {
     /// Resolves the token's permissions. An empty token stands for all DNS clients.
     pub fn new(acl_resolver: &Arc<AclResolver>, state: &CatalogState, token: &str) -> Self {
-        Self::resolve(acl_resolver, state, token, EntryPoint::Dns)
-    }
-
-    /// Resolves the permissions of an HTTP request without a token.
-    pub fn of_api_without_token(acl_resolver: &Arc<AclResolver>, state: &CatalogState) -> Self {
-        Self::resolve(acl_resolver, state, "", EntryPoint::Http)
-    }
-
-    fn resolve(acl_resolver: &Arc<AclResolver>, state: &CatalogState, token: &str, entry_point: EntryPoint) -> Self {
-        let authorizer = acl_resolver.resolve_token(state, token, entry_point);
+        let authorizer = acl_resolver.resolve_token(state, token, EntryPoint::Dns);
         let authorizer = authorizer.map_err(|NeedsSubscription(subscription_key)| subscription_key);
         let rules = authorizer.as_ref().ok().and_then(Authorizer::compiled_rules);
         Self { authorizer, rules, is_permissive: !acl_resolver.settings().enforce }

@@ -108,7 +108,6 @@ impl ZoneFixture {
             catalog: &self.state,
             config: &self.config,
             read_scope: ReadScope::All,
-            api_authorizer: None,
             acl_resolver: None,
             external_names: &self.external_names,
             now: 0,

@@ -133,7 +133,7 @@ pub(crate) fn agent(domain: &str, builder: AgentBuilder) -> TestAgent {
     register(json!({"Name": "web", "ID": "w3", "Address": "2001:db8::3", "Port": 83}));
     register(json!({"Name": "down", "Address": "10.0.0.4", "Check": {"TTL": "1h", "Status": "critical"}}));
     let host = format!("n1.node.dc1.{domain}");
-    register(json!({"Name": "alias", "Address": host, "Port": 80, "Meta": {"side": "b"}}));
+    register(json!({"Name": "alias", "Address": host, "Port": 80, "Meta": {"side": "b", "dns-publish": "side"}}));
     register(json!({"Name": "mixed", "ID": "mixed1", "Address": "10.0.0.3", "Port": 80}));
     register(json!({"Name": "mixed", "ID": "mixed2", "Address": host, "Port": 80}));
     for number in 0..MANY {
@@ -141,7 +141,7 @@ pub(crate) fn agent(domain: &str, builder: AgentBuilder) -> TestAgent {
     }
     let catalog = |registration: Value| agent.put_ok("/v1/catalog/register", &registration);
     catalog(json!({"Node": "n1", "Address": "10.0.0.9", "NodeMeta": {"rack": "r7"},
-        "Service": {"Service": "db", "Port": 5432, "Meta": {"engine": "postgres"}}}));
+        "Service": {"Service": "db", "Port": 5432, "Meta": {"engine": "postgres", "dns-publish": "engine"}}}));
     catalog(json!({"Node": "with.dots", "Address": "10.0.0.10"}));
     agent
 }

@@ -102,7 +102,8 @@ fn a_validating_resolver_believes_secondaries() {
     let data = tempfile::tempdir().unwrap();
     let builder = AgentBuilder::server(data.path()).config(settings());
     let mut agent = builder.start();
-    register(&agent, "n1", "10.0.0.1", &json!({"Service": "web", "Port": 80, "Tags": ["v1"], "Meta": {"a": "b"}}));
+    let meta = json!({"a": "b", "dns-publish": "a"});
+    register(&agent, "n1", "10.0.0.1", &json!({"Service": "web", "Port": 80, "Tags": ["v1"], "Meta": meta}));
     register(&agent, "n2", "10.0.0.2", &json!({"Service": "db", "Port": 81, "Address": "db.example"}));
     let usher = SocketAddr::from(([127, 0, 0, 1], agent.ports.dns));
     let anchor = trust_anchor(usher);

@@ -113,7 +113,7 @@ fn services_at_external_hosts_have_all_their_records() {
     let resolvers = json!({"dns_config": {"host_resolvers": [format!("127.0.0.1:{world_port}")]}});
     let agent = AgentBuilder::dev().config(resolvers).start();
     for (name, host) in [("orders", "db.example"), ("lost", "nowhere.example")] {
-        let service = json!({"Name": name, "Address": host, "Port": 5432, "Meta": {"engine": "postgres"}});
+        let service = json!({"Name": name, "Address": host, "Port": 5432, "Meta": {"engine": "postgres", "dns-publish": "engine"}});
         agent.put_ok("/v1/agent/service/register", &service);
     }
     let zones =
