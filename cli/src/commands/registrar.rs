@@ -76,8 +76,8 @@ pub struct DockerArgs {
     /// Tag for every service. May be given several times.
     #[arg(long, value_name = "tag", action = clap::ArgAction::Append)]
     tag: Vec<String>,
-    /// Let DNS return this key of a container's metadata to every client, such as region for SERVICE_REGION. May be given
-    /// several times.
+    /// Register this key of metadata also from a variable, such as region from SERVICE_REGION, and let DNS return it to
+    /// every client. May be given several times.
     #[arg(long, value_name = "key", action = clap::ArgAction::Append)]
     publish_meta: Vec<String>,
     /// Replace the services of the engine with this ID, for example after it was reinstalled. May be given several times.

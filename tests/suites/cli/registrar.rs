@@ -131,8 +131,9 @@ fn a_container_replaces_its_registration_by_the_release_before_and_keeps_its_sec
     let _registrar = registrar(&agent, &address, &["-internal", "-publish-meta=region"]);
     wait_for_addresses(&agent, &["172.17.0.2"]);
     let text = agent.dns_answers("nginx.service.consul TXT").concat();
-    assert!(text.contains("region=eu") && text.contains("rack=b") && !text.contains("hunter2"), "{text}");
-    assert_eq!(agent.get("/v1/agent/service/web").json()["Meta"]["password"], "hunter2");
+    assert!(text.contains("region=eu") && !text.contains("rack"), "{text}");
+    assert!(!agent.get("/v1/agent/service/web").text().contains("hunter2"));
+    assert_eq!(agent.get("/v1/agent/service/web").json()["Meta"]["rack"], "b");
     assert_eq!(agent.get("/v1/agent/service/web").json()["Meta"]["dns-publish"], "region");
 }
 

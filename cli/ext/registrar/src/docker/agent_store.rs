@@ -16,7 +16,7 @@ use super::container::{ContainerOptions, ContainerService, OWNER_META_KEY, OWNER
 use crate::{
     instance::InstanceChange,
     state_session::StateSession,
-    sync_loop::{HeartbeatResult, InstanceStore, RegistrarReport},
+    sync_loop::{HeartbeatResult, InstanceStore},
 };
 
 /// A service as the agent lists it.
@@ -32,19 +32,14 @@ struct AgentService {
 pub(super) struct AgentStore<'a> {
     agent: &'a ApiClient,
     options: &'a ContainerOptions,
-    report: &'a dyn Fn(RegistrarReport),
     conflict: StateSession,
     /// The registrations of this process by their ID. The agent does not return the definitions of their checks.
     sent: RefCell<HashMap<String, Rc<ContainerService>>>,
 }
 
 impl<'a> AgentStore<'a> {
-    pub(super) fn new(
-        agent: &'a ApiClient,
-        options: &'a ContainerOptions,
-        report: &'a dyn Fn(RegistrarReport),
-    ) -> Self {
-        Self { agent, options, report, conflict: StateSession::default(), sent: RefCell::default() }
+    pub(super) fn new(agent: &'a ApiClient, options: &'a ContainerOptions) -> Self {
+        Self { agent, options, conflict: StateSession::default(), sent: RefCell::default() }
     }
 
     /// The source of a service; `None` if it is no container's, or may be of another host without naming its engine.
@@ -81,19 +76,7 @@ impl<'a> AgentStore<'a> {
 
     async fn register(&self, service: &ContainerService) -> Result<(), ClientError> {
         let request = self.agent.agent_request("/v1/agent/service/register");
-        match (self.agent.put(request.clone(), Some(&service.body)).await, service.without_private_meta()) {
-            // The refusal is not shown, since it may quote a secret.
-            (Err(ClientError::Status { code: 400 | 500, .. }), Some(public)) => {
-                self.agent.put(request, Some(&public)).await?;
-                (self.report)(RegistrarReport::Problem(format!(
-                    "{} lacks the metadata from its environment: it is invalid, or the agent or a server is too old \
-                     to keep it out of DNS. After an upgrade, restart the registrar",
-                    service.id
-                )));
-                Ok(())
-            }
-            (result, _) => result,
-        }
+        self.agent.put(request, Some(&service.body)).await
     }
 
     /// Checks that others have added to the service stay.
@@ -197,7 +180,7 @@ mod tests {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let client = ApiClient::new(settings).unwrap();
         let options = ContainerOptions::default();
-        let store = AgentStore::new(&client, &options, &drop);
+        let store = AgentStore::new(&client, &options);
         let service = ContainerService { health: Some(("runs".to_owned(), "passing")), ..ContainerService::default() };
         runtime.block_on(store.apply(&InstanceChange::Register(Rc::new(service)))).unwrap();
         for (state, renewals) in [

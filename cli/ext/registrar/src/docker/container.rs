@@ -2,7 +2,8 @@
 //!
 //! Ports that are published to the host are services. Variables and labels configure them, with registrator's names:
 //! `SERVICE_NAME`, `SERVICE_TAGS`, `SERVICE_80_NAME` for one of several ports, `SERVICE_CHECK_HTTP` and so on. A label
-//! may also be written `service.80.name`. Unknown names become metadata, which DNS omits if they are variables.
+//! may also be written `service.80.name`. Other labels become metadata. Other variables may be the application's secrets, such as
+//! `SERVICE_PASSWORD`, so they do only if they configure DNS, or if the operator publishes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +22,9 @@ use crate::instance::{RegistrarInstance, split_tags};
 /// Metadata key that marks the services of a registrar. Its value is the prefix and the ID of their engine.
 pub(super) const OWNER_META_KEY: &str = "registrar";
 pub(super) const OWNER_PREFIX: &str = "docker ";
+
+/// Begins the keys of metadata that configure DNS, such as `dns-label`.
+const DNS_KEY_PREFIX: &str = "dns-";
 
 /// TTL of the registrar's check, after which a container leaves DNS if the engine or the registrar has stopped.
 const HEARTBEAT_TTL: &str = "45s";
@@ -68,14 +72,6 @@ impl ContainerService {
         if let Some(Value::Object(meta)) = self.body.get_mut("Meta") {
             meta.insert(OWNER_META_KEY.to_owned(), format!("{OWNER_PREFIX}{id}").into());
         }
-    }
-
-    /// The body without its private metadata; `None` if it has none.
-    pub(super) fn without_private_meta(&self) -> Option<Value> {
-        let mut body = self.body.clone();
-        let Value::Array(private) = body.as_object_mut()?.remove("PrivateMeta")? else { return None };
-        body.get_mut("Meta")?.as_object_mut()?.retain(|key, _| private.iter().all(|it| it != key));
-        Some(body)
     }
 
     /// The IDs that the agent gives to its checks.
@@ -212,8 +208,7 @@ fn service_for_port(
     health: Option<&'static str>,
     options: &ContainerOptions,
 ) -> Option<ContainerService> {
-    let PortSettings { mut settings, port_specific, mut of_variables } =
-        service_metadata(container, port.container_port);
+    let PortSettings { mut settings, port_specific, of_variables } = service_metadata(container, port.container_port);
     let mut take = |key: &str| settings.remove(key).filter(|value| !value.is_empty());
     if take("ignore").is_some() {
         return None;
@@ -255,7 +250,7 @@ fn service_for_port(
     let options_given: Map<_, _> =
         SERVICE_FIELDS.iter().filter(|field| field.is_simple_option()).filter_map(option).collect();
     let is_published = |key: &str| options.published_keys.iter().any(|it| it.eq_ignore_ascii_case(key));
-    of_variables.retain(|key| settings.contains_key(key) && !is_published(key) && key != OWNER_META_KEY);
+    settings.retain(|key, _| !of_variables.contains(key) || is_published(key) || key.starts_with(DNS_KEY_PREFIX));
     let published: Vec<&str> = settings.keys().map(String::as_str).filter(|key| is_published(key)).collect();
     // The owner takes a pair, too.
     if !published.is_empty() && settings.len() + 2 <= MAX_META_PAIRS {
@@ -268,9 +263,6 @@ fn service_for_port(
         "ID": id, "Name": name, "Address": port.address, "Port": port.port, "Tags": tags, "Meta": meta, "Checks": checks,
     });
     body.as_object_mut()?.extend(options_given);
-    if !of_variables.is_empty() {
-        body.as_object_mut()?.insert("PrivateMeta".to_owned(), json!(of_variables));
-    }
     Some(ContainerService { id, body, engine: None, health })
 }
 
@@ -494,15 +486,13 @@ mod tests {
             "PATH=/bin",
             "SERVICE_CHECK_HTTP=/health",
             "SERVICE_CHECK_INTERVAL=5s",
-            "SERVICE_REGION=eu",
+            "SERVICE_PASSWORD=hunter2",
+            "SERVICE_DNS-LABEL=one",
         ];
         let web = &services_of(&container(&env, port.clone()), &options())[0].body;
         assert_eq!((&web["Name"], &web["Tags"]), (&json!("shop"), &json!(["blue", "v2"])));
         assert_eq!(web["Checks"], json!([{"HTTP": "http://:8080/health", "Interval": "5s"}]));
-        assert_eq!(web["Meta"], json!({"region": "eu", "zone": "a"}));
-        assert_eq!(web["PrivateMeta"], json!(["region"]));
-        let public = services_of(&container(&env, port.clone()), &options())[0].without_private_meta().unwrap();
-        assert_eq!((&public["Meta"], public.get("PrivateMeta")), (&json!({"zone": "a"}), None));
+        assert_eq!(web["Meta"], json!({"dns-label": "one", "zone": "a"}));
         assert_eq!(services_of(&container(&["SERVICE_IGNORE=1"], port.clone()), &options()), []);
         assert_eq!(services_of(&container(&[], port), &ContainerOptions { explicit: true, ..options() }), []);
     }

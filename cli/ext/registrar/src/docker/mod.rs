@@ -25,6 +25,5 @@ pub async fn run(
     options: &ContainerOptions,
     report: &dyn Fn(RegistrarReport),
 ) -> ! {
-    sync_loop::run(DockerSource::new(docker, agent.address(), options), AgentStore::new(agent, options, report), report)
-        .await
+    sync_loop::run(DockerSource::new(docker, agent.address(), options), AgentStore::new(agent, options), report).await
 }
