@@ -116,6 +116,10 @@ pub(crate) fn add_join_entries(
                 join.providers.push(provider);
                 join.provider_entries.push(entry.to_owned());
             }
+            JoinEntry::UnknownProvider(provider) if provider.is_empty() => {
+                warnings
+                    .push(Warning(format!("{key}: an entry with parameters has no effect without 'provider=NAME'")));
+            }
             JoinEntry::UnknownProvider(provider) => warnings.push(Warning(format!(
                 "{key}: 'provider={provider}' is not supported and has no effect. Use 'exec=COMMAND' with a command \
                  that prints addresses"

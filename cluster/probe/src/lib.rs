@@ -111,9 +111,13 @@ impl CheckOutcome {
 pub struct ProbeError(String);
 
 impl ProbeError {
-    /// An invalid field of the definition.
+    /// An invalid field of the definition. The text reaches the catalog, so it omits a value that may have credentials, a
+    /// query or arguments.
     fn field(name: &str, value: &str, reason: impl std::fmt::Display) -> Self {
-        Self(format!("Invalid {name} \"{value}\": {reason}"))
+        match value.contains(['@', '?', '=', ' ']) {
+            true => Self(format!("Invalid {name}: {reason}")),
+            false => Self(format!("Invalid {name} \"{value}\": {reason}")),
+        }
     }
 }
 

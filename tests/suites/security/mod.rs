@@ -12,6 +12,8 @@ mod open_clusters;
 mod remote_access;
 mod restore;
 mod rotation;
+#[cfg(unix)]
+mod secrets_in_messages;
 #[cfg(target_os = "linux")]
 mod secure_check;
 mod secured_agents;

@@ -55,7 +55,7 @@ pub async fn run_command(
     process.stdin(Stdio::piped()).stdout(output()).stderr(output());
     process.env("CONSUL_INDEX", change.index.to_string()).env("USHER_INDEX", change.index.to_string());
     let mut child = ChildProcess::start_tied(&mut process, false)
-        .map_err(|source| HandlerError::Start { command: name, source })?;
+        .map_err(|source| HandlerError::Start { command: usher_syntax::program_name(&name).to_owned(), source })?;
     let (stdin, stdout, stderr) = child.take_pipes();
     let mut captured = OutputTail::new(OUTPUT_SIZE);
     let write_input = async {

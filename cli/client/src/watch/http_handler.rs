@@ -7,14 +7,15 @@ use usher_net::{
         TimeLimit,
         tls_client::{Alpn, ClientTlsOptions, TlsClient},
     },
-    http::{HttpClient, HttpError, UrlRequest, parse_headers, without_password},
+    http::{HttpClient, HttpError, UrlRequest, parse_headers},
 };
 
 use super::{command_handler::HandlerError, engine::WatchUpdate, spec::HttpHandler};
 
 /// Sends `change` to a server and returns the beginning of its response.
 pub(super) async fn send(handler: &HttpHandler, change: &WatchUpdate) -> Result<String, HandlerError> {
-    let failed = |problem: String| HandlerError::Http { url: without_password(&handler.url), problem };
+    // The path of a webhook is its secret, and the body of an error may repeat it.
+    let failed = |problem: String| HandlerError::Http { url: handler.url.origin().ascii_serialization(), problem };
     let method = Method::from_bytes(handler.method.as_bytes()).map_err(|error| failed(error.to_string()))?;
     let mut headers =
         parse_headers(&handler.headers).map_err(|error| failed(format!("header \"{}\": {error}", error.name())))?;
@@ -36,7 +37,7 @@ pub(super) async fn send(handler: &HttpHandler, change: &WatchUpdate) -> Result<
     let text = String::from_utf8_lossy(response.body()).trim_end().to_owned();
     match response.status() {
         status if status.is_success() => Ok(text),
-        status => Err(failed(format!("the handler responded with {status}: {text}"))),
+        status => Err(failed(format!("the handler responded with {status}"))),
     }
 }
 
@@ -105,10 +106,7 @@ mod tests {
         assert!(fields.contains(&"Authorization: Basic bWU6cEBzcw=="), "{request}");
         assert!(fields.contains(&"X-Consul-Index: 7") && fields.contains(&"Content-Length: 4"), "{request}");
         let error = send(&handler(format!("http://me:secret@{address}/nowhere")), &change()).await.unwrap_err();
-        assert_eq!(
-            error.to_string(),
-            format!("http://me:xxxxx@{address}/nowhere: 302 response missing Location header")
-        );
+        assert_eq!(error.to_string(), format!("http://{address}: 302 response missing Location header"));
     }
 
     #[tokio::test]

@@ -294,14 +294,10 @@ impl HttpHandler {
         if given.path.is_empty() {
             return Err(wrong("Requires 'path' to be set".into()));
         }
-        let url = Url::parse(&given.path).map_err(|error| {
-            wrong(format!("http_handler_config.path: \"{}\" is not a valid URL: {error}", given.path))
-        })?;
+        let url = Url::parse(&given.path)
+            .map_err(|error| wrong(format!("http_handler_config.path is not a valid URL: {error}")))?;
         if !matches!(url.scheme(), "http" | "https") {
-            return Err(wrong(format!(
-                "http_handler_config.path: \"{}\" is not an http:// or https:// URL",
-                given.path
-            )));
+            return Err(wrong("http_handler_config.path is not an http:// or https:// URL".into()));
         }
         let method = if given.method.is_empty() { "POST".to_owned() } else { given.method.to_uppercase() };
         if http::Method::from_bytes(method.as_bytes()).is_err() {
@@ -410,8 +406,8 @@ mod tests {
             (serde_json::json!({"handler_type": "http", "args": ["b"]}), "handler and args cannot be used with"),
             (serde_json::json!({"args": ["b"], "http_handler_config": {}}), "http_handler_config needs handler_type"),
             (http(serde_json::json!({})), "Requires 'path' to be set"),
-            (http(serde_json::json!({"path": "ftp://x"})), "http_handler_config.path: \"ftp://x\" is not an http://"),
-            (http(serde_json::json!({"path": "http://a b"})), "http_handler_config.path: \"http://a b\" is not a"),
+            (http(serde_json::json!({"path": "ftp://x"})), "http_handler_config.path is not an http://"),
+            (http(serde_json::json!({"path": "http://a b"})), "http_handler_config.path is not a"),
             (http(serde_json::json!({"path": "http://x", "method": "a b"})), "http_handler_config.method"),
             (http(serde_json::json!({"path": "http://x", "timeout": -1})), "http_handler_config.timeout is negative"),
             (http(serde_json::json!({"path": "http://x", "output_max_size": -1})), "http_handler_config.output_max"),

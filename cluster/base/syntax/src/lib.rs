@@ -11,4 +11,6 @@ pub mod schema;
 mod text;
 pub mod values;
 
-pub use self::text::{TextDecodeError, TextEncoding, decode_text, hex, one_line, shortened, without_line_ends};
+pub use self::text::{
+    TextDecodeError, TextEncoding, decode_text, hex, one_line, program_name, shortened, without_line_ends,
+};

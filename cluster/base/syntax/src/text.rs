@@ -80,6 +80,11 @@ fn decode_utf8(bytes: &[u8]) -> Result<&str, TextDecodeError> {
     })
 }
 
+/// The program in a command line, for messages. Its arguments and variables may be secrets.
+pub fn program_name(line: &str) -> &str {
+    line.split_whitespace().next().filter(|word| !word.contains('=')).unwrap_or("…")
+}
+
 /// Brings a text to one line: each line break becomes one space, together with the white space around it.
 pub fn one_line(text: &str) -> String {
     let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();

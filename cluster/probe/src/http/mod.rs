@@ -17,7 +17,7 @@ use tokio::time::timeout_at;
 use usher_model::check::CheckSpec;
 use usher_net::{
     dial::{TimeLimit, tls_client::Alpn},
-    http::{HttpClient, UrlRequest, parse_headers, parse_url, status_line, without_password},
+    http::{HttpClient, UrlRequest, parse_headers, parse_url, status_line, without_secrets},
 };
 
 use super::{
@@ -32,7 +32,7 @@ const ACCEPTED: HeaderValue = HeaderValue::from_static("text/plain, text/*, */*"
 pub(super) struct HttpProbe {
     client: HttpClient,
     request: UrlRequest,
-    /// Method and URL as in the definition, without the password.
+    /// Method and URL as in the definition, without credentials and query.
     displayed: Box<str>,
     output_max: usize,
 }
@@ -48,7 +48,7 @@ impl HttpProbe {
             parse_headers(&spec.header).map_err(|error| ProbeError::field("Header", error.name(), &error))?;
         headers.entry(USER_AGENT).or_insert(AGENT);
         headers.entry(ACCEPT).or_insert(ACCEPTED);
-        let shown_url = if url.password().is_some() { without_password(&url) } else { spec.http.clone() };
+        let shown_url = if spec.http.contains(['@', '?', '#']) { without_secrets(&url) } else { spec.http.clone() };
         let displayed = format!("{method} {shown_url}").into();
         let request = UrlRequest::new(url, method, headers, Bytes::from(spec.body.clone())).map_err(invalid)?;
         let client = HttpClient::new(tls_client(spec, options, Alpn::Http1)?);

@@ -73,7 +73,7 @@ async fn a_request_follows_its_definition() {
                     Host: web.example\r\nX-A: 1\r\nX-A: 2\r\nAuthorization: Basic dXMgZXI6cGFzcw==\r\n\
                     Content-Length: 4\r\n\r\ndata";
     assert_eq!(sorted(&requests.recv().await.expect("asked")), sorted(expected));
-    assert_eq!(outcome.output, format!("HTTP Purge http://us%20er:xxxxx@{address}/: 200 OK Output: "));
+    assert_eq!(outcome.output, format!("HTTP Purge http://{address}/: 200 OK Output: "));
 }
 
 #[tokio::test]
@@ -284,11 +284,8 @@ fn invalid_definitions_are_refused() {
         (spec("127.0.0.1:80/"), "Invalid HTTP \"127.0.0.1:80/\": relative URL without a base"),
         (spec("ftp://h/"), "Invalid HTTP \"ftp://h/\": unsupported protocol scheme \"ftp\""),
         (spec("http://h:0/"), "Invalid HTTP \"http://h:0/\": the port must not be 0"),
-        (with("http://h/", |it| it.method = "G T".to_owned()), "Invalid Method \"G T\": it is not an HTTP method"),
-        (
-            with("http://h/", |it| it.tls_server_name = "a b".to_owned()),
-            "Invalid TLSServerName \"a b\": invalid dns name",
-        ),
+        (with("http://h/", |it| it.method = "G T".to_owned()), "Invalid Method: it is not an HTTP method"),
+        (with("http://h/", |it| it.tls_server_name = "a b".to_owned()), "Invalid TLSServerName: invalid dns name"),
     ];
     for (spec, error) in cases {
         assert_eq!(validate(&spec).map_err(|error| error.to_string()), Err(error.to_owned()));

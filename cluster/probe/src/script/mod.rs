@@ -97,7 +97,12 @@ impl ScriptProbe {
     }
 
     fn not_started(&self, error: &io::Error) -> CheckOutcome {
-        let program = &self.program;
+        let program = usher_syntax::program_name(&self.program);
+        if error.kind() == io::ErrorKind::NotFound && *self.program != *program {
+            return critical(format!(
+                "exec: \"{program} …\": not found. If the program has arguments, give each as a word of its own"
+            ));
+        }
         if error.kind() == io::ErrorKind::NotFound && !program.contains(std::path::is_separator) {
             return critical(format!("exec: \"{program}\": executable file not found in $PATH"));
         }

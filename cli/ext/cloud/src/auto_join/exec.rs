@@ -13,8 +13,7 @@ pub(super) struct ExecProvider {
 
 impl ExecProvider {
     pub(super) fn new(command: &str) -> Self {
-        // The name has only the first word, because the others may be secrets.
-        let name = format!("exec={}", command.split_whitespace().next().unwrap_or_default());
+        let name = format!("exec={}", usher_syntax::program_name(command));
         Self { command: command.to_owned(), name }
     }
 

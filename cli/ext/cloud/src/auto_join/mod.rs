@@ -36,7 +36,8 @@ fn parse_entry_in(entry: &str, environment: EnvLookup<'_>) -> Result<JoinEntry, 
         };
     }
     if !ProviderArgs::names_provider(entry) {
-        return Ok(JoinEntry::Address);
+        // An address is logged, and parameters without their provider may be secrets.
+        return Ok(if entry.contains('=') { JoinEntry::UnknownProvider(String::new()) } else { JoinEntry::Address });
     }
     let mut args = ProviderArgs::parse(entry)?;
     let provider = args.take("provider").unwrap_or_default();

@@ -25,7 +25,7 @@ use tokio_util::either::Either;
 
 pub use self::{
     exchange::{ResponseBody, exchange, status_line},
-    request::{HeaderError, UrlError, UrlRequest, parse_headers, parse_url, without_password},
+    request::{HeaderError, UrlError, UrlRequest, parse_headers, parse_url, without_secrets},
 };
 use crate::{
     dial::{ConnectError, TimeLimit, connect, tls_client::TlsClient},
@@ -54,8 +54,8 @@ pub enum HttpError {
     Connection(hyper::Error),
     #[error("{0} response missing Location header")]
     NoLocation(u16),
-    #[error("failed to follow the Location \"{0}\": {1}")]
-    Location(String, UrlError),
+    #[error("failed to follow the Location: {0}")]
+    Location(UrlError),
     #[error("stopped after {MAX_REQUESTS} redirects")]
     Redirects,
     #[error("it redirects to plain HTTP, which allows a man-in-the-middle attack")]
@@ -172,5 +172,5 @@ impl HttpClient {
 }
 
 fn failed(request: &UrlRequest, source: HttpError) -> FailedRequest {
-    FailedRequest { method: request.method.clone(), url: without_password(&request.url), source }
+    FailedRequest { method: request.method.clone(), url: without_secrets(&request.url), source }
 }

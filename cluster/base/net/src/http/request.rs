@@ -37,13 +37,13 @@ pub enum UrlError {
 pub enum HeaderError {
     #[error("it is not a valid header name")]
     Name(String),
-    #[error("{1:?} is not a valid header value")]
-    Value(String, String),
+    #[error("its value has a character that no header can have, such as a line break")]
+    Value(String),
 }
 
 impl HeaderError {
     pub fn name(&self) -> &str {
-        let (Self::Name(name) | Self::Value(name, _)) = self;
+        let (Self::Name(name) | Self::Value(name)) = self;
         name
     }
 }
@@ -58,7 +58,7 @@ pub fn parse_headers(given: &BTreeMap<String, Vec<String>>) -> Result<HeaderMap,
             continue;
         }
         for value in values {
-            let invalid = |_| HeaderError::Value(name.clone(), value.clone());
+            let invalid = |_| HeaderError::Value(name.clone());
             headers.append(&field, HeaderValue::from_bytes(value.as_bytes()).map_err(invalid)?);
         }
     }
@@ -89,14 +89,9 @@ fn normalize_url(url: &str) -> Cow<'_, str> {
     }
 }
 
-/// The URL for messages, which many may see.
-pub fn without_password(url: &Url) -> String {
-    let mut shown = url.clone();
-    if shown.password().is_some() {
-        // Fails only for URLs without a host, which have no password.
-        let _ = shown.set_password(Some("xxxxx"));
-    }
-    shown.into()
+/// The URL for messages, which many may see: without credentials and query.
+pub fn without_secrets(url: &Url) -> String {
+    format!("{}://{}", url.scheme(), &url[Position::BeforeHost..Position::AfterPath])
 }
 
 /// A request and its target.
@@ -143,10 +138,7 @@ impl UrlRequest {
     pub(super) fn redirected(&self, status: StatusCode, location: Option<HeaderValue>) -> Result<Self, HttpError> {
         let location = location.ok_or(HttpError::NoLocation(status.as_u16()))?;
         let location = String::from_utf8_lossy(location.as_bytes()).into_owned();
-        let url = match self.url.join(&normalize_url(&location)) {
-            Ok(url) => url,
-            Err(error) => return Err(HttpError::Location(location, error.into())),
-        };
+        let url = self.url.join(&normalize_url(&location)).map_err(|error| HttpError::Location(error.into()))?;
         let mut headers = self.headers.clone();
         headers.remove(HOST);
         if let Some(host) = self.custom_host.as_ref().filter(|_| parse_url(&location).is_err()) {
@@ -166,7 +158,7 @@ impl UrlRequest {
             headers.remove(CONTENT_TYPE);
             (if self.method == Method::HEAD { Method::HEAD } else { Method::GET }, Bytes::new())
         };
-        let next = Self::new(url, method, headers, body).map_err(|reason| HttpError::Location(location, reason))?;
+        let next = Self::new(url, method, headers, body).map_err(HttpError::Location)?;
         Ok(Self { custom_host: self.custom_host.clone(), ..next })
     }
 }

@@ -22,7 +22,7 @@ use usher_net::{
         TimeLimit,
         tls_client::{Alpn, ClientTlsOptions, TlsClient},
     },
-    http::{FailedRequest, HttpClient, UrlError, UrlRequest, parse_url, status_line},
+    http::{FailedRequest, HttpClient, UrlError, UrlRequest, parse_url, status_line, without_secrets},
 };
 
 use crate::jwt::{Claims, JwtConfig, JwtError, KeyServer, KeySet};
@@ -92,8 +92,12 @@ pub(super) enum KeyFetchError {
 
 impl KeyFetchError {
     fn response(url: &str, problem: impl Into<String>) -> Self {
-        Self::Response { url: url.to_owned(), problem: problem.into() }
+        Self::Response { url: for_messages(url), problem: problem.into() }
     }
+}
+
+fn for_messages(url: &str) -> String {
+    parse_url(url).map_or_else(|_| "the URL".to_owned(), |url| without_secrets(&url))
 }
 
 /// Checks that the issuer publishes its keys where the configuration says.
@@ -147,7 +151,7 @@ impl Issuer {
         if let Some(Attempt { at, problem }) = &*last_attempt
             && at.elapsed() < min_interval
         {
-            let just_fetched = || KeyFetchError::TooSoon(self.server.url.clone());
+            let just_fetched = || KeyFetchError::TooSoon(for_messages(&self.server.url));
             return Err(problem.clone().unwrap_or_else(just_fetched));
         }
         let fetched = fetch(&self.server).await;
@@ -172,7 +176,7 @@ async fn fetch_document(url: &str, authorities: &str) -> Result<Vec<u8>, KeyFetc
     let types = HeaderValue::from_static("application/json, application/jwk-set+json, */*;q=0.1");
     let headers = HeaderMap::from_iter([(ACCEPT, types)]);
     let request = parse_url(url).and_then(|url| UrlRequest::new(url, Method::GET, headers, Bytes::new()));
-    let request = request.map_err(|source| KeyFetchError::Url { url: url.to_owned(), source: source.into() })?;
+    let request = request.map_err(|source| KeyFetchError::Url { url: for_messages(url), source: source.into() })?;
     let client = HttpClient::new(TlsClient::new(ClientTlsOptions::default(), Alpn::Http1).trusting(authorities));
     let client = HttpClient { may_leave_tls: false, ..client };
     let response = client.fetch(&request, MAX_BYTES + 1, TimeLimit::after(TIMEOUT)).await;
