@@ -439,8 +439,8 @@ fn a_zone_of_the_hosts_name_server_is_not_hidden() {
     let refusal = host.try_run("usher dns install").unwrap_err();
     assert!(refusal.contains("-domain=service.corp.example"), "{refusal}");
     host.run("usher dns install -force");
-    assert_eq!(host.try_run("usher dns install"), Err(refusal));
-    host.run("usher dns install -domain=service.corp.example");
+    assert!(host.run("usher dns install").starts_with("Route: corp.example "), "an upgrade keeps the route");
+    host.run("usher dns uninstall; usher dns install -domain=service.corp.example");
     host.wait_for(&lookup("web.service.corp.example"), &host.address);
 }
 

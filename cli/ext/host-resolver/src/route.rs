@@ -17,6 +17,15 @@ pub struct DnsRoute {
     pub server: SocketAddr,
 }
 
+impl DnsRoute {
+    /// This route with the domains of an earlier installation, on which programs may rely.
+    #[must_use]
+    pub fn added_to(self, installed: &[DomainName]) -> Self {
+        let new = self.domains.into_iter().filter(|domain| !installed.contains(domain));
+        Self { domains: installed.iter().cloned().chain(new).collect(), ..self }
+    }
+}
+
 impl fmt::Display for DnsRoute {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let domains: Vec<&str> = self.domains.iter().map(DomainName::as_str).collect();
@@ -75,6 +84,14 @@ impl fmt::Display for DomainName {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_second_installation_adds_to_the_domains_of_the_first() {
+        let domains = |names: [&str; 2]| names.map(|name| name.parse().unwrap()).to_vec();
+        let route = DnsRoute { domains: domains(["corp", "consul"]), server: ([127, 0, 0, 1], 53).into() };
+        let route = route.added_to(&domains(["consul", "10.in-addr.arpa"]));
+        assert_eq!(route.to_string(), "consul, 10.in-addr.arpa, corp to 127.0.0.1:53");
+    }
 
     #[test]
     fn a_domain_has_no_syntax_of_files_or_commands() {

@@ -35,7 +35,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Afterwards every application on this host resolves services, also after a reboot. Other names are resolved as before.
 /// The command detects the resolver, changes its settings, looks up a service and another name, and undoes the changes if
 /// that fails. It refuses a host on which the route would affect other names. It updates an earlier installation and keeps
-/// its mechanism, installs no packages, and needs root.
+/// its mechanism and its domains, installs no packages, and needs root.
 ///
 /// Examples:
 ///     sudo usher dns install
@@ -95,11 +95,14 @@ fn reverse_zone(text: &str) -> Result<DomainName, String> {
 
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let failed = |error: InstallError| CommandError::Other(format!("Error configuring the resolver: {error}"));
-    let route = route(args, client, out).await?;
-    out.step(format!("Route: {route}"))?;
+    let wanted = route(args, client, out).await?;
     let location = StateLocation::of_this_host();
-    let facts = LocalHost::gather_facts().map_err(|error| failed(error.into()))?;
     let former = location.read_record().map_err(|error| failed(error.into()))?;
+    let installed = former.iter().filter(|record| record.is_complete).flat_map(|record| &record.route.domains);
+    let installed: Vec<DomainName> = installed.cloned().collect();
+    let route = wanted.added_to(&installed);
+    out.step(format!("Route: {route}"))?;
+    let facts = LocalHost::gather_facts().map_err(|error| failed(error.into()))?;
     let mut announcer =
         PlanAnnouncer { printed: Vec::new(), has_relay: former.as_ref().is_some_and(|it| it.resolver.is_relay_alone) };
     if args.dry_run {
@@ -112,7 +115,8 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         out.step("This was a dry run: nothing has been changed.")?;
         return Ok(ExitCode::SUCCESS);
     }
-    let request = InstallRequest { expected: probe_route(args, &route, &facts).await?, route, mode: args.mode() };
+    let request =
+        InstallRequest { expected: probe_route(args, &route, &installed, &facts).await?, route, mode: args.mode() };
     let mut observer = |plan: &ResolverPlan, warnings: &[ResolverWarning]| announcer.announce(plan, warnings, out);
     let outcome = install(&location, &mut LocalHost, &request, &mut observer).map_err(failed)?;
     if outcome.is_changed {
@@ -151,9 +155,14 @@ impl PlanAnnouncer {
     }
 }
 
-/// The names that must resolve afterwards. Fails if the route hides a zone, or leads to no agent.
-async fn probe_route(args: &Args, route: &DnsRoute, facts: &ResolverFacts) -> Result<ExpectedNames, CommandError> {
-    let foreign = async { if args.force { None } else { foreign_zone(route, facts).await } };
+/// The names that must resolve afterwards. Fails if a domain that is not `installed` hides a zone, or the route leads to no agent.
+async fn probe_route(
+    args: &Args,
+    route: &DnsRoute,
+    installed: &[DomainName],
+    facts: &ResolverFacts,
+) -> Result<ExpectedNames, CommandError> {
+    let foreign = async { if args.force { None } else { foreign_zone(route, installed, facts).await } };
     let (expected, foreign) = tokio::join!(expected_names(route), timeout(PROBE_TIMEOUT, foreign));
     if let Ok(Some(zone)) = foreign {
         let flag = |domain| format!(" -domain={}{domain}", if domain == zone { "service." } else { "" });
@@ -217,11 +226,15 @@ fn known_names(zone: &DomainName) -> [String; 3] {
 
 /// A domain that the host's name server has as a zone without the agent's names. A former route may hide it already, so the
 /// server behind a local resolver is asked, too.
-async fn foreign_zone<'r>(route: &'r DnsRoute, facts: &ResolverFacts) -> Option<&'r DomainName> {
+async fn foreign_zone<'r>(
+    route: &'r DnsRoute,
+    installed: &[DomainName],
+    facts: &ResolverFacts,
+) -> Option<&'r DomainName> {
     let servers = host::resolver_settings().unwrap_or_default().servers;
     for server in servers.first().into_iter().chain(facts.upstream_servers.first()) {
         let server = (*server, DNS_PORT).into();
-        for domain in route.domains.iter().filter(|domain| !domain.is_reverse_zone()) {
+        for domain in route.domains.iter().filter(|domain| !domain.is_reverse_zone() && !installed.contains(domain)) {
             if has_zone(server, domain.as_str()).await && known_name_at(server, &route.domains).await.is_none() {
                 return Some(domain);
             }
