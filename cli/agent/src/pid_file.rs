@@ -5,6 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// A larger file is not replaced.
+const MAX_BYTES: u64 = 16;
+
 /// A written pid file. It is removed on drop.
 #[derive(Debug)]
 pub(crate) struct PidFile(PathBuf);
@@ -14,6 +17,9 @@ impl PidFile {
     pub(crate) fn write(path: &Path) -> io::Result<Self> {
         if path.is_dir() {
             return Err(io::Error::from(io::ErrorKind::IsADirectory));
+        }
+        if fs::metadata(path).is_ok_and(|known| known.len() > MAX_BYTES) {
+            return Err(io::Error::other("it exists and has other content than a process ID"));
         }
         fs::write(path, std::process::id().to_string())?;
         Ok(Self(path.to_owned()))
@@ -40,5 +46,7 @@ mod tests {
         drop(file);
         assert!(!path.exists());
         assert!(PidFile::write(directory.path()).is_err());
+        fs::write(&path, "data_dir = \"/var/lib/usher\"").unwrap();
+        assert!(PidFile::write(&path).is_err() && path.exists());
     }
 }

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use bytes::Bytes;
+use clap::builder::NonEmptyStringValueParser;
 use usher_client::{ApiClient, flags::HttpFlags};
 use usher_model::api::ApiEvent;
 
@@ -24,14 +25,14 @@ pub struct Args {
     #[arg(long, value_name = "name", default_value = "", hide_default_value = true)]
     name: String,
     /// Send it only to agents whose node name matches this regular expression.
-    #[arg(long, value_name = "regexp", default_value = "", hide_default_value = true)]
-    node: String,
+    #[arg(long, value_name = "regexp", value_parser = NonEmptyStringValueParser::new())]
+    node: Option<String>,
     /// Send it only to agents with a service whose ID matches this regular expression.
-    #[arg(long, value_name = "regexp", default_value = "", hide_default_value = true)]
-    service: String,
+    #[arg(long, value_name = "regexp", value_parser = NonEmptyStringValueParser::new())]
+    service: Option<String>,
     /// Send it only if that service has a tag that matches this regular expression.
-    #[arg(long, value_name = "regexp", default_value = "", hide_default_value = true)]
-    tag: String,
+    #[arg(long, value_name = "regexp", value_parser = NonEmptyStringValueParser::new())]
+    tag: Option<String>,
     /// Payload of the event.
     #[arg(value_name = "payload")]
     payload: Option<String>,
@@ -45,12 +46,14 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     if args.name.is_empty() {
         return Err(CommandError::Usage("Event name must be specified".into()));
     }
-    if !args.tag.is_empty() && args.service.is_empty() {
+    if args.tag.is_some() && args.service.is_none() {
         return Err(CommandError::Usage("Cannot provide tag filter without service filter.".into()));
     }
     let request = client.agent_request("/v1/event/fire").segment(&args.name);
     let filters = [("node", &args.node), ("service", &args.service), ("tag", &args.tag)];
-    let request = filters.into_iter().fold(request, |request, (key, value)| request.with_nonempty(key, value));
+    let request = filters
+        .into_iter()
+        .fold(request, |request, (key, value)| request.with_nonempty(key, value.as_deref().unwrap_or_default()));
     let payload = Bytes::from(args.payload.clone().unwrap_or_default());
     let response = client.put_bytes(request, payload).await.context("Error firing event")?;
     if let Some(fired) = args.format.print_or_parse::<ApiEvent>(out, response)? {

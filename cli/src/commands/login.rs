@@ -88,6 +88,9 @@ fn unwritten(path: &Path, error: &io::Error) -> CommandError {
     ))
 }
 
+/// Size of a file with a token, in any encoding. A larger one is not replaced.
+const MAX_SINK_BYTES: u64 = 80;
+
 /// A file that replaces another one once it is complete.
 struct TokenSink<'a> {
     path: &'a Path,
@@ -99,6 +102,9 @@ impl<'a> TokenSink<'a> {
         // A pipe or a device, such as /dev/stdout, would be replaced by a file.
         if fs::metadata(path).is_ok_and(|known| !known.is_file()) {
             return Err(io::Error::other("it exists and is not a file"));
+        }
+        if fs::metadata(path).is_ok_and(|known| known.len() > MAX_SINK_BYTES) {
+            return Err(io::Error::other("it exists and has other content than a token"));
         }
         let directory = path.parent().filter(|directory| !directory.is_empty()).unwrap_or(Path::new("."));
         fs::create_dir_all(directory)?;
@@ -136,6 +142,8 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         drop(TokenSink::beside(&path).unwrap());
         assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1, "nothing is left beside it");
+        fs::write(&path, "key".repeat(30)).unwrap();
+        assert!(TokenSink::beside(&path).is_err());
         assert!(TokenSink::beside(directory.path()).is_err() && TokenSink::beside(Path::new("/dev/null")).is_err());
     }
 }

@@ -41,8 +41,8 @@ pub struct Args {
     #[arg(long, value_name = "text", default_value = "", hide_default_value = true)]
     reason: String,
     /// ID of the service. The default is the whole node.
-    #[arg(long, value_name = "id", default_value = "", hide_default_value = true)]
-    service: String,
+    #[arg(long, value_name = "id", value_parser = NonEmptyStringValueParser::new())]
+    service: Option<String>,
     /// The same as -service.
     #[arg(long, value_name = "id", conflicts_with = "service", value_parser = NonEmptyStringValueParser::new())]
     id: Option<String>,
@@ -58,7 +58,7 @@ pub struct Args {
 impl Args {
     /// Empty for the whole node.
     fn service_id(&self) -> &str {
-        self.id.as_ref().unwrap_or(&self.service)
+        self.id.as_deref().or(self.service.as_deref()).unwrap_or_default()
     }
 }
 
@@ -169,7 +169,7 @@ mod tests {
             enable,
             disable,
             reason: reason.into(),
-            service: service.into(),
+            service: Some(service.into()),
             ..Args::default()
         };
         for (args, expected) in [

@@ -188,6 +188,9 @@ fn explain(error: &clap::Error) -> String {
             let value = context(error, ContextKind::InvalidValue);
             format!("invalid value \"{value}\" for flag -{flag}: {problem}")
         }
+        ErrorKind::InvalidValue if context(error, ContextKind::ValidValue).is_empty() => {
+            format!("the value of -{flag} is empty")
+        }
         ErrorKind::InvalidValue => {
             let value = context(error, ContextKind::InvalidValue);
             format!("invalid value \"{value}\": must be one of {}", context(error, ContextKind::ValidValue))

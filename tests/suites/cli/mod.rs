@@ -15,6 +15,7 @@ mod registrar;
 mod registrar_kubernetes;
 mod registration;
 mod safeguards;
+mod slips;
 mod status;
 mod surplus_words;
 mod watches;

@@ -24,20 +24,20 @@ use usher_tests::{
 
 use crate::security::closed_cluster::ClosedCluster;
 
-const ROOT: &str = "11111111-1111-1111-1111-111111111111";
+pub(super) const ROOT: &str = "11111111-1111-1111-1111-111111111111";
 
 fn run(agent: &TestAgent, line: &str) -> Finished {
     agent.cli(&line.split(' ').collect::<Vec<_>>())
 }
 
-fn run_ok(agent: &TestAgent, line: &str) -> String {
+pub(super) fn run_ok(agent: &TestAgent, line: &str) -> String {
     let ended = run(agent, line);
     assert_eq!(ended.code, 0, "{line}: {}", ended.err());
     ended.out()
 }
 
 /// Asserts that each command line fails for its reason, and leaves `state` as it is.
-fn assert_refused<T: Debug + PartialEq>(agent: &TestAgent, state: impl Fn() -> T, cases: &[(&str, &str)]) {
+pub(super) fn assert_refused<T: Debug + PartialEq>(agent: &TestAgent, state: impl Fn() -> T, cases: &[(&str, &str)]) {
     let before = state();
     for (line, reason) in cases {
         let ended = run(agent, line);
@@ -47,7 +47,7 @@ fn assert_refused<T: Debug + PartialEq>(agent: &TestAgent, state: impl Fn() -> T
 }
 
 /// Writes a file in the directory in which commands run.
-fn write(agent: &TestAgent, name: &str, content: impl AsRef<[u8]>) {
+pub(super) fn write(agent: &TestAgent, name: &str, content: impl AsRef<[u8]>) {
     let path = agent.directory().join(name);
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(path, content).unwrap();

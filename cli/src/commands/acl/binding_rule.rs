@@ -190,6 +190,11 @@ async fn list(args: &ListBindingRules, acl: &AclClient, out: &mut Output) -> Res
 }
 
 async fn update(args: &UpdateBindingRule, acl: &AclClient, out: &mut Output) -> Result<ExitCode, CommandError> {
+    if !args.no_merge && args.fields.selector.as_deref().is_some_and(|selector| selector.trim().is_empty()) {
+        return Err(CommandError::Usage(
+            "An empty -selector matches every login. To remove the selector, use -no-merge".into(),
+        ));
+    }
     let id = args.selector.resolve_id(acl).await?;
     let mut rule = acl.fields_to_update(BINDING_RULE, &id, args.no_merge).await?;
     args.fields.apply_to(&mut rule)?;

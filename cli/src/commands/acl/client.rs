@@ -151,6 +151,9 @@ impl AclClient {
         if let Some(id) = kind.resolve_alias(prefix) {
             return Ok(id.to_owned());
         }
+        if prefix.is_empty() {
+            return Err(CommandError::Usage(format!("The ID of the {} is empty", kind.name)));
+        }
         if prefix.len() == ID_LENGTH {
             return Ok(prefix.to_owned());
         }

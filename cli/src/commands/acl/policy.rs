@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Map, Value, json};
 use usher_model::api::{PolicySummaryView, PolicyView};
 
@@ -67,7 +68,7 @@ struct PolicyFields {
     #[arg(long, value_name = "rules")]
     rules: Option<String>,
     /// Datacenter in which the policy applies. The default is all. May be given several times.
-    #[arg(long, value_name = "name")]
+    #[arg(long, value_name = "name", value_parser = NonEmptyStringValueParser::new())]
     valid_datacenter: Vec<String>,
 }
 
@@ -185,6 +186,10 @@ async fn update(args: &UpdatePolicy, acl: &AclClient, out: &mut Output) -> Resul
         policy.insert("Name".into(), args.selector.name.as_str().into());
     }
     args.fields.apply_to(&mut policy)?;
+    let is_blank = policy.get("Rules").and_then(Value::as_str).is_some_and(|rules| rules.trim().is_empty());
+    if is_blank && args.fields.rules.is_some() && !args.no_merge {
+        return Err(CommandError::Usage("The rules are empty. To remove all rules, use -no-merge".into()));
+    }
     let updated = acl.update(POLICY, &id, &Value::Object(policy)).await?;
     args.common.print_entry::<PolicySelector>(out, updated)
 }

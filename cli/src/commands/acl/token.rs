@@ -239,7 +239,8 @@ async fn update(args: &UpdateToken, acl: &AclClient, out: &mut Output) -> Result
     if !args.description.is_empty() {
         token.insert("Description".into(), args.description.as_str().into());
     }
-    let keep_others = !args.accessor_id.is_empty() || !added.is_empty();
+    let keep_others =
+        !args.accessor_id.is_empty() || !added.is_empty() || links.is_empty() && !args.description.is_empty();
     let given_links = links.clone();
     let added_links = added.clone();
     links.merged_with(added).apply_to(&mut token, |field| {

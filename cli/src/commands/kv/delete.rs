@@ -13,7 +13,8 @@ use crate::{
 
 /// Delete a key, or all keys with a prefix
 ///
-/// Deleting a key that does not exist is not an error.
+/// Deleting a key that does not exist is not an error. Without -force, -recurse refuses
+/// to delete all keys, and a prefix such as "app" that also covers "apple".
 ///
 /// Examples:
 ///     usher kv delete config/web/port
@@ -24,6 +25,9 @@ pub struct Args {
     /// Delete all keys that begin with the given one.
     #[arg(long)]
     recurse: bool,
+    /// With -recurse: accept a prefix that is empty, or that ends within a name.
+    #[arg(long, requires = "recurse")]
+    force: bool,
     /// Delete only if the key has not changed since the index in -modify-index.
     #[arg(long)]
     cas: bool,
@@ -50,6 +54,9 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     if index.is_some() && args.recurse {
         return usage("Cannot specify both -cas and -recurse!");
     }
+    if args.recurse && !args.force {
+        check_prefix(key, args, client).await?;
+    }
     let request = args.kv.write_request(client, key);
     let (request, failed) = match index {
         _ if args.recurse => (request.with_flag("recurse"), format!("Error deleting keys with prefix {key}")),
@@ -63,4 +70,23 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let target = if args.recurse { "keys with prefix" } else { "key" };
     out.line(format!("Success! Deleted {target}: {key}"))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Refuses a prefix that covers more than it names, as after an unset variable or without its last slash.
+async fn check_prefix(prefix: &str, args: &Args, client: &ApiClient) -> Result<(), CommandError> {
+    if prefix.is_empty() {
+        return Err(CommandError::Usage("The prefix is empty. To delete all keys, add -force".into()));
+    }
+    if prefix.ends_with('/') {
+        return Ok(());
+    }
+    let request = args.kv.read_request(client, prefix).with_flag("keys").with("separator", "/");
+    let names: Option<Vec<String>> =
+        client.get(request).await.context(format!("Error listing keys with prefix {prefix}"))?;
+    match names.iter().flatten().find(|name| name.trim_suffix('/') != prefix) {
+        Some(other) => Err(CommandError::Other(format!(
+            "The prefix {prefix:?} also covers {other:?}, so nothing was deleted. End it with a slash, or add -force"
+        ))),
+        None => Ok(()),
+    }
 }

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
+use clap::builder::NonEmptyStringValueParser;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use usher_client::{ApiClient, kv_pair::ApiKvPair};
@@ -33,8 +34,8 @@ use crate::{
 #[command(verbatim_doc_comment, override_usage = "usher kv import [OPTIONS] DATA")]
 pub struct Args {
     /// Write the keys below this one.
-    #[arg(long, value_name = "key", default_value = "", hide_default_value = true)]
-    prefix: String,
+    #[arg(long, value_name = "key", value_parser = NonEmptyStringValueParser::new())]
+    prefix: Option<String>,
     /// Data to import.
     #[arg(last = true, value_name = "data")]
     words: Vec<String>,
@@ -48,13 +49,12 @@ const MAX_TXN_BYTES: usize = 256 << 10;
 
 /// A key in the format of exports or of the API, where `null` is an empty value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default)]
 pub(super) struct ExportedPair {
-    #[serde(alias = "Key", deserialize_with = "or_empty")]
+    #[serde(default, alias = "Key", deserialize_with = "or_empty")]
     key: String,
-    #[serde(alias = "Flags", deserialize_with = "or_empty")]
+    #[serde(default, alias = "Flags", deserialize_with = "or_empty")]
     flags: u64,
-    /// The value in base64.
+    /// The value in base64. It is required: a misspelt field would empty the key.
     #[serde(alias = "Value", deserialize_with = "or_empty")]
     value: String,
 }
@@ -79,7 +79,7 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     };
     let mut entries = parse_entries(&data_arg::load(word)?).map_err(CommandError::Other)?;
     for entry in &mut entries {
-        entry.key = prepend_prefix(&args.prefix, &entry.key);
+        entry.key = prepend_prefix(args.prefix.as_deref().unwrap_or_default(), &entry.key);
     }
     let mut progress = ProgressLine::new(Some(entries.len() as u64), "keys");
     let mut remaining = entries.as_slice();
@@ -184,8 +184,8 @@ mod tests {
             ("nojson", "Cannot unmarshal data: "),
             ("{}", "Cannot unmarshal data: "),
             ("[null]", "Cannot unmarshal data: "),
-            (r#"[{"key":"a"},{"value":"YQ=="}]"#, "Error! Key \"\": Missing key name"),
-            (r#"[{"key":"a"},{"key":"c","value":"!!"}]"#, "Error base 64 decoding value for key c: "),
+            (r#"[{"key":"a","value":""},{"value":"YQ=="}]"#, "Error! Key \"\": Missing key name"),
+            (r#"[{"key":"a","value":""},{"key":"c","value":"!!"}]"#, "Error base 64 decoding value for key c: "),
         ];
         for (text, expected) in table {
             let error = parse_entries(text.as_bytes()).unwrap_err();

@@ -23,7 +23,8 @@ use crate::{
 /// Save the state of the cluster to a file
 ///
 /// The snapshot is written to a temporary file, verified and then renamed. With -stale any server may
-/// respond, even without a leader.
+/// respond, even without a leader. It does not replace a snapshot with a higher index, which is newer or of
+/// another cluster.
 ///
 /// Examples:
 ///     usher snapshot save backup.snap
@@ -100,12 +101,27 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     let mut written = File::open(&unverified.path).map_err(failed)?;
     let info = usher_archive::inspect(&mut written)
         .map_err(|error| CommandError::Other(format!("Error verifying snapshot file: {error}")))?;
+    check_replaceable(path, info.index)?;
     rename(&unverified.path, path).map_err(failed)?;
     // The new name is durable once the directory is synced.
     let directory = path.parent().filter(|it| !it.is_empty()).unwrap_or(Path::new("."));
     sync_directory(directory).map_err(failed)?;
     out.line(format!("Saved and verified snapshot to index {}", info.index))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Protects a backup from `save` in place of `restore`, which is typed when the cluster is empty.
+fn check_replaceable(path: &Path, index: u64) -> Result<(), CommandError> {
+    let file = Some(path).filter(|path| path.is_file()).and_then(|path| File::open(path).ok());
+    match file.and_then(|mut file| usher_archive::inspect(&mut file).ok()) {
+        Some(former) if former.index > index => Err(CommandError::Other(format!(
+            "{} has a snapshot at index {}, and this cluster is only at index {index}, so the file is unchanged. To restore \
+             it, use 'usher snapshot restore'. To replace it, remove it first",
+            path.display(),
+            former.index
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// A temporary file. It is removed on drop, unless it was renamed.

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use http::StatusCode;
 use usher_catalog::{
     CatalogState, Indexed,
-    acl::{AclChange, AclToken, Secret},
+    acl::{AclChange, AclPolicy, AclToken, Secret},
     command::CommandRefusal,
 };
 use usher_http::{
@@ -244,6 +244,12 @@ async fn replace_token(cx: &RequestContext, accessor: Uuid) -> Result<Reply, Api
     let datacenter = cx.datacenter()?;
     let ResolvedLinks { policies, roles, services, nodes, templates } =
         given.links.resolve(&datacenter.catalog().state(), "token")?;
+    let is_management = |policies: &[Uuid]| policies.contains(&AclPolicy::MANAGEMENT);
+    if cx.authorizer.accessor() == Some(accessor) && is_management(&known.policies) && !is_management(&policies) {
+        return Err(ApiError::internal(
+            "Removing global-management from the request's authorization token is not permitted",
+        ));
+    }
     let description = given.description.unwrap_or_default();
     let next = AclToken { description, policies, roles, services, nodes, templates, ..AclToken::clone(&known) };
     object::put::<AclToken>(cx, accessor, AclChange::UpdateToken(Box::new(next))).await
