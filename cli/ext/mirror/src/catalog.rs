@@ -386,7 +386,7 @@ mod tests {
         let existing = copied(&from);
         assert_eq!(
             plan(&from, &existing, "consul"),
-            MirrorPlan { operation_groups: Vec::new(), mirrored: 1, shared: 0 }
+            MirrorPlan { operation_groups: Vec::new(), mirrored: 1, shared: 0, doubt: None }
         );
         assert_eq!(plan(&existing, &[], "usher"), MirrorPlan::default(), "copies are not copied");
         let changed = nodes(json!([host("N1", 80, "critical")]));
@@ -490,7 +490,7 @@ mod tests {
             let own = nodes(json!([own]));
             assert_eq!(
                 plan(&from, &own, "consul"),
-                MirrorPlan { operation_groups: Vec::new(), mirrored: 0, shared: 1 }
+                MirrorPlan { operation_groups: Vec::new(), mirrored: 0, shared: 1, doubt: None }
             );
             let without = nodes(json!([host("n2", 80, "passing")]));
             assert!(!describe(&plan(&without, &own, "consul")).contains(&"delete-cas Node n1".to_owned()));

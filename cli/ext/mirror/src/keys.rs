@@ -19,8 +19,16 @@ pub fn plan(from: &[ApiKvPair], to: &[ApiKvPair]) -> MirrorPlan {
         vec![json!({"KV": {"Verb": "set", "Key": pair.key, "Value": value, "Flags": pair.flags}})]
     });
     let gone = to.iter().filter(|pair| !wanted.contains_key(&*pair.key));
+    let count = gone.clone().count();
+    let doubt = (count > to.len() / 2).then(|| {
+        format!(
+            "nothing is written, because {count} of its {} keys would be deleted. Check the direction, the address and the \
+             token. If they are right, delete these keys there yourself",
+            to.len()
+        )
+    });
     let deleted = gone.map(|pair| vec![json!({"KV": {"Verb": "delete", "Key": pair.key}})]);
-    MirrorPlan { operation_groups: set.chain(deleted).collect(), mirrored: from.len(), shared: 0 }
+    MirrorPlan { operation_groups: set.chain(deleted).collect(), mirrored: from.len(), shared: 0, doubt }
 }
 
 #[cfg(test)]
@@ -43,6 +51,7 @@ mod tests {
             [{"KV": {"Verb": "delete", "Key": "d"}}],
         ]);
         assert_eq!(json!(plan(&from, &to).operation_groups), expected);
+        assert_eq!([&from[..], &from[..1], &[]].map(|from| plan(from, &to).doubt.is_some()), [false, true, true]);
         assert!(plan(&from, &from).operation_groups.is_empty());
     }
 }

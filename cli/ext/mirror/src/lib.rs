@@ -61,6 +61,8 @@ pub struct MirrorPlan {
     pub mirrored: usize,
     /// Number of entries that are left alone, because both sides have them as their own.
     pub shared: usize,
+    /// The reason why these operations look like a mistake, unless the source was seen to change that way.
+    pub doubt: Option<String>,
 }
 
 /// Mirrors until it is dropped.
@@ -128,11 +130,16 @@ async fn sync_side<T>(
 ) {
     let (mut from, mut to) = (from.subscribe(), to.subscribe());
     let mut refused = RefusedOperations::default();
+    // Whether both sides have responded since the last plan that was accepted.
+    let mut is_following = false;
     loop {
         let states = (from.borrow_and_update().clone(), to.borrow_and_update().clone());
         let problem = [states.0.problem, states.1.problem].into_iter().flatten().next();
-        if let (None, Some(source), Some(target)) = (&problem, states.0.items, states.1.items) {
-            let MirrorPlan { operation_groups, mirrored, shared } = plan(&source, &target);
+        let sides = states.0.items.zip(states.1.items).filter(|_| problem.is_none());
+        let mut planned = sides.map(|(source, target)| plan(&source, &target));
+        let problem = problem.or_else(|| planned.take_if(|it| !is_following && it.doubt.is_some())?.doubt);
+        is_following = planned.is_some();
+        if let Some(MirrorPlan { operation_groups, mirrored, shared, doubt: _ }) = planned {
             let pending = refused.select(operation_groups, Instant::now());
             if pending.is_empty() && refused.are_confirmed() {
                 part.set_in_sync(mirrored, shared, refused.summary());
