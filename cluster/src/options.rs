@@ -255,8 +255,8 @@ pub struct AclOptions {
     pub agents: Option<Secret>,
     /// Directory of the tokens set by the API: the data directory, if there is one.
     pub tokens_dir: Option<PathBuf>,
-    /// Whether tokens set by the API survive a restart.
-    pub token_persistence: bool,
+    /// Whether tokens set by the API survive a restart. They do if it is not set.
+    pub token_persistence: Option<bool>,
     /// Datacenter in which policies, roles and tokens are written; empty for this one.
     pub primary_datacenter: String,
 }

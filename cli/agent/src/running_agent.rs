@@ -416,6 +416,7 @@ impl RunningAgent {
         };
         // The last step that can fail, and the first that changes something.
         let removed_services = self.agent.registrations().reload(declared).await?;
+        self.agent.reload_agent_tokens(next.agent.acl.agent_tokens.clone()).await;
         self.activate_config(next, prepared);
         log_changes(&changes);
         let names =
@@ -441,9 +442,6 @@ impl RunningAgent {
 
     fn activate_config(&mut self, next: Config, prepared: PreparedConfig) {
         let PreparedConfig { certificates, dns, forward_sockets, forwards, audit } = prepared;
-        self.agent
-            .acl_resolver()
-            .reload_agent_tokens(&self.config.agent.acl.agent_tokens, &next.agent.acl.agent_tokens);
         self.log.set_level(next.log.level);
         self.log.set_audit_log(audit);
         keep_audit_gaps(&self.log, &self.agent);

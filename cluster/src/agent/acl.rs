@@ -1,35 +1,28 @@
-//! Access control of one agent: its [`AclResolver`], token resolution, and the tokens the agent itself uses.
+//! Access control of one agent: its [`AclResolver`], and token resolution.
 
 use std::{
-    fmt, io,
-    path::{Path, PathBuf},
     sync::{Arc, LazyLock},
     time::{Duration, Instant},
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
 use metrics::{Histogram, histogram};
-use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use usher_catalog::{
     SubscriptionKey, SubscriptionSnapshot, Topic,
     acl::{AclChange, AclToken, Secret},
-    authz::{AclResolver, AclSettings, AgentTokens, Authorizer, DownPolicy, EntryPoint, NeedsSubscription},
+    authz::{AclResolver, Authorizer, DownPolicy, EntryPoint, NeedsSubscription},
     command::Command,
     proposal::{AppliedCommand, ClusterError},
 };
 use usher_local::Proposer as _;
 use usher_model::TagKey;
-use usher_platform::datadir::{
-    DataDirError, create_directory, data_dir_error, read_optional, remove_durably, write_atomically,
-};
+use usher_platform::datadir::{read_optional, remove_durably};
 
+pub use super::own_tokens::{AgentTokenKind, TokenNotPersisted};
 use super::{AclReplicationStatus, Agent, Datacenter, Inner};
 pub use crate::options::AclOptions as Options;
 use crate::{context::NodeContext, role::AgentRole};
 
-/// File that keeps the tokens set by the API. Consul's name.
-const TOKENS: &str = "acl-tokens.json";
 /// File by which an operator allows another ACL bootstrap. Consul's name.
 const RESET: &str = "acl-bootstrap-reset";
 /// Maximum age of a token's permissions on a client agent whose down policy is not `extend-cache`.
@@ -39,113 +32,6 @@ const MAX_TOKEN_DELAY: Duration = Duration::from_secs(3);
 
 /// Time to resolve a token, in milliseconds.
 static RESOLVING: LazyLock<Histogram> = LazyLock::new(|| histogram!("acl.ResolveToken"));
-
-/// A token that the agent itself uses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AgentTokenKind {
-    /// For requests without a token.
-    Default,
-    /// For the agent's own node.
-    Agent,
-    /// For operators who must reach the agent while no server is reachable.
-    Recovery,
-    /// For ACL replication from the primary datacenter.
-    Replication,
-    /// For DNS queries.
-    Dns,
-    ConfigFileRegistration,
-}
-
-impl AgentTokenKind {
-    fn of(self, tokens: &mut AgentTokens) -> &mut Secret {
-        match self {
-            Self::Default => &mut tokens.default,
-            Self::Agent => &mut tokens.agent,
-            Self::Recovery => &mut tokens.recovery,
-            Self::Replication => &mut tokens.replication,
-            Self::Dns => &mut tokens.dns,
-            Self::ConfigFileRegistration => &mut tokens.config_file_registration,
-        }
-    }
-}
-
-/// Content of [`TOKENS`]: only the tokens that were set by the API.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct PersistedTokens {
-    #[serde(skip_serializing_if = "Secret::is_empty")]
-    default: Secret,
-    #[serde(skip_serializing_if = "Secret::is_empty")]
-    agent: Secret,
-    #[serde(skip_serializing_if = "Secret::is_empty", alias = "agent_master")]
-    agent_recovery: Secret,
-    #[serde(skip_serializing_if = "Secret::is_empty")]
-    replication: Secret,
-    #[serde(skip_serializing_if = "Secret::is_empty")]
-    dns: Secret,
-    #[serde(skip_serializing_if = "Secret::is_empty")]
-    config_file_service_registration: Secret,
-}
-
-/// Creates the agent's resolver. Tokens set by the API take precedence over the configuration's.
-pub(super) fn new_acl_resolver(options: &super::Options) -> Result<Arc<AclResolver>, DataDirError> {
-    let Options { settings, agent_tokens: tokens, token_persistence: is_persistent, tokens_dir: directory, .. } =
-        options.acl.clone();
-    let settings = AclSettings { datacenter: options.datacenter.clone(), node: options.node_name.clone(), ..settings };
-    let mut tokens = tokens;
-    if is_persistent
-        && settings.enabled
-        && let Some(path) = directory
-    {
-        let stored = read(&path.join(TOKENS)).map_err(|error| data_dir_error(&path.join(TOKENS), error.to_string()))?;
-        let replacements = [
-            (&mut tokens.default, stored.default),
-            (&mut tokens.agent, stored.agent),
-            (&mut tokens.recovery, stored.agent_recovery),
-            (&mut tokens.replication, stored.replication),
-            (&mut tokens.dns, stored.dns),
-            (&mut tokens.config_file_registration, stored.config_file_service_registration),
-        ];
-        replacements.into_iter().filter(|(_, stored)| !stored.is_empty()).for_each(|(token, stored)| *token = stored);
-    }
-    Ok(Arc::new(AclResolver::new(settings, tokens)))
-}
-
-fn read(path: &Path) -> io::Result<PersistedTokens> {
-    match std::fs::read(path) {
-        Ok(bytes) => serde_json::from_slice(&bytes).map_err(io::Error::from),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(PersistedTokens::default()),
-        Err(error) => Err(error),
-    }
-}
-
-/// Writes a token beside those that were set earlier. Tokens of the configuration are not written, so that a change
-/// there takes effect at the next start.
-fn persist_token(path: &Path, kind: AgentTokenKind, secret: Secret) -> io::Result<()> {
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _guard = ONE_AT_A_TIME.lock();
-    let mut stored = read(path)?;
-    *match kind {
-        AgentTokenKind::Default => &mut stored.default,
-        AgentTokenKind::Agent => &mut stored.agent,
-        AgentTokenKind::Recovery => &mut stored.agent_recovery,
-        AgentTokenKind::Replication => &mut stored.replication,
-        AgentTokenKind::Dns => &mut stored.dns,
-        AgentTokenKind::ConfigFileRegistration => &mut stored.config_file_service_registration,
-    } = secret;
-    if let Some(directory) = path.parent() {
-        create_directory(directory)?;
-    }
-    write_atomically(path, &serde_json::to_vec_pretty(&stored)?)
-}
-
-/// An agent token took effect, but could not be written to disk.
-#[derive(Debug, thiserror::Error)]
-#[error("the token is in use, but cannot be stored in {path}: {source}")]
-pub struct TokenNotPersisted {
-    path: PathBuf,
-    source: io::Error,
-}
 
 impl Agent {
     /// Decides what each token permits on this agent.
@@ -193,30 +79,6 @@ impl Agent {
         let NodeContext { options, acl_resolver, .. } = &*self.inner.node;
         let needs_replication = options.server && options.acl.is_secondary(&options.datacenter);
         !needs_replication || !acl_resolver.agent_tokens().replication.is_empty()
-    }
-
-    /// Replaces one of the agent's own tokens.
-    pub fn set_agent_token(
-        &self,
-        kind: AgentTokenKind,
-        secret: Secret,
-    ) -> BoxFuture<'_, Result<(), TokenNotPersisted>> {
-        Box::pin(async move {
-            let NodeContext { acl_resolver, options, .. } = &*self.inner.node;
-            acl_resolver.update_agent_tokens(|tokens| kind.of(tokens).clone_from(&secret));
-            self.inner.local.request_full_sync();
-            let (true, Some(path)) = (options.acl.token_persistence, &options.acl.tokens_dir) else {
-                return Ok(());
-            };
-            let path = path.join(TOKENS);
-            let result = {
-                let path = path.clone();
-                usher_platform::blocking::run(move || persist_token(&path, kind, secret))
-                    .await
-                    .and_then(|result| result)
-            };
-            result.map_err(|source| TokenNotPersisted { path, source })
-        })
     }
 }
 
@@ -315,50 +177,5 @@ impl Datacenter {
             }
             Ok(applied)
         })
-    }
-}
-
-impl fmt::Display for AgentTokenKind {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Self::Default => "default",
-            Self::Agent => "agent",
-            Self::Recovery => "agent_recovery",
-            Self::Replication => "replication",
-            Self::Dns => "dns",
-            Self::ConfigFileRegistration => "config_file_service_registration",
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use usher_platform::simulation::VolatileDisk;
-
-    use super::*;
-
-    #[test]
-    fn only_tokens_that_were_set_are_stored() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join(TOKENS);
-        persist_token(&path, AgentTokenKind::Dns, "one".into()).unwrap();
-        persist_token(&path, AgentTokenKind::Default, "two".into()).unwrap();
-        persist_token(&path, AgentTokenKind::Dns, Secret::default()).unwrap();
-        let text = std::fs::read_to_string(&path).unwrap();
-        let stored: serde_json::Value = serde_json::from_str(&text).unwrap();
-        assert_eq!(stored, serde_json::json!({"default": "two"}));
-    }
-
-    #[test]
-    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, which reports the paths of synced files")]
-    fn a_persisted_token_survives_a_power_loss() {
-        let path = |disk: &VolatileDisk| disk.path().join("new/acl-tokens.json");
-        let disk = VolatileDisk::empty();
-        let states = ["", "first", "second"].map(Secret::new);
-        for secret in &states[1..] {
-            persist_token(&path(&disk), AgentTokenKind::Agent, secret.clone()).unwrap();
-            disk.acknowledge();
-        }
-        disk.power_losses().for_each(|loss| loss.assert_recovered(&read(&path(&loss.disk)).unwrap().agent, &states));
     }
 }

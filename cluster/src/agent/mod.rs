@@ -29,6 +29,7 @@ mod key_gate;
 mod leave;
 mod listen;
 mod node_names;
+mod own_tokens;
 mod pool_join;
 mod query_reporting;
 mod registrations;
@@ -139,6 +140,7 @@ struct Inner {
     secrets: AgentSecrets,
     query_reporting: QueryReporting,
     rollout_gate: RolloutGate,
+    configured_tokens: own_tokens::ConfiguredTokens,
     /// Held until the agent has stopped: its lock keeps other agents out.
     data_dir: Mutex<Option<DataDir>>,
     /// Ends anti-entropy; a child of `stop`.

@@ -1,5 +1,6 @@
 //! Access control: what tokens permit over the API, in commands and in a whole cluster; logins; the audit log.
 
+mod agent_tokens;
 mod api_permissions;
 #[cfg(unix)]
 mod audit_log;

@@ -21,7 +21,8 @@ settings! {
     enable_key_list_policy: bool { help: "Require the permission `list` on a prefix to list its keys." }
     down_policy: Option<String> { default_text: "`extend-cache`",
         help: "Policy of a client agent while no server is reachable: `extend-cache` continues with the known permissions, `deny` and `allow` apply to all requests." }
-    enable_token_persistence: bool { help: "Keep the agent's own tokens that are set over the API after a restart." }
+    enable_token_persistence: Option<bool> { default_text: "`true`",
+        help: "Store the agent's own tokens that are set over the API. Each stays until the configured one changes." }
     tokens: AclTokens {}
 }
 

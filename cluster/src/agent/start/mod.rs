@@ -20,6 +20,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use usher_catalog::authz::{AclResolver, AclSettings};
 use usher_local::{
     self as local, LocalRegistry,
     health::{HealthChecks, ResultStorage},
@@ -33,8 +34,9 @@ use uuid::Uuid;
 
 use self::pools::PoolKeyrings;
 use super::{
-    Agent, AgentStartError, GossipPools, Inner, Options, Registrations, ServerPort, acl, crash_loop, identity,
-    listen::AgentSockets, query_reporting::QueryReporting, rollout::RolloutGate, server_approval::ServerApproval,
+    Agent, AgentStartError, GossipPools, Inner, Options, Registrations, ServerPort, crash_loop, identity,
+    listen::AgentSockets, own_tokens, query_reporting::QueryReporting, rollout::RolloutGate,
+    server_approval::ServerApproval,
 };
 use crate::{
     context::NodeContext,
@@ -52,7 +54,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
     if keyrings.are_required(&options) {
         options.exposures.retain(|exposure| *exposure != Exposure::Gossip);
     }
-    let acl_resolver = acl::new_acl_resolver(&options)?;
+    let acl_resolver = new_acl_resolver(&options);
     // Gossip starts last, as it makes this agent reachable. Parts that need the members follow a channel, empty until
     // then.
     let (published_members, members) = watch::channel(Arc::default());
@@ -64,6 +66,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
         // Scripts read the join strings as soon as the agent answers.
         own.write_gossip_key(keyrings.lan.primary_key().unwrap_or_default()).await?;
     }
+    own_tokens::recall(&node).await?;
     let role = role::start(node.clone()).await?;
     let local = match load_local(&role).await {
         Ok(local) => local,
@@ -94,6 +97,7 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
         leaving: node.stop.child_token(),
         stop_promise: OnceLock::new(),
         rollout_gate: RolloutGate::new(&node.options),
+        configured_tokens: Arc::new(node.options.acl.agent_tokens.clone().into()),
         secrets: AgentSecrets::new(role.clone(), lan.clone(), wan.clone()),
         pools: GossipPools { node: node.clone(), lan, wan, approval, events },
         registrations: Registrations { local: local.clone(), health },
@@ -105,6 +109,12 @@ pub(super) async fn start(mut options: Options) -> Result<(Agent, ServerPort), A
     });
     inner.clone().start_background_tasks();
     Ok((Agent { inner: inner.clone() }, ServerPort { agent: inner, listener: server }))
+}
+
+fn new_acl_resolver(options: &Options) -> Arc<AclResolver> {
+    let (datacenter, node) = (options.datacenter.clone(), options.node_name.clone());
+    let settings = AclSettings { datacenter, node, ..options.acl.settings.clone() };
+    Arc::new(AclResolver::new(settings, options.acl.agent_tokens.clone()))
 }
 
 /// Imports a data directory of Consul's, and uses the directory with the imported data instead.
