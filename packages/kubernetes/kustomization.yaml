@@ -1,6 +1,5 @@
-# Three servers, an agent on every node, and the registrar. Set your image below, then:
-#
-#   kubectl apply --kustomize packages/kubernetes
+# Three servers, an agent on every node, and the registrar. Set your image below, then deploy the secured cluster of
+# ../kubernetes-secure, as in docs/kubernetes.md. By themselves, these manifests start an open cluster.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [namespace.yaml, servers.yaml, agents.yaml, registrar.yaml]

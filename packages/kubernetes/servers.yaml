@@ -50,6 +50,8 @@ spec:
             - -retry-join=usher-server.usher.svc
             - -retry-interval=5s
             - -ui
+            # Permits an open cluster. The flag -secure of ../kubernetes-secure overrides it.
+            - -secure=false
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }

@@ -2,6 +2,7 @@
 #
 #   docker compose up --detach
 #   docker compose logs --follow visitor
+#   docker compose exec usher usher status
 name: usher-one-host
 
 x-usher: &usher
@@ -22,6 +23,7 @@ services:
     <<: *usher
     command:
       - agent
+      - -secure
       - -server
       - -bootstrap-expect=1
       - -node=usher
@@ -31,10 +33,12 @@ services:
       # The server for all other names. The default is the resolver that Docker gives this container.
       - -recursor=${USHER_RECURSOR:-127.0.0.11}
       - -ui
+    environment:
+      USHER_HTTP_TOKEN_FILE: /usher/data/secure/token
     volumes: [data:/usher/data]
     networks:
       default: { ipv4_address: 172.29.86.253 }
-    # The API has no access control, so only this host gets it.
+    # The API is plain HTTP, so only this host gets it.
     ports:
       - 127.0.0.1:8500:8500
       - 127.0.0.1:8600:53/udp
@@ -48,7 +52,10 @@ services:
     hostname: registrar
     environment:
       USHER_HTTP_ADDR: 172.29.86.253:8500
+      # The management token. The engine's socket gives this container more than that.
+      USHER_HTTP_TOKEN_FILE: /usher/data/secure/token
     volumes:
+      - data:/usher/data:ro
       - ${ENGINE_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock
     # SELinux would keep the socket from a confined container.
     security_opt: [label=disable]

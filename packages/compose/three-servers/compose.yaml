@@ -1,5 +1,6 @@
-# A cluster of three servers on one host, to try elections and outages.
+# A secured cluster of three servers on one host, to try elections and outages.
 #
+#   (umask 077; echo "USHER_JOIN=$(docker run --rm usher secure keygen)" >.env)
 #   docker compose up --detach
 #   docker compose exec server1 usher status
 #   docker compose stop server1
@@ -10,9 +11,12 @@ x-server: &server
   restart: unless-stopped
   command: [agent, -server, -bootstrap-expect=3, -data-dir=/usher/data, -client=0.0.0.0, -ui]
   environment:
+    # The cluster's secrets. They secure a server at its first start.
+    USHER_JOIN: ${USHER_JOIN:?create the file .env, as shown at the top of compose.yaml}
+    USHER_HTTP_TOKEN_FILE: /usher/data/secure/token
     USHER_LOCAL_CONFIG: '{"retry_join": ["172.29.87.11", "172.29.87.12", "172.29.87.13"]}'
 
-# The API has no access control, so only this host gets it.
+# The API is plain HTTP, so only this host gets it.
 services:
   server1:
     <<: *server

@@ -169,15 +169,20 @@ fn containers_of_one_host_find_each_other(docker: &EngineSandbox) {
     for service in ["usher", "registrar"] {
         assert_eq!(privileges(docker, &format!("usher-one-host-{service}-1")), USHER_USER, "{service}");
     }
+    let refusal = docker.try_run(&compose("exec -T web wget -O- http://172.29.86.253:8500/v1/agent/self")).unwrap_err();
+    assert!(refusal.contains("403"), "a container has no token: {refusal}");
     docker.run(&compose("stop web"));
     docker.wait_for("dig @127.0.0.1 -p 8600 web.service.consul +short", "");
 }
 
 fn three_servers_outlast_one(docker: &EngineSandbox) {
+    // In a copy, because the commands create a file.
+    docker.run(r#"cp --parents --recursive packages/compose/three-servers "$WORK""#);
     let commands = documented("containers.md", "Compose: three servers");
     // The exit code of `usher status` depends on whether the stop has been noticed.
-    docker.run(&format!("{} || [ $? = 2 ]", commands.trim_end()));
-    docker.wait_for("curl --silent -X PUT -d 1 http://127.0.0.1:8520/v1/kv/key", "true");
+    docker.run(&format!("cd \"$WORK\"\n{} || [ $? = 2 ]", commands.trim_end()));
+    docker.wait_for("docker exec usher-three-servers-server3-1 usher kv put key 1", "Success! Data written to: key");
+    docker.wait_for("curl --silent -o /dev/null -w %{http_code} -X PUT -d 2 http://127.0.0.1:8520/v1/kv/key", "403");
 }
 
 fn the_registrar_follows_the_engine(docker: &EngineSandbox) {
