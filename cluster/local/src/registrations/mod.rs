@@ -7,6 +7,7 @@
 //! A clone shares all data, so that a change can be tried on a clone, made durable, and only then published.
 
 mod draining;
+mod effect;
 mod maintenance;
 mod neighbours;
 mod reaped;
@@ -17,14 +18,12 @@ mod undo;
 use std::{collections::HashSet, sync::Arc};
 
 use imbl::{OrdMap, Vector};
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use usher_model::{
     Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, check::CheckSpec,
 };
 use usher_probe::follow_service;
 
-pub use self::maintenance::maintenance_check;
 use self::{
     draining::DrainingMarks,
     neighbours::{Arrival, EndpointDepartures},
@@ -32,10 +31,12 @@ use self::{
 };
 pub(crate) use self::{
     draining::StoredDraining,
+    effect::{FileChange, OperationEffect, StoredCheck, StoredService},
     reaped::ReturnTerms,
     results::{CheckHealth, CheckResult, ResultChange, same_spec},
     undo::UndoRecord,
 };
+pub use self::{effect::SyncTarget, maintenance::maintenance_check};
 use super::{
     LocalError, LocalState, RegistrationSource,
     from_definition::{self},
@@ -45,42 +46,6 @@ use super::{
 
 /// Check definitions by id, without results.
 pub type CheckSpecs = OrdMap<CheckId, Arc<CheckSpec>>;
-
-/// Unit of synchronisation with the catalog.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum SyncTarget {
-    Node,
-    Service(ServiceId),
-    Check(CheckId),
-}
-
-/// Contents of a service's file. Its checks have files of their own.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct StoredService {
-    pub(crate) definition: ServiceDefinition,
-}
-
-/// Contents of a check's file.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct StoredCheck {
-    pub(crate) spec: CheckSpec,
-    /// Result at the time of the registration.
-    pub(crate) status: HealthStatus,
-    pub(crate) output: String,
-}
-
-/// Change of a file, by the id of its service or check.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum FileChange {
-    WriteService(ServiceId, Box<StoredService>),
-    WriteCheck(CheckId, Box<StoredCheck>),
-    RemoveService(ServiceId),
-    RemoveCheck(CheckId),
-    WriteDraining(ServiceId, Option<u64>),
-    RemoveDraining(ServiceId),
-}
 
 /// Change of the table.
 #[derive(Clone, Debug)]
@@ -155,17 +120,6 @@ pub(crate) enum RegistrationOperation {
         checks: Vec<CheckSpec>,
         keep_api: bool,
     },
-}
-
-/// Effects of a change.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct OperationEffect {
-    /// Whether the service or check existed; always true for registrations.
-    pub(crate) existed: bool,
-    pub(crate) files: Vec<FileChange>,
-    pub(crate) targets: Vec<SyncTarget>,
-    /// Newly declared tags of services whose tags others may change, by id. `None` if there are none any more.
-    pub(crate) declared_tags: Vec<(ServiceId, Option<Vec<String>>)>,
 }
 
 #[derive(Clone, Debug)]

@@ -1,0 +1,51 @@
+//! The effects of a change of the registrations on files and catalog.
+
+use serde::{Deserialize, Serialize};
+use usher_model::{CheckId, HealthStatus, ServiceDefinition, ServiceId, check::CheckSpec};
+
+/// Unit of synchronisation with the catalog.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum SyncTarget {
+    Node,
+    Service(ServiceId),
+    Check(CheckId),
+}
+
+/// Contents of a service's file. Its checks have files of their own.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredService {
+    pub(crate) definition: ServiceDefinition,
+}
+
+/// Contents of a check's file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredCheck {
+    pub(crate) spec: CheckSpec,
+    /// Result at the time of the registration.
+    pub(crate) status: HealthStatus,
+    pub(crate) output: String,
+}
+
+/// Change of a file, by the id of its service or check.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum FileChange {
+    WriteService(ServiceId, Box<StoredService>),
+    WriteCheck(CheckId, Box<StoredCheck>),
+    RemoveService(ServiceId),
+    RemoveCheck(CheckId),
+    WriteDraining(ServiceId, Option<u64>),
+    RemoveDraining(ServiceId),
+}
+
+/// Effects of a change.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct OperationEffect {
+    /// Whether the service or check existed; always true for registrations.
+    pub(crate) existed: bool,
+    pub(crate) files: Vec<FileChange>,
+    pub(crate) targets: Vec<SyncTarget>,
+    /// Newly declared tags of services whose tags others may change, by id. `None` if there are none any more.
+    pub(crate) declared_tags: Vec<(ServiceId, Option<Vec<String>>)>,
+}
