@@ -15,7 +15,7 @@ use crate::figures::{self, Measure};
 /// The subcommand of this measurement.
 pub(crate) const PART: &str = "keys";
 
-const PARTS: [(&str, Measure); 7] = [
+const PARTS: [(&str, Measure); 8] = [
     ("puts", load::puts),
     ("audit", load::audited_puts),
     ("puts-cluster", load::puts_of_a_cluster),
@@ -23,6 +23,7 @@ const PARTS: [(&str, Measure); 7] = [
     ("reads", load::reads),
     ("watchers", watchers::many),
     ("snapshots", snapshots::million),
+    ("backup", snapshots::backup),
 ];
 
 /// Measures every binary, part by part, and prints each figure with its ratio to the last binary's.

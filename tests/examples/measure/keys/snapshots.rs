@@ -1,6 +1,7 @@
-//! Measures saving and restoring a snapshot with a million keys during writes. Needs `curl`.
+//! Measures saving and restoring a snapshot, and a server's own backup, with a million keys during writes. Needs `curl`.
 
 use std::{
+    fs,
     path::Path,
     process::Command,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -22,6 +23,8 @@ const TOGETHER: usize = 64;
 const CLIENTS: usize = 16;
 /// Pause between two of the concurrent writes.
 const PAUSE: Duration = Duration::from_millis(10);
+/// Time from a server's start to its first backup.
+const FIRST_BACKUP: Duration = Duration::from_mins(1);
 
 /// Time and memory of saving and restoring, and the latency of concurrent writes.
 pub(super) fn million(binary: &Path) -> Result<Vec<Figure>> {
@@ -31,13 +34,36 @@ pub(super) fn million(binary: &Path) -> Result<Vec<Figure>> {
     let file = directory.path().join("keys.snap");
     let file = file.to_str().context("the temporary directory's name is not UTF-8")?;
     let mut figures = vec![figure(format!("memory with {KEYS} keys"), "MiB", agent.rss_mib()?)];
-    figures.extend(beside_writes("saving them", &agent, &["-o", file])?);
+    figures.extend(beside_writes("saving them", &agent, || curl(&agent, &["-o", file]))?);
     drop(agent);
     let other = tempfile::tempdir()?;
     let agent = durable(binary, other.path())?;
-    figures.extend(beside_writes("restoring them", &agent, &["-T", file])?);
+    figures.extend(beside_writes("restoring them", &agent, || curl(&agent, &["-T", file]))?);
     let last = agent.client()?.request("GET", &format!("/v1/kv/key/{}?raw", KEYS - 1), "")?;
     ensure!(last == "value", "after restoring the last key is {last:?}");
+    Ok(figures)
+}
+
+/// The same for a server's first backup, which only Usher takes.
+pub(super) fn backup(binary: &Path) -> Result<Vec<Figure>> {
+    let (directory, due) = (tempfile::tempdir()?, Instant::now() + FIRST_BACKUP);
+    let agent = durable(binary, directory.path())?;
+    fill(&agent)?;
+    thread::sleep(due.checked_duration_since(Instant::now()).context("the keys were not written before the backup")?);
+    let mut figures = vec![figure("highest memory before a backup", "MiB", agent.highest_rss_mib()?)];
+    let find_size = || {
+        let files = fs::read_dir(directory.path().join("data/backups")).into_iter().flatten().flatten();
+        let mut backups = files.filter(|file| file.path().extension().is_some_and(|it| it == "snap"));
+        Some(backups.next()?.metadata().ok()?.len())
+    };
+    figures.extend(beside_writes("a backup", &agent, || {
+        while find_size().is_none() && due.elapsed() < FIRST_BACKUP {
+            thread::sleep(PAUSE);
+        }
+        Ok(())
+    })?);
+    let Some(size) = find_size() else { return Ok(Vec::new()) };
+    figures.push(figure("a backup: its file", "MiB", size as f64 / 1024.0 / 1024.0));
     Ok(figures)
 }
 
@@ -61,8 +87,15 @@ fn fill(agent: &Agent) -> Result<()> {
     })
 }
 
-/// Saves or restores a snapshot with `curl` during writes.
-fn beside_writes(what: &str, agent: &Agent, arguments: &[&str]) -> Result<Vec<Figure>> {
+/// Saves or restores a snapshot.
+fn curl(agent: &Agent, arguments: &[&str]) -> Result<()> {
+    let url = format!("http://127.0.0.1:{}/v1/snapshot", agent.http);
+    let done = Command::new("curl").args(["-sSf", &url]).args(arguments).output().context("running curl")?;
+    ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    Ok(())
+}
+
+fn beside_writes(what: &str, agent: &Agent, work: impl FnOnce() -> Result<()>) -> Result<Vec<Figure>> {
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let writer = scope.spawn(|| -> Result<Vec<f64>> {
@@ -78,17 +111,16 @@ fn beside_writes(what: &str, agent: &Agent, arguments: &[&str]) -> Result<Vec<Fi
             Ok(milliseconds)
         });
         let began = Instant::now();
-        let url = format!("http://127.0.0.1:{}/v1/snapshot", agent.http);
-        let done = Command::new("curl").args(["-sSf", &url]).args(arguments).output();
+        let done = work();
         let seconds = began.elapsed().as_secs_f64();
         is_over.store(true, Ordering::Relaxed);
         let writes = writer.join().map_err(|_| anyhow!("the writer panicked"))??;
-        let done = done.context("running curl")?;
-        ensure!(done.status.success(), "{what}: {}", String::from_utf8_lossy(&done.stderr));
+        done.context(what.to_owned())?;
         Ok(vec![
             figure(what, "s", seconds),
             figure(format!("{what}: highest memory until then"), "MiB", agent.highest_rss_mib()?),
             figure(format!("{what}: a write meanwhile, p99"), "ms", quantile(&writes, 0.99)),
+            figure(format!("{what}: the slowest write"), "ms", writes.into_iter().fold(0.0, f64::max)),
         ])
     })
 }
