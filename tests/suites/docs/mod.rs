@@ -1,5 +1,7 @@
 //! The documents: their examples work as typed, and the sources keep the rules that the documents state.
 
+#[cfg(target_os = "linux")]
+mod drill;
 mod hygiene;
 mod module_cycles;
 #[cfg(target_os = "linux")]
