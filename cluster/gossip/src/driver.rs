@@ -93,6 +93,8 @@ pub(super) struct GossipShared {
     pub(super) security: SecurityReporter,
     pub(super) commands: mpsc::Sender<DriverCommand>,
     pub(super) rejections: Arc<RejectionLog>,
+    /// The last host that has connected with an unknown key, and when.
+    pub(super) other_key: Arc<parking_lot::Mutex<Option<(IpAddr, Instant)>>>,
     pub(super) tasks: TaskSet,
     pub(super) stop: CancellationToken,
 }
@@ -317,6 +319,9 @@ async fn serve(
         Ok(opened) => opened,
         Err(FrameError::Rejected(reason)) => {
             shared.rejections.log(Instant::now(), shared.pool, peer.ip(), reason);
+            if reason == RejectReason::UnknownKey {
+                *shared.other_key.lock() = Some((peer.ip(), Instant::now()));
+            }
             // A peer that does not speak gossip gets no reply.
             if reason != RejectReason::NotGossip {
                 let refusal = shared.transport.envelope.encode_refusal(&shared.refusal(reason));

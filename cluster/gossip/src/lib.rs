@@ -68,7 +68,7 @@ mod timers;
 mod timing;
 
 use std::{
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     path::PathBuf,
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
@@ -263,6 +263,7 @@ impl Gossip {
             security: options.security.clone(),
             commands: sender,
             rejections: Arc::new(RejectionLog::default()),
+            other_key: Arc::default(),
             tasks: tasks.clone(),
             stop,
         };
@@ -328,6 +329,11 @@ impl Gossip {
     /// The members through which this one can find its pool again.
     pub fn known_peers(&self) -> KnownPeers {
         self.known_peers.lock().clone()
+    }
+
+    /// The last host that has connected with an unknown key, unless that was longer ago.
+    pub fn caller_with_other_key(&self, within: Duration) -> Option<IpAddr> {
+        self.shared.other_key.lock().filter(|(_, at)| at.elapsed() < within).map(|(address, _)| address)
     }
 
     /// Whether this member left the pool before its restart.

@@ -16,6 +16,7 @@ use usher_platform::{blocking, clock, conditions::ConditionKind};
 use usher_rpc::message::{RpcRequest, RpcResponse};
 use uuid::Uuid;
 
+use super::replacement;
 use crate::{context::NodeContext, role::ServerRole, server_member::ServerMember};
 
 /// Pauses after the start, in which a server has other work, and after a failure.
@@ -42,7 +43,7 @@ pub(super) async fn run_schedule(server: Arc<ServerRole>) {
     while !interval.is_zero() {
         sleep(pause.min(interval)).await;
         // The empty catalog of a server that waits for its cluster or for a restore must not displace older backups.
-        if !node.catalog.is_ready() || node.cluster_id.borrow().is_none() {
+        if !node.catalog.is_ready() || replacement::is_unused(node) {
             pause = START_PAUSE;
             continue;
         }

@@ -217,6 +217,11 @@ impl Datacenter {
         .boxed()
     }
 
+    /// Gives up the former cluster, whose client agents then change to this one.
+    pub async fn start_over(&self) -> std::io::Result<()> {
+        super::replacement::decide(&self.agent.inner.node).await
+    }
+
     /// Removes a server from the Raft configuration that can no longer leave by itself. Only the leader can.
     pub fn remove_peer<'a>(&'a self, peer: PeerName<'a>) -> BoxFuture<'a, Result<(), PeerChangeError>> {
         async move {

@@ -8,19 +8,21 @@
 //! | `false` | nothing waits |
 //!
 //! A server may create its cluster before it meets any agent. So the tag is there from the start, and client agents decide.
-//! One confirmed server is enough.
+//! One confirmed server is enough, and the others adopt its decision.
 
 use std::{io, time::Duration};
 
 use usher_gossip::membership::{Member, MemberList, MemberStatus};
-use usher_model::TagKey;
+use usher_model::{CONSUL_SERVICE, TagKey};
 use usher_platform::{conditions::ConditionKind, datadir::StateFile, ticks::sleep_to_tick};
 
-use super::{Datacenter, Inner};
+use super::Inner;
 use crate::context::NodeContext;
 
 /// File in a server's data directory that keeps the operator's decision.
 const FILE: &str = "start-over";
+/// Time for which a caller with another gossip key counts. It tries again more often.
+const CALLER_TIME: Duration = Duration::from_mins(2);
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 fn decision_file(node: &NodeContext) -> StateFile {
@@ -37,14 +39,41 @@ pub(super) async fn forget_decision(node: &NodeContext) -> io::Result<()> {
     decision_file(node).set(None).await
 }
 
-impl Datacenter {
-    /// Gives up the former cluster, whose client agents then change to this one. Only the leader can.
-    pub async fn start_over(&self) -> io::Result<()> {
-        let node = &self.agent.inner.node;
-        decision_file(node).set(Some(true.to_string())).await?;
-        node.starts_over.send_replace(true);
-        Ok(())
+/// Gives up the former cluster.
+pub(super) async fn decide(node: &NodeContext) -> io::Result<()> {
+    decision_file(node).set(Some(true.to_string())).await?;
+    node.starts_over.send_replace(true);
+    Ok(())
+}
+
+/// Stores the decision of another server of this cluster, so that it outlasts that server.
+async fn adopt_decision(node: &NodeContext) {
+    let is_decided =
+        || node.cluster_id.borrow().as_deref().is_some_and(|id| is_confirmed(id, node.members.borrow().servers()));
+    if node.options.server
+        && !may_replace(node)
+        && is_decided()
+        && let Err(error) = decide(node).await
+    {
+        tracing::debug!(target: "agent", %error, "Cannot store that this cluster is confirmed");
     }
+}
+
+/// Whether this agent reports that it, or some client agents, wait for a restore.
+pub(super) fn is_waiting(node: &NodeContext) -> bool {
+    node.conditions.active().iter().any(|it| it.kind == ConditionKind::AwaitingRestore)
+}
+
+/// Whether the catalog has no keys, and no services but this server's own.
+fn is_empty(node: &NodeContext) -> bool {
+    let catalog = node.catalog.load();
+    let is_own = |name: &str| name == CONSUL_SERVICE || node.options.services.iter().any(|own| own.name == name);
+    catalog.key_count() == 0 && catalog.folded_service_names().all(|name| is_own(&name))
+}
+
+/// Whether this server's cluster waits for a restore, and has nothing to lose.
+pub(super) fn is_unused(node: &NodeContext) -> bool {
+    node.cluster_id.borrow().is_none() || is_waiting(node) && is_empty(node)
 }
 
 /// Whether this server lets its cluster replace another one.
@@ -96,6 +125,11 @@ fn describe_wait(agent: &Inner) -> Option<String> {
     if stays_apart(node) && consensus.leader().is_some() {
         return Some("await_restore is set, so client agents answer from their caches".to_owned());
     }
+    // Such a server has made new secrets, so the agents of its former cluster cannot become members.
+    let is_alone = node.options.secure.is_some() && members.len() == 1;
+    if let Some(caller) = agent.pools.lan.caller_with_other_key(CALLER_TIME).filter(|_| is_alone && is_empty(node)) {
+        return Some(format!("{caller} calls with the secrets of another cluster. A restore needs its secure/ first"));
+    }
     let count = count_waiting(&members);
     (count > 0).then(|| format!("client agents ({count}) know another cluster, and answer from their caches"))
 }
@@ -105,6 +139,7 @@ pub(super) async fn report(agent: &Inner) {
     let conditions = &agent.node.conditions;
     let mut is_logged = false;
     loop {
+        adopt_decision(&agent.node).await;
         conditions.set(ConditionKind::AwaitingRestore, "", describe_wait(agent));
         let active = conditions.active().into_iter().find(|it| it.kind == ConditionKind::AwaitingRestore);
         if let Some(condition) = active.as_ref().filter(|_| !is_logged) {

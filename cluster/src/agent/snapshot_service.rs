@@ -37,7 +37,7 @@ use usher_platform::{
 use usher_rpc::{SnapshotFreshness, SnapshotStream};
 use uuid::Uuid;
 
-use super::{Inner, backups};
+use super::{Inner, backups, replacement};
 use crate::role::{LeaderForwarder, ServerRole};
 
 /// Bytes per chunk.
@@ -48,6 +48,8 @@ const WAITING: usize = 4;
 const STEP_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(200);
+/// Follows the notes about tokens.
+const LOCKED_OUT: &str = "If no management token is left, see docs/access-control.md#reset-a-lost-management-token";
 
 /// A snapshot could not be taken.
 #[derive(Debug, thiserror::Error)]
@@ -73,6 +75,8 @@ pub enum SnapshotRestoreError {
          Enable ACLs first, or add -force (?force)"
     )]
     WouldBeOpen,
+    #[error("this agent does not use the servers of the new cluster yet. Restore the snapshot on one of them")]
+    AgentWaits,
     /// With the reasons of the servers.
     #[error(
         "the snapshot was not restored, because no server has saved the present state ({0}). To restore without a way \
@@ -186,6 +190,9 @@ pub(super) async fn restore(
     file: File,
     options: RestoreOptions,
 ) -> Result<RestoreReport, SnapshotRestoreError> {
+    if !agent.node.options.server && replacement::is_waiting(&agent.node) {
+        return Err(SnapshotRestoreError::AgentWaits);
+    }
     let file = Arc::new(file);
     let checked = file.clone();
     let read = |error: io::Error| ArchiveError::File(error);
@@ -209,7 +216,8 @@ pub(super) async fn restore(
             RestoreStepError::Refused(refusal) => SnapshotRestoreError::Refused(refusal),
             RestoreStepError::Propose(error) => SnapshotRestoreError::OutcomeUnknown(error),
         })?;
-        Ok([backups, notes].concat())
+        let may_be_locked_out = !backups.is_empty() && !notes.is_empty() && agent.node.options.secure.is_none();
+        Ok([backups, notes, Vec::from_iter(may_be_locked_out.then(|| LOCKED_OUT.to_owned()))].concat())
     };
     let restored = replacing.await;
     if let Err(error) = &restored {
@@ -274,7 +282,10 @@ async fn commit(forwarder: &LeaderForwarder, step: RestoreStep) -> Result<Vec<St
             Err(error) => error,
         };
         // A step may be repeated: the catalog knows it by its number.
-        if !error.is_transient() || !retries.wait().await {
+        // A restore that finds no leader must not begin long after its caller has given up.
+        let is_late = matches!(step, RestoreStep::Begin { .. })
+            && matches!(error, ClusterError::NoLeader | ClusterError::Unreachable(_));
+        if is_late || !error.is_transient() || !retries.wait().await {
             return Err(RestoreStepError::Propose(error));
         }
     }

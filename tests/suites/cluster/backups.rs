@@ -46,6 +46,28 @@ fn a_few_private_backups_follow_the_changes() {
 }
 
 #[test]
+fn a_server_that_waits_for_a_restore_takes_no_backup_while_it_is_empty() {
+    let mut cluster = TestCluster::loopback().with(json!({"backup_interval": "10ms"})).servers(1).clients(1);
+    eventually("it knows its cluster", || fs::metadata(cluster["c1"].data_dir().join("cluster-id")));
+    for await_restore in [json!(null), json!(true)] {
+        let host = &mut cluster["s1"];
+        host.kill();
+        host.wipe();
+        host.change_settings(json!({"await_restore": await_restore}));
+        host.start();
+        host.conditions().wait_until_raised("awaiting-restore");
+        host.put("/v1/catalog/register", &json!({"Node": "meanwhile", "Address": "192.0.2.1"}));
+        for _ in 0..10 {
+            host.cli_ok(&["catalog", "nodes"]);
+        }
+        assert!(backups(host).iter().all(|file| !decoded(host, file).contains("meanwhile")), "{await_restore}");
+        if await_restore.is_null() {
+            back_up_key(host, "in-use");
+        }
+    }
+}
+
+#[test]
 fn a_failure_is_reported_until_a_backup_succeeds() {
     let mut cluster = TestCluster::loopback().with(json!({"backup_interval": "1s"}));
     let host = cluster.prepare("s1", HostRole::Server { bootstrap_expect: 1 }, json!({}));

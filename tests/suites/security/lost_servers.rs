@@ -322,6 +322,11 @@ fn an_empty_server_waits_for_a_restore_also_after_its_restart() {
         recovery.cluster["s1"].start();
         recovery.cluster["s1"].wait_for_output(WAITING);
         assert_eq!(recovery.cluster["c1"].try_get("/v1/kv/missing").unwrap().status, 500);
+        recovery.cluster["c1"].conditions().wait_until_raised("awaiting-restore");
+        let file = recovery.backup.path().join("empty.snap").display().to_string();
+        recovery.run("s1", &["snapshot", "save"], &[&file]);
+        let refusal = recovery.cluster["c1"].cli(&["snapshot", "restore", &file]).err();
+        assert!(refusal.contains("Restore the snapshot on one of them"), "{refusal}");
         recovery.restore("s1");
         recovery.wait_until_recovered();
         ["s1", "c1"]
@@ -353,6 +358,37 @@ fn a_throwaway_cluster_starts_over_by_itself() {
     let mut recovery = Recovery::start(Security::Plain, 1);
     lose_the_log(&mut recovery, &json!({"await_restore": false}));
     recovery.wait_until_recovered();
+}
+
+#[test]
+#[ignore = "needs time"]
+fn the_decision_to_start_over_outlasts_the_leader() {
+    let cluster = TestCluster::loopback().servers(3);
+    cluster.wait_until_formed();
+    cluster["s1"].cli_ok(&["operator", "start-over"]);
+    for server in ["s1", "s2", "s3"] {
+        eventually("it is stored", || fs::metadata(cluster[server].data_dir().join("start-over")));
+    }
+}
+
+/// It makes new secrets, so its client agents cannot join it.
+#[test]
+#[ignore = "needs time"]
+fn a_secured_server_without_its_volume_says_that_it_waits() {
+    Recovery::start(Security::Secured, 1).assert_costs_nothing(|recovery| {
+        recovery.cluster["s1"].kill();
+        recovery.cluster["s1"].wipe();
+        recovery.cluster["s1"].start();
+        let server = &recovery.cluster["s1"];
+        server.wait_for_output("calls with the secrets of another cluster");
+        // Not if it has data: then the caller is wrong.
+        let token = fs::read_to_string(server.data_dir().join("secure/token")).unwrap();
+        eventually("a write", || server.try_put(&format!("/v1/kv/a?token={token}"), &json!(1)));
+        eventually("no condition", || {
+            let status = server.cli(&["status", &format!("-token={token}")]).out();
+            (status.contains("leader s1") && !status.contains("waiting for a snapshot")).ok_or(status)
+        });
+    });
 }
 
 /// It has production's secrets and addresses.
