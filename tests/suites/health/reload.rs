@@ -92,3 +92,33 @@ fn checks_are_replaced_only_when_asked_for() {
     agent.put_ok("/v1/agent/service/register?replace-existing-checks=true", &definition("web", long_ttl()));
     assert_eq!(there(), [id("web")]);
 }
+
+#[test]
+fn an_edit_does_not_bring_back_a_failed_instance() {
+    let (directory, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let agent = AgentBuilder::server(data.path()).flag(&format!("-config-dir={}", directory.path().display())).start();
+    let define = |ttls: &[&str], status: Value| {
+        let checks = Vec::from_iter(ttls.iter().map(|ttl| json!({"ttl": ttl, "status": status})));
+        write(directory.path(), &[json!({"name": "job", "checks": checks})]);
+        reload(&agent);
+    };
+    let statuses = || {
+        let checks = agent.get("/v1/agent/checks").json();
+        Vec::from_iter(checks.as_object().unwrap().values().map(|check| check["Status"].as_str().unwrap().to_owned()))
+    };
+    define(&["1h"], json!(null));
+    agent.put_ok("/v1/agent/check/fail/service:job", &Value::Null);
+    define(&["1h", "2h"], json!(null));
+    assert_eq!(statuses(), ["critical", "critical"], "a check is added, which changes the id of the first");
+
+    agent.put_ok("/v1/agent/check/pass/service:job:2", &Value::Null);
+    define(&["2h", "1h"], json!(null));
+    assert_eq!(statuses(), ["critical", "critical"], "the failed check has the id of one that has passed");
+
+    define(&["3h"], json!("passing"));
+    assert_eq!(statuses(), ["critical"], "the initial status is for a new instance");
+
+    agent.put_ok("/v1/agent/check/pass/service:job", &Value::Null);
+    define(&["3h", "1h"], json!(null));
+    assert_eq!(statuses(), ["passing", "passing"], "a healthy instance stays in");
+}

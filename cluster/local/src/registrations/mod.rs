@@ -8,6 +8,7 @@
 
 mod draining;
 mod effect;
+mod first_result;
 mod maintenance;
 mod neighbours;
 mod reaped;
@@ -113,8 +114,7 @@ pub(crate) enum RegistrationOperation {
     Undo(Box<UndoRecord>),
     /// Replaces the definitions of configuration files. `keep_api` tells whether registrations of the API survive.
     ///
-    /// A check whose service is not registered waits for it. A new check of an existing service or node starts as
-    /// passing, so that a reload does not remove a working instance from DNS.
+    /// A check whose service is not registered waits for it.
     Reload {
         services: Vec<ServiceDefinition>,
         checks: Vec<CheckSpec>,
@@ -254,7 +254,8 @@ impl RegistrationTable {
         let mut effect = OperationEffect { existed: true, ..OperationEffect::default() };
         match operation {
             RegistrationOperation::RegisterService { definition, source, replace_existing_checks } => {
-                self.register_service(&definition, source, replace_existing_checks, None, &mut effect);
+                let health = self.health_of(&definition.effective_id());
+                self.register_service(&definition, source, replace_existing_checks, health.as_ref(), &mut effect);
                 self.adopt_waiting_checks(&definition.effective_id(), &mut effect);
             }
             RegistrationOperation::RegisterCheck { spec, source } => self.register_check(*spec, source, &mut effect)?,
@@ -366,7 +367,7 @@ impl RegistrationTable {
         definition: &ServiceDefinition,
         source: RegistrationSource,
         replace: bool,
-        first_result: Option<&Check>,
+        health: Option<&HealthStatus>,
         effect: &mut OperationEffect,
     ) {
         let former = self.service(&definition.effective_id()).cloned();
@@ -385,8 +386,8 @@ impl RegistrationTable {
             self.redirect_checks(&key, former, &specs, effect);
         }
         for spec in specs {
-            let first_result = first_result.filter(|_| self.is_undecided(&spec));
-            self.put_check(spec, source, first_result, effect);
+            let first_result = health.and_then(|health| self.first_result(&spec, source, health));
+            self.put_check(spec, source, first_result.as_ref(), effect);
         }
     }
 
@@ -408,11 +409,6 @@ impl RegistrationTable {
         for spec in moved {
             self.put_check(spec, RegistrationSource::Api, None, effect);
         }
-    }
-
-    /// Whether a check is new and has no initial status in its definition.
-    fn is_undecided(&self, spec: &CheckSpec) -> bool {
-        spec.status.is_none() && !self.checks.contains_key(&spec.id)
     }
 
     fn register_check(

@@ -1,17 +1,14 @@
 //! Reload: replaces the definitions of configuration files. Unchanged ones stay as they are. Pure.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
-use usher_model::{Check, HealthStatus, ServiceDefinition, check::CheckSpec};
+use usher_model::{HealthStatus, ServiceDefinition, check::CheckSpec};
 
 use super::{
     super::from_definition::{self},
     FileChange, OperationEffect, RegistrationSource, RegistrationTable,
     maintenance::is_maintenance_id,
 };
-
-/// Initial output of a check that a reload adds to an existing service or node.
-const NO_RESULT_YET: &str = "No result yet: the status stays until there is one";
 
 impl RegistrationTable {
     /// Replaces the definitions of configuration files.
@@ -29,6 +26,9 @@ impl RegistrationTable {
             .chain(checks.iter().cloned())
             .map(|spec| spec.effective_id())
             .collect();
+        // Before their checks are removed.
+        let running = self.services.keys().filter(|_| self.is_configured);
+        let mut health: HashMap<_, _> = running.filter_map(|key| Some((key.clone(), self.health_of(key)?))).collect();
         let is_replaced = |source: RegistrationSource| source == RegistrationSource::Config || !keep_api;
         self.forget_reaped_from(is_replaced);
         let removed: Vec<_> = self
@@ -50,12 +50,10 @@ impl RegistrationTable {
             self.remove_check(&key, effect);
         }
         self.waiting_checks.clear();
-        let unchanged = Check { status: HealthStatus::Passing, output: NO_RESULT_YET.to_owned(), ..Check::default() };
-        let running: HashSet<_> = self.services.keys().filter(|_| self.is_configured).cloned().collect();
+        health.retain(|key, _| self.services.contains_key(key));
         for definition in services {
-            let is_running = running.contains(&definition.effective_id());
-            let first_result = is_running.then_some(&unchanged);
-            self.register_service(definition, RegistrationSource::Config, false, first_result, effect);
+            let health = health.get(&definition.effective_id());
+            self.register_service(definition, RegistrationSource::Config, false, health, effect);
         }
         for mut spec in checks {
             spec.id = spec.effective_id();
@@ -64,10 +62,10 @@ impl RegistrationTable {
                 self.waiting_checks.push(spec);
                 continue;
             }
-            let is_running =
-                if spec.service_id.is_empty() { self.is_configured } else { running.contains(&service_key) };
-            let first_result = (is_running && self.is_undecided(&spec)).then_some(&unchanged);
-            self.put_check(spec, RegistrationSource::Config, first_result, effect);
+            let is_new_for_node = spec.service_id.is_empty() && self.is_configured && !self.checks.contains_key(&spec.id);
+            let health = if is_new_for_node { Some(&HealthStatus::Passing) } else { health.get(&service_key) };
+            let first_result = health.and_then(|health| self.first_result(&spec, RegistrationSource::Config, health));
+            self.put_check(spec, RegistrationSource::Config, first_result.as_ref(), effect);
         }
         self.adopt_orphaned_checks(effect);
         self.remove_orphaned_marks(effect);

@@ -200,10 +200,10 @@ fn a_reload_leaves_what_is_running_as_it_is_until_new_checks_have_results() {
     records.apply(reload(services(), vec![check("n", ""), check("more", "api"), warning], true)).unwrap();
     let expected = [
         ("first", HealthStatus::Critical),
-        ("second", HealthStatus::Passing),
+        ("second", HealthStatus::Critical),
         ("new", HealthStatus::Critical),
         ("n", HealthStatus::Passing),
-        ("more", HealthStatus::Passing),
+        ("more", HealthStatus::Critical),
         ("decided", HealthStatus::Warning),
     ];
     for (id, expected) in expected {
