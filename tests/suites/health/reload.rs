@@ -122,3 +122,21 @@ fn an_edit_does_not_bring_back_a_failed_instance() {
     define(&["3h", "1h"], json!(null));
     assert_eq!(statuses(), ["passing", "passing"], "a healthy instance stays in");
 }
+
+#[test]
+fn a_removed_definition_of_the_service_consul_takes_its_check_along() {
+    let (directory, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    write(directory.path(), &[service("consul", json!({"ttl": "10m"}))]);
+    let agent = AgentBuilder::server(data.path()).flag(&format!("-config-dir={}", directory.path().display())).start();
+    let wait_for_checks = |count: usize| {
+        eventually("the catalog's checks", || {
+            let checks = agent.get("/v1/health/checks/consul").json();
+            (checks.as_array().map(Vec::len) == Some(count)).ok_or(checks)
+        });
+    };
+    wait_for_checks(1);
+    write(directory.path(), &[]);
+    reload(&agent);
+    wait_for_checks(0);
+    eventually("the server is in DNS", || (agent.dns_answers("consul.service.consul A").len() == 1).ok_or(()));
+}

@@ -5,8 +5,8 @@
 //! ```
 //!
 //! The agent is authoritative for its node: registrations in the catalog that it does not know are removed. Two of them
-//! belong to the leader instead and are left alone: the `serfHealth` check, and on servers the `consul` service. While
-//! the catalog has the node under the id of another agent, everything on it belongs to that agent.
+//! belong to the leader instead and are left alone: the `serfHealth` check, and on servers the `consul` service, but not
+//! its checks. While the catalog has the node under the id of another agent, everything on it belongs to that agent.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -38,6 +38,12 @@ pub(crate) enum SyncPlan {
     /// Adopt the catalog's tags of the service, then compare again.
     AdoptTags(Vec<String>),
     Propose(Vec<Command>),
+}
+
+impl SyncPlan {
+    fn of(commands: Vec<Command>) -> Self {
+        if commands.is_empty() { Self::InSync } else { Self::Propose(commands) }
+    }
 }
 
 /// Both sides of a comparison.
@@ -98,9 +104,10 @@ impl SyncComparison<'_> {
         let remote = self.entry.and_then(|entry| entry.service(key));
         let Some(local) = self.records.service(key) else {
             return match remote {
-                Some(remote) if !(self.server && key == CONSUL_SERVICE) && self.owns_node() => {
-                    SyncPlan::Propose(vec![self.deregister(&remote.id, "")])
+                Some(_) if self.server && key == CONSUL_SERVICE => {
+                    SyncPlan::of(self.remove_surplus_checks(key).collect())
                 }
+                Some(remote) if self.owns_node() => SyncPlan::Propose(vec![self.deregister(&remote.id, "")]),
                 _ => SyncPlan::InSync,
             };
         };
@@ -134,12 +141,17 @@ impl SyncComparison<'_> {
         if !is_current || !checks.is_empty() {
             commands.push(self.register((!is_current).then(|| local.clone()), checks));
         }
+        commands.extend(self.remove_surplus_checks(key));
+        SyncPlan::of(commands)
+    }
+
+    /// Commands for the checks of a service that only the catalog has.
+    fn remove_surplus_checks(&self, key: &ServiceId) -> impl Iterator<Item = Command> {
         let remote_checks = self.entry.into_iter().flat_map(|entry| entry.checks_of(key));
-        let surplus = remote_checks
+        remote_checks
             .filter(|check| !check.id.starts_with(DISPLACED_PREFIX))
-            .filter(|check| self.owns_node() && self.records.check(&check.id).is_none());
-        commands.extend(surplus.map(|check| self.deregister("", &check.id)));
-        if commands.is_empty() { SyncPlan::InSync } else { SyncPlan::Propose(commands) }
+            .filter(|check| self.owns_node() && self.records.check(&check.id).is_none())
+            .map(|check| self.deregister("", &check.id))
     }
 
     /// Whether the catalog's node belongs to this agent, or to none yet.
