@@ -13,7 +13,7 @@ use std::{
 };
 
 use serde_json::{Map, Value};
-use usher_local::{validate_declared_check, validate_declared_service};
+use usher_local::{is_unspecified, validate_declared_check, validate_declared_service};
 use usher_model::{
     ServiceDefinition, ServiceId,
     check::CheckSpec,
@@ -116,6 +116,11 @@ pub struct ServiceFiles {
     pub warnings: Vec<Warning>,
 }
 
+/// The address that a file means. A program that listens on all addresses is reached at that of its node.
+fn address_for_clients(address: &str) -> &str {
+    if is_unspecified(address.trim()) { "" } else { address.trim() }
+}
+
 /// Default values of the settings in `table`.
 fn defaults(table: &KeyTable, select: fn(&SettingKey) -> String) -> Value {
     let mut values = Map::new();
@@ -203,7 +208,8 @@ impl MergedConfig {
         let settings = value.keys().cloned().collect();
         let mut content = SourceContent { source: source.to_owned(), settings, ..SourceContent::default() };
         for (number, item) in services.enumerate() {
-            let service = service_from_normalised(item, InputSource::File);
+            let mut service = service_from_normalised(item, InputSource::File);
+            service.address = address_for_clients(&service.address).to_owned();
             let location = location(source, "service", &service.name, number);
             if let Err(error) = validate_declared_service(&service, true) {
                 self.refused_definitions.push(format!("{location}: {error}{}", interval_hint(&service.checks)));

@@ -132,7 +132,7 @@ fn invalid(text: impl Into<String>) -> LocalError {
 }
 
 /// `0.0.0.0` and `::` are addresses to listen on, and cannot be connected to.
-fn is_unspecified(address: &str) -> bool {
+pub fn is_unspecified(address: &str) -> bool {
     let bare = address.strip_circumfix('[', ']').unwrap_or(address);
     bare.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }

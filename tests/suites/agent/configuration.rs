@@ -185,7 +185,7 @@ fn definitions_consul_starts_with_start_this_agent() {
     assert_eq!(checks["nameless"]["CheckID"], "nameless");
     assert_eq!(checks["odd"]["Status"], "unknown");
     assert_eq!(checks["service:many:3"]["Name"], "single");
-    assert_eq!(agent.get("/v1/agent/service/anywhere").json()["Address"], "0.0.0.0");
+    assert_eq!(agent.get("/v1/agent/service/anywhere").json()["Address"], "");
     // Other checks are not affected by one that can never pass, and the log has the reason.
     agent.wait_for_output("a check can never pass: Invalid TCP \"no-port\"");
     eventually("why it is critical", || match agent.get("/v1/agent/checks").json()["service:nowhere"].clone() {

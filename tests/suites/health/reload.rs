@@ -140,3 +140,16 @@ fn a_removed_definition_of_the_service_consul_takes_its_check_along() {
     wait_for_checks(0);
     eventually("the server is in DNS", || (agent.dns_answers("consul.service.consul A").len() == 1).ok_or(()));
 }
+
+#[test]
+fn a_file_may_name_the_address_on_which_its_program_listens() {
+    let directory = tempfile::tempdir().unwrap();
+    let cases = [("any", "0.0.0.0", "127.0.0.1"), ("any6", "[::]", "127.0.0.1"), ("spaced", " 10.0.0.1 ", "10.0.0.1")];
+    write(directory.path(), &cases.map(|(name, address, _)| json!({"name": name, "address": address})));
+    let agent = AgentBuilder::dev().flag(&format!("-config-dir={}", directory.path().display())).start();
+    for (name, _, expected) in cases {
+        let question = format!("{name}.service.consul A");
+        let answer = eventually(name, || agent.dns_answers(&question).pop().ok_or(()));
+        assert!(answer.ends_with(&format!(" {expected}")), "{answer}");
+    }
+}

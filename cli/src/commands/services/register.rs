@@ -204,7 +204,7 @@ fn service_from_flags(args: &Args) -> Result<Option<ServiceDefinition>, CommandE
         id: args.id.as_str().into(),
         name: args.name.as_str().into(),
         tags: args.tag.clone(),
-        address: args.address.clone(),
+        address: args.address.trim().to_owned(),
         meta: args.meta.iter().map(|pair| (pair.key.clone(), pair.value.clone())).collect(),
         port: args.port,
         weights: args.weight.map(|passing| Weights { passing, warning: 1 }),
