@@ -142,9 +142,9 @@ impl ApiClient {
         self.is_filtered.load(Ordering::Relaxed)
     }
 
-    /// A request to the agent itself.
+    /// A request to the agent itself, which refuses a change if the flags name another datacenter than its own.
     pub fn agent_request(&self, path: impl Into<String>) -> RequestTarget {
-        RequestTarget::new(path)
+        RequestTarget::new(path).with_nonempty("only-dc", &self.datacenter)
     }
 
     /// A request to the cluster, with the datacenter and the consistency from the flags.
@@ -579,7 +579,7 @@ mod tests {
         let (client, agent) = agent(EMPTY);
         client.put(client.agent_request("/v1/y"), Some(&json!({"Name": "web"}))).await.unwrap();
         let request = agent.join().unwrap();
-        assert!(request.starts_with("PUT /base/v1/y HTTP/1.1\r\n"), "{request}");
+        assert!(request.starts_with("PUT /base/v1/y?only-dc=dc2 HTTP/1.1\r\n"), "{request}");
         assert!(request.ends_with("\r\n\r\n{\"Name\":\"web\"}"), "{request}");
     }
 
@@ -593,7 +593,10 @@ mod tests {
         let client = ApiClient::new(settings(&format!("unix://{}", path.display()))).unwrap();
         client.put(client.agent_request("/v1/z"), None).await.unwrap();
         let request = agent.join().unwrap();
-        assert!(request.starts_with("PUT /v1/z HTTP/1.1\r\n") && request.contains("Host: localhost\r\n"), "{request}");
+        assert!(
+            request.starts_with("PUT /v1/z?only-dc=dc2 HTTP/1.1\r\n") && request.contains("Host: localhost\r\n"),
+            "{request}"
+        );
     }
 
     #[tokio::test]

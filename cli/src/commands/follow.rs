@@ -7,6 +7,7 @@ use tokio::time::{Instant, sleep_until};
 use usher_client::{
     ApiClient, ClientError,
     flags::{ClusterFlags, HttpFlags},
+    request_target::RequestTarget,
     settings::ClientSettings,
     subprocess::listen_for_signals,
 };
@@ -103,7 +104,7 @@ pub async fn run(args: &Args, usher: &ApiClient, out: &mut Output) -> Result<Exi
         out.line(text.trim_end())?;
     } else {
         // If this fails, the check removes the service.
-        let _gone = usher.put(usher.agent_request("/v1/agent/service/deregister").segment(SERVICE), None).await;
+        let _gone = usher.put(RequestTarget::new("/v1/agent/service/deregister").segment(SERVICE), None).await;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -144,6 +145,7 @@ async fn report(sync_status: &SyncStatus, usher: &ApiClient, out: &mut Output) {
     }
 }
 
+/// The check is at the agent, whatever datacenter is followed.
 async fn update_check(usher: &ApiClient, status: &str, text: &str, is_registered: bool) -> Result<(), ClientError> {
     if !is_registered {
         let check = json!({
@@ -151,8 +153,8 @@ async fn update_check(usher: &ApiClient, status: &str, text: &str, is_registered
             "DeregisterCriticalServiceAfter": "1h",
         });
         let service = json!({"Name": SERVICE, "Check": check});
-        usher.put(usher.agent_request("/v1/agent/service/register"), Some(&service)).await?;
+        usher.put(RequestTarget::new("/v1/agent/service/register"), Some(&service)).await?;
     }
     let result = json!({"Status": status, "Output": text});
-    usher.put(usher.agent_request("/v1/agent/check/update").segment(SERVICE), Some(&result)).await
+    usher.put(RequestTarget::new("/v1/agent/check/update").segment(SERVICE), Some(&result)).await
 }

@@ -81,3 +81,20 @@ fn acl_commands_neither_grant_nor_drop_by_an_empty_value() {
     run_ok(&agent, &format!("acl token update -id={token} -description=shop"));
     assert_eq!(agent.get(&format!("/v1/acl/token/{token}")).json()["Policies"][0]["Name"], "web");
 }
+
+#[test]
+fn a_command_for_the_agent_refuses_another_datacenter() {
+    let acl = json!({"enabled": true, "tokens": {"initial_management": ROOT, "default": ROOT}});
+    let agent = AgentBuilder::dev().config(json!({"acl": acl})).start();
+    run_ok(&agent, "services register -datacenter=DC1 -name=web");
+    let lines = [
+        "services register -datacenter=dc2 -name=db",
+        "services register -datacenter=dc2 -name=db -exec true",
+        "services drain -datacenter=dc2 -id=web",
+        "services deregister -datacenter=dc2 -id=web",
+        "services deregister -datacenter=dc2 -id=web -drain=1s",
+        "acl set-agent-token -datacenter=dc2 default other",
+    ];
+    assert_refused(&agent, || agent.get("/v1/agent/services").text(), &lines.map(|line| (line, "use an agent there")));
+    run_ok(&agent, "services deregister -datacenter=dc1 -id=web");
+}

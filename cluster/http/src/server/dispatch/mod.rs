@@ -226,6 +226,7 @@ async fn prepare<B>(
     let route = &route;
     let params = QueryParams::parse(head.uri.query().unwrap_or_default()).map_err(ApiError::bad_request)?;
     reject_enterprise_params(route, &params, &head.headers)?;
+    reject_other_datacenter(route, &params, &api.agent.options().datacenter)?;
     if !api.agent.acl_resolver().settings().enabled && route.is_acl_route {
         return Err(ApiError::new(StatusCode::UNAUTHORIZED, "ACL support disabled"));
     }
@@ -505,6 +506,18 @@ fn authorize_route(cx: &RequestContext, required: Auth, node: &str) -> Result<()
         Auth::OperatorWrite => Permission::write(Resource::Operator, ""),
     };
     cx.authorize(&permission)
+}
+
+/// Refuses a change that is meant for another datacenter. Consul's clients also send `dc` where it has no effect, so this
+/// is a parameter of its own.
+fn reject_other_datacenter(route: &Route, params: &QueryParams, own: &str) -> Result<(), ApiError> {
+    let meant = params.value("only-dc");
+    if route.method == "GET" || meant.is_empty() || meant.eq_ignore_ascii_case(own) {
+        return Ok(());
+    }
+    Err(ApiError::plain_bad_request(format!(
+        "this would change an agent in {own:?}, not in {meant:?}: use an agent there"
+    )))
 }
 
 /// Parameters for features that Usher lacks, with the error text.
