@@ -177,7 +177,7 @@ impl<'a> ArgvRewriter<'a> {
         if is_switch(argument) {
             return self.switch(argument, long, &name, value.as_deref());
         }
-        match value.or_else(|| rest.next()) {
+        match value.or_else(|| rest.next_if(|word| !self.names_flag(word))) {
             Some(value) => self.done.push(format!("{long}={value}")),
             None => return Err(FlagError::NoValue { flag: name, command: self.path.join(" ") }),
         }
@@ -240,6 +240,11 @@ impl<'a> ArgvRewriter<'a> {
     fn is_child_command(&self, token: &str) -> bool {
         let mut arguments = self.command.get_positionals().peekable();
         arguments.peek().is_some() && arguments.all(Arg::is_last_set) && self.command.find_subcommand(token).is_none()
+    }
+
+    /// Whether a word is a flag of this command. It is then no value of the flag before it, whose variable was empty.
+    fn names_flag(&self, word: &str) -> bool {
+        self.parse_flag(word).is_some_and(|flag| self.find(&flag.name).is_some() || self.is_rest_flag(&flag.name))
     }
 
     fn is_rest_flag(&self, name: &str) -> bool {
@@ -347,7 +352,7 @@ mod tests {
             ("usher members -server", "usher members --server=true"),
             ("usher members -server=0", "usher members --server=false"),
             ("usher members -status alive", "usher members --status=alive"),
-            ("usher members -status -wan", "usher members --status=-wan"),
+            ("usher members -status -other", "usher members --status=-other"),
             ("usher members -status=", "usher members --status="),
             ("usher members -status=a=b", "usher members --status=a=b"),
             ("usher members -tag a --tag=b", "usher members --tag=a --tag=b"),

@@ -98,3 +98,16 @@ fn a_command_for_the_agent_refuses_another_datacenter() {
     assert_refused(&agent, || agent.get("/v1/agent/services").text(), &lines.map(|line| (line, "use an agent there")));
     run_ok(&agent, "services deregister -datacenter=dc1 -id=web");
 }
+
+#[test]
+fn a_missing_value_does_not_swallow_the_next_flag() {
+    let agent = AgentBuilder::dev().start();
+    let cases = [
+        ("services register -name=web -tag -check-http=/health", "flag needs an argument: -tag"),
+        ("services register -name=web -tag --check-tcp 80", "flag needs an argument: -tag"),
+        ("services register -name -exec true", "flag needs an argument: -name"),
+    ];
+    assert_refused(&agent, || agent.get("/v1/agent/services").text(), &cases);
+    run_ok(&agent, "services register -name=web -tag -1 -tag -blue -tag=-port");
+    assert_eq!(agent.get("/v1/agent/service/web").json()["Tags"], json!(["-1", "-blue", "-port"]));
+}
