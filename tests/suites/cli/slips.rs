@@ -111,3 +111,24 @@ fn a_missing_value_does_not_swallow_the_next_flag() {
     run_ok(&agent, "services register -name=web -tag -1 -tag -blue -tag=-port");
     assert_eq!(agent.get("/v1/agent/service/web").json()["Tags"], json!(["-1", "-blue", "-port"]));
 }
+
+#[test]
+fn files_are_worked_through_after_a_refusal_and_can_be_repeated() {
+    let acl =
+        json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": ROOT, "default": ROOT}});
+    let agent = AgentBuilder::dev().config(json!({"acl": acl})).start();
+    let identities = json!({"ServiceIdentities": [{"ServiceName": "api"}, {"ServiceName": "web"}]});
+    let team = agent.put("/v1/acl/token", &identities).json()["SecretID"].as_str().unwrap().to_owned();
+    write(&agent, "all.json", json!({"services": [{"name": "api"}, {"name": "mail"}, {"name": "web"}]}).to_string());
+    let run = |command: &str, token: &str| {
+        let ended = agent.cli(&["services", command, "-token", token, "all.json"]);
+        let ids = agent.get("/v1/agent/services").json();
+        assert!(ended.code == 0 || ended.err().contains("service \"mail\""), "{ended:?}");
+        (ended.code, Vec::from_iter(ids.as_object().unwrap().keys().cloned()).join(" "))
+    };
+    assert_eq!(run("register", &team), (1, "api web".to_owned()));
+    assert_eq!(run("register", ROOT), (0, "api mail web".to_owned()));
+    assert_eq!(run("deregister", &team), (1, "mail".to_owned()));
+    assert_eq!(run("deregister", ROOT), (0, String::new()));
+    assert_eq!(run("deregister", ROOT), (0, String::new()));
+}

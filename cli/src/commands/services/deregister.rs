@@ -9,7 +9,7 @@ use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
 use usher_model::api::{ActionKind, NodeService, RemoteAction};
 use usher_syntax::{duration, values::go_duration};
 
-use super::{definition_files, drain::set_draining};
+use super::{definition_files, drain::set_draining, each::for_each_service};
 use crate::{
     commands::{
         error::{CommandError, ErrorContext},
@@ -62,10 +62,9 @@ pub struct Args {
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let ids = ids(args, out)?;
     match &args.node {
-        Some(node) => deregister_at_node(node, &ids, args.drain, client, out).await?,
-        None => deregister_at_agent(args, ids, client, out).await?,
+        Some(node) => deregister_at_node(node, &ids, args.drain, client, out).await,
+        None => deregister_at_agent(args, &ids, client, out).await,
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 async fn deregister_at_node(
@@ -74,7 +73,7 @@ async fn deregister_at_node(
     drain: Option<Duration>,
     client: &ApiClient,
     out: &mut Output,
-) -> Result<(), CommandError> {
+) -> Result<ExitCode, CommandError> {
     for id in ids {
         remote_action::require_target(node, id, client).await?;
     }
@@ -88,23 +87,24 @@ async fn deregister_at_node(
         }
         waiting_for("the end of the draining", sleep(time)).await;
     }
-    for id in ids {
+    for_each_service(ids, out, async |id, out| {
         let known = remote_action::fetch_instance(node, id, client).await?;
         remote_action::perform(&RemoteAction::new(ActionKind::Remove, node, id), client, out).await?;
         out.step(format!("Deregistered service: {id}"))?;
         warn_of_registrar(known, out);
-    }
-    Ok(())
+        Ok(())
+    })
+    .await
 }
 
 async fn deregister_at_agent(
     args: &Args,
-    ids: Vec<String>,
+    ids: &[String],
     client: &ApiClient,
     out: &mut Output,
-) -> Result<(), CommandError> {
+) -> Result<ExitCode, CommandError> {
     if let Some(time) = args.drain {
-        for id in &ids {
+        for id in ids {
             let warnings = match set_draining(id, true, Some(time + REMOVAL_TIME), client).await {
                 Err(ClientError::Status { code: 404, .. }) => Vec::new(),
                 result => result.context(format!("Error draining service \"{id}\""))?,
@@ -114,14 +114,20 @@ async fn deregister_at_agent(
         }
         waiting_for("the end of the draining", sleep(time)).await;
     }
-    for id in ids {
-        let known: Result<NodeService, _> = client.get(client.agent_request("/v1/agent/service").segment(&id)).await;
+    for_each_service(ids, out, async |id, out| deregister(id, &args.namespace, client, out).await).await
+}
+
+async fn deregister(id: &str, namespace: &str, client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
+        let known: Result<NodeService, _> = client.get(client.agent_request("/v1/agent/service").segment(id)).await;
         // As in Consul, removing a service that does not exist is no error.
         let is_missing = matches!(known, Err(ClientError::Status { code: 404, .. }));
         let request =
-            client.agent_request("/v1/agent/service/deregister").segment(&id).with_nonempty("ns", &args.namespace);
-        let warnings = client.put_for_warnings(request, None).await;
-        let warnings = warnings.context(format!("Error deregistering service \"{id}\""))?;
+            client.agent_request("/v1/agent/service/deregister").segment(id).with_nonempty("ns", namespace);
+        let warnings = match client.put_for_warnings(request, None).await {
+            // The agent's response with ACLs.
+            Err(ClientError::Status { text, .. }) if is_missing && text.starts_with("Unknown service") => Vec::new(),
+            result => result.context(format!("Error deregistering service \"{id}\""))?,
+        };
         // Scripts get this line from Consul even for an unknown ID. A person would be misled by it.
         if !(is_missing && out.is_terminal()) {
             out.step(format!("Deregistered service: {id}"))?;
@@ -130,15 +136,14 @@ async fn deregister_at_agent(
         warn_of_registrar(known.ok(), out);
         if is_missing {
             let here = match client.get(client.agent_request("/v1/agent/services")).await {
-                Ok(known) => advice_for_missing(&id, &known),
+                Ok(known) => advice_for_missing(id, &known),
                 Err(error) => Some(format!("Cannot list its services: {error}")),
             };
-            let hints: Vec<String> = remote_action::locate(&id, client).await.into_iter().chain(here).collect();
+            let hints: Vec<String> = remote_action::locate(id, client).await.into_iter().chain(here).collect();
             let advice =
                 if hints.is_empty() { "Deregister a service at the agent that has it." } else { &hints.join(" ") };
             out.problem(format!("This agent has no service \"{id}\". {advice}"));
         }
-    }
     Ok(())
 }
 

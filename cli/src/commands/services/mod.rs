@@ -9,6 +9,7 @@ pub mod check_target;
 pub mod definition_files;
 pub mod deregister;
 pub mod drain;
+mod each;
 pub mod fail_open;
 pub mod field_flags;
 pub mod lease;

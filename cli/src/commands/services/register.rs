@@ -9,7 +9,7 @@ use usher_model::{
 };
 use usher_syntax::values::go_int;
 
-use super::{check_flags::CheckFlags, check_target, definition_files, field_flags::FieldFlags, lease};
+use super::{check_flags::CheckFlags, check_target, definition_files, each::for_each_service, field_flags::FieldFlags, lease};
 use crate::{
     commands::{
         catalog::KeyValue,
@@ -110,9 +110,9 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     if !args.lease.program().is_empty() {
         return lease::run(services, request, port, &args.lease, client, out).await;
     }
-    for service in services {
+    for_each_service(&services, out, async |service, out| {
         let request = request.clone().with_nonempty("ns", &args.namespace);
-        let body = service_to_json(&service);
+        let body = service_to_json(service);
         let warnings = client.put_for_warnings(request, Some(&body)).await;
         for warning in warnings.context(format!("Error registering service \"{}\"", service.name))? {
             out.problem(warning);
@@ -128,8 +128,9 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
             ))?;
             out.problem(leader_hint(client, leader.err()).await);
         }
-    }
-    Ok(ExitCode::SUCCESS)
+        Ok(())
+    })
+    .await
 }
 
 /// Warns of a host name without a domain. DNS returns it as an alias below the root, where no search domain is added.
