@@ -218,10 +218,16 @@ impl TestAgent {
 
     /// Runs a CLI command against this agent.
     pub fn cli(&self, words: &[&str]) -> Finished {
+        self.cli_with_input(words, "")
+    }
+
+    /// The same with this text on its standard input.
+    pub fn cli_with_input(&self, words: &[&str], input: &str) -> Finished {
         let address = format!("127.0.0.1:{}", self.ports.http);
         let mut command = AgentLauncher::default().cli_command(self.directory(), &address);
         command.args(words);
-        command::run(&mut command, &RunOptions::default()).unwrap_or_else(|error| panic!("{words:?}: {error}"))
+        let options = RunOptions { stdin: input.into(), ..RunOptions::default() };
+        command::run(&mut command, &options).unwrap_or_else(|error| panic!("{words:?}: {error}"))
     }
 
     /// The agent's temporary directory, in which commands run.

@@ -3,7 +3,7 @@
 use std::{
     collections::HashSet,
     fs::{self, File},
-    io::{self, Read as _},
+    io::{self, Read},
     path::{Path, PathBuf},
 };
 
@@ -131,18 +131,31 @@ impl ConfigFiles {
     }
 
     fn read_file(&mut self, path: &Path, format: ConfigFormat) -> Result<(), ConfigError> {
-        let io = |source| ConfigError::Io { path: path.to_owned(), source };
-        let mut bytes = Vec::new();
-        File::open(path).map_err(io)?.take(MAX_FILE + 1).read_to_end(&mut bytes).map_err(io)?;
-        if bytes.len() as u64 > MAX_FILE {
-            return Err(ConfigError::TooLarge { path: path.to_owned(), limit: MAX_FILE });
-        }
-        let name = path.display().to_string();
-        let text = usher_syntax::decode_text(&bytes)
-            .map_err(|problem| ConfigError::NotText { source_name: name.clone(), problem })?;
+        let file = File::open(path).map_err(|source| ConfigError::Io { path: path.to_owned(), source })?;
+        self.all.push(ConfigFile { name: path.display().to_string(), text: read_text(path, file)?, format });
+        Ok(())
+    }
+
+    /// Reads standard input, which is JSON if it begins with a brace.
+    pub(crate) fn read_input(&mut self) -> Result<(), ConfigError> {
+        let name = "standard input".to_owned();
+        let text = read_text(Path::new(&name), io::stdin())?;
+        let format = if text.trim_start().starts_with('{') { ConfigFormat::Json } else { ConfigFormat::Hcl };
         self.all.push(ConfigFile { name, text, format });
         Ok(())
     }
+}
+
+fn read_text(path: &Path, file: impl Read) -> Result<String, ConfigError> {
+    let mut bytes = Vec::new();
+    file.take(MAX_FILE + 1)
+        .read_to_end(&mut bytes)
+        .map_err(|source| ConfigError::Io { path: path.to_owned(), source })?;
+    if bytes.len() as u64 > MAX_FILE {
+        return Err(ConfigError::TooLarge { path: path.to_owned(), limit: MAX_FILE });
+    }
+    usher_syntax::decode_text(&bytes)
+        .map_err(|problem| ConfigError::NotText { source_name: path.display().to_string(), problem })
 }
 
 /// The format that `-config-format` sets for all files.

@@ -93,12 +93,12 @@ pub(crate) fn parse_settings(values: &Map<String, Value>) -> Result<Settings, Co
         .map_err(|error| invalid(format!("the merged configuration: {error}")))
 }
 
-/// Services that files and directories declare, in order. Everything else in them is validated and ignored. With
-/// `to_register` it is an error if an agent would refuse one of the definitions.
+/// Services that files, directories and standard input (`-`) declare, in order. Everything else in them is validated and
+/// ignored. With `to_register` it is an error if an agent would refuse one of the definitions.
 pub fn load_services(paths: &[PathBuf], to_register: bool) -> Result<ServiceFiles, ConfigError> {
     let mut files = ConfigFiles::default();
     for path in paths {
-        files.read(path, None)?;
+        if path == "-" { files.read_input()? } else { files.read(path, None)? }
     }
     let mut merged = MergedConfig { keep_refused: true, warnings: files.warnings.clone(), ..MergedConfig::default() };
     merged.parse_all(&files)?;

@@ -102,3 +102,16 @@ fn blanks_around_an_address_to_join_do_not_count() {
     cluster.add("c1", HostRole::Client, json!({"retry_join": [format!(" {server} \n")]}));
     cluster.wait_until_formed();
 }
+
+#[test]
+fn definitions_are_read_from_standard_input() {
+    let agent = AgentBuilder::dev().start();
+    let run = |command: &str, input: &str| agent.cli_with_input(&["services", command, "-"], input);
+    assert_eq!(run("register", r#" {"service": {"name": "api"}}"#).out(), "Registered service: api\n");
+    assert_eq!(run("register", r#"service { name = "web" }"#).out(), "Registered service: web\n");
+    assert_eq!(run("deregister", r#"service { name = "api" }"#).out(), "Deregistered service: api\n");
+    for (input, reason) in [("", "has no service definition"), ("{\n,", "standard input:2:")] {
+        let refused = run("register", input);
+        assert!(refused.code == 1 && refused.err().contains(reason), "{refused:?}");
+    }
+}

@@ -66,7 +66,7 @@ fn with_advice(error: ConfigError, path: &Path, to_register: bool) -> CommandErr
         ConfigError::NoFormat(_) => format!("cannot read {word}: its name must end in .hcl or .json"),
         error => error.to_string(),
     };
-    let is_name = path.extension().is_none() && path.file_name() == Some(path.as_os_str());
+    let is_name = path != "-" && path.extension().is_none() && path.file_name() == Some(path.as_os_str());
     let flag = if to_register { "-name" } else { "-id" };
     let advice = if is_name {
         format!(". If \"{word}\" is a service and not a file, write {flag}={word}")

@@ -52,7 +52,7 @@ pub struct Args {
     /// (Consul Enterprise; agents refuse any)
     #[arg(long, value_name = "name", default_value = "", hide = true, conflicts_with = "node")]
     namespace: String,
-    /// Files with definitions in JSON or HCL, or directories of them.
+    /// Files with definitions in JSON or HCL, or directories of them. "-" is standard input.
     #[arg(value_name = "file")]
     files: Vec<PathBuf>,
     #[command(flatten)]
@@ -118,32 +118,30 @@ async fn deregister_at_agent(
 }
 
 async fn deregister(id: &str, namespace: &str, client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
-        let known: Result<NodeService, _> = client.get(client.agent_request("/v1/agent/service").segment(id)).await;
-        // As in Consul, removing a service that does not exist is no error.
-        let is_missing = matches!(known, Err(ClientError::Status { code: 404, .. }));
-        let request =
-            client.agent_request("/v1/agent/service/deregister").segment(id).with_nonempty("ns", namespace);
-        let warnings = match client.put_for_warnings(request, None).await {
-            // The agent's response with ACLs.
-            Err(ClientError::Status { text, .. }) if is_missing && text.starts_with("Unknown service") => Vec::new(),
-            result => result.context(format!("Error deregistering service \"{id}\""))?,
+    let known: Result<NodeService, _> = client.get(client.agent_request("/v1/agent/service").segment(id)).await;
+    // As in Consul, removing a service that does not exist is no error.
+    let is_missing = matches!(known, Err(ClientError::Status { code: 404, .. }));
+    let request = client.agent_request("/v1/agent/service/deregister").segment(id).with_nonempty("ns", namespace);
+    let warnings = match client.put_for_warnings(request, None).await {
+        // The agent's response with ACLs.
+        Err(ClientError::Status { text, .. }) if is_missing && text.starts_with("Unknown service") => Vec::new(),
+        result => result.context(format!("Error deregistering service \"{id}\""))?,
+    };
+    // Scripts get this line from Consul even for an unknown ID. A person would be misled by it.
+    if !(is_missing && out.is_terminal()) {
+        out.step(format!("Deregistered service: {id}"))?;
+    }
+    warnings.into_iter().for_each(|warning| out.problem(warning));
+    warn_of_registrar(known.ok(), out);
+    if is_missing {
+        let here = match client.get(client.agent_request("/v1/agent/services")).await {
+            Ok(known) => advice_for_missing(id, &known),
+            Err(error) => Some(format!("Cannot list its services: {error}")),
         };
-        // Scripts get this line from Consul even for an unknown ID. A person would be misled by it.
-        if !(is_missing && out.is_terminal()) {
-            out.step(format!("Deregistered service: {id}"))?;
-        }
-        warnings.into_iter().for_each(|warning| out.problem(warning));
-        warn_of_registrar(known.ok(), out);
-        if is_missing {
-            let here = match client.get(client.agent_request("/v1/agent/services")).await {
-                Ok(known) => advice_for_missing(id, &known),
-                Err(error) => Some(format!("Cannot list its services: {error}")),
-            };
-            let hints: Vec<String> = remote_action::locate(id, client).await.into_iter().chain(here).collect();
-            let advice =
-                if hints.is_empty() { "Deregister a service at the agent that has it." } else { &hints.join(" ") };
-            out.problem(format!("This agent has no service \"{id}\". {advice}"));
-        }
+        let hints: Vec<String> = remote_action::locate(id, client).await.into_iter().chain(here).collect();
+        let advice = if hints.is_empty() { "Deregister a service at the agent that has it." } else { &hints.join(" ") };
+        out.problem(format!("This agent has no service \"{id}\". {advice}"));
+    }
     Ok(())
 }
 

@@ -9,7 +9,9 @@ use usher_model::{
 };
 use usher_syntax::values::go_int;
 
-use super::{check_flags::CheckFlags, check_target, definition_files, each::for_each_service, field_flags::FieldFlags, lease};
+use super::{
+    check_flags::CheckFlags, check_target, definition_files, each::for_each_service, field_flags::FieldFlags, lease,
+};
 use crate::{
     commands::{
         catalog::KeyValue,
@@ -81,7 +83,7 @@ pub struct Args {
     /// (part of the service mesh, not supported)
     #[arg(long, value_name = "kind", default_value = "", hide = true)]
     kind: String,
-    /// Files with definitions in JSON or HCL, or directories of them.
+    /// Files with definitions in JSON or HCL, or directories of them. "-" is standard input.
     #[arg(value_name = "file")]
     files: Vec<PathBuf>,
     #[command(flatten)]
