@@ -47,7 +47,7 @@ fn report_unused_content(content: &SourceContent, to_register: bool, out: &mut O
     if to_register && !content.checks.is_empty() {
         return Err(CommandError::Other(format!(
             "Error: {source} has checks outside of a service, which this command cannot register: {}. Move them into the \
-             service, or put the file into the agent's configuration directory.",
+             service. Outside of it, a check without service_id is the node's, and its failure takes out all services of the host.",
             content.checks.join(", ")
         )));
     }
