@@ -115,12 +115,32 @@ fn an_edit_does_not_bring_back_a_failed_instance() {
     define(&["2h", "1h"], json!(null));
     assert_eq!(statuses(), ["critical", "critical"], "the failed check has the id of one that has passed");
 
+    define(&["3h", "2h", "1h"], json!("warning"));
+    assert_eq!(statuses(), ["critical"; 3], "the initial status is for a new instance");
     define(&["3h"], json!("passing"));
-    assert_eq!(statuses(), ["critical"], "the initial status is for a new instance");
+    assert_eq!(statuses(), ["critical"]);
 
     agent.put_ok("/v1/agent/check/pass/service:job", &Value::Null);
     define(&["3h", "1h"], json!(null));
     assert_eq!(statuses(), ["passing", "passing"], "a healthy instance stays in");
+}
+
+#[test]
+fn a_failed_check_stays_failed_when_it_moves_between_the_node_and_a_service() {
+    let (directory, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let agent = AgentBuilder::server(data.path()).flag(&format!("-config-dir={}", directory.path().display())).start();
+    for (step, (id, is_inside)) in
+        [("a", true), ("a", false), ("b", false), ("b", true), ("b", false), ("c", true)].into_iter().enumerate()
+    {
+        let definition = json!({"id": id, "name": id, "ttl": "1h"});
+        let file = match is_inside {
+            true => json!({"service": {"name": "web", "check": definition}}),
+            false => json!({"service": {"name": "web"}, "check": definition}),
+        };
+        std::fs::write(directory.path().join("web.json"), file.to_string()).unwrap();
+        reload(&agent);
+        assert_eq!(check(&agent, id)["Status"], "critical", "step {step}");
+    }
 }
 
 #[test]

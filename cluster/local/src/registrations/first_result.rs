@@ -12,10 +12,8 @@ impl RegistrationTable {
     /// The worst status of an instance's checks, apart from its maintenance and its lease, which a registration renews.
     /// `None` if it is not registered.
     pub(super) fn health_of(&self, key: &ServiceId) -> Option<HealthStatus> {
-        let checks = || self.checks_of(key).filter(|it| !is_maintenance_id(&it.id) && !is_lease(&it.id, key));
-        let mut failures = [HealthStatus::Critical, HealthStatus::Warning].into_iter();
-        let worst = failures.find(|status| checks().any(|check| check.status == *status));
-        self.services.contains_key(key).then(|| worst.unwrap_or(HealthStatus::Passing))
+        let checks = self.checks_of(key).filter(|it| !is_maintenance_id(&it.id) && !is_lease(&it.id, key));
+        self.services.contains_key(key).then(|| worst(checks.map(|check| &check.status)))
     }
 
     /// The result of a check whose instance had this `health` before the edit. `None` if it keeps its own, or starts as
@@ -26,14 +24,27 @@ impl RegistrationTable {
         source: RegistrationSource,
         health: &HealthStatus,
     ) -> Option<Check> {
-        let former = self.checks.get(&spec.id);
-        let inherits = match (former, health) {
+        let inherits = match (self.checks.get(&spec.id), &spec.status) {
             _ if is_lease(&spec.id, &spec.service_id) => false,
-            (Some(former), _) => *former.spec != *spec && former.check.status != *health,
-            (None, HealthStatus::Critical) if spec.status == Some(HealthStatus::Passing) => true,
-            (None, _) => source == RegistrationSource::Config && spec.status.is_none(),
+            (Some(former), _) => *former.spec != *spec && severity(&former.check.status) < severity(health),
+            (None, Some(initial)) => *health == HealthStatus::Critical && initial != health,
+            (None, None) => source == RegistrationSource::Config,
         };
         inherits.then(|| Check { status: health.clone(), output: NO_RESULT_YET.to_owned(), ..Check::default() })
+    }
+}
+
+/// Passing unless one has a warning or is critical.
+pub(super) fn worst<'a>(statuses: impl IntoIterator<Item = &'a HealthStatus>) -> HealthStatus {
+    let failures = statuses.into_iter().filter(|status| severity(status) > 0);
+    failures.max_by_key(|status| severity(status)).cloned().unwrap_or(HealthStatus::Passing)
+}
+
+fn severity(status: &HealthStatus) -> u8 {
+    match status {
+        HealthStatus::Passing | HealthStatus::Other(_) => 0,
+        HealthStatus::Warning => 1,
+        HealthStatus::Critical => 2,
     }
 }
 

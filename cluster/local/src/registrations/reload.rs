@@ -2,11 +2,12 @@
 
 use std::collections::{HashMap, HashSet};
 
-use usher_model::{HealthStatus, ServiceDefinition, check::CheckSpec};
+use usher_model::{ServiceDefinition, check::CheckSpec};
 
 use super::{
     super::from_definition::{self},
     FileChange, OperationEffect, RegistrationSource, RegistrationTable,
+    first_result::worst,
     maintenance::is_maintenance_id,
 };
 
@@ -46,6 +47,10 @@ impl RegistrationTable {
             .filter(|(key, entry)| is_replaced(entry.source) && !checks_now.contains(*key) && !is_maintenance_id(key))
             .map(|(key, _)| key.clone())
             .collect();
+        // A node check that is renamed, or moved into a service, passes its status on.
+        let of_node = removed.iter().filter_map(|key| self.check(key)).filter(|check| check.service_id.is_empty());
+        let node_health = worst(of_node.map(|check| &check.status));
+        health.values_mut().for_each(|health| *health = worst([&*health, &node_health]));
         for key in removed {
             self.remove_check(&key, effect);
         }
@@ -62,8 +67,9 @@ impl RegistrationTable {
                 self.waiting_checks.push(spec);
                 continue;
             }
-            let is_new_for_node = spec.service_id.is_empty() && self.is_configured && !self.checks.contains_key(&spec.id);
-            let health = if is_new_for_node { Some(&HealthStatus::Passing) } else { health.get(&service_key) };
+            let is_new_for_node =
+                spec.service_id.is_empty() && self.is_configured && !self.checks.contains_key(&spec.id);
+            let health = if is_new_for_node { Some(&node_health) } else { health.get(&service_key) };
             let first_result = health.and_then(|health| self.first_result(&spec, RegistrationSource::Config, health));
             self.put_check(spec, RegistrationSource::Config, first_result.as_ref(), effect);
         }
