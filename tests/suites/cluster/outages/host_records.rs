@@ -187,7 +187,7 @@ fn agents_of_two_releases_take_each_others_instances_away() {
     wait_for_reply(older, WEB, (NoError, 1), OLD);
     switch_over(&cluster);
     older.wait_for_answer(PRIMARY, &["10.0.0.2"]);
-    wait_for_reply(newer, PRIMARY, (ServFail, 0), "");
+    newer.wait_for_answer(PRIMARY, &["10.0.0.2"]);
     older.put("/v1/agent/service/deregister/c2", &Value::Null);
     newer.wait_for_answer("db.service.consul A", &["10.0.0.1"]);
 }
