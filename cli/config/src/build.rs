@@ -59,6 +59,7 @@ pub(crate) fn build(
         ..agent_options(parsed, &settings, &addresses, parse_join, &mut warnings)?
     };
     agent.checks.extend(definitions::report_of_invalid(&refused_definitions));
+    warnings.extend(definitions::shared_heartbeats(&agent.services, &agent.checks));
     warnings.extend(definitions::warnings(&agent.services, &contents, dns::dotted_names(&settings)?));
     let dns = DnsSettings {
         policy: dns::policy(&settings, &value)?,

@@ -1,8 +1,13 @@
 //! Services and checks in configuration files. Pure.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::Duration,
+};
 
-use usher_local::{LocalError, service_warnings, validate_declared_check, validate_declared_service};
+use usher_local::{
+    LocalError, declared_checks, service_warnings, shared_check_ids, validate_declared_check, validate_declared_service,
+};
 use usher_model::{
     HealthStatus, INVALID_DEFINITIONS, ServiceDefinition, check::CheckSpec, discoverability::DottedNames,
 };
@@ -32,6 +37,18 @@ pub(crate) fn warnings(
         service_warnings(service, dotted_names).into_iter().map(with_source).collect::<Vec<_>>()
     };
     services.iter().flat_map(of_service).collect()
+}
+
+/// Warnings of heartbeats that count for several instances, so that one program would keep a dead one in DNS.
+pub(crate) fn shared_heartbeats(services: &[ServiceDefinition], checks: &[CheckSpec]) -> Vec<Warning> {
+    let alone = checks.iter().map(|spec| CheckSpec { id: spec.effective_id(), ..spec.clone() });
+    let specs: Vec<_> = services.iter().flat_map(declared_checks).chain(alone).filter(|it| it.ttl.is_some()).collect();
+    let warning = |id| {
+        Warning(format!(
+            "several instances have the TTL check \"{id}\": a heartbeat counts for all. Give each its own id"
+        ))
+    };
+    BTreeSet::from_iter(shared_check_ids(&specs)).into_iter().map(warning).collect()
 }
 
 /// The check that reports invalid definitions to the catalog, if there are any. As a check of the configuration it goes

@@ -48,8 +48,8 @@ pub struct MergedConfig {
     pub(crate) contents: Vec<SourceContent>,
     /// Whether refused definitions stay in `services`. Otherwise they are left out.
     pub(crate) keep_refused: bool,
-    /// Sources of services and checks by their kind and ID.
-    pub(crate) declared: BTreeMap<(&'static str, String), String>,
+    /// Sources of services and checks by their kind, their ID, and the service that a check belongs to.
+    pub(crate) declared: BTreeMap<(&'static str, String, String), String>,
 }
 
 /// Definitions of a file or another source.
@@ -219,7 +219,7 @@ impl MergedConfig {
             service.checks.iter().for_each(|check| self.warn_if_hopeless(&location, check));
             content.service_checks += service.checks.len();
             let id = &service.effective_id();
-            self.warn_if_declared("service", id, source);
+            self.warn_if_declared("service", id, "", source);
             content.services.push(id.to_string());
             self.services.push(service);
         }
@@ -233,7 +233,7 @@ impl MergedConfig {
             }
             self.warn_if_hopeless(&location, &check);
             let id = &check.effective_id();
-            self.warn_if_declared("check", id, source);
+            self.warn_if_declared("check", id, &check.service_id, source);
             content.checks.push(id.to_string());
             self.checks.push(check);
         }
@@ -260,8 +260,8 @@ impl MergedConfig {
     }
 
     /// Warns of a definition that replaces an earlier one.
-    fn warn_if_declared(&mut self, kind: &'static str, id: &str, source: &str) {
-        if let Some(before) = self.declared.insert((kind, id.to_owned()), source.to_owned()) {
+    fn warn_if_declared(&mut self, kind: &'static str, id: &str, owner: &str, source: &str) {
+        if let Some(before) = self.declared.insert((kind, id.to_owned(), owner.to_owned()), source.to_owned()) {
             let place = if before == source { format!("in {source}") } else { format!("in {before} and in {source}") };
             self.warnings.push(Warning(format!(
                 "{kind} \"{id}\" is declared twice, {place}: only the last one takes effect. Give each its own id"

@@ -285,7 +285,6 @@ impl From<LocalError> for ApiError {
     fn from(error: LocalError) -> Self {
         match error {
             LocalError::Invalid(text) => Self::plain_bad_request(text),
-            LocalError::Denied(denied) => denied.into(),
             error @ LocalError::IdTaken(_) => Self::new(StatusCode::CONFLICT, error.to_string()),
             error => Self::internal(error.to_string()),
         }

@@ -1,7 +1,7 @@
 //! Converts definitions to catalog entries, with missing ids, names and addresses filled in. Pure.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashMap},
     net::IpAddr,
     time::Duration,
 };
@@ -12,6 +12,8 @@ use usher_model::{
     lease_check_id,
 };
 
+use crate::check_ids::repeated_id;
+
 /// Default time for which a service is kept after its lease has ended, in leases.
 const LEASES_KEPT: u32 = 3;
 
@@ -20,7 +22,7 @@ pub(crate) fn service(definition: &ServiceDefinition) -> Service {
     Service { id: definition.effective_id(), tagged_addresses: tagged_addresses(definition), ..definition.into() }
 }
 
-/// Checks that a definition declares, with id, name and service filled in. Of several with one id the last one counts.
+/// Checks that a definition declares, with id, name and service filled in. Of several with one id the last one keeps it.
 pub fn checks(definition: &ServiceDefinition) -> Vec<CheckSpec> {
     let service_id = &definition.effective_id();
     let numbered = definition.checks.len() > 1;
@@ -40,10 +42,11 @@ pub fn checks(definition: &ServiceDefinition) -> Vec<CheckSpec> {
         }
         specs.push(spec);
     }
-    let mut seen = HashSet::new();
-    specs.reverse();
-    specs.retain(|spec| seen.insert(spec.id.clone()));
-    specs.reverse();
+    let last: HashMap<_, _> = specs.iter().enumerate().map(|(position, spec)| (spec.id.clone(), position)).collect();
+    for (position, spec) in specs.iter_mut().enumerate().filter(|(position, spec)| last.get(&spec.id) != Some(position))
+    {
+        spec.id = repeated_id(&spec.id, service_id, position + 1);
+    }
     specs
 }
 
@@ -132,7 +135,7 @@ mod tests {
             (vec![spec("", "first"), spec("mine", "")], &[("service:s1:1", "first"), ("mine", "Service 'web' check")]),
             (
                 vec![spec("dup", "a"), spec("", ""), spec("DUP", "b")],
-                &[("service:s1:2", "Service 'web' check"), ("DUP", "b")],
+                &[("dup~s1~1", "a"), ("service:s1:2", "Service 'web' check"), ("DUP", "b")],
             ),
         ];
         for (declared, expected) in cases {

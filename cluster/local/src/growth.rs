@@ -30,14 +30,14 @@ impl LocalRegistry {
         let mut all: HashSet<CheckId> = registrations.checks_of(id).map(|check| check.id.clone()).collect();
         let before = InstanceSize::of(known, all.len());
         all.retain(|_| !replace);
-        all.extend(checks.iter().cloned());
+        all.extend(checks.iter().map(|check| registrations.own_id(check, id)));
         InstanceSize::new(id, &definition.name, &definition.tags, all.len()).check_growth(before, id)
     }
 
     /// Checks the registration of a check with the id `key`.
     pub(crate) fn check_check_growth(&self, key: &CheckId, spec: &CheckSpec) -> Result<(), LimitExceeded> {
         let registrations = self.registrations();
-        let known = registrations.check(key).filter(|known| known.service_id == spec.service_id);
+        let known = registrations.check(&registrations.own_id(key, &spec.service_id));
         if spec.service_id.is_empty() {
             let node = self.node_name();
             let before = known.map_or(0, |known| NodeSize::check_bytes(&node, known));

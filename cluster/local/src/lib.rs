@@ -17,8 +17,8 @@
 
 mod anti_entropy;
 pub mod catalog_sync;
+mod check_ids;
 mod check_results;
-mod check_takeover;
 mod checks;
 mod declared_tags;
 mod draining;
@@ -47,10 +47,7 @@ use usher_catalog::{
     command::Command,
     proposal::{AppliedCommand, ClusterError},
 };
-use usher_model::{
-    Check, CheckId, HealthStatus, Service, ServiceDefinition, check::CheckSpec, limits::LimitExceeded,
-    permission::PermissionDenied,
-};
+use usher_model::{Check, CheckId, HealthStatus, Service, ServiceDefinition, check::CheckSpec, limits::LimitExceeded};
 use usher_platform::{
     conditions::ConditionRegistry,
     datadir::{DataDirError, data_dir_error},
@@ -59,10 +56,11 @@ use usher_platform::{
 
 pub use self::{
     anti_entropy::run as run_anti_entropy,
+    check_ids::defined_id,
     check_results::{push_task::run as run_check_sync, queue::ResultTicket},
     draining::run as run_draining_timer,
     from_definition::checks as declared_checks,
-    registrations::{CheckSpecs, RegistrationTable, maintenance_check},
+    registrations::{CheckSpecs, RegistrationTable, maintenance_check, shared_check_ids},
     repair::run as run_repair,
     validate::{is_unspecified, service_warnings, validate_declared_check, validate_declared_service},
 };
@@ -149,9 +147,6 @@ pub enum LocalError {
     /// A check runs a command, which checks from this source may not.
     #[error("{}", scripts_disabled(*.0))]
     ScriptsDisabled(RegistrationSource),
-    /// The token may not replace a check that belongs to another service or to the node.
-    #[error("{0}")]
-    Denied(#[from] PermissionDenied),
     #[error("the catalog refuses the registration, so nothing was changed: {0}")]
     Refused(String),
     #[error("the agent is stopping")]
@@ -225,7 +220,6 @@ pub struct LocalRegistry {
     keep_api: bool,
     catalog: Arc<Catalog>,
     source: Option<Arc<dyn SubscriptionSource>>,
-    acl_resolver: Arc<AclResolver>,
     registrations: RegistrationEditor,
     states: watch::Sender<Arc<LocalState>>,
     specs: watch::Sender<CheckSpecs>,
@@ -282,7 +276,7 @@ impl LocalRegistry {
             is_server: options.server,
             catalog: catalog.clone(),
             proposer,
-            acl_resolver: options.acl_resolver.clone(),
+            acl_resolver: options.acl_resolver,
             registrations: registrations.clone(),
             check_schedule: check_schedule.clone(),
             declared_tags,
@@ -294,7 +288,6 @@ impl LocalRegistry {
             keep_api,
             source: options.source,
             catalog,
-            acl_resolver: options.acl_resolver,
             registrations,
             states,
             specs,
@@ -364,7 +357,6 @@ impl LocalRegistry {
         let target = SyncTarget::Service(definition.effective_id());
         let checks: Vec<CheckId> = from_definition::checks(&definition).iter().map(|spec| spec.id.clone()).collect();
         let definition = Box::new(definition);
-        self.authorize_takeover(&checks, &target, &definition.token).await?;
         let lock = self.sync.lock(&target).await;
         let key = definition.effective_id();
         if let Some(known) = self.registrations.load().service(&key).filter(|known| is_in_the_way(known)) {
@@ -376,6 +368,7 @@ impl LocalRegistry {
             .sync
             .change(RegistrationOperation::RegisterService { definition, source, replace_existing_checks })
             .await?;
+        let checks = checks.iter().map(|id| self.own_check_id(id, &key)).collect();
         Ok(PendingRegistration { local: self, effect, checks, undo_record, _lock: lock })
     }
 
@@ -398,16 +391,22 @@ impl LocalRegistry {
     ) -> Result<PendingRegistration<'_>, LocalError> {
         validate::check(&check, source, self.scripts)?;
         let key = check.effective_id();
-        let target = match check.service_id.as_str() {
-            "" => SyncTarget::Check(key.clone()),
+        let owner = check.service_id.clone();
+        let target = match owner.as_str() {
+            "" => SyncTarget::Check(self.own_check_id(&key, &owner)),
             service => SyncTarget::Service(service.into()),
         };
-        self.authorize_takeover(std::slice::from_ref(&key), &target, &check.token).await?;
         let lock = self.sync.lock(&target).await;
         self.check_check_growth(&key, &check)?;
-        let undo_record = self.registrations.load().undo_record_of_check(&key);
+        let undo_record = self.registrations.load().undo_record_of_check(&key, &owner);
         let effect = self.sync.change(RegistrationOperation::RegisterCheck { spec: Box::new(check), source }).await?;
-        Ok(PendingRegistration { local: self, effect, checks: vec![key], undo_record, _lock: lock })
+        Ok(PendingRegistration {
+            local: self,
+            effect,
+            checks: vec![self.own_check_id(&key, &owner)],
+            undo_record,
+            _lock: lock,
+        })
     }
 
     /// Deregisters a check. Returns `false` for an unknown id.

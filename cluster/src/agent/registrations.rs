@@ -86,7 +86,8 @@ impl Registrations {
 
     /// Renews the lease of a service, by its id.
     pub async fn renew_lease(&self, service_id: &str) -> Result<(), ReportError> {
-        self.report_check(&lease_check_id(service_id), CheckStatus::Passing, String::new()).await
+        let lease = self.local.own_check_id(&lease_check_id(service_id).into(), &service_id.into());
+        self.report_check(&lease, CheckStatus::Passing, String::new()).await
     }
 
     /// Replaces the registrations of the configuration files, except unchanged ones, and the node's metadata. Without a

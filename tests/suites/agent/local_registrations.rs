@@ -283,7 +283,7 @@ fn a_service_whose_token_is_gone_is_not_answered_when_it_fails_or_is_removed() {
 }
 
 #[test]
-fn a_check_is_taken_over_only_by_who_may_write_its_service() {
+fn no_registration_takes_the_check_of_another_service() {
     let data = tempfile::tempdir().unwrap();
     let agent = ClosedAgent::start(data.path());
     let check = json!({"CheckID": "db-up", "TTL": "1h", "Status": "passing"});
@@ -294,13 +294,12 @@ fn a_check_is_taken_over_only_by_who_may_write_its_service() {
     let with_service = json!({"Name": "a", "Port": 1, "Check": check});
     let (checks, services) = ("/v1/agent/check/register", "/v1/agent/service/register");
     for (target, body) in [(checks, &alone), (services, &with_service)] {
-        let (status, text) = agent.send("PUT", target, &secret, body);
-        assert!(status >= 400 && text.contains("Permission denied") && text.contains("db-up"), "{status} {text}");
+        agent.ask("PUT", target, &secret, body);
     }
-    let owner = || agent.ask("GET", "/v1/agent/checks", MANAGEMENT, &Value::Null)["db-up"]["ServiceID"].clone();
-    assert_eq!(owner(), "db");
-    agent.ask("PUT", checks, MANAGEMENT, &alone);
-    assert_eq!(owner(), "a");
+    agent.ask("PUT", "/v1/agent/check/fail/db-up", &secret, &Value::Null);
+    let checks = agent.ask("GET", "/v1/agent/checks", MANAGEMENT, &Value::Null);
+    let states = ["db-up", "db-up~a"].map(|id| json!([checks[id]["ServiceID"], checks[id]["Status"]]));
+    assert_eq!(states, [json!(["db", "passing"]), json!(["a", "critical"])]);
 }
 
 /// The leader registers the agent's node, so the token of a service is sufficient for the rest.

@@ -23,5 +23,6 @@ mod scripts;
 mod server_changes;
 #[cfg(target_os = "linux")]
 mod service_address;
+mod shared_ids;
 mod thresholds;
 mod ttl;

@@ -13,7 +13,7 @@ use crate::health::checks::{
     answered, check, definition, id, is_gone, long_ttl, moved_by, not_answered, register, report,
 };
 
-fn write(directory: &Path, services: &[Value]) {
+pub(super) fn write(directory: &Path, services: &[Value]) {
     let text = json!({ "services": services }).to_string();
     let new = directory.join("new");
     std::fs::write(&new, text).unwrap();
@@ -25,7 +25,7 @@ fn service(name: &str, mut check: Value) -> Value {
     json!({"name": name, "port": 80, "check": check})
 }
 
-fn reload(agent: &TestAgent) {
+pub(super) fn reload(agent: &TestAgent) {
     let reloaded = agent.cli(&["reload"]);
     assert_eq!(reloaded.code, 0, "{}", reloaded.err());
 }

@@ -157,6 +157,9 @@ impl CheckTable {
 
     /// Returns whether the definition is new to the check's state.
     fn define(&mut self, shared: &HealthShared, key: &CheckId, spec: &Arc<CheckSpec>) -> bool {
+        if self.entries.get(key).is_some_and(|entry| entry.spec.service_id != spec.service_id) {
+            self.remove(shared, key);
+        }
         match self.entries.get_mut(key) {
             Some(entry) if same_spec(&entry.spec, spec) => return false,
             Some(entry) => {

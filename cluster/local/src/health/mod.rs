@@ -19,6 +19,7 @@ mod alias;
 mod alias_runner;
 mod check_state;
 mod check_table;
+mod heirs;
 mod inheritance;
 mod options;
 mod outage;
@@ -42,7 +43,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
-use usher_model::{CheckId, HealthStatus, check::CheckSpec, lease_check_id};
+use usher_model::{CheckId, HealthStatus, check::CheckSpec};
 use usher_platform::{clock, supervisor, tasks::TaskSet};
 use usher_probe::CompletedCheck;
 
@@ -56,6 +57,7 @@ use self::{
 pub use self::{inheritance::ResultStorage, options::Options, unserved_reads::DiscoveryReadGuard};
 use crate::{
     LocalRegistry, ResultTicket,
+    check_ids::is_lease,
     registrations::{CheckHealth, same_spec},
 };
 
@@ -179,7 +181,7 @@ impl HealthChecks {
         for key in checks {
             let Some(spec) = self.shared.local.spec(key).filter(|spec| spec.ttl.is_some()) else { continue };
             self.shared.apply(&spec, CheckEvent::Renewed, String::new());
-            if *key == lease_check_id(&spec.service_id) {
+            if is_lease(key, &spec.service_id) {
                 // A check that was removed just now needs no renewal.
                 let _gone = self.report(&spec.id, HealthStatus::Passing, String::new()).await;
             }
@@ -230,8 +232,7 @@ impl HealthShared {
             has_booted: !saved.boot_id.is_empty() && saved.boot_id != storage.boot_id,
         };
         let mut last = None;
-        for (key, result) in saved.results {
-            let Some(spec) = self.local.spec(&key) else { continue };
+        for (spec, result) in heirs::assign(&saved.results, self.local.registrations().specs()) {
             let time_left = downtime.time_left(&spec, result.deadline());
             let SavedResult { status, mut output, is_excused, probation_index, .. } = result;
             if time_left == Some(Duration::ZERO) {

@@ -25,7 +25,11 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use usher_model::{CheckId, FoldedName, HealthStatus, check::CheckKind};
+use usher_model::{
+    CheckId, FoldedName, HealthStatus, ServiceId,
+    check::{CheckKind, CheckSpec},
+    definition::check_to_json,
+};
 use usher_platform::{
     clock,
     datadir::{StagedFile, sync_directory},
@@ -68,7 +72,7 @@ enum ResultLine {
 }
 
 /// Last result of a check.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SavedResult {
     pub(super) status: HealthStatus,
     #[serde(default)]
@@ -77,14 +81,34 @@ pub(super) struct SavedResult {
     pub(super) is_excused: bool,
     /// The deadline of a result from an earlier process, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    until: Option<u64>,
+    pub(super) until: Option<u64>,
     /// While its service is on probation, the index of the catalog at the last pass before its removal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) probation_index: Option<u64>,
+    /// 0.7.0 writes none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) origin: Option<ResultOrigin>,
+}
+
+/// The check that a result is of. Its id does not tell, since files may change while the agent is stopped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ResultOrigin {
+    /// Empty for the node.
+    pub(super) service: ServiceId,
+    /// The CRC-32 of its settings, apart from id and token.
+    definition: u32,
+}
+
+impl ResultOrigin {
+    pub(super) fn of(spec: &CheckSpec) -> Self {
+        let settings = CheckSpec { id: CheckId::default(), token: String::new(), ..spec.clone() };
+        let text = serde_json::Value::Object(check_to_json(&settings)).to_string();
+        Self { service: spec.service_id.clone(), definition: crc32fast::hash(text.as_bytes()) }
+    }
 }
 
 /// The parts of a result whose changes are written at once.
-type ResultEssence = (HealthStatus, bool, Option<u64>, Option<u64>);
+type ResultEssence = (HealthStatus, bool, Option<u64>, Option<u64>, Option<ResultOrigin>);
 
 impl SavedResult {
     pub(super) fn deadline(&self) -> Option<SystemTime> {
@@ -92,7 +116,7 @@ impl SavedResult {
     }
 
     fn essence(&self) -> ResultEssence {
-        (self.status.clone(), self.is_excused, self.until, self.probation_index)
+        (self.status.clone(), self.is_excused, self.until, self.probation_index, self.origin.clone())
     }
 }
 
@@ -315,12 +339,14 @@ impl ResultFile {
         let checks = self.shared.checks.lock();
         let local = &self.shared.local;
         let CheckHealth { status, is_excused } = local.latest_health(check)?;
+        let spec = local.spec(check);
         // An alias check gets its excuse from its target again.
-        let is_alias = local.spec(check).is_some_and(|spec| spec.kind() == Some(CheckKind::Alias));
+        let is_alias = spec.as_ref().is_some_and(|spec| spec.kind() == Some(CheckKind::Alias));
         let until = checks.state(check).and_then(CheckState::inherited_until).map(milliseconds);
         let probation_index = checks.state(check).and_then(CheckState::probation_index);
         let output = local.latest_output(check)?;
-        Some(SavedResult { status, output, is_excused: is_excused && !is_alias, until, probation_index })
+        let origin = spec.map(|spec| ResultOrigin::of(&spec));
+        Some(SavedResult { status, output, is_excused: is_excused && !is_alias, until, probation_index, origin })
     }
 
     /// Stops writing for a while.
@@ -429,9 +455,7 @@ pub(super) mod tests {
         let saved = |status: &str| SavedResult {
             status: HealthStatus::from(status),
             output: format!("{check}\n is {status}"),
-            is_excused: false,
-            until: None,
-            probation_index: None,
+            ..SavedResult::default()
         };
         ResultLine::Result { check: check.into(), result: status.map(saved) }
     }
@@ -457,9 +481,7 @@ pub(super) mod tests {
         let saved = SavedResult {
             status: HealthStatus::Warning,
             output: "a\n is warning".to_owned(),
-            is_excused: false,
-            until: None,
-            probation_index: None,
+            ..SavedResult::default()
         };
         assert_eq!(restored.results, HashMap::from([("a".into(), saved)]));
     }

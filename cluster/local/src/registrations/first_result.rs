@@ -2,11 +2,12 @@
 //!
 //! An edit never improves health, and a reload does not take a healthy instance out of DNS.
 
-use usher_model::{Check, HealthStatus, ServiceId, check::CheckSpec, lease_check_id};
+use usher_model::{Check, HealthStatus, ServiceId, check::CheckSpec};
 
 use super::{RegistrationSource, RegistrationTable, maintenance::is_maintenance_id};
+use crate::check_ids::is_lease;
 
-const NO_RESULT_YET: &str = "No result yet: the status stays until there is one";
+pub(crate) const NO_RESULT_YET: &str = "No result yet: the status stays until there is one";
 
 impl RegistrationTable {
     /// The worst status of an instance's checks, apart from its maintenance and its lease, which a registration renews.
@@ -46,8 +47,4 @@ fn severity(status: &HealthStatus) -> u8 {
         HealthStatus::Warning => 1,
         HealthStatus::Critical => 2,
     }
-}
-
-fn is_lease(check: &str, service: &str) -> bool {
-    check == lease_check_id(service)
 }

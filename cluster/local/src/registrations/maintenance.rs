@@ -37,6 +37,7 @@ impl RegistrationTable {
                 check_id(service)
             }
         };
+        let id = self.own_id(&id, &service_id.cloned().unwrap_or_default());
         if !enable {
             self.remove_check(&id, effect);
             return Ok(());

@@ -14,6 +14,7 @@ mod neighbours;
 mod reaped;
 mod reload;
 mod results;
+mod shared_ids;
 mod undo;
 
 use std::{collections::HashSet, sync::Arc};
@@ -33,13 +34,15 @@ use self::{
 pub(crate) use self::{
     draining::StoredDraining,
     effect::{FileChange, OperationEffect, StoredCheck, StoredService},
+    first_result::NO_RESULT_YET,
     reaped::ReturnTerms,
     results::{CheckHealth, CheckResult, ResultChange, same_spec},
     undo::UndoRecord,
 };
-pub use self::{effect::SyncTarget, maintenance::maintenance_check};
+pub use self::{effect::SyncTarget, maintenance::maintenance_check, shared_ids::shared_check_ids};
 use super::{
     LocalError, LocalState, RegistrationSource,
+    check_ids::defined_id,
     from_definition::{self},
     node::OwnNode,
     validate::{self, ScriptPolicy},
@@ -166,7 +169,7 @@ pub struct RegistrationTable {
     /// The time of the present change.
     now: Instant,
     /// Saved checks whose services are not registered yet. Empty after the configuration files were read.
-    orphaned_checks: Vec<OrphanedCheck>,
+    orphaned_checks: OrdMap<CheckId, OrphanedCheck>,
     /// Checks of configuration files whose services are not registered.
     waiting_checks: Vec<CheckSpec>,
     draining: DrainingMarks,
@@ -195,7 +198,7 @@ impl RegistrationTable {
             expired: Vector::new(),
             departures: EndpointDepartures::default(),
             now: Instant::now(),
-            orphaned_checks: Vec::new(),
+            orphaned_checks: OrdMap::new(),
             waiting_checks: Vec::new(),
             draining: DrainingMarks::default(),
             is_configured: false,
@@ -223,7 +226,7 @@ impl RegistrationTable {
             }
             let orphan = OrphanedCheck { stored, may_run: refusal.is_none() };
             if !records.put_stored(&orphan, &mut OperationEffect::default()) {
-                records.orphaned_checks.push(orphan);
+                records.orphaned_checks.insert(orphan.stored.spec.id.clone(), orphan);
             }
         }
         records
@@ -255,7 +258,15 @@ impl RegistrationTable {
         match operation {
             RegistrationOperation::RegisterService { definition, source, replace_existing_checks } => {
                 let health = self.health_of(&definition.effective_id());
-                self.register_service(&definition, source, replace_existing_checks, health.as_ref(), &mut effect);
+                let specs = from_definition::checks(&definition);
+                self.register_service(
+                    &definition,
+                    specs,
+                    source,
+                    replace_existing_checks,
+                    health.as_ref(),
+                    &mut effect,
+                );
                 self.adopt_waiting_checks(&definition.effective_id(), &mut effect);
             }
             RegistrationOperation::RegisterCheck { spec, source } => self.register_check(*spec, source, &mut effect)?,
@@ -365,6 +376,7 @@ impl RegistrationTable {
     fn register_service(
         &mut self,
         definition: &ServiceDefinition,
+        mut specs: Vec<CheckSpec>,
         source: RegistrationSource,
         replace: bool,
         health: Option<&HealthStatus>,
@@ -373,7 +385,9 @@ impl RegistrationTable {
         let former = self.service(&definition.effective_id()).cloned();
         let key = self.put_service(definition, source, effect);
         self.claim_endpoint(&key, former.as_deref(), effect);
-        let specs = from_definition::checks(definition);
+        for spec in &mut specs {
+            spec.id = self.own_id(&spec.id, &key);
+        }
         if replace {
             let declared: HashSet<CheckId> = specs.iter().map(|spec| spec.id.clone()).collect();
             let old = self.services.get(&key).map_or_default(|entry| entry.checks.clone());
@@ -474,7 +488,7 @@ impl RegistrationTable {
         key
     }
 
-    /// Adds or replaces a check, which keeps a known result. Returns `false` if its service is not registered.
+    /// Adds a check, or replaces one of the same owner, which keeps a known result. Returns `false` if its service is not registered.
     fn put_check(
         &mut self,
         mut spec: CheckSpec,
@@ -482,6 +496,7 @@ impl RegistrationTable {
         result: Option<&Check>,
         effect: &mut OperationEffect,
     ) -> bool {
+        spec.id = self.own_id(&spec.id, &spec.service_id);
         let key = spec.id.clone();
         let service_key = spec.service_id.clone();
         let service = self.services.get(&service_key).map(|entry| entry.service.clone());
@@ -491,7 +506,6 @@ impl RegistrationTable {
         if let Some(service) = &service {
             spec.service_id.clone_from(&service.id);
         }
-        self.forget_reaped_with(&key);
         let old = self.checks.get(&key).cloned();
         // Consul shows no type for a node check of a configuration file.
         let kind = match spec.kind() {
@@ -565,7 +579,12 @@ impl RegistrationTable {
                 .checks
                 .get(check)
                 .filter(|check| entry.source == RegistrationSource::Api && check.source == RegistrationSource::Config);
-            self.waiting_checks.extend(declared.map(|check| CheckSpec::clone(&check.spec)));
+            self.waiting_checks.extend(
+                declared.map(|LocalCheck { spec, .. }| CheckSpec {
+                    id: defined_id(&spec.id, key),
+                    ..CheckSpec::clone(spec)
+                }),
+            );
             self.remove_check(check, effect);
         }
         if entry.declared_tags.is_some() {

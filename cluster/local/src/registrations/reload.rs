@@ -2,13 +2,14 @@
 
 use std::collections::{HashMap, HashSet};
 
-use usher_model::{ServiceDefinition, check::CheckSpec};
+use usher_model::{Check, CheckId, HealthStatus, ServiceDefinition, check::CheckSpec};
 
 use super::{
-    super::from_definition::{self},
+    super::{check_ids::defined_id, from_definition},
     FileChange, OperationEffect, RegistrationSource, RegistrationTable,
     first_result::worst,
     maintenance::is_maintenance_id,
+    shared_ids::shared_check_ids,
 };
 
 impl RegistrationTable {
@@ -16,20 +17,24 @@ impl RegistrationTable {
     pub(super) fn reload(
         &mut self,
         services: &[ServiceDefinition],
-        checks: Vec<CheckSpec>,
+        mut checks: Vec<CheckSpec>,
         keep_api: bool,
         effect: &mut OperationEffect,
     ) {
         let services_now: HashSet<_> = services.iter().map(|it| it.effective_id()).collect();
-        let checks_now: HashSet<_> = services
-            .iter()
-            .flat_map(from_definition::checks)
-            .chain(checks.iter().cloned())
-            .map(|spec| spec.effective_id())
-            .collect();
+        let mut own_checks: Vec<_> = services.iter().map(from_definition::checks).collect();
+        checks.iter_mut().for_each(|spec| spec.id = spec.effective_id());
+        let shared = shared_check_ids(own_checks.iter().flatten().chain(&checks));
+        let declared = own_checks.iter().flatten().chain(&checks);
+        let checks_now: HashSet<_> =
+            declared.map(|spec| (spec.service_id.clone(), self.own_id(&spec.id, &spec.service_id))).collect();
+        let is_declared = |spec: &CheckSpec| checks_now.contains(&(spec.service_id.clone(), spec.id.clone()));
         // Before their checks are removed.
         let running = self.services.keys().filter(|_| self.is_configured);
         let mut health: HashMap<_, _> = running.filter_map(|key| Some((key.clone(), self.health_of(key)?))).collect();
+        let leaving =
+            self.checks.values().filter(|it| it.source == RegistrationSource::Config && !is_declared(&it.spec));
+        let left_behind = statuses_by_defined_id(leaving.map(|entry| &*entry.check));
         let is_replaced = |source: RegistrationSource| source == RegistrationSource::Config || !keep_api;
         self.forget_reaped_from(is_replaced);
         let removed: Vec<_> = self
@@ -44,7 +49,7 @@ impl RegistrationTable {
         let removed: Vec<_> = self
             .checks
             .iter()
-            .filter(|(key, entry)| is_replaced(entry.source) && !checks_now.contains(*key) && !is_maintenance_id(key))
+            .filter(|(key, entry)| is_replaced(entry.source) && !is_declared(&entry.spec) && !is_maintenance_id(key))
             .map(|(key, _)| key.clone())
             .collect();
         // A node check that is renamed, or moved into a service, passes its status on.
@@ -56,17 +61,22 @@ impl RegistrationTable {
         }
         self.waiting_checks.clear();
         health.retain(|key, _| self.services.contains_key(key));
-        for definition in services {
+        for spec in own_checks.iter_mut().flatten() {
+            spec.id = self.own_id_in_files(spec, &shared);
+        }
+        for (definition, specs) in services.iter().zip(own_checks) {
             let health = health.get(&definition.effective_id());
-            self.register_service(definition, RegistrationSource::Config, false, health, effect);
+            self.register_service(definition, specs, RegistrationSource::Config, false, health, effect);
         }
         for mut spec in checks {
-            spec.id = spec.effective_id();
             let service_key = spec.service_id.clone();
             if !spec.service_id.is_empty() && !self.services.contains_key(&service_key) {
                 self.waiting_checks.push(spec);
                 continue;
             }
+            // So does one that moves from a service to the node.
+            let node_health = worst(left_behind.get(&spec.id).into_iter().chain([&node_health]));
+            spec.id = self.own_id_in_files(&spec, &shared);
             let is_new_for_node =
                 spec.service_id.is_empty() && self.is_configured && !self.checks.contains_key(&spec.id);
             let health = if is_new_for_node { Some(&node_health) } else { health.get(&service_key) };
@@ -85,8 +95,7 @@ impl RegistrationTable {
     /// Adds the saved checks whose services the configuration files declare. All services are known now, so the others
     /// are removed.
     fn adopt_orphaned_checks(&mut self, effect: &mut OperationEffect) {
-        for orphan in std::mem::take(&mut self.orphaned_checks) {
-            let key = orphan.stored.spec.id.clone();
+        for (key, orphan) in std::mem::take(&mut self.orphaned_checks) {
             // The check's file does not change, only its target.
             let mut put = OperationEffect::default();
             // A definition in a configuration file takes precedence over a saved one with the same id.
@@ -96,4 +105,14 @@ impl RegistrationTable {
             effect.targets.append(&mut put.targets);
         }
     }
+}
+
+/// The worst status of the checks that were defined with each id.
+fn statuses_by_defined_id<'a>(checks: impl Iterator<Item = &'a Check>) -> HashMap<CheckId, HealthStatus> {
+    let mut statuses = HashMap::new();
+    for check in checks {
+        let status = statuses.entry(defined_id(&check.id, &check.service_id)).or_insert(HealthStatus::Passing);
+        *status = worst([&*status, &check.status]);
+    }
+    statuses
 }

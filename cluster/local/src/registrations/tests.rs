@@ -96,8 +96,8 @@ fn registrations_are_visible_by_service() {
         (vec![api(service("a", "web", &["x"]), false), api(service("a", "web", &["y"]), true)], &["a:y"]),
         (vec![api(service("a", "web", &["x"]), false), api(service("a", "web", &[]), true)], &["a:"]),
         (vec![api(service("a", "web", &["x"]), false), deregister("a")], &[]),
-        (vec![api(service("a", "web", &["x"]), false), api(service("b", "web", &["x"]), false)], &["a:", "b:x"]),
-        (vec![api(service("a", "web", &["x"]), false), alone(check("x", "")), deregister("A")], &[":x"]),
+        (vec![api(service("a", "web", &["x"]), false), api(service("b", "web", &["x"]), false)], &["a:x", "b:x~b"]),
+        (vec![api(service("a", "web", &["x"]), false), alone(check("x", "")), deregister("A")], &[":x~node"]),
         (vec![api(service("Web", "web", &["X"]), false), api(service("web", "web", &["x"]), false)], &["web:x"]),
         (vec![api(service("a", "web", &[]), false), alone(check("x", "A")), alone(check("n", ""))], &["a:x", ":n"]),
     ];
@@ -244,7 +244,7 @@ fn saved_registrations_are_restored_and_orphans_dropped_at_the_reload() {
         RegistrationTable::restore(&crate::OwnNode::named("n1"), services, checks, ScriptPolicy::default());
     assert_eq!(shown(&records), ["a:x", ":n"]);
     let effect = records.apply(reload(vec![service("filed", "web", &["own", "both"])], vec![], true)).unwrap();
-    assert_eq!(files(&effect), ["-check O", "-check both"]);
+    assert_eq!(files(&effect), ["-check both", "-check O"]);
     assert_eq!(shown(&records), ["a:x", "filed:_service_maintenance:filed,both,extra,own", ":n"]);
     let check = records.check(&"extra".into()).unwrap();
     assert_eq!((check.status.clone(), check.output.as_str()), (HealthStatus::Warning, "hm"));

@@ -11,6 +11,8 @@ use super::{LocalCheck, LocalService, OperationEffect, RegistrationSource, Regis
 pub(crate) struct UndoRecord {
     /// Id of the service, and its previous state.
     service: Option<(ServiceId, Option<LocalService>)>,
+    /// The instance that has the checks; empty for the node.
+    owner: ServiceId,
     /// Ids of the checks, and their previous states.
     checks: Vec<(CheckId, Option<LocalCheck>)>,
 }
@@ -26,15 +28,17 @@ impl RegistrationTable {
     /// State that the registration of this service with these checks replaces.
     pub(crate) fn undo_record_of_service(&self, key: &ServiceId, checks: &[CheckId]) -> UndoRecord {
         let previous = self.services.get(key).cloned();
+        let checks: Vec<CheckId> = checks.iter().map(|id| self.own_id(id, key)).collect();
         let declared: HashSet<&CheckId> = checks.iter().collect();
         let old = previous.iter().flat_map(|previous| &previous.checks).filter(|check| !declared.contains(check));
         let checks = checks.iter().chain(old).map(|check| (check.clone(), self.checks.get(check).cloned())).collect();
-        UndoRecord { service: Some((key.clone(), previous)), checks }
+        UndoRecord { service: Some((key.clone(), previous)), owner: key.clone(), checks }
     }
 
     /// The same for a single check.
-    pub(crate) fn undo_record_of_check(&self, key: &CheckId) -> UndoRecord {
-        UndoRecord { service: None, checks: vec![(key.clone(), self.checks.get(key).cloned())] }
+    pub(crate) fn undo_record_of_check(&self, id: &CheckId, owner: &ServiceId) -> UndoRecord {
+        let key = &self.own_id(id, owner);
+        UndoRecord { service: None, owner: owner.clone(), checks: vec![(key.clone(), self.checks.get(key).cloned())] }
     }
 
     /// Restores the previous state. Definitions that configuration files have added since stay.
@@ -59,6 +63,8 @@ impl RegistrationTable {
             }
         }
         for (key, previous) in before.checks {
+            // Another instance may have got the id meanwhile.
+            let key = self.own_id(&key, &before.owner);
             match previous {
                 None => {
                     self.remove_check(&key, effect);

@@ -13,6 +13,7 @@ use usher_http::{
 };
 use usher_local::{LocalError, service_warnings};
 use usher_model::{
+    CheckId,
     definition::{self as definition, InputSource},
     permission::{Permission, Resource},
 };
@@ -79,15 +80,21 @@ pub(crate) async fn register_check(cx: AgentContext) -> Result<Reply, ApiError> 
     Ok(Reply::empty())
 }
 
-/// `PUT /v1/agent/check/deregister/:id`. An unknown ID is an error only with ACLs enabled.
+/// `PUT /v1/agent/check/deregister/:id`. An unknown ID is an error only with ACLs enabled. So is always one that stands for
+/// the checks of several instances: the others would stay in DNS when they are dead.
 pub(crate) async fn deregister_check(cx: AgentContext) -> Result<Reply, ApiError> {
     if cx.path_param.is_empty() {
         return Err(ApiError::internal("CheckID missing"));
     }
-    if !authorize_known_check(&cx)? {
-        reject_unknown_id(&cx, StatusCode::NOT_FOUND, "check")?;
+    match writable_checks(&cx)?.as_slice() {
+        [] => reject_unknown_id(&cx, StatusCode::NOT_FOUND, "check")?,
+        [id] => _ = cx.api.agent.local().deregister_check(id).await?,
+        _ => {
+            let id = &cx.path_param;
+            let text = format!("Several instances have a check with the ID {id:?}. Select one as \"{id}~INSTANCE\".");
+            return Err(ApiError::new(StatusCode::CONFLICT, text));
+        }
     }
-    cx.api.agent.local().deregister_check(&cx.path_param).await?;
     Ok(warnings::report_unsent(&cx.api.agent))
 }
 
@@ -102,17 +109,19 @@ fn reject_unknown_id(cx: &AgentContext, status: StatusCode, kind: &str) -> Resul
     }
 }
 
-/// Requires write permission for the check in the path, which may be that of a reaped service. Returns `false` if there is none.
-pub(super) fn authorize_known_check(cx: &AgentContext) -> Result<bool, ApiError> {
+/// The checks that are defined with the ID in the path, and that the token may write. Fails if it may write none of them.
+pub(super) fn writable_checks(cx: &AgentContext) -> Result<Vec<CheckId>, ApiError> {
     let local = cx.api.agent.local();
-    if let Some(check) = find_check(&local.state(), &cx.path_param) {
-        authorize_check(cx, &check.service_id)?;
-    } else if let Some(service) = local.reaped_service_with(&cx.path_param.as_str().into()) {
-        cx.authorize(&Permission::write(Resource::Service, &service.name))?;
-    } else {
-        return Ok(false);
-    }
-    Ok(true)
+    let authorize = |id: &CheckId| match (find_check(&local.state(), id), local.reaped_service_with(id)) {
+        (Some(check), _) => authorize_check(cx, &check.service_id),
+        (None, Some(service)) => cx.authorize(&Permission::write(Resource::Service, &service.name)),
+        // It was deregistered just now.
+        (None, None) => authorize_check(cx, ""),
+    };
+    let mut ids = local.checks_named(&cx.path_param);
+    let mut denial = None;
+    ids.retain(|id| authorize(id).map_err(|error| denial = Some(error)).is_ok());
+    denial.filter(|_| ids.is_empty()).map_or(Ok(ids), Err)
 }
 
 /// Requires write permission for the check's service, or for the node if it has none.

@@ -13,7 +13,7 @@ use usher_model::{
     permission::{Permission, Resource},
 };
 
-use super::{registration::authorize_known_check, require_service};
+use super::{registration::writable_checks, require_service};
 
 /// `PUT /v1/agent/check/pass/:id?note=`.
 pub(crate) async fn pass(cx: AgentContext) -> Result<Reply, ApiError> {
@@ -58,12 +58,16 @@ pub(crate) async fn renew(cx: AgentContext) -> Result<Reply, ApiError> {
     Ok(Reply::empty())
 }
 
+/// A report counts for every TTL check that is defined with its ID, and that the token may write.
 async fn report(cx: AgentContext, status: HealthStatus, output: String) -> Result<Reply, ApiError> {
-    if !authorize_known_check(&cx)? {
-        return Err(ReportError::NoTtl(cx.path_param.clone()).into());
+    let mut result = Err(ReportError::NoTtl(cx.path_param.clone()));
+    for id in writable_checks(&cx)? {
+        match cx.api.agent.registrations().report_check(&id, status.clone(), output.clone()).await {
+            Err(ReportError::NoTtl(_)) => {}
+            reported => result = Ok(reported?),
+        }
     }
-    cx.api.agent.registrations().report_check(&cx.path_param, status, output).await?;
-    Ok(Reply::empty())
+    Ok(result.map(|()| Reply::empty())?)
 }
 
 /// Returns the status and output in the body.
