@@ -191,6 +191,10 @@ paths:
       summary: The checks of this agent, by ID
       x-permission: service:read, node:read
       parameters:
+        - name: kept-maintenance
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Add the maintenance of instances that had a lease and have ended. The next instance with the ID inherits it.
         - {$ref: '#/components/parameters/filter'}
         - {$ref: '#/components/parameters/ns'}
       responses:

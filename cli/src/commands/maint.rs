@@ -121,7 +121,7 @@ async fn fetch_own_checks(client: &ApiClient) -> Result<Vec<api::AgentCheck>, Co
     // Without permission to read the agent, the list of checks is shorter and would wrongly show no maintenance.
     let _agent: IgnoredAny =
         client.get(client.agent_request("/v1/agent/self")).await.context("Error querying agent")?;
-    let request = client.agent_request("/v1/agent/checks");
+    let request = client.agent_request("/v1/agent/checks").with_flag("kept-maintenance");
     let checks: BTreeMap<String, api::AgentCheck> = client.get(request).await.context("Error getting checks")?;
     Ok(checks.into_values().collect())
 }

@@ -542,7 +542,7 @@ pub fn write_initial_registrations(
         FileChange::WriteService(key, Box::new(StoredService { definition }))
     });
     let checks = registered.checks.into_iter().map(|(spec, status, output)| {
-        FileChange::WriteCheck(spec.id.clone(), Box::new(StoredCheck { spec, status, output }))
+        FileChange::WriteCheck(spec.id.clone(), Box::new(StoredCheck { spec, status, output, ended_service: None }))
     });
     let written = RegistrationStore::open(data_dir)?.commit(vec![services.chain(checks).collect()]);
     written.map_err(|error| data_dir_error(data_dir, error.to_string()))

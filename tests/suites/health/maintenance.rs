@@ -5,6 +5,7 @@ use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     binary::is_ours,
     http::Request,
+    poll::eventually,
 };
 
 use crate::health::checks::{answered, check, not_answered};
@@ -94,4 +95,41 @@ fn a_node_is_taken_out_by_command() {
     if is_ours() {
         assert_ne!(agent.cli(&["maint", "-enable", "-service=nosuch"]).code, 0);
     }
+}
+
+#[test]
+fn maintenance_outlasts_an_instance_with_a_lease() {
+    let data = tempfile::tempdir().unwrap();
+    let builder = AgentBuilder::server(data.path());
+    let agent = builder.start();
+    let run = |agent: &TestAgent, line: &str| {
+        let ended = agent.cli(&Vec::from_iter(line.split(' ')));
+        assert_eq!(ended.code, 0, "{line}: {}", ended.err());
+        ended.out()
+    };
+    let leases = [("ends", "-lease=1h"), ("expires", "-lease=1h"), ("repaired", "-lease=1h"), ("plain", "-port=1")];
+    for (name, flag) in leases {
+        run(&agent, &format!("services register -name={name} {flag}"));
+        run(&agent, &format!("maint -enable -service={name} -reason=corrupt-{name}"));
+    }
+    run(&agent, "services register -name=expires -lease=1s -lease-deregister-after=1s");
+    for name in ["ends", "repaired", "plain"] {
+        run(&agent, &format!("services deregister -id={name}"));
+    }
+    eventually("the lease's end", || (agent.get("/v1/agent/services").json() == json!({})).ok_or(()));
+    run(&agent, "maint -disable -service=repaired");
+    drop(agent);
+
+    let agent = builder.start();
+    run(&agent, "reload");
+    let listed = run(&agent, "maint");
+    assert_eq!(leases.map(|(name, _)| listed.contains(&format!("corrupt-{name}"))), [true, true, false, false]);
+    assert_eq!(agent.get("/v1/agent/checks").json(), json!({}));
+    for (name, flag) in leases {
+        run(&agent, &format!("services register -name={name} {flag}"));
+    }
+    let is_returned = |name: &str| !agent.dns_answers(&format!("{name}.service.consul A")).is_empty();
+    assert_eq!(leases.map(|(name, _)| is_returned(name)), [false, false, true, true]);
+    run(&agent, "maint -disable -service=ends");
+    assert!(is_returned("ends"));
 }

@@ -1,7 +1,7 @@
 //! The effects of a change of the registrations on files and catalog.
 
 use serde::{Deserialize, Serialize};
-use usher_model::{CheckId, HealthStatus, ServiceDefinition, ServiceId, check::CheckSpec};
+use usher_model::{Check, CheckId, HealthStatus, ServiceDefinition, ServiceId, ServiceName, check::CheckSpec};
 
 /// Unit of synchronisation with the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,6 +26,15 @@ pub(crate) struct StoredCheck {
     /// Result at the time of the registration.
     pub(crate) status: HealthStatus,
     pub(crate) output: String,
+    /// For the maintenance of an instance whose lease has ended, the name of its service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ended_service: Option<ServiceName>,
+}
+
+impl StoredCheck {
+    pub(super) fn new(spec: &CheckSpec, check: &Check) -> Self {
+        Self { spec: spec.clone(), status: check.status.clone(), output: check.output.clone(), ended_service: None }
+    }
 }
 
 /// Change of a file, by the id of its service or check.

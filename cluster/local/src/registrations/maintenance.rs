@@ -1,12 +1,17 @@
 //! Maintenance mode: a critical check that a user sets for a service or for the node. It is saved and synchronised like
 //! a registered check, and survives reloads and registrations of its service. Pure.
+//!
+//! An instance with a lease ends whenever its program does. Its mark then stays on this agent, for a successor with its id.
 
 use usher_model::{
     Check, CheckId, HealthStatus, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, Service, ServiceId, check::CheckSpec,
 };
 
-use super::{LocalError, OperationEffect, RegistrationSource, RegistrationTable};
-use crate::from_definition;
+use super::{
+    FileChange, LocalError, LocalService, OperationEffect, OrphanedCheck, RegistrationSource, RegistrationTable,
+    StoredCheck,
+};
+use crate::{check_ids::is_lease, from_definition};
 
 /// Kind as shown in the catalog.
 pub(super) const KIND: &str = "maintenance";
@@ -30,11 +35,18 @@ impl RegistrationTable {
         let id: CheckId = match service_id {
             None => NODE_MAINTENANCE_ID.into(),
             Some(service_id) => {
+                if let Some(key) = self.kept_mark_id(service_id) {
+                    if !enable {
+                        self.orphaned_checks.remove(&key);
+                        effect.files.push(FileChange::RemoveCheck(key));
+                    }
+                    return Ok(());
+                }
                 // The mode must hold if a reaped service recovers.
                 self.revive(service_id, effect)?;
                 let service = self.service(service_id);
                 let service = service.ok_or_else(|| LocalError::NoSuchService(service_id.to_string()))?;
-                check_id(service)
+                check_id(&service.id)
             }
         };
         let id = self.own_id(&id, &service_id.cloned().unwrap_or_default());
@@ -47,15 +59,52 @@ impl RegistrationTable {
         }
         Ok(())
     }
+
+    /// The marks that wait for a successor.
+    pub(crate) fn kept_maintenance(&self) -> Vec<Check> {
+        let check = |StoredCheck { spec, ended_service, .. }: &StoredCheck| {
+            let service = Service { id: spec.service_id.clone(), name: ended_service.clone()?, ..Service::default() };
+            Some(from_definition::check(&self.node.name, spec, KIND, Some(&service), None))
+        };
+        self.orphaned_checks.values().filter_map(|orphan| check(&orphan.stored)).collect()
+    }
+
+    /// The mark to keep if this instance ends.
+    pub(super) fn maintenance_of_leased(
+        &self,
+        LocalService { service, checks, .. }: &LocalService,
+    ) -> Option<StoredCheck> {
+        let mark = self.checks.get(&self.own_id(&check_id(&service.id), &service.id))?;
+        let stored =
+            StoredCheck { ended_service: Some(service.name.clone()), ..StoredCheck::new(&mark.spec, &mark.check) };
+        checks.iter().any(|check| is_lease(check, &service.id)).then_some(stored)
+    }
+
+    pub(super) fn keep_maintenance(&mut self, stored: StoredCheck, effect: &mut OperationEffect) {
+        effect.files.push(FileChange::WriteCheck(stored.spec.id.clone(), Box::new(stored.clone())));
+        self.orphaned_checks.insert(stored.spec.id.clone(), OrphanedCheck { stored, may_run: true });
+    }
+
+    /// Gives a new instance the mark that was kept for its id.
+    pub(super) fn resume_maintenance(&mut self, id: &ServiceId, effect: &mut OperationEffect) {
+        if let Some(mark) = self.kept_mark_id(id).and_then(|key| self.orphaned_checks.remove(&key)) {
+            self.put_stored(&mark, effect);
+        }
+    }
+
+    fn kept_mark_id(&self, id: &ServiceId) -> Option<CheckId> {
+        let key = self.own_id(&check_id(id), id);
+        self.orphaned_checks.get(&key)?.stored.ended_service.is_some().then_some(key)
+    }
 }
 
 /// The check that puts an instance into maintenance mode, as the catalog has it.
 pub fn maintenance_check(node: &str, service: &Service, reason: &str) -> Check {
-    from_definition::check(node, &spec(check_id(service), Some(&service.id), reason, ""), KIND, Some(service), None)
+    from_definition::check(node, &spec(check_id(&service.id), Some(&service.id), reason, ""), KIND, Some(service), None)
 }
 
-fn check_id(service: &Service) -> CheckId {
-    format!("{SERVICE_MAINTENANCE_PREFIX}{}", service.id).into()
+fn check_id(service: &ServiceId) -> CheckId {
+    format!("{SERVICE_MAINTENANCE_PREFIX}{service}").into()
 }
 
 fn spec(id: CheckId, service_id: Option<&ServiceId>, reason: &str, token: &str) -> CheckSpec {

@@ -168,7 +168,8 @@ pub struct RegistrationTable {
     departures: EndpointDepartures,
     /// The time of the present change.
     now: Instant,
-    /// Saved checks whose services are not registered yet. Empty after the configuration files were read.
+    /// Saved checks whose services are not registered yet. After the configuration files were read, these are only
+    /// the marks of maintenance that wait for a successor.
     orphaned_checks: OrdMap<CheckId, OrphanedCheck>,
     /// Checks of configuration files whose services are not registered.
     waiting_checks: Vec<CheckSpec>,
@@ -385,6 +386,7 @@ impl RegistrationTable {
         let former = self.service(&definition.effective_id()).cloned();
         let key = self.put_service(definition, source, effect);
         self.claim_endpoint(&key, former.as_deref(), effect);
+        self.resume_maintenance(&key, effect);
         for spec in &mut specs {
             spec.id = self.own_id(&spec.id, &key);
         }
@@ -553,8 +555,7 @@ impl RegistrationTable {
         effect: &mut OperationEffect,
     ) {
         if source == RegistrationSource::Api {
-            let stored = StoredCheck { spec: spec.clone(), status: check.status.clone(), output: check.output.clone() };
-            effect.files.push(FileChange::WriteCheck(key.clone(), Box::new(stored)));
+            effect.files.push(FileChange::WriteCheck(key.clone(), Box::new(StoredCheck::new(spec, check))));
         } else if old.is_some_and(|old| old.source == RegistrationSource::Api) {
             effect.files.push(FileChange::RemoveCheck(key.clone()));
         }
@@ -573,6 +574,7 @@ impl RegistrationTable {
         if entry.source == RegistrationSource::Api {
             effect.files.push(FileChange::RemoveService(key.clone()));
         }
+        let maintenance = self.maintenance_of_leased(&entry);
         for check in &entry.checks {
             // A check that a file declares for a service of the API returns with the service.
             let declared = self
@@ -586,6 +588,9 @@ impl RegistrationTable {
                 }),
             );
             self.remove_check(check, effect);
+        }
+        if let Some(mark) = maintenance {
+            self.keep_maintenance(mark, effect);
         }
         if entry.declared_tags.is_some() {
             effect.declared_tags.push((key.clone(), None));

@@ -96,6 +96,10 @@ impl RegistrationTable {
     /// are removed.
     fn adopt_orphaned_checks(&mut self, effect: &mut OperationEffect) {
         for (key, orphan) in std::mem::take(&mut self.orphaned_checks) {
+            if orphan.stored.ended_service.is_some() {
+                self.orphaned_checks.insert(key, orphan);
+                continue;
+            }
             // The check's file does not change, only its target.
             let mut put = OperationEffect::default();
             // A definition in a configuration file takes precedence over a saved one with the same id.

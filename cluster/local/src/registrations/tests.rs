@@ -235,7 +235,12 @@ fn the_type_of_a_check_is_shown_as_consul_does() {
 
 #[test]
 fn saved_registrations_are_restored_and_orphans_dropped_at_the_reload() {
-    let stored = |spec: CheckSpec| StoredCheck { spec, status: HealthStatus::Warning, output: "hm".to_owned() };
+    let stored = |spec: CheckSpec| StoredCheck {
+        spec,
+        status: HealthStatus::Warning,
+        output: "hm".to_owned(),
+        ended_service: None,
+    };
     let services = vec![StoredService { definition: service("a", "web", &[]) }];
     let of_file = ["extra", "both", "_service_maintenance:filed"].map(|id| stored(check(id, "filed")));
     let mut checks = vec![stored(check("x", "a")), stored(check("n", "")), stored(check("O", "gone"))];
@@ -258,7 +263,7 @@ fn saved_registrations_are_restored_and_orphans_dropped_at_the_reload() {
 fn programs_that_may_no_longer_be_run_are_not() {
     let spec = CheckSpec { args: vec!["true".to_owned()], ..check("x", "a") };
     let restored = |from_api| {
-        let stored = StoredCheck { spec: spec.clone(), status: HealthStatus::Passing, output: String::new() };
+        let stored = StoredCheck { spec: spec.clone(), status: HealthStatus::Passing, ..StoredCheck::default() };
         let services = vec![StoredService { definition: service("a", "web", &[]) }];
         let scripts = ScriptPolicy { from_config: true, from_api };
         RegistrationTable::restore(&crate::OwnNode::named("n1"), services, vec![stored], scripts)

@@ -20,6 +20,10 @@ pub(crate) async fn service(cx: AgentContext, agentless: Option<AgentlessNode>) 
     let id = cx.require_path_param("Missing service ID")?;
     let enable = enable(&cx)?;
     let kind = if enable { ActionKind::Maintain } else { ActionKind::Resume };
+    if let Some(mark) = cx.api.agent.local().kept_maintenance().iter().find(|mark| mark.service_id == id) {
+        cx.authorize(&Permission::write(Resource::Service, &mark.service_name))?;
+        return set(&cx, Some(id), enable).await;
+    }
     if let Some(node) = agentless
         && let Some(action) = agentless_action(&cx, node, kind)
     {

@@ -28,19 +28,20 @@ pub(crate) fn services(cx: &AgentContext) -> Result<Reply, ApiError> {
     Reply::json(&views)
 }
 
-/// `GET /v1/agent/checks`: the checks by ID.
+/// `GET /v1/agent/checks`: the checks by ID. `?kept-maintenance` adds the marks of instances that have ended.
 pub(crate) fn checks(cx: &AgentContext) -> Result<Reply, ApiError> {
     let filter = cx.compile_filter(selectors::CHECK)?;
     let state = cx.api.agent.local().state();
-    let mut checks: Vec<_> = state.checks.iter().collect();
+    let kept = if cx.params.has("kept-maintenance") { cx.api.agent.local().kept_maintenance() } else { Vec::new() };
+    let mut checks: Vec<_> = state.checks.values().map(Arc::as_ref).chain(&kept).collect();
     // On the agent, read permission for a service covers its checks; the node's is not needed.
-    cx.retain_readable(&mut checks, |(_, check)| match check.service_name.as_str() {
+    cx.retain_readable(&mut checks, |check| match check.service_name.as_str() {
         "" => ItemPermission::node(&check.node),
         service => ItemPermission::service(service),
     });
-    filter.retain(&mut checks, |(_, check)| check);
+    filter.retain(&mut checks, |check| check);
     let views: BTreeMap<&str, CheckView<'_>> =
-        checks.into_iter().map(|(id, check)| (id.as_str(), CheckView::from(&**check))).collect();
+        checks.into_iter().map(|check| (check.id.as_str(), CheckView::from(check))).collect();
     Reply::json(&views)
 }
 
