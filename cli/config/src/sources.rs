@@ -13,11 +13,12 @@ use std::{
 };
 
 use serde_json::{Map, Value};
-use usher_local::{is_unspecified, validate_declared_check, validate_declared_service};
+use usher_local::{validate_declared_check, validate_declared_service};
 use usher_model::{
     ServiceDefinition, ServiceId,
     check::CheckSpec,
     definition::{check_from_normalised, service_from_normalised},
+    discoverability::is_unspecified,
     limits::InstanceSize,
 };
 use usher_syntax::hcl;
@@ -209,7 +210,10 @@ impl MergedConfig {
         let mut content = SourceContent { source: source.to_owned(), settings, ..SourceContent::default() };
         for (number, item) in services.enumerate() {
             let mut service = service_from_normalised(item, InputSource::File);
-            service.address = address_for_clients(&service.address).to_owned();
+            let tagged = service.tagged_addresses.values_mut().map(|tagged| &mut tagged.address);
+            for address in tagged.chain([&mut service.address]) {
+                *address = address_for_clients(address).to_owned();
+            }
             let location = location(source, "service", &service.name, number);
             if let Err(error) = validate_declared_service(&service, true) {
                 self.refused_definitions.push(format!("{location}: {error}{}", interval_hint(&service.checks)));

@@ -62,7 +62,7 @@ pub use self::{
     from_definition::checks as declared_checks,
     registrations::{CheckSpecs, RegistrationTable, maintenance_check, shared_check_ids},
     repair::run as run_repair,
-    validate::{is_unspecified, service_warnings, validate_declared_check, validate_declared_service},
+    validate::{service_warnings, validate_declared_check, validate_declared_service},
 };
 use self::{
     catalog_sync::{CatalogSync, SyncOptions, comparison::SyncMode},

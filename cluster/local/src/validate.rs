@@ -3,13 +3,13 @@
 //! Every definition is validated here once, whatever its source. Definitions that are valid but unwise (a name that DNS
 //! cannot carry) are accepted. Their warnings are for the source to show: see [`service_warnings`].
 
-use std::{net::IpAddr, time::Duration};
+use std::time::Duration;
 
 pub use usher_model::discoverability::is_dns_label;
 use usher_model::{
     CheckId, HealthStatus, NamedPort, SERF_HEALTH, ServiceDefinition, Weights,
     check::{CheckKind, CheckSpec, MAX_OUTPUT_BYTES},
-    discoverability::{self, DottedNames},
+    discoverability::{self, DottedNames, is_unspecified},
     limits,
     service::meta::{MetaOwner, validate_meta},
 };
@@ -129,12 +129,6 @@ fn ports(definition: &ServiceDefinition) -> impl Iterator<Item = i64> {
 
 fn invalid(text: impl Into<String>) -> LocalError {
     LocalError::Invalid(text.into())
-}
-
-/// `0.0.0.0` and `::` are addresses to listen on, and cannot be connected to.
-pub fn is_unspecified(address: &str) -> bool {
-    let bare = address.strip_circumfix('[', ']').unwrap_or(address);
-    bare.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
 fn validate_weights(weights: Weights) -> Result<(), LocalError> {

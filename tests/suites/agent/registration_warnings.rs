@@ -72,8 +72,8 @@ fn a_client_agent_passes_warnings_on() {
 fn commands_print_warnings() {
     let agent = AgentBuilder::dev().start();
     for more in [&[][..], &["-lease=1h", "-exec", usher().to_str().unwrap(), "version"]] {
-        let ended = agent.cli(&[&["services", "register", "-name=web", "-address={{ ip }}"], more].concat());
-        assert_eq!((ended.code, ended.err().matches("template that was not filled in").count()), (0, 1), "{ended:?}");
+        let ended = agent.cli(&[&["services", "register", "-name=web", "-meta=dns-label={{ id }}"], more].concat());
+        assert_eq!((ended.code, ended.err().matches("is ignored").count()), (0, 1), "{ended:?}");
     }
 }
 

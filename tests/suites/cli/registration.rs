@@ -1,7 +1,11 @@
 //! Registration from flags and files, and what the command says about it.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 use usher_tests::{agent::AgentBuilder, poll::eventually};
+
+use super::safeguards::{assert_refused, run_ok};
 
 #[test]
 fn a_single_server_starts_with_both_bootstrap_flags() {
@@ -38,8 +42,6 @@ fn a_registration_names_what_it_has_replaced_and_kept() {
         ("-port=81", r#"(-replace-checks removes them): ["service:web"]"#),
         ("-port=81 -replace-checks", r#"Removed checks: ["service:web"]"#),
         ("-port=81", ""),
-        ("-id=second -address=10.0.0.1:80", "neither an IP address nor a host name"),
-        ("-id=third -address=${HOST_IP}", "a template that was not filled in"),
     ] {
         let ended = agent.cli(&format!("services register -name=web {flags}").split(' ').collect::<Vec<_>>());
         assert_eq!((ended.code, ended.out().as_str()), (0, "Registered service: web\n"));
@@ -49,6 +51,47 @@ fn a_registration_names_what_it_has_replaced_and_kept() {
             ended.err()
         );
     }
+}
+
+#[test]
+fn an_address_or_port_that_no_client_can_use_is_refused() {
+    let agent = AgentBuilder::dev().start();
+    let cases = [
+        ("services register -name=web -address=10.0.0.1:80", "neither an IP address nor a host name"),
+        ("services register -name=web -address=${HOST_IP} -exec true", "a template that was not filled in"),
+        ("services register -name=web -address=http://db", "is a URL"),
+        ("services register -name=web -tagged-address=lan_ipv4=0.0.0.0:80", "one to listen on"),
+        ("services register -name=web -port=-1", "not 0 to 65535"),
+    ];
+    assert_refused(&agent, || agent.get("/v1/agent/services").text(), &cases);
+    run_ok(&agent, "services register -name=web -address=127.0.0.1 -port=0");
+}
+
+#[test]
+fn dns_returns_no_address_or_port_that_no_client_can_use() {
+    let agent = AgentBuilder::dev().start();
+    let tagged = |tag: &str, address: &str| json!({tag: {"Address": address}});
+    for (node, address, port, tagged) in [
+        ("10.0.0.1", "", 80, tagged("lan_ipv6", "::")),
+        ("10.0.0.9", "10.0.0.2", 80800, tagged("lan_ipv4", "0.0.0.0")),
+        ("10.0.0.3", "", -1, json!({})),
+        ("0.0.0.0", "", 81, json!({})),
+        ("::", "", 82, json!({})),
+    ] {
+        let service = json!({"Service": "web", "Address": address, "Port": port, "TaggedAddresses": tagged});
+        agent.put_ok("/v1/catalog/register", &json!({"Node": format!("n{port}"), "Address": node, "Service": service}));
+    }
+    let data = |question: &str, word: usize| {
+        let answers = agent.dns_answers(question);
+        BTreeSet::from_iter(answers.iter().map(|line| line.split(' ').nth_back(word).unwrap().to_owned()))
+    };
+    for name in ["web.service.consul", "web.instance.consul"] {
+        assert_eq!(json!(data(&format!("{name} SRV"), 1)), json!(["80"]), "{name}");
+        assert_eq!(json!(data(&format!("{name} A"), 0)), json!(["10.0.0.1", "10.0.0.2", "10.0.0.3"]), "{name}");
+        assert_eq!(json!(data(&format!("{name} AAAA"), 0)), json!([]), "{name}");
+    }
+    assert_eq!(json!([data("n81.node.consul A", 0), data("n82.node.consul AAAA", 0)]), json!([[], []]));
+    assert_eq!(agent.get("/v1/health/service/web?passing").json().as_array().unwrap().len(), 5);
 }
 
 #[test]

@@ -4,8 +4,10 @@ use std::{path::PathBuf, process::ExitCode};
 
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
 use usher_model::{
-    ServiceAddress, ServiceDefinition, TagKey, Weights, api::AgentMember, definition::service_to_json,
-    discoverability::are_host_labels,
+    ServiceAddress, ServiceDefinition, TagKey, Weights,
+    api::AgentMember,
+    definition::service_to_json,
+    discoverability::{are_host_labels, endpoint_mistakes},
 };
 use usher_syntax::values::go_int;
 
@@ -106,14 +108,17 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         services.iter_mut().try_for_each(check_target::complete).map_err(CommandError::Usage)?;
     }
     let mut request = client.agent_request("/v1/agent/service/register").with_flag("report-changes");
+    request = request.with_nonempty("ns", &args.namespace);
     if args.replace_checks {
         request = request.with_flag("replace-existing-checks");
     }
     if !args.lease.program().is_empty() {
+        services.iter().try_for_each(refuse_unusable)?;
         return lease::run(services, request, port, &args.lease, client, out).await;
     }
     for_each_service(&services, out, async |service, out| {
-        let request = request.clone().with_nonempty("ns", &args.namespace);
+        refuse_unusable(service)?;
+        let request = request.clone();
         let body = service_to_json(service);
         let warnings = client.put_for_warnings(request, Some(&body)).await;
         for warning in warnings.context(format!("Error registering service \"{}\"", service.name))? {
@@ -133,6 +138,18 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         Ok(())
     })
     .await
+}
+
+/// The agent accepts these with a warning, because Consul's clients send them.
+fn refuse_unusable(service: &ServiceDefinition) -> Result<(), CommandError> {
+    match endpoint_mistakes(&service.into()).as_slice() {
+        [] => Ok(()),
+        mistakes => Err(CommandError::Other(format!(
+            "Error registering service \"{}\": {}. Correct that, or omit it.",
+            service.name,
+            mistakes.join(". ")
+        ))),
+    }
 }
 
 /// Warns of a host name without a domain. DNS returns it as an alias below the root, where no search domain is added.
@@ -231,7 +248,7 @@ fn tagged_address(text: &str) -> Result<ServiceAddress, CommandError> {
         None if address.contains(':') => return Err(invalid("too many colons in address")),
         None => address,
     };
-    Ok(ServiceAddress { address: address.into(), port })
+    Ok(ServiceAddress { address: address.trim().into(), port })
 }
 
 #[cfg(test)]

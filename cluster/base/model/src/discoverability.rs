@@ -34,14 +34,24 @@ pub fn parse_address(address: &str) -> Option<IpAddr> {
     }
 }
 
-/// Whether a client can connect to the address of a node or instance: it is an IP address or a host name.
+/// Whether a client can connect to the address of a node or instance: it is a host's IP address or name.
 pub fn is_usable_address(address: &str) -> bool {
-    parse_address(address).is_some() || is_host_name(address)
+    parse_address(address).map_or_else(|| is_host_name(address), |ip| !ip.to_canonical().is_unspecified())
+}
+
+/// `0.0.0.0` and `::` are addresses to listen on. A client that gets one connects to its own host.
+pub fn is_unspecified(address: &str) -> bool {
+    parse_address(address).is_some_and(|ip| ip.to_canonical().is_unspecified())
+}
+
+/// Whether the port of an instance and its named ones fit into SRV records.
+pub fn has_valid_ports(service: &Service) -> bool {
+    service.ports.iter().map(|named| named.port).chain([service.port]).all(|port| u16::try_from(port).is_ok())
 }
 
 /// The reason why DNS leaves out an instance whose address is not usable.
 pub fn describe_unusable(address: &str) -> String {
-    format!("its address {address:?} is neither an IP address nor a host name")
+    format!("its address {address:?} {}", address_mistake(address))
 }
 
 /// Whether resolvers take these labels as the beginning of a host name. Underscores count as letters.
@@ -77,6 +87,15 @@ pub fn service_warnings(service: &Service, dotted_names: DottedNames) -> Vec<Str
         format!("{subject} will not be discoverable via DNS due to {problem}: label=\"{label}\"")
     });
 
+    let stable_label =
+        describe_invalid_label(service).map(|reason| format!("Service metadata {reason}: service={name}"));
+    // Labels come last: there may be many tags that are not meant for DNS.
+    endpoint_mistakes(service).into_iter().chain(stable_label).chain(labels).take(MAX_WARNINGS).collect()
+}
+
+/// A sentence for each address and port of an instance that no client can use.
+pub fn endpoint_mistakes(service: &Service) -> Vec<String> {
+    let name = service.name.as_str();
     let tagged = service.tagged_addresses.values();
     let addresses = tagged.clone().map(|tagged| tagged.address.as_str()).chain([service.address.as_str()]);
     let addresses = unusable(addresses).map(|address| address_warning("Service", name, address));
@@ -84,11 +103,8 @@ pub fn service_warnings(service: &Service, dotted_names: DottedNames) -> Vec<Str
     let named_ports = service.ports.iter().map(|named| named.port);
     let ports = named_ports.chain(tagged.map(|tagged| tagged.port)).chain([service.port]);
     let ports = distinct(ports.filter(|port| u16::try_from(*port).is_err()))
-        .map(|port| format!("Service port is not 0 to 65535, so DNS returns a wrong one: service={name} port={port}"));
-    let stable_label =
-        describe_invalid_label(service).map(|reason| format!("Service metadata {reason}: service={name}"));
-    // Labels come last: there may be many tags that are not meant for DNS.
-    addresses.chain(ports).chain(stable_label).chain(labels).take(MAX_WARNINGS).collect()
+        .map(|port| format!("Service port is not 0 to 65535, so DNS cannot return it: service={name} port={port}"));
+    addresses.chain(ports).collect()
 }
 
 /// Warnings of a node's addresses.
@@ -105,14 +121,20 @@ fn unusable<'a>(addresses: impl Iterator<Item = &'a str>) -> impl Iterator<Item 
     distinct(addresses.filter(|address| !address.is_empty() && !is_usable_address(address)))
 }
 
-fn address_warning(kind: &str, name: &str, address: &str) -> String {
-    let mistake = if address.contains(['{', '$', '<']) {
+fn address_mistake(address: &str) -> &'static str {
+    if parse_address(address).is_some() {
+        "is one to listen on, not to connect to"
+    } else if address.contains(['{', '$', '<']) {
         "looks like a template that was not filled in"
     } else if address.contains("://") {
         "is a URL, not only its host"
     } else {
         "is neither an IP address nor a host name"
-    };
+    }
+}
+
+fn address_warning(kind: &str, name: &str, address: &str) -> String {
+    let mistake = address_mistake(address);
     let key = kind.to_ascii_lowercase();
     format!("{kind} address {mistake}, so DNS returns no usable one: {key}={name} address={address:?}")
 }
@@ -189,5 +211,6 @@ mod tests {
         for address in ["http://db", "{{ ip }}", "${IP}", "db:5432", "10.0.0.300", "10.0.0.1 ", "[10.0.0.1]", "a..b"] {
             assert_eq!(warnings(address), 1, "{address}");
         }
+        assert_eq!(["0.0.0.0", "[::]", "::ffff:0.0.0.0", "127.0.0.1"].map(warnings), [1, 1, 1, 0]);
     }
 }

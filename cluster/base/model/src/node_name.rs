@@ -4,7 +4,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{LAN_IPV4, LAN_IPV6, Node, discoverability::parse_address};
+use crate::{
+    LAN_IPV4, LAN_IPV6, Node,
+    discoverability::{is_unspecified, parse_address},
+};
 
 /// A way to write the name of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -100,8 +103,8 @@ impl Node {
     /// Its own IP addresses: for each family the tagged one, or else the untagged one.
     pub fn ip_addresses(&self) -> AddressPair {
         let address_for = |tag| {
-            let tagged = self.tagged_addresses.get(tag).filter(|tagged| !tagged.is_empty());
-            Some(parse_address(tagged.unwrap_or(&self.address))?.to_canonical())
+            let tagged = self.tagged_addresses.get(tag).filter(|tagged| !tagged.is_empty() && !is_unspecified(tagged));
+            Some(parse_address(tagged.unwrap_or(&self.address))?.to_canonical()).filter(|ip| !ip.is_unspecified())
         };
         let v4 = address_for(LAN_IPV4).filter(IpAddr::is_ipv4);
         v4.into_iter().chain(address_for(LAN_IPV6).filter(IpAddr::is_ipv6)).collect()

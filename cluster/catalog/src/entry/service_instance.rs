@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use usher_model::{
     Check, HealthStatus, LAN_IPV4, LAN_IPV6, Node, SERF_HEALTH, Service, UNREPORTED_PREFIX,
-    discoverability::is_usable_address,
+    discoverability::{is_unspecified, is_usable_address},
 };
 
 use super::{HostAddress, NodeEntry};
@@ -74,20 +74,18 @@ impl ServiceInstance {
     }
 
     /// The address that DNS prefers for a query of any family.
-    pub fn dns_address(&self) -> &str {
+    pub fn dns_address<'a>(&'a self) -> &'a str {
         let of_service = |tag| self.service.tagged_addresses.get(tag).map(|tagged| &tagged.address);
         let of_node = |tag| self.node.tagged_addresses.get(tag);
-        let choices = [
-            of_service(LAN_IPV6),
-            of_service(LAN_IPV4),
-            Some(&self.service.address),
-            of_node(LAN_IPV6),
-            of_node(LAN_IPV4),
-        ];
-        choices.into_iter().flatten().find(|address| !address.is_empty()).unwrap_or(&self.node.address)
+        let tagged = |addresses: [Option<&'a String>; 2]| {
+            addresses.into_iter().flatten().find(|address| !address.is_empty() && !is_unspecified(address))
+        };
+        let of_service = tagged([LAN_IPV6, LAN_IPV4].map(of_service));
+        let own = of_service.or(Some(&self.service.address).filter(|address| !address.is_empty()));
+        own.or_else(|| tagged([LAN_IPV6, LAN_IPV4].map(of_node))).unwrap_or(&self.node.address)
     }
 
-    /// Whether that is an IP address or a host name.
+    /// Whether a client can connect to that.
     pub fn has_usable_address(&self) -> bool {
         is_usable_address(self.dns_address())
     }

@@ -15,7 +15,7 @@ use usher_catalog::{NodeEntry, ReaderCache, ServiceInstance, fail_open::FailOpen
 use usher_invariant::DebugUnwrap as _;
 use usher_model::{
     HealthStatus, LAN_IPV4, LAN_IPV6, Node, Service,
-    discoverability::{are_host_labels, parse_address},
+    discoverability::{are_host_labels, has_valid_ports, is_unspecified, parse_address},
     node_name::AddressPair,
 };
 
@@ -181,6 +181,7 @@ pub(crate) struct InstanceRendering {
     mongodb_txt: ByteRange,
     /// Whether a client can connect to its address.
     pub(super) has_usable_address: bool,
+    pub(super) has_valid_ports: bool,
     pub(crate) traits: InstanceTraits,
     pub(super) port: u16,
     pub(super) passing: bool,
@@ -333,6 +334,7 @@ impl InstanceRendering {
             mongodb_txt,
             has_usable_address: matches!(any, RenderedAddress::Node(_) | RenderedAddress::Other(_))
                 || instance.has_usable_address(),
+            has_valid_ports: has_valid_ports(&instance.service),
             traits: InstanceTraits::new(instance, addresses, node_host_name.is_some()),
             port: low_word(*port),
             passing: instance.status == HealthStatus::Passing,
@@ -460,7 +462,7 @@ impl RenderedNode {
 
 /// The node's own IP address of a family. It replaces a service address that is the query's name itself.
 pub(super) fn node_ip(node: &Node, family: AddressFamily) -> Option<IpAddr> {
-    parse_ip(node_address(node, family))
+    parse_ip(node_address(node, family)).filter(|ip| !ip.is_unspecified())
 }
 
 pub(super) fn get_or_cache<T: Any + Send + Sync>(cache: &ReaderCache, make: impl FnOnce() -> T) -> Option<&T> {
@@ -479,12 +481,10 @@ fn render_address(
     bytes: &mut Vec<u8>,
 ) -> RenderedAddress {
     let own = service.map_or("", |service| service_address(service, family));
-    if !own.is_empty() {
-        return parse_ip(own).map_or_else(|| render_host_name(own, bytes), RenderedAddress::Other);
-    }
-    let address = node_address(node, family);
+    let address = if own.is_empty() { node_address(node, family) } else { own };
     match parse_ip(address) {
-        Some(ip) if address == node.address || service.is_none() => RenderedAddress::Node(ip),
+        Some(ip) if ip.is_unspecified() => RenderedAddress::Invalid,
+        Some(ip) if own.is_empty() && (address == node.address || service.is_none()) => RenderedAddress::Node(ip),
         Some(ip) => RenderedAddress::Other(ip),
         None => render_host_name(address, bytes),
     }
@@ -507,7 +507,7 @@ fn by_family<'t>(family: AddressFamily, address: &'t str, v4: &'t str, v6: &'t s
         AddressFamily::V6 => [v6, ""],
         AddressFamily::Any => [v6, v4],
     };
-    choices.into_iter().find(|choice| !choice.is_empty()).unwrap_or(address)
+    choices.into_iter().find(|choice| !choice.is_empty() && !is_unspecified(choice)).unwrap_or(address)
 }
 
 /// Parses an address. IPv4-mapped IPv6 addresses become IPv4 addresses.

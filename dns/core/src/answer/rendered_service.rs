@@ -103,6 +103,7 @@ pub(super) struct RenderedChunk {
     pub(super) answerable: u64,
     pub(super) passing: u64,
     pub(super) usable: u64,
+    pub(super) with_valid_ports: u64,
     has_last_resort: bool,
     has_only_ips: bool,
     /// These three are built on first use.
@@ -147,6 +148,7 @@ impl RenderedChunk {
             answerable: set_of(|it| !it.is_critical),
             passing: set_of(|it| it.passing),
             usable: set_of(|it| it.has_usable_address),
+            with_valid_ports: set_of(|it| it.has_valid_ports),
             has_last_resort: answerable().any(|it| it.traits.readiness.is_last_resort()),
             has_only_ips: answerable().all(InstanceRendering::has_only_ips),
             tags: OnceLock::new(),

@@ -6,7 +6,7 @@ use usher_catalog::{
 use usher_model::{
     Check, HealthStatus,
     api::{Explanation, InstanceExplanation},
-    discoverability::describe_unusable,
+    discoverability::{describe_unusable, has_valid_ports},
     permission::{Permission, Resource},
 };
 
@@ -152,7 +152,13 @@ impl InstanceExplainer<'_> {
         if let Some(denial) = permissions.into_iter().find_map(denied) {
             return Some(denial);
         }
-        (self.is_rfc_mode() && !instance.has_usable_address()).then(|| describe_unusable(instance.dns_address()))
+        match self.is_rfc_mode() {
+            true if !instance.has_usable_address() => Some(describe_unusable(instance.dns_address())),
+            true if self.qtype == rtype::SRV && !has_valid_ports(service) => {
+                Some("its port is not 0 to 65535".to_owned())
+            }
+            _ => None,
+        }
     }
 
     /// The reason why the name does not stand for an instance.

@@ -6,7 +6,7 @@ use usher_catalog::{
     traffic::{GroupShares, MAX_SHARES, TrafficShare},
 };
 
-use super::{InstanceGroup, SelectionInputs};
+use super::{InstanceGroup, SelectionInputs, rules::SelectionPurpose};
 use crate::{
     answer::{
         port_prefix::PortPrefix,
@@ -102,8 +102,12 @@ pub(super) fn match_chunks<'s>(
 
 fn match_chunk(chunk: RenderedChunkRef<'_>, service: &RenderedService, inputs: &SelectionInputs<'_>) -> ChunkMatch {
     let policy = &inputs.config.policy;
-    // Consul mode returns any text as an address.
-    let usable = if policy.is_rfc_mode() { chunk.usable } else { chunk.all() };
+    let usable = match inputs.purpose {
+        // Consul mode returns any text as an address, and the low bits of any port.
+        _ if !policy.is_rfc_mode() => chunk.all(),
+        SelectionPurpose::Listing => chunk.usable & chunk.with_valid_ports,
+        SelectionPurpose::Addresses(_) | SelectionPurpose::Metadata => chunk.usable,
+    };
     let mut registered = match inputs.criteria {
         InstanceCriteria::Filter(filter) => match_filter(chunk, usable, filter, service),
         InstanceCriteria::Prefix(prefix) => {
