@@ -95,6 +95,18 @@ fn dns_returns_no_address_or_port_that_no_client_can_use() {
 }
 
 #[test]
+fn a_short_name_may_have_a_tag() {
+    let agent = AgentBuilder::dev().start();
+    run_ok(&agent, "services register -name=search -tag=v2 -tag=1.2.3");
+    run_ok(&agent, "services register -name=pay.api");
+    for (name, is_service) in [("v2.search", true), ("Pay.API", true), ("v2.search.", false), ("v2.research", false)] {
+        assert_eq!(agent.cli(&["dns", "explain", "-fail", name]).code == 0, is_service, "{name}");
+    }
+    assert!(run_ok(&agent, "dns explain 1.2.3.search").contains("1.2.3.search.service.consul"));
+    assert!(!run_ok(&agent, "dns explain team.example.search").contains("search.service.consul"));
+}
+
+#[test]
 fn slips_in_flags_are_explained() {
     let agent = AgentBuilder::dev().start();
     for (flags, code, message) in [

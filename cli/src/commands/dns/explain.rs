@@ -35,7 +35,7 @@ const NO_RECORD: u8 = 2;
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
-    /// Name to query, such as web.service.consul. A name without dots is a service name.
+    /// Name to query, such as web.service.consul. web and v2.web stand for a service and its tag, unless they end in a dot.
     #[arg(value_name = "name")]
     name: String,
     /// Type of the query. The default is A.
@@ -57,7 +57,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     // Without the permission to ask, the default domain is the best guess.
     let agent = client.agent_self().await.unwrap_or_default();
     let domain = names::domain_of(&agent);
-    let name = names::complete(&args.name, domain);
+    let name = names::complete(&args.name, domain, client).await;
     let mut request = client.agent_request("/v1/agent/dns/explain").with("name", &name).with("type", &args.qtype);
     if args.tcp {
         request = request.with_flag("tcp");

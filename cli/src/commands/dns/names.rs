@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use serde::de::IgnoredAny;
 use serde_json::Value;
 use tokio::time::timeout;
 use usher_client::ApiClient;
@@ -33,9 +32,21 @@ pub(super) fn zones_of(agent: &AgentSelf) -> Vec<String> {
     [domain_of(agent)].into_iter().chain(alternative).map(normalized).flat_map(zones).collect()
 }
 
-/// The name to query. For a service's name it is the one that applications use.
-pub(super) fn complete(name: &str, domain: &str) -> String {
-    if name.contains('.') { name.to_owned() } else { format!("{name}.service.{domain}") }
+/// The name to query. For a service's name, which may follow a tag, it is the one that applications use.
+pub(super) async fn complete(name: &str, domain: &str, client: &ApiClient) -> String {
+    let dotted = format!(".{}", name.to_ascii_lowercase());
+    let before = |last: &str| dotted.strip_suffix(&format!(".{last}"));
+    // Several labels that are no tag are rather an external name, such as team.example.app beside a service "app".
+    let is_meant = |(service, tags): (&String, &Vec<String>)| {
+        let is_tag = |text: &str| tags.iter().any(|tag| tag.eq_ignore_ascii_case(text));
+        before(service).is_some_and(|rest| rest.strip_prefix('.').is_none_or(|tag| !tag.contains('.') || is_tag(tag)))
+    };
+    let is_service = match name.contains('.') {
+        false => true,
+        true if name.ends_with('.') || before(domain).is_some() => false,
+        true => tags_by_service(client).await.is_some_and(|services| services.iter().any(is_meant)),
+    };
+    if is_service { format!("{name}.service.{domain}") } else { name.to_owned() }
 }
 
 /// A similar name of a service that the caller may read, for a name without records.
@@ -45,9 +56,13 @@ pub(super) async fn suggest(name: &str, domain: &str, client: &ApiClient) -> Opt
 
 /// The services that the caller may read, in lower case. `None` unless the agent lists them soon.
 pub(super) async fn catalog_services(client: &ApiClient) -> Option<Vec<String>> {
+    Some(tags_by_service(client).await?.into_keys().collect())
+}
+
+async fn tags_by_service(client: &ApiClient) -> Option<BTreeMap<String, Vec<String>>> {
     let request = client.agent_request("/v1/catalog/services").with_flag("stale");
-    let services: BTreeMap<String, IgnoredAny> = timeout(LIST_TIMEOUT, client.get(request)).await.ok()?.ok()?;
-    Some(services.keys().map(|service| service.to_ascii_lowercase()).collect())
+    let services: BTreeMap<String, Vec<String>> = timeout(LIST_TIMEOUT, client.get(request)).await.ok()?.ok()?;
+    Some(services.into_iter().map(|(service, tags)| (service.to_ascii_lowercase(), tags)).collect())
 }
 
 fn similar_name(name: &str, domain: &str, services: &[String]) -> Option<String> {

@@ -70,7 +70,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
         Err(source) => return Err(CommandError::Request { context: "Error querying agent".to_owned(), source }),
     };
     let domain = names::domain_of(&agent);
-    let name = names::complete(&args.name, domain).trim_end_matches('.').to_ascii_lowercase();
+    let name = names::complete(&args.name, domain, client).await.trim_end_matches('.').to_ascii_lowercase();
     // Both become part of commands that are pasted into a shell.
     if let Some(text) = [domain, &name].into_iter().find(|text| !are_host_labels(text)) {
         return Err(CommandError::Usage(format!(
