@@ -6,6 +6,7 @@
 //!
 //! A clone shares all data, so that a change can be tried on a clone, made durable, and only then published.
 
+mod check_changes;
 mod draining;
 mod effect;
 mod first_result;
@@ -24,7 +25,6 @@ use tokio::time::Instant;
 use usher_model::{
     Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, check::CheckSpec,
 };
-use usher_probe::follow_service;
 
 use self::{
     draining::DrainingMarks,
@@ -407,37 +407,6 @@ impl RegistrationTable {
         }
     }
 
-    /// Lets the checks that a service keeps probe its new address and port. Those of files say what they mean.
-    fn redirect_checks(
-        &mut self,
-        key: &ServiceId,
-        former: &Service,
-        declared: &[CheckSpec],
-        effect: &mut OperationEffect,
-    ) {
-        let has_moved =
-            |entry: &&LocalService| (&entry.service.address, entry.service.port) != (&former.address, former.port);
-        let Some(entry) = self.services.get(key).filter(has_moved) else { return };
-        let kept = entry.checks.iter().filter(|id| declared.iter().all(|spec| spec.id != **id));
-        let kept = kept.filter_map(|id| self.checks.get(id)).filter(|check| check.source == RegistrationSource::Api);
-        let follow = |check: &LocalCheck| follow_service(&check.spec, former, &entry.service, &self.node.address);
-        let moved: Vec<_> = kept.filter_map(follow).collect();
-        for spec in moved {
-            self.put_check(spec, RegistrationSource::Api, None, effect);
-        }
-    }
-
-    fn register_check(
-        &mut self,
-        mut spec: CheckSpec,
-        source: RegistrationSource,
-        effect: &mut OperationEffect,
-    ) -> Result<(), LocalError> {
-        spec.id = spec.effective_id();
-        let service_id = spec.service_id.clone();
-        self.put_check(spec, source, None, effect).ok_or_else(|| LocalError::UnknownService(service_id.to_string()))
-    }
-
     /// Adds or replaces a service without its checks. Returns its id.
     fn put_service(
         &mut self,
@@ -490,77 +459,6 @@ impl RegistrationTable {
         key
     }
 
-    /// Adds a check, or replaces one of the same owner, which keeps a known result. Returns `false` if its service is not registered.
-    fn put_check(
-        &mut self,
-        mut spec: CheckSpec,
-        source: RegistrationSource,
-        result: Option<&Check>,
-        effect: &mut OperationEffect,
-    ) -> bool {
-        spec.id = self.own_id(&spec.id, &spec.service_id);
-        let key = spec.id.clone();
-        let service_key = spec.service_id.clone();
-        let service = self.services.get(&service_key).map(|entry| entry.service.clone());
-        if service.is_none() && !spec.service_id.is_empty() {
-            return false;
-        }
-        if let Some(service) = &service {
-            spec.service_id.clone_from(&service.id);
-        }
-        let old = self.checks.get(&key).cloned();
-        // Consul shows no type for a node check of a configuration file.
-        let kind = match spec.kind() {
-            _ if source == RegistrationSource::Config && service.is_none() => "",
-            Some(kind) => kind.name(),
-            None if maintenance::is_maintenance_id(&key) => maintenance::KIND,
-            None => "",
-        };
-        let spec = Arc::new(spec);
-        // An equal definition keeps its `Arc`, so that the runner does not restart the check.
-        let spec = old.as_ref().map(|old| &old.spec).filter(|old| **old == spec).cloned().unwrap_or(spec);
-        let has_result = old.as_ref().is_some_and(|old| old.has_result && Arc::ptr_eq(&old.spec, &spec));
-        let prior = result.or(old.as_ref().map(|old| old.check.as_ref()));
-        let shared_tags = self.checks_of(&service_key).next().map(|other| other.service_tags.clone());
-        let service_tags = shared_tags.or_else(|| Some(service.as_ref()?.tags.as_slice().into())).unwrap_or_default();
-        let check = from_definition::check(&self.node.name, &spec, kind, service.as_deref(), prior);
-        let check = Arc::new(Check { service_tags, ..check });
-        effect.targets.push(target_of(&check));
-        if old.as_ref().is_some_and(|old| old.source == source && Arc::ptr_eq(&old.spec, &spec) && *old.check == *check)
-        {
-            return true;
-        }
-        self.note_check_file(&key, &spec, source, &check, old.as_ref(), effect);
-        if let Some(old) = &old {
-            self.unlink_check(&key, old);
-        }
-        if let Some(entry) = self.services.get_mut(&service_key) {
-            entry.checks.push(key.clone());
-        }
-        Arc::make_mut(&mut self.state).checks.insert(check.id.to_string(), check.clone());
-        if !self.specs.get(&key).is_some_and(|known| Arc::ptr_eq(known, &spec)) {
-            self.specs.insert(key.clone(), spec.clone());
-        }
-        self.checks.insert(key, LocalCheck { source, spec, check, has_result, has_new_output: false });
-        true
-    }
-
-    fn note_check_file(
-        &self,
-        key: &CheckId,
-        spec: &CheckSpec,
-        source: RegistrationSource,
-        check: &Check,
-        old: Option<&LocalCheck>,
-        effect: &mut OperationEffect,
-    ) {
-        if source == RegistrationSource::Api {
-            effect.files.push(FileChange::WriteCheck(key.clone(), Box::new(StoredCheck::new(spec, check))));
-        } else if old.is_some_and(|old| old.source == RegistrationSource::Api) {
-            effect.files.push(FileChange::RemoveCheck(key.clone()));
-        }
-    }
-
     fn remove_service(&mut self, key: &ServiceId, effect: &mut OperationEffect) -> bool {
         self.take_reaped(key);
         self.returned.remove(key);
@@ -602,39 +500,6 @@ impl RegistrationTable {
         true
     }
 
-    fn remove_check(&mut self, key: &CheckId, effect: &mut OperationEffect) -> bool {
-        self.forget_reaped_with(key);
-        self.end_probation(key);
-        let Some(entry) = self.checks.get(key).cloned() else {
-            return false;
-        };
-        effect.targets.push(target_of(&entry.check));
-        if entry.source == RegistrationSource::Api {
-            effect.files.push(FileChange::RemoveCheck(key.clone()));
-        }
-        self.unlink_check(key, &entry);
-        self.checks.remove(key);
-        self.specs.remove(key);
-        true
-    }
-
-    /// Removes a check from its service and from the snapshot.
-    fn unlink_check(&mut self, key: &CheckId, entry: &LocalCheck) {
-        if let Some(service) = self.services.get_mut(&entry.check.service_id) {
-            service.checks.retain(|check| check != key);
-        }
-        Arc::make_mut(&mut self.state).checks.remove(entry.check.id.as_str());
-    }
-
-    /// Adds the checks that waited for this service.
-    fn adopt_waiting_checks(&mut self, service_key: &ServiceId, effect: &mut OperationEffect) {
-        let adopted: Vec<CheckSpec> =
-            self.waiting_checks.extract_if(.., |spec| spec.service_id == *service_key).collect();
-        for spec in adopted {
-            self.put_check(spec, RegistrationSource::Config, None, effect);
-        }
-    }
-
     fn adopt_tags(&mut self, key: &ServiceId, tags: Vec<String>) -> bool {
         let Some(entry) = self.services.get_mut(key) else {
             return false;
@@ -644,24 +509,6 @@ impl RegistrationTable {
         Arc::make_mut(&mut self.state).services.insert(service.id.to_string(), service);
         self.refresh_checks_of(key);
         true
-    }
-
-    /// Copies id, name and tags of a service to its checks.
-    fn refresh_checks_of(&mut self, key: &ServiceId) {
-        let Some(entry) = self.services.get(key).cloned() else {
-            return;
-        };
-        let tags: Arc<[String]> = entry.service.tags.as_slice().into();
-        for check_key in &entry.checks {
-            let Some(check_entry) = self.checks.get_mut(check_key) else { continue };
-            let mut check = (*check_entry.check).clone();
-            check.service_id.clone_from(&entry.service.id);
-            check.service_name.clone_from(&entry.service.name);
-            check.service_tags = tags.clone();
-            check_entry.check = Arc::new(check);
-            let check = check_entry.check.clone();
-            Arc::make_mut(&mut self.state).checks.insert(check.id.to_string(), check);
-        }
     }
 }
 
