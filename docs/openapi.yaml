@@ -43,7 +43,11 @@ paths:
         - name: report-changes
           in: query
           schema: {$ref: '#/components/schemas/Switch'}
-          description: Warn if the registration replaces or keeps parts of an instance with this ID.
+          description: Warn if the registration replaces or keeps parts of an instance with this ID, or will be undone.
+        - name: source
+          in: query
+          schema: {type: string}
+          description: '`command` or `exec`, by which `usher services register` names itself.'
         - name: keep-other
           in: query
           schema: {$ref: '#/components/schemas/Switch'}
@@ -67,6 +71,10 @@ paths:
       summary: Remove an instance with its checks
       x-permission: service:write
       parameters:
+        - name: report-changes
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Warn if the removal will be undone.
         - {$ref: '#/components/parameters/ns'}
       responses:
         '200':
@@ -182,6 +190,19 @@ paths:
           content:
             application/json: {schema: {$ref: '#/components/schemas/Service'}}
         '404': {description: There is none., content: {text/plain: {}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /v1/agent/definitions:
+    get:
+      tags: [registration]
+      operationId: listDefinitions
+      summary: The definitions of this agent's instances, with their sources and the targets of their checks
+      x-permission: service:write
+      responses:
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/OwnDefinitions'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/checks:
@@ -963,6 +984,10 @@ paths:
           in: query
           schema: {$ref: '#/components/schemas/Switch'}
           description: Only those with a reason.
+        - name: detailed
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Add their definitions, as far as the catalog has them.
         - {$ref: '#/components/parameters/dc'}
       responses:
         '200':
@@ -3480,6 +3505,35 @@ components:
         Reason: {type: string}
         Exclusion: {type: string, description: The reason why other instances take its clients.}
         Since: {type: string}
+        Definition: {$ref: '#/components/schemas/InstanceDefinition'}
+
+    OwnDefinitions:
+      type: object
+      required: [Datacenter, Node, Definitions]
+      properties:
+        Datacenter: {type: string}
+        Node: {type: string}
+        Definitions: {type: object, additionalProperties: {$ref: '#/components/schemas/InstanceDefinition'}}
+
+    InstanceDefinition:
+      type: object
+      required: [Fields, Checks]
+      properties:
+        Fields: {type: object, additionalProperties: true, description: 'The fields that are set, as in a registration.'}
+        Checks: {type: array, items: {$ref: '#/components/schemas/CheckDescription'}}
+        Source: {type: string, description: '`file`, `command`, `exec`, `registrar` or `api`.'}
+        File: {type: string}
+
+    CheckDescription:
+      type: object
+      required: [CheckID, Type, Status]
+      properties:
+        CheckID: {type: string}
+        Type: {type: string}
+        Status: {type: string}
+        Target: {type: string, description: 'Without credentials, query, headers and arguments.'}
+        Interval: {type: string}
+        TTL: {type: string}
 
     TopNames:
       type: object

@@ -60,7 +60,7 @@ pub(crate) fn build(
     };
     agent.checks.extend(definitions::report_of_invalid(&refused_definitions));
     warnings.extend(definitions::shared_heartbeats(&agent.services, &agent.checks));
-    warnings.extend(definitions::warnings(&agent.services, &contents, dns::dotted_names(&settings)?));
+    warnings.extend(definitions::warnings(&agent.services, dns::dotted_names(&settings)?));
     let dns = DnsSettings {
         policy: dns::policy(&settings, &value)?,
         port: enabled_port(settings.ports.dns),

@@ -1,9 +1,6 @@
 //! Services and checks in configuration files. Pure.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use usher_local::{
     LocalError, declared_checks, service_warnings, shared_check_ids, validate_declared_check, validate_declared_service,
@@ -12,7 +9,7 @@ use usher_model::{
     HealthStatus, INVALID_DEFINITIONS, ServiceDefinition, check::CheckSpec, discoverability::DottedNames,
 };
 
-use super::{SourceContent, Warning};
+use super::Warning;
 
 /// Maximum number of invalid definitions that are reported to the catalog, and of characters of each. The log has all.
 const MAX_REPORTED: usize = 20;
@@ -21,20 +18,10 @@ const MAX_REPORTED_CHARS: usize = 400;
 const REPORT_TTL: Duration = Duration::from_hours(10 * 365 * 24);
 
 /// Warnings of services that DNS cannot answer as they are meant, each with its source.
-pub(crate) fn warnings(
-    services: &[ServiceDefinition],
-    contents: &[SourceContent],
-    dotted_names: DottedNames,
-) -> Vec<Warning> {
-    let sources: HashMap<&str, &String> =
-        contents.iter().flat_map(|content| content.services.iter().map(|id| (id.as_str(), &content.source))).collect();
+pub(crate) fn warnings(services: &[ServiceDefinition], dotted_names: DottedNames) -> Vec<Warning> {
     let of_service = |service: &ServiceDefinition| {
-        let id = &service.effective_id();
-        let with_source = |warning: String| match sources.get(id.as_str()) {
-            Some(source) => Warning(format!("{source}: {warning}")),
-            None => Warning(warning),
-        };
-        service_warnings(service, dotted_names).into_iter().map(with_source).collect::<Vec<_>>()
+        let source = service.origin.file().unwrap_or_default().to_owned();
+        service_warnings(service, dotted_names).into_iter().map(move |warning| Warning(format!("{source}: {warning}")))
     };
     services.iter().flat_map(of_service).collect()
 }

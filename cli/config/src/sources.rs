@@ -15,7 +15,7 @@ use std::{
 use serde_json::{Map, Value};
 use usher_local::{validate_declared_check, validate_declared_service};
 use usher_model::{
-    ServiceDefinition, ServiceId,
+    ServiceDefinition, ServiceId, ServiceOrigin,
     check::CheckSpec,
     definition::{check_from_normalised, service_from_normalised},
     discoverability::is_unspecified,
@@ -210,6 +210,7 @@ impl MergedConfig {
         let mut content = SourceContent { source: source.to_owned(), settings, ..SourceContent::default() };
         for (number, item) in services.enumerate() {
             let mut service = service_from_normalised(item, InputSource::File);
+            service.origin = ServiceOrigin::File(source.to_owned());
             let tagged = service.tagged_addresses.values_mut().map(|tagged| &mut tagged.address);
             for address in tagged.chain([&mut service.address]) {
                 *address = address_for_clients(address).to_owned();

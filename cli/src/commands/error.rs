@@ -30,10 +30,23 @@ pub enum CommandError {
 pub trait ErrorContext<T> {
     /// `context` describes the attempt, such as `Error retrieving members`.
     fn context(self, context: impl Into<String>) -> Result<T, CommandError>;
+
+    /// The same for a route that an agent of the release before lacks.
+    fn context_of_new_route(self, context: impl Into<String>) -> Result<T, CommandError>;
 }
 
 impl<T> ErrorContext<T> for Result<T, ClientError> {
     fn context(self, context: impl Into<String>) -> Result<T, CommandError> {
         self.map_err(|source| CommandError::Request { context: context.into(), source })
+    }
+
+    fn context_of_new_route(self, context: impl Into<String>) -> Result<T, CommandError> {
+        match self {
+            Err(ClientError::Status { code: 404, text }) if text.is_empty() => Err(CommandError::Other(format!(
+                "{}: the agent is older than this command. Upgrade and restart it.",
+                context.into()
+            ))),
+            result => result.context(context),
+        }
     }
 }

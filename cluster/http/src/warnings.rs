@@ -22,13 +22,17 @@ pub fn report(reply: Reply, warnings: &[String]) -> Reply {
 
 /// The reply to a change of this agent's registrations, with a warning if the catalog does not have it yet.
 pub fn report_unsent(agent: &Agent) -> Reply {
-    let warning = agent.local().unsent_reason().map(|reason| {
+    report(Reply::empty(), unsent(agent).as_slice())
+}
+
+/// That warning.
+pub fn unsent(agent: &Agent) -> Option<String> {
+    agent.local().unsent_reason().map(|reason| {
         let reason = agent.role().last_call_error().unwrap_or(reason);
         format!(
             "This has no effect on other hosts yet. The agent has stored it, and sends it as soon as it can: {reason}"
         )
-    });
-    report(Reply::empty(), warning.as_slice())
+    })
 }
 
 /// A warning with escapes for the characters that a header cannot have.

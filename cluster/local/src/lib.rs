@@ -47,7 +47,10 @@ use usher_catalog::{
     command::Command,
     proposal::{AppliedCommand, ClusterError},
 };
-use usher_model::{Check, CheckId, HealthStatus, Service, ServiceDefinition, check::CheckSpec, limits::LimitExceeded};
+use usher_model::{
+    Check, CheckId, HealthStatus, Service, ServiceDefinition, ServiceId, ServiceName, ServiceOrigin, check::CheckSpec,
+    limits::LimitExceeded,
+};
 use usher_platform::{
     conditions::ConditionRegistry,
     datadir::{DataDirError, data_dir_error},
@@ -60,7 +63,7 @@ pub use self::{
     check_results::{push_task::run as run_check_sync, queue::ResultTicket},
     draining::run as run_draining_timer,
     from_definition::checks as declared_checks,
-    registrations::{CheckSpecs, RegistrationTable, maintenance_check, shared_check_ids},
+    registrations::{CheckSpecs, RegisteredDefinition, RegistrationTable, maintenance_check, shared_check_ids},
     repair::run as run_repair,
     validate::{service_warnings, validate_declared_check, validate_declared_service},
 };
@@ -513,6 +516,21 @@ impl LocalRegistry {
     /// Names of the services that were registered with such a token, or one of whose checks was, and those tokens.
     pub fn services_registered_with(&self, matches: impl Fn(&Secret) -> bool) -> (Vec<String>, Vec<Secret>) {
         self.sync.services_registered_with(matches)
+    }
+
+    /// The present definition of the instance with this id.
+    pub fn definition(&self, id: &ServiceId) -> Option<RegisteredDefinition> {
+        self.registrations.load().definition(id)
+    }
+
+    /// Those who will register this id again, each with the name that it gives the service.
+    pub fn origins(&self, id: &ServiceId) -> Vec<(ServiceName, ServiceOrigin)> {
+        self.registrations.load().origins(id)
+    }
+
+    /// The target of a check of `service`, without credentials, query, headers and arguments.
+    pub fn shown_target(&self, spec: &CheckSpec, service: &Service) -> String {
+        usher_probe::shown_target(spec, service, &self.node_address())
     }
 
     /// Whether a service with this id is registered on this agent.

@@ -23,6 +23,7 @@ mod os_service;
 pub mod output_tail;
 mod script;
 mod service_target;
+mod shown_target;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod tcp;
@@ -39,7 +40,6 @@ use usher_net::dial::{
 };
 use usher_platform::{error_codes::is_exhausted, net::is_out_of_ports};
 
-pub use self::service_target::{CompletedCheck, follow_service};
 use self::{
     dns::DnsProbe,
     docker::DockerProbe,
@@ -52,6 +52,10 @@ use self::{
     service_target::complete_target,
     tcp::TcpProbe,
     udp::UdpProbe,
+};
+pub use self::{
+    service_target::{CompletedCheck, follow_service},
+    shown_target::shown_target,
 };
 
 /// Timeout of a run without a configured one (Consul's: 10 s, scripts 30 s).

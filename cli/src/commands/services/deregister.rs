@@ -6,7 +6,10 @@ use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
-use usher_model::api::{ActionKind, NodeService, RemoteAction};
+use usher_model::{
+    SERF_HEALTH, ServiceOrigin,
+    api::{ActionKind, NodeService, RemoteAction},
+};
 use usher_syntax::{duration, values::go_duration};
 
 use super::{definition_files, drain::set_draining, each::for_each_service};
@@ -91,7 +94,9 @@ async fn deregister_at_node(
         let known = remote_action::fetch_instance(node, id, client).await?;
         remote_action::perform(&RemoteAction::new(ActionKind::Remove, node, id), client, out).await?;
         out.step(format!("Deregistered service: {id}"))?;
-        warn_of_registrar(known, out);
+        if let Some(service) = known {
+            advice_for_node(&service, node, client).await?.into_iter().for_each(|advice| out.problem(advice));
+        }
         Ok(())
     })
     .await
@@ -122,7 +127,7 @@ async fn deregister(id: &str, namespace: &str, client: &ApiClient, out: &mut Out
     // As in Consul, removing a service that does not exist is no error.
     let is_missing = matches!(known, Err(ClientError::Status { code: 404, .. }));
     let request = client.agent_request("/v1/agent/service/deregister").segment(id).with_nonempty("ns", namespace);
-    let warnings = match client.put_for_warnings(request, None).await {
+    let warnings = match client.put_for_warnings(request.with_flag("report-changes"), None).await {
         // The agent's response with ACLs.
         Err(ClientError::Status { text, .. }) if is_missing && text.starts_with("Unknown service") => Vec::new(),
         result => result.context(format!("Error deregistering service \"{id}\""))?,
@@ -132,7 +137,6 @@ async fn deregister(id: &str, namespace: &str, client: &ApiClient, out: &mut Out
         out.step(format!("Deregistered service: {id}"))?;
     }
     warnings.into_iter().for_each(|warning| out.problem(warning));
-    warn_of_registrar(known.ok(), out);
     if is_missing {
         let here = match client.get(client.agent_request("/v1/agent/services")).await {
             Ok(known) => advice_for_missing(id, &known),
@@ -145,12 +149,18 @@ async fn deregister(id: &str, namespace: &str, client: &ApiClient, out: &mut Out
     Ok(())
 }
 
-fn warn_of_registrar(service: Option<NodeService>, out: &mut Output) {
-    if service.is_some_and(|service| service.meta.contains_key("registrar")) {
-        out.problem(
-            "The registrar registers it again while its container runs. Stop that, or use 'usher services drain'.",
-        );
+/// Says what may undo the removal of an instance on another node, whose agent alone knows its source.
+async fn advice_for_node(
+    service: &NodeService,
+    node: &str,
+    client: &ApiClient,
+) -> Result<Option<String>, CommandError> {
+    if let Some(advice) = ServiceOrigin::of_request("", &service.meta).advice() {
+        return Ok(Some(advice));
     }
+    let has_agent = remote_action::fetch_checks(node, client).await?.iter().any(|check| check.check_id == SERF_HEALTH);
+    Ok(has_agent
+        .then(|| format!("If a file or -exec on {node} has registered it, it returns until you remove it there.")))
 }
 
 /// Names what may be meant by an unknown ID. `known` has the agent's services by their IDs.

@@ -6,6 +6,7 @@ use usher_client::{ApiClient, flags::ClusterFlags};
 use usher_model::api::{InstanceReport, InstanceStatus, StatusSource};
 use usher_syntax::one_line;
 
+use super::details;
 use crate::{
     commands::{
         access_hint,
@@ -34,6 +35,7 @@ const TAGS_COLUMN: usize = 2;
 ///     usher services list
 ///     usher services list web
 ///     usher services list -failing
+///     usher services list web -detailed
 ///     usher services list web -format=json
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
@@ -44,6 +46,10 @@ pub struct Args {
     /// List only instances that fail, warn, flap or are in maintenance.
     #[arg(long)]
     failing: bool,
+    /// Show the fields and checks of each instance. For the agent's own ones also who has registered them, and the targets of
+    /// their checks.
+    #[arg(long)]
+    detailed: bool,
     #[command(flatten)]
     format: FormatFlags,
     #[command(flatten)]
@@ -51,11 +57,21 @@ pub struct Args {
 }
 
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
-    let request = client.cluster_request("/v1/status/instances").with_nonempty("service", &args.service);
-    let report: InstanceReport =
-        fetch(client, if args.failing { request.with_flag("failing") } else { request }).await?;
+    let mut request = client.cluster_request("/v1/status/instances").with_nonempty("service", &args.service);
+    for (flag, _) in [("failing", args.failing), ("detailed", args.detailed)].into_iter().filter(|(_, is_set)| *is_set)
+    {
+        request = request.with_flag(flag);
+    }
+    let mut report: InstanceReport = fetch(client, request).await?;
+    if args.detailed {
+        details::add_own(&mut report, client).await?;
+    }
     if !args.format.print_if_json(out, &report)? && !report.instances.is_empty() {
-        out.styled(&fit_table(table(&report, out.is_terminal()), out.width()))?;
+        if args.detailed {
+            out.line(Vec::from_iter(report.instances.iter().map(|it| details::describe(it).join("\n"))).join("\n\n"))?;
+        } else {
+            out.styled(&fit_table(table(&report, out.is_terminal()), out.width()))?;
+        }
         for traffic in &report.traffic {
             let sentence = format!("{} follows the {traffic}.", one_line(&traffic.service));
             out.styled(&(StyledText::from("\n") + labelled("".into(), TextStyle::Plain, &sentence, out.width())))?;

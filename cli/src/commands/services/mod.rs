@@ -8,6 +8,7 @@ pub mod check_flags;
 pub mod check_target;
 pub mod definition_files;
 pub mod deregister;
+mod details;
 pub mod drain;
 mod each;
 pub mod fail_open;

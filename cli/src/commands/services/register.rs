@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
 use usher_model::{
-    ServiceAddress, ServiceDefinition, TagKey, Weights,
+    ServiceAddress, ServiceDefinition, ServiceOrigin, TagKey, Weights,
     api::AgentMember,
     definition::service_to_json,
     discoverability::{are_host_labels, endpoint_mistakes},
@@ -114,11 +114,19 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     }
     if !args.lease.program().is_empty() {
         services.iter().try_for_each(refuse_unusable)?;
-        return lease::run(services, request, port, &args.lease, client, out).await;
+        return lease::run(
+            services,
+            request.with("source", ServiceOrigin::Exec.name()),
+            port,
+            &args.lease,
+            client,
+            out,
+        )
+        .await;
     }
     for_each_service(&services, out, async |service, out| {
         refuse_unusable(service)?;
-        let request = request.clone();
+        let request = request.clone().with("source", ServiceOrigin::Command.name());
         let body = service_to_json(service);
         let warnings = client.put_for_warnings(request, Some(&body)).await;
         for warning in warnings.context(format!("Error registering service \"{}\"", service.name))? {

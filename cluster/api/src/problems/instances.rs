@@ -3,7 +3,7 @@
 use usher_catalog::{Lookup, ServiceEntry, ServiceInstance, in_service::ExclusionReason};
 use usher_model::{
     HealthStatus,
-    api::{InstanceReport, InstanceStatus, format_time},
+    api::{InstanceDefinition, InstanceReport, InstanceStatus, format_time},
 };
 
 use super::{
@@ -22,11 +22,12 @@ pub struct InstanceFilter<'a> {
     pub service: &'a str,
     pub id: &'a str,
     pub only_failing: bool,
+    pub with_definitions: bool,
 }
 
 /// The matching instances that the caller may read.
 pub fn list_instances(facts: &ClusterFacts<'_>, filter: InstanceFilter<'_>) -> InstanceReport {
-    let InstanceFilter { service, id, only_failing } = filter;
+    let InstanceFilter { service, id, only_failing, with_definitions } = filter;
     let entries: Vec<&ServiceEntry> = match service {
         "" => facts.state.service_entries().collect(),
         name => match facts.state.service_entry(name) {
@@ -57,6 +58,7 @@ pub fn list_instances(facts: &ClusterFacts<'_>, filter: InstanceFilter<'_>) -> I
                 dns_name,
                 since,
                 exclusion,
+                definition: with_definitions.then(|| definition(instance)),
                 ..instance_status(instance, fault.as_ref())
             });
         }
@@ -65,6 +67,10 @@ pub fn list_instances(facts: &ClusterFacts<'_>, filter: InstanceFilter<'_>) -> I
         }
     }
     InstanceReport { source: facts.source(), ..report }
+}
+
+fn definition(instance: &ServiceInstance) -> InstanceDefinition {
+    InstanceDefinition::new(&instance.service, instance.own_checks().map(|check| check.as_ref().into()).collect())
 }
 
 fn instance_status(instance: &ServiceInstance, fault: Option<&InstanceFault>) -> InstanceStatus {

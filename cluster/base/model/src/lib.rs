@@ -39,7 +39,7 @@ pub use self::{
     member::{MemberRole, TagKey},
     name::{AnyCase, CheckId, FoldedName, NodeId, NodeName, PreparedQueryName, ServiceId, ServiceName, fold_case},
     name_keyword::NameKeyword,
-    service::{Locality, NamedPort, Service, ServiceAddress, ServiceDefinition, Weights},
+    service::{Locality, NamedPort, Service, ServiceAddress, ServiceDefinition, ServiceOrigin, Weights},
 };
 
 /// Time for which the sessions of a host outlast an unannounced failure: a crashed agent returns in it, and the holder of a

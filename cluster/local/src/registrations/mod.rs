@@ -7,6 +7,7 @@
 //! A clone shares all data, so that a change can be tried on a clone, made durable, and only then published.
 
 mod check_changes;
+mod definitions;
 mod draining;
 mod effect;
 mod first_result;
@@ -23,9 +24,13 @@ use std::{collections::HashSet, sync::Arc};
 use imbl::{OrdMap, Vector};
 use tokio::time::Instant;
 use usher_model::{
-    Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, check::CheckSpec,
+    Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, ServiceName,
+    ServiceOrigin, check::CheckSpec,
 };
 
+pub use self::{
+    definitions::RegisteredDefinition, effect::SyncTarget, maintenance::maintenance_check, shared_ids::shared_check_ids,
+};
 use self::{
     draining::DrainingMarks,
     neighbours::{Arrival, EndpointDepartures},
@@ -39,7 +44,6 @@ pub(crate) use self::{
     results::{CheckHealth, CheckResult, ResultChange, same_spec},
     undo::UndoRecord,
 };
-pub use self::{effect::SyncTarget, maintenance::maintenance_check, shared_ids::shared_check_ids};
 use super::{
     LocalError, LocalState, RegistrationSource,
     check_ids::defined_id,
@@ -128,6 +132,7 @@ pub(crate) enum RegistrationOperation {
 #[derive(Clone, Debug)]
 struct LocalService {
     source: RegistrationSource,
+    origin: ServiceOrigin,
     token: String,
     service: Arc<Service>,
     /// Tags of the definition, if others may change them: `service` may have tags of theirs.
@@ -173,6 +178,8 @@ pub struct RegistrationTable {
     orphaned_checks: OrdMap<CheckId, OrphanedCheck>,
     /// Checks of configuration files whose services are not registered.
     waiting_checks: Vec<CheckSpec>,
+    /// The services of the configuration files with their names, also those that were replaced or deregistered since.
+    configured: OrdMap<ServiceId, (ServiceName, ServiceOrigin)>,
     draining: DrainingMarks,
     /// Whether the configuration files were read. From then on a reload changes a running agent.
     is_configured: bool,
@@ -201,6 +208,7 @@ impl RegistrationTable {
             now: Instant::now(),
             orphaned_checks: OrdMap::new(),
             waiting_checks: Vec::new(),
+            configured: OrdMap::new(),
             draining: DrainingMarks::default(),
             is_configured: false,
             state: Arc::default(),
@@ -432,6 +440,7 @@ impl RegistrationTable {
         let service = Arc::new(service);
         let unchanged = old.as_ref().is_some_and(|old| {
             old.source == source
+                && old.origin == definition.origin
                 && old.token == definition.token
                 && old.declares_draining == declares_draining
                 && *old.service == *service
@@ -452,8 +461,8 @@ impl RegistrationTable {
         }
         snapshot.services.insert(service.id.to_string(), service.clone());
         let (checks, arrival) = old.map_or_default(|old| (old.checks, old.arrival));
-        let token = definition.token.clone();
-        let entry = LocalService { source, token, service, declared_tags, declares_draining, checks, arrival };
+        let (origin, token) = (definition.origin.clone(), definition.token.clone());
+        let entry = LocalService { source, origin, token, service, declared_tags, declares_draining, checks, arrival };
         self.services.insert(key.clone(), entry);
         self.refresh_checks_of(&key);
         key

@@ -83,6 +83,7 @@ impl RegistrationTable {
             let first_result = health.and_then(|health| self.first_result(&spec, RegistrationSource::Config, health));
             self.put_check(spec, RegistrationSource::Config, first_result.as_ref(), effect);
         }
+        self.configured = services.iter().map(|it| (it.effective_id(), (it.name.clone(), it.origin.clone()))).collect();
         self.adopt_orphaned_checks(effect);
         self.remove_orphaned_marks(effect);
         if !self.is_configured {

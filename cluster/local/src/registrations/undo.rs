@@ -51,10 +51,14 @@ impl RegistrationTable {
                 None => {
                     self.remove_service(&key, effect);
                 }
-                Some(LocalService { source, token, service, declared_tags, declares_draining, .. }) => {
+                Some(LocalService { source, origin, token, service, declared_tags, declares_draining, .. }) => {
                     let others_tags = declared_tags.is_some().then(|| service.tags.clone());
                     let definition = declaration(&service, declared_tags, token);
-                    self.put_service(&ServiceDefinition { draining: declares_draining, ..definition }, source, effect);
+                    self.put_service(
+                        &ServiceDefinition { draining: declares_draining, origin, ..definition },
+                        source,
+                        effect,
+                    );
                     if let Some(tags) = others_tags {
                         self.adopt_tags(&key, tags);
                         effect.declared_tags.push((key, None));

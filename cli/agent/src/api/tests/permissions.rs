@@ -72,6 +72,7 @@ pub(super) const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("PUT /v1/agent/reload", "", "", All(&["agent"])),
     ("GET /v1/agent/services", "", "", ToSee(&["service"])),
     ("GET /v1/agent/service/", "web", "", All(&["service"])),
+    ("GET /v1/agent/definitions", "", "", ToSee(&["service"])),
     ("GET /v1/agent/checks", "", "", ToSee(&["service"])),
     ("GET /v1/agent/health/service/id/", "web", "", All(&["service"])),
     ("GET /v1/agent/health/service/name/", "web", "", All(&["service"])),

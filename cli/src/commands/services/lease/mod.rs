@@ -32,7 +32,7 @@ use usher_client::{
     request_target::RequestTarget,
     subprocess::{Signal, end_after, exit_code, listen_for_signals},
 };
-use usher_model::{ServiceDefinition, definition::service_to_json};
+use usher_model::{ServiceDefinition, ServiceOrigin, definition::service_to_json};
 use usher_platform::process::{SignalListener, exit_signal, signal_number};
 use usher_syntax::{
     duration,
@@ -237,7 +237,8 @@ impl LeasedService<'_> {
 
     /// Registers the service, and returns the agent's warnings. While it drains, a successor keeps the ID.
     async fn register(&self) -> Result<Vec<String>, ClientError> {
-        let mut request = self.client.agent_request("/v1/agent/service/register");
+        let mut request =
+            self.client.agent_request("/v1/agent/service/register").with("source", ServiceOrigin::Exec.name());
         let mut service = self.service.clone();
         if self.phase.get() == LeasePhase::Draining {
             // In the definition it ends with this process, however that ends. The agent's mark would pass to a successor.

@@ -4,6 +4,7 @@
 //! No endpoint here takes a datacenter.
 
 mod content_hash;
+pub(crate) mod definitions;
 pub mod dns;
 pub(crate) mod health;
 pub(crate) mod host;

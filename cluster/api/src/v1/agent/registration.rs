@@ -13,16 +13,17 @@ use usher_http::{
 };
 use usher_local::{LocalError, service_warnings};
 use usher_model::{
-    CheckId,
+    CheckId, ServiceOrigin,
     definition::{self as definition, InputSource},
     permission::{Permission, Resource},
 };
 
-use super::{find_check, find_service, replacement};
+use super::{definitions, find_check, find_service, replacement};
 
 /// `PUT /v1/agent/service/register`. `?replace-existing-checks` removes checks that the new definition lacks. With
 /// `?keep-other` the status is 409 if an instance of another name, address or port has the ID.
-/// With `?report-changes` warnings name what was replaced and kept.
+/// With `?report-changes` warnings name what was replaced and kept, and what will undo the change. `?source` names the
+/// command that calls.
 pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError> {
     let value = null_to_object(body::parse(&cx.body).map_err(ApiError::decode_failed)?);
     let mut definition = definition::service_from_json(&value, InputSource::Api).map_err(ApiError::decode_failed)?;
@@ -41,8 +42,12 @@ pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError
     if definition.token.is_empty() {
         definition.token = cx.registration_token();
     }
+    definition.origin = ServiceOrigin::of_request(cx.params.value("source"), &definition.meta);
     let mut warnings = service_warnings(&definition, cx.options.dotted_names);
     let reported = cx.params.has("report-changes").then(|| (definition.clone(), cx.api.agent.local().state()));
+    if reported.is_some() {
+        warnings.splice(..0, definitions::advice(&cx, id, &definition.origin));
+    }
     if cx.params.has("keep-other") {
         cx.api.agent.registrations().claim_service(definition, replace).await?;
     } else {
@@ -54,7 +59,8 @@ pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError
     Ok(warnings::report(Reply::empty(), &warnings))
 }
 
-/// `PUT /v1/agent/service/deregister/:id`. An unknown ID is an error only with ACLs enabled.
+/// `PUT /v1/agent/service/deregister/:id`. An unknown ID is an error only with ACLs enabled. With `?report-changes`
+/// warnings say what will undo it.
 pub(crate) async fn deregister_service(cx: AgentContext) -> Result<Reply, ApiError> {
     if cx.path_param.is_empty() {
         return Err(ApiError::internal("ServiceID missing"));
@@ -64,8 +70,11 @@ pub(crate) async fn deregister_service(cx: AgentContext) -> Result<Reply, ApiErr
         Ok(service) => cx.authorize(&Permission::write(Resource::Service, &service.name))?,
         Err(_) => reject_unknown_id(&cx, StatusCode::INTERNAL_SERVER_ERROR, "service")?,
     }
+    let is_reported = cx.params.has("report-changes");
+    let advice = is_reported.then(|| definitions::advice(&cx, &cx.path_param.as_str().into(), &ServiceOrigin::Command));
     local.deregister_service(&cx.path_param).await?;
-    Ok(warnings::report_unsent(&cx.api.agent))
+    let warnings = Vec::from_iter(warnings::unsent(&cx.api.agent).into_iter().chain(advice.into_iter().flatten()));
+    Ok(warnings::report(Reply::empty(), &warnings))
 }
 
 /// `PUT /v1/agent/check/register`.

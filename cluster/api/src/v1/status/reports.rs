@@ -54,6 +54,7 @@ pub(crate) async fn problems(mut cx: AgentContext) -> Result<Reply, ApiError> {
 }
 
 /// `GET /v1/status/instances`, all or those with `?service=` and `?id=`. With `?failing` only those with a reason.
+/// `?detailed` adds what the catalog has of their definitions.
 pub(crate) async fn instances(mut cx: AgentContext) -> Result<Reply, ApiError> {
     let server_error = match ask_better_informed(&mut cx, "/v1/status/instances").await? {
         ReportSource::Other(reply) => return Ok(reply),
@@ -61,7 +62,8 @@ pub(crate) async fn instances(mut cx: AgentContext) -> Result<Reply, ApiError> {
     };
     let render = |cx: &AgentContext| {
         let [service, id] = ["service", "id"].map(|name| cx.params.value(name));
-        let filter = InstanceFilter { service, id, only_failing: cx.params.has("failing") };
+        let [only_failing, with_definitions] = ["failing", "detailed"].map(|name| cx.params.has(name));
+        let filter = InstanceFilter { service, id, only_failing, with_definitions };
         Reply::json(&problems::list_instances(&own_facts(cx, server_error)?, filter))
     };
     render_in_queue(cx, render).await
@@ -105,7 +107,7 @@ fn forwarded_uri(cx: &AgentContext, path: &str) -> String {
     let pairs =
         [("dc", cx.params.datacenter()), ("service", cx.params.value("service")), ("id", cx.params.value("id"))];
     query.extend_pairs(pairs.iter().filter(|(_, value)| !value.is_empty()));
-    query.extend_pairs(cx.params.has("failing").then_some(("failing", "")));
+    query.extend_pairs(["failing", "detailed"].into_iter().filter(|flag| cx.params.has(flag)).map(|flag| (flag, "")));
     query.append_pair(problems::ONLY_PASSING_PARAM, &problems::dns_criteria(cx).only_passing.to_string());
     format!("{path}?{}", query.finish())
 }

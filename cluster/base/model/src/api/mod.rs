@@ -21,6 +21,7 @@ mod catalog;
 mod dns;
 mod explanation_words;
 mod operator;
+mod registration;
 mod status;
 mod traffic;
 
@@ -29,7 +30,8 @@ use std::time::SystemTime;
 use serde::{Deserialize, Deserializer};
 
 pub use self::{
-    acl::*, action::*, agent::*, catalog::*, dns::*, explanation_words::*, operator::*, status::*, traffic::*,
+    acl::*, action::*, agent::*, catalog::*, dns::*, explanation_words::*, operator::*, registration::*, status::*,
+    traffic::*,
 };
 
 /// Header of a response with its warnings.

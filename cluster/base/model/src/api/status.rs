@@ -114,6 +114,9 @@ api_types! {
         exclusion: String,
         /// Time of the last change of its health; empty if that is not known.
         since: String,
+        /// With `?detailed`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        definition: Option<super::InstanceDefinition>,
     }
 
     /// `/v1/status/ready`.

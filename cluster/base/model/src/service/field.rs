@@ -273,6 +273,8 @@ macro_rules! service_fields {
             pub lease: Option<Duration>,
             /// Time from the end of the lease to the removal of the service; `None` means three times the lease.
             pub lease_deregister_after: Option<Duration>,
+            #[serde(skip_serializing_if = "ServiceOrigin::is_api")]
+            pub origin: ServiceOrigin,
         }
 
         impl From<&ServiceDefinition> for Service {
@@ -326,10 +328,10 @@ macro_rules! service_fields {
             }
         }
 
-        /// Compares names with their case.
+        /// Compares names with their case. Where a definition is written does not change it.
         impl PartialEq for ServiceDefinition {
             fn eq(&self, other: &Self) -> bool {
-                let Self { $($name,)+ checks, token, lease, lease_deregister_after } = self;
+                let Self { $($name,)+ checks, token, lease, lease_deregister_after, origin: _ } = self;
                 self.id.is_spelled(&other.id)
                     && self.name.is_spelled(&other.name)
                     $(&& *$name == other.$name)+

@@ -9,6 +9,7 @@
 
 mod field;
 pub mod meta;
+mod origin;
 mod parts;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -20,6 +21,7 @@ use usher_syntax::schema::key::{SettingKey, ValueType};
 use self::field::{FieldValue, is_unset, service_fields};
 pub use self::{
     field::{FieldPresence, ServiceField},
+    origin::ServiceOrigin,
     parts::{Locality, NamedPort, ServiceAddress, Weights},
 };
 use crate::{ServiceId, ServiceName, check::CheckSpec};
