@@ -60,6 +60,7 @@ paths:
           description: Done.
           headers:
             X-Usher-Warning: {$ref: '#/components/headers/X-Usher-Warning'}
+            X-Usher-Changed: {$ref: '#/components/headers/X-Usher-Changed'}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/service/deregister/{id}:
@@ -81,6 +82,7 @@ paths:
           description: Done.
           headers:
             X-Usher-Warning: {$ref: '#/components/headers/X-Usher-Warning'}
+            X-Usher-Changed: {$ref: '#/components/headers/X-Usher-Changed'}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/service/renew/{id}:
@@ -2990,6 +2992,7 @@ components:
     X-Consul-KnownLeader: {schema: {type: boolean}, description: Whether the responding server knows a leader.}
     X-Consul-LastContact: {schema: {type: integer}, description: Milliseconds since that server has heard from the leader.}
     X-Consul-ContentHash: {schema: {type: string}, description: The `hash` for the next blocking query.}
+    X-Usher-Changed: {schema: {type: boolean}, description: 'With `report-changes`, whether the request has changed anything.'}
     X-Usher-Warning: {schema: {type: string}, description: 'Why the change may not have the intended effect, if there is a reason.'}
   responses:
     Error:

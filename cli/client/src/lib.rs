@@ -49,7 +49,7 @@ use hyper::{
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
-use usher_model::api::{AgentMember, AgentSelf, WARNING_HEADER, WARNING_SEPARATOR};
+use usher_model::api::{AgentMember, AgentSelf, CHANGED_HEADER, WARNING_HEADER, WARNING_SEPARATOR};
 use usher_net::http::{OWN_USER_AGENT, ResponseBody};
 
 use self::{
@@ -298,22 +298,33 @@ impl ApiClient {
         request: RequestTarget,
         body: Option<&Value>,
     ) -> Result<Vec<String>, ClientError> {
+        Ok(self.put_for_report(request, body).await?.warnings)
+    }
+
+    /// Sends a PUT request, and returns what the agent says about the change.
+    pub async fn put_for_report(
+        &self,
+        request: RequestTarget,
+        body: Option<&Value>,
+    ) -> Result<ChangeReport, ClientError> {
         self.put_observed(request, body, || ()).await
     }
 
-    /// Like [`Self::put_for_warnings`], and calls `on_connected` before the request is sent. Without that call the agent
+    /// Like [`Self::put_for_report`], and calls `on_connected` before the request is sent. Without that call the agent
     /// has not received it, even if the future is dropped.
     pub async fn put_observed(
         &self,
         request: RequestTarget,
         body: Option<&Value>,
         on_connected: impl FnOnce(),
-    ) -> Result<Vec<String>, ClientError> {
+    ) -> Result<ChangeReport, ClientError> {
         let body = OutgoingBody::from(body);
         let url = self.url(&request);
         let response = with_timeout(&url, self.exchange(Method::PUT, &request, body, on_connected)).await?;
-        let header = response.headers().get(WARNING_HEADER).and_then(|value| value.to_str().ok());
-        Ok(header.iter().flat_map(|header| header.split(WARNING_SEPARATOR)).map(str::to_owned).collect())
+        let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
+        let warnings = header(WARNING_HEADER).into_iter().flat_map(|header| header.split(WARNING_SEPARATOR));
+        let changed = header(CHANGED_HEADER).and_then(|text| text.parse().ok());
+        Ok(ChangeReport { changed, warnings: warnings.map(str::to_owned).collect() })
     }
 
     /// Sends a GET request whose response does not end.
@@ -480,6 +491,14 @@ impl ItemStream {
             }
         }
     }
+}
+
+/// The agent's response to a change.
+#[derive(Debug)]
+pub struct ChangeReport {
+    /// `None` unless the agent tells.
+    pub changed: Option<bool>,
+    pub warnings: Vec<String>,
 }
 
 async fn with_timeout<T>(url: &str, step: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {

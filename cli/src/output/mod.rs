@@ -24,6 +24,7 @@ pub struct Output {
     /// Whether results go to a terminal that is to get colours.
     has_colours: bool,
     width: Option<usize>,
+    has_steps: bool,
 }
 
 impl Output {
@@ -43,6 +44,7 @@ impl Output {
             is_terminal: false,
             has_colours: false,
             width: None,
+            has_steps: true,
         }
     }
 
@@ -66,8 +68,16 @@ impl Output {
         if self.has_colours { self.raw((text.to_ansi() + "\n").as_bytes()) } else { self.line(text.to_string()) }
     }
 
+    /// Leaves out the [steps](Self::step) from now on, because the result is JSON.
+    pub fn omit_steps(&mut self) {
+        self.has_steps = false;
+    }
+
     /// Reports a step of a command that makes changes. If the reader is gone, the command continues.
     pub fn step(&mut self, text: impl AsRef<str>) -> io::Result<()> {
+        if !self.has_steps {
+            return Ok(());
+        }
         match self.line(text) {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
             written => written,

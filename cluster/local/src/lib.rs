@@ -98,6 +98,11 @@ impl PendingRegistration<'_> {
         &self.checks
     }
 
+    /// Whether the definition of its service differs from the one before.
+    pub fn has_changed(&self) -> bool {
+        self.effect.has_changed
+    }
+
     /// Returns once the catalog has the registration or, without a leader, once its
     /// synchronisation is scheduled. If the catalog refuses it permanently, the previous state is restored.
     pub async fn push_to_catalog(self) -> Result<(), LocalError> {

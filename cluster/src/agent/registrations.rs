@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use usher_local::{
-    LocalError, LocalRegistry, RegistrationSource,
+    LocalError, LocalRegistry, PendingRegistration, RegistrationSource,
     catalog_sync::comparison::SyncMode,
     health::{DiscoveryReadGuard, HealthChecks, ReportError},
 };
@@ -35,17 +35,16 @@ impl Registrations {
 
     /// Validates, stores and registers a service by the API. Returns once the catalog has it, or, without a leader
     /// within the hold time, once it is stored and will be synchronised later. An error changes nothing. TTL checks
-    /// start a whole TTL, and a lease is renewed.
+    /// start a whole TTL, and a lease is renewed. The result is whether the definition has changed.
     pub fn register_service(
         &self,
         definition: ServiceDefinition,
         replace_existing_checks: bool,
-    ) -> BoxFuture<'_, Result<(), LocalError>> {
+    ) -> BoxFuture<'_, Result<bool, LocalError>> {
         async move {
             let registered =
                 self.local.register_service(definition, RegistrationSource::Api, replace_existing_checks).await?;
-            self.health.renew_ttls(registered.checks()).await;
-            registered.push_to_catalog().await
+            self.complete(registered).await
         }
         .boxed()
     }
@@ -55,11 +54,10 @@ impl Registrations {
         &self,
         definition: ServiceDefinition,
         replace_existing_checks: bool,
-    ) -> BoxFuture<'_, Result<(), LocalError>> {
+    ) -> BoxFuture<'_, Result<bool, LocalError>> {
         async move {
             let registered = self.local.claim_service(definition, replace_existing_checks).await?;
-            self.health.renew_ttls(registered.checks()).await;
-            registered.push_to_catalog().await
+            self.complete(registered).await
         }
         .boxed()
     }
@@ -68,10 +66,15 @@ impl Registrations {
     pub fn register_check(&self, check: CheckSpec) -> BoxFuture<'_, Result<(), LocalError>> {
         async move {
             let registered = self.local.register_check(check, RegistrationSource::Api).await?;
-            self.health.renew_ttls(registered.checks()).await;
-            registered.push_to_catalog().await
+            self.complete(registered).await.map(drop)
         }
         .boxed()
+    }
+
+    async fn complete(&self, registered: PendingRegistration<'_>) -> Result<bool, LocalError> {
+        self.health.renew_ttls(registered.checks()).await;
+        let has_changed = registered.has_changed();
+        registered.push_to_catalog().await.map(|()| has_changed)
     }
 
     /// Reports the status of a TTL check, by its id. It counts until the TTL has passed.

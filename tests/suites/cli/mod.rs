@@ -14,6 +14,7 @@ mod other_nodes;
 mod registrar;
 mod registrar_kubernetes;
 mod registration;
+mod registration_scripts;
 mod registration_sources;
 mod safeguards;
 mod slips;

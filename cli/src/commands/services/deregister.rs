@@ -5,17 +5,18 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Map, Value};
 use tokio::time::sleep;
-use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
+use usher_client::{ApiClient, ChangeReport, ClientError, flags::ClusterFlags};
 use usher_model::{
     SERF_HEALTH, ServiceOrigin,
     api::{ActionKind, NodeService, RemoteAction},
 };
 use usher_syntax::{duration, values::go_duration};
 
-use super::{definition_files, drain::set_draining, each::for_each_service};
+use super::{definition_files, drain::set_draining, each::InstanceBatch};
 use crate::{
     commands::{
         error::{CommandError, ErrorContext},
+        format::FormatFlags,
         remote_action,
         typo::closest_name,
     },
@@ -30,7 +31,7 @@ const REMOVAL_TIME: Duration = Duration::from_secs(5);
 /// Removes a service by its ID, or all services in files that 'services register' accepts. Use the agent with which the
 /// service was registered. Removing a service that does not exist is not an error.
 ///
-/// With -node any agent removes a service of that node, also one without an agent. The service then has to exist.
+/// With -node any agent removes a service of that node, also one without an agent.
 ///
 /// With -drain the services first drain for that time, so that clients and load balancers move to other instances. If
 /// the command is interrupted, they stay registered, and return to service 5s after that time.
@@ -59,85 +60,114 @@ pub struct Args {
     #[arg(value_name = "file")]
     files: Vec<PathBuf>,
     #[command(flatten)]
+    format: FormatFlags,
+    #[command(flatten)]
     pub(super) cluster: ClusterFlags,
 }
 
 pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
     let ids = ids(args, out)?;
-    match &args.node {
-        Some(node) => deregister_at_node(node, &ids, args.drain, client, out).await,
-        None => deregister_at_agent(args, &ids, client, out).await,
+    if let Some(node) = &args.node {
+        remote_action::require_target(node, "", client).await?;
     }
+    let mut batch = InstanceBatch::new(&ids, String::clone, args.format, out);
+    if let Some(time) = args.drain {
+        // On another node the first service also drains while the others are confirmed.
+        let removals = if args.node.is_some() { ids.len().try_into().unwrap_or(u32::MAX) } else { 1 };
+        let limit = time.saturating_add(REMOVAL_TIME.saturating_mul(removals));
+        batch
+            .for_each(out, async |id, _, out| {
+                match &args.node {
+                    Some(node) => drain_at_node(id, node, limit, client, out).await?,
+                    None => drain(id, limit, client, out).await?,
+                }
+                Ok(out.step(format!("Draining service for {}: {id}", duration::format(time)))?)
+            })
+            .await?;
+        if batch.has_any_left() {
+            waiting_for("the end of the draining", sleep(time)).await;
+        }
+    }
+    batch
+        .for_each(out, async |id, outcome, out| {
+            outcome.changed = match &args.node {
+                Some(node) => Some(deregister_at_node(id, node, client, out).await?),
+                None => deregister(id, &args.namespace, client, out).await?,
+            };
+            // Scripts get this line from Consul even for an unknown ID. A person would be misled by it.
+            if outcome.changed != Some(false) || !out.is_terminal() {
+                out.step(format!("Deregistered service: {id}"))?;
+            }
+            Ok(())
+        })
+        .await?;
+    batch.finish(out)
 }
 
-async fn deregister_at_node(
+async fn drain(id: &str, limit: Duration, client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
+    let warnings = match set_draining(id, true, Some(limit), client).await {
+        Err(ClientError::Status { code: 404, .. }) => Vec::new(),
+        result => result.context(format!("Error draining service \"{id}\""))?,
+    };
+    warnings.into_iter().for_each(|warning| out.problem(warning));
+    Ok(())
+}
+
+async fn drain_at_node(
+    id: &str,
     node: &str,
-    ids: &[String],
-    drain: Option<Duration>,
+    limit: Duration,
     client: &ApiClient,
     out: &mut Output,
-) -> Result<ExitCode, CommandError> {
-    for id in ids {
+) -> Result<(), CommandError> {
+    if find_at_node(id, node, client).await?.is_none() {
+        return Ok(());
+    }
+    let seconds = u32::try_from(limit.as_secs().saturating_add(1)).ok();
+    remote_action::perform(&RemoteAction { seconds, ..RemoteAction::new(ActionKind::Drain, node, id) }, client, out)
+        .await
+}
+
+/// An instance in the catalog. Fails if ACLs may hide it.
+async fn find_at_node(id: &str, node: &str, client: &ApiClient) -> Result<Option<NodeService>, CommandError> {
+    let found = remote_action::fetch_instance(node, id, client).await?;
+    if found.is_none() && client.has_filtered_results() {
         remote_action::require_target(node, id, client).await?;
     }
-    if let Some(time) = drain {
-        // The first service also drains while the others are confirmed.
-        let seconds = u32::try_from(time.as_secs() + 1 + REMOVAL_TIME.as_secs() * ids.len() as u64).ok();
-        for id in ids {
-            let action = RemoteAction { seconds, ..RemoteAction::new(ActionKind::Drain, node, id) };
-            remote_action::perform(&action, client, out).await?;
-            out.step(format!("Draining service for {}: {id}", duration::format(time)))?;
-        }
-        waiting_for("the end of the draining", sleep(time)).await;
-    }
-    for_each_service(ids, out, async |id, out| {
-        let known = remote_action::fetch_instance(node, id, client).await?;
-        remote_action::perform(&RemoteAction::new(ActionKind::Remove, node, id), client, out).await?;
-        out.step(format!("Deregistered service: {id}"))?;
-        if let Some(service) = known {
-            advice_for_node(&service, node, client).await?.into_iter().for_each(|advice| out.problem(advice));
-        }
-        Ok(())
-    })
-    .await
+    Ok(found)
 }
 
-async fn deregister_at_agent(
-    args: &Args,
-    ids: &[String],
+/// Returns whether the node had the instance.
+async fn deregister_at_node(id: &str, node: &str, client: &ApiClient, out: &mut Output) -> Result<bool, CommandError> {
+    let Some(service) = find_at_node(id, node, client).await? else {
+        let hint = remote_action::locate(id, client).await.unwrap_or_default();
+        out.problem(format!("Node {node:?} has no service {id:?}. {hint}").trim_end());
+        return Ok(false);
+    };
+    let advice = advice_for_node(&service, node, client).await?;
+    remote_action::perform(&RemoteAction::new(ActionKind::Remove, node, id), client, out).await?;
+    advice.into_iter().for_each(|advice| out.problem(advice));
+    Ok(true)
+}
+
+/// Returns whether the agent had the instance, if it tells. As in Consul, it is no error if it had not.
+async fn deregister(
+    id: &str,
+    namespace: &str,
     client: &ApiClient,
     out: &mut Output,
-) -> Result<ExitCode, CommandError> {
-    if let Some(time) = args.drain {
-        for id in ids {
-            let warnings = match set_draining(id, true, Some(time + REMOVAL_TIME), client).await {
-                Err(ClientError::Status { code: 404, .. }) => Vec::new(),
-                result => result.context(format!("Error draining service \"{id}\""))?,
-            };
-            out.step(format!("Draining service for {}: {id}", duration::format(time)))?;
-            warnings.into_iter().for_each(|warning| out.problem(warning));
-        }
-        waiting_for("the end of the draining", sleep(time)).await;
-    }
-    for_each_service(ids, out, async |id, out| deregister(id, &args.namespace, client, out).await).await
-}
-
-async fn deregister(id: &str, namespace: &str, client: &ApiClient, out: &mut Output) -> Result<(), CommandError> {
-    let known: Result<NodeService, _> = client.get(client.agent_request("/v1/agent/service").segment(id)).await;
-    // As in Consul, removing a service that does not exist is no error.
-    let is_missing = matches!(known, Err(ClientError::Status { code: 404, .. }));
+) -> Result<Option<bool>, CommandError> {
     let request = client.agent_request("/v1/agent/service/deregister").segment(id).with_nonempty("ns", namespace);
-    let warnings = match client.put_for_warnings(request.with_flag("report-changes"), None).await {
-        // The agent's response with ACLs.
-        Err(ClientError::Status { text, .. }) if is_missing && text.starts_with("Unknown service") => Vec::new(),
-        result => result.context(format!("Error deregistering service \"{id}\""))?,
-    };
-    // Scripts get this line from Consul even for an unknown ID. A person would be misled by it.
-    if !(is_missing && out.is_terminal()) {
-        out.step(format!("Deregistered service: {id}"))?;
-    }
+    let ChangeReport { changed, warnings } =
+        match client.put_for_report(request.with_flag("report-changes"), None).await {
+            // The agent's response with ACLs.
+            Err(ClientError::Status { text, .. }) if text.starts_with("Unknown service") => {
+                ChangeReport { changed: Some(false), warnings: Vec::new() }
+            }
+            result => result.context(format!("Error deregistering service \"{id}\""))?,
+        };
     warnings.into_iter().for_each(|warning| out.problem(warning));
-    if is_missing {
+    if changed == Some(false) {
         let here = match client.get(client.agent_request("/v1/agent/services")).await {
             Ok(known) => advice_for_missing(id, &known),
             Err(error) => Some(format!("Cannot list its services: {error}")),
@@ -146,7 +176,7 @@ async fn deregister(id: &str, namespace: &str, client: &ApiClient, out: &mut Out
         let advice = if hints.is_empty() { "Deregister a service at the agent that has it." } else { &hints.join(" ") };
         out.problem(format!("This agent has no service \"{id}\". {advice}"));
     }
-    Ok(())
+    Ok(changed)
 }
 
 /// Says what may undo the removal of an instance on another node, whose agent alone knows its source.

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use usher_client::{ApiClient, ClientError, flags::ClusterFlags};
+use usher_client::{ApiClient, ChangeReport, ClientError, flags::ClusterFlags, request_target::RequestTarget};
 use usher_model::{
     ServiceAddress, ServiceDefinition, ServiceOrigin, TagKey, Weights,
     api::AgentMember,
@@ -12,12 +12,13 @@ use usher_model::{
 use usher_syntax::values::go_int;
 
 use super::{
-    check_flags::CheckFlags, check_target, definition_files, each::for_each_service, field_flags::FieldFlags, lease,
+    check_flags::CheckFlags, check_target, definition_files, each::InstanceBatch, field_flags::FieldFlags, lease,
 };
 use crate::{
     commands::{
         catalog::KeyValue,
         error::{CommandError, ErrorContext},
+        format::FormatFlags,
     },
     output::Output,
 };
@@ -93,6 +94,8 @@ pub struct Args {
     #[command(flatten)]
     check: CheckFlags,
     #[command(flatten)]
+    format: FormatFlags,
+    #[command(flatten)]
     pub(super) cluster: ClusterFlags,
 }
 
@@ -113,6 +116,11 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         request = request.with_flag("replace-existing-checks");
     }
     if !args.lease.program().is_empty() {
+        if args.format.is_json() {
+            return Err(CommandError::Usage(
+                "-format=json does not go with -exec, whose output is the command's.".into(),
+            ));
+        }
         services.iter().try_for_each(refuse_unusable)?;
         return lease::run(
             services,
@@ -124,28 +132,41 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         )
         .await;
     }
-    for_each_service(&services, out, async |service, out| {
-        refuse_unusable(service)?;
-        let request = request.clone().with("source", ServiceOrigin::Command.name());
-        let body = service_to_json(service);
-        let warnings = client.put_for_warnings(request, Some(&body)).await;
-        for warning in warnings.context(format!("Error registering service \"{}\"", service.name))? {
-            out.problem(warning);
-        }
-        // Without a leader the agent keeps the registration, but others cannot find the service yet.
-        let leader: Result<String, _> = client.get(client.agent_request("/v1/status/leader")).await;
-        if leader.as_ref().is_ok_and(|leader| !leader.is_empty()) {
-            out.step(format!("Registered service: {}", service.name))?;
-        } else {
-            out.step(format!(
-                "Stored by the agent, and added to the catalog as soon as there is a leader: {}",
-                service.name
-            ))?;
-            out.problem(leader_hint(client, leader.err()).await);
-        }
-        Ok(())
-    })
-    .await
+    let request = request.with("source", ServiceOrigin::Command.name());
+    let mut batch = InstanceBatch::new(&services, |service| service.effective_id().to_string(), args.format, out);
+    batch
+        .for_each(out, async |service, outcome, out| {
+            outcome.changed = register(service, request.clone(), client, out).await?;
+            Ok(())
+        })
+        .await?;
+    batch.finish(out)
+}
+
+/// Returns whether anything has changed, if the agent tells.
+async fn register(
+    service: &ServiceDefinition,
+    request: RequestTarget,
+    client: &ApiClient,
+    out: &mut Output,
+) -> Result<Option<bool>, CommandError> {
+    refuse_unusable(service)?;
+    let response = client.put_for_report(request, Some(&service_to_json(service))).await;
+    let ChangeReport { changed, warnings } =
+        response.context(format!("Error registering service \"{}\"", service.name))?;
+    warnings.into_iter().for_each(|warning| out.problem(warning));
+    // Without a leader the agent keeps the registration, but others cannot find the service yet.
+    let leader: Result<String, _> = client.get(client.agent_request("/v1/status/leader")).await;
+    if leader.as_ref().is_ok_and(|leader| !leader.is_empty()) {
+        out.step(format!("Registered service: {}", service.name))?;
+    } else {
+        out.step(format!(
+            "Stored by the agent, and added to the catalog as soon as there is a leader: {}",
+            service.name
+        ))?;
+        out.problem(leader_hint(client, leader.err()).await);
+    }
+    Ok(changed)
 }
 
 /// The agent accepts these with a warning, because Consul's clients send them.

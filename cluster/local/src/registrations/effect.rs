@@ -53,6 +53,8 @@ pub(crate) enum FileChange {
 pub(crate) struct OperationEffect {
     /// Whether the service or check existed; always true for registrations.
     pub(crate) existed: bool,
+    /// Whether a registration of a service by the API differs from the one before.
+    pub(crate) has_changed: bool,
     pub(crate) files: Vec<FileChange>,
     pub(crate) targets: Vec<SyncTarget>,
     /// Newly declared tags of services whose tags others may change, by id. `None` if there are none any more.

@@ -277,6 +277,7 @@ impl RegistrationTable {
                     &mut effect,
                 );
                 self.adopt_waiting_checks(&definition.effective_id(), &mut effect);
+                effect.has_changed = !effect.files.is_empty();
             }
             RegistrationOperation::RegisterCheck { spec, source } => self.register_check(*spec, source, &mut effect)?,
             RegistrationOperation::DeregisterService { id } => effect.existed = self.remove_service(&id, &mut effect),

@@ -105,7 +105,9 @@ async fn make_calls(host: Host, agent: Agent) {
 async fn make_call(agent: Agent, call: AgentCall) {
     let local = agent.local();
     let result = match &call {
-        AgentCall::Register(definition) => agent.registrations().register_service(*definition.clone(), true).await,
+        AgentCall::Register(definition) => {
+            agent.registrations().register_service(*definition.clone(), true).await.map(drop)
+        }
         AgentCall::Deregister(id) => local.deregister_service(id).await.map(drop),
         AgentCall::Drain(id, enable) => local.set_draining(&id.as_str().into(), *enable, None).await,
         AgentCall::Maintenance(id, enable) => local.set_maintenance(Some(id), *enable, "", MANAGEMENT).await,

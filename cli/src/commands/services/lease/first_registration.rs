@@ -78,7 +78,7 @@ impl LeasedService<'_> {
         if matches!(result, Err(ClientError::Status { code: 400..500, .. })) {
             self.phase.set(former);
         }
-        result
+        Ok(result?.warnings)
     }
 
     /// Repeats a postponed registration until the agent confirms it. A refusal is only reported, since the process serves.

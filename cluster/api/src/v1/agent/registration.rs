@@ -14,6 +14,7 @@ use usher_http::{
 use usher_local::{LocalError, service_warnings};
 use usher_model::{
     CheckId, ServiceOrigin,
+    api::CHANGED_HEADER,
     definition::{self as definition, InputSource},
     permission::{Permission, Resource},
 };
@@ -48,15 +49,19 @@ pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError
     if reported.is_some() {
         warnings.splice(..0, definitions::advice(&cx, id, &definition.origin));
     }
-    if cx.params.has("keep-other") {
-        cx.api.agent.registrations().claim_service(definition, replace).await?;
-    } else {
-        cx.api.agent.registrations().register_service(definition, replace).await?;
-    }
+    let changed = match cx.params.has("keep-other") {
+        true => cx.api.agent.registrations().claim_service(definition, replace).await?,
+        false => cx.api.agent.registrations().register_service(definition, replace).await?,
+    };
     if let Some((definition, before)) = reported {
         warnings = [replacement::describe(&definition, &before, &cx.api.agent.local().state()), warnings].concat();
     }
-    Ok(warnings::report(Reply::empty(), &warnings))
+    Ok(warnings::report(change_reply(&cx, changed), &warnings))
+}
+
+fn change_reply(cx: &AgentContext, changed: bool) -> Reply {
+    let reply = Reply::empty();
+    if cx.params.has("report-changes") { reply.with_header(CHANGED_HEADER, changed.to_string()) } else { reply }
 }
 
 /// `PUT /v1/agent/service/deregister/:id`. An unknown ID is an error only with ACLs enabled. With `?report-changes`
@@ -72,9 +77,9 @@ pub(crate) async fn deregister_service(cx: AgentContext) -> Result<Reply, ApiErr
     }
     let is_reported = cx.params.has("report-changes");
     let advice = is_reported.then(|| definitions::advice(&cx, &cx.path_param.as_str().into(), &ServiceOrigin::Command));
-    local.deregister_service(&cx.path_param).await?;
+    let changed = local.deregister_service(&cx.path_param).await?;
     let warnings = Vec::from_iter(warnings::unsent(&cx.api.agent).into_iter().chain(advice.into_iter().flatten()));
-    Ok(warnings::report(Reply::empty(), &warnings))
+    Ok(warnings::report(change_reply(&cx, changed), &warnings))
 }
 
 /// `PUT /v1/agent/check/register`.

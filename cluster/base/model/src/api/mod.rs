@@ -37,6 +37,9 @@ pub use self::{
 /// Header of a response with its warnings.
 pub const WARNING_HEADER: &str = "x-usher-warning";
 
+/// Header that says, with `?report-changes`, whether a registration or deregistration has changed anything.
+pub const CHANGED_HEADER: &str = "x-usher-changed";
+
 /// Text between two warnings in the header.
 pub const WARNING_SEPARATOR: &str = " | ";
 
