@@ -48,6 +48,10 @@ paths:
           in: query
           schema: {type: string}
           description: '`command` or `exec`, by which `usher services register` names itself.'
+        - name: run-checks
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Run its checks at once. Earlier runs then do not count for its readiness.
         - name: keep-other
           in: query
           schema: {$ref: '#/components/schemas/Switch'}
@@ -205,6 +209,21 @@ paths:
           description: OK.
           content:
             application/json: {schema: {$ref: '#/components/schemas/OwnDefinitions'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /v1/agent/readiness/{id}:
+    parameters:
+      - {name: id, in: path, required: true, schema: {type: string}}
+    get:
+      tags: [registration]
+      operationId: getInstanceReadiness
+      summary: Whether the checks of an instance have passed since it got its definition, and this agent's DNS has that
+      x-permission: service:write
+      responses:
+        '200':
+          description: OK.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/InstanceReadiness'}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/agent/checks:
@@ -3509,6 +3528,13 @@ components:
         Exclusion: {type: string, description: The reason why other instances take its clients.}
         Since: {type: string}
         Definition: {$ref: '#/components/schemas/InstanceDefinition'}
+
+    InstanceReadiness:
+      type: object
+      required: [Ready, Reason]
+      properties:
+        Ready: {type: boolean}
+        Reason: {type: string}
 
     OwnDefinitions:
       type: object

@@ -45,6 +45,7 @@ fn agent_routes(agentless: Option<AgentlessNode>) -> Vec<Route> {
         get("/v1/agent/services", Auth::Filtered, queued(agent::services::services)).namespaced(),
         get("/v1/agent/service/", Auth::InHandler, agent::services::service).namespaced(),
         get("/v1/agent/definitions", Auth::Filtered, queued(agent::definitions::list)),
+        get("/v1/agent/readiness/", Auth::InHandler, agent::readiness::readiness),
         get("/v1/agent/checks", Auth::Filtered, queued(agent::services::checks)).namespaced(),
         get("/v1/agent/health/service/id/", Auth::Filtered, agent::health::by_id).namespaced(),
         get("/v1/agent/health/service/name/", Auth::Filtered, agent::health::by_name).namespaced(),

@@ -316,6 +316,11 @@ impl LocalRegistry {
         self.sync.unsent_reason()
     }
 
+    /// The reason why the servers have refused the last attempt to register the instance with this id.
+    pub fn refusal(&self, id: &ServiceId) -> Option<String> {
+        self.sync.refusal(&SyncTarget::Service(id.clone()))
+    }
+
     /// The services that this agent has written to the catalog after log index `index`, or whose checks it has. Other
     /// agents may know these versions although this agent's copy of the catalog does not.
     pub fn services_written_after(&self, index: u64) -> Vec<Arc<Service>> {

@@ -77,6 +77,11 @@ impl Registrations {
         registered.push_to_catalog().await.map(|()| has_changed)
     }
 
+    /// The checks of this agent, with their runs.
+    pub fn health(&self) -> &HealthChecks {
+        &self.health
+    }
+
     /// Reports the status of a TTL check, by its id. It counts until the TTL has passed.
     pub fn report_check<'a>(
         &'a self,

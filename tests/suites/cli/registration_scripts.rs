@@ -1,7 +1,11 @@
 //! Scripts can repeat `services register` and `deregister`, learn what has changed, and wait for an instance.
 
 use serde_json::{Value, json};
-use usher_tests::agent::{AgentBuilder, TestAgent};
+use usher_tests::{
+    agent::{AgentBuilder, TestAgent},
+    backends::http::HttpBackend,
+    cluster::TestCluster,
+};
 
 use super::safeguards::{ROOT, run_ok, write};
 
@@ -61,4 +65,66 @@ fn a_deregistration_on_a_node_can_be_repeated() {
         assert_eq!(serde_json::from_str::<Value>(&printed).unwrap(), json!([{"ID": "db", "Changed": changed}]));
     }
     assert_eq!(agent.cli(&["services", "deregister", "-node=fra", "-id=db"]).code, 1);
+}
+
+/// Asserts that a registration is stored, but not ready for this reason.
+fn assert_not_ready(agent: &TestAgent, flags: &str, reason: &str) {
+    let ended = agent.cli(&Vec::from_iter(format!("services register -wait=2s {flags}").split(' ')));
+    assert!(ended.code == 1 && ended.out().starts_with("Registered service: "), "{flags}: {}", ended.err());
+    assert!(ended.err().contains(reason), "{flags}: {}", ended.err());
+}
+
+#[test]
+fn a_wait_rests_on_no_run_from_before_the_registration() {
+    let agent = with_acls();
+    let (old, new) = (HttpBackend::start(), HttpBackend::start());
+    let token = token_for(&agent, &["web"]);
+    let flags = |backend: &HttpBackend| {
+        let port = backend.url("").rsplit(':').next().unwrap().to_owned();
+        format!("{token} -name=web -port={port} -check-http=/ -check-interval=1h")
+    };
+    run_ok(&agent, &format!("services register -wait=1m {}", flags(&old)));
+    assert_eq!(agent.dns_answers("web.service.consul SRV").len(), 1);
+    run_ok(&agent, &format!("services register -wait=1m {}", flags(&old)));
+    new.status(503);
+    assert_not_ready(&agent, &flags(&new), "503");
+    new.status(200);
+    run_ok(&agent, &format!("services register -wait=1m {}", flags(&new)));
+    new.status(502);
+    assert_not_ready(&agent, &flags(&new), "502");
+}
+
+#[test]
+fn a_wait_needs_a_heartbeat_for_each_definition_and_ends_with_what_keeps_an_instance_out() {
+    let agent = AgentBuilder::dev().start();
+    let job = "-name=job -check-ttl=1h -check-status=passing";
+    assert_not_ready(&agent, job, "has had no heartbeat");
+    agent.put_ok("/v1/agent/check/pass/service:job", &Value::Null);
+    run_ok(&agent, &format!("services register -wait=1m {job}"));
+    assert_not_ready(&agent, &format!("{job} -port=81"), "has had no heartbeat");
+
+    run_ok(&agent, "services register -name=db -id=first");
+    run_ok(&agent, "services register -name=db -id=standby -priority=9 -lease=1h -wait=1m");
+    run_ok(&agent, "maint -enable -service=first -reason=disk");
+    assert_not_ready(&agent, "-name=db -id=first", "in maintenance: disk");
+    run_ok(&agent, "maint -enable");
+    assert_not_ready(&agent, "-name=other", "\"_node_maintenance\" of its node");
+
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": ROOT, "default": ROOT, "dns": "anonymous"}});
+    let closed = AgentBuilder::dev().config(json!({"acl": acl})).start();
+    assert_not_ready(&closed, &format!("-name=web -token={ROOT}"), "acl.tokens.dns");
+}
+
+#[test]
+fn after_a_wait_the_dns_of_a_client_agent_has_the_definition() {
+    let cluster = TestCluster::loopback().servers(1).clients(1);
+    cluster.wait_until_formed();
+    let (client, backend) = (&cluster["c1"], HttpBackend::start());
+    for port in 1..=10 {
+        let (port_flag, check) = (format!("-port={port}"), format!("-check-http={}", backend.url(&format!("/{port}"))));
+        let ended = client.cli(&["services", "register", "-name=web", &port_flag, &check, "-wait=1m"]);
+        assert_eq!(ended.code, 0, "{}", ended.err());
+        let answers = client.answers("web.service.consul SRV").unwrap();
+        assert!(answers.len() == 1 && answers[0].contains(&format!("1 1 {port} ")), "{answers:?}");
+    }
 }

@@ -18,6 +18,7 @@ pub mod list;
 pub mod register;
 mod rule_endpoint;
 pub mod traffic;
+mod wait;
 
 use std::process::ExitCode;
 

@@ -1,7 +1,8 @@
 //! `usher services register`.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
+use tokio::time::Instant;
 use usher_client::{ApiClient, ChangeReport, ClientError, flags::ClusterFlags, request_target::RequestTarget};
 use usher_model::{
     ServiceAddress, ServiceDefinition, ServiceOrigin, TagKey, Weights,
@@ -9,10 +10,10 @@ use usher_model::{
     definition::service_to_json,
     discoverability::{are_host_labels, endpoint_mistakes},
 };
-use usher_syntax::values::go_int;
+use usher_syntax::values::{go_duration, go_int};
 
 use super::{
-    check_flags::CheckFlags, check_target, definition_files, each::InstanceBatch, field_flags::FieldFlags, lease,
+    check_flags::CheckFlags, check_target, definition_files, each::InstanceBatch, field_flags::FieldFlags, lease, wait,
 };
 use crate::{
     commands::{
@@ -41,7 +42,7 @@ use crate::{
 /// Examples:
 ///     usher services register -name=web -port=8080 -tag=blue -meta=version=3
 ///     usher services register -name=web -port=8080 -check-http=/health
-///     usher services register -name=db -port=5432 -check-tcp=true
+///     usher services register -name=db -port=5432 -check-tcp=true -wait=30s
 ///     usher services register -name=web -exec node server.js
 ///     usher services register -name=web -exec sh -c 'python3 -m http.server $PORT'
 ///     usher services register web.json db.hcl
@@ -80,6 +81,9 @@ pub struct Args {
     /// Remove the checks of the instance that this registration lacks.
     #[arg(long)]
     replace_checks: bool,
+    /// Wait until each check has passed and the agent's DNS has the instance, and fail after this time, such as 30s.
+    #[arg(long, value_name = "time", value_parser = go_duration)]
+    wait: Option<Duration>,
     /// (Consul Enterprise; agents refuse any)
     #[arg(long, value_name = "name", default_value = "", hide = true)]
     namespace: String,
@@ -116,9 +120,9 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         request = request.with_flag("replace-existing-checks");
     }
     if !args.lease.program().is_empty() {
-        if args.format.is_json() {
+        if args.format.is_json() || args.wait.is_some() {
             return Err(CommandError::Usage(
-                "-format=json does not go with -exec, whose output is the command's.".into(),
+                "-exec runs until its command ends, so it has neither -wait nor -format=json.".into(),
             ));
         }
         services.iter().try_for_each(refuse_unusable)?;
@@ -133,6 +137,8 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         .await;
     }
     let request = request.with("source", ServiceOrigin::Command.name());
+    let request = if args.wait.is_some() { request.with_flag("run-checks") } else { request };
+    let start = Instant::now();
     let mut batch = InstanceBatch::new(&services, |service| service.effective_id().to_string(), args.format, out);
     batch
         .for_each(out, async |service, outcome, out| {
@@ -140,6 +146,11 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
             Ok(())
         })
         .await?;
+    if let Some(time) = args.wait {
+        batch
+            .for_each(out, async |service, _, _| wait::until_ready(&service.effective_id(), start, time, client).await)
+            .await?;
+    }
     batch.finish(out)
 }
 

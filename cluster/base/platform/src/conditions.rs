@@ -142,6 +142,11 @@ impl ConditionRegistry {
         ConditionGuard { conditions: self, kind, subject }
     }
 
+    /// The detail of a condition that is raised, however briefly.
+    pub fn detail(&self, kind: ConditionKind, subject: &str) -> Option<String> {
+        self.lock().get(&(kind, subject.to_owned())).map(|(_, detail)| detail.clone())
+    }
+
     /// The conditions that have lasted for the delay of their kind, ordered by kind and subject.
     pub fn active(&self) -> Vec<AgentCondition> {
         let raised = self.lock();

@@ -399,6 +399,13 @@ impl CatalogSync {
         }
     }
 
+    /// The reason why the servers have refused the last attempt for a target.
+    pub(crate) fn refusal(&self, target: &SyncTarget) -> Option<String> {
+        let subject = describe(target);
+        let detail = self.conditions.detail(ConditionKind::SyncRefused, &subject)?;
+        Some(detail.trim_prefix(&format!("{subject}: ")).to_owned())
+    }
+
     fn raise_refusal(&self, target: &SyncTarget, reason: &dyn Display) {
         let subject = describe(target);
         self.conditions.raise(ConditionKind::SyncRefused, &subject, format!("{subject}: {reason}"));

@@ -210,6 +210,7 @@ impl CheckTable {
             CheckEffect::None => return None,
             CheckEffect::RunEarly => {
                 self.early_runs.push(spec.id.clone());
+                shared.checks_changed.notify_one();
                 return None;
             }
             CheckEffect::Start(task) => {

@@ -43,7 +43,10 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
-use usher_model::{CheckId, HealthStatus, check::CheckSpec};
+use usher_model::{
+    CheckId, HealthStatus,
+    check::{CheckKind, CheckSpec},
+};
 use usher_platform::{clock, supervisor, tasks::TaskSet};
 use usher_probe::CompletedCheck;
 
@@ -56,7 +59,7 @@ use self::{
 };
 pub use self::{inheritance::ResultStorage, options::Options, unserved_reads::DiscoveryReadGuard};
 use crate::{
-    LocalRegistry, ResultTicket,
+    LocalRegistry, RegisteredDefinition, ResultTicket,
     check_ids::is_lease,
     registrations::{CheckHealth, same_spec},
 };
@@ -174,6 +177,24 @@ impl HealthChecks {
             shared.result_saver.wait_saved(shared.result_saver.mark_changed(&key)).await;
         }
         Ok(())
+    }
+
+    /// Runs those checks of an instance at once whose last run began before `since`. That run no longer counts for
+    /// [`Self::has_passed`].
+    pub fn run_again(&self, definition: &RegisteredDefinition, since: Instant) {
+        for (spec, _) in &definition.checks {
+            self.shared.apply(spec, CheckEvent::Awaited(since), String::new());
+        }
+    }
+
+    /// Whether the last result of a check is a pass, and is newer than the definition of its instance. An alias check
+    /// always has the present status of its target.
+    pub fn has_passed(&self, spec: &CheckSpec, definition: &RegisteredDefinition) -> bool {
+        let mut checks = self.shared.checks.lock();
+        checks.follow_definition(&self.shared, &spec.id);
+        checks
+            .state(&spec.id)
+            .is_some_and(|state| spec.kind() == Some(CheckKind::Alias) || state.has_passed_since(definition.defined_at))
     }
 
     /// Renews the TTLs of checks whose service was registered again, as Consul does, and its lease.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tokio::time::Instant;
 use usher_model::{Check, Service, ServiceId, ServiceName, ServiceOrigin, check::CheckSpec};
 
 use super::RegistrationTable;
@@ -10,6 +11,8 @@ use super::RegistrationTable;
 pub struct RegisteredDefinition {
     pub service: Arc<Service>,
     pub origin: ServiceOrigin,
+    /// When it was first registered as it is now.
+    pub defined_at: Instant,
     /// Each with its last result.
     pub checks: Vec<(Arc<CheckSpec>, Arc<Check>)>,
 }
@@ -21,6 +24,7 @@ impl RegistrationTable {
         Some(RegisteredDefinition {
             service: entry.service.clone(),
             origin: entry.origin.clone(),
+            defined_at: entry.defined_at,
             checks: checks.map(|entry| (entry.spec.clone(), entry.check.clone())).collect(),
         })
     }

@@ -142,6 +142,8 @@ struct LocalService {
     /// Ids of its checks.
     checks: Vec<CheckId>,
     arrival: Arrival,
+    /// When it was first registered with its present definition.
+    defined_at: Instant,
 }
 
 #[derive(Clone, Debug)]
@@ -278,6 +280,9 @@ impl RegistrationTable {
                 );
                 self.adopt_waiting_checks(&definition.effective_id(), &mut effect);
                 effect.has_changed = !effect.files.is_empty();
+                if let Some(entry) = self.services.get_mut(&definition.effective_id()).filter(|_| effect.has_changed) {
+                    entry.defined_at = self.now;
+                }
             }
             RegistrationOperation::RegisterCheck { spec, source } => self.register_check(*spec, source, &mut effect)?,
             RegistrationOperation::DeregisterService { id } => effect.existed = self.remove_service(&id, &mut effect),
@@ -463,7 +468,17 @@ impl RegistrationTable {
         snapshot.services.insert(service.id.to_string(), service.clone());
         let (checks, arrival) = old.map_or_default(|old| (old.checks, old.arrival));
         let (origin, token) = (definition.origin.clone(), definition.token.clone());
-        let entry = LocalService { source, origin, token, service, declared_tags, declares_draining, checks, arrival };
+        let entry = LocalService {
+            source,
+            origin,
+            token,
+            service,
+            declared_tags,
+            declares_draining,
+            checks,
+            arrival,
+            defined_at: self.now,
+        };
         self.services.insert(key.clone(), entry);
         self.refresh_checks_of(&key);
         key

@@ -208,6 +208,7 @@ fn use_services(client: &mut CheckingClient<'_>, agent: &TestAgent) {
          GET /v1/agent/dns/instances?name=web
          GET /v1/agent/dns/instances?name=down
          GET /v1/agent/definitions
+         GET /v1/agent/readiness/web
          GET /v1/status/instances?detailed
          GET /v1/agent/members
          GET /v1/agent/version

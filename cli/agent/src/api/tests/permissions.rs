@@ -73,6 +73,7 @@ pub(super) const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("GET /v1/agent/services", "", "", ToSee(&["service"])),
     ("GET /v1/agent/service/", "web", "", All(&["service"])),
     ("GET /v1/agent/definitions", "", "", ToSee(&["service"])),
+    ("GET /v1/agent/readiness/", "web", "", All(&["service"])),
     ("GET /v1/agent/checks", "", "", ToSee(&["service"])),
     ("GET /v1/agent/health/service/id/", "web", "", All(&["service"])),
     ("GET /v1/agent/health/service/name/", "web", "", All(&["service"])),

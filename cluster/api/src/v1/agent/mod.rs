@@ -14,6 +14,7 @@ pub(crate) mod monitor;
 pub(crate) mod pprof;
 pub mod query_stats;
 pub(crate) mod query_tail;
+pub(crate) mod readiness;
 pub(crate) mod registration;
 mod replacement;
 pub(crate) mod reports;

@@ -5,6 +5,7 @@
 
 use http::StatusCode;
 use serde_json::{Map, Value};
+use tokio::time::Instant;
 use usher_http::{
     body,
     context::AgentContext,
@@ -24,7 +25,7 @@ use super::{definitions, find_check, find_service, replacement};
 /// `PUT /v1/agent/service/register`. `?replace-existing-checks` removes checks that the new definition lacks. With
 /// `?keep-other` the status is 409 if an instance of another name, address or port has the ID.
 /// With `?report-changes` warnings name what was replaced and kept, and what will undo the change. `?source` names the
-/// command that calls.
+/// command that calls. `?run-checks` runs the checks at once, so that the instance's readiness rests on no earlier run.
 pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError> {
     let value = null_to_object(body::parse(&cx.body).map_err(ApiError::decode_failed)?);
     let mut definition = definition::service_from_json(&value, InputSource::Api).map_err(ApiError::decode_failed)?;
@@ -49,10 +50,16 @@ pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError
     if reported.is_some() {
         warnings.splice(..0, definitions::advice(&cx, id, &definition.origin));
     }
+    let began = Instant::now();
     let changed = match cx.params.has("keep-other") {
         true => cx.api.agent.registrations().claim_service(definition, replace).await?,
         false => cx.api.agent.registrations().register_service(definition, replace).await?,
     };
+    if cx.params.has("run-checks")
+        && let Some(registered) = cx.api.agent.local().definition(id)
+    {
+        cx.api.agent.registrations().health().run_again(&registered, began);
+    }
     if let Some((definition, before)) = reported {
         warnings = [replacement::describe(&definition, &before, &cx.api.agent.local().state()), warnings].concat();
     }

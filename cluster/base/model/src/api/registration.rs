@@ -35,6 +35,13 @@ api_types! {
         ttl: String,
     }
 
+    /// `/v1/agent/readiness/:id`.
+    pub struct InstanceReadiness {
+        ready: bool,
+        /// Empty if it is ready.
+        reason: String,
+    }
+
     /// `/v1/agent/definitions`.
     pub struct OwnDefinitions {
         datacenter: String,

@@ -32,6 +32,8 @@ pub(crate) enum CheckEvent {
     Reported(Finding),
     /// The application has called without a status.
     Renewed,
+    /// Somebody waits for a run that begins after this time.
+    Awaited(Instant),
     /// The target of an alias check has this health.
     Derived(CheckHealth),
     OutageBegan {

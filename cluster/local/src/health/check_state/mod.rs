@@ -48,6 +48,8 @@ pub(super) struct CheckState {
     /// The deadline of a result from before the start that nothing has confirmed since.
     inherited_until: Option<SystemTime>,
     last_pass: Option<LastPass>,
+    /// The start and the status of the last run or report of its present definition.
+    last_finding: Option<(Instant, HealthStatus)>,
     probation: Option<Probation>,
 }
 
@@ -114,6 +116,7 @@ impl CheckState {
             heartbeat_due: None,
             inherited_until: None,
             last_pass: None,
+            last_finding: None,
             probation: None,
         }
     }
@@ -142,6 +145,11 @@ impl CheckState {
         self.thresholds.is_some()
     }
 
+    /// Whether its last run or report has passed, and has begun at this time or later.
+    pub(super) fn has_passed_since(&self, time: Instant) -> bool {
+        matches!(self.last_finding, Some((began, HealthStatus::Passing)) if began >= time)
+    }
+
     pub(super) fn inherited_until(&self) -> Option<SystemTime> {
         self.inherited_until
     }
@@ -168,6 +176,9 @@ impl CheckState {
 
     /// The transition function.
     pub(super) fn next(&mut self, event: CheckEvent, facts: &CheckFacts<'_>) -> CheckEffect {
+        if let CheckEvent::Ran(finding) | CheckEvent::Reported(finding) = &event {
+            self.last_finding = Some((finding.began, finding.status.clone()));
+        }
         match event {
             CheckEvent::Defined => self.define(facts),
             CheckEvent::Listed(health) => self.list(health, facts),
@@ -186,6 +197,11 @@ impl CheckState {
                 return self.accept(finding.status.clone(), &finding, facts);
             }
             CheckEvent::Renewed => self.renew(facts),
+            CheckEvent::Awaited(since) => {
+                if self.last_finding.take_if(|(began, _)| self.is_probed && *began < since).is_some() {
+                    return CheckEffect::RunEarly;
+                }
+            }
             CheckEvent::Derived(health) => return self.derive(health, facts),
             CheckEvent::OutageBegan { is_healthy_in_catalog } => {
                 return self.begin_outage(is_healthy_in_catalog, facts);
@@ -211,6 +227,7 @@ impl CheckState {
     /// A definition begins all times anew, and keeps the status.
     fn define(&mut self, facts: &CheckFacts<'_>) {
         self.is_probed = !matches!(facts.spec.kind(), None | Some(CheckKind::Ttl | CheckKind::Alias));
+        self.last_finding = None;
         if self.has_run() {
             self.thresholds = Some(StatusThresholds::for_known_status());
         }
@@ -253,6 +270,7 @@ impl CheckState {
             self.begin_failing(facts);
             return CheckEffect::Publish(ResultOutput::New);
         }
+        self.last_finding = Some((facts.now, health.status.clone()));
         self.list(health, facts);
         self.thresholds = Some(StatusThresholds::for_known_status());
         self.inherited_until = until;
