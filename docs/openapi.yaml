@@ -4116,7 +4116,14 @@ components:
       properties:
         InForce: {type: array, items: {type: string}, description: Changed settings that apply.}
         AfterRestart: {type: array, items: {type: string}, description: Changed settings that need a restart.}
+        AddedServices: {type: array, items: {type: string}}
+        ChangedServices: {type: array, items: {type: string}}
         RemovedServices: {type: array, items: {type: string}}
+        RefusedServices:
+          type: object
+          additionalProperties: {type: string}
+          description: The added and changed instances that the servers refuse, each with the reason.
+        Warnings: {type: array, items: {type: string}}
 
     AgentToken:
       type: object

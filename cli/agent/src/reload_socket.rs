@@ -13,6 +13,7 @@ use tokio::{
 use tracing::{debug, warn};
 use usher_config::SocketPermissions;
 use usher_http::Control;
+use usher_model::api::ReloadReport;
 use usher_platform::net::local::{self, LocalStream};
 
 use super::listeners::bind_unix;
@@ -20,7 +21,7 @@ use super::listeners::bind_unix;
 /// Variable with the path of the socket, for the agent and for `usher reload`.
 pub const VARIABLE: &str = "USHER_RELOAD_SOCKET";
 const REQUEST: [u8; 7] = *b"reload\n";
-/// The response after a reload. Any other one is the text of an error.
+/// The first line of the response after a reload, which its report follows as JSON. Any other response is the text of an error.
 const DONE: &str = "reloaded\n";
 
 /// Reason why the agent has not reloaded its configuration.
@@ -32,10 +33,12 @@ pub enum ReloadFailure {
     Stopping,
     #[error("{0}")]
     Refused(String),
+    #[error("the agent has reloaded, but its report cannot be parsed: {0}")]
+    Report(#[from] serde_json::Error),
 }
 
-/// Has the agent at `path` reload its configuration, and waits for the result.
-pub async fn request(path: &Path) -> Result<(), ReloadFailure> {
+/// Has the agent at `path` reload its configuration, and waits for the result. An agent of 0.7.0 has no report.
+pub async fn request(path: &Path) -> Result<Option<ReloadReport>, ReloadFailure> {
     let mut response = String::new();
     let exchange = async {
         let mut stream = local::connect(path).await?;
@@ -43,10 +46,11 @@ pub async fn request(path: &Path) -> Result<(), ReloadFailure> {
         stream.read_to_string(&mut response).await
     };
     exchange.await.map_err(|source| ReloadFailure::Unreachable { path: path.to_owned(), source })?;
-    match response.as_str() {
-        DONE => Ok(()),
-        "" => Err(ReloadFailure::Stopping),
-        _ => Err(ReloadFailure::Refused(response)),
+    match response.strip_prefix(DONE) {
+        Some("") => Ok(None),
+        Some(report) => Ok(Some(serde_json::from_str(report)?)),
+        None if response.is_empty() => Err(ReloadFailure::Stopping),
+        None => Err(ReloadFailure::Refused(response)),
     }
 }
 
@@ -73,5 +77,9 @@ async fn answer(mut stream: LocalStream, control: &mpsc::Sender<Control>) -> io:
     let (sender, result) = oneshot::channel();
     control.send(Control::Reload(sender)).await.map_err(io::Error::other)?;
     let result = result.await.map_err(io::Error::other)?;
-    stream.write_all(result.map_or_else(|error| error.to_string(), |_| DONE.to_owned()).as_bytes()).await
+    let response = match result {
+        Ok(report) => DONE.to_owned() + &serde_json::to_string(&report)?,
+        Err(error) => error.to_string(),
+    };
+    stream.write_all(response.as_bytes()).await
 }

@@ -17,7 +17,8 @@ use usher_dns::serve::{
 };
 use usher_forward::PreparedForwards;
 use usher_gossip::membership::MemberStatus;
-use usher_http::{ApiState, Control, ReloadedSettings, RequestLimiter, SharedReplies};
+use usher_http::{ApiState, Control, RequestLimiter, SharedReplies};
+use usher_model::api::ReloadReport;
 use usher_platform::{
     conditions::ConditionKind,
     net::resolver,
@@ -383,7 +384,7 @@ impl RunningAgent {
     }
 
     /// Reloads the configuration, and notifies the service manager before and after.
-    async fn reload(&mut self) -> Result<ReloadedSettings, ReloadError> {
+    async fn reload(&mut self) -> Result<ReloadReport, ReloadError> {
         service_manager::notify(OwnState::Reloading);
         let result = self.apply_changed_config().await;
         self.agent.conditions().set(ConditionKind::ReloadFailed, "", result.as_ref().err().map(ToString::to_string));
@@ -402,7 +403,7 @@ impl RunningAgent {
     }
 
     /// Applies all settings that can change at run time, or none.
-    async fn apply_changed_config(&mut self) -> Result<ReloadedSettings, ReloadError> {
+    async fn apply_changed_config(&mut self) -> Result<ReloadReport, ReloadError> {
         info!(target: "agent", "Reloading configuration...");
         let flags = self.flags.clone();
         let before = self.config.clone();
@@ -415,13 +416,15 @@ impl RunningAgent {
             discard_check_output: next.agent.health.discard_output,
         };
         // The last step that can fail, and the first that changes something.
-        let removed_services = self.agent.registrations().reload(declared).await?;
+        let pending = self.agent.registrations().reload(declared).await?;
         self.agent.reload_agent_tokens(next.agent.acl.agent_tokens.clone()).await;
         self.activate_config(next, prepared);
         log_changes(&changes);
+        let mut report = self.agent.registrations().publish_reload(pending, self.agent.has_leader()).await;
+        report.warnings.splice(..0, self.config.warnings.iter().map(ToString::to_string));
         let names =
             |in_force| changes.iter().filter(|it| it.in_force == in_force).map(|it| it.setting.clone()).collect();
-        Ok(ReloadedSettings { in_force: names(true), after_restart: names(false), removed_services })
+        Ok(ReloadReport { in_force: names(true), after_restart: names(false), ..report })
     }
 
     /// Takes the steps of a reload that can fail. None of them changes what the agent does.

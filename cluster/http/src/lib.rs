@@ -55,5 +55,5 @@ pub use self::{
     router::Router,
     server::{HttpListener, ListenSocket, TLS_PROTOCOLS, serve},
     shared_replies::SharedReplies,
-    state::{ApiState, Control, ReloadedSettings},
+    state::{ApiState, Control},
 };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, oneshot};
-use usher_model::api::{DnsInspector, ForwardReport};
+use usher_model::api::{DnsInspector, ForwardReport, ReloadReport};
 use usher_telemetry::{logging::LogHub, metrics::AgentMetrics};
 
 use super::{options::Options, request_limiter::RequestLimiter, shared_replies::SharedReplies};
@@ -31,17 +31,6 @@ pub struct ApiState {
 /// A command to the agent's process, with the channel for its result.
 #[derive(Debug)]
 pub enum Control {
-    Reload(oneshot::Sender<Result<ReloadedSettings, Box<dyn std::error::Error + Send + Sync>>>),
+    Reload(oneshot::Sender<Result<ReloadReport, Box<dyn std::error::Error + Send + Sync>>>),
     Leave(oneshot::Sender<()>),
-}
-
-/// Names of the settings that a reload has found changed. Their values may be secrets.
-#[derive(Debug, Default, serde::Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct ReloadedSettings {
-    pub in_force: Vec<String>,
-    pub after_restart: Vec<String>,
-    /// IDs of the services that the reload has deregistered.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub removed_services: Vec<String>,
 }

@@ -63,7 +63,10 @@ pub use self::{
     check_results::{push_task::run as run_check_sync, queue::ResultTicket},
     draining::run as run_draining_timer,
     from_definition::checks as declared_checks,
-    registrations::{CheckSpecs, RegisteredDefinition, RegistrationTable, maintenance_check, shared_check_ids},
+    registrations::{
+        CheckSpecs, InstanceChanges, RegisteredDefinition, RegistrationTable, SyncTarget, maintenance_check,
+        shared_check_ids,
+    },
     repair::run as run_repair,
     validate::{service_warnings, validate_declared_check, validate_declared_service},
 };
@@ -72,9 +75,7 @@ use self::{
     check_results::{queue::CheckResultQueue, schedule::CheckSchedule},
     declared_tags::DeclaredTags,
     node::OwnNode,
-    registrations::{
-        FileChange, OperationEffect, RegistrationOperation, StoredCheck, StoredService, SyncTarget, UndoRecord,
-    },
+    registrations::{FileChange, OperationEffect, RegistrationOperation, StoredCheck, StoredService, UndoRecord},
     store::RegistrationStore,
     validate::ScriptPolicy,
     writer::{RegistrationEditor, RegistrationWriter},
@@ -115,6 +116,14 @@ impl PendingRegistration<'_> {
         self.local.sync.push_or_log(&undone).await;
         Err(LocalError::Refused(reason))
     }
+}
+
+/// A reload that is applied on this agent, and not in the catalog yet.
+#[derive(Debug)]
+pub struct PendingReload {
+    pub changes: InstanceChanges,
+    /// All that the files define, and all that has gone.
+    pub targets: Vec<SyncTarget>,
 }
 
 /// Source of a definition: decides whether a reload replaces it and whether it is saved on disk.
@@ -445,13 +454,12 @@ impl LocalRegistry {
         versions.borrow().clone()
     }
 
-    /// Replaces the definitions of configuration files; on an error nothing changes. Returns the targets that need a
-    /// sync.
+    /// Replaces the definitions of configuration files; on an error nothing changes.
     pub async fn reload(
         &self,
         services: Vec<ServiceDefinition>,
         checks: Vec<CheckSpec>,
-    ) -> Result<Vec<SyncTarget>, LocalError> {
+    ) -> Result<PendingReload, LocalError> {
         for definition in &services {
             let named = |error| registration_error("service", &definition.effective_id(), error);
             validate::service(definition, RegistrationSource::Config, self.scripts).map_err(named)?;
@@ -460,7 +468,7 @@ impl LocalRegistry {
             validate::check(spec, RegistrationSource::Config, self.scripts)
                 .map_err(|error| registration_error("check", &spec.name, error))?;
         }
-        let keep_api = self.keep_api;
+        let (keep_api, before) = (self.keep_api, self.registrations.load());
         let effect = self.sync.change(RegistrationOperation::Reload { services, checks, keep_api }).await?;
         for waiting in self.registrations.load().waiting_checks() {
             let check = &waiting.id;
@@ -470,7 +478,11 @@ impl LocalRegistry {
                 "Check of a configuration file waits until its service is registered: check={check} service={service}"
             );
         }
-        Ok(effect.targets)
+        let changes = self.registrations.load().changes_since(&before, &effect.targets);
+        for id in changes.added.iter().chain(&changes.changed) {
+            self.sync.forget_refusal(&SyncTarget::Service(id.clone()));
+        }
+        Ok(PendingReload { changes, targets: effect.targets })
     }
 
     /// Full sync: compares all registrations with the catalog, and sends those that differ.

@@ -61,6 +61,7 @@ use usher_platform::{
 };
 pub use usher_raft::RaftTuning;
 use usher_raft::{Consensus, Leadership, RaftStatus};
+use usher_rpc::subscription::server_selector::ServerSelector as _;
 
 pub use self::{
     cluster_id::has_been_in_cluster,
@@ -225,6 +226,14 @@ impl Agent {
         let leadership =
             |consensus: &Consensus| freshness::with_true_age(consensus.leadership(), &self.inner.node.catalog);
         self.inner.role.consensus().map_or_default(leadership)
+    }
+
+    /// Whether this agent knows of a leader that it reaches.
+    pub fn has_leader(&self) -> bool {
+        match self.inner.role.consensus() {
+            Some(consensus) => consensus.status().leader.is_some(),
+            None => self.inner.node.servers.has_alive() && self.catalog().known(Duration::MAX).age().is_none(),
+        }
     }
 
     /// Whether a rolling update may go on to the next agent: this server has been a voter with a current log since its

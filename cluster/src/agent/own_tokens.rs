@@ -191,6 +191,7 @@ impl Agent {
             }
             node.acl_resolver.reload_agent_tokens(&configured, &next);
             *configured = next;
+            self.inner.local.request_full_sync();
         })
     }
 }

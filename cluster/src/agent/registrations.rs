@@ -4,14 +4,16 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use usher_local::{
-    LocalError, LocalRegistry, PendingRegistration, RegistrationSource,
+    InstanceChanges, LocalError, LocalRegistry, PendingRegistration, PendingReload, RegistrationSource, SyncTarget,
     catalog_sync::comparison::SyncMode,
     health::{DiscoveryReadGuard, HealthChecks, ReportError},
 };
-use usher_model::{HealthStatus as CheckStatus, ServiceDefinition, check::CheckSpec, lease_check_id};
+use usher_model::{
+    HealthStatus as CheckStatus, ServiceDefinition, ServiceId, api::ReloadReport, check::CheckSpec, lease_check_id,
+};
 
 /// How long a reload waits until the catalog has its changes.
-const RELOAD_TIME: Duration = Duration::from_secs(2);
+const RELOAD_TIME: Duration = Duration::from_secs(4);
 
 /// The part of the configuration files that a reload may change.
 #[derive(Clone, Debug, Default)]
@@ -100,30 +102,54 @@ impl Registrations {
 
     /// Replaces the registrations of the configuration files, except unchanged ones, and the node's metadata. Without a
     /// data directory registrations by the API are dropped, as nothing stores them (as in Consul). An error changes
-    /// nothing.
-    ///
-    /// Returns the IDs of the services that it has deregistered.
-    pub fn reload(&self, declared: ReloadableConfig) -> BoxFuture<'_, Result<Vec<String>, LocalError>> {
+    /// nothing. [`Self::publish_reload`] then sends it to the catalog.
+    pub fn reload(&self, declared: ReloadableConfig) -> BoxFuture<'_, Result<PendingReload, LocalError>> {
         async move {
-            let local = &self.local;
-            let before = local.state();
-            let targets = local.reload(declared.services, declared.checks).await?;
-            let removed: Vec<String> = before.services.keys().filter(|id| !local.has_service(id)).cloned().collect();
+            let reload = self.local.reload(declared.services, declared.checks).await?;
+            let removed = Vec::from_iter(reload.changes.removed.iter().map(ServiceId::as_str)).join(", ");
             if !removed.is_empty() {
-                tracing::info!(target: "agent", services = removed.join(", "), "The reload has deregistered services");
+                tracing::info!(target: "agent", services = removed, "The reload has deregistered services");
             }
             self.health.reload(declared.discard_check_output);
-            local.set_node_meta(|node| node.set_meta(declared.node_meta));
-            let pushed = tokio::time::timeout(RELOAD_TIME, local.push_targets(targets, SyncMode::Registration)).await;
-            let reason = match pushed {
-                Ok(Ok(())) => return Ok(removed),
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => format!("the catalog does not have it after {RELOAD_TIME:?}"),
-            };
-            tracing::warn!(target: "agent", error = reason, "The reloaded registrations will be synchronised later");
-            local.request_full_sync();
-            Ok(removed)
+            self.local.set_node_meta(|node| node.set_meta(declared.node_meta));
+            Ok(reload)
         }
         .boxed()
+    }
+
+    /// Sends a reload to the catalog, and reports what has become of its instances. Without a leader it does not wait.
+    pub fn publish_reload(&self, reload: PendingReload, has_leader: bool) -> BoxFuture<'_, ReloadReport> {
+        async move {
+            let PendingReload { changes: InstanceChanges { added, changed, removed }, targets } = reload;
+            let mut warnings = Vec::new();
+            if let Err(reason) = self.push_reload(targets, has_leader).await {
+                tracing::warn!(target: "agent", error = reason, "The reloaded registrations will be synchronised later");
+                self.local.request_full_sync();
+                if [&added, &changed, &removed].iter().any(|ids| !ids.is_empty()) {
+                    warnings.push(format!("the servers have not confirmed the instances, and get them as soon as possible: {reason}"));
+                }
+            }
+            let mut refused_services = BTreeMap::new();
+            for id in self.local.state().services.values().map(|service| &service.id) {
+                let Some(reason) = self.local.refusal(id) else { continue };
+                if added.contains(id) || changed.contains(id) {
+                    refused_services.insert(id.to_string(), reason);
+                } else {
+                    warnings.push(format!("the servers still refuse service \"{id}\": {reason}"));
+                }
+            }
+            let [added_services, changed_services, removed_services] =
+                [added, changed, removed].map(|ids| ids.iter().map(ToString::to_string).collect());
+            ReloadReport { added_services, changed_services, removed_services, refused_services, warnings, ..ReloadReport::default() }
+        }
+        .boxed()
+    }
+
+    async fn push_reload(&self, targets: Vec<SyncTarget>, has_leader: bool) -> Result<(), String> {
+        if !has_leader {
+            return Err("there is no leader".to_owned());
+        }
+        let pushed = tokio::time::timeout(RELOAD_TIME, self.local.push_targets(targets, SyncMode::Registration)).await;
+        pushed.map_err(|_| format!("no response within {RELOAD_TIME:?}"))?.map_err(|error| error.to_string())
     }
 }

@@ -173,3 +173,64 @@ fn a_file_may_name_the_address_on_which_its_program_listens() {
         assert!(answer.ends_with(&format!(" {expected}")), "{answer}");
     }
 }
+
+#[test]
+fn a_reload_reports_its_instances_and_fails_if_the_servers_refuse_one() {
+    const ROOT: &str = "11111111-1111-1111-1111-111111111111";
+    let (directory, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let tokens = json!({"initial_management": ROOT, "default": ROOT});
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
+    let set_token = |token: &str| {
+        let setting = json!({"acl": {"tokens": {"config_file_service_registration": token}}});
+        std::fs::write(directory.path().join("token.json"), setting.to_string()).unwrap();
+    };
+    set_token("anonymous");
+    let builder = AgentBuilder::server(data.path()).config(json!({"acl": acl}));
+    let agent = builder.flag(&format!("-config-dir={}", directory.path().display())).start();
+    let reload_with = |services: &[Value]| {
+        write(directory.path(), services);
+        let ended = agent.cli(&["reload", &format!("-token={ROOT}")]);
+        (ended.code, ended.err())
+    };
+    let is_returned = |name: &str| !agent.dns_answers(&format!("{name}.service.consul A")).is_empty();
+    let web = |port: u32| json!({"name": "web", "port": port, "token": ROOT});
+    let (old, db) = (json!({"name": "old", "token": ROOT}), json!({"name": "db"}));
+
+    let (code, said) = reload_with(&[web(80800), old]);
+    assert!(code == 0 && said.contains("Registered services: old, web\n"), "{said}");
+    assert!(said.contains("warning: ") && said.contains("services.json: Service port is not 0 to 65535"), "{said}");
+
+    let (code, said) = reload_with(&[web(80), db.clone()]);
+    assert!(code == 1 && said.contains("Changed services: web\nDeregistered services: old\n"), "{said}");
+    assert!(said.contains("refuse service \"db\": ") && said.contains("The rest is applied"), "{said}");
+    assert_eq!(["web", "old", "db"].map(is_returned), [true, false, false]);
+
+    let (code, said) = reload_with(&[web(80), db.clone()]);
+    assert!(code == 0 && said.contains("warning: the servers still refuse service \"db\""), "{said}");
+
+    set_token(ROOT);
+    let (code, said) = reload_with(&[web(80), db.clone()]);
+    assert!(code == 0 && !said.contains("refuse") && is_returned("db"), "{said}");
+
+    agent.put_ok(&format!("/v1/agent/service/deregister/db?token={ROOT}"), &Value::Null);
+    let (_, said) = reload_with(&[web(80), db.clone()]);
+    assert!(said.contains("Registered services: db\n") && !said.contains("No setting"), "{said}");
+
+    let (code, said) = reload_with(&[json!({"name": "web", "port": 81, "token": "anonymous"}), db]);
+    assert!(code == 1 && said.contains("refuse service \"web\": "), "{said}");
+}
+
+#[test]
+fn a_reload_without_a_leader_says_so_and_succeeds() {
+    let (directory, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let builder = AgentBuilder::from_directory(directory.path()).flag("-bind=127.0.0.1");
+    let agent = builder.flag(&format!("-data-dir={}", data.path().display())).spawn();
+    agent.wait_for_output("Usher agent running!");
+    write(directory.path(), &[json!({"name": "web"})]);
+    let ended = agent.cli(&["reload"]);
+    let said = ended.err();
+    assert!(
+        ended.code == 0 && said.contains("Registered services: web\n") && said.contains("there is no leader"),
+        "{said}"
+    );
+}

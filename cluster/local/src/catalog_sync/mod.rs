@@ -379,7 +379,7 @@ impl CatalogSync {
     ) -> Result<Option<CommandRefusal>, ClusterError> {
         match self.push_locked(target, mode).await {
             Ok(None) => {
-                self.conditions.clear(ConditionKind::SyncRefused, &describe(target));
+                self.forget_refusal(target);
                 Ok(None)
             }
             Ok(Some(refusal)) => {
@@ -404,6 +404,10 @@ impl CatalogSync {
         let subject = describe(target);
         let detail = self.conditions.detail(ConditionKind::SyncRefused, &subject)?;
         Some(detail.trim_prefix(&format!("{subject}: ")).to_owned())
+    }
+
+    pub(crate) fn forget_refusal(&self, target: &SyncTarget) {
+        self.conditions.clear(ConditionKind::SyncRefused, &describe(target));
     }
 
     fn raise_refusal(&self, target: &SyncTarget, reason: &dyn Display) {

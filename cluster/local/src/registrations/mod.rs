@@ -29,7 +29,10 @@ use usher_model::{
 };
 
 pub use self::{
-    definitions::RegisteredDefinition, effect::SyncTarget, maintenance::maintenance_check, shared_ids::shared_check_ids,
+    definitions::{InstanceChanges, RegisteredDefinition},
+    effect::SyncTarget,
+    maintenance::maintenance_check,
+    shared_ids::shared_check_ids,
 };
 use self::{
     draining::DrainingMarks,

@@ -56,6 +56,7 @@ fn replies_have_the_fields_of_their_schemas() {
     use_queries_and_transactions(&mut client);
     use_forward(&mut client, &forwarded);
     use_operator_routes(&mut client);
+    use_reloads(&mut client);
     use_secured_server(&mut client);
     use_several_servers(&mut client);
 
@@ -307,6 +308,22 @@ fn use_operator_routes(client: &mut CheckingClient<'_>) {
          GET /v1/imported-services
          PUT /v1/agent/reload?changes",
     );
+}
+
+fn use_reloads(client: &mut CheckingClient<'_>) {
+    const ROOT: &str = "11111111-1111-1111-1111-111111111111";
+    let directory = tempfile::tempdir().unwrap();
+    let acl =
+        json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": ROOT, "default": ROOT}});
+    let builder = AgentBuilder::dev().config(json!({"acl": acl}));
+    let agent = builder.flag(&format!("-config-dir={}", directory.path().display())).start();
+    (client.http, client.token) = (agent.http(), None);
+    for token in ["anonymous", ROOT] {
+        let service = json!({"name": "web", "token": token, "check": {"tcp": "127.0.0.1:1", "interval": "1h"}});
+        fs::write(directory.path().join("web.json"), json!({"service": service}).to_string()).unwrap();
+        client.send("PUT /v1/agent/reload?changes", &Value::Null);
+    }
+    client.send("GET /v1/agent/definitions", &Value::Null);
 }
 
 fn use_secured_server(client: &mut CheckingClient<'_>) {

@@ -108,7 +108,7 @@ pub(crate) async fn leave(cx: AgentContext) -> Result<Reply, ApiError> {
 }
 
 /// `PUT /v1/agent/reload`. The reply is sent when the configuration is reloaded, or has the error. With
-/// `?changes` it names the settings that have changed.
+/// `?changes` it names the settings and instances that have changed, and those that the servers refuse.
 pub(crate) async fn reload(cx: AgentContext) -> Result<Reply, ApiError> {
     let (done, reloaded) = oneshot::channel();
     send_control(&cx, Control::Reload(done)).await?;

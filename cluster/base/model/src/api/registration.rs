@@ -35,6 +35,25 @@ api_types! {
         ttl: String,
     }
 
+    /// `/v1/agent/reload?changes`.
+    pub struct ReloadReport {
+        /// Names of changed settings, whose values may be secrets.
+        in_force: Vec<String>,
+        after_restart: Vec<String>,
+        /// IDs of instances.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        added_services: Vec<String>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        changed_services: Vec<String>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        removed_services: Vec<String>,
+        /// The added and changed instances that the servers refuse, each with the reason.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        refused_services: BTreeMap<String, String>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<String>,
+    }
+
     /// `/v1/agent/readiness/:id`.
     pub struct InstanceReadiness {
         ready: bool,
