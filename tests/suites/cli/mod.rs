@@ -6,6 +6,7 @@ mod completion;
 mod demo;
 mod dns_install;
 mod first_steps;
+mod flags;
 mod follow;
 mod input;
 mod kv_and_locks;

@@ -18,7 +18,7 @@ use usher_tests::{
 const VARIADIC: [&str; 8] =
     ["forward", "join", "lock", "services deregister", "services register", "services traffic", "validate", "watch"];
 
-fn run_usher(address: &str, line: &str) -> Finished {
+pub(super) fn run_usher(address: &str, line: &str) -> Finished {
     let directory = tempfile::tempdir().unwrap();
     let mut command = clean_command(usher());
     run_in(&mut command, directory.path()).args(line.split_whitespace()).env("CONSUL_HTTP_ADDR", address);
@@ -28,7 +28,7 @@ fn run_usher(address: &str, line: &str) -> Finished {
 }
 
 /// The commands without subcommands, found in the help.
-fn leaf_commands(address: &str) -> Vec<String> {
+pub(super) fn leaf_commands(address: &str) -> Vec<String> {
     let entry = Regex::new(r"(?m)^  ([a-z][a-z-]*)  ").unwrap();
     let mut leaves = Vec::new();
     let mut paths = vec![String::new()];
