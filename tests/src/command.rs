@@ -3,6 +3,7 @@
 use std::{
     io::{self, Read, Write as _},
     process::{Command, Stdio},
+    sync::mpsc,
     thread,
     time::{Duration, Instant},
 };
@@ -56,39 +57,39 @@ pub fn run(command: &mut Command, plan: &RunOptions) -> io::Result<Finished> {
     let start = Instant::now();
     let limit = plan.timeout.unwrap_or(TIMEOUT);
     let mut child = separate(command).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    let stdin = child.stdin.take();
-    let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
-    thread::scope(|scope| {
-        scope.spawn(move || {
-            // A command that does not read its input closes the pipe, which is no error.
-            let _ = stdin.map(|mut pipe| pipe.write_all(&plan.stdin));
-        });
-        let stdout = scope.spawn(move || drain(stdout));
-        let stderr = scope.spawn(move || drain(stderr));
-        let mut interrupted = false;
-        let waited = within(limit, || {
-            if !interrupted && plan.interrupt_after.is_some_and(|after| start.elapsed() >= after) {
-                send_signal(&child, Signal::INT);
-                interrupted = true;
-            }
-            child.try_wait()?.ok_or_else(|| {
-                io::Error::new(io::ErrorKind::TimedOut, format!("still running after {}s", limit.as_secs_f64()))
-            })
-        });
-        // Processes left in its group would hold the pipes open.
-        kill_group(&child);
-        let elapsed = start.elapsed();
-        child.wait()?;
-        let stdout = stdout.join().unwrap_or_default();
-        let stderr = stderr.join().unwrap_or_default();
-        Ok(Finished { code: exit_code(waited?), stdout, stderr, elapsed })
-    })
+    let (stdin, input) = (child.stdin.take(), plan.stdin.clone());
+    // A command that does not read its input closes the pipe, which is no error.
+    thread::spawn(move || stdin.map(|mut pipe| pipe.write_all(&input)));
+    let outputs = [drain(child.stdout.take()), drain(child.stderr.take())];
+    let mut interrupted = false;
+    let waited = within(limit, || {
+        if !interrupted && plan.interrupt_after.is_some_and(|after| start.elapsed() >= after) {
+            send_signal(&child, Signal::INT);
+            interrupted = true;
+        }
+        child.try_wait()?.ok_or_else(|| {
+            io::Error::new(io::ErrorKind::TimedOut, format!("still running after {}s", limit.as_secs_f64()))
+        })
+    });
+    // Processes left in its group would hold the pipes open.
+    kill_group(&child);
+    let elapsed = start.elapsed();
+    child.wait()?;
+    let code = exit_code(waited?);
+    let still_open = |_| io::Error::other(format!("a process that {command:?} has started keeps its output open"));
+    let [stdout, stderr] = outputs.map(|output| output.recv_timeout(TIMEOUT).map_err(still_open));
+    Ok(Finished { code, stdout: stdout?, stderr: stderr?, elapsed })
 }
 
-fn drain(pipe: Option<impl Read>) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    if let Some(mut pipe) = pipe {
-        let _ = pipe.read_to_end(&mut bytes);
-    }
+/// Reads a pipe to its end in a thread.
+fn drain(pipe: Option<impl Read + Send + 'static>) -> mpsc::Receiver<Vec<u8>> {
+    let (sender, bytes) = mpsc::channel();
+    thread::spawn(move || {
+        let mut read = Vec::new();
+        if let Some(mut pipe) = pipe {
+            let _ = pipe.read_to_end(&mut read);
+        }
+        sender.send(read)
+    });
     bytes
 }
