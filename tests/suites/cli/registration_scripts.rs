@@ -1,10 +1,14 @@
 //! Scripts can repeat `services register` and `deregister`, learn what has changed, and wait for an instance.
 
+use regex::{Captures, Regex};
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
     backends::http::HttpBackend,
+    binary::usher,
     cluster::TestCluster,
+    command::{RunOptions, run},
+    environment::clean_command,
 };
 
 use super::safeguards::{ROOT, run_ok, write};
@@ -67,6 +71,10 @@ fn a_deregistration_on_a_node_can_be_repeated() {
     assert_eq!(agent.cli(&["services", "deregister", "-node=fra", "-id=db"]).code, 1);
 }
 
+fn port_of(backend: &HttpBackend) -> String {
+    backend.url("").rsplit(':').next().unwrap().to_owned()
+}
+
 /// Asserts that a registration is stored, but not ready for this reason.
 fn assert_not_ready(agent: &TestAgent, flags: &str, reason: &str) {
     let ended = agent.cli(&Vec::from_iter(format!("services register -wait=2s {flags}").split(' ')));
@@ -79,10 +87,7 @@ fn a_wait_rests_on_no_run_from_before_the_registration() {
     let agent = with_acls();
     let (old, new) = (HttpBackend::start(), HttpBackend::start());
     let token = token_for(&agent, &["web"]);
-    let flags = |backend: &HttpBackend| {
-        let port = backend.url("").rsplit(':').next().unwrap().to_owned();
-        format!("{token} -name=web -port={port} -check-http=/ -check-interval=1h")
-    };
+    let flags = |backend| format!("{token} -name=web -port={} -check-http=/ -check-interval=1h", port_of(backend));
     run_ok(&agent, &format!("services register -wait=1m {}", flags(&old)));
     assert_eq!(agent.dns_answers("web.service.consul SRV").len(), 1);
     run_ok(&agent, &format!("services register -wait=1m {}", flags(&old)));
@@ -126,5 +131,27 @@ fn after_a_wait_the_dns_of_a_client_agent_has_the_definition() {
         assert_eq!(ended.code, 0, "{}", ended.err());
         let answers = client.answers("web.service.consul SRV").unwrap();
         assert!(answers.len() == 1 && answers[0].contains(&format!("1 1 {port} ")), "{answers:?}");
+    }
+}
+
+#[test]
+fn the_script_of_the_manual_can_be_run_twice() {
+    let manual = include_str!("../../../docs/registration.md");
+    let mut script = manual.split("```sh\n").find(|block| block.starts_with("set -e")).unwrap();
+    script = script.split("```").next().unwrap();
+    let backends = [9001, 9002, 9003].map(|port| (port.to_string(), HttpBackend::start()));
+    let ports = Regex::new("900[1-3]").unwrap();
+    let script = ports.replace_all(script, |found: &Captures<'_>| {
+        port_of(&backends.iter().find(|(port, _)| *port == found[0]).unwrap().1)
+    });
+    let agent = AgentBuilder::dev().start();
+    for _ in 0..2 {
+        let mut shell = clean_command("/bin/sh");
+        shell.args(["-c", &script]).env("PATH", usher().parent().unwrap());
+        shell.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.ports.http));
+        let ended = run(&mut shell, &RunOptions::default()).unwrap();
+        assert_eq!(ended.code, 0, "{}", ended.err());
+        let count = |name: &str| agent.dns_answers(&format!("{name}.service.consul A")).len();
+        assert_eq!(["v2.shop", "finder", "search", "mailer"].map(count), [1, 1, 0, 0]);
     }
 }
