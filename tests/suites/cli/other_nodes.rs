@@ -22,7 +22,7 @@ fn an_instance_is_changed_only_if_its_node_is_named() {
     server.wait_for_service("web", &["c1"]);
     for (command, code) in [("services drain", 1), ("maint -enable", 1), ("services deregister", 0)] {
         expect(server, &format!("{command} -id=web"), code, "use -node=c1");
-        expect(server, &format!("{command} -id=web -node=s1"), 1, "use -node=c1");
+        expect(server, &format!("{command} -id=web -node=s1"), code, "use -node=c1");
         expect(server, &format!("{command} -id=web -node=c2"), 1, "no node \"c2\"");
     }
     for (flags, is_draining) in [("", true), (" -off", false)] {

@@ -21,7 +21,8 @@ fn token_for(agent: &TestAgent, services: &[&str]) -> String {
 }
 
 fn with_acls() -> TestAgent {
-    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": ROOT, "dns": ROOT}});
+    let acl =
+        json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": ROOT, "default": ROOT}});
     AgentBuilder::dev().config(json!({"acl": acl})).start()
 }
 
