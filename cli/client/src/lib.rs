@@ -147,6 +147,11 @@ impl ApiClient {
         RequestTarget::new(path).with_nonempty("only-dc", &self.datacenter)
     }
 
+    /// The same for a read that is the result of its command: the agent refuses that, too.
+    pub fn agent_report_request(&self, path: impl Into<String>) -> RequestTarget {
+        RequestTarget::new(path).with_nonempty("only-read-dc", &self.datacenter)
+    }
+
     /// A request to the cluster, with the datacenter and the consistency from the flags.
     pub fn cluster_request(&self, path: impl Into<String>) -> RequestTarget {
         self.scoped(RequestTarget::new(path))

@@ -22,6 +22,8 @@ const NOWHERE: &str = "127.0.0.1:1";
 const NARROWING: [&str; 3] = ["id", "node", "service"];
 /// Commands whose examples need other programs than an agent.
 const WITH_OTHERS: [&str; 4] = ["follow", "login", "registrar docker", "registrar kubernetes"];
+/// Commands whose results are the same in all datacenters.
+const EVERYWHERE: [&str; 2] = ["acl templated-policy", "catalog datacenters"];
 
 struct CommandHelp {
     name: String,
@@ -69,7 +71,8 @@ fn no_command_ignores_its_target_or_takes_a_flag_for_a_value() {
     let is_tried = |it: &&CommandHelp| it.flags.contains("http-addr") && !WITH_OTHERS.contains(&it.name.as_str());
     for command in commands.iter().filter(is_tried) {
         let name = &command.name;
-        for words in command.examples.iter().filter(|_| command.flags.contains("datacenter")) {
+        let has_datacenter = command.flags.contains("datacenter") && !EVERYWHERE.iter().any(|it| name.starts_with(it));
+        for words in command.examples.iter().filter(|_| has_datacenter) {
             let words = Vec::from_iter(words.iter().filter(|word| !word.starts_with("-datacenter")).cloned());
             tried[0] += 1;
             if run_with(command, "-datacenter=elsewhere", &words) || state() != before {

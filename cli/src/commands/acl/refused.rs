@@ -28,8 +28,11 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: &Args, acl: &AclClient, out: &mut Output) -> Result<ExitCode, CommandError> {
-    let refused: Option<Vec<Value>> =
-        acl.client.get(acl.read_request("/v1/acl/refused")).await.context("Error listing refused requests")?;
+    let refused: Option<Vec<Value>> = acl
+        .client
+        .get(acl.client.agent_report_request("/v1/acl/refused"))
+        .await
+        .context("Error listing refused requests")?;
     args.output.print(out, refused.unwrap_or_default().into(), |refused: &Vec<_>, _| render_table(refused))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -94,7 +94,7 @@ fn own_socket(args: &Args) -> Option<PathBuf> {
 }
 
 async fn fetch_readiness(client: &ApiClient) -> Result<ReadinessView, CommandError> {
-    match fetch(client, client.agent_request("/v1/status/ready")).await {
+    match fetch(client, client.agent_report_request("/v1/status/ready")).await {
         Err(CommandError::Request { source: ClientError::Status { code: 503, text }, .. }) => {
             // A proxy may have answered in place of the agent.
             Ok(serde_json::from_str(&text).unwrap_or(ReadinessView { reason: text, ..ReadinessView::default() }))

@@ -508,16 +508,14 @@ fn authorize_route(cx: &RequestContext, required: Auth, node: &str) -> Result<()
     cx.authorize(&permission)
 }
 
-/// Refuses a change that is meant for another datacenter. Consul's clients also send `dc` where it has no effect, so this
-/// is a parameter of its own.
+/// Refuses a request that is meant for another datacenter. Consul's clients also send `dc` where it has no effect, so this
+/// has parameters of its own.
 fn reject_other_datacenter(route: &Route, params: &QueryParams, own: &str) -> Result<(), ApiError> {
-    let meant = params.value("only-dc");
-    if route.method == "GET" || meant.is_empty() || meant.eq_ignore_ascii_case(own) {
+    let meant = params.value(if route.method == "GET" { "only-read-dc" } else { "only-dc" });
+    if meant.is_empty() || meant.eq_ignore_ascii_case(own) {
         return Ok(());
     }
-    Err(ApiError::plain_bad_request(format!(
-        "this would change an agent in {own:?}, not in {meant:?}: use an agent there"
-    )))
+    Err(ApiError::plain_bad_request(format!("this agent is in {own:?}, not in {meant:?}: use an agent there")))
 }
 
 /// Parameters for features that Usher lacks, with the error text.
