@@ -12,6 +12,8 @@ fn a_command_says_what_will_undo_its_change() {
     let agent = AgentBuilder::dev().flag(&format!("-config-dir={}", files.path().display())).start();
     agent.put_ok("/v1/agent/service/register?source=exec", &json!({"Name": "job"}));
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "box", "Meta": {"registrar": "docker"}}));
+    run_ok(&agent, "services register -name=leased -lease=1h");
+    run_ok(&agent, "maint -enable -service=leased");
     for (line, advice) in [
         ("register -name=web -tag=a", "web.hcl, and run 'usher reload'"),
         ("register -name=web -tag=b", "web.hcl"),
@@ -21,6 +23,7 @@ fn a_command_says_what_will_undo_its_change() {
         ("register -name=db", ""),
         ("register -name=db -tag=a", ""),
         ("deregister -id=db", ""),
+        ("deregister -id=leased", "inherits its maintenance"),
     ] {
         let ended = agent.cli(&Vec::from_iter(format!("services {line}").split(' ')));
         let said = ended.err();

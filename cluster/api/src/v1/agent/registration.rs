@@ -85,7 +85,13 @@ pub(crate) async fn deregister_service(cx: AgentContext) -> Result<Reply, ApiErr
     let is_reported = cx.params.has("report-changes");
     let advice = is_reported.then(|| definitions::advice(&cx, &cx.path_param.as_str().into(), &ServiceOrigin::Command));
     let changed = local.deregister_service(&cx.path_param).await?;
-    let warnings = Vec::from_iter(warnings::unsent(&cx.api.agent).into_iter().chain(advice.into_iter().flatten()));
+    let mut warnings = Vec::from_iter(warnings::unsent(&cx.api.agent).into_iter().chain(advice.into_iter().flatten()));
+    let id = &cx.path_param;
+    if is_reported && changed && local.kept_maintenance().iter().any(|mark| mark.service_id == id.as_str()) {
+        warnings.push(format!(
+            "The next instance with this ID inherits its maintenance. To end that: usher maint -disable -service={id}"
+        ));
+    }
     Ok(warnings::report(change_reply(&cx, changed), &warnings))
 }
 
