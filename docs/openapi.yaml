@@ -219,6 +219,11 @@ paths:
       operationId: getInstanceReadiness
       summary: Whether the checks of an instance have passed since it got its definition, and this agent's DNS has that
       x-permission: service:write
+      parameters:
+        - name: run-checks
+          in: query
+          schema: {$ref: '#/components/schemas/Switch'}
+          description: Run the checks that have not passed, once a second at most.
       responses:
         '200':
           description: OK.

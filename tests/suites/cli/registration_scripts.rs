@@ -4,7 +4,7 @@ use regex::{Captures, Regex};
 use serde_json::{Value, json};
 use usher_tests::{
     agent::{AgentBuilder, TestAgent},
-    backends::http::HttpBackend,
+    backends::http::{HttpBackend, HttpBehavior},
     binary::usher,
     cluster::TestCluster,
     command::{RunOptions, run},
@@ -98,6 +98,10 @@ fn a_wait_rests_on_no_run_from_before_the_registration() {
     run_ok(&agent, &format!("services register -wait=1m {}", flags(&new)));
     new.status(502);
     assert_not_ready(&agent, &flags(&new), "502");
+
+    let mut failures = 0..2;
+    new.set_script(move |_| HttpBehavior::Status(if failures.next().is_some() { 503 } else { 200 }, String::new()));
+    run_ok(&agent, &format!("services register -wait=1m {}", flags(&new)));
 }
 
 #[test]
@@ -113,6 +117,10 @@ fn a_wait_needs_a_heartbeat_for_each_definition_and_ends_with_what_keeps_an_inst
     run_ok(&agent, "services register -name=db -id=standby -priority=9 -lease=1h -wait=1m");
     run_ok(&agent, "maint -enable -service=first -reason=disk");
     assert_not_ready(&agent, "-name=db -id=first", "in maintenance: disk");
+    run_ok(&agent, "services drain -id=standby");
+    assert_not_ready(&agent, "-name=db -id=standby -lease=1h", "it drains");
+    run_ok(&agent, "services register -name=db -id=leaving -draining -wait=1m");
+    assert_not_ready(&agent, "-name=a..b", "DNS cannot return its name");
     run_ok(&agent, "maint -enable");
     assert_not_ready(&agent, "-name=other", "\"_node_maintenance\" of its node");
 

@@ -2,7 +2,10 @@
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
-use tokio::time::Instant;
+use tokio::{
+    sync::OnceCell,
+    time::{Instant, timeout},
+};
 use usher_client::{ApiClient, ChangeReport, ClientError, flags::ClusterFlags, request_target::RequestTarget};
 use usher_model::{
     ServiceAddress, ServiceDefinition, ServiceOrigin, TagKey, Weights,
@@ -140,9 +143,22 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let request = if args.wait.is_some() { request.with_flag("run-checks") } else { request };
     let start = Instant::now();
     let mut batch = InstanceBatch::new(&services, |service| service.effective_id().to_string(), args.format, out);
+    let outage = OnceCell::new();
     batch
         .for_each(out, async |service, outcome, out| {
             outcome.changed = register(service, request.clone(), client, out).await?;
+            // Without a leader the agent keeps the registration, but others cannot find the service yet.
+            let limit = args.wait.map(|time| time.saturating_sub(start.elapsed()).max(wait::MIN_REQUEST_TIME));
+            let name = &service.name;
+            match outage.get_or_init(|| describe_outage(limit, client)).await {
+                None => out.step(format!("Registered service: {name}"))?,
+                Some(hint) => {
+                    out.step(format!(
+                        "Stored by the agent, and added to the catalog as soon as there is a leader: {name}"
+                    ))?;
+                    out.problem(hint);
+                }
+            }
             Ok(())
         })
         .await?;
@@ -166,18 +182,16 @@ async fn register(
     let ChangeReport { changed, warnings } =
         response.context(format!("Error registering service \"{}\"", service.name))?;
     warnings.into_iter().for_each(|warning| out.problem(warning));
-    // Without a leader the agent keeps the registration, but others cannot find the service yet.
-    let leader: Result<String, _> = client.get(client.agent_request("/v1/status/leader")).await;
-    if leader.as_ref().is_ok_and(|leader| !leader.is_empty()) {
-        out.step(format!("Registered service: {}", service.name))?;
-    } else {
-        out.step(format!(
-            "Stored by the agent, and added to the catalog as soon as there is a leader: {}",
-            service.name
-        ))?;
-        out.problem(leader_hint(client, leader.err()).await);
-    }
     Ok(changed)
+}
+
+/// `None` if there is a leader. An agent without servers holds that request for seconds, unless there is a `limit`.
+async fn describe_outage(limit: Option<Duration>, client: &ApiClient) -> Option<String> {
+    let leader = client.get::<String>(client.agent_request("/v1/status/leader"));
+    match timeout(limit.unwrap_or(Duration::MAX), leader).await {
+        Ok(Ok(leader)) if !leader.is_empty() => None,
+        leader => Some(leader_hint(client, leader.ok().and_then(Result::err)).await),
+    }
 }
 
 /// The agent accepts these with a warning, because Consul's clients send them.

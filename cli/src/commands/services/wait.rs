@@ -13,7 +13,7 @@ use crate::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time that a request may take at least, also the one after the end of the wait.
-const MIN_REQUEST_TIME: Duration = Duration::from_secs(1);
+pub(super) const MIN_REQUEST_TIME: Duration = Duration::from_secs(1);
 
 /// Waits until the instance with this ID is ready, for what is left of `time` since the `start`.
 pub(super) async fn until_ready(
@@ -24,9 +24,9 @@ pub(super) async fn until_ready(
 ) -> Result<(), CommandError> {
     let waiting = async {
         loop {
-            let response = client.get(client.agent_request("/v1/agent/readiness").segment(id));
+            let response = client.get(client.agent_request("/v1/agent/readiness").segment(id).with_flag("run-checks"));
             let reason = match timeout(time.saturating_sub(start.elapsed()).max(MIN_REQUEST_TIME), response).await {
-                Ok(response) => match response.context(format!("Error waiting for service \"{id}\""))? {
+                Ok(response) => match response.context_of_new_route(format!("Error waiting for service \"{id}\""))? {
                     InstanceReadiness { ready: true, .. } => return Ok(()),
                     InstanceReadiness { reason, .. } => reason,
                 },

@@ -151,7 +151,8 @@ fn is_host_label(label: &str) -> bool {
         && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
 }
 
-fn name_problem(name: &str, dotted_names: DottedNames) -> Option<String> {
+/// The reason why DNS does not find a service with this name.
+pub fn name_problem(name: &str, dotted_names: DottedNames) -> Option<String> {
     match name.matches('.').count() {
         1.. if dotted_names == DottedNames::NotFound => {
             Some("a dot, which separates a tag with dns_config.compat = \"consul\".".to_owned())

@@ -179,12 +179,9 @@ impl HealthChecks {
         Ok(())
     }
 
-    /// Runs those checks of an instance at once whose last run began before `since`. That run no longer counts for
-    /// [`Self::has_passed`].
-    pub fn run_again(&self, definition: &RegisteredDefinition, since: Instant) {
-        for (spec, _) in &definition.checks {
-            self.shared.apply(spec, CheckEvent::Awaited(since), String::new());
-        }
+    /// Runs a check at once if its last run began before `since`. That run no longer counts for [`Self::has_passed`].
+    pub fn run_again(&self, spec: &Arc<CheckSpec>, since: Instant) {
+        self.shared.apply(spec, CheckEvent::Awaited(since), String::new());
     }
 
     /// Whether the last result of a check is a pass, and is newer than the definition of its instance. An alias check

@@ -13,6 +13,8 @@ pub struct RegisteredDefinition {
     pub origin: ServiceOrigin,
     /// When it was first registered as it is now.
     pub defined_at: Instant,
+    /// Whether it drains although its definition does not say so.
+    pub has_draining_mark: bool,
     /// Each with its last result.
     pub checks: Vec<(Arc<CheckSpec>, Arc<Check>)>,
 }
@@ -54,6 +56,7 @@ impl RegistrationTable {
             service: entry.service.clone(),
             origin: entry.origin.clone(),
             defined_at: entry.defined_at,
+            has_draining_mark: entry.service.draining && !entry.declares_draining,
             checks: checks.map(|entry| (entry.spec.clone(), entry.check.clone())).collect(),
         })
     }

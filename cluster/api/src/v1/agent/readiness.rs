@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
 use usher_catalog::{Lookup, ServiceInstance, SubscriptionKey, authz::EntryPoint};
 use usher_http::{
     context::AgentContext,
@@ -13,7 +14,7 @@ use usher_local::RegisteredDefinition;
 use usher_model::{
     Check, HealthStatus, Service,
     api::InstanceReadiness,
-    discoverability::describe_unusable,
+    discoverability::{describe_unusable, name_problem},
     is_maintenance,
     permission::{Permission, Resource},
 };
@@ -23,8 +24,10 @@ use super::{require_service, unknown_service};
 
 /// Characters of a check's output that a reason has.
 const MAX_OUTPUT_CHARS: usize = 1000;
+/// Time between the runs of a check that somebody waits for. Its own interval may be longer than the wait.
+const RERUN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// `GET /v1/agent/readiness/:id`. Consul has no such endpoint.
+/// `GET /v1/agent/readiness/:id`. `?run-checks` repeats the checks that have not passed. Consul has no such endpoint.
 pub(crate) async fn readiness(cx: AgentContext) -> Result<Reply, ApiError> {
     let service = require_service(&cx, cx.require_path_param("Missing service ID")?)?;
     cx.authorize(&Permission::write(Resource::Service, &service.name))?;
@@ -39,12 +42,18 @@ pub(crate) async fn readiness(cx: AgentContext) -> Result<Reply, ApiError> {
 
 fn unconfirmed_check(cx: &AgentContext, definition: &RegisteredDefinition) -> Option<String> {
     let health = cx.api.agent.registrations().health();
-    let mut checks = definition.checks.iter();
-    let failing = checks.clone().find(|(_, check)| check.status != HealthStatus::Passing);
-    failing.map(|(_, check)| describe_failure(check)).or_else(|| {
-        let (spec, _) = checks.find(|(spec, _)| !health.has_passed(spec, definition))?;
-        let missing = if spec.ttl.is_some() { "has had no heartbeat" } else { "has not passed" };
-        Some(format!("the check {:?} {missing} since this registration", spec.id.as_str()))
+    let checks = definition.checks.iter();
+    let unconfirmed = Vec::from_iter(
+        checks.filter(|(spec, check)| check.status != HealthStatus::Passing || !health.has_passed(spec, definition)),
+    );
+    if let Some(since) = Instant::now().checked_sub(RERUN_INTERVAL).filter(|_| cx.params.has("run-checks")) {
+        unconfirmed.iter().for_each(|(spec, _)| health.run_again(spec, since));
+    }
+    let (spec, check) = unconfirmed.into_iter().min_by_key(|(_, check)| check.status == HealthStatus::Passing)?;
+    let missing = if spec.ttl.is_some() { "has had no heartbeat" } else { "has not passed" };
+    Some(match check.status {
+        HealthStatus::Passing => format!("the check {:?} {missing} since this registration", spec.id.as_str()),
+        _ => describe_failure(check),
     })
 }
 
@@ -63,6 +72,12 @@ fn describe_failure(check: &Check) -> String {
 
 async fn absence_from_dns(cx: &AgentContext, definition: &RegisteredDefinition) -> Option<String> {
     let (agent, service) = (&cx.api.agent, &definition.service);
+    if let Some(problem) = name_problem(&service.name, cx.options.dotted_names) {
+        return Some(format!("DNS cannot return its name, due to {problem}"));
+    }
+    if definition.has_draining_mark {
+        return Some("it drains, until 'usher services drain -off' ends that".to_owned());
+    }
     if cx.api.dns.is_some() && !may_dns_read(cx, service).await {
         return Some("the token of this agent's DNS (acl.tokens.dns) may not read the service or its node".to_owned());
     }

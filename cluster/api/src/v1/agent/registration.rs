@@ -58,7 +58,7 @@ pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError
     if cx.params.has("run-checks")
         && let Some(registered) = cx.api.agent.local().definition(id)
     {
-        cx.api.agent.registrations().health().run_again(&registered, began);
+        registered.checks.iter().for_each(|(spec, _)| cx.api.agent.registrations().health().run_again(spec, began));
     }
     if let Some((definition, before)) = reported {
         warnings = [replacement::describe(&definition, &before, &cx.api.agent.local().state()), warnings].concat();

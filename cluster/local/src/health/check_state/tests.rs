@@ -360,3 +360,14 @@ fn an_inconclusive_run_is_published_only_before_the_first_result() {
         ["Failing!", "Failing!", "Failing"]
     );
 }
+
+#[test]
+fn awaited_runs_do_not_use_up_the_tolerated_failures_sooner() {
+    let mut check =
+        TestCheck::passing(CheckSpec { interval: Some(seconds(10)), failures_before_critical: 2, ..probed() });
+    for second in 1..=20 {
+        check.now += seconds(1);
+        assert_eq!(check.send(Awaited(check.now)), "Passing+Run");
+        assert_eq!(check.find(Critical), if second < 20 { "Passing" } else { "Failing!" }, "after {second} s");
+    }
+}
