@@ -134,3 +134,29 @@ fn dns_returns_what_runs_through_random_edits() {
         eventually(&history.to_string(), || (in_dns() == names(&services, true)).ok_or_else(in_dns));
     }
 }
+
+#[test]
+fn a_session_depends_on_the_checks_with_its_id_whose_services_its_token_may_write() {
+    let acl = json!({"enabled": true, "default_policy": "allow", "tokens": {"initial_management": ROOT}});
+    let agent = AgentBuilder::dev().config(json!({"acl": acl})).start();
+    for (name, id) in [("web", "old"), ("web", "new"), ("db", "theirs")] {
+        let check = json!({"CheckID": "alive", "TTL": "1h", "Status": "passing"});
+        agent.put_ok("/v1/agent/service/register", &json!({"Name": name, "ID": id, "Check": check}));
+    }
+    let policy = json!({"Name": "web", "Rules": r#"service "db" { policy = "read" }"#});
+    agent.put_ok(&format!("/v1/acl/policy?token={ROOT}"), &policy);
+    let token = agent.put(&format!("/v1/acl/token?token={ROOT}"), &json!({"Policies": [{"Name": "web"}]})).json();
+    let create = format!("/v1/session/create?token={}", token["SecretID"].as_str().unwrap());
+    let sessions = || agent.get("/v1/session/list").json().as_array().unwrap().len();
+
+    agent.put_ok(&create, &json!({"Checks": ["alive"]}));
+    agent.put_ok("/v1/agent/check/fail/alive~new", &Value::Null);
+    eventually("the end of the session", || (sessions() == 0).ok_or(()));
+
+    agent.put_ok("/v1/agent/check/pass/alive~new", &Value::Null);
+    agent.put_ok("/v1/agent/check/fail/alive~theirs", &Value::Null);
+    agent.put_ok("/v1/agent/service/deregister/old", &Value::Null);
+    wait_for(&agent, "new=passing theirs=critical");
+    agent.put_ok(&create, &json!({"Checks": ["alive"]}));
+    assert_eq!(sessions(), 1);
+}

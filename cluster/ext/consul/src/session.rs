@@ -11,6 +11,7 @@ use usher_catalog::{
     command::Command,
     session::{Session, SessionBehavior, SessionChange},
 };
+use usher_cluster::agent::Agent;
 use usher_http::{
     body::{self, BodyError, BodyFields},
     context::RequestContext,
@@ -18,7 +19,7 @@ use usher_http::{
     reply::{ApiError, Consistency, Reply},
 };
 use usher_model::{
-    CheckId, FoldedName, SERF_HEALTH,
+    Check, CheckId, FoldedName, SERF_HEALTH,
     api::CreatedSession,
     permission::{Permission, Resource},
 };
@@ -42,9 +43,13 @@ pub(crate) async fn create(cx: RequestContext) -> Result<Reply, ApiError> {
         session.node = cx.source_node.as_str().into();
     }
     session.id = Uuid::new_v4();
-    let options = cx.datacenter()?.agent().options();
+    let agent = cx.datacenter()?.agent();
+    let options = agent.options();
     if session.node == options.node_name {
         session.boot.clone_from(&options.boot_id);
+        for ids in [&mut session.node_checks, &mut session.service_checks] {
+            *ids = ids.iter().flat_map(|id| checks_defined_with(id, agent, &cx)).collect();
+        }
     }
     let created = CreatedSession { id: session.id.to_string() };
     let own = session.node == cx.source_node;
@@ -58,6 +63,16 @@ pub(crate) async fn create(cx: RequestContext) -> Result<Reply, ApiError> {
         tokio::time::sleep(SERF_HEALTH_RETRY).await;
     }
     Reply::json(&created)
+}
+
+/// The agent's checks that are defined with this ID, or else the ID. A check that is listed under another ID counts only if the
+/// caller may write its service: the failure of another team's check must not end the session.
+fn checks_defined_with(id: &CheckId, agent: &Agent, cx: &RequestContext) -> Vec<CheckId> {
+    let state = agent.local().state();
+    let may_write = |check: &Arc<Check>| cx.authorizer.may(&Permission::write(Resource::Service, &check.service_name));
+    let mut named = agent.local().checks_named(id);
+    named.retain(|listed| listed == id || state.checks.get(listed.as_str()).is_some_and(may_write));
+    if named.is_empty() { vec![id.clone()] } else { named }
 }
 
 /// `PUT /v1/session/destroy/:id`. An unknown session is not an error.
