@@ -1,13 +1,13 @@
 //! The difference between two snapshots of a subscription. A server sends it instead of the later.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use usher_model::{CheckId, NodeName, ServiceId};
 
 use crate::{
     acl::{AclRecordId, ReplicatedAcl},
-    entry::{InstanceList, ItemChange, NodeEntry},
+    entry::{ItemChange, NodeEntry, ServiceInstance},
     service_names::{NameChange, ServiceNames},
     subscription::SubscriptionSnapshot,
 };
@@ -19,6 +19,9 @@ pub struct RemovedItems {
     /// Instances of a service, each by node and id.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     instances: Vec<(NodeName, ServiceId)>,
+    /// Instances of a service, each by its hash.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    hashes: Vec<u64>,
     /// Ids of a node's instances.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     services: Vec<ServiceId>,
@@ -40,7 +43,18 @@ impl SubscriptionSnapshot {
             && !self.is_absent()
     }
 
-    /// A hash of the instances, if this is a service that has any. Snapshots with the same one are the same base for changes.
+    /// A hash of each instance, if this is a service. Every version of Usher computes the same for the same encoding.
+    pub fn instance_hashes(&self) -> impl Iterator<Item = u64> {
+        let instances = if let Self::Service { instances, .. } = self { Some(instances) } else { None };
+        instances.into_iter().flat_map(|instances| instances.hashed().map(|(_, hash)| hash))
+    }
+
+    /// The sum of these hashes, if there are any. Snapshots with the same one are the same base for changes.
+    pub fn instance_checksum(&self) -> Option<u64> {
+        self.instance_hashes().reduce(u64::wrapping_add)
+    }
+
+    /// What 0.7.0 uses in place of [`Self::instance_checksum`].
     pub fn instance_digest(&self) -> Option<u64> {
         match self {
             Self::Service { instances, .. } if !instances.is_empty() => Some(instances.digest()),
@@ -56,26 +70,9 @@ impl SubscriptionSnapshot {
         }
         let mut removed = RemovedItems::default();
         let changed = match (self, earlier) {
-            (
-                Self::Service { instances, index, checks_index, below, fail_open, traffic },
-                Self::Service { instances: old, .. },
-            ) => {
-                let changes = instances.changes_since(old);
-                let changed =
-                    split(changes, &mut removed.instances, |it| (it.node.name.clone(), it.service.id.clone()));
-                let index = *index;
-                let checks_index = *checks_index;
-                let below = *below;
-                let fail_open = fail_open.clone();
-                let traffic = traffic.clone();
-                Self::Service {
-                    instances: InstanceList::from_iter(changed),
-                    index,
-                    checks_index,
-                    below,
-                    fail_open,
-                    traffic,
-                }
+            (Self::Service { instances, .. }, Self::Service { instances: old, .. }) => {
+                let key_of = |it: &ServiceInstance| (it.node.name.clone(), it.service.id.clone());
+                self.with_instances(split(instances.changes_since(old), &mut removed.instances, key_of))?
             }
             (&Self::Node { node: Some(ref new), index, checks_index, below }, Self::Node { node: Some(old), .. }) => {
                 let services =
@@ -109,10 +106,46 @@ impl SubscriptionSnapshot {
         Some((changed, removed))
     }
 
+    /// Like [`Self::changes_since`], for an earlier snapshot of a service that is known by its [`Self::instance_hashes`].
+    /// `None` if the two have no instance in common.
+    pub fn changes_from_hashes(&self, earlier: impl Iterator<Item = u64>) -> Option<(Self, RemovedItems)> {
+        let Self::Service { instances, .. } = self else { return None };
+        let mut gone: HashSet<u64> = earlier.collect();
+        let changed =
+            Vec::from_iter(instances.hashed().filter(|(_, hash)| !gone.remove(hash)).map(|(it, _)| it.clone()));
+        if changed.len() == instances.len() {
+            return None;
+        }
+        let mut hashes = Vec::from_iter(gone);
+        // So that equal updates share their bytes.
+        hashes.sort_unstable();
+        Some((self.with_instances(changed)?, RemovedItems { hashes, ..RemovedItems::default() }))
+    }
+
+    /// This snapshot of a service with other instances.
+    fn with_instances(&self, instances: Vec<Arc<ServiceInstance>>) -> Option<Self> {
+        let &Self::Service { index, checks_index, below, ref fail_open, ref traffic, .. } = self else { return None };
+        let (fail_open, traffic) = (fail_open.clone(), traffic.clone());
+        Some(Self::Service {
+            instances: instances.into_iter().collect(),
+            index,
+            checks_index,
+            below,
+            fail_open,
+            traffic,
+        })
+    }
+
     /// The whole snapshot, from the results of [`Self::changes_since`] and its `earlier`. `None` if these do not fit.
     pub fn completed_by(mut self, earlier: Self, removed: &RemovedItems) -> Option<Self> {
         match (&mut self, earlier) {
             (Self::Service { instances: changed, .. }, Self::Service { mut instances, .. }) => {
+                if !removed.hashes.is_empty() {
+                    let gone: HashSet<_> = removed.hashes.iter().collect();
+                    for (instance, _) in instances.clone().hashed().filter(|(_, hash)| gone.contains(hash)) {
+                        instances.remove(&instance.node.name, &instance.service.id);
+                    }
+                }
                 removed.instances.iter().for_each(|(node, id)| _ = instances.remove(node, id));
                 changed.iter().for_each(|instance| _ = instances.put(instance.clone()));
                 *changed = instances;
@@ -158,4 +191,55 @@ fn split<'a, T: 'a, K>(
         }
     }
     changed
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::btree_map, prelude::*};
+    use usher_model::Service;
+
+    use super::*;
+
+    /// A service with an instance for each ID, on its port.
+    fn service(ports: impl IntoIterator<Item = (u8, i64)>) -> SubscriptionSnapshot {
+        let instance = |(id, port)| {
+            let service = Service { id: format!("i{id}").into(), port, ..Service::default() };
+            Arc::new(ServiceInstance::from_parts(Arc::default(), Arc::new(service), Vec::new()))
+        };
+        let instances = ports.into_iter().map(instance).collect();
+        SubscriptionSnapshot::Service {
+            instances,
+            index: 1,
+            checks_index: 1,
+            below: false,
+            fail_open: vec![],
+            traffic: vec![],
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 20, failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn hashes_lead_to_exactly_the_difference(
+            held in btree_map(any::<u8>(), 0..2_i64, 0..200),
+            current in btree_map(any::<u8>(), 0..2_i64, 1..200),
+        ) {
+            let changed = current.iter().filter(|(id, port)| held.get(id) != Some(port)).count();
+            let (held, current) = (service(held), service(current));
+            match current.changes_from_hashes(held.instance_hashes()) {
+                Some((changes, removed)) => {
+                    assert_eq!(changes.item_count(), changed);
+                    assert_eq!(changes.completed_by(held, &removed), Some(current));
+                }
+                None => assert_eq!(current.item_count(), changed),
+            }
+        }
+    }
+
+    /// With another one, every agent would get all instances again during an upgrade.
+    #[test]
+    fn the_checksum_is_the_same_in_every_version() {
+        assert_eq!(service([(1, 80), (2, 81)]).instance_checksum(), Some(10_817_648_086_717_702_941));
+    }
 }

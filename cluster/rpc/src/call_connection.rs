@@ -4,37 +4,37 @@
 //!   reader ─► task per call ─► outbox (bounded) ─► writer ─► socket
 //! ```
 //!
-//! Large responses are split into several frames, if the caller supports that. Calls beyond the limits get
+//! Calls beyond the limits get
 //! [`ClusterError::Busy`] at once, blocking queries the status 429.
 //! Responses wait for space in the outbox, and reading pauses meanwhile. So a caller that
 //! does not read its responses is not read from either, and is disconnected at the write deadline.
-//!
-//! The changes that a subscriber gets are the difference of two snapshots, so merged updates, permissions and relays need
-//! no log of changes. Equal updates are encoded once.
 
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
+use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, BufReader},
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    sync::{Semaphore, mpsc},
     task::{AbortHandle, JoinSet},
 };
 use tokio_util::task::TaskTracker;
-use usher_catalog::{SubscriptionKey, SubscriptionSnapshot, proposal::ClusterError};
+use usher_catalog::{SubscriptionKey, proposal::ClusterError};
 use usher_net::transport::{
     CallerPrivilege,
     frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frames},
-    link::{CANCEL, PING, PING_PADDING, PONG, acknowledge_progress, into_fragments},
+    link::{CANCEL, PING, PING_PADDING, PONG, acknowledge_progress},
 };
 
 use super::{
     RpcHandler, chunked_response,
-    message::{ApiResponse, RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
-    shared_updates::{OutgoingUpdate, SharedUpdate, SharedUpdates},
-    subscribers::{SubscriberGuard, SubscriberRegistry},
-    wire::{self, ANSWER, ANSWER_LIMIT, CALL, CREDIT, LONG_LIMIT, REQUEST_LIMIT, SUBSCRIBE, failure_frame},
+    frame_outbox::FrameOutbox,
+    large_transfers::LargeTransfers,
+    message::{ApiResponse, RpcRequest, RpcResponse, SubscribeRequest},
+    shared_updates::SharedUpdates,
+    subscribers::SubscriberRegistry,
+    subscription_publisher::{PublishingContext, SubscriptionPublisher},
+    wire::{self, CALL, CREDIT, HELD, REQUEST_LIMIT, SUBSCRIBE, failure_frame},
 };
 
 /// Open calls and subscriptions on one connection.
@@ -54,16 +54,6 @@ const SILENCE: Duration = Duration::from_secs(60);
 /// The largest window of updates granted to a subscriber.
 const MAX_WINDOW: u32 = 64;
 
-/// Pause of a subscription after an update, for each item in it: large updates that follow each other must not take up the
-/// connection and both agents.
-const PAUSE_FOR_ITEM: Duration = Duration::from_micros(20);
-/// Longest pause for items.
-const MAX_PAUSE_FOR_ITEMS: Duration = Duration::from_millis(500);
-/// Shorter pauses are skipped, since the feed has one of this length after every update.
-const MIN_PAUSE: Duration = Duration::from_millis(1);
-/// The pause for each MiB, if that is longer.
-const PAUSE_FOR_MIB: Duration = Duration::from_millis(30);
-
 /// Limits and subscribers shared by all connections.
 #[derive(Clone)]
 pub(super) struct SharedLimits {
@@ -73,6 +63,7 @@ pub(super) struct SharedLimits {
     pub(crate) requests: MemoryBudget,
     pub(super) subscribers: SubscriberRegistry,
     pub(super) updates: SharedUpdates,
+    pub(super) transfers: LargeTransfers,
     /// The responses that callers have received in part. They cannot repeat these elsewhere, so a stop waits for them.
     pub(super) partly_sent: TaskTracker,
 }
@@ -86,6 +77,7 @@ impl Default for SharedLimits {
             requests: MemoryBudget::of_kib(REQUESTS_KIB),
             subscribers: SubscriberRegistry::default(),
             updates: SharedUpdates::default(),
+            transfers: LargeTransfers::default(),
             partly_sent: TaskTracker::new(),
         }
     }
@@ -111,10 +103,11 @@ where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let (input, output) = tokio::io::split(stream);
-    let (outbox, frames) = mpsc::channel(OUTBOX);
+    let (frames_out, frames) = mpsc::channel(OUTBOX);
     let input = BufReader::with_capacity(4 * 1024, input);
     let frames_in = FrameReader::new(input, REQUEST_LIMIT, capacity.requests.clone(), SILENCE)
-        .with_progress(acknowledge_progress(outbox.clone()));
+        .with_progress(acknowledge_progress(frames_out.clone()));
+    let outbox = FrameOutbox::new(frames_out.clone(), caller.accepts_chunks, capacity.partly_sent.clone());
     let mut connection = CallConnection {
         caller: caller.id,
         privilege: caller.privilege,
@@ -123,11 +116,13 @@ where
         calls: Arc::new(Semaphore::new(CALLS)),
         watches: Arc::new(Semaphore::new(CALLS)),
         exchanges: Arc::default(),
-        outbox: FrameOutbox {
-            frames: outbox,
-            accepts_chunks: caller.accepts_chunks,
-            partly_sent: capacity.partly_sent.clone(),
-        },
+        api_outbox: FrameOutbox::new(frames_out, caller.accepts_chunks, capacity.partly_sent.clone()),
+        publishing: Arc::new(PublishingContext::new(
+            outbox.clone(),
+            capacity.updates.clone(),
+            capacity.transfers.clone(),
+        )),
+        outbox,
         tasks: JoinSet::new(),
     };
     tokio::select! {
@@ -147,6 +142,9 @@ struct CallConnection {
     /// Open calls and subscriptions by id.
     exchanges: Arc<Mutex<HashMap<u64, OpenExchange>>>,
     outbox: FrameOutbox,
+    /// For responses of the HTTP API. However many there are, they take no more than half of a busy link.
+    api_outbox: FrameOutbox,
+    publishing: Arc<PublishingContext>,
     /// Tasks of the calls and subscriptions, aborted with the connection.
     tasks: JoinSet<()>,
 }
@@ -164,8 +162,7 @@ impl CallConnection {
             while self.tasks.try_join_next().is_some() {}
             self.handle_frame(incoming).await?;
             // Reading pauses while the outbox is full.
-            let room = self.outbox.frames.reserve().await;
-            drop(room.map_err(|_| io::ErrorKind::BrokenPipe)?);
+            self.outbox.wait_for_room().await.ok_or(io::ErrorKind::BrokenPipe)?;
         }
         Ok(())
     }
@@ -179,6 +176,10 @@ impl CallConnection {
                 if let Some(exchange) = self.exchanges.lock().remove(&id) {
                     exchange.task.abort();
                 }
+                Ok(())
+            }
+            HELD => {
+                self.publishing.receive_held(incoming);
                 Ok(())
             }
             CREDIT => self.add_credit(&incoming.frame),
@@ -224,7 +225,7 @@ impl CallConnection {
         };
         let credit = Arc::new(Semaphore::new(chunked_response::CHUNK_WINDOW));
         let handler = self.handler.clone();
-        let outbox = self.outbox.clone();
+        let outbox = if matches!(request, RpcRequest::Api { .. }) { &self.api_outbox } else { &self.outbox }.clone();
         let open = self.exchanges.clone();
         let window = credit.clone();
         let call = async move {
@@ -259,19 +260,9 @@ impl CallConnection {
         };
         let is_listed = request.datacenter.is_empty() && matches!(request.key, SubscriptionKey::Service(_));
         let subscriber = is_listed.then(|| self.capacity.subscribers.register(&request.key, self.caller, &credit));
-        let SubscribeRequest { datacenter, key, tokens, takes_changes, takes_acl_changes, held_digest, .. } = request;
-        let mut publisher = SubscriptionPublisher {
-            id,
-            takes_changes: if key == SubscriptionKey::Access { takes_acl_changes } else { takes_changes },
-            subscriber,
-            credit: credit.clone(),
-            outbox: self.outbox.clone(),
-            shared_updates: self.capacity.updates.clone(),
-            held_digest,
-            last_sent: None,
-            last_changes: None,
-            _permit: permit,
-        };
+        let mut publisher =
+            SubscriptionPublisher::new(id, &request, self.publishing.clone(), credit.clone(), subscriber, permit);
+        let SubscribeRequest { datacenter, key, tokens, .. } = request;
         let updates = match datacenter.is_empty() {
             true => self.handler.subscribe(key, tokens),
             false => self.handler.subscribe_remote(&datacenter, key, tokens),
@@ -314,137 +305,6 @@ impl CallConnection {
     async fn send(&self, frame: RpcFrame) -> io::Result<()> {
         self.outbox.send(frame).await.ok_or_else(|| io::Error::from(io::ErrorKind::BrokenPipe))
     }
-}
-
-/// Sends frames to the caller.
-#[derive(Clone)]
-struct FrameOutbox {
-    frames: mpsc::Sender<RpcFrame>,
-    /// Whether the caller accepts a large response in several frames.
-    accepts_chunks: bool,
-    partly_sent: TaskTracker,
-}
-
-impl FrameOutbox {
-    /// Returns the frame with a response or its failure; `None` if it was sent in chunks, or the connection has ended.
-    async fn send_response(
-        &self,
-        id: u64,
-        answer: Result<RpcResponse, ClusterError>,
-        credit: &Semaphore,
-    ) -> Option<RpcFrame> {
-        let answer = match answer {
-            Ok(RpcResponse::Api(response)) if self.accepts_chunks && chunked_response::needs_chunks(&response) => {
-                return self.partly_sent.track_future(chunked_response::send(id, response, credit, &self.frames)).await;
-            }
-            Ok(RpcResponse::Api(response)) => chunked_response::collect(response).await,
-            answer => answer,
-        };
-        let response = match answer {
-            Ok(response) => response,
-            Err(refusal) => return Some(failure_frame(id, &refusal)),
-        };
-        let large = matches!(&response, RpcResponse::View(update) if update.is_large());
-        Some(match wire::encode_offloaded(response, large, self.limit()).await {
-            Ok(body) => RpcFrame::new(ANSWER, id, body),
-            Err(reason) => failure_frame(id, &reason.into()),
-        })
-    }
-
-    /// The largest response, in bytes.
-    fn limit(&self) -> usize {
-        if self.accepts_chunks { LONG_LIMIT } else { ANSWER_LIMIT }
-    }
-
-    /// Sends a frame. `None`: the connection has ended.
-    async fn send(&self, frame: RpcFrame) -> Option<()> {
-        if !self.accepts_chunks {
-            return self.frames.send(frame).await.ok();
-        }
-        for frame in into_fragments(frame) {
-            self.frames.send(frame).await.ok()?;
-        }
-        Some(())
-    }
-}
-
-/// Pushes the updates of a subscription while the subscriber has credit. Without credit it does not read the catalog,
-/// so the next update has the newest state and no updates pile up.
-struct SubscriptionPublisher {
-    id: u64,
-    takes_changes: bool,
-    subscriber: Option<SubscriberGuard>,
-    credit: Arc<Semaphore>,
-    outbox: FrameOutbox,
-    shared_updates: SharedUpdates,
-    /// That of the request, until the first update.
-    held_digest: Option<u64>,
-    /// The subscriber's data, if the next update may have only its changes.
-    last_sent: Option<SubscriptionSnapshot>,
-    /// The last update, if it had only a few changes. It is held so that the other subscribers can share its bytes.
-    last_changes: Option<Arc<SharedUpdate>>,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl SubscriptionPublisher {
-    async fn run(&mut self, mut updates: BoxStream<'static, SubscriptionUpdate>) {
-        loop {
-            let Ok(credit) = self.credit.acquire().await else { return };
-            credit.forget();
-            if let Some(subscriber) = &self.subscriber {
-                subscriber.mark_idle();
-            }
-            let update = updates.next().await;
-            // Boxed: a server has the future of a waiting subscription hundreds of thousands of times.
-            if Box::pin(self.send(update)).await.is_none() {
-                return;
-            }
-        }
-    }
-
-    /// Sends an update, or the end of the stream. `None`: the subscription has ended.
-    async fn send(&mut self, update: Option<SubscriptionUpdate>) -> Option<()> {
-        let Some(update) = update else {
-            return self.end(&ClusterError::Refused("the subscription has ended".to_owned())).await;
-        };
-        if let Some(subscriber) = &self.subscriber {
-            subscriber.mark_sending(update.applied_index);
-        }
-        if self.held_digest.take().is_some_and(|held| update.content.instance_digest() == Some(held)) {
-            self.last_sent = Some(update.content.clone());
-        }
-        let changes = self.last_sent.as_ref().and_then(|last| update.content.changes_since(last));
-        self.last_sent = (self.takes_changes && update.content.is_base_for_changes()).then(|| update.content.clone());
-        let (update, removed) = match changes {
-            Some((content, removed)) => (SubscriptionUpdate { content, ..update }, Some(removed)),
-            None => (update, None),
-        };
-        let items = update.content.item_count();
-        let has_only_changes = removed.is_some();
-        let shared = self.shared_updates.share(OutgoingUpdate { update, removed, limit: self.outbox.limit() });
-        let frame = match shared.frame(self.id).await {
-            Ok(frame) => frame,
-            Err(reason) => return self.end(&reason).await,
-        };
-        let pause = pause_after(items, frame.body.len());
-        self.outbox.send(frame).await?;
-        if pause >= MIN_PAUSE {
-            // The other subscribers get their turn meanwhile, and share the bytes.
-            tokio::time::sleep(pause).await;
-        }
-        self.last_changes = (has_only_changes && pause < MIN_PAUSE).then_some(shared);
-        Some(())
-    }
-
-    async fn end(&self, reason: &ClusterError) -> Option<()> {
-        self.outbox.send(failure_frame(self.id, reason)).await?;
-        None
-    }
-}
-
-fn pause_after(items: usize, bytes: usize) -> Duration {
-    let times = |pause: Duration, count: usize| pause.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
-    times(PAUSE_FOR_ITEM, items).min(MAX_PAUSE_FOR_ITEMS).max(times(PAUSE_FOR_MIB, bytes >> 20))
 }
 
 fn invalid(reason: impl Into<String>) -> io::Error {

@@ -53,11 +53,11 @@ pub(super) fn needs_chunks(response: &ApiResponse) -> bool {
 
 /// Sends a response as fast as the caller takes it, and returns once the caller has taken all of it. Returns the frame that
 /// reports a failure, which the caller of this function sends.
-pub(super) async fn send(
+pub(super) async fn send<F: Future<Output = Option<()>>>(
     id: u64,
     mut response: ApiResponse,
     credit: &Semaphore,
-    outbox: &mpsc::Sender<RpcFrame>,
+    send_frame: impl Fn(RpcFrame) -> F,
 ) -> Option<RpcFrame> {
     let mut rest =
         ChunkedBody { buffered: Bytes::from(std::mem::take(&mut response.body)), incoming: response.rest.take() };
@@ -67,17 +67,17 @@ pub(super) async fn send(
         Err(reason) => return Some(wire::failure_frame(id, &reason.into())),
     };
     credit.acquire().await.ok()?.forget();
-    outbox.send(head).await.ok()?;
+    send_frame(head).await?;
     while let Some(chunk) = rest.next().await {
         match chunk {
             Ok(chunk) => {
                 credit.acquire().await.ok()?.forget();
-                outbox.send(RpcFrame::new(CHUNK, id, chunk)).await.ok()?;
+                send_frame(RpcFrame::new(CHUNK, id, chunk)).await?;
             }
             Err(error) => return Some(wire::failure_frame(id, &ClusterError::Refused(error.to_string()))),
         }
     }
-    outbox.send(RpcFrame::empty(END, id)).await.ok()?;
+    send_frame(RpcFrame::empty(END, id)).await?;
     let _all_taken = credit.acquire_many(CHUNK_WINDOW as u32).await;
     None
 }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, timeout_at},
+    time::{Instant, error::Elapsed, timeout_at},
 };
 use usher_catalog::{RemovedItems, SubscriptionSnapshot, proposal::ClusterError};
 use usher_model::STALL_TIME;
@@ -28,7 +28,7 @@ use usher_net::transport::{
 use super::{
     chunked_response,
     message::{ApiResponse, RpcRequest, RpcResponse, SubscriptionUpdate},
-    wire::{self, ANSWER_LIMIT, CALL, CHANGES, CREDIT, REQUEST_LIMIT, SUBSCRIBE, UPDATE},
+    wire::{self, ACCEPTED, ANSWER_LIMIT, CALL, CHANGES, COMPARE, CREDIT, HELD, REQUEST_LIMIT, SUBSCRIBE, UPDATE},
 };
 
 /// Timeouts of connections for calls.
@@ -130,8 +130,8 @@ impl ServerConnections {
         &self.transport
     }
 
-    /// Calls `server` and waits for the response for at most `deadline`. Dropping the future cancels the call on the
-    /// server.
+    /// Calls `server` and waits for the response for at most `deadline`, or for as long as parts of it keep arriving. Dropping
+    /// the future cancels the call on the server.
     pub async fn call(
         &self,
         server: SocketAddr,
@@ -221,7 +221,7 @@ impl ServerConnections {
             let mut pending = PendingCall::new(&link, request, body.clone());
             let answer = tokio::select! {
                 biased;
-                answer = timeout_at(until, pending.answer()) => answer.map(Some),
+                answer = pending.answer_by(until, deadline) => answer.map(Some),
                 () = &mut replaced => Ok(None),
             };
             let answer = match answer {
@@ -252,7 +252,9 @@ impl ServerConnections {
     pub fn subscribe<T: Serialize>(&self, server: SocketAddr, subscription: &T) -> Result<UpdateStream, ClusterError> {
         let body = wire::encode_subscription(WINDOW, subscription)?;
         let link = self.pool.link(&self.transport, server, self.handshake, self.link_config);
-        Ok(UpdateStream { server, replies: link.subscribe(SUBSCRIBE, body, WINDOW as usize), last: None })
+        // One more for the notice before the first update.
+        let replies = link.subscribe(SUBSCRIBE, body, WINDOW as usize + 1);
+        Ok(UpdateStream { server, replies, arrived: None, last: None })
     }
 }
 
@@ -279,6 +281,31 @@ impl PendingCall {
         }
     }
 
+    /// Waits until `until`, and `extension` longer each time that more of the response has arrived.
+    async fn answer_by(
+        &mut self,
+        mut until: Instant,
+        extension: Duration,
+    ) -> Result<Result<RpcFrame, LinkError>, Elapsed> {
+        let mut received = 0;
+        loop {
+            match timeout_at(until, self.answer()).await {
+                Err(_) if self.received_bytes() > received => {
+                    received = self.received_bytes();
+                    until = Instant::now() + extension;
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    fn received_bytes(&self) -> usize {
+        match self {
+            Self::Once(reply) => reply.received_bytes(),
+            Self::Chunked(replies) => replies.received_bytes(),
+        }
+    }
+
     fn is_sent(&self) -> bool {
         match self {
             Self::Once(reply) => reply.is_sent(),
@@ -291,29 +318,50 @@ impl PendingCall {
 pub struct UpdateStream {
     server: SocketAddr,
     replies: ReplyStream,
+    /// The first update, if it was the server's first response.
+    arrived: Option<RpcFrame>,
     /// The content of the last update, if the next one may have only its changes.
     last: Option<SubscriptionSnapshot>,
 }
 
 impl UpdateStream {
-    /// Sets the data whose digest was in the request.
+    /// Sets the data whose checksum was in the request.
     pub(crate) fn resuming(self, held: Option<SubscriptionSnapshot>) -> Self {
         Self { last: held, ..self }
+    }
+
+    /// Waits until the server has accepted the subscription. Its first update may take longer.
+    pub(crate) async fn accepted(mut self) -> Result<Self, ClusterError> {
+        match self.replies.next().await {
+            Ok(frame) if frame.kind == ACCEPTED => {}
+            Ok(frame) if frame.kind == COMPARE => {
+                let hashes = self.last.iter().flat_map(SubscriptionSnapshot::instance_hashes);
+                self.replies.send(HELD, wire::encode_hashes(hashes.take(REQUEST_LIMIT / size_of::<u64>())));
+            }
+            Ok(frame) if matches!(frame.kind, UPDATE | CHANGES) => self.arrived = Some(frame),
+            end => return Err(self.reason_for_end(end).await),
+        }
+        Ok(self)
     }
 
     /// Waits for the next update; an error ends the subscription. Of several updates at hand only the newest is
     /// returned. Not cancel safe: an update that is being decoded would be lost.
     pub async fn next(&mut self) -> Result<SubscriptionUpdate, ClusterError> {
-        let mut next = Some(self.replies.next().await);
         let mut needed = Vec::new();
         let mut taken = 0_u32;
-        while let Some(reply) = next {
+        loop {
+            let reply = match self.arrived.take().map(Ok).or_else(|| self.replies.try_next()) {
+                Some(reply) => reply,
+                None if taken == 0 => self.replies.next().await,
+                None => break,
+            };
             match reply {
+                // After a comparison.
+                Ok(frame) if frame.kind == ACCEPTED => continue,
                 Ok(frame) if frame.kind == UPDATE => needed = vec![frame],
                 Ok(frame) if frame.kind == CHANGES => needed.push(frame),
                 end => return Err(self.reason_for_end(end).await),
             }
-            next = self.replies.try_next();
             taken += 1;
         }
         self.replies.send(CREDIT, taken.to_be_bytes().to_vec());

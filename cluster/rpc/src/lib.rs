@@ -15,7 +15,8 @@
 //! - `usher_net::transport` has the handshake, the frames and the client side of connections.
 //! - `wire`: encoding of calls. `client`: calls and subscriptions over those connections.
 //! - `released`: errors for agents that know them only by their text.
-//! - `server`, `call_connection`: the server side. `subscribers`, `shared_updates`: the open subscriptions there.
+//! - `server`, `call_connection`, `frame_outbox`: the server side. `subscription_publisher`, `subscribers`, `shared_updates`,
+//!   `large_transfers`: the open subscriptions there.
 //! - `admission`: how hosts join and prove which agent they are.
 //! - `snapshot_rpc`, `certificate_rpc`, `chunked_response`: both sides of a snapshot for a user, of a client agent's
 //!   certificate, and of large HTTP API responses.
@@ -30,8 +31,10 @@ mod call_connection;
 pub mod certificate_rpc;
 mod chunked_response;
 mod client;
+mod frame_outbox;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod large_transfers;
 pub mod message;
 pub mod query_reports;
 pub mod released;
@@ -40,6 +43,7 @@ mod shared_updates;
 pub mod snapshot_rpc;
 mod subscribers;
 pub mod subscription;
+mod subscription_publisher;
 #[cfg(test)]
 mod tests;
 pub mod wire;

@@ -50,10 +50,10 @@ pub(crate) enum LeaderPresence {
 }
 
 impl SubscriptionUpdate {
-    /// Whether encoding it may take so long that a blocking thread has to do it.
+    /// Whether it takes so long that a blocking thread encodes it, and that it waits for its turn to be sent.
     pub(super) fn is_large(&self) -> bool {
-        const MAX_INLINE_ITEMS: usize = 64;
-        self.content.item_count() > MAX_INLINE_ITEMS
+        const MAX_SMALL_ITEMS: usize = 64;
+        self.content.item_count() > MAX_SMALL_ITEMS
     }
 
     /// Whether the server has a leader; `None` if it does not say.
@@ -81,8 +81,16 @@ pub struct SubscribeRequest {
     /// The same for [`SubscriptionKey::Access`], which 0.3.0 only takes whole.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_acl_changes: bool,
-    /// The [digest](SubscriptionSnapshot::instance_digest) of the subscriber's data. If the server has the same instances,
-    /// the first update has only changes, too.
+    /// Whether the subscriber knows [`ACCEPTED`](crate::wire::ACCEPTED), after which it waits for the first update without
+    /// a time limit. Agents of 0.7.0 give up after four seconds.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_turn: bool,
+    /// The [checksum](SubscriptionSnapshot::instance_checksum) of the subscriber's data. With it the first update has only
+    /// changes, too. If the server has other instances, it first sends [`COMPARE`](crate::wire::COMPARE).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_checksum: Option<u64>,
+    /// The [digest](SubscriptionSnapshot::instance_digest) that 0.7.0 knows instead. It helps only if the server has
+    /// the same instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_digest: Option<u64>,
     /// ID of the caller's cluster. A server of another one refuses the request; those up to 0.4.0 ignore it.
@@ -98,6 +106,8 @@ impl From<SubscriptionKey> for SubscribeRequest {
             tokens: Vec::new(),
             takes_changes: false,
             takes_acl_changes: false,
+            waits_for_turn: false,
+            held_checksum: None,
             held_digest: None,
             cluster_id: None,
         }

@@ -16,6 +16,8 @@ pub const CALL: u8 = 16;
 pub const SUBSCRIBE: u8 = 17;
 /// Frame kind: credit for so many more updates (4, big endian).
 pub const CREDIT: u8 = 18;
+/// Frame kind: the response to [`COMPARE`]. It has the hash (8, big endian) of each instance that the subscriber holds.
+pub const HELD: u8 = 19;
 /// Frame kind: the response to a request.
 pub const ANSWER: u8 = 32;
 /// Frame kind: the failure of a request, or the reason a subscription ends.
@@ -28,6 +30,10 @@ pub(super) const CHUNK: u8 = 35;
 pub(super) const END: u8 = 36;
 /// Frame kind: an update with only what is new or changed since the one before, and the items that are gone.
 pub const CHANGES: u8 = 37;
+/// Frame kind: the server has accepted a subscription whose first update takes time.
+pub const ACCEPTED: u8 = 38;
+/// Frame kind: the same, and the server asks which instances the subscriber holds.
+pub const COMPARE: u8 = 39;
 
 const VERSION: u8 = 1;
 
@@ -156,6 +162,15 @@ pub fn encode_subscription<T: Serialize>(window: u32, subscription: &T) -> Resul
     let mut bytes = window.to_be_bytes().to_vec();
     bytes.extend(encode(subscription, REQUEST_LIMIT)?);
     Ok(bytes.into())
+}
+
+/// The body of [`HELD`].
+pub fn encode_hashes(hashes: impl Iterator<Item = u64>) -> Bytes {
+    hashes.flat_map(u64::to_be_bytes).collect()
+}
+
+pub(super) fn decode_hashes(body: &[u8]) -> impl Iterator<Item = u64> {
+    body.as_chunks().0.iter().copied().map(u64::from_be_bytes)
 }
 
 /// Splits a subscription into window and the rest.

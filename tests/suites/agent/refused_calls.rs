@@ -110,6 +110,7 @@ refusal_cases! {
     so_keepalive: "SO_KEEPALIVE", SYS_setsockopt, option(SOL_SOCKET, libc::SO_KEEPALIVE), ENOSYS, forwards_tcp;
     tcp_keepidle: "SO_KEEPALIVE", SYS_setsockopt, option(IPPROTO_TCP, libc::TCP_KEEPIDLE), EPERM, forwards_tcp;
     tcp_nodelay: "TCP_NODELAY", SYS_setsockopt, option(IPPROTO_TCP, libc::TCP_NODELAY), EOPNOTSUPP, forwards_tcp;
+    tcp_notsent_lowat: "TCP_NOTSENT_LOWAT", SYS_setsockopt, option(IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT), ENOSYS, keeps_data;
     tcp_info: "TCP_INFO", SYS_getsockopt, option(IPPROTO_TCP, libc::TCP_INFO), ENOSYS, forwards_tcp;
     ip_recverr: "IP_RECVERR", SYS_setsockopt, option(IPPROTO_IP, libc::IP_RECVERR), EOPNOTSUPP, forwards_udp;
     ip_pktinfo_for_forwards: "IP_PKTINFO for forwards", SYS_setsockopt, option(IPPROTO_IP, libc::IP_PKTINFO), EINVAL, forwards_udp;

@@ -50,6 +50,7 @@ optional_calls! {
     TCP_INFO = "TCP_INFO", "forwarded connections to a dead host end by the kernel's timeout";
     SO_KEEPALIVE = "SO_KEEPALIVE", "idle connections to a dead host stay open";
     TCP_NODELAY = "TCP_NODELAY", "small TCP writes may be delayed";
+    TCP_NOTSENT_LOWAT = "TCP_NOTSENT_LOWAT", "on a slow link, small messages to agents wait longer behind large ones";
     SO_REUSEADDR = "SO_REUSEADDR", "after a restart, ports may be in use for a minute";
     SO_RCVBUF = "SO_RCVBUF", "UDP sockets have the default receive buffer";
     SO_SNDBUF = "SO_SNDBUF", "UDP sockets have the default send buffer";

@@ -15,7 +15,9 @@ use std::{
 
 use imbl::OrdMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use usher_model::{AnyCase, Check, HealthStatus, Node, Service};
+use siphasher::sip::SipHasher13;
+use usher_invariant::DebugUnwrap as _;
+use usher_model::{AnyCase, Check, HealthStatus, Node, Service, msgpack};
 
 use super::{
     ReaderCache, ServiceInstance,
@@ -43,6 +45,7 @@ pub struct InstanceChunk {
     /// The last such value of the chunks that this one was made from.
     pub former_cache: Option<Arc<dyn Any + Send + Sync>>,
     digest: OnceLock<u64>,
+    hashes: OnceLock<Box<[u64]>>,
 }
 
 impl InstanceChunk {
@@ -53,6 +56,7 @@ impl InstanceChunk {
         let chunk = Arc::make_mut(this);
         chunk.former_cache = chunk.reader_cache.take().or(chunk.former_cache.take());
         chunk.digest.take();
+        chunk.hashes.take();
         chunk
     }
 
@@ -63,6 +67,23 @@ impl InstanceChunk {
             hashes.fold(0, u64::wrapping_add)
         })
     }
+
+    fn hashes(&self) -> &[u64] {
+        self.hashes.get_or_init(|| {
+            let mut encoding = Vec::new();
+            let hash = |instance: &Arc<ServiceInstance>| {
+                encoding.clear();
+                msgpack::encode(&mut encoding, &wire_form(instance)).debug_unwrap();
+                SipHasher13::new().hash(&encoding)
+            };
+            self.instances.iter().map(hash).collect()
+        })
+    }
+}
+
+/// An instance is its node, its service, and the checks of the node and then its own.
+fn wire_form(instance: &ServiceInstance) -> (&Node, &Service, &[Arc<Check>]) {
+    (&instance.node, &instance.service, &instance.checks)
 }
 
 /// Effect of adding or removing an instance.
@@ -109,7 +130,13 @@ impl InstanceList {
         &self.chunks
     }
 
-    /// A hash of all fields of all instances, whatever the chunks are. Another build may compute another one.
+    /// Each instance with the SipHash-1-3 of its encoding. A compiler changes none, and neither does a new field while it is
+    /// unset.
+    pub(crate) fn hashed(&self) -> impl Iterator<Item = (&Arc<ServiceInstance>, u64)> {
+        self.chunks.iter().flat_map(|chunk| chunk.instances.iter().zip(chunk.hashes().iter().copied()))
+    }
+
+    /// The hash of all instances that agents of 0.7.0 compute.
     pub(crate) fn digest(&self) -> u64 {
         self.chunks.iter().map(|chunk| chunk.digest()).fold(0, u64::wrapping_add)
     }
@@ -280,10 +307,9 @@ impl<'a> IntoIterator for &'a InstanceList {
     }
 }
 
-/// Each instance is its node, its service, and the checks of the node and then its own.
 impl Serialize for InstanceList {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.iter().map(|it| (&it.node, &it.service, &*it.checks)).collect::<Vec<_>>().serialize(serializer)
+        self.iter().map(|it| wire_form(it)).collect::<Vec<_>>().serialize(serializer)
     }
 }
 
@@ -374,6 +400,10 @@ mod tests {
             assert_eq!(tags_of(&list), model.values().map(|it| it.service.tags[0].clone()).collect());
             assert_eq!(effect.listing_changed, tags_of(&list) != tags_of(&earlier));
             assert_eq!(list.len(), model.len());
+            if step % 100 == 0 {
+                let hashes = |list: &InstanceList| Vec::from_iter(list.hashed().map(|(_, hash)| hash));
+                assert_eq!(hashes(&list), hashes(&list.iter().cloned().collect()));
+            }
             for subset in [list.passing(), list.non_critical()] {
                 assert_eq!(subset.len(), subset.iter().count());
             }

@@ -12,7 +12,7 @@
 //!   `datacenter_relay`: relays other datacenters' catalogs.
 //! - `subscription_cache`: the client's side. `partial_catalog`: its subscriptions and their data. `subscription_task`:
 //!   runs one of them. `write_history`: what this agent wrote. `saved_copy`: the data on disk.
-//!   `subscriber_tokens`: the tokens that it subscribes with. `subscription_opener`: gets the first update.
+//!   `subscriber_tokens`: the tokens that it subscribes with. `subscription_opener`: finds a server that accepts one.
 //! - `upstream_servers`: the servers in use. `server_monitor`: polls the current one for its applied index and leader.
 //! - `server_selector`: the choice of the server. `upstream`: the RPCs to it. Both are traits, so that this module does
 //!   not depend on the transport.

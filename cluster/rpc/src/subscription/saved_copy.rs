@@ -119,7 +119,10 @@ impl CopyFile {
             }
         };
         let parts: Vec<SavedPart> = parts.into_iter().filter_map(|part| file.with_secret(part)).collect();
-        parts.iter().for_each(|part| drop(file.cache.start_subscription(&part.key)));
+        for part in &parts {
+            file.cache.context.catalog.hold_saved(&part.key, &part.content);
+            file.cache.start_subscription(&part.key);
+        }
         file.reserve = Some(parts);
         file
     }

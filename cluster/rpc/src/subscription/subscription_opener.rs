@@ -1,22 +1,22 @@
-//! Opens a subscription at a server. One that does not respond in time may only be busy, as all are while the agents of a
-//! lost server arrive. So its request stays open while the next server is asked, and the first response counts.
+//! Opens a subscription at a server. One that stays silent may only be busy, as all are while the agents of a lost server
+//! arrive. So its request stays open while the next server is asked, and the first server that accepts gets all the time
+//! that its update takes.
 
 use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::{
-    FutureExt, StreamExt,
-    future::BoxFuture,
-    stream::{BoxStream, FuturesUnordered},
+    FutureExt,
+    future::{BoxFuture, select_all},
+    stream::BoxStream,
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use usher_catalog::{acl::Secret, proposal::ClusterError};
 
 use super::{SubscriptionContext, SubscriptionKey, SubscriptionUpdate, write_history::HistoryWrites};
 
-/// A subscription to which a server has responded.
+/// A subscription that a server has accepted.
 pub(super) struct OpenSubscription {
     pub(super) server: SocketAddr,
-    pub(super) first: SubscriptionUpdate,
     pub(super) updates: BoxStream<'static, Result<SubscriptionUpdate, ClusterError>>,
     /// This agent's writes when it made the request.
     pub(super) begun: HistoryWrites,
@@ -24,62 +24,66 @@ pub(super) struct OpenSubscription {
     pub(super) token_change: BoxFuture<'static, ()>,
     /// The tokens for which a relay sends the data.
     pub(super) relay_tokens: Vec<Secret>,
-    /// Whether the request was overdue.
-    pub(super) is_late: bool,
 }
 
 /// The requests for one subscription.
 pub(super) struct SubscriptionOpener {
     context: Arc<SubscriptionContext>,
     key: SubscriptionKey,
-    /// Requests that have passed their time limit. Each stays for as long again.
-    overdue: FuturesUnordered<BoxFuture<'static, Option<OpenSubscription>>>,
+    /// Those without a response, one for each server at most.
+    requests: Vec<(SocketAddr, BoxFuture<'static, Result<OpenSubscription, ClusterError>>)>,
 }
 
 impl SubscriptionOpener {
     pub(super) fn new(context: Arc<SubscriptionContext>, key: SubscriptionKey) -> Self {
-        Self { context, key, overdue: FuturesUnordered::new() }
+        Self { context, key, requests: Vec::new() }
     }
 
-    /// Asks `server`. The response may be the late one of another server, but an error is that of this one.
+    /// Asks `server`, unless it has the request already. Another server may accept first, but an error is that of this one.
     pub(super) async fn open(&mut self, server: SocketAddr) -> Result<OpenSubscription, ClusterError> {
-        let context = Arc::clone(&self.context);
-        let limit = context.servers.timeouts.first_update;
-        let begun = context.writes.current();
-        let mut request = subscribe_until_gone(Arc::clone(&context), server, self.key.clone(), begun).boxed();
-        tokio::select! {
-            biased;
-            result = &mut request => return result.inspect(|_| self.overdue.clear()),
-            open = self.late_response() => return Ok(open),
-            () = sleep(limit) => {}
+        if !self.requests.iter().any(|(asked, _)| *asked == server) {
+            let begun = self.context.writes.current();
+            let request = subscribe_until_gone(Arc::clone(&self.context), server, self.key.clone(), begun);
+            self.requests.push((server, request.boxed()));
         }
-        let log_failure = move |error: &ClusterError| {
-            tracing::debug!(target: "agent.client", %server, %error, "an overdue subscription failed");
+        let limit = self.context.servers.timeouts.response;
+        let response = async {
+            loop {
+                let (responder, result) = self.next_response().await;
+                if result.is_ok() || responder == server {
+                    return result;
+                }
+            }
         };
-        self.overdue.push(Box::pin(async move {
-            tokio::select! {
-                biased;
-                () = context.writes.wait_for_next(begun) => None,
-                result = timeout(limit, request) => result.ok()?.inspect_err(log_failure).ok(),
-            }
-        }));
-        Err(ClusterError::deadline(server))
+        timeout(limit, response).await.unwrap_or_else(|_| Err(ClusterError::deadline(server)))
     }
 
-    /// Whether a request that was made `at` that time may still get a response.
-    pub(super) fn awaits_response(&self, at: Instant) -> bool {
-        !self.overdue.is_empty() && at.elapsed() < 2 * self.context.servers.timeouts.first_update
+    /// Whether a request is open, and the servers' silence `since` then is too short to prove an outage.
+    pub(super) fn may_still_succeed(&self, since: Instant) -> bool {
+        !self.requests.is_empty() && since.elapsed() < 2 * self.context.servers.timeouts.response
     }
 
-    /// Waits for a response to an overdue request, and cancels the others. Cancel safe.
+    /// Waits until a server accepts an earlier request. Cancel safe.
     pub(super) async fn late_response(&mut self) -> OpenSubscription {
-        while let Some(response) = self.overdue.next().await {
-            if let Some(open) = response {
-                self.overdue.clear();
-                return OpenSubscription { is_late: true, ..open };
+        loop {
+            if let (_, Ok(open)) = self.next_response().await {
+                return open;
             }
         }
-        std::future::pending().await
+    }
+
+    /// Waits for the next response. If a server accepts, the other requests are cancelled. Cancel safe.
+    async fn next_response(&mut self) -> (SocketAddr, Result<OpenSubscription, ClusterError>) {
+        if self.requests.is_empty() {
+            return std::future::pending().await;
+        }
+        let (result, position, _) = select_all(self.requests.iter_mut().map(|(_, request)| request)).await;
+        let (server, _) = self.requests.swap_remove(position);
+        match &result {
+            Ok(_) => self.requests = Vec::new(),
+            Err(error) => tracing::debug!(target: "agent.client", %server, %error, "a request to subscribe failed"),
+        }
+        (server, result)
     }
 }
 
@@ -108,7 +112,6 @@ async fn subscribe(
     let token_change = upstream.next_token_change(&key);
     let relay_tokens = upstream.relay_tokens();
     let held = context.catalog.held_service(&key);
-    let mut updates = upstream.subscribe(server, key, held).await?;
-    let first = updates.next().await.ok_or_else(|| ClusterError::lost(server, "no update"))??;
-    Ok(OpenSubscription { server, first, updates, begun, token_change, relay_tokens, is_late: false })
+    let updates = upstream.subscribe(server, key, held).await?;
+    Ok(OpenSubscription { server, updates, begun, token_change, relay_tokens })
 }

@@ -79,7 +79,7 @@ impl SubscriptionTask {
             let has_failed = matches!(end, SubscriptionEnd::Lost { had_update: false });
             failing_since = has_failed.then(|| failing_since.unwrap_or(began));
             let has_lost_server = matches!(end, SubscriptionEnd::Lost { had_update: true });
-            if !failing_since.is_some_and(|since| opener.awaits_response(since)) {
+            if !failing_since.is_some_and(|since| opener.may_still_succeed(since)) {
                 self.set_moving(has_lost_server);
             }
             match end {
@@ -126,19 +126,41 @@ impl SubscriptionTask {
 
     /// Applies the updates of a server, until they end.
     async fn follow(&mut self, open: OpenSubscription) -> SubscriptionEnd {
-        let OpenSubscription { server, first: mut update, mut updates, begun, mut token_change, relay_tokens, .. } =
-            open;
+        let OpenSubscription { server, mut updates, begun, mut token_change, relay_tokens } = open;
         let context = Arc::clone(&self.context);
         let SubscriptionContext { catalog, servers, writes } = &*context;
-        let mut until = match open.is_late {
-            // The agent has turned to another server meanwhile, which may be quicker.
-            true => Instant::now() + servers.timeouts.first_update + servers.move_delay(),
-            false => next_renewal(),
-        };
+        let mut until = next_renewal();
         let mut other_history = pin!(writes.wait_for_next(begun));
         let mut had_update = false;
         let mut server_gone = pin!(servers.wait_until_gone(server));
+        // The first update has no time limit.
+        let mut has_response = false;
         loop {
+            let deadline = self.older_since.map(|_| Instant::now() + MAX_LAG);
+            let due = async {
+                loop {
+                    tokio::time::sleep_until(deadline.map_or(until, |deadline| deadline.min(until))).await;
+                    match deadline {
+                        Some(_) => return SubscriptionEnd::Lagging,
+                        None if servers.selector.pick() != Some(server) => return SubscriptionEnd::Due,
+                        None => until = next_renewal(),
+                    }
+                }
+            };
+            let update = tokio::select! {
+                biased;
+                () = &mut other_history => return SubscriptionEnd::Due,
+                () = &mut token_change => return SubscriptionEnd::Due,
+                () = &mut server_gone => return self.end_lost(server, had_update, None),
+                end = due, if has_response => return end,
+                next = updates.next() => match next {
+                    Some(Ok(update)) => update,
+                    // The server has lost or found its leader. The monitor moves the agent if another one works.
+                    Some(Err(ClusterError::Refused(_))) if had_update => return SubscriptionEnd::Lost { had_update },
+                    end => return self.end_lost(server, had_update, end.and_then(Result::err)),
+                },
+            };
+            has_response = true;
             if update.key != self.key {
                 return self.end_lost(server, had_update, None);
             }
@@ -162,29 +184,6 @@ impl SubscriptionTask {
                 }
             }
             self.set_moving(false);
-            let deadline = self.older_since.map(|_| Instant::now() + MAX_LAG);
-            let due = async {
-                loop {
-                    tokio::time::sleep_until(deadline.map_or(until, |deadline| deadline.min(until))).await;
-                    match deadline {
-                        Some(_) => return SubscriptionEnd::Lagging,
-                        None if servers.selector.pick() != Some(server) => return SubscriptionEnd::Due,
-                        None => until = next_renewal(),
-                    }
-                }
-            };
-            update = tokio::select! {
-                next = updates.next() => match next {
-                    Some(Ok(update)) => update,
-                    // The server has lost or found its leader. The monitor moves the agent if another one works.
-                    Some(Err(ClusterError::Refused(_))) if had_update => return SubscriptionEnd::Lost { had_update },
-                    end => return self.end_lost(server, had_update, end.and_then(Result::err)),
-                },
-                () = &mut server_gone => return self.end_lost(server, had_update, None),
-                () = &mut token_change => return SubscriptionEnd::Due,
-                () = &mut other_history => return SubscriptionEnd::Due,
-                end = due => return end,
-            };
         }
     }
 
@@ -192,7 +191,7 @@ impl SubscriptionTask {
     /// agent polls until a server has room.
     async fn read_once(&self, server: SocketAddr) -> SubscriptionEnd {
         let SubscriptionContext { catalog, servers, .. } = &*self.context;
-        let update = match servers.upstream.fetch(server, self.key.clone(), 0, servers.timeouts.first_update).await {
+        let update = match servers.upstream.fetch(server, self.key.clone(), 0, servers.timeouts.response).await {
             Ok(update) if update.key == self.key => update,
             failed => return self.end_lost(server, false, failed.err()),
         };

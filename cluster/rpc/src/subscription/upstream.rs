@@ -28,8 +28,8 @@ pub(super) const PROBE_KEY: SubscriptionKey = SubscriptionKey::Address(IpAddr::V
 
 /// Requests subscription data from servers.
 pub(crate) trait SubscriptionUpstream: Send + Sync + 'static {
-    /// Subscribes to `key`: the stream has its current state, and an update for each change. An error is the last
-    /// item. Instances that are `held` and unchanged are not transferred again.
+    /// Subscribes to `key`, and returns once the server has accepted that. The stream has the current state, and an update
+    /// for each change. An error is the last item. Instances that are `held` and unchanged are not transferred again.
     fn subscribe(
         &self,
         server: SocketAddr,
@@ -101,12 +101,14 @@ impl SubscriptionUpstream for RpcUpstream {
             tokens: self.tokens.for_key(&key),
             takes_changes: true,
             takes_acl_changes: key == SubscriptionKey::Access,
+            waits_for_turn: true,
+            held_checksum: held.as_ref().and_then(SubscriptionSnapshot::instance_checksum),
             held_digest: held.as_ref().and_then(SubscriptionSnapshot::instance_digest),
             cluster_id: self.cluster_id(),
             key,
         };
         let subscription = self.connections.subscribe(server, &request);
-        std::future::ready(subscription.map(|stream| updates(stream.resuming(held)))).boxed()
+        async move { Ok(updates(subscription?.resuming(held).accepted().await?)) }.boxed()
     }
 
     fn fetch(

@@ -26,8 +26,8 @@ pub const MOVE_TIME_EACH: Duration = Duration::from_micros(750);
 /// Time limits for servers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ServerTimeouts {
-    /// Time limit for the first update, before another server is tried.
-    pub(super) first_update: Duration,
+    /// Time after which another server is asked, too, if one has not responded at all.
+    pub(super) response: Duration,
     /// Longest pause between attempts, in a small datacenter.
     pub(super) retry_pause_max: Duration,
     /// Whether a query waits for a server while none is alive, until the agent knows that it is cut off.
@@ -40,14 +40,14 @@ pub(super) struct ServerTimeouts {
 impl ServerTimeouts {
     /// For servers of this datacenter. Many agents move to the remaining servers at the same time.
     pub(super) const LOCAL: Self = Self {
-        first_update: Duration::from_secs(2),
+        response: Duration::from_secs(2),
         retry_pause_max: Duration::from_secs(2),
         waits_for_server: true,
         abandons_silent: false,
     };
     /// For other datacenters. A round trip may take a second, and few agents make one.
     pub(super) const REMOTE: Self = Self {
-        first_update: Duration::from_secs(4),
+        response: Duration::from_secs(4),
         retry_pause_max: Duration::from_millis(500),
         waits_for_server: false,
         abandons_silent: true,

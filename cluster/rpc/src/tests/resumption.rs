@@ -4,7 +4,7 @@ use super::{Served, service_on_port};
 use crate::{ServerConnections, message::SubscribeRequest, subscription::SubscriptionKey};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instances_are_sent_again_only_if_they_differ() {
+async fn an_agent_with_a_digest_gets_instances_again_only_if_they_differ() {
     let served = Served::start().await;
     let connections = ServerConnections::default();
     let subscribe = |held_digest| {

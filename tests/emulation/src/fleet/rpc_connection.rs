@@ -1,6 +1,6 @@
 //! An emulated agent's connection to the server port.
 
-use std::{io, net::SocketAddr};
+use std::{collections::HashMap, io, net::SocketAddr};
 
 use anyhow::{Context as _, Result};
 use futures_util::{
@@ -14,8 +14,9 @@ use tokio::{
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::either::Either;
 use usher_net::transport::{
-    frame::{FrameReader, MemoryBudget, RpcFrame, write_frame},
+    frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frame},
     handshake::{Handshake, read_answer},
+    link::FRAGMENT,
 };
 use usher_rpc::{
     message::{RpcRequest, SubscribeRequest},
@@ -51,8 +52,18 @@ impl RpcConnection {
         let (input, output) = tokio::io::split(stream);
         let frames =
             FrameReader::new(BufReader::new(input), ANSWER_LIMIT, MemoryBudget::of_kib(ANSWER_LIMIT), MAX_WAIT);
-        let input = stream::try_unfold(frames, async |mut frames| {
-            Ok(frames.next().await?.map(|received| (received.frame, frames)))
+        let input = stream::try_unfold((frames, HashMap::<u64, Vec<u8>>::new()), async |(mut frames, mut parts)| {
+            while let Some(ReceivedFrame { mut frame, .. }) = frames.next().await? {
+                if frame.kind == FRAGMENT {
+                    parts.entry(frame.id).or_default().extend_from_slice(&frame.body);
+                    continue;
+                }
+                if let Some(begun) = parts.remove(&frame.id) {
+                    frame.body = [&begun, &*frame.body].concat().into();
+                }
+                return Ok(Some((frame, (frames, parts))));
+            }
+            Ok(None)
         });
         Ok(Self { input: input.fuse().boxed(), output, queued: Vec::new() })
     }

@@ -44,13 +44,13 @@ pub const PONG: u8 = 2;
 /// Cancels a request.
 pub const CANCEL: u8 = 3;
 /// Part of a reply that is too large for one frame. A frame of another kind is the last part.
-pub(crate) const FRAGMENT: u8 = 4;
+pub const FRAGMENT: u8 = 4;
 
 /// Body of a ping that fills an Ethernet packet.
 pub const PING_PADDING: &[u8] = &[0; 1500];
 
-/// The largest part, in bytes. Frames of other requests may come between two parts.
-const MAX_FRAGMENT_BYTES: usize = 1024 * 1024;
+/// The largest part, in bytes: with its head it fits a TLS record. Frames of other requests may come between two parts.
+const MAX_FRAGMENT_BYTES: usize = 16 * 1024 - 64;
 /// The largest reply assembled from parts, in bytes.
 const MAX_REPLY_BYTES: usize = 1024 * 1024 * 1024;
 /// Interval at which a silent link tries to open a new connection.
@@ -257,6 +257,10 @@ impl RequestGuard {
     fn is_sent(&self) -> bool {
         self.link.shared.state.lock().waiting.get(&self.id).is_none_or(|waiting| waiting.sent)
     }
+
+    fn received_bytes(&self) -> usize {
+        self.link.shared.state.lock().waiting.get(&self.id).map_or(0, |waiting| waiting.fragments.len())
+    }
 }
 
 impl Drop for RequestGuard {
@@ -291,6 +295,11 @@ impl PendingReply {
     pub fn is_sent(&self) -> bool {
         self.open.is_sent()
     }
+
+    /// The bytes that have arrived of a reply in parts.
+    pub fn received_bytes(&self) -> usize {
+        self.open.received_bytes()
+    }
 }
 
 /// A request with a stream of replies.
@@ -321,6 +330,11 @@ impl ReplyStream {
     /// Whether sending has begun.
     pub fn is_sent(&self) -> bool {
         self.open.is_sent()
+    }
+
+    /// The bytes that have arrived of a reply in parts.
+    pub fn received_bytes(&self) -> usize {
+        self.open.received_bytes()
     }
 
     /// Sends another frame with the request's id.

@@ -21,6 +21,8 @@ pub use crate::simulation::sockets::{TcpListener, TcpStream, UdpSocket};
 /// Connections that wait until they are accepted, as far as the system allows. Many agents connect at the same time when
 /// a rack starts or a server fails.
 const BACKLOG: u32 = 4096;
+/// Bytes that wait in the socket of an accepted connection. A small message cannot overtake them.
+const MAX_UNSENT_BYTES: u32 = 32 * 1024;
 
 /// Listens for connections of other agents.
 pub async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
@@ -33,6 +35,7 @@ pub async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     if address.ip() == Ipv6Addr::UNSPECIFIED {
         super::system::include_ipv4(&SockRef::from(&socket))?;
     }
+    super::limit_unsent(&SockRef::from(&socket), MAX_UNSENT_BYTES);
     socket.bind(address)?;
     Ok(socket.listen(BACKLOG)?.into())
 }

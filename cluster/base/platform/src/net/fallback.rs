@@ -51,6 +51,9 @@ pub fn report_icmp_errors(_: &UdpSocket) -> io::Result<()> {
 
 pub fn discard_icmp_errors(_: &Socket) {}
 
+/// The size of the send buffer is the limit here.
+pub(super) fn limit_unsent(_: &Socket, _bytes: u32) {}
+
 /// The system's limit applies here.
 pub fn force_receive_buffer(socket: &Socket, bytes: usize) -> io::Result<()> {
     socket.set_recv_buffer_size(bytes)

@@ -18,12 +18,17 @@ use rustix::pipe::{SpliceFlags, fcntl_setpipe_size, splice};
 use socket2::Socket;
 
 use super::interface::HostInterface;
-use crate::optional_call::{F_SETPIPE_SZ, IP_RECVERR, PIPE, SPLICE, TCP_INFO};
+use crate::optional_call::{F_SETPIPE_SZ, IP_RECVERR, PIPE, SPLICE, TCP_INFO, TCP_NOTSENT_LOWAT};
 
 const MOVE: SpliceFlags = SpliceFlags::MOVE.union(SpliceFlags::NONBLOCK);
 /// Maximum bytes of one `splice` into a socket. Beyond this size, gVisor (2022-12) repeats the start of the pipe's content
 /// and reports success.
 const MAX_SPLICE_OUT_BYTES: usize = 64 * 1024;
+
+/// Lets the connections of a listener take no more data while this many bytes are unsent.
+pub(super) fn limit_unsent(listener: &Socket, bytes: u32) {
+    TCP_NOTSENT_LOWAT.best_effort(listener.set_tcp_notsent_lowat(bytes));
+}
 
 /// A pipe through which the kernel moves bytes from one socket to another. No call waits.
 pub struct KernelPipe(PipeReader, PipeWriter);

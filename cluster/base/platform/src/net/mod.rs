@@ -38,7 +38,7 @@ cfg_select! {
         pub use self::linux::{
             KernelPipe, discard_icmp_errors, force_receive_buffer, report_icmp_errors, udp_socket_in, unanswered_time,
         };
-        use self::linux::{default_interface, tentative_addresses};
+        use self::linux::{default_interface, limit_unsent, tentative_addresses};
         pub use self::netlink::{NetlinkEvents, network_links, route_to};
     }
     _ => {
@@ -47,7 +47,7 @@ cfg_select! {
             KernelPipe, NetlinkEvents, discard_icmp_errors, force_receive_buffer, network_links, report_icmp_errors,
             route_to, udp_socket_in, unanswered_time,
         };
-        use self::fallback::{default_interface, tentative_addresses};
+        use self::fallback::{default_interface, limit_unsent, tentative_addresses};
     }
 }
 cfg_select! {

@@ -56,8 +56,10 @@ struct Server {
     subscriptions: AtomicUsize,
     /// Whether it refuses subscriptions for lack of room.
     is_full: AtomicBool,
-    /// Time until it sends the first update of a subscription.
+    /// Time until it accepts a subscription.
     delay: Mutex<Duration>,
+    /// Time from then until the first update has arrived.
+    transfer_time: Mutex<Duration>,
     /// Fetches, except the monitor's.
     fetches: AtomicUsize,
     /// Time since it lost its leader; `None` while it has one.
@@ -104,7 +106,7 @@ struct Cluster {
     servers: Mutex<HashMap<SocketAddr, Arc<Server>>>,
     order: Mutex<VecDeque<SocketAddr>>,
     down: Mutex<HashSet<SocketAddr>>,
-    /// Servers that accept subscriptions but send nothing.
+    /// Servers that do not respond to subscriptions.
     mute: Mutex<HashSet<SocketAddr>>,
     alive: watch::Sender<Vec<SocketAddr>>,
     other_agents: usize,
@@ -197,14 +199,16 @@ impl SubscriptionUpstream for Cluster {
             let server = self.reach(address)?;
             server.subscriptions.fetch_add(1, Ordering::SeqCst);
             if server.is_full.load(Ordering::SeqCst) {
-                return Ok(stream::iter([Err(ClusterError::Busy)]).boxed());
+                return Err(ClusterError::Busy);
             }
             if self.mute.lock().contains(&address) {
-                return Ok(stream::pending().boxed());
+                return std::future::pending().await;
             }
             let delay = *server.delay.lock();
             tokio::time::sleep(delay).await;
             let updates = follow(server.catalog.clone(), key, SubscriberAcl::default()).map(Ok);
+            let transfer = stream::once(tokio::time::sleep(*server.transfer_time.lock()));
+            let updates = transfer.filter_map(async |()| None).chain(updates);
             let cut = stream::once(async move {
                 server.cut.notified().await;
                 Err(ClusterError::lost(address, "cut".to_owned()))

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A client whose servers take these times to send a first update, in milliseconds.
+/// A client whose servers take these times to accept a subscription, in milliseconds.
 fn client_of_servers(delays: &[u64]) -> Client {
     let cluster = Cluster { other_agents: 10_000, ..Cluster::default() };
     for (number, delay) in (1..).zip(delays) {
@@ -52,14 +52,16 @@ async fn a_query_does_not_wait_for_a_server_that_has_failed_in_gossip() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_subscription_does_not_stay_at_a_server_that_was_late() {
-    let client = client_of_servers(&[2300, 700]);
-    client.subscribe_to("web").await.unwrap();
-    client.cluster.reach(address(2)).unwrap().register("n2", "web");
-    tokio::time::sleep(Duration::from_secs(9)).await;
-    assert_eq!(client.instances("web"), Some(1), "it stays for 2 s, and for the 7.5 s until its turn");
-    client.wait_for_instances("web", Some(2)).await;
-    client.end().await;
+async fn a_transfer_is_never_restarted_however_long_it_takes() {
+    for delays in [[0, 0], [60_000, 60_000]] {
+        let client = client_of_servers(&delays);
+        let servers = [1, 2].map(|number| client.cluster.reach(address(number)).unwrap());
+        servers.iter().for_each(|server| *server.transfer_time.lock() = Duration::from_hours(1));
+        assert_eq!(client.subscribe_to("web").await, Err(NoServers));
+        tokio::time::sleep(Duration::from_mins(62)).await;
+        assert_eq!(client.cluster.reach(address(1)).unwrap().subscriptions.load(Ordering::SeqCst), 1, "{delays:?}");
+        client.end().await;
+    }
 }
 
 /// A client with its own node, whose first server has just died.
