@@ -82,7 +82,7 @@ pub struct RequestContext {
     /// The body as a file, for routes with [`BodyLimit::File`](super::body_limit::BodyLimit::File).
     pub body_file: Option<File>,
     /// The subscription that a client agent answers from.
-    pub subscription: Option<PinnedSubscription>,
+    pub subscription: Option<Arc<PinnedSubscription>>,
     pub(crate) shared_replies: SharedReplies,
     /// Ends blocking queries when the agent stops.
     pub shutdown: CancellationToken,

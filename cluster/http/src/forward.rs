@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   client agent:  lists, Raft state, data of servers ─► any server
+//!                  one service ─► the agent's subscription, once a server has confirmed its version; else that server
 //!                  one service or node, if staleness is allowed ─► the agent's subscription
 //!                  the same with the caller's own token or `?near=` ─► any server; without one, the subscription
 //!   server:        data that only the leader has ─► the leader
@@ -13,16 +14,23 @@
 //! The agent that received the request from the client applies its own limits, restrictions, response format and
 //! configured headers. ACL permissions are checked where the data is read.
 
-use std::{borrow::Cow, io::Read as _};
+use std::{borrow::Cow, io::Read as _, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{StatusCode, header::HeaderName};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{SubscriptionKey, proposal::ClusterError};
+use usher_catalog::{
+    SubscriptionKey, SubscriptionSource as _,
+    authz::{EntryPoint, NeedsSubscription},
+    proposal::ClusterError,
+};
 use usher_cluster::agent::{Agent, Datacenter, Destination};
 use usher_model::api::WARNING_HEADER;
-use usher_rpc::message::{ApiRequest, ApiResponse};
+use usher_rpc::{
+    message::{ApiRequest, ApiResponse},
+    subscription::SubscriptionCache,
+};
 
 use super::{
     cache_coverage,
@@ -31,7 +39,7 @@ use super::{
     params::QueryParams,
     pinned_subscription::PinnedSubscription,
     query::QueryOptions,
-    reply::{ApiError, Reply, ReplyBody, SNAPSHOT},
+    reply::{ApiError, Consistency, Reply, ReplyBody, SNAPSHOT},
     route::{AnsweredBy, Route, RouteHandler},
     shared_replies::{ReplyKey, SharedReplies},
     state::ApiState,
@@ -56,12 +64,20 @@ pub(crate) const AUDIT_HEADER: &str = "x-usher-audit";
 /// Limit of a body sent to another datacenter, in bytes. Only a snapshot to restore can be larger.
 const MAX_CROSS_DATACENTER_BODY: u64 = 7 * 1024 * 1024;
 
+/// A read begins a subscription only while reads have begun fewer than these. So a sweep over all services leaves room for
+/// watches, and does not subscribe an agent to the whole catalog.
+const MAX_FOR_LOOKUPS: usize = 64;
+const MAX_FOR_WATCHES: usize = 1024;
+const MAX_FOR_STALE_READS: usize = 4096;
+
 /// The agent that answers a request.
 pub(crate) enum ForwardDecision {
     /// This agent.
     AnswerLocally,
     /// This agent, from a subscription.
     AnswerFromSubscription(PinnedSubscription),
+    /// The same if a server confirms that the subscription is current, and otherwise any server.
+    ConfirmOrForward(PinnedSubscription),
     ForwardTo(Destination),
     /// Any server, or this agent from a subscription once it reaches none.
     ForwardUntilCutOff(PinnedSubscription),
@@ -189,7 +205,7 @@ pub(crate) async fn decide(route: &Route, agent: &Agent, cx: &RequestContext) ->
     }
 }
 
-/// Subscribes a client agent to the requested data, if the request allows stale results; otherwise chooses a server.
+/// Subscribes a client agent to the requested data, if it can answer from that; otherwise chooses a server.
 async fn subscribe_for_read(
     subscription_key: SubscriptionKey,
     agent: &Agent,
@@ -197,11 +213,12 @@ async fn subscribe_for_read(
 ) -> Result<ForwardDecision, ApiError> {
     let any_server = Ok(ForwardDecision::ForwardTo(Destination::Any));
     let query = QueryOptions::of(cx)?;
-    let datacenter = cx.datacenter().map_err(|error| ApiError::from(error).with_read_headers())?;
+    cx.datacenter().map_err(|error| ApiError::from(error).with_read_headers())?;
+    let Some(source) = agent.role().subscription_cache().cloned() else { return any_server };
     if !query.consistency.allows_stale() {
-        return any_server;
+        let subscription = subscribe_for_current_read(subscription_key, source, agent, cx, query).await;
+        return subscription.map(ForwardDecision::ConfirmOrForward).map_or(any_server, Ok);
     }
-    let Some(source) = datacenter.agent().role().subscription_source() else { return any_server };
     let age = source.age(&subscription_key);
     if age.is_some_and(|age| query.max_stale.is_some_and(|max| age > max)) {
         return any_server;
@@ -212,6 +229,9 @@ async fn subscribe_for_read(
     }
     // The agent's tokens may lose permissions that the caller keeps, and only servers have the coordinates for `?near=`.
     let prefers_server = !is_agent_token || !cx.params.value("near").is_empty();
+    if source.start_for_program(&subscription_key, MAX_FOR_STALE_READS).is_err() {
+        return any_server;
+    }
     let pin = source.subscribe(subscription_key.clone()).await;
     match pin.map(|pin| PinnedSubscription::new(pin, subscription_key, source, age.is_some())) {
         Ok(subscription) if prefers_server => Ok(ForwardDecision::ForwardUntilCutOff(subscription)),
@@ -219,6 +239,32 @@ async fn subscribe_for_read(
         Err(_) if prefers_server => any_server,
         Err(error) => Err(ApiError::internal(error.to_string()).with_read_headers()),
     }
+}
+
+/// The subscription for a read that must not be stale: one that is current, and has all that a server would show the caller.
+async fn subscribe_for_current_read(
+    key: SubscriptionKey,
+    source: Arc<SubscriptionCache>,
+    agent: &Agent,
+    cx: &RequestContext,
+    query: QueryOptions,
+) -> Option<PinnedSubscription> {
+    // Only servers have the coordinates for `?near=`.
+    let is_plain = query.consistency == Consistency::Leader && cx.params.value("near").is_empty();
+    if !is_plain || !matches!(key, SubscriptionKey::Service(_)) || agent.role().server_outage().is_some() {
+        return None;
+    }
+    let limit = if query.index == 0 { MAX_FOR_LOOKUPS } else { MAX_FOR_WATCHES };
+    let authorizer =
+        agent.acl_resolver().resolve_token(&agent.catalog().load(), cx.authorizer.secret(), EntryPoint::Http);
+    if let Err(NeedsSubscription(rights)) = authorizer {
+        source.start_for_program(&rights, limit).ok()?;
+    }
+    cx.access.verify().await.ok().filter(|()| cx.authorizer.may_read_whole_service(&cx.path_param))?;
+    source.start_for_program(&key, limit).ok()?;
+    let pin = source.subscribe(key.clone()).await.ok()?;
+    let is_usable = source.is_whole(&key) && source.age(&key) == Some(Duration::ZERO);
+    is_usable.then(|| PinnedSubscription::new(pin, key, source, true))
 }
 
 /// A request as another agent of this datacenter gets it. It outlives the context, which a local handler consumes.
@@ -266,6 +312,12 @@ impl OutgoingRequest {
             () = self.shutdown.cancelled() => return Err(ended_early(api)),
         };
         result.map_err(|error| ApiError::internal(error.to_string()).with_read_headers())
+    }
+
+    /// Makes a blocking query return at once, since it has waited here. The first of several values counts.
+    pub(crate) fn without_waiting(mut self) -> Self {
+        self.head.uri = self.head.uri.replacen('?', "?index=0&", 1);
+        self
     }
 
     /// Lets equal responses for one service or node share their compressed form, since applications ask their own agent.

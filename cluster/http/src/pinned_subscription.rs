@@ -2,7 +2,8 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use usher_catalog::{SubscriptionKey, SubscriptionPin, SubscriptionSource};
+use usher_catalog::{SubscriptionKey, SubscriptionPin, SubscriptionSource as _};
+use usher_rpc::subscription::SubscriptionCache;
 
 use super::reply::CacheStatus;
 
@@ -10,7 +11,7 @@ use super::reply::CacheStatus;
 pub struct PinnedSubscription {
     _pin: SubscriptionPin,
     key: SubscriptionKey,
-    source: Arc<dyn SubscriptionSource>,
+    source: Arc<SubscriptionCache>,
     /// Whether the subscription existed before the request.
     was_cached: bool,
 }
@@ -20,7 +21,7 @@ impl PinnedSubscription {
     pub(crate) fn new(
         pin: SubscriptionPin,
         key: SubscriptionKey,
-        source: Arc<dyn SubscriptionSource>,
+        source: Arc<SubscriptionCache>,
         was_cached: bool,
     ) -> Self {
         Self { _pin: pin, key, source, was_cached }
@@ -29,6 +30,22 @@ impl PinnedSubscription {
     /// Time since the data was last known to be current; zero while a server updates it.
     pub fn age(&self) -> Duration {
         self.source.age(&self.key).unwrap_or_default()
+    }
+
+    /// Waits until the data has every write that was acknowledged before this call. Returns whether it has, and a server lets
+    /// the token read all of it.
+    pub(crate) async fn confirm(&self, token: &str) -> bool {
+        let SubscriptionKey::Service(name) = &self.key else { return false };
+        self.source.confirm(name, token.into()).await
+    }
+
+    /// Whether the data is a service with all of its instances.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.source.is_whole(&self.key)
+    }
+
+    pub(crate) async fn wait_while_whole(&self) {
+        self.source.wait_while_whole(&self.key).await;
     }
 
     /// The subscription in the terms of Consul's cache headers.

@@ -170,7 +170,15 @@ pub async fn read<T>(
             };
             continue;
         }
-        let found = as_dns_knows_it(datacenter, query.consistency, &topic, found, read);
+        let found = match &cx.subscription {
+            Some(subscription) if !query.consistency.allows_stale() => {
+                drop(found);
+                // After the wait, so that the readers that one change wakes share a confirmation.
+                Box::pin(subscription.confirm(cx.authorizer.secret())).await.ok_or_else(needs_leader)?;
+                read(&datacenter.catalog().load())
+            }
+            _ => as_dns_knows_it(datacenter, query.consistency, &topic, found, read),
+        };
         return refresh_if_too_old(cx, datacenter, query, found, &read).await;
     }
 }
@@ -244,9 +252,12 @@ async fn ensure_consistency_within(
         Consistency::Consistent => LeaderProof::Quorum,
     };
     let server = datacenter.agent().server().ok_or(ClusterError::NoLeader)?;
-    Box::pin(server.catch_up(proof, max_lag))
-        .await?
-        .ok_or_else(|| ApiError { needs_leader: true, ..ClusterError::NoLeader.into() })
+    Box::pin(server.catch_up(proof, max_lag)).await?.ok_or_else(needs_leader)
+}
+
+/// The error by which another agent gets a read that this one cannot make current.
+fn needs_leader() -> ApiError {
+    ApiError { needs_leader: true, ..ClusterError::NoLeader.into() }
 }
 
 /// Waits until a server has loaded its state. The leader has it at once, and the others soon after they find a leader.
@@ -316,7 +327,7 @@ struct ReadFreshness {
 impl ReadFreshness {
     fn of(cx: &RequestContext, datacenter: &Datacenter, consistency: Consistency) -> Self {
         if let Some(subscription) = &cx.subscription {
-            let age = subscription.age();
+            let age = if consistency.allows_stale() { subscription.age() } else { Duration::ZERO };
             // A current subscription comes from a server in contact with the leader.
             return Self { known_leader: age.is_zero(), last_contact: Some(age) };
         }

@@ -12,7 +12,7 @@ use usher_catalog::{
     command::{Command, CommandOutcome, CommandRefusal},
 };
 use usher_gossip::event::NewEvent;
-use usher_model::{NodeId, NodeName};
+use usher_model::{NodeId, NodeName, ServiceName};
 use usher_raft::{ProgressReport, ServerIdentity};
 use uuid::Uuid;
 
@@ -20,6 +20,9 @@ use crate::query_reports::QueryReport;
 
 /// Longest time that a server waits for its log to advance.
 pub const PROGRESS_HOLD: Duration = Duration::from_secs(30);
+
+/// Time limit for [`RpcRequest::ConfirmService`]. After it the read is forwarded.
+pub const CONFIRMATION_DEADLINE: Duration = Duration::from_secs(1);
 
 /// The complete data of a subscription at one applied index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -37,6 +40,9 @@ pub struct SubscriptionUpdate<Content = SubscriptionSnapshot> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "silence")]
     pub since_leader_contact: Option<Duration>,
+    /// Whether it is a service with all of its instances: none is hidden from the subscriber. Servers of 0.7.0 do not say so.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_whole: bool,
     /// The last field, so that encoded content can be appended to the others.
     pub content: Content,
 }
@@ -254,6 +260,15 @@ pub enum RpcRequest {
         /// Secret of the caller's token.
         token: Secret,
     },
+    /// Asks for the version of a service that includes every write acknowledged before the request. The response is a `View`
+    /// without instances.
+    ConfirmService {
+        name: ServiceName,
+        /// Secret of the reader's token, which has to read all that the service may have.
+        token: Secret,
+        /// See [`SubscribeRequest::cluster_id`].
+        cluster_id: Option<String>,
+    },
 }
 
 impl RpcRequest {
@@ -265,9 +280,10 @@ impl RpcRequest {
     /// The cluster that the caller names.
     pub fn cluster_id(&self) -> Option<&str> {
         match self {
-            Self::Propose { cluster_id, .. } | Self::Fetch { cluster_id, .. } | Self::Api { cluster_id, .. } => {
-                cluster_id.as_deref()
-            }
+            Self::Propose { cluster_id, .. }
+            | Self::Fetch { cluster_id, .. }
+            | Self::Api { cluster_id, .. }
+            | Self::ConfirmService { cluster_id, .. } => cluster_id.as_deref(),
             _ => None,
         }
     }
@@ -285,7 +301,7 @@ impl RpcRequest {
             Self::ReportQueries(request) => request.is_relayed,
             Self::Fetch { .. } | Self::Api { .. } | Self::UpdateCoordinate { .. } | Self::FetchRemote { .. } => false,
             Self::FireEvent { .. } | Self::ServerKey | Self::ConfirmLeave { .. } => false,
-            Self::DnsUpdate(_) | Self::DnsQuery { .. } | Self::BackUp { .. } => false,
+            Self::DnsUpdate(_) | Self::DnsQuery { .. } | Self::BackUp { .. } | Self::ConfirmService { .. } => false,
         }
     }
 }
@@ -306,7 +322,7 @@ pub enum RpcResponse {
     },
     /// Response to `ReadIndex`.
     Index(u64),
-    /// Response to `Fetch` and `FetchRemote`.
+    /// Response to `Fetch`, `FetchRemote` and `ConfirmService`.
     View(SubscriptionUpdate),
     /// Response to `Api`.
     Api(ApiResponse),

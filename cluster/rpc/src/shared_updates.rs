@@ -91,8 +91,15 @@ impl SharedUpdate {
         };
         let encode = || wire::encode_offloaded(names.content.clone(), update.is_large(), LONG_LIMIT);
         let content = names.bytes.get_or_try_init(encode).await?;
-        let SubscriptionUpdate { ref key, applied_index, restored, since_leader_contact, .. } = *update;
-        let head = SubscriptionUpdate { key: key.clone(), applied_index, restored, since_leader_contact, content: () };
+        let SubscriptionUpdate { ref key, applied_index, restored, since_leader_contact, is_whole, .. } = *update;
+        let head = SubscriptionUpdate {
+            key: key.clone(),
+            applied_index,
+            restored,
+            since_leader_contact,
+            is_whole,
+            content: (),
+        };
         wire::replace_last(&wire::encode(&head, *limit)?, content, *limit)
     }
 }
@@ -115,7 +122,14 @@ mod tests {
     fn list(names: &[&str], limit: usize) -> OutgoingUpdate {
         let content = SubscriptionSnapshot::Services(names.iter().collect());
         let key = SubscriptionKey::Services;
-        let update = SubscriptionUpdate { key, applied_index: 7, restored: 0, since_leader_contact: None, content };
+        let update = SubscriptionUpdate {
+            key,
+            applied_index: 7,
+            restored: 0,
+            since_leader_contact: None,
+            is_whole: false,
+            content,
+        };
         OutgoingUpdate { update, removed: None, limit }
     }
 

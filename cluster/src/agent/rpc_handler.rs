@@ -15,13 +15,16 @@ use usher_catalog::{
     transaction::TxnOp,
 };
 use usher_gossip::{AWAITS_RESTORE, event::EventError};
-use usher_model::permission::{Permission, Resource};
+use usher_model::{
+    ServiceName,
+    permission::{Permission, Resource},
+};
 use usher_platform::net::TcpListener;
 use usher_raft::LeaderProof;
 use usher_rpc::{
     RpcHandler, SnapshotStream,
     admission::HostAdmission,
-    message::{ApiRequest, Identity, RpcRequest, RpcResponse},
+    message::{ApiRequest, CONFIRMATION_DEADLINE, Identity, RpcRequest, RpcResponse},
     released,
     subscription::{self, SharedFilters, SubscriberAcl, SubscriptionKey, SubscriptionUpdate, UpdateFeed},
 };
@@ -137,6 +140,7 @@ impl RpcHandler for ServerRpcHandler {
             RpcRequest::Fetch { key, at_least, consistent, tokens, newer_than, .. } => {
                 self.fetch(key, at_least, newer_than, consistent, tokens).boxed()
             }
+            RpcRequest::ConfirmService { name, token, .. } => self.confirm_service(name, token).boxed(),
             RpcRequest::FetchRemote { datacenter, key, tokens } => async move {
                 let catalog = self.server.node.router.catalog(&datacenter).ok_or(ClusterError::UnknownDatacenter)?;
                 let found = subscription::relay_once(&catalog, key, self.relay_acl(&tokens, &datacenter)).await;
@@ -349,6 +353,17 @@ impl ServerRpcHandler {
         };
         let update = subscription::readable_update(&self.server.node.catalog, key, &mut self.subscriber_acl(&tokens));
         Ok(RpcResponse::View(SubscriptionUpdate { since_leader_contact: Some(silence), ..update }))
+    }
+
+    async fn confirm_service(&self, name: ServiceName, token: Secret) -> Result<RpcResponse, ClusterError> {
+        self.server.catch_up(LeaderProof::Lease, CONFIRMATION_DEADLINE).await?.ok_or(ClusterError::NoLeader)?;
+        let NodeContext { catalog, acl_resolver, .. } = &*self.server.node;
+        let state = catalog.load();
+        let reader = acl_resolver.resolve_token(&state, token.reveal(), EntryPoint::Rpc);
+        if !reader.is_ok_and(|reader| reader.may_read_whole_service(&name)) {
+            return Err(ClusterError::refused("the token may not read the whole service"));
+        }
+        Ok(RpcResponse::View(subscription::service_version(&state, &name)))
     }
 
     async fn remove_server(&self, raft_id: u64, token: Secret) -> Result<RpcResponse, ClusterError> {

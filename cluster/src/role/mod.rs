@@ -25,7 +25,10 @@ use usher_catalog::{
 };
 use usher_local::Proposer;
 use usher_raft::Consensus;
-use usher_rpc::message::{ApiRequest, ApiResponse};
+use usher_rpc::{
+    message::{ApiRequest, ApiResponse},
+    subscription::SubscriptionCache,
+};
 
 pub(crate) use self::client::{ClientRole, PendingWrites};
 pub use self::server::ServerRole;
@@ -75,6 +78,11 @@ impl AgentRole {
     /// Fetches what the catalog of a client agent lacks.
     pub fn subscription_source(&self) -> Option<Arc<dyn SubscriptionSource>> {
         self.client().map(|client| client.cache.clone() as _)
+    }
+
+    /// The subscriptions of a client agent.
+    pub fn subscription_cache(&self) -> Option<&Arc<SubscriptionCache>> {
+        self.client().map(|client| &client.cache)
     }
 
     /// Waits until a read of the local catalog is linearizable, which only a server's is.

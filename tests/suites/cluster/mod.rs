@@ -30,6 +30,7 @@ mod restarts;
 mod rollouts;
 mod server_port;
 mod servers;
+mod service_reads;
 mod sessions;
 mod snapshots;
 mod tls;

@@ -488,6 +488,14 @@ impl Authorizer {
         }
     }
 
+    /// Whether the token reads every instance that the service may have, on whichever node.
+    pub fn may_read_whole_service(&self, name: &str) -> bool {
+        let allows = |rules: Arc<CompiledRules>| {
+            rules.may_read_all_nodes() && rules.allows(&Permission::read(Resource::Service, name))
+        };
+        self.read_class() == ReadClass::Everything || self.compiled_rules().is_some_and(allows)
+    }
+
     /// The class of the callers that read the same nodes and services.
     pub fn read_class(&self) -> ReadClass {
         match &**self.0.status.load() {

@@ -13,6 +13,7 @@ use super::distances::NodeDistances;
 use crate::{
     Lookup,
     acl::ReplicatedAcl,
+    entry::{InstanceList, ServiceEntry},
     node_coordinates::Origin,
     service_names::ServiceNames,
     signing_keys::SigningKeys,
@@ -26,21 +27,28 @@ const MAX_ADDRESS_NAMES: usize = 16;
 
 /// Complete states: the server's side.
 impl CatalogState {
+    /// The snapshot of a service without its instances. It differs between any two versions of a service that exists.
+    pub fn service_head(&self, name: &str) -> SubscriptionSnapshot {
+        self.service_snapshot(name, |_| InstanceList::default())
+    }
+
+    fn service_snapshot(&self, name: &str, instances: fn(&ServiceEntry) -> InstanceList) -> SubscriptionSnapshot {
+        let found = self.service(name);
+        let entry = found.value.as_deref();
+        SubscriptionSnapshot::Service {
+            instances: entry.map_or_default(instances),
+            index: found.index,
+            checks_index: entry.map_or(found.index, |entry| entry.checks_index),
+            below: self.has_services_below(name),
+            fail_open: self.fail_open.matching(name).cloned().collect(),
+            traffic: self.traffic.matching(name).cloned().collect(),
+        }
+    }
+
     /// The data for a subscription.
     pub fn subscription_snapshot(&self, key: &SubscriptionKey) -> SubscriptionSnapshot {
         match key {
-            SubscriptionKey::Service(name) => {
-                let found = self.service(name);
-                let entry = found.value.as_deref();
-                SubscriptionSnapshot::Service {
-                    instances: entry.map_or_default(|entry| entry.instances.clone()),
-                    index: found.index,
-                    checks_index: entry.map_or(found.index, |entry| entry.checks_index),
-                    below: self.has_services_below(name),
-                    fail_open: self.fail_open.matching(name).cloned().collect(),
-                    traffic: self.traffic.matching(name).cloned().collect(),
-                }
-            }
+            SubscriptionKey::Service(name) => self.service_snapshot(name, |entry| entry.instances.clone()),
             SubscriptionKey::Node(name) => {
                 let found = self.node_services(name);
                 let entry = found.value.as_deref();

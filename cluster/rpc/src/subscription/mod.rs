@@ -13,12 +13,14 @@
 //! - `subscription_cache`: the client's side. `partial_catalog`: its subscriptions and their data. `subscription_task`:
 //!   runs one of them. `write_history`: what this agent wrote. `saved_copy`: the data on disk.
 //!   `subscriber_tokens`: the tokens that it subscribes with. `subscription_opener`: finds a server that accepts one.
+//!   `read_confirmation`: shows that a service is current, for reads that must not be stale.
 //! - `upstream_servers`: the servers in use. `server_monitor`: polls the current one for its applied index and leader.
 //! - `server_selector`: the choice of the server. `upstream`: the RPCs to it. Both are traits, so that this module does
 //!   not depend on the transport.
 
 mod datacenter_relay;
 mod partial_catalog;
+mod read_confirmation;
 mod saved_copy;
 mod saved_rights;
 mod server_monitor;
@@ -41,13 +43,13 @@ pub use usher_catalog::{SubscriptionKey, SubscriptionSnapshot};
 
 pub use self::{
     datacenter_relay::{relay_once, relay_updates},
-    partial_catalog::registered_texts,
+    partial_catalog::{NoRoom, registered_texts},
     saved_copy::CopyFile,
     shared_filters::SharedFilters,
     subscriber_acl::{ReadRules, SubscriberAcl},
     subscriber_tokens::SubscriberTokens,
     subscription_cache::{LocalCacheOptions, RemoteCacheOptions, SubscriptionCache},
-    update_feed::{UpdateFeed, readable_update},
+    update_feed::{UpdateFeed, readable_update, service_version},
     upstream_servers::MOVE_TIME_EACH,
 };
 pub use crate::message::SubscriptionUpdate;

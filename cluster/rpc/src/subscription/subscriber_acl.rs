@@ -105,9 +105,10 @@ impl SubscriberAcl {
             _ => Arc::default(),
         });
         let is_allowed = |permission: &Permission<'_>| self.authorizers().any(|authorizer| authorizer.may(permission));
+        let all_items = update.content.item_count();
         let content = update.content.filter_by_acl(&is_allowed, &mut filtered.lock());
         self.filtered = Some(filtered);
-        SubscriptionUpdate { content, ..update }
+        SubscriptionUpdate { is_whole: update.is_whole && content.item_count() == all_items, content, ..update }
     }
 
     /// Executes the named prepared query with its own token. `None` if it has none, or an invalid one.

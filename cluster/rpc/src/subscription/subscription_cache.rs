@@ -18,13 +18,16 @@ use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
-    Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, authz::AclResolver, proposal::ClusterError,
+    Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, acl::Secret, authz::AclResolver,
+    proposal::ClusterError,
 };
+use usher_model::ServiceName;
 use usher_platform::{supervisor::restarting, tasks::TaskSet};
 
 use super::{
     SubscriberTokens, SubscriptionContext, SubscriptionKey, SubscriptionUpdate,
-    partial_catalog::{ApplyResult, PartialCatalog, SubscriptionProgress, registered_texts},
+    partial_catalog::{ApplyResult, NewSubscription, NoRoom, PartialCatalog, SubscriptionProgress, registered_texts},
+    read_confirmation::ReadConfirmations,
     saved_rights::SavedRights,
     server_monitor,
     server_selector::ServerSelector,
@@ -77,6 +80,7 @@ pub struct RemoteCacheOptions {
 pub struct SubscriptionCache {
     pub(super) context: Arc<SubscriptionContext>,
     pub(super) saved_rights: SavedRights,
+    confirmations: ReadConfirmations,
     /// Held during a fetch, so that concurrent callers share its result.
     fetching: tokio::sync::Mutex<()>,
     tasks: TaskSet,
@@ -114,6 +118,7 @@ impl SubscriptionCache {
         let cache = Arc::new(Self {
             context: Arc::clone(&context),
             saved_rights: SavedRights::default(),
+            confirmations: ReadConfirmations::default(),
             fetching: tokio::sync::Mutex::new(()),
             tasks: tasks.clone(),
             stop: stop.clone(),
@@ -258,12 +263,41 @@ impl SubscriptionCache {
     /// Starts a subscription unless there is one. Returns its progress.
     pub(super) fn start_subscription(&self, key: &SubscriptionKey) -> watch::Receiver<SubscriptionProgress> {
         let (progress, new) = self.context.catalog.begin(key, &self.stop);
+        self.spawn_subscription(key, new);
+        progress
+    }
+
+    /// Starts a subscription for a read of the HTTP API unless there is one, or such reads have begun `limit`.
+    pub fn start_for_program(&self, key: &SubscriptionKey, limit: usize) -> Result<(), NoRoom> {
+        self.spawn_subscription(key, self.context.catalog.begin_for_program(key, limit, &self.stop)?);
+        Ok(())
+    }
+
+    fn spawn_subscription(&self, key: &SubscriptionKey, new: Option<NewSubscription>) {
         if let Some(new) = new {
             let state = (Arc::clone(&self.context), key.clone(), new);
             let run = |(context, key, new)| subscription_task::run(context, key, new);
             self.tasks.spawn(restarting("subscription", state, run));
         }
-        progress
+    }
+
+    /// Whether the data of `key` is a service with all of its instances, whatever this agent's tokens may read.
+    pub fn is_whole(&self, key: &SubscriptionKey) -> bool {
+        self.context.catalog.progress(key).is_some_and(|progress| progress.is_whole)
+    }
+
+    /// Waits while [`Self::is_whole`] holds.
+    pub async fn wait_while_whole(&self, key: &SubscriptionKey) {
+        if let Some(mut progress) = self.context.catalog.watch_progress(key) {
+            let _has_ended = progress.wait_for(|progress| !progress.is_whole).await.is_err();
+        }
+    }
+
+    /// Waits until a subscribed service has every write that was acknowledged before this call. Returns whether it has, and
+    /// a server lets the token read all of it.
+    pub async fn confirm(&self, name: &ServiceName, token: Secret) -> bool {
+        let confirmed = self.confirmations.confirm(&self.context, name, token);
+        tokio::time::timeout(SUBSCRIBE_DEADLINE, confirmed).await == Ok(Some(()))
     }
 
     /// Publishes the permissions that a token had before the restart, since no server sends them.

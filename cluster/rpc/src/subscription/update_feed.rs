@@ -46,12 +46,15 @@ const MAX_CUT_OFF: Duration = Duration::from_secs(10);
 
 /// The update for `key` in `state`.
 fn snapshot(state: &CatalogState, key: SubscriptionKey) -> SubscriptionUpdate {
+    // Parts of a remote datacenter's catalog may be older than its newest part, and may lack instances.
+    let index_of_copy = state.subscription_index(&key);
+    let content = state.subscription_snapshot(&key);
     SubscriptionUpdate {
-        // Parts of a remote datacenter's catalog may be older than its newest part.
-        applied_index: state.subscription_index(&key).unwrap_or_else(|| state.applied_index()),
+        applied_index: index_of_copy.unwrap_or_else(|| state.applied_index()),
         restored: state.min_client_index(),
         since_leader_contact: None,
-        content: state.subscription_snapshot(&key),
+        is_whole: matches!(key, SubscriptionKey::Service(_)) && index_of_copy.is_none() && !content.is_absent(),
+        content,
         key,
     }
 }
@@ -61,7 +64,15 @@ pub(crate) fn current_update(catalog: &Catalog, key: SubscriptionKey) -> Subscri
     snapshot(&catalog.state(), key)
 }
 
-/// The same with only what the subscriber may read.
+/// The update for a service, without its instances.
+pub fn service_version(state: &CatalogState, name: &str) -> SubscriptionUpdate {
+    let key = SubscriptionKey::service(name);
+    let (applied_index, restored) = (state.applied_index(), state.min_client_index());
+    let content = state.service_head(name);
+    SubscriptionUpdate { key, applied_index, restored, since_leader_contact: None, is_whole: false, content }
+}
+
+/// The update for `key` with only what the subscriber may read.
 pub fn readable_update(catalog: &Catalog, key: SubscriptionKey, acl: &mut SubscriberAcl) -> SubscriptionUpdate {
     let state = catalog.state();
     let mut update = acl.filter(snapshot(&state, key));

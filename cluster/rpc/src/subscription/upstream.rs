@@ -14,11 +14,15 @@ use futures_util::{
 };
 use tokio::sync::watch;
 use usher_catalog::{acl::Secret, proposal::ClusterError};
+use usher_model::ServiceName;
 
 use super::{SubscriberTokens, SubscriptionKey, SubscriptionSnapshot, SubscriptionUpdate};
 use crate::{
     ServerConnections, UpdateStream,
-    message::{ApiRequest, ApiResponse, LeaderPresence, PROGRESS_HOLD, RpcRequest, RpcResponse, SubscribeRequest},
+    message::{
+        ApiRequest, ApiResponse, CONFIRMATION_DEADLINE, LeaderPresence, PROGRESS_HOLD, RpcRequest, RpcResponse,
+        SubscribeRequest,
+    },
 };
 
 /// Time limit for a response about the server's progress, beside the time that it waits for a change.
@@ -44,6 +48,14 @@ pub(crate) trait SubscriptionUpstream: Send + Sync + 'static {
         key: SubscriptionKey,
         at_least: u64,
         deadline: Duration,
+    ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>>;
+
+    /// The result of [`RpcRequest::ConfirmService`].
+    fn confirm_service(
+        &self,
+        server: SocketAddr,
+        name: ServiceName,
+        token: Secret,
     ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>>;
 
     /// Whether the server has a leader.
@@ -125,6 +137,23 @@ impl SubscriptionUpstream for RpcUpstream {
             Some(datacenter) => RpcRequest::FetchRemote { datacenter: datacenter.to_string(), key, tokens },
         };
         self.request_update(server, request, deadline).boxed()
+    }
+
+    fn confirm_service(
+        &self,
+        server: SocketAddr,
+        name: ServiceName,
+        token: Secret,
+    ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>> {
+        let request = RpcRequest::ConfirmService { name, token, cluster_id: self.cluster_id() };
+        async move {
+            // The read is forwarded if this fails, and only that shows whether the servers are out.
+            match self.connections.call_aside(server, &request, CONFIRMATION_DEADLINE).await? {
+                RpcResponse::View(update) => Ok(update),
+                _ => Err(ClusterError::UnknownRequest),
+            }
+        }
+        .boxed()
     }
 
     fn progress(

@@ -164,6 +164,7 @@ impl RpcHandler for Echo {
                         applied_index,
                         restored: 0,
                         since_leader_contact: None,
+                        is_whole: false,
                         content,
                     },
                     states,

@@ -55,6 +55,7 @@ use crate::{
     forward::{self, ForwardDecision, ForwardedRequest, OutgoingRequest},
     options::Options,
     params::QueryParams,
+    pinned_subscription::PinnedSubscription,
     reply::{ApiError, Reply, ReplyBody, RequestSource},
     response::{self, ResponseBody, ResponseFormat, accepts_json},
     response_memory::MemoryHolder,
@@ -412,12 +413,39 @@ async fn forward_or_run(
             }
             // Resolves the caller's token, which was left to the server.
             cx.access.verify().await?;
-            cx.subscription = Some(subscription);
+            cx.subscription = Some(subscription.into());
         }
-        ForwardDecision::AnswerFromSubscription(subscription) => cx.subscription = Some(subscription),
+        ForwardDecision::AnswerFromSubscription(subscription) => cx.subscription = Some(subscription.into()),
+        ForwardDecision::ConfirmOrForward(subscription) => {
+            return run_or_pass_to_server(api, route, forwarded, cx, subscription).await;
+        }
         ForwardDecision::AnswerLocally => return run_or_pass_to_leader(api, route, forwarded, cx).await,
     }
     run_handler(api, route, cx).await
+}
+
+/// Runs the handler on a client agent's subscription. A server answers instead unless that has succeeded with all instances.
+async fn run_or_pass_to_server(
+    api: &Arc<RoutedApi>,
+    route: &Route,
+    forwarded: ForwardedRequest,
+    mut cx: RequestContext,
+    subscription: PinnedSubscription,
+) -> Result<Reply, ApiError> {
+    let request = OutgoingRequest::new(&cx, forwarded).without_waiting();
+    let is_filtered = cx.filtered_by_acls.clone();
+    let subscription = Arc::new(subscription);
+    cx.subscription = Some(subscription.clone());
+    tokio::select! {
+        biased;
+        () = subscription.wait_while_whole() => {}
+        result = run_handler(api, route, cx) => match result {
+            Ok(reply) if !is_filtered.load(Ordering::Relaxed) && subscription.is_whole() => return Ok(reply),
+            Err(error) if !error.needs_leader && error.status != StatusCode::FORBIDDEN => return Err(error),
+            _ => {}
+        }
+    }
+    Box::pin(request.send(api, Destination::Any)).await
 }
 
 /// Runs the handler here, and then on the leader if it has found that this server lags.

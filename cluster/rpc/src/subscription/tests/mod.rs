@@ -1,5 +1,6 @@
 //! Subscriptions of a client agent. Catalogs in this process stand for the servers.
 
+mod confirmed_reads;
 mod leader_loss;
 mod permissions;
 mod saved_copy;
@@ -27,10 +28,11 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
     Catalog, CatalogState, ChangeSet, NoServers, RemoteCatalog, SubscriptionSource, Topic,
+    acl::Secret,
     command::{Command, Registration},
     proposal::ClusterError,
 };
-use usher_model::Service;
+use usher_model::{Service, ServiceName};
 use usher_platform::tasks::TaskSet;
 use usher_raft::Leadership;
 
@@ -40,7 +42,7 @@ use super::{
     relay_updates,
     server_selector::ServerSelector,
     subscriber_acl::SubscriberAcl,
-    update_feed::{current_update, follow},
+    update_feed::{current_update, follow, service_version},
     upstream::{PROBE_KEY, SubscriptionUpstream},
     upstream_servers::{ServerTimeouts, UpstreamServers},
 };
@@ -214,6 +216,22 @@ impl SubscriptionUpstream for Cluster {
                 Err(ClusterError::lost(address, "cut".to_owned()))
             });
             Ok(stream::select(updates, cut).boxed())
+        }
+        .boxed()
+    }
+
+    fn confirm_service(
+        &self,
+        address: SocketAddr,
+        name: ServiceName,
+        _: Secret,
+    ) -> BoxFuture<'_, Result<SubscriptionUpdate, ClusterError>> {
+        async move {
+            let server = self.reach(address)?;
+            server.fetches.fetch_add(1, Ordering::SeqCst);
+            let version = service_version(&server.catalog.load(), &name);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            Ok(version)
         }
         .boxed()
     }
