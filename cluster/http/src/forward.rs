@@ -64,6 +64,9 @@ pub(crate) const AUDIT_HEADER: &str = "x-usher-audit";
 /// Limit of a body sent to another datacenter, in bytes. Only a snapshot to restore can be larger.
 const MAX_CROSS_DATACENTER_BODY: u64 = 7 * 1024 * 1024;
 
+/// The most of a streamed response that waits in this agent: the window of the call, and the buffers of the HTTP connection.
+const MAX_WAITING_BYTES: u32 = 2 * 1024 * 1024;
+
 /// A read begins a subscription only while reads have begun fewer than these. So a sweep over all services leaves room for
 /// watches, and does not subscribe an agent to the whole catalog.
 const MAX_FOR_LOOKUPS: usize = 64;
@@ -146,6 +149,7 @@ pub async fn forward_to_datacenter(
         client: cx.client_ip.map_or_else(String::new, |client| client.to_string()),
         token: cx.authorizer.secret_for_remote_datacenter().to_owned(),
         cache_control: cx.cache_control.clone(),
+        asks_for_chunks: true,
         body,
     };
     let result = tokio::select! {
@@ -292,6 +296,7 @@ impl OutgoingRequest {
             client: cx.client_ip.map_or_else(String::new, |client| client.to_string()),
             token: cx.authorizer.secret().to_owned(),
             cache_control: cx.cache_control.clone(),
+            asks_for_chunks: true,
             body: Vec::new(),
         };
         Self { head, body: cx.body.clone(), shutdown: cx.shutdown.clone(), shared: None }
@@ -329,8 +334,7 @@ impl OutgoingRequest {
 
 /// Receives a response whole, and shares it with its equals. It stays a stream if its length is unknown, or finds no room.
 async fn share(replies: &SharedReplies, key: ReplyKey, mut response: ApiResponse) -> Result<Reply, ClusterError> {
-    let length = response.headers.iter().find(|(name, _)| name == "content-length");
-    let room = length.and_then(|(_, value)| replies.room_to_receive(value.parse().ok()?));
+    let room = content_length(&response).and_then(|length| replies.room_to_receive(length));
     if let Some(room) = &room
         && let Some(mut chunks) = response.rest.take()
     {
@@ -361,6 +365,7 @@ pub struct ForwardedRequest {
 /// dropped.
 pub fn reply_from_agent(response: ApiResponse) -> Reply {
     let status = StatusCode::from_u16(response.status).unwrap_or(StatusCode::BAD_GATEWAY);
+    let length = content_length(&response).unwrap_or(MAX_WAITING_BYTES);
     let content_type = response.headers.iter().find(|(name, _)| name == "content-type").map(|(_, value)| value);
     let body = match (content_type.map(String::as_str), response.rest) {
         (Some(kind @ SNAPSHOT), Some(pieces)) => ReplyBody::Stream(Cow::Owned(kind.to_owned()), pieces),
@@ -369,13 +374,18 @@ pub fn reply_from_agent(response: ApiResponse) -> Reply {
         (Some("application/json"), None) => ReplyBody::Json(response.body),
         (Some(other), None) => ReplyBody::Text(Cow::Owned(other.to_owned()), response.body),
     };
+    let waiting_bytes = if matches!(body, ReplyBody::Pieces(..)) { length.min(MAX_WAITING_BYTES) as usize } else { 0 };
     let belongs = |name: &str| {
         name.starts_with("x-consul-")
             || matches!(name, CALLER_HEADER | AUDIT_HEADER | WARNING_HEADER | "x-cache" | "age" | "location")
     };
     let headers = response.headers.into_iter().filter(|(name, _)| belongs(name));
     let headers = headers.map(|(name, value)| (Cow::Owned(name), value)).collect();
-    Reply { status, body, headers, ..Reply::empty() }
+    Reply { status, body, headers, waiting_bytes, ..Reply::empty() }
+}
+
+fn content_length(response: &ApiResponse) -> Option<u32> {
+    response.headers.iter().find(|(name, _)| name == "content-length")?.1.parse().ok()
 }
 
 #[cfg(test)]

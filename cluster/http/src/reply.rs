@@ -123,12 +123,21 @@ pub struct Reply {
     pub headers: Vec<(Cow<'static, str>, String)>,
     /// Whether the request has changed nothing, whatever its method, so that the reply may be refused.
     pub is_of_read: bool,
+    /// The bytes of a stream from another agent that wait here if the client does not read.
+    pub waiting_bytes: usize,
 }
 
 impl Reply {
     /// Status 200 without a body.
     pub fn empty() -> Self {
-        Self { status: StatusCode::OK, body: ReplyBody::Empty, meta: None, headers: Vec::new(), is_of_read: false }
+        Self {
+            status: StatusCode::OK,
+            body: ReplyBody::Empty,
+            meta: None,
+            headers: Vec::new(),
+            is_of_read: false,
+            waiting_bytes: 0,
+        }
     }
 
     /// Status 200 with JSON.

@@ -1,16 +1,23 @@
 //! The memory of the large responses that are being sent. Every body that is not streamed passes here, whatever its route:
-//! equal ones share their memory and their encodings, and each is charged to its client until the last byte has left.
+//! equal ones share their memory and their encodings, and each is charged to its client until the last byte has left. So are
+//! the buffers of a stream from another agent.
 //!
 //! A client may hold a multiple of the memory that is free, so some always remains for the others.
 
 use std::{
     collections::HashMap,
+    io,
     net::{IpAddr, SocketAddr},
     sync::{Arc, Weak},
 };
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::{
+    Notify,
+    mpsc::{self, Receiver},
+};
+use usher_platform::tasks;
 
 use super::shared_body::SharedBody;
 
@@ -50,13 +57,33 @@ struct MemoryLedger {
     accounts: HashMap<MemoryHolder, MemoryAccount>,
     /// The last body of each length that is being sent.
     by_length: HashMap<usize, Weak<SharedBody>>,
+    /// The number of streams so far.
+    streams: u64,
+    released: Arc<Notify>,
 }
 
 #[derive(Default)]
 struct MemoryAccount {
     bytes: usize,
-    /// The number of responses with each buffer, by its address.
-    responses: HashMap<usize, usize>,
+    /// The number of responses with each buffer.
+    responses: HashMap<BufferId, usize>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum BufferId {
+    Body { address: usize, bytes: usize },
+    Stream { number: u64, bytes: usize },
+}
+
+impl BufferId {
+    fn of(body: &Bytes) -> Self {
+        Self::Body { address: body.as_ptr().addr(), bytes: body.len() }
+    }
+
+    fn bytes(self) -> usize {
+        let (Self::Body { bytes, .. } | Self::Stream { bytes, .. }) = self;
+        bytes
+    }
 }
 
 /// Counts a body for its holders until it is dropped.
@@ -81,21 +108,27 @@ impl ResponseMemory {
     }
 
     /// Charges a body to the `holders` of a client. `None` if one of them is at its limit, and does not hold it yet.
-    pub(crate) fn charge(&self, body: &Arc<SharedBody>, mut holders: Vec<MemoryHolder>) -> Option<MemoryCharge> {
-        holders.push(MemoryHolder::Everybody);
-        let address = body.plain.as_ptr().addr();
+    pub(crate) fn charge(&self, body: &Arc<SharedBody>, holders: Vec<MemoryHolder>) -> Option<MemoryCharge> {
         let mut ledger = self.0.lock();
-        let used_bytes = ledger.used_bytes();
-        let is_at_limit = |holder: &MemoryHolder| {
-            let limit = holder.limit(MAX_BYTES.saturating_sub(used_bytes));
-            ledger.accounts.get(holder).is_some_and(|it| it.bytes >= limit && !it.responses.contains_key(&address))
-        };
-        if holders.iter().any(is_at_limit) {
-            return None;
-        }
-        holders.iter().for_each(|holder| ledger.add(holder, &body.plain));
+        let holders = ledger.admit(holders, BufferId::of(&body.plain))?;
         ledger.by_length.insert(body.plain.len(), Arc::downgrade(body));
         Some(MemoryCharge { memory: self.clone(), holders, body: body.clone(), encoded: None })
+    }
+
+    /// Charges a stream that may hold that many bytes, as soon as no holder is at its limit.
+    pub(crate) async fn charge_stream(&self, bytes: usize, holders: Vec<MemoryHolder>) -> StreamCharge {
+        loop {
+            let released = {
+                let mut ledger = self.0.lock();
+                ledger.streams += 1;
+                let buffer = BufferId::Stream { number: ledger.streams, bytes };
+                if let Some(holders) = ledger.admit(holders.clone(), buffer) {
+                    return StreamCharge { memory: self.clone(), holders, buffer };
+                }
+                ledger.released.clone().notified_owned()
+            };
+            released.await;
+        }
     }
 }
 
@@ -104,37 +137,100 @@ impl MemoryLedger {
         self.accounts.get(&MemoryHolder::Everybody).map_or(0, |account| account.bytes)
     }
 
-    fn add(&mut self, holder: &MemoryHolder, buffer: &Bytes) {
+    /// Adds a buffer for the holders and for everybody, and returns them, unless one is at its limit.
+    fn admit(&mut self, mut holders: Vec<MemoryHolder>, buffer: BufferId) -> Option<Vec<MemoryHolder>> {
+        holders.push(MemoryHolder::Everybody);
+        let free_bytes = MAX_BYTES.saturating_sub(self.used_bytes());
+        // Streams wait, and would take every byte that is freed. Bodies cannot wait.
+        let divisor = if matches!(buffer, BufferId::Stream { .. }) { 2 } else { 1 };
+        let is_at_limit = |holder: &MemoryHolder| {
+            let account = self.accounts.get(holder);
+            account
+                .is_some_and(|it| it.bytes >= holder.limit(free_bytes) / divisor && !it.responses.contains_key(&buffer))
+        };
+        if holders.iter().any(is_at_limit) {
+            return None;
+        }
+        holders.iter().for_each(|holder| self.add(holder, buffer));
+        Some(holders)
+    }
+
+    fn add(&mut self, holder: &MemoryHolder, buffer: BufferId) {
         let account = self.accounts.entry(holder.clone()).or_default();
-        let responses = account.responses.entry(buffer.as_ptr().addr()).or_default();
+        let responses = account.responses.entry(buffer).or_default();
         if *responses == 0 {
-            account.bytes += buffer.len();
+            account.bytes += buffer.bytes();
         }
         *responses += 1;
     }
 
-    fn release(&mut self, holder: &MemoryHolder, buffer: &Bytes) {
-        let address = buffer.as_ptr().addr();
+    fn release(&mut self, holder: &MemoryHolder, buffer: BufferId) {
         let Some(account) = self.accounts.get_mut(holder) else { return };
-        if let Some(responses @ 2..) = account.responses.get_mut(&address) {
+        if let Some(responses @ 2..) = account.responses.get_mut(&buffer) {
             *responses -= 1;
             return;
         }
-        account.responses.remove(&address);
-        account.bytes -= buffer.len();
+        account.responses.remove(&buffer);
+        account.bytes -= buffer.bytes();
+        self.released.notify_waiters();
         if account.responses.is_empty() {
             self.accounts.remove(holder);
         }
-        if *holder == MemoryHolder::Everybody {
-            self.by_length.remove(&buffer.len());
+        if let (MemoryHolder::Everybody, BufferId::Body { bytes, .. }) = (holder, buffer) {
+            self.by_length.remove(&bytes);
         }
+    }
+}
+
+/// Counts a stream for its holders until it is dropped.
+pub(crate) struct StreamCharge {
+    memory: ResponseMemory,
+    holders: Vec<MemoryHolder>,
+    buffer: BufferId,
+}
+
+struct ChargedPiece {
+    bytes: Bytes,
+    _charge: Arc<StreamCharge>,
+}
+
+impl AsRef<[u8]> for ChargedPiece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl StreamCharge {
+    /// The same stream. The charge lasts as long as it does, or any of its pieces.
+    pub(crate) fn attach_to(self, mut pieces: Receiver<io::Result<Bytes>>) -> Receiver<io::Result<Bytes>> {
+        let (sender, charged) = mpsc::channel(1);
+        let charge = Arc::new(self);
+        tasks::spawn(async move {
+            while let Ok(room) = sender.reserve().await {
+                tokio::select! {
+                    () = sender.closed() => return,
+                    piece = pieces.recv() => {
+                        let Some(piece) = piece else { return };
+                        room.send(piece.map(|bytes| Bytes::from_owner(ChargedPiece { bytes, _charge: charge.clone() })));
+                    }
+                }
+            }
+        });
+        charged
+    }
+}
+
+impl Drop for StreamCharge {
+    fn drop(&mut self) {
+        let mut ledger = self.memory.0.lock();
+        self.holders.iter().for_each(|holder| ledger.release(holder, self.buffer));
     }
 }
 
 impl MemoryCharge {
     /// Also counts the form in which the body is sent. The charge lasts as long as the returned bytes.
     pub(crate) fn attach_to(mut self, encoded: Bytes) -> Bytes {
-        self.holders.iter().for_each(|holder| self.memory.0.lock().add(holder, &encoded));
+        self.holders.iter().for_each(|holder| self.memory.0.lock().add(holder, BufferId::of(&encoded)));
         self.encoded = Some(encoded);
         Bytes::from_owner(self)
     }
@@ -150,7 +246,7 @@ impl Drop for MemoryCharge {
     fn drop(&mut self) {
         let mut ledger = self.memory.0.lock();
         for buffer in self.encoded.iter().chain([&self.body.plain]) {
-            self.holders.iter().for_each(|holder| ledger.release(holder, buffer));
+            self.holders.iter().for_each(|holder| ledger.release(holder, BufferId::of(buffer)));
         }
     }
 }
@@ -180,6 +276,31 @@ mod tests {
         drop(unread);
         let ledger = memory.0.lock();
         assert!(ledger.accounts.is_empty() && ledger.by_length.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_stream_waits_for_the_memory_that_another_holds_until_its_last_piece_is_gone() {
+        let memory = ResponseMemory::default();
+        let (sender, pieces) = mpsc::channel(1);
+        let mut pieces = memory.charge_stream(MAX_BYTES, client(1, 1)).await.attach_to(pieces);
+        sender.send(Ok(Bytes::from("piece"))).await.unwrap();
+        drop(sender);
+        let piece = pieces.recv().await;
+        assert!(pieces.recv().await.is_none());
+        let mut next = std::pin::pin!(memory.charge_stream(1, client(2, 1)));
+        assert!(futures_util::FutureExt::now_or_never(&mut next).is_none());
+        drop(piece);
+        let _next = next.await;
+        assert_eq!(memory.used_bytes(), 1);
+    }
+
+    #[test]
+    fn streams_leave_memory_for_bodies() {
+        let memory = ResponseMemory::default();
+        let stream = |port| futures_util::FutureExt::now_or_never(memory.charge_stream(1 << 20, client(1, port)));
+        let streams = Vec::from_iter((0..1000).map_while(stream));
+        assert_eq!(streams.len(), 128);
+        assert!(memory.charge(&Arc::new(body(vec![0; 1 << 20])), client(1, 1000)).is_some());
     }
 
     #[test]

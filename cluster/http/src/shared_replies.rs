@@ -21,7 +21,7 @@ use http::StatusCode;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
-    time::{Instant, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 use usher_catalog::{ServiceEntry, authz::ReadClass};
 
@@ -228,6 +228,22 @@ impl SharedReplies {
             return Err(too_busy());
         }
         Ok(Reply { body: ReplyBody::Shared(body, charge.map(Box::new)), ..reply })
+    }
+
+    /// Charges a stream from another agent in the same way. It waits for memory, since it takes none before it is read.
+    pub(crate) async fn admit_stream(
+        &self,
+        reply: Reply,
+        holders: Vec<MemoryHolder>,
+        is_read: bool,
+    ) -> Result<Reply, ApiError> {
+        let ReplyBody::Pieces(content_type, pieces) = reply.body else { return Ok(reply) };
+        let pieces = match timeout(MAX_WAIT, self.sending.charge_stream(reply.waiting_bytes, holders)).await {
+            Ok(charge) => charge.attach_to(pieces),
+            Err(_) if is_read || reply.is_of_read => return Err(too_busy()),
+            Err(_) => pieces,
+        };
+        Ok(Reply { body: ReplyBody::Pieces(content_type, pieces), ..reply })
     }
 
     /// Drops the renderings that have had no reader for a while.

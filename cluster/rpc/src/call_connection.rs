@@ -223,7 +223,8 @@ impl CallConnection {
             }
             _ => return self.fail(id, &ClusterError::Busy).await,
         };
-        let credit = Arc::new(Semaphore::new(chunked_response::CHUNK_WINDOW));
+        let asks_for_chunks = matches!(&request, RpcRequest::Api { request, .. } if request.asks_for_chunks);
+        let credit = Arc::new(Semaphore::new(if asks_for_chunks { 1 } else { chunked_response::CHUNK_WINDOW }));
         let handler = self.handler.clone();
         let outbox = if matches!(request, RpcRequest::Api { .. }) { &self.api_outbox } else { &self.outbox }.clone();
         let open = self.exchanges.clone();

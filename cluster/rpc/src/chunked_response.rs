@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   server:  ANSWER (head, "follows") │ CHUNK … │ END          or FAILURE, at any time
-//!   caller:  CREDIT for each frame it has taken
+//!   caller:  CREDIT for the window once its reader begins, and for each frame it has taken
 //! ```
 //!
 //! Only for callers whose handshake has [`usher_net::transport::handshake::ACCEPTS_CHUNKS`]. Others get the whole
@@ -62,6 +62,7 @@ pub(super) async fn send<F: Future<Output = Option<()>>>(
     let mut rest =
         ChunkedBody { buffered: Bytes::from(std::mem::take(&mut response.body)), incoming: response.rest.take() };
     response.follows = true;
+    response.awaits_credit = credit.available_permits() < CHUNK_WINDOW;
     let head = match wire::encode(&RpcResponse::Api(response), ANSWER_LIMIT) {
         Ok(head) => RpcFrame::new(ANSWER, id, head),
         Err(reason) => return Some(wire::failure_frame(id, &reason.into())),
@@ -111,7 +112,7 @@ pub(super) async fn receive(
         Ok(RpcResponse::Api(mut response)) if response.follows => {
             let (sender, chunks) = mpsc::channel(WAITING);
             response.rest = Some(chunks);
-            tasks::spawn(forward_chunks(replies, sender, permit));
+            tasks::spawn(forward_chunks(replies, sender, response.awaits_credit, permit));
             Ok(RpcResponse::Api(response))
         }
         other => {
@@ -121,7 +122,19 @@ pub(super) async fn receive(
     }
 }
 
-async fn forward_chunks(mut replies: ReplyStream, to: mpsc::Sender<io::Result<Bytes>>, _permit: OwnedSemaphorePermit) {
+async fn forward_chunks(
+    mut replies: ReplyStream,
+    to: mpsc::Sender<io::Result<Bytes>>,
+    awaits_credit: bool,
+    _permit: OwnedSemaphorePermit,
+) {
+    if awaits_credit {
+        // The reader has begun when it has taken an empty chunk. Until then the response takes no memory here.
+        if to.send(Ok(Bytes::new())).await.is_err() || to.reserve_many(WAITING).await.is_err() {
+            return;
+        }
+        replies.send(CREDIT, (CHUNK_WINDOW as u32 - 1).to_be_bytes().to_vec());
+    }
     loop {
         // Credit for the previous frame.
         replies.send(CREDIT, 1_u32.to_be_bytes().to_vec());

@@ -375,6 +375,9 @@ pub struct ApiRequest {
     pub token: String,
     /// The `Cache-Control` header, or empty.
     pub cache_control: String,
+    /// Whether the caller asks for the chunks of a large response when it has room for them. Agents of 0.7.0 do not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub asks_for_chunks: bool,
     #[serde(with = "usher_model::binary")]
     pub body: Vec<u8>,
 }
@@ -394,6 +397,9 @@ pub struct ApiResponse {
     /// Whether chunks follow on the connection.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub follows: bool,
+    /// Whether they wait until the caller [asks for them](ApiRequest::asks_for_chunks).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_credit: bool,
     /// Chunks of the body, as they arrive.
     #[serde(skip)]
     pub rest: Option<mpsc::Receiver<io::Result<Bytes>>>,

@@ -104,6 +104,29 @@ fn many_values_are_read_through_a_client() {
     assert!(held < through.body.len() / 2, "the client agent has held {held} bytes");
 }
 
+#[test]
+#[ignore = "needs time"]
+fn readers_of_forwarded_responses_that_stall_are_held_to_the_memory_limit() {
+    let limits = json!({"limits": {"kv_max_value_size": 4_194_304}});
+    let cluster = TestCluster::loopback().with(limits).servers(1).clients(1);
+    cluster.wait_until_formed();
+    let (server, client) = (&cluster["s1"], &cluster["c1"]);
+    for key in ["large/a", "large/b"] {
+        let request = Request::new("PUT", &format!("/v1/kv/{key}")).body(text(4_000));
+        assert_eq!(server.http().send(&request).unwrap().text(), "true");
+    }
+    let request = Request::new("GET", "/v1/kv/large/?recurse").timeout(TIMEOUT);
+    let before = peak(client);
+    let stalled = Vec::from_iter((0..400).map(|_| client.http().open(&request).unwrap()));
+    let begun = || stalled.iter().filter(|reader| reader.readable().unwrap()).count();
+    eventually("all have a status", || (begun() == stalled.len()).ok_or_else(begun));
+    let held = peak(client).saturating_sub(before);
+    assert!(held < 256 << 20, "the client agent has held {held} bytes");
+    assert_eq!(client.json("/v1/kv/large/?keys"), json!(["large/a", "large/b"]));
+    drop(stalled);
+    assert_eq!(client.http().send(&request).unwrap().status, 200);
+}
+
 /// The peak memory of a host in bytes, without the pages of its program: a request that is new to it loads further ones.
 fn peak(host: &ClusterHost) -> usize {
     let status = fs::read_to_string(format!("/proc/{}/status", host.id())).unwrap();

@@ -140,11 +140,24 @@ async fn process_and_record(
         }
         RequestSource::Unix | RequestSource::Agent => vec![MemoryHolder::Address(None)],
     };
-    let outcome = outcome.and_then(|reply| api.shared_replies.admit(reply, holders, is_read));
+    let outcome = admit(api, outcome, holders, is_read).await;
     if let Some(audited) = audited {
         audited.finish(&caller, remote, &outcome);
     }
     outcome
+}
+
+/// Charges the memory of a reply to its client.
+async fn admit(
+    api: &RoutedApi,
+    outcome: Result<Reply, ApiError>,
+    holders: impl FnOnce() -> Vec<MemoryHolder>,
+    is_read: bool,
+) -> Result<Reply, ApiError> {
+    match outcome? {
+        reply if reply.waiting_bytes > 0 => Box::pin(api.shared_replies.admit_stream(reply, holders(), is_read)).await,
+        reply => api.shared_replies.admit(reply, holders, is_read),
+    }
 }
 
 /// Handles a request that another agent forwarded.
@@ -162,7 +175,7 @@ pub(crate) async fn answer_agent(
     let address = client_ip(RequestSource::Agent, request.headers());
     let outcome = process_request(&api, &options, RequestSource::Agent, &shutdown, request, &caller).await;
     let holders = || vec![MemoryHolder::Agent(node.clone())];
-    let outcome = outcome.and_then(|reply| api.shared_replies.admit(reply, holders, is_read));
+    let outcome = admit(&api, outcome, holders, is_read).await;
     let accessor = caller.get().and_then(|access| access.accessor());
     log.log(client_name(&node, address), accessor, &outcome, started.elapsed());
     add_report(&caller, outcome)
