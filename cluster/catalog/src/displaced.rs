@@ -25,14 +25,18 @@ impl<'a> LastMembers<'a> {
     pub fn new(instances: impl Iterator<Item = &'a ServiceInstance>) -> Self {
         let mut members = HashMap::new();
         for instance in instances {
-            let Some(endpoint) = Endpoint::of(&instance.service, &instance.node.address) else { continue };
-            let last: &mut &ServiceInstance =
-                members.entry((instance.node.name.as_str(), endpoint)).or_insert(instance);
+            let Some(endpoint) = Self::endpoint_of(instance) else { continue };
+            let last: &mut &ServiceInstance = members.entry(endpoint).or_insert(instance);
             if instance.service.endpoint_index() > last.service.endpoint_index() {
                 *last = instance;
             }
         }
         Self(members)
+    }
+
+    /// The node and the endpoint of an instance. Only instances with equal ones displace each other.
+    pub fn endpoint_of(instance: &ServiceInstance) -> Option<(&str, Endpoint)> {
+        Some((instance.node.name.as_str(), Endpoint::of(&instance.service, &instance.node.address)?))
     }
 
     /// Whether another member on its node has taken the endpoint of an instance.

@@ -269,6 +269,18 @@ fn another_member_on_its_host_takes_the_address_of_an_instance() {
 }
 
 #[test]
+fn members_are_displaced_on_many_hosts_at_once() {
+    let mut fixture = DnsFixture::new(DnsPolicy::default());
+    for number in 1..=100 {
+        add(&mut fixture, (number - 1) % 50 + 1, at(&format!("10.1.0.{}", (number - 1) % 50 + 1), member(number)));
+    }
+    for number in 1..=100 {
+        let expected = if number <= 50 { "NXDomain".to_owned() } else { format!("10.1.0.{}", number - 50) };
+        assert_eq!(data(&fixture, &format!("d{number}.db.instance.consul A")), expected);
+    }
+}
+
+#[test]
 fn a_chosen_label_is_the_target_and_the_label_of_the_id_stays() {
     let mut fixture = fixture(DnsPolicy::default());
     add(&mut fixture, 1, labelled("Main-0", member(1)));

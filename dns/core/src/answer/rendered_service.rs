@@ -2,6 +2,7 @@
 //! changed are rendered again, and only their chunks are put together again.
 
 use std::{
+    hash::Hash,
     hint::black_box,
     ops::Deref,
     sync::{
@@ -10,7 +11,7 @@ use std::{
     },
 };
 
-use usher_catalog::{InstanceChunk, ServiceEntry, ServiceInstance};
+use usher_catalog::{InstanceChunk, ServiceEntry, ServiceInstance, displaced::LastMembers};
 use usher_invariant::DebugUnwrap as _;
 
 use super::{
@@ -20,6 +21,7 @@ use super::{
     node_host_name::name_form,
     rendered::{
         AddressFamily, InstanceRendering, InstanceTraits, RenderCache, RenderedAddress, get_or_cache, get_or_set,
+        record_key,
     },
     tag_index::TagIndex,
     txt,
@@ -83,14 +85,42 @@ impl EncodedLabels {
         let encode = |label: String| encoded_name(&label).debug_unwrap().into();
         Self { first: encode(instance.stable_label()), second: instance.second_label().map(encode) }
     }
+
+    /// Each of them without its length byte.
+    pub(super) fn texts(&self) -> impl Iterator<Item = &[u8]> {
+        [&self.first].into_iter().chain(&self.second).map(|label| label.get(1..).debug_unwrap())
+    }
 }
 
-/// One of the labels of an instance.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct LabelClaim {
-    pub(super) location: InstanceLocation,
-    pub(super) is_second: bool,
+/// The stable labels of a chunk's instances. With its hashes, the index of a changed service is made without reading them.
+#[derive(Debug)]
+struct ChunkLabels {
+    labels: Box<[EncodedLabels]>,
+    /// The [`short_key`] of each label of an instance with a usable address, and its slot.
+    claims: Box<[(u32, u32)]>,
+    /// That of each instance's [endpoint](LastMembers::endpoint_of), with its slot.
+    endpoints: Box<[(u32, u32)]>,
 }
+
+impl ChunkLabels {
+    fn of(instances: &[InstanceRendering]) -> Self {
+        let labels: Box<[_]> = instances.iter().map(|it| EncodedLabels::of(&it.instance)).collect();
+        let (mut claims, mut endpoints) = (Vec::new(), Vec::new());
+        for ((slot, rendering), labels) in (0..).zip(instances).zip(&labels) {
+            claims.extend(labels.texts().filter(|_| rendering.has_usable_address).map(|text| (short_key(text), slot)));
+            endpoints.extend(LastMembers::endpoint_of(&rendering.instance).map(|it| (short_key(it), slot)));
+        }
+        Self { labels, claims: claims.into(), endpoints: endpoints.into() }
+    }
+}
+
+/// A hash that is quick to sort. Different values may have the same one.
+pub(super) fn short_key(value: impl Hash) -> u32 {
+    record_key(value) as u32
+}
+
+/// An instance after the [`short_key`] of one of its labels, or of its endpoint.
+pub(super) type KeyedLocation = (u32, InstanceLocation);
 
 /// The instances of a chunk. The sets have a bit for each.
 #[derive(Debug)]
@@ -109,7 +139,7 @@ pub(super) struct RenderedChunk {
     /// These three are built on first use.
     tags: OnceLock<TagIndex>,
     port_names: OnceLock<TagIndex>,
-    stable_labels: OnceLock<Box<[EncodedLabels]>>,
+    stable_labels: OnceLock<ChunkLabels>,
 }
 
 const _: () = assert!(InstanceChunk::CAPACITY <= u64::BITS as usize);
@@ -181,9 +211,8 @@ impl RenderedChunk {
         get_or_set(&self.port_names, || TagIndex::new(names)).map_or(0, |index| index.select(TagFilter::One(name)))
     }
 
-    fn stable_labels(&self, slot: u32) -> Option<&EncodedLabels> {
-        let encode = || self.instances.iter().map(|it| EncodedLabels::of(&it.instance)).collect();
-        get_or_set(&self.stable_labels, encode)?.get(slot as usize)
+    fn stable_labels(&self) -> Option<&ChunkLabels> {
+        get_or_set(&self.stable_labels, || ChunkLabels::of(&self.instances))
     }
 }
 
@@ -271,8 +300,8 @@ pub(crate) struct RenderedService {
     pub(super) is_mongodb: bool,
     /// DNS-SD labels of the instances, built on first use.
     labels: OnceLock<InstanceLabels>,
-    /// The claims to stable labels, in their order. These two are built on first use.
-    pub(super) label_claims: OnceLock<Box<[LabelClaim]>>,
+    /// The claims to stable labels, by key and rank. These two are built on first use.
+    pub(super) label_claims: OnceLock<Box<[KeyedLocation]>>,
     /// The instances whose address and port another member has taken, in order.
     pub(super) displaced: OnceLock<Box<[InstanceLocation]>>,
     /// Records from the instances' metadata, parsed on first use.
@@ -359,7 +388,27 @@ impl RenderedService {
     }
 
     pub(super) fn stable_labels(&self, location: InstanceLocation) -> Option<&EncodedLabels> {
-        self.chunks.get(location.chunk()).and_then(|(_, chunk)| chunk.stable_labels(location.slot()))
+        self.chunks.get(location.chunk())?.1.stable_labels()?.labels.get(location.slot() as usize)
+    }
+
+    /// The labels of all instances with usable addresses, by key.
+    pub(super) fn claims(&self) -> Vec<KeyedLocation> {
+        self.sorted_keys(|chunk| &chunk.claims)
+    }
+
+    /// The endpoints of all instances, by key.
+    pub(super) fn endpoints(&self) -> Vec<KeyedLocation> {
+        self.sorted_keys(|chunk| &chunk.endpoints)
+    }
+
+    fn sorted_keys(&self, keys_of: fn(&ChunkLabels) -> &[(u32, u32)]) -> Vec<KeyedLocation> {
+        let mut all = Vec::with_capacity(self.len);
+        for (number, (_, chunk)) in (0..).zip(&self.chunks) {
+            let keys = chunk.stable_labels().map_or_default(keys_of);
+            all.extend(keys.iter().map(|&(key, slot)| (key, InstanceLocation::new(number, slot))));
+        }
+        all.sort_unstable_by_key(|(key, _)| *key);
+        all
     }
 
     /// The DNS-SD labels of the instances, by index.

@@ -3,11 +3,10 @@
 use std::cmp::Reverse;
 
 use usher_catalog::displaced::LastMembers;
-use usher_invariant::DebugUnwrap as _;
 
 use super::{
     rendered::get_or_set,
-    rendered_service::{LabelClaim, RenderedInstance, RenderedService},
+    rendered_service::{EncodedLabels, InstanceLocation, KeyedLocation, RenderedInstance, RenderedService, short_key},
 };
 
 /// Ranks the instances with one label, the best first. A member that has moved stays registered on its former host, whether
@@ -41,54 +40,58 @@ impl RenderedService {
         })
     }
 
-    fn claimed_text(&self, claim: LabelClaim) -> &[u8] {
-        let labels = self.stable_labels(claim.location);
-        let label =
-            labels.and_then(|labels| if claim.is_second { labels.second.as_ref() } else { Some(&labels.first) });
-        label.map_or_default(|label| label.get(1..).debug_unwrap())
+    fn labels_at(&self, location: InstanceLocation) -> impl Iterator<Item = &[u8]> {
+        self.stable_labels(location).into_iter().flat_map(EncodedLabels::texts)
     }
 
     /// Whether another member on its host has taken the address and port of an instance.
     pub(crate) fn is_displaced(&self, instance: RenderedInstance<'_>) -> bool {
+        self.displaced().binary_search(&instance.location).is_ok()
+    }
+
+    fn displaced(&self) -> &[InstanceLocation] {
         let find = || {
-            let members = LastMembers::new(self.iter().map(|it| &*it.rendering.instance));
-            self.iter().filter(|it| members.displace(&it.rendering.instance)).map(|it| it.location).collect()
+            let endpoints = self.endpoints();
+            let shared = endpoints.chunk_by(|one, next| one.0 == next.0).filter(|equal| equal.len() > 1);
+            let mut sharing = Vec::from_iter(shared.flatten().filter_map(|(_, location)| self.get(*location)));
+            sharing.sort_unstable_by_key(|it| it.location);
+            let members = LastMembers::new(sharing.iter().map(|it| &*it.rendering.instance));
+            sharing.iter().filter(|it| members.displace(&it.rendering.instance)).map(|it| it.location).collect()
         };
-        get_or_set(&self.displaced, find).is_some_and(|displaced| displaced.binary_search(&instance.location).is_ok())
+        get_or_set(&self.displaced, find).map_or_default(AsRef::as_ref)
     }
 
     fn may_claim(&self, instance: RenderedInstance<'_>) -> bool {
         instance.has_usable_address && !self.is_displaced(instance)
     }
 
-    /// The claims of all instances, by label and rank.
-    fn sorted_claims(&self) -> Box<[LabelClaim]> {
-        let mut claims = Vec::with_capacity(self.len);
-        for instance in self.iter().filter(|it| self.may_claim(*it)) {
-            for is_second in [false, true] {
-                let claim = LabelClaim { location: instance.location, is_second };
-                let text = self.claimed_text(claim);
-                if !text.is_empty() {
-                    claims.push((text, ClaimRank::of(&instance), claim));
-                }
-            }
+    /// The claims of all instances, by key and rank.
+    fn sorted_claims(&self) -> Box<[KeyedLocation]> {
+        let displaced = self.displaced();
+        let mut claims = self.claims();
+        claims.retain(|(_, location)| displaced.binary_search(location).is_err());
+        for equal in claims.chunk_by_mut(|one, next| one.0 == next.0).filter(|equal| equal.len() > 1) {
+            equal.sort_by_cached_key(|&(_, location)| (self.get(location).as_ref().map(ClaimRank::of), location));
         }
-        claims.sort_unstable();
-        claims.into_iter().map(|(.., claim)| claim).collect()
+        // Both labels of an instance may have one key.
+        claims.dedup();
+        claims.into()
     }
 
     /// The instances that a label stands for: those with the best rank.
     pub(super) fn holders_of(&self, label: &[u8]) -> impl Iterator<Item = RenderedInstance<'_>> {
         let sorted = get_or_set(&self.label_claims, || self.sorted_claims()).map_or(&[][..], AsRef::as_ref);
-        let first = sorted.partition_point(|claim| self.claimed_text(*claim) < label);
-        let with_label = sorted.iter().skip(first).take_while(move |claim| self.claimed_text(**claim) == label);
-        let mut claimants = with_label.filter_map(|claim| self.get(claim.location)).peekable();
+        let wanted = short_key(label);
+        let first = sorted.partition_point(|(key, _)| *key < wanted);
+        let with_key = sorted.iter().skip(first).take_while(move |(key, _)| *key == wanted);
+        let with_label = with_key.filter(move |(_, location)| self.labels_at(*location).any(|own| own == label));
+        let mut claimants = with_label.filter_map(|(_, location)| self.get(*location)).peekable();
         let best = claimants.peek().map(ClaimRank::of);
         claimants.take_while(move |it| Some(ClaimRank::of(it)) == best)
     }
 
     fn holders_of_its_label(&self, instance: RenderedInstance<'_>) -> impl Iterator<Item = RenderedInstance<'_>> {
-        self.holders_of(self.claimed_text(LabelClaim { location: instance.location, is_second: false }))
+        self.holders_of(self.labels_at(instance.location).next().unwrap_or_default())
     }
 
     /// Whether the label of an instance stands for it.
