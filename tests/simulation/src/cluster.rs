@@ -24,6 +24,7 @@ use super::{
     Bug, ClusterSetup, Software,
     application::Application,
     board::{HostCommand, SimulationBoard},
+    bursts,
     closed_cluster::AgentCertificates,
     driver::{CLOSING, LinkState, MAX_DELAY, SimulationDriver, TICK, host_pairs},
     faults::{self, Fault, Host, PlannedFault},
@@ -122,6 +123,12 @@ impl ClusterSimulation {
                     let options = options.clone();
                     sim.host(address(host), move || {
                         fleet::host::run(shared.clone(), host, options[host].borrow().clone())
+                    });
+                }
+                Software::Bursts => {
+                    let options = options.clone();
+                    sim.host(address(host), move || {
+                        bursts::run_host(shared.clone(), host, options[host].borrow().clone())
                     });
                 }
                 Software::Gossip => {

@@ -23,6 +23,7 @@
 //!   `http_api`: the API of an agent.
 //! - `splits`: a run with copies of servers, lost addresses, a second cluster, slow disks and long cuts.
 //! - `grey`: a run with a server or link that responds and does not work.
+//! - `bursts`: a run in which client agents need much data over narrow links.
 //! - `secrets`: a run with tickets, rotations, revocations and restores.
 //! - `closed_cluster`: access control, TLS and gossip keys of some clusters. `anonymous`: requests without a token.
 //!   `key_holder`: a stranger who knows the gossip key alone.
@@ -38,6 +39,7 @@ mod anonymous;
 mod application;
 mod board;
 mod bug;
+mod bursts;
 mod closed_cluster;
 mod cluster;
 mod credentials;
@@ -90,6 +92,8 @@ enum Software {
     Agents,
     /// Agents with DNS and HTTP, and the programs of `fleet`.
     Fleet,
+    /// Agents that use the service of `bursts`.
+    Bursts,
     /// Gossip only, with more hosts.
     Gossip,
 }
@@ -146,6 +150,11 @@ impl ClusterSetup {
     /// The same for a fleet. Every second one has access control.
     fn for_fleet(seed: u64) -> Self {
         Self { software: Software::Fleet, is_closed: seed % 2 == 1, ..Self::for_outages(seed) }
+    }
+
+    /// The same for bursts.
+    fn for_bursts(seed: u64) -> Self {
+        Self { software: Software::Bursts, clients: 6, multiplier: 1, is_closed: false, ..Self::for_outages(seed) }
     }
 
     /// A setup in which the bug can show.

@@ -12,7 +12,7 @@ use std::{
 use clap::{Parser, ValueEnum};
 
 use crate::{
-    Bug, ClusterSetup,
+    Bug, ClusterSetup, bursts,
     cluster::{self, SimulationReport},
     datacenters, entropy, fleet, grey, log, outages, routine, secrets, splits, time,
 };
@@ -40,6 +40,8 @@ pub enum Scenario {
     Splits,
     /// One cluster with a server or link that responds and does not work.
     Grey,
+    /// One cluster whose client agents need much data over narrow links.
+    Bursts,
     /// Several datacenters.
     Datacenters,
     /// One secured cluster whose secrets change.
@@ -103,6 +105,7 @@ impl SimulationRun {
                 Scenario::Fleet => self.judge(fleet::run(&ClusterSetup::for_fleet(seed), self.short)),
                 Scenario::Splits => self.judge(splits::run(seed)),
                 Scenario::Grey => self.judge(grey::run(seed)),
+                Scenario::Bursts => self.judge(bursts::run(&ClusterSetup::for_bursts(seed))),
                 Scenario::Datacenters => datacenters::run(seed, self.short),
                 Scenario::Secrets => secrets::run(seed, self.short),
             }

@@ -37,6 +37,7 @@ const ISOLATED_SERVICE_SEEDS: Range<u64> = 896_078..896_079;
 const SPLIT_SEEDS: Range<u64> = 0..8;
 /// Three for each kind of fault.
 const GREY_SEEDS: Range<u64> = 0..30;
+const BURST_SEEDS: Range<u64> = 0..6;
 /// Variable with the arguments of the simulation that a child process runs, one on each line.
 const CHILD_ARGUMENTS: &str = "USHER_TEST_SIMULATION";
 
@@ -105,6 +106,11 @@ fn a_server_that_does_not_work_is_left_within_seconds() {
 }
 
 #[test]
+fn agents_catch_up_in_about_the_time_that_their_data_needs() {
+    first_seed_passes(Scenario::Bursts, BURST_SEEDS);
+}
+
+#[test]
 fn a_cluster_stays_one_and_heals_without_an_operator() {
     first_seed_passes(Scenario::Splits, SPLIT_SEEDS);
 }
@@ -119,6 +125,7 @@ fn no_secret_comes_back_and_no_host_is_locked_out() {
 #[ignore = "needs time"]
 fn further_seeds_pass() {
     for (scenario, seeds) in [
+        (Scenario::Bursts, BURST_SEEDS),
         (Scenario::Cluster, CLUSTER_SEEDS),
         (Scenario::Datacenters, DATACENTER_SEEDS),
         (Scenario::Grey, GREY_SEEDS),

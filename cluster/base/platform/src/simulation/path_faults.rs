@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 /// The largest write that passes a path with a wrong MTU.
 const SMALL_PACKET_BYTES: usize = 1400;
-/// The most that one read gets from a narrow path.
+/// The most that one read gets from a narrow path, and that one write gives to a shared uplink.
 pub(super) const BURST_BYTES: usize = 4096;
 
 /// A fault in one direction.
@@ -23,6 +23,8 @@ pub enum PathFault {
     WrongMtu,
     /// Each connection carries this many bytes a second.
     Narrow(u32),
+    /// All such paths of a sender share this many bytes a second. A write waits for its turn, as at a full socket.
+    SharedUplink(u32),
     /// Packets to this port are dropped. Those from it pass.
     ClosedPort(u16),
     /// The connections that exist stand still. New ones work.
@@ -34,9 +36,12 @@ pub enum PathFault {
 struct StreamState {
     is_stuck: bool,
     next_read: Option<Instant>,
+    next_write: Option<Instant>,
 }
 
 thread_local! {
+    /// The time until which the shared uplink of each sender is busy.
+    static UPLINKS: RefCell<BTreeMap<IpAddr, Instant>> = const { RefCell::new(BTreeMap::new()) };
     static FAULTS: RefCell<BTreeMap<(IpAddr, IpAddr), PathFault>> = const { RefCell::new(BTreeMap::new()) };
     static STREAMS: RefCell<BTreeMap<(SocketAddr, SocketAddr), StreamState>> = const { RefCell::new(BTreeMap::new()) };
 }
@@ -69,15 +74,34 @@ pub(super) fn is_write_dropped(from: SocketAddr, to: SocketAddr, length: usize) 
 /// Waits until a stream may be read. Returns the rate of its path, if that is narrow.
 pub(super) fn poll_readable(from: SocketAddr, to: SocketAddr, context: &Context<'_>) -> Poll<Option<u32>> {
     let Some(PathFault::Narrow(rate)) = fault_of(from, to) else { return Poll::Ready(None) };
-    let Some(time) = with_stream(from, to, |stream| stream.next_read).filter(|time| *time > Instant::now()) else {
-        return Poll::Ready(Some(rate));
-    };
-    let reader = context.waker().clone();
+    poll_time(with_stream(from, to, |stream| stream.next_read), context).map(|()| Some(rate))
+}
+
+/// Waits until a stream may be written. Returns the rate of its uplink, if that is shared.
+pub(super) fn poll_writable(from: SocketAddr, to: SocketAddr, context: &Context<'_>) -> Poll<Option<u32>> {
+    let Some(PathFault::SharedUplink(rate)) = fault_of(from, to) else { return Poll::Ready(None) };
+    poll_time(with_stream(from, to, |stream| stream.next_write), context).map(|()| Some(rate))
+}
+
+fn poll_time(time: Option<Instant>, context: &Context<'_>) -> Poll<()> {
+    let Some(time) = time.filter(|time| *time > Instant::now()) else { return Poll::Ready(()) };
+    let waiting = context.waker().clone();
     tokio::spawn(async move {
         sleep_until(time).await;
-        reader.wake();
+        waiting.wake();
     });
     Poll::Pending
+}
+
+/// Delays the next write until the uplink has carried `length` bytes, after all that it has already.
+pub(super) fn charge_write(from: SocketAddr, to: SocketAddr, length: usize, rate: u32) {
+    let now = Instant::now();
+    let carried = UPLINKS.with_borrow_mut(|uplinks| {
+        let busy_until = uplinks.entry(from.ip()).or_insert(now);
+        *busy_until = now.max(*busy_until) + Duration::from_secs(length as u64) / rate;
+        *busy_until
+    });
+    with_stream(from, to, |stream| stream.next_write = Some(carried));
 }
 
 /// Delays the next read by the time that `length` bytes take at that rate.

@@ -123,8 +123,11 @@ impl AsyncWrite for TcpStream {
                 if packet_loss::are_bytes_dropped(from, to)? || path_faults::is_write_dropped(from, to, bytes.len())? {
                     return Poll::Ready(Ok(bytes.len()));
                 }
-                let written = Pin::new(&mut *it).poll_write(context, bytes);
+                let rate = ready!(path_faults::poll_writable(from, to, context));
+                let burst = rate.and_then(|_| bytes.get(..path_faults::BURST_BYTES));
+                let written = Pin::new(&mut *it).poll_write(context, burst.unwrap_or(bytes));
                 if let Poll::Ready(Ok(count)) = &written {
+                    rate.into_iter().for_each(|rate| path_faults::charge_write(from, to, *count, rate));
                     packet_loss::count(from.ip(), to.ip(), true, *count);
                 }
                 written
