@@ -3,8 +3,8 @@
 //!     cargo run --release -p usher-tests --example measure -- fleet target/release/usher [OTHER-BINARY ...]
 //!
 //! `MEASURE=1000` selects one size. `FLEET_SECONDS` is the length of each phase; the default is 60. `FLEET_NAME_LISTS` is the
-//! percentage of agents that follow the list of service names: 1 by default, and 100 for agents of 0.3.0. It needs root,
-//! and 12,000 open files for the largest size.
+//! percentage of agents that follow the list of service names: 1 by default, and 100 for agents of 0.3.0. With `FLEET_RELEASED=1`
+//! they subscribe as agents of 0.7.0 do. It needs root, and 12,000 open files for the largest size.
 
 use std::{path::Path, time::Duration};
 
@@ -29,7 +29,8 @@ pub(crate) fn compare(binaries: &[String]) -> Result<()> {
 fn measure<const HOSTS: u32>(binary: &Path) -> Result<Vec<Figure>> {
     let phase = Duration::from_secs(figures::size("FLEET_SECONDS", 60)? as u64);
     let name_lists = HOSTS * figures::size("FLEET_NAME_LISTS", 1)? as u32 / 100;
-    let size = FleetSize { hosts: HOSTS, name_lists, watchers: 500, eureka_clients: 1000, phase };
+    let speaks_as_released = std::env::var_os("FLEET_RELEASED").is_some();
+    let size = FleetSize { hosts: HOSTS, name_lists, speaks_as_released, watchers: 500, eureka_clients: 1000, phase };
     let FleetReport { steady, after_kill, recovery } = fleet::run(plain(TestCluster::loopback(), binary), size)?;
     let mut all = phase_figures(&format!("{HOSTS} hosts, steady"), &steady);
     let name = format!("{HOSTS} hosts, leader killed");

@@ -12,7 +12,14 @@ use usher_tests::{cluster::TestCluster, dns::code_text, poll::eventually};
 #[test]
 #[ignore = "needs root"]
 fn a_busy_fleet_loses_its_leader_and_no_healthy_service_is_denied() {
-    let size = FleetSize { hosts: 40, name_lists: 4, watchers: 20, eureka_clients: 20, phase: Duration::from_secs(4) };
+    let size = FleetSize {
+        hosts: 40,
+        name_lists: 4,
+        speaks_as_released: false,
+        watchers: 20,
+        eureka_clients: 20,
+        phase: Duration::from_secs(4),
+    };
     let report = fleet::run(TestCluster::loopback().with(json!({"log_level": "info"})), size).unwrap();
 
     assert!(report.recovery.is_some() && report.after_kill.moves > 0, "{report:?}");

@@ -1,5 +1,5 @@
 //! A client agent as its server sees it: one TLS connection with its subscriptions, registrations, check results, requests
-//! for the applied index, coordinates and pings. It decodes only its first service, and shares the digest with that service's
+//! for the applied index, coordinates and pings. It decodes only its first service, and shares the data with that service's
 //! other users, which need it when they move to another server.
 
 use std::{
@@ -28,7 +28,7 @@ use usher_net::transport::{frame::RpcFrame, link::PONG};
 use usher_rpc::{
     message::{RpcRequest, RpcResponse, SubscribeRequest, SubscriptionUpdate},
     subscription::{MOVE_TIME_EACH, registered_texts},
-    wire::{self, ANSWER, CHANGES, CREDIT, FAILURE, UPDATE},
+    wire::{self, ANSWER, CHANGES, COMPARE, CREDIT, FAILURE, HELD, UPDATE},
 };
 
 use super::{
@@ -45,7 +45,7 @@ const FIRST_WRITE: u64 = COORDINATE + 1;
 /// The timing of a real agent.
 const MIN_MOVE_TIME: Duration = Duration::from_millis(100);
 
-type ServiceDigests = HashMap<SubscriptionKey, Option<u64>>;
+type ServiceData = HashMap<SubscriptionKey, SubscriptionSnapshot>;
 
 /// Shared state of all emulated agents.
 pub(super) struct FleetContext {
@@ -54,7 +54,9 @@ pub(super) struct FleetContext {
     pub(super) name_lists: u32,
     pub(super) servers: Vec<SocketAddr>,
     pub(super) tls: TlsConnector,
-    pub(super) digests: Mutex<ServiceDigests>,
+    /// Whether the agents subscribe as those of 0.7.0 do.
+    pub(super) speaks_as_released: bool,
+    pub(super) services: Mutex<ServiceData>,
     /// Agents whose subscriptions all have data from a server that they are connected to.
     pub(super) current_agents: AtomicU32,
     /// Connections that were lost, or given up after a subscription had ended.
@@ -80,8 +82,8 @@ pub(super) struct EmulatedAgent {
     /// Subscriptions without data from the current server; `None` between servers.
     unfilled: Option<HashSet<u64>>,
     first_service: Option<SubscriptionSnapshot>,
-    /// Those of its services when it lost its server.
-    held_digests: ServiceDigests,
+    /// Its services when it lost its server, by the id of their subscription, until the next server has responded.
+    held: HashMap<u64, SubscriptionSnapshot>,
 }
 
 impl EmulatedAgent {
@@ -93,7 +95,7 @@ impl EmulatedAgent {
             next_write: FIRST_WRITE,
             unfilled: None,
             first_service: None,
-            held_digests: HashMap::new(),
+            held: HashMap::new(),
         }
     }
 
@@ -129,7 +131,8 @@ impl EmulatedAgent {
                 // Whatever the reason, the agent moves on.
                 let _lost = self.follow(&mut connection, &mut changes).await;
                 drop(connection);
-                self.held_digests = self.current_digests();
+                self.held = self.current_services();
+                self.first_service = self.held.get(&FIRST_SERVICE).cloned();
                 if self.unfilled.take().is_some_and(|unfilled| unfilled.is_empty()) {
                     self.context.current_agents.fetch_sub(1, Ordering::Relaxed);
                 }
@@ -187,9 +190,15 @@ impl EmulatedAgent {
         let keys = Vec::from_iter(self.used_services().chain(always).chain(names));
         let unfilled = self.unfilled.insert(HashSet::new());
         for (id, key) in (FIRST_SERVICE..).zip(keys) {
-            let held_digest = self.held_digests.remove(&key).flatten();
-            let tokens = vec![token.as_str().into()];
-            connection.queue_subscription(id, SubscribeRequest { tokens, held_digest, ..key.into() })?;
+            let held = self.held.get(&id);
+            let mut request = SubscribeRequest { tokens: vec![token.as_str().into()], ..key.into() };
+            if self.context.speaks_as_released {
+                request.held_digest = held.and_then(SubscriptionSnapshot::instance_digest);
+            } else {
+                request.waits_for_turn = true;
+                request.held_checksum = held.and_then(SubscriptionSnapshot::instance_checksum);
+            }
+            connection.queue_subscription(id, request)?;
             unfilled.insert(id);
         }
         Ok(())
@@ -199,9 +208,12 @@ impl EmulatedAgent {
         (0..NAMES_PER_HOST).map(|name| SubscriptionKey::service(&self.context.layout.service_used_by(self.host, name)))
     }
 
-    fn current_digests(&self) -> ServiceDigests {
-        let digests = self.context.digests.lock().expect("no agent panics");
-        self.used_services().filter_map(|key| Some((key.clone(), *digests.get(&key)?))).collect()
+    fn current_services(&self) -> HashMap<u64, SubscriptionSnapshot> {
+        let services = self.context.services.lock().expect("no agent panics");
+        (FIRST_SERVICE..)
+            .zip(self.used_services())
+            .filter_map(|(id, key)| Some((id, services.get(&key)?.clone())))
+            .collect()
     }
 
     fn update_first_service(&mut self, frame: &RpcFrame) -> Result<()> {
@@ -212,8 +224,7 @@ impl EmulatedAgent {
             let (update, removed): (SubscriptionUpdate, RemovedItems) = wire::decode(&frame.body)?;
             (update.key, self.first_service.take().and_then(|last| update.content.completed_by(last, &removed)))
         };
-        let digest = content.as_ref().and_then(SubscriptionSnapshot::instance_digest);
-        self.context.digests.lock().expect("no agent panics").insert(key, digest);
+        self.context.services.lock().expect("no agent panics").extend(content.clone().map(|content| (key, content)));
         self.first_service = content;
         Ok(())
     }
@@ -221,7 +232,12 @@ impl EmulatedAgent {
     /// Returns the server's applied index if the frame ends the request for it.
     fn handle(&mut self, connection: &mut RpcConnection, frame: RpcFrame) -> Result<Option<u64>> {
         match frame.kind {
+            COMPARE => {
+                let hashes = self.held.get(&frame.id).into_iter().flat_map(SubscriptionSnapshot::instance_hashes);
+                connection.queue(RpcFrame::new(HELD, frame.id, wire::encode_hashes(hashes)));
+            }
             UPDATE | CHANGES => {
+                self.held.remove(&frame.id);
                 self.context.updates.fetch_add(1, Ordering::Relaxed);
                 if frame.id == FIRST_SERVICE {
                     self.update_first_service(&frame)?;

@@ -52,6 +52,8 @@ pub struct FleetSize {
     pub hosts: u32,
     /// Those of them that follow the list of all service names.
     pub name_lists: u32,
+    /// Whether they subscribe as agents of 0.7.0 do.
+    pub speaks_as_released: bool,
     pub watchers: u32,
     pub eureka_clients: u32,
     /// Length of each of the two phases, before and after the kill.
@@ -95,7 +97,8 @@ pub fn run(cluster: TestCluster, size: FleetSize) -> Result<FleetReport> {
         name_lists: size.name_lists,
         servers: datacenter.server_addresses(8300),
         tls: certificates.connector.clone(),
-        digests: Default::default(),
+        speaks_as_released: size.speaks_as_released,
+        services: Default::default(),
         current_agents: Default::default(),
         moves: Default::default(),
         updates: Default::default(),
