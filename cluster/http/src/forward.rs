@@ -14,7 +14,7 @@
 //! The agent that received the request from the client applies its own limits, restrictions, response format and
 //! configured headers. ACL permissions are checked where the data is read.
 
-use std::{borrow::Cow, io::Read as _, sync::Arc, time::Duration};
+use std::{borrow::Cow, io::Read as _, sync::Arc};
 
 use bytes::Bytes;
 use http::{StatusCode, header::HeaderName};
@@ -29,7 +29,7 @@ use usher_cluster::agent::{Agent, Datacenter, Destination};
 use usher_model::api::WARNING_HEADER;
 use usher_rpc::{
     message::{ApiRequest, ApiResponse},
-    subscription::SubscriptionCache,
+    subscription::{ProgramRoom, SubscriptionCache},
 };
 
 use super::{
@@ -66,12 +66,6 @@ const MAX_CROSS_DATACENTER_BODY: u64 = 7 * 1024 * 1024;
 
 /// The most of a streamed response that waits in this agent: the window of the call, and the buffers of the HTTP connection.
 const MAX_WAITING_BYTES: u32 = 2 * 1024 * 1024;
-
-/// A read begins a subscription only while reads have begun fewer than these. So a sweep over all services leaves room for
-/// watches, and does not subscribe an agent to the whole catalog.
-const MAX_FOR_LOOKUPS: usize = 64;
-const MAX_FOR_WATCHES: usize = 1024;
-const MAX_FOR_STALE_READS: usize = 4096;
 
 /// The agent that answers a request.
 pub(crate) enum ForwardDecision {
@@ -233,7 +227,7 @@ async fn subscribe_for_read(
     }
     // The agent's tokens may lose permissions that the caller keeps, and only servers have the coordinates for `?near=`.
     let prefers_server = !is_agent_token || !cx.params.value("near").is_empty();
-    if source.start_for_program(&subscription_key, MAX_FOR_STALE_READS).is_err() {
+    if source.start_for_program(&subscription_key, ProgramRoom::Other).is_err() {
         return any_server;
     }
     let pin = source.subscribe(subscription_key.clone()).await;
@@ -258,17 +252,15 @@ async fn subscribe_for_current_read(
     if !is_plain || !matches!(key, SubscriptionKey::Service(_)) || agent.role().server_outage().is_some() {
         return None;
     }
-    let limit = if query.index == 0 { MAX_FOR_LOOKUPS } else { MAX_FOR_WATCHES };
     let authorizer =
         agent.acl_resolver().resolve_token(&agent.catalog().load(), cx.authorizer.secret(), EntryPoint::Http);
     if let Err(NeedsSubscription(rights)) = authorizer {
-        source.start_for_program(&rights, limit).ok()?;
+        source.start_for_program(&rights, ProgramRoom::Other).ok()?;
     }
     cx.access.verify().await.ok().filter(|()| cx.authorizer.may_read_whole_service(&cx.path_param))?;
-    source.start_for_program(&key, limit).ok()?;
-    let pin = source.subscribe(key.clone()).await.ok()?;
-    let is_usable = source.is_whole(&key) && source.age(&key) == Some(Duration::ZERO);
-    is_usable.then(|| PinnedSubscription::new(pin, key, source, true))
+    source.start_for_program(&key, if query.index == 0 { ProgramRoom::Lookups } else { ProgramRoom::Watches }).ok()?;
+    let pin = source.pin_whole(&key).await?;
+    Some(PinnedSubscription::new(pin, key, source, true))
 }
 
 /// A request as another agent of this datacenter gets it. It outlives the context, which a local handler consumes.

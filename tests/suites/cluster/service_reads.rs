@@ -1,5 +1,7 @@
 //! Reads of a service at a client agent, which answers them from its subscription without being stale.
 
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use serde_json::{Value, json};
 use usher_tests::{
     cluster::{ClusterHost, HostRole, TestCluster},
@@ -34,11 +36,20 @@ fn watch(host: &ClusterHost, target: &str) -> Connection {
     host.http().open(&Request::new("GET", &format!("{target}&index={index}&wait=10m")).timeout(MAX_WAIT)).unwrap()
 }
 
-/// Whether a server has answered a request with this text in its URL.
-fn was_forwarded(cluster: &TestCluster, text: &str) -> bool {
-    cluster["s1"].json("/v1/status/leader?last");
-    cluster["s1"].wait_for_output("leader?last");
-    cluster["s1"].log().contains(text)
+/// Whether the client agent has forwarded one of the requests that `send` makes with the parameter that it is given.
+fn is_forwarded(cluster: &TestCluster, send: impl FnOnce(&str)) -> bool {
+    static NEXT_MARK: AtomicU32 = AtomicU32::new(0);
+    let mark = format!("{:06}", NEXT_MARK.fetch_add(1, Ordering::Relaxed));
+    send(&format!("read{mark}"));
+    cluster["s1"].json(&format!("/v1/status/leader?end{mark}"));
+    cluster["s1"].wait_for_output(&format!("end{mark}"));
+    cluster["s1"].log().contains(&format!("read{mark}"))
+}
+
+/// Waits until the client agent answers a read itself. It does not while its subscription moves, as after an election.
+fn wait_until_answered_locally(cluster: &TestCluster, target: &str) {
+    let send = |mark: &str| _ = cluster["c1"].json(&format!("{target}&{mark}"));
+    eventually(target, || (!is_forwarded(cluster, send)).ok_or("it is forwarded"));
 }
 
 #[test]
@@ -46,18 +57,21 @@ fn readers_get_every_acknowledged_write_from_the_subscription() {
     let cluster = cluster_with(json!({}));
     let (server, client) = (&cluster["s1"], &cluster["c1"]);
     register(server, "a", "web", 1);
-    for port in 2..40 {
-        let watches = [(); 3].map(|()| watch(client, &format!("{WEB}?at-client")));
-        register(server, "a", "web", port);
-        for path in [WEB, "/v1/catalog/service/WEB"] {
-            assert_eq!(read(client, &format!("{path}?at-client")), read(server, path));
+    let mut ports = 2..;
+    let mut change_and_read = |mark: &str| {
+        for port in ports.by_ref().take(20) {
+            let watches = [(); 3].map(|()| watch(client, &format!("{WEB}?{mark}")));
+            register(server, "a", "web", port);
+            for path in [WEB, "/v1/catalog/service/WEB"] {
+                assert_eq!(read(client, &format!("{path}?{mark}")), read(server, path));
+            }
+            for watch in watches {
+                assert_eq!(watch.response().unwrap().json()[0]["Service"]["Port"], port);
+            }
         }
-        for watch in watches {
-            assert_eq!(watch.response().unwrap().json()[0]["Service"]["Port"], port);
-        }
-    }
-    read(client, &format!("{WEB}?consistent&with-quorum"));
-    assert!(!was_forwarded(&cluster, "at-client") && was_forwarded(&cluster, "with-quorum"));
+    };
+    eventually("changes without a forwarded read", || (!is_forwarded(&cluster, &mut change_and_read)).ok_or(()));
+    assert!(is_forwarded(&cluster, |mark| _ = read(client, &format!("{WEB}?consistent&{mark}"))));
 
     let last = watch(client, &format!("{WEB}?passing"));
     server.put("/v1/catalog/deregister", &json!({"Node": "a"}));
@@ -68,6 +82,35 @@ fn readers_get_every_acknowledged_write_from_the_subscription() {
 }
 
 #[test]
+fn a_restore_of_a_longer_history_does_not_delay_reads() {
+    let old = TestCluster::loopback().servers(1);
+    old.wait_until_formed();
+    (1..100).for_each(|port| register(&old["s1"], "a", "web", port));
+    let snapshot = old["s1"].http().get("/v1/snapshot").unwrap().body;
+    let cluster = cluster_with(json!({}));
+    let (server, client) = (&cluster["s1"], &cluster["c1"]);
+    register(server, "a", "web", 1);
+    read(client, WEB);
+    assert_eq!(server.http().send(&Request::new("PUT", "/v1/snapshot?force").body(snapshot)).unwrap().status, 200);
+    for key in ["a", "b"] {
+        server.put(&format!("/v1/kv/{key}"), &json!(1));
+        assert_eq!(client.json(WEB)[0]["Service"]["Port"], 99);
+    }
+    wait_until_answered_locally(&cluster, &format!("{WEB}?passing"));
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_watch_ends_when_the_servers_are_gone() {
+    let mut cluster = cluster_with(json!({}));
+    register(&cluster["s1"], "a", "web", 1);
+    wait_until_answered_locally(&cluster, &format!("{WEB}?passing"));
+    let waiting = watch(&cluster["c1"], &format!("{WEB}?passing"));
+    cluster["s1"].kill();
+    assert_eq!(waiting.response().unwrap().status, 500);
+}
+
+#[test]
 fn a_sweep_subscribes_to_few_services_and_leaves_room_for_watches() {
     let cluster = cluster_with(json!({}));
     let (server, client) = (&cluster["s1"], &cluster["c1"]);
@@ -75,11 +118,10 @@ fn a_sweep_subscribes_to_few_services_and_leaves_room_for_watches() {
         register(server, "a", &format!("s{number}"), 80);
         assert_eq!(client.json(&format!("/v1/health/service/s{number}"))[0]["Service"]["Port"], 80);
     }
-    client.json("/v1/health/service/s99?index=1");
-    let is_cached = |name: &str| {
-        client.http().get(&format!("/v1/health/service/{name}?cached")).unwrap().header("x-cache") == Some("HIT")
-    };
-    assert_eq!(["s0", "s98", "s99"].map(is_cached), [true, false, true]);
+    for target in ["s0?passing", "s99?index=1", "s99?passing"] {
+        wait_until_answered_locally(&cluster, &format!("/v1/health/service/{target}"));
+    }
+    assert!(is_forwarded(&cluster, |mark| _ = read(client, &format!("/v1/health/service/s98?{mark}"))));
 }
 
 /// Sets the rules of a policy and a token with that name and number. Returns the token's secret.
@@ -118,8 +160,7 @@ fn each_token_sees_what_a_server_shows_it_whatever_the_agent_may_read() {
         }
     };
     compare();
-    assert_eq!(client.json(&format!("{WEB}?at-client&token={wide}")).as_array().unwrap().len(), 2);
-    assert!(!was_forwarded(&cluster, "at-client"));
+    wait_until_answered_locally(&cluster, &format!("{WEB}?token={wide}"));
 
     let nodes_in = |watch: Connection| watch.response().unwrap().json().as_array().unwrap().len();
     let losing = watch(client, &format!("{WEB}?token={wide}"));

@@ -13,13 +13,15 @@
 //! - `subscription_cache`: the client's side. `partial_catalog`: its subscriptions and their data. `subscription_task`:
 //!   runs one of them. `write_history`: what this agent wrote. `saved_copy`: the data on disk.
 //!   `subscriber_tokens`: the tokens that it subscribes with. `subscription_opener`: finds a server that accepts one.
-//!   `read_confirmation`: shows that a service is current, for reads that must not be stale.
+//!   `read_confirmation`: shows that a service is current, for reads that must not be stale. `program_rooms`: the limits
+//!   for subscriptions that the HTTP API begins.
 //! - `upstream_servers`: the servers in use. `server_monitor`: polls the current one for its applied index and leader.
 //! - `server_selector`: the choice of the server. `upstream`: the RPCs to it. Both are traits, so that this module does
 //!   not depend on the transport.
 
 mod datacenter_relay;
 mod partial_catalog;
+mod program_rooms;
 mod read_confirmation;
 mod saved_copy;
 mod saved_rights;
@@ -43,7 +45,8 @@ pub use usher_catalog::{SubscriptionKey, SubscriptionSnapshot};
 
 pub use self::{
     datacenter_relay::{relay_once, relay_updates},
-    partial_catalog::{NoRoom, registered_texts},
+    partial_catalog::registered_texts,
+    program_rooms::{NoRoom, ProgramRoom},
     saved_copy::CopyFile,
     shared_filters::SharedFilters,
     subscriber_acl::{ReadRules, SubscriberAcl},

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use usher_catalog::{CatalogState, acl::Secret};
 use usher_model::ServiceName;
 
-use super::{SubscriptionContext, SubscriptionUpdate};
+use super::{SubscriptionContext, SubscriptionUpdate, partial_catalog::SubscriptionProgress};
 
 /// A service, and the token of its readers.
 type ReadKey = (ServiceName, Secret);
@@ -50,19 +50,21 @@ impl Drop for WaitingReader<'_> {
 
 impl ReadConfirmations {
     /// Waits until the catalog has the service with every write that was acknowledged before this call. `None` if no server
-    /// confirms that the token may read all of it.
+    /// confirms that the token may read all of it, or the subscription loses its server.
     pub(super) async fn confirm(&self, context: &SubscriptionContext, name: &ServiceName, token: Secret) -> Option<()> {
         let current = self.current_version(context, name, token).await?;
-        let catalog = context.catalog.published();
-        if has_version(&catalog.load(), name, &current) {
-            return Some(());
-        }
-        // Any update of the subscription may be the one, also if it changes nothing that readers see.
         let mut progress = context.catalog.watch_progress(&current.key)?;
-        while !has_version(&catalog.load(), name, &current) {
+        loop {
+            let SubscriptionProgress { restored, stale_since, .. } = *progress.borrow_and_update();
+            if has_version(&context.catalog.published().load(), name, restored, &current) {
+                return Some(());
+            }
+            // The update is on its way while the subscription has its server.
+            if stale_since.is_some() {
+                return None;
+            }
             progress.changed().await.ok()?;
         }
-        Some(())
     }
 
     async fn current_version(
@@ -95,9 +97,9 @@ impl ReadConfirmations {
     }
 }
 
-/// Whether the state has that version of a service, or a later one.
-fn has_version(state: &CatalogState, name: &str, version: &SubscriptionUpdate) -> bool {
+/// Whether the state has that version of a service, or a later one. `restored` is that of its last update.
+fn has_version(state: &CatalogState, name: &str, restored: u64, version: &SubscriptionUpdate) -> bool {
     state.subscription_index(&version.key).is_some_and(|held| {
-        held >= version.applied_index || held >= version.restored && state.service_head(name) == version.content
+        held >= version.applied_index || restored == version.restored && state.service_head(name) == version.content
     })
 }

@@ -25,8 +25,8 @@ use usher_model::{Service, msgpack};
 use usher_platform::{blocking, clock, datadir::write_atomically};
 
 use super::{
-    SubscriptionCache, SubscriptionKey, SubscriptionSnapshot, partial_catalog::StoredPart, saved_rights::rights_key,
-    subscriber_tokens::own_tokens,
+    ProgramRoom, SubscriptionCache, SubscriptionKey, SubscriptionSnapshot, partial_catalog::StoredPart,
+    saved_rights::rights_key, subscriber_tokens::own_tokens,
 };
 
 /// File name.
@@ -58,6 +58,8 @@ struct SavedPart {
     current_at: u64,
     applied_index: u64,
     content: SubscriptionSnapshot,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    room: Option<ProgramRoom>,
 }
 
 /// Saves and restores the subscriptions of a client agent.
@@ -121,7 +123,11 @@ impl CopyFile {
         let parts: Vec<SavedPart> = parts.into_iter().filter_map(|part| file.with_secret(part)).collect();
         for part in &parts {
             file.cache.context.catalog.hold_saved(&part.key, &part.content);
-            file.cache.start_subscription(&part.key);
+            match part.room {
+                // A part without room is fetched when it is read.
+                Some(room) => _ = file.cache.start_for_program(&part.key, room),
+                None => _ = file.cache.start_subscription(&part.key),
+            }
         }
         file.reserve = Some(parts);
         file
@@ -171,9 +177,12 @@ impl CopyFile {
         let mut dated_rights = Vec::new();
         for key in keys.into_iter().filter(|key| key != catalog.own_node()) {
             let Some(current_at) = self.cache.age(&key).map(|age| seconds(now - age)) else { continue };
+            let room = catalog.room_of(&key);
             match (self.without_secret(&key), &key) {
-                (Some(saved_key), _) => dated.push((saved_key, current_at, key)),
-                (None, SubscriptionKey::Rights(secret)) => dated_rights.push((rights_key(secret), current_at, key)),
+                (Some(saved_key), _) => dated.push((saved_key, current_at, room, key)),
+                (None, SubscriptionKey::Rights(secret)) => {
+                    dated_rights.push((rights_key(secret), current_at, room, key))
+                }
                 (None, _) => {}
             }
         }
@@ -182,9 +191,9 @@ impl CopyFile {
         let path = self.path.clone();
         let fetched_with = self.digest();
         let written = blocking::run(move || {
-            let part = |(key, current_at, real_key)| {
+            let part = |(key, current_at, room, real_key)| {
                 let applied_index = state.subscription_index(&real_key)?;
-                Some(SavedPart { content: state.held_snapshot(&real_key)?, key, current_at, applied_index })
+                Some(SavedPart { content: state.held_snapshot(&real_key)?, key, current_at, applied_index, room })
             };
             let parts = dated.into_iter().filter_map(part).collect();
             let caller_rights =

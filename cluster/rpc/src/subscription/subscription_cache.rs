@@ -26,7 +26,8 @@ use usher_platform::{supervisor::restarting, tasks::TaskSet};
 
 use super::{
     SubscriberTokens, SubscriptionContext, SubscriptionKey, SubscriptionUpdate,
-    partial_catalog::{ApplyResult, NewSubscription, NoRoom, PartialCatalog, SubscriptionProgress, registered_texts},
+    partial_catalog::{ApplyResult, NewSubscription, PartialCatalog, SubscriptionProgress, registered_texts},
+    program_rooms::{NoRoom, ProgramRoom},
     read_confirmation::ReadConfirmations,
     saved_rights::SavedRights,
     server_monitor,
@@ -44,6 +45,8 @@ pub(super) const SMALL_DATACENTER: usize = 128;
 const SWEEP: Duration = Duration::from_secs(60);
 /// Longest time a query waits for a new subscription. Resolvers give up after five seconds.
 const SUBSCRIBE_DEADLINE: Duration = Duration::from_secs(4);
+/// Longest time that a read of the HTTP API waits for an update from a server that works.
+const MAX_TRANSFER_WAIT: Duration = Duration::from_mins(5);
 /// Time limit for one server's response, so that another can be tried.
 const FETCH_DEADLINE: Duration = Duration::from_secs(2);
 /// Pause between attempts of a fetch.
@@ -267,9 +270,9 @@ impl SubscriptionCache {
         progress
     }
 
-    /// Starts a subscription for a read of the HTTP API unless there is one, or such reads have begun `limit`.
-    pub fn start_for_program(&self, key: &SubscriptionKey, limit: usize) -> Result<(), NoRoom> {
-        self.spawn_subscription(key, self.context.catalog.begin_for_program(key, limit, &self.stop)?);
+    /// Starts a subscription for a read of the HTTP API unless there is one.
+    pub fn start_for_program(&self, key: &SubscriptionKey, room: ProgramRoom) -> Result<(), NoRoom> {
+        self.spawn_subscription(key, self.context.catalog.begin_for_program(key, room, &self.stop)?);
         Ok(())
     }
 
@@ -296,8 +299,23 @@ impl SubscriptionCache {
     /// Waits until a subscribed service has every write that was acknowledged before this call. Returns whether it has, and
     /// a server lets the token read all of it.
     pub async fn confirm(&self, name: &ServiceName, token: Secret) -> bool {
-        let confirmed = self.confirmations.confirm(&self.context, name, token);
-        tokio::time::timeout(SUBSCRIBE_DEADLINE, confirmed).await == Ok(Some(()))
+        self.while_running(self.confirmations.confirm(&self.context, name, token)).await.is_some()
+    }
+
+    /// Waits for the first data of a subscription, unless a server fails to send it. Pins the data if it is current and
+    /// [whole](Self::is_whole).
+    pub async fn pin_whole(&self, key: &SubscriptionKey) -> Option<SubscriptionPin> {
+        let catalog = &self.context.catalog;
+        let mut progress = catalog.watch_progress(key)?;
+        let settled =
+            async { progress.wait_for(|it| it.filled || it.stale_since.is_some()).await.ok().map(|it| it.is_whole) };
+        let is_usable = self.while_running(settled).await? && self.age(key) == Some(Duration::ZERO);
+        is_usable.then(|| catalog.published().load().pin_subscription(key))?
+    }
+
+    /// Waits for data that a server is sending. A reader that turned to the servers instead would only add to the link's load.
+    async fn while_running<T>(&self, transfer: impl Future<Output = Option<T>>) -> Option<T> {
+        self.stop.run_until_cancelled(tokio::time::timeout(MAX_TRANSFER_WAIT, transfer)).await?.ok()?
     }
 
     /// Publishes the permissions that a token had before the restart, since no server sends them.

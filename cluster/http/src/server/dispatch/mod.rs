@@ -445,13 +445,14 @@ async fn run_or_pass_to_server(
     mut cx: RequestContext,
     subscription: PinnedSubscription,
 ) -> Result<Reply, ApiError> {
-    let request = OutgoingRequest::new(&cx, forwarded).without_waiting();
+    let request = OutgoingRequest::new(&cx, forwarded).shared_by_readers(route, &cx).without_waiting();
     let is_filtered = cx.filtered_by_acls.clone();
     let subscription = Arc::new(subscription);
     cx.subscription = Some(subscription.clone());
     tokio::select! {
         biased;
         () = subscription.wait_while_whole() => {}
+        () = api.agent.catalog().wait_until_cut_off() => {}
         result = run_handler(api, route, cx) => match result {
             Ok(reply) if !is_filtered.load(Ordering::Relaxed) && subscription.is_whole() => return Ok(reply),
             Err(error) if !error.needs_leader && error.status != StatusCode::FORBIDDEN => return Err(error),

@@ -3,6 +3,7 @@
 use futures_util::future::join_all;
 
 use super::*;
+use crate::subscription::ProgramRoom;
 
 /// A client whose subscription to `web` is at the first server, and whose requests go to the second. Both have one instance.
 async fn client_between_servers() -> (Client, [Arc<Server>; 2]) {
@@ -25,15 +26,21 @@ async fn a_read_waits_for_the_changes_of_its_service_and_for_no_others() {
     current.register("n2", "db");
     assert!(confirm(&client).await);
     current.register("n2", "web");
-    assert!(!confirm(&client).await);
+    assert!(tokio::time::timeout(Duration::from_secs(30), confirm(&client)).await.is_err());
     let catch_up = async {
-        tokio::time::sleep(Duration::from_secs(2)).await;
+        tokio::time::sleep(Duration::from_secs(30)).await;
         lagging.register("n2", "db");
         lagging.register("n2", "web");
         lagging.register("n3", "web");
     };
     assert!(tokio::join!(confirm(&client), catch_up).0);
     assert!(client.instances("web") >= Some(2));
+
+    current.advance_to(100);
+    current.register("n4", "web");
+    client.cluster.kill(1);
+    client.cluster.mute.lock().insert(address(2));
+    assert_eq!(tokio::time::timeout(Duration::from_secs(1), confirm(&client)).await, Ok(false));
     client.end().await;
 }
 
@@ -51,15 +58,35 @@ async fn readers_share_only_a_confirmation_that_was_requested_after_they_arrived
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reader_waits_for_a_slow_first_update_but_not_for_a_silent_server() {
+    let (client, [_, server]) = client_between_servers().await;
+    *server.transfer_time.lock() = Duration::from_mins(1);
+    for (name, is_sent) in [("db", true), ("cache", false)] {
+        server.register("n1", name);
+        let key = SubscriptionKey::service(name);
+        client.cache.start_for_program(&key, ProgramRoom::Lookups).unwrap();
+        let pinned = tokio::time::timeout(Duration::from_mins(2), client.cache.pin_whole(&key)).await;
+        assert_eq!(pinned.unwrap().is_some(), is_sent);
+        client.cluster.mute.lock().extend([1, 2].map(address));
+    }
+    client.end().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn programs_evict_no_name_and_get_their_room_back() {
     let (client, _servers) = client_between_servers().await;
-    let key = |number: usize| SubscriptionKey::service(&format!("s{number}"));
-    let started = (0..6000).filter(|number| client.cache.start_for_program(&key(*number), 5000).is_ok());
-    assert_eq!(started.count(), 5000);
+    let start = |numbers: std::ops::Range<usize>, room| {
+        let key = |number| SubscriptionKey::service(&format!("s{number}"));
+        numbers.filter(|number| client.cache.start_for_program(&key(*number), room).is_ok()).count()
+    };
+    assert_eq!(start(0..100, ProgramRoom::Lookups), 64);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(start(100..200, ProgramRoom::Lookups), 64, "the others do not exist");
+    assert_eq!(start(200..5000, ProgramRoom::Other), 4096);
     client.subscribe_to("db").await.unwrap();
-    assert_eq!(client.instances("web"), Some(1));
-    assert!(client.cache.subscription_count() > 5001);
-    tokio::time::sleep(Duration::from_mins(5)).await;
-    assert!(client.cache.start_for_program(&key(5999), 1).is_ok());
+    assert_eq!(client.cache.subscription_count(), 4096 + 64 + 64 + 2);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(start(5000..5100, ProgramRoom::Other), 100);
+    assert_eq!(client.cache.subscription_count(), 100 + 2, "missing ones have made room");
     client.end().await;
 }
