@@ -362,5 +362,6 @@ fn use_several_servers(client: &mut CheckingClient<'_>) {
         let status = cluster["s2"].cli(&["status"]).out();
         status.contains("accept-renamed").ok_or(status)
     });
+    eventually("no leader", || (cluster["s1"].json("/v1/status/leader") == "").ok_or(()));
     client.send_all("POST /v1/operator/raft/accept-renamed");
 }
