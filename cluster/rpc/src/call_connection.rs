@@ -22,13 +22,13 @@ use tokio_util::task::TaskTracker;
 use usher_catalog::{SubscriptionKey, proposal::ClusterError};
 use usher_net::transport::{
     CallerPrivilege,
-    frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame, write_frames},
+    frame::{FrameReader, MemoryBudget, ReceivedFrame, RpcFrame},
     link::{CANCEL, PING, PING_PADDING, PONG, acknowledge_progress},
 };
 
 use super::{
     RpcHandler, chunked_response,
-    frame_outbox::FrameOutbox,
+    frame_outbox::{FrameOutbox, Lane, write_outgoing},
     large_transfers::LargeTransfers,
     message::{ApiResponse, RpcRequest, RpcResponse, SubscribeRequest},
     shared_updates::SharedUpdates,
@@ -107,7 +107,7 @@ where
     let input = BufReader::with_capacity(4 * 1024, input);
     let frames_in = FrameReader::new(input, REQUEST_LIMIT, capacity.requests.clone(), SILENCE)
         .with_progress(acknowledge_progress(frames_out.clone()));
-    let outbox = FrameOutbox::new(frames_out.clone(), caller.accepts_chunks, capacity.partly_sent.clone());
+    let outbox = FrameOutbox::new(frames_out, caller.accepts_chunks, capacity.partly_sent.clone());
     let mut connection = CallConnection {
         caller: caller.id,
         privilege: caller.privilege,
@@ -116,7 +116,6 @@ where
         calls: Arc::new(Semaphore::new(CALLS)),
         watches: Arc::new(Semaphore::new(CALLS)),
         exchanges: Arc::default(),
-        api_outbox: FrameOutbox::new(frames_out, caller.accepts_chunks, capacity.partly_sent.clone()),
         publishing: Arc::new(PublishingContext::new(
             outbox.clone(),
             capacity.updates.clone(),
@@ -127,7 +126,7 @@ where
     };
     tokio::select! {
         ended = connection.read(frames_in) => ended,
-        ended = write_frames(output, frames) => ended,
+        ended = write_outgoing(output, frames) => ended,
     }
 }
 
@@ -142,8 +141,6 @@ struct CallConnection {
     /// Open calls and subscriptions by id.
     exchanges: Arc<Mutex<HashMap<u64, OpenExchange>>>,
     outbox: FrameOutbox,
-    /// For responses of the HTTP API. However many there are, they take no more than half of a busy link.
-    api_outbox: FrameOutbox,
     publishing: Arc<PublishingContext>,
     /// Tasks of the calls and subscriptions, aborted with the connection.
     tasks: JoinSet<()>,
@@ -226,7 +223,8 @@ impl CallConnection {
         let asks_for_chunks = matches!(&request, RpcRequest::Api { request, .. } if request.asks_for_chunks);
         let credit = Arc::new(Semaphore::new(if asks_for_chunks { 1 } else { chunked_response::CHUNK_WINDOW }));
         let handler = self.handler.clone();
-        let outbox = if matches!(request, RpcRequest::Api { .. }) { &self.api_outbox } else { &self.outbox }.clone();
+        let outbox =
+            self.outbox.in_lane(if matches!(request, RpcRequest::Api { .. }) { Lane::Api } else { Lane::Catalog });
         let open = self.exchanges.clone();
         let window = credit.clone();
         let call = async move {

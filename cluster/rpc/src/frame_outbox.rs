@@ -1,15 +1,25 @@
 //! Sends frames to a caller, so that small ones overtake large transfers.
 //!
-//! A large message is split, if the caller supports that. An outbox and its clones give the connection's writer one part at a
-//! time, in turn. So a small frame waits for one part, and a cancelled transfer stops after one.
+//! ```text
+//!   outbox ─► channel ─► writer ─┬─ small frames, at once ──────────────────────────────┬─► socket
+//!                                └─ large messages, a part at a time and in turn, by lane ─┘
+//! ```
+//!
+//! So a small frame waits for one part, and a cancelled transfer stops after one. The writer takes the parts by itself: on a
+//! busy server, waking the sender for each would take longer than the link.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, io, iter};
 
-use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::{
+    io::{AsyncWrite, AsyncWriteExt as _, BufWriter},
+    sync::{Semaphore, mpsc, oneshot},
+};
 use tokio_util::task::TaskTracker;
 use usher_catalog::proposal::ClusterError;
-use usher_net::transport::{frame::RpcFrame, link::into_fragments};
+use usher_net::transport::{
+    frame::{RpcFrame, WRITE_BUFFER_BYTES, with_write_deadline, write_frame},
+    link::{FRAGMENT, into_fragments},
+};
 
 use super::{
     chunked_response,
@@ -20,31 +30,50 @@ use super::{
 /// The largest body of a frame that does not wait for its turn.
 const MAX_SMALL_BYTES: usize = 4 * 1024;
 
+/// Large messages of the two lanes share a busy link equally, however many each has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lane {
+    /// Responses of the HTTP API.
+    Api,
+    /// All others, such as the updates that DNS needs.
+    Catalog,
+}
+
+/// What the writer of a connection gets.
+pub(super) enum Outgoing {
+    Small(RpcFrame),
+    Large(Box<LargeMessage>),
+}
+
+pub(super) struct LargeMessage {
+    lane: Lane,
+    parts: Box<dyn Iterator<Item = RpcFrame> + Send>,
+    /// Its sender waits for this, so that its next frame cannot overtake it.
+    last_part_taken: oneshot::Sender<()>,
+}
+
+impl From<RpcFrame> for Outgoing {
+    fn from(frame: RpcFrame) -> Self {
+        Self::Small(frame)
+    }
+}
+
 #[derive(Clone)]
 pub(super) struct FrameOutbox {
-    frames: mpsc::Sender<RpcFrame>,
-    /// Held until a large frame is written.
-    turn: Arc<Semaphore>,
+    frames: mpsc::Sender<Outgoing>,
+    lane: Lane,
     /// Whether the caller accepts a large response in several frames.
     accepts_chunks: bool,
     partly_sent: TaskTracker,
 }
 
-/// A body that passes the turn on when the writer drops it.
-struct BodyInTurn {
-    body: Bytes,
-    _turn: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for BodyInTurn {
-    fn as_ref(&self) -> &[u8] {
-        &self.body
-    }
-}
-
 impl FrameOutbox {
-    pub(super) fn new(frames: mpsc::Sender<RpcFrame>, accepts_chunks: bool, partly_sent: TaskTracker) -> Self {
-        Self { frames, turn: Arc::new(Semaphore::new(1)), accepts_chunks, partly_sent }
+    pub(super) fn new(frames: mpsc::Sender<Outgoing>, accepts_chunks: bool, partly_sent: TaskTracker) -> Self {
+        Self { frames, lane: Lane::Catalog, accepts_chunks, partly_sent }
+    }
+
+    pub(super) fn in_lane(&self, lane: Lane) -> Self {
+        Self { lane, ..self.clone() }
     }
 
     /// Returns the frame with a response or its failure; `None` if it was sent in chunks, or the connection has ended.
@@ -56,7 +85,8 @@ impl FrameOutbox {
     ) -> Option<RpcFrame> {
         let answer = match answer {
             Ok(RpcResponse::Api(response)) if self.accepts_chunks && chunked_response::needs_chunks(&response) => {
-                let sending = chunked_response::send(id, response, credit, |frame| self.send_whole(frame));
+                let sending =
+                    chunked_response::send(id, response, credit, |frame| self.send_in_parts(frame, iter::once));
                 return self.partly_sent.track_future(sending).await;
             }
             Ok(RpcResponse::Api(response)) => chunked_response::collect(response).await,
@@ -80,25 +110,165 @@ impl FrameOutbox {
 
     /// Sends a frame. `None`: the connection has ended.
     pub(super) async fn send(&self, frame: RpcFrame) -> Option<()> {
-        if !self.accepts_chunks {
-            return self.send_whole(frame).await;
+        match self.accepts_chunks {
+            true => self.send_in_parts(frame, into_fragments).await,
+            false => self.send_in_parts(frame, iter::once).await,
         }
-        for frame in into_fragments(frame) {
-            self.send_whole(frame).await?;
-        }
-        Some(())
     }
 
-    async fn send_whole(&self, mut frame: RpcFrame) -> Option<()> {
-        if frame.body.len() > MAX_SMALL_BYTES {
-            let turn = self.turn.clone().acquire_owned().await.ok()?;
-            frame.body = Bytes::from_owner(BodyInTurn { body: frame.body, _turn: turn });
+    async fn send_in_parts<P>(&self, frame: RpcFrame, split: fn(RpcFrame) -> P) -> Option<()>
+    where
+        P: Iterator<Item = RpcFrame> + Send + 'static,
+    {
+        if frame.body.len() <= MAX_SMALL_BYTES {
+            return self.frames.send(frame.into()).await.ok();
         }
-        self.frames.send(frame).await.ok()
+        let (last_part_taken, taken) = oneshot::channel();
+        let message = LargeMessage { lane: self.lane, parts: Box::new(split(frame)), last_part_taken };
+        self.frames.send(Outgoing::Large(Box::new(message))).await.ok()?;
+        taken.await.ok()
     }
 
     /// Waits until the writer can take a frame. `None`: the connection has ended.
     pub(super) async fn wait_for_room(&self) -> Option<()> {
         self.frames.reserve().await.ok().map(drop)
+    }
+}
+
+/// Writes what the outboxes of a connection send, until they are dropped or the caller stops reading.
+pub(super) async fn write_outgoing(
+    mut output: impl AsyncWrite + Unpin,
+    mut outgoing: mpsc::Receiver<Outgoing>,
+) -> io::Result<()> {
+    let mut large = LargeMessages::default();
+    loop {
+        let mut next = if large.is_empty() { outgoing.recv().await } else { outgoing.try_recv().ok() };
+        if next.is_none() && large.is_empty() {
+            return with_write_deadline(output.shutdown()).await;
+        }
+        let mut output = BufWriter::with_capacity(WRITE_BUFFER_BYTES, &mut output);
+        let mut small_bytes = 0;
+        while let Some(message) = next {
+            match message {
+                Outgoing::Small(frame) => {
+                    small_bytes += frame.body.len();
+                    write_frame(&mut output, &frame).await?;
+                }
+                Outgoing::Large(message) => large.push(*message),
+            }
+            // Small frames, too, may never end.
+            let is_turn_of_part = small_bytes >= WRITE_BUFFER_BYTES && !large.is_empty();
+            next = if is_turn_of_part { None } else { outgoing.try_recv().ok() };
+        }
+        if let Some(part) = large.take_part() {
+            write_frame(&mut output, &part).await?;
+        }
+        with_write_deadline(output.flush()).await?;
+    }
+}
+
+/// The large messages that a writer has begun or is to begin.
+#[derive(Default)]
+struct LargeMessages {
+    api: VecDeque<LargeMessage>,
+    catalog: VecDeque<LargeMessage>,
+    /// The bytes by which the API is ahead, while both lanes have messages.
+    lead_of_api: isize,
+}
+
+impl LargeMessages {
+    fn is_empty(&self) -> bool {
+        self.api.is_empty() && self.catalog.is_empty()
+    }
+
+    fn push(&mut self, message: LargeMessage) {
+        match message.lane {
+            Lane::Api => self.api.push_back(message),
+            Lane::Catalog => self.catalog.push_back(message),
+        }
+    }
+
+    fn take_part(&mut self) -> Option<RpcFrame> {
+        let is_contested = !self.api.is_empty() && !self.catalog.is_empty();
+        let is_turn_of_api = if is_contested { self.lead_of_api < 0 } else { self.catalog.is_empty() };
+        let lane = if is_turn_of_api { &mut self.api } else { &mut self.catalog };
+        let mut message = lane.pop_front().filter(|message| !message.last_part_taken.is_closed())?;
+        let part = message.parts.next()?;
+        let bytes = part.body.len().cast_signed();
+        self.lead_of_api =
+            if is_contested { self.lead_of_api + if is_turn_of_api { bytes } else { -bytes } } else { 0 };
+        if part.kind == FRAGMENT {
+            lane.push_back(message);
+        } else {
+            let _is_cancelled = message.last_part_taken.send(()).is_err();
+        }
+        Some(part)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::{io::DuplexStream, task::JoinHandle, time::timeout};
+    use usher_net::transport::frame::{FrameReader, MemoryBudget};
+
+    use super::*;
+
+    const IDLE: Duration = Duration::from_secs(1);
+
+    /// An outbox, and the caller's end of a link that holds next to nothing.
+    fn connection() -> (FrameOutbox, FrameReader<DuplexStream>) {
+        let ((frames, outgoing), (output, input)) = (mpsc::channel(64), tokio::io::duplex(1024));
+        tokio::spawn(write_outgoing(output, outgoing));
+        let reader = FrameReader::new(input, ANSWER_LIMIT, MemoryBudget::of_kib(1024), 2 * IDLE);
+        (FrameOutbox::new(frames, true, TaskTracker::new()), reader)
+    }
+
+    fn begin(outbox: &FrameOutbox, id: u64, kib: usize) -> JoinHandle<Option<()>> {
+        let outbox = outbox.clone();
+        tokio::spawn(async move { outbox.send(RpcFrame::new(ANSWER, id, vec![0; kib * 1024])).await })
+    }
+
+    /// The ids of the next frames, as far as they come.
+    async fn ids(reader: &mut FrameReader<DuplexStream>, count: usize) -> Vec<u64> {
+        let mut ids = Vec::new();
+        while ids.len() < count
+            && let Ok(frame) = timeout(IDLE, reader.next()).await
+        {
+            ids.push(frame.unwrap().unwrap().frame.id);
+        }
+        ids
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_small_frame_overtakes_a_transfer_and_a_cancelled_one_stops() {
+        let (outbox, mut reader) = connection();
+        let large = begin(&outbox, 1, 1000);
+        assert_eq!(ids(&mut reader, 3).await, [1; 3]);
+        begin(&outbox, 2, 1).await.unwrap();
+        assert!(ids(&mut reader, 2).await.contains(&2));
+        large.abort();
+        assert!(large.await.is_err());
+        assert!(ids(&mut reader, 60).await.len() <= 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn many_responses_of_the_api_leave_half_of_the_link_to_an_update() {
+        let (outbox, mut reader) = connection();
+        for id in 1..=30 {
+            let (outbox, chunk) = (outbox.in_lane(Lane::Api), RpcFrame::new(wire::CHUNK, id, vec![0; 64 * 1024]));
+            tokio::spawn(async move { outbox.send_in_parts(chunk, iter::once).await });
+        }
+        drop(begin(&outbox, 0, 250));
+        assert_eq!(ids(&mut reader, 21).await.iter().filter(|id| **id == 0).count(), 16);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn endless_small_frames_leave_a_share_to_an_update() {
+        let (outbox, mut reader) = connection();
+        drop(begin(&outbox, 0, 40));
+        tokio::spawn(async move { while outbox.send(RpcFrame::new(ANSWER, 1, vec![0; 3000])).await.is_some() {} });
+        assert_eq!(ids(&mut reader, 30).await.iter().filter(|id| **id == 0).count(), 3);
     }
 }

@@ -23,6 +23,8 @@ const HEAD: usize = 9;
 const MAX_UNBUDGETED_BYTES: usize = 64 * 1024;
 /// Size of the pieces of a body that have a deadline each.
 const PIECE_BYTES: usize = 64 * 1024;
+/// The size of a TLS record. An idle connection holds no buffer, since a server has one for each of its agents.
+pub const WRITE_BUFFER_BYTES: usize = 16 * 1024;
 /// Deadline for a piece of a frame to arrive, and for a peer to take a written one.
 pub const FRAME_DEADLINE: Duration = Duration::from_secs(30);
 /// Interval at which a peer is told that its frame is being read.
@@ -197,8 +199,7 @@ pub async fn write_frames<W: AsyncWrite + Unpin>(
     mut frames: mpsc::Receiver<RpcFrame>,
 ) -> io::Result<()> {
     while let Some(frame) = frames.recv().await {
-        // The size of a TLS record. An idle connection holds no buffer, since a server has one for each of its agents.
-        let mut output = BufWriter::with_capacity(16 * 1024, &mut output);
+        let mut output = BufWriter::with_capacity(WRITE_BUFFER_BYTES, &mut output);
         write_frame(&mut output, &frame).await?;
         while let Ok(frame) = frames.try_recv() {
             write_frame(&mut output, &frame).await?;

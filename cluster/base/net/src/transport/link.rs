@@ -58,13 +58,15 @@ const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns a server's [progress callback](FrameReader::with_progress). A ping waits behind the request that is arriving, so
 /// the server replies without it.
-pub fn acknowledge_progress(outbox: mpsc::Sender<RpcFrame>) -> impl FnMut() + Send + Sync + 'static {
+pub fn acknowledge_progress<T: From<RpcFrame> + Send + 'static>(
+    outbox: mpsc::Sender<T>,
+) -> impl FnMut() + Send + Sync + 'static {
     let mut last_sent = Instant::now();
     move || {
         if last_sent.elapsed() >= PROGRESS_INTERVAL {
             last_sent = Instant::now();
             // The frames in a full outbox are signs of life, too.
-            let _ = outbox.try_send(RpcFrame::empty(PONG, 0));
+            let _ = outbox.try_send(RpcFrame::empty(PONG, 0).into());
         }
     }
 }
