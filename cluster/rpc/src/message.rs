@@ -166,6 +166,8 @@ pub enum RpcRequest {
     },
     /// Asks for the read index of a linearizable read. Only the leader may respond.
     ReadIndex,
+    /// The same, for which the leader may rely on its lease. Leaders of 0.7.0 do not know it.
+    LeasedReadIndex,
     /// Reads the data of a subscription once.
     Fetch {
         #[serde(rename = "interest")]
@@ -296,7 +298,8 @@ impl RpcRequest {
     /// Whether only servers of the same datacenter send this request.
     pub fn is_server_only(&self) -> bool {
         match self {
-            Self::Identify | Self::VoteForBootstrap { .. } | Self::ReadIndex | Self::RemoveServer { .. } => true,
+            Self::Identify | Self::VoteForBootstrap { .. } | Self::RemoveServer { .. } => true,
+            Self::ReadIndex | Self::LeasedReadIndex => true,
             Self::Propose { forwarded, .. } => *forwarded,
             Self::ReportQueries(request) => request.is_relayed,
             Self::Fetch { .. } | Self::Api { .. } | Self::UpdateCoordinate { .. } | Self::FetchRemote { .. } => false,
@@ -320,7 +323,7 @@ pub enum RpcResponse {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         refusal: Option<CommandRefusal>,
     },
-    /// Response to `ReadIndex`.
+    /// Response to `ReadIndex` and `LeasedReadIndex`.
     Index(u64),
     /// Response to `Fetch`, `FetchRemote` and `ConfirmService`.
     View(SubscriptionUpdate),

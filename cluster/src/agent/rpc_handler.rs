@@ -127,16 +127,8 @@ impl RpcHandler for ServerRpcHandler {
                 self.propose(*command, hold_ms, forwarded, token, client.is_some()).await
             }
             .boxed(),
-            RpcRequest::ReadIndex => async {
-                let index = self
-                    .server
-                    .consensus
-                    .read_index(LeaderProof::Quorum)
-                    .await
-                    .map_err(|_| ClusterError::NotLeader(None))?;
-                Ok(RpcResponse::Index(index))
-            }
-            .boxed(),
+            RpcRequest::ReadIndex => self.read_index(LeaderProof::Quorum).boxed(),
+            RpcRequest::LeasedReadIndex => self.read_index(LeaderProof::Lease).boxed(),
             RpcRequest::Fetch { key, at_least, consistent, tokens, newer_than, .. } => {
                 self.fetch(key, at_least, newer_than, consistent, tokens).boxed()
             }
@@ -353,6 +345,11 @@ impl ServerRpcHandler {
         };
         let update = subscription::readable_update(&self.server.node.catalog, key, &mut self.subscriber_acl(&tokens));
         Ok(RpcResponse::View(SubscriptionUpdate { since_leader_contact: Some(silence), ..update }))
+    }
+
+    async fn read_index(&self, proof: LeaderProof) -> Result<RpcResponse, ClusterError> {
+        let index = self.server.consensus.read_index(proof).await;
+        index.map(RpcResponse::Index).map_err(|_| ClusterError::NotLeader(None))
     }
 
     async fn confirm_service(&self, name: ServiceName, token: Secret) -> Result<RpcResponse, ClusterError> {

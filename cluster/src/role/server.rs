@@ -311,7 +311,7 @@ impl ServerRole {
         loop {
             let result = match self.consensus.read_index(proof).await {
                 // Boxed, because it would enlarge the future of each read on the leader.
-                Err(ClusterError::NotLeader(Some(leader))) => Box::pin(self.request_read_index(leader)).await,
+                Err(ClusterError::NotLeader(Some(leader))) => Box::pin(self.request_read_index(leader, proof)).await,
                 result => result,
             };
             match result {
@@ -321,8 +321,15 @@ impl ServerRole {
         }
     }
 
-    async fn request_read_index(&self, leader: SocketAddr) -> Result<u64, ClusterError> {
-        match call(self, leader, &RpcRequest::ReadIndex, READ_INDEX_TIME).await {
+    async fn request_read_index(&self, leader: SocketAddr, proof: LeaderProof) -> Result<u64, ClusterError> {
+        let mut response = Err(ClusterError::UnknownRequest);
+        if proof == LeaderProof::Lease {
+            response = call(self, leader, &RpcRequest::LeasedReadIndex, READ_INDEX_TIME).await;
+        }
+        if matches!(response, Err(ClusterError::UnknownRequest)) {
+            response = call(self, leader, &RpcRequest::ReadIndex, READ_INDEX_TIME).await;
+        }
+        match response {
             Ok(RpcResponse::Index(index)) => Ok(index),
             _ => Err(NO_SERVER),
         }
