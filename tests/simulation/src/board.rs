@@ -91,6 +91,8 @@ pub(super) enum HostCommand {
     Maintenance(bool),
     /// Its agent accepts the servers that have new names.
     AcceptRenamed,
+    /// Its agent, the leader of a new cluster, gives up the former one.
+    StartOver,
 }
 
 thread_local! {

@@ -179,8 +179,8 @@ impl ClusterSimulation {
         self.until_well(STARTING_ANEW, "returning with a new gossip key")
     }
 
-    /// Erases the disks of all servers. Client agents have to register at the new cluster, whose log is shorter. This ends
-    /// the history that the other invariants speak of.
+    /// Erases the disks of all servers. Once the operator starts over, client agents have to register at the new cluster, whose
+    /// log is shorter. This ends the history that the other invariants speak of.
     pub(super) fn check_new_cluster_is_followed(&mut self) -> Result<(), Violated> {
         let is_wanted = Bug::sought().is_none_or(|bug| bug == Bug::FormerIndexes);
         // New servers join the cluster of a stranger, and a closed cluster would have other keys.
@@ -194,6 +194,8 @@ impl ClusterSimulation {
         }
         observer::begin();
         (0..servers).for_each(|host| self.restart(host));
+        let leader = self.wait_for("the new cluster has a leader", Self::leader)?;
+        self.shared.send_command(leader, HostCommand::StartOver);
         self.until_well(STARTING_ANEW, "following servers that return empty")
     }
 

@@ -20,7 +20,7 @@ use usher_platform::{
 use super::{
     ClusterSetup, anonymous, application,
     board::{HostCommand, SimulationBoard},
-    closed_cluster::{self, MANAGEMENT},
+    closed_cluster::{self, AsManagement as _, MANAGEMENT},
     faults::{FaultIntensity, Host},
     key_holder,
     layout::{address, both_addresses, directory, name, own_service},
@@ -147,6 +147,7 @@ async fn run_agent(shared: SimulationBoard, host: Host, options: Options, setup:
                     agent.local().set_maintenance(Some(&id), enable, "", MANAGEMENT).await.unwrap();
                 });
             }
+            Some(HostCommand::StartOver) => agent.local_datacenter().start_over().await.unwrap(),
             Some(HostCommand::AcceptRenamed) | None => {}
         }
     }
