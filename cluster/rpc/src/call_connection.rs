@@ -230,10 +230,10 @@ impl CallConnection {
         let call = async move {
             let _held = (permit, shared_permit, incoming._taken);
             let last = outbox.send_response(id, handler.call(request).await, &window).await;
-            open.lock().remove(&id);
             if let Some(last) = last {
                 let _ = outbox.send(last).await;
             }
+            open.lock().remove(&id);
         };
         self.spawn_exchange(id, credit, call.boxed());
         Ok(())
