@@ -123,8 +123,18 @@ impl FrameOutbox {
         if frame.body.len() <= MAX_SMALL_BYTES {
             return self.frames.send(frame.into()).await.ok();
         }
+        self.send_parts(split(frame)).await
+    }
+
+    /// Whether the caller accepts a message in several parts.
+    pub(super) fn accepts_parts(&self) -> bool {
+        self.accepts_chunks
+    }
+
+    /// Sends a large message. The writer takes each part when the link has room for it.
+    pub(super) async fn send_parts(&self, parts: impl Iterator<Item = RpcFrame> + Send + 'static) -> Option<()> {
         let (last_part_taken, taken) = oneshot::channel();
-        let message = LargeMessage { lane: self.lane, parts: Box::new(split(frame)), last_part_taken };
+        let message = LargeMessage { lane: self.lane, parts: Box::new(parts), last_part_taken };
         self.frames.send(Outgoing::Large(Box::new(message))).await.ok()?;
         taken.await.ok()
     }

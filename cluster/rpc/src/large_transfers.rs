@@ -3,22 +3,27 @@
 //! Each class of sizes has its own turns, so that an update never waits for a much larger one. An agent gets one update of a
 //! class at a time, so that a slow link takes few turns.
 
-use std::{future::pending, sync::Arc};
+use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, Semaphore},
-    time::Instant,
+    time::{Instant, timeout},
 };
-use usher_model::STALL_TIME;
 
 /// The most items of an update in each class but the last.
 const CLASS_LIMITS: [usize; 3] = [256, 1024, 4096];
 const CLASSES: usize = CLASS_LIMITS.len() + 1;
-/// Items in the transfers of one class. An instance takes about 1 KiB.
+/// Transfers of one class that run at once, without those that have lasted for [`PLACE_TIME`].
+const PLACES: usize = 16;
+/// Time after which a transfer goes on without its place, so that slow links do not delay the others.
+const PLACE_TIME: Duration = Duration::from_millis(500);
+/// The same for [`Patience::Limited`]. Only an agent that hangs has not given up by then.
+const HURRIED_PLACE_TIME: Duration = Duration::from_secs(4);
+/// Items in the updates of one class that are encoded whole. One takes 1 KiB at most, as a rule.
 const MAX_ITEMS: u32 = 32 * 1024;
-/// So many transfers of a class may run, however large they are.
-const MIN_TRANSFERS: u32 = 16;
+/// So many of these may be in memory, however large they are.
+const MIN_ENCODED: u32 = 16;
 /// An agent that has given up on a transfer gets no other for this multiple of the time that it has wasted.
 const PAUSE_FACTOR: u32 = 3;
 
@@ -37,6 +42,7 @@ pub(super) enum Patience {
 pub(super) struct LargeTransfers(Arc<[SizeClass; CLASSES]>);
 
 struct SizeClass {
+    places: Semaphore,
     items: Semaphore,
     /// Has a permit while the one place for [`Patience::Limited`] is free.
     hurried_place: Notify,
@@ -46,7 +52,7 @@ impl Default for SizeClass {
     fn default() -> Self {
         let hurried_place = Notify::new();
         hurried_place.notify_one();
-        Self { items: Semaphore::new(MAX_ITEMS as usize), hurried_place }
+        Self { places: Semaphore::new(PLACES), items: Semaphore::new(MAX_ITEMS as usize), hurried_place }
     }
 }
 
@@ -92,18 +98,24 @@ impl ConnectionTransfers {
         patience: Patience,
         transfer: impl Future<Output = Option<T>>,
     ) -> Option<T> {
-        let number = CLASS_LIMITS.partition_point(|limit| *limit < items);
-        let (class, own_turn) = self.server.0.get(number).zip(self.own_turns.get(number))?;
-        let within_memory = async {
-            let share = u32::try_from(items).unwrap_or(u32::MAX).min(MAX_ITEMS / MIN_TRANSFERS);
-            let _memory = class.items.acquire_many(share).await.ok()?;
-            transfer.await
-        };
+        let (class, own_turn) = self.class_of(items)?;
         if patience == Patience::Limited {
-            return self.run_hurried(class, within_memory).await;
+            return self.run_hurried(class, transfer).await;
         }
         let _own_turn = own_turn.lock().await;
-        within_memory.await
+        keep_at_most(class.places.acquire().await.ok()?, PLACE_TIME, transfer).await
+    }
+
+    /// Runs a transfer that holds its whole encoding, once there is memory for that.
+    pub(super) async fn within_memory<T>(&self, items: usize, transfer: impl Future<Output = Option<T>>) -> Option<T> {
+        let share = u32::try_from(items).unwrap_or(u32::MAX).min(MAX_ITEMS / MIN_ENCODED);
+        let _memory = self.class_of(items)?.0.items.acquire_many(share).await.ok()?;
+        transfer.await
+    }
+
+    fn class_of(&self, items: usize) -> Option<(&SizeClass, &tokio::sync::Mutex<()>)> {
+        let number = CLASS_LIMITS.partition_point(|limit| *limit < items);
+        self.server.0.get(number).zip(self.own_turns.get(number))
     }
 
     async fn run_hurried<T>(&self, class: &SizeClass, transfer: impl Future<Output = T>) -> T {
@@ -115,27 +127,27 @@ impl ConnectionTransfers {
             return pending().await;
         }
         let mut attempt = HurriedAttempt { paused_until: &self.paused_until, unfinished_since: Some(Instant::now()) };
-        // An agent that hangs does not give up.
-        let keep_place = async {
-            tokio::time::sleep(2 * STALL_TIME).await;
-            drop(place);
-            pending().await
-        };
-        let result = tokio::select! {
-            result = transfer => result,
-            never = keep_place => never,
-        };
+        let result = keep_at_most(place, HURRIED_PLACE_TIME, transfer).await;
         attempt.unfinished_since.take();
         result
     }
 }
 
+/// Runs a transfer, and gives its place up after that time at the latest.
+async fn keep_at_most<T>(place: impl Sized, time: Duration, transfer: impl Future<Output = T>) -> T {
+    let mut transfer = pin!(transfer);
+    let in_time = timeout(time, &mut transfer).await;
+    drop(place);
+    match in_time {
+        Ok(result) => result,
+        Err(_) => transfer.await,
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures_util::{FutureExt as _, future::join_all};
-    use tokio::time::{sleep, timeout};
+    use tokio::time::sleep;
 
     use super::{Patience::*, *};
 
@@ -154,9 +166,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn few_run_at_once_and_smaller_ones_do_not_wait_for_them() {
-        let transfers = (0..18).map(|agent| (agent, 20_000, 60)).chain([(0, 2000, 1), (18, 70, 1)]);
-        assert_eq!(beginnings(Unlimited, transfers).await, [vec![0; 16], vec![60, 60, 0, 0]].concat());
+    async fn few_begin_at_once_and_neither_slow_nor_larger_ones_hold_the_others_back() {
+        let transfers = (0..40).map(|agent| (agent, 20_000, 60)).chain([(0, 2000, 1), (40, 70, 1)]);
+        assert_eq!(beginnings(Unlimited, transfers).await, [vec![0; 32], vec![1; 8], vec![0, 0]].concat());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn few_whole_encodings_are_in_memory() {
+        let (transfers, start) = (ConnectionTransfers::new(LargeTransfers::default()), Instant::now());
+        let transfer = async || sleep(Duration::from_mins(1)).map(Some).await;
+        join_all((0..17).map(|_| transfers.within_memory(20_000, transfer()))).await;
+        assert_eq!(start.elapsed().as_secs(), 120);
     }
 
     #[tokio::test(start_paused = true)]

@@ -16,7 +16,7 @@
 //! - `wire`: encoding of calls. `client`: calls and subscriptions over those connections.
 //! - `released`: errors for agents that know them only by their text.
 //! - `server`, `call_connection`, `frame_outbox`: the server side. `subscription_publisher`, `subscribers`, `shared_updates`,
-//!   `large_transfers`: the open subscriptions there.
+//!   `streamed_update`, `large_transfers`: the open subscriptions there.
 //! - `admission`: how hosts join and prove which agent they are.
 //! - `snapshot_rpc`, `certificate_rpc`, `chunked_response`: both sides of a snapshot for a user, of a client agent's
 //!   certificate, and of large HTTP API responses.
@@ -41,6 +41,7 @@ pub mod released;
 mod server;
 mod shared_updates;
 pub mod snapshot_rpc;
+mod streamed_update;
 mod subscribers;
 pub mod subscription;
 mod subscription_publisher;

@@ -81,7 +81,7 @@ impl SharedUpdate {
     /// The frame for the subscription `id`.
     pub(super) async fn frame(self: &Arc<Self>, id: u64) -> Result<RpcFrame, ClusterError> {
         let body = self.body.get_or_init(async || Ok(self.encode().await?)).await.clone()?;
-        Ok(RpcFrame::new(if self.outgoing.removed.is_some() { CHANGES } else { UPDATE }, id, body))
+        Ok(RpcFrame::new(self.outgoing.frame_kind(), id, body))
     }
 
     async fn encode(self: &Arc<Self>) -> Result<Bytes, WireError> {
@@ -106,9 +106,21 @@ impl SharedUpdate {
 
 impl Serialize for SharedUpdate {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match &self.outgoing {
-            OutgoingUpdate { update, removed: Some(removed), .. } => (update, removed).serialize(serializer),
-            OutgoingUpdate { update, removed: None, .. } => update.serialize(serializer),
+        self.outgoing.serialize(serializer)
+    }
+}
+
+impl OutgoingUpdate {
+    pub(super) fn frame_kind(&self) -> u8 {
+        if self.removed.is_some() { CHANGES } else { UPDATE }
+    }
+}
+
+impl Serialize for OutgoingUpdate {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self { update, removed: Some(removed), .. } => (update, removed).serialize(serializer),
+            Self { update, removed: None, .. } => update.serialize(serializer),
         }
     }
 }

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The changes that a subscriber gets are the difference of two snapshots, so merged updates, permissions and relays need
-//! no log of changes. Equal updates are encoded once.
+//! no log of changes. Equal small updates are encoded once.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -23,6 +23,7 @@ use super::{
     large_transfers::{ConnectionTransfers, LargeTransfers, Patience},
     message::{SubscribeRequest, SubscriptionUpdate},
     shared_updates::{OutgoingUpdate, SharedUpdate, SharedUpdates},
+    streamed_update,
     subscribers::SubscriberGuard,
     wire::{self, ACCEPTED, COMPARE, failure_frame},
 };
@@ -151,13 +152,16 @@ impl SubscriptionPublisher {
         let items = update.content.item_count();
         let has_only_changes = removed.is_some();
         let outgoing = OutgoingUpdate { update, removed, limit: self.context.outbox.limit() };
-        let (shared, bytes) = match outgoing.update.is_large() {
+        self.last_changes = None;
+        let bytes = match outgoing.update.is_large() {
             true => self.transfer_in_turn(outgoing, held.is_some()).await?,
-            false => self.transfer(outgoing).await?,
+            false => {
+                let (shared, bytes) = self.transfer(outgoing).await?;
+                self.last_changes = (has_only_changes && pause_after(items, bytes) < MIN_PAUSE).then_some(shared);
+                bytes
+            }
         };
         let pause = pause_after(items, bytes);
-        // The bytes of a large update count against the server's limit only during its transfer.
-        self.last_changes = (has_only_changes && pause < MIN_PAUSE).then_some(shared);
         if pause >= MIN_PAUSE {
             tokio::time::sleep(pause).await;
         }
@@ -180,16 +184,26 @@ impl SubscriptionPublisher {
         }
     }
 
-    async fn transfer_in_turn(&self, outgoing: OutgoingUpdate, is_first: bool) -> Option<(Arc<SharedUpdate>, usize)> {
+    /// Sends a large update. Returns the bytes that were encoded at once.
+    async fn transfer_in_turn(&self, outgoing: OutgoingUpdate, is_first: bool) -> Option<usize> {
         let PublishingContext { outbox, transfers, .. } = &*self.context;
-        let items = outgoing.update.content.item_count();
-        if is_first && !self.waits_for_turn {
-            return transfers.run(items, Patience::Limited, self.transfer(outgoing)).await;
-        }
-        if is_first {
+        if is_first && self.waits_for_turn {
             outbox.send(RpcFrame::empty(ACCEPTED, self.id)).await?;
         }
-        transfers.run(items, Patience::Unlimited, self.transfer(outgoing)).await
+        let patience = if is_first && !self.waits_for_turn { Patience::Limited } else { Patience::Unlimited };
+        let items = outgoing.update.content.item_count();
+        if outbox.accepts_parts() && matches!(outgoing.update.content, SubscriptionSnapshot::Service { .. }) {
+            return transfers.run(items, patience, self.stream(outgoing)).await.map(|()| 0);
+        }
+        let buffered = transfers.within_memory(items, self.transfer(outgoing));
+        transfers.run(items, patience, buffered).await.map(|(_, bytes)| bytes)
+    }
+
+    async fn stream(&self, outgoing: OutgoingUpdate) -> Option<()> {
+        match streamed_update::parts(self.id, outgoing) {
+            Ok(parts) => self.context.outbox.send_parts(parts).await,
+            Err(reason) => self.end(&reason.into()).await,
+        }
     }
 
     /// Encodes and sends an update. Returns it with its size in bytes.

@@ -73,7 +73,7 @@ impl InstanceChunk {
             let mut encoding = Vec::new();
             let hash = |instance: &Arc<ServiceInstance>| {
                 encoding.clear();
-                msgpack::encode(&mut encoding, &wire_form(instance)).debug_unwrap();
+                msgpack::encode(&mut encoding, &instance.wire_form()).debug_unwrap();
                 SipHasher13::new().hash(&encoding)
             };
             self.instances.iter().map(hash).collect()
@@ -81,9 +81,11 @@ impl InstanceChunk {
     }
 }
 
-/// An instance is its node, its service, and the checks of the node and then its own.
-fn wire_form(instance: &ServiceInstance) -> (&Node, &Service, &[Arc<Check>]) {
-    (&instance.node, &instance.service, &instance.checks)
+impl ServiceInstance {
+    /// What agents exchange of it: its node, its service, and the checks of the node and then its own.
+    pub fn wire_form(&self) -> (&Node, &Service, &[Arc<Check>]) {
+        (&self.node, &self.service, &self.checks)
+    }
 }
 
 /// Effect of adding or removing an instance.
@@ -309,7 +311,7 @@ impl<'a> IntoIterator for &'a InstanceList {
 
 impl Serialize for InstanceList {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.iter().map(|it| wire_form(it)).collect::<Vec<_>>().serialize(serializer)
+        self.iter().map(|it| it.wire_form()).collect::<Vec<_>>().serialize(serializer)
     }
 }
 
