@@ -111,6 +111,22 @@ fn a_watch_ends_when_the_servers_are_gone() {
 }
 
 #[test]
+#[ignore = "needs time"]
+fn a_watch_that_outlasts_the_leader_ends_as_at_a_server() {
+    let mut cluster = TestCluster::loopback().servers(3);
+    cluster.wait_until_formed();
+    cluster.add("c1", HostRole::Client, json!({}));
+    cluster.wait_until_formed();
+    register(&cluster["s1"], "a", "web", 1);
+    let target = format!("{WEB}?wait=20s&index={}", read(&cluster["c1"], WEB).1.unwrap());
+    let waiting = cluster["c1"].http().open(&Request::new("GET", &target).timeout(MAX_WAIT)).unwrap();
+    read(&cluster["c1"], WEB);
+    ["s2", "s3"].into_iter().for_each(|server| cluster[server].kill());
+    let response = waiting.response().unwrap();
+    assert_eq!((response.status, response.header("x-consul-knownleader")), (200, Some("false")));
+}
+
+#[test]
 fn a_sweep_subscribes_to_few_services_and_leaves_room_for_watches() {
     let cluster = cluster_with(json!({}));
     let (server, client) = (&cluster["s1"], &cluster["c1"]);
