@@ -45,6 +45,8 @@ use crate::{
 
 /// Longest wait until all agents are current.
 const MAX_WAIT: Duration = Duration::from_secs(90);
+/// The same in the set-up, where all agents fetch all their services.
+const MAX_SET_UP_WAIT: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy, Debug)]
 pub struct FleetSize {
@@ -106,7 +108,7 @@ pub fn run(cluster: TestCluster, size: FleetSize) -> Result<FleetReport> {
     });
     let runtime = datacenter.runtime.handle().clone();
     let workload = runtime.block_on(FleetWorkload::set_up(context.clone(), api.clone()))?;
-    wait_until_current(&context).context("not all emulated agents have received their data")?;
+    wait_until_current(&context, MAX_SET_UP_WAIT).context("not all emulated agents have received their data")?;
     for number in 0..size.watchers {
         let token = layout::application_token(number % APPLICATIONS);
         runtime.spawn(api.at(number).watch(layout::service_name(number % size.hosts), token));
@@ -148,16 +150,16 @@ fn measure_phases(cluster: &mut TestCluster, meter: &FleetMeter, phase: Duration
     let killed = Instant::now();
     cluster[&leader].kill();
     let has_moved = || (meter.context.moves.load(Ordering::Relaxed) > 0).ok_or(());
-    let recovery = within(MAX_WAIT, has_moved).ok().and_then(|()| wait_until_current(&meter.context));
+    let recovery = within(MAX_WAIT, has_moved).ok().and_then(|()| wait_until_current(&meter.context, MAX_WAIT));
     let recovery = recovery.map(|()| killed.elapsed());
     cluster.wait_for_leader();
     thread::sleep(phase.saturating_sub(killed.elapsed()).max(phase / 4));
     Ok(FleetReport { steady, after_kill: meter.end(cluster, start)?, recovery })
 }
 
-fn wait_until_current(context: &FleetContext) -> Option<()> {
+fn wait_until_current(context: &FleetContext, limit: Duration) -> Option<()> {
     let are_current = || context.current_agents.load(Ordering::Relaxed) == context.layout.hosts;
-    within(MAX_WAIT, || are_current().ok_or(())).ok()
+    within(limit, || are_current().ok_or(())).ok()
 }
 
 struct FleetMeter {
