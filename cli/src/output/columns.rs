@@ -43,17 +43,17 @@ fn format_rows(rows: Vec<Vec<StyledText>>, gap: usize) -> StyledText {
             *width = (*width).max(cell.width());
         }
     }
-    StyledText::from_lines(rows.into_iter().map(|row| line(row, &widths, gap)))
-}
-
-fn line(mut row: Vec<StyledText>, widths: &[usize], gap: usize) -> StyledText {
-    let last = row.pop().unwrap_or_default();
-    let mut line = StyledText::default();
-    for (cell, width) in row.into_iter().zip(widths) {
-        let padding = " ".repeat(width - cell.width() + gap);
-        line += cell + padding;
+    let mut table = StyledText::default();
+    for (number, row) in rows.into_iter().enumerate() {
+        table.fill('\n', usize::from(number > 0));
+        let mut padding = 0;
+        for (cell, width) in row.into_iter().zip(&widths) {
+            table.fill(' ', padding);
+            padding = width - cell.width() + gap;
+            table += cell;
+        }
     }
-    line + last
+    table
 }
 
 #[cfg(test)]

@@ -5,8 +5,10 @@
 
 use std::{
     fmt::{self, Display},
-    ops::{Add, AddAssign},
+    ops::{Add, AddAssign, Range},
 };
+
+use usher_invariant::DebugUnwrap as _;
 
 use super::escape_controls;
 
@@ -29,7 +31,8 @@ pub enum TextStyle {
 impl TextStyle {
     /// The text in this style.
     pub fn paint(self, text: impl Into<String>) -> StyledText {
-        StyledText(vec![(self, text.into())])
+        let text = text.into();
+        StyledText { styles: Vec::from_iter(self.rendition().map(|rendition| (0..text.len(), rendition))), text }
     }
 
     /// Parameter of the escape sequence "select graphic rendition" (ECMA-48, 8.3.117).
@@ -59,7 +62,11 @@ pub fn paint_state(state: &str) -> StyledText {
 
 /// Pieces of text with their styles, joined by `+`. [`Display`] gives the text alone.
 #[derive(Clone, Debug, Default)]
-pub struct StyledText(Vec<(TextStyle, String)>);
+pub struct StyledText {
+    text: String,
+    /// The bytes of each piece that is not plain, in order, with its [rendition](TextStyle::rendition).
+    styles: Vec<(Range<usize>, u8)>,
+}
 
 impl StyledText {
     /// Joins lines, without a final newline.
@@ -69,22 +76,29 @@ impl StyledText {
 
     /// Number of characters.
     pub(super) fn width(&self) -> usize {
-        self.0.iter().map(|(_, text)| text.chars().count()).sum()
+        self.text.chars().count()
+    }
+
+    /// Appends a character that many times.
+    pub(super) fn fill(&mut self, character: char, count: usize) {
+        self.text.extend(std::iter::repeat_n(character, count));
     }
 
     /// The text with escape sequences for its styles. Its own control characters are made visible.
     pub(super) fn to_ansi(&self) -> String {
-        let piece = |(style, text): &(TextStyle, String)| match style.rendition() {
-            Some(rendition) => format!("\u{1b}[{rendition}m{}\u{1b}[0m", escape_controls(text)),
-            None => escape_controls(text).into_owned(),
-        };
-        self.0.iter().map(piece).collect()
+        let piece = |bytes: Range<usize>| escape_controls(self.text.get(bytes).debug_unwrap());
+        let (mut ansi, mut end) = (String::new(), 0);
+        for (bytes, rendition) in &self.styles {
+            ansi += &format!("{}\u{1b}[{rendition}m{}\u{1b}[0m", piece(end..bytes.start), piece(bytes.clone()));
+            end = bytes.end;
+        }
+        ansi + &piece(end..self.text.len())
     }
 }
 
 impl Display for StyledText {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|(_, text)| formatter.write_str(text))
+        formatter.write_str(&self.text)
     }
 }
 
@@ -102,7 +116,9 @@ impl From<&str> for StyledText {
 
 impl<T: Into<Self>> AddAssign<T> for StyledText {
     fn add_assign(&mut self, more: T) {
-        self.0.extend(more.into().0);
+        let (Self { text, styles }, offset) = (more.into(), self.text.len());
+        self.styles.extend(styles.into_iter().map(|(bytes, style)| (offset + bytes.start..offset + bytes.end, style)));
+        self.text += &text;
     }
 }
 
