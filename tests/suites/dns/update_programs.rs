@@ -210,7 +210,12 @@ fn client_agents_do_not_deny_names_of_txt_records() {
     cluster.add("c1", HostRole::Client, json!({}));
     cluster.wait_until_formed();
     let line = "update add owner.shop.service.consul 60 TXT \"external-dns\"";
-    assert_eq!(update_at(cluster["s1"].dns_address(), "one", "consul", &[line]), "");
+    let last = "update add arrived.service.consul 60 TXT \"yes\"";
+    assert_eq!(update_at(cluster["s1"].dns_address(), "one", "consul", &[line, last]), "");
+    // The records reach the client agent after the response to the update.
+    eventually("the update", || {
+        (!cluster["c1"].answers("arrived.service.consul TXT")?.is_empty()).ok_or(String::new())
+    });
     for (name, expected) in [("shop", "NOERROR"), ("owner.shop", "NOERROR"), ("other.shop", "NXDOMAIN")] {
         let code = eventually("an answer", || {
             let reply = cluster["c1"].try_dns(&format!("{name}.service.consul A"))?;
