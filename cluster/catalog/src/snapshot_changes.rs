@@ -54,7 +54,7 @@ impl SubscriptionSnapshot {
         self.instance_hashes().reduce(u64::wrapping_add)
     }
 
-    /// What 0.7.0 uses in place of [`Self::instance_checksum`].
+    /// The digest that 0.7.0 uses in place of [`Self::instance_checksum`].
     pub fn instance_digest(&self) -> Option<u64> {
         match self {
             Self::Service { instances, .. } if !instances.is_empty() => Some(instances.digest()),

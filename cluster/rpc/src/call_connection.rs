@@ -28,7 +28,7 @@ use usher_net::transport::{
 
 use super::{
     RpcHandler, chunked_response,
-    frame_outbox::{FrameOutbox, Lane, write_outgoing},
+    frame_outbox::{FrameOutbox, MessageLane, write_outgoing},
     large_transfers::LargeTransfers,
     message::{ApiResponse, RpcRequest, RpcResponse, SubscribeRequest},
     shared_updates::SharedUpdates,
@@ -223,8 +223,11 @@ impl CallConnection {
         let asks_for_chunks = matches!(&request, RpcRequest::Api { request, .. } if request.asks_for_chunks);
         let credit = Arc::new(Semaphore::new(if asks_for_chunks { 1 } else { chunked_response::CHUNK_WINDOW }));
         let handler = self.handler.clone();
-        let outbox =
-            self.outbox.in_lane(if matches!(request, RpcRequest::Api { .. }) { Lane::Api } else { Lane::Catalog });
+        let outbox = self.outbox.in_lane(if matches!(request, RpcRequest::Api { .. }) {
+            MessageLane::Api
+        } else {
+            MessageLane::Catalog
+        });
         let open = self.exchanges.clone();
         let window = credit.clone();
         let call = async move {

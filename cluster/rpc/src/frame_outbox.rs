@@ -32,27 +32,27 @@ const MAX_SMALL_BYTES: usize = 4 * 1024;
 
 /// Large messages of the two lanes share a busy link equally, however many each has.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lane {
+pub(super) enum MessageLane {
     /// Responses of the HTTP API.
     Api,
     /// All others, such as the updates that DNS needs.
     Catalog,
 }
 
-/// What the writer of a connection gets.
-pub(super) enum Outgoing {
+/// A message on its way to the writer of a connection.
+pub(super) enum OutgoingMessage {
     Small(RpcFrame),
     Large(Box<LargeMessage>),
 }
 
 pub(super) struct LargeMessage {
-    lane: Lane,
+    lane: MessageLane,
     parts: Box<dyn Iterator<Item = RpcFrame> + Send>,
     /// Its sender waits for this, so that its next frame cannot overtake it.
     last_part_taken: oneshot::Sender<()>,
 }
 
-impl From<RpcFrame> for Outgoing {
+impl From<RpcFrame> for OutgoingMessage {
     fn from(frame: RpcFrame) -> Self {
         Self::Small(frame)
     }
@@ -60,19 +60,19 @@ impl From<RpcFrame> for Outgoing {
 
 #[derive(Clone)]
 pub(super) struct FrameOutbox {
-    frames: mpsc::Sender<Outgoing>,
-    lane: Lane,
+    frames: mpsc::Sender<OutgoingMessage>,
+    lane: MessageLane,
     /// Whether the caller accepts a large response in several frames.
     accepts_chunks: bool,
     partly_sent: TaskTracker,
 }
 
 impl FrameOutbox {
-    pub(super) fn new(frames: mpsc::Sender<Outgoing>, accepts_chunks: bool, partly_sent: TaskTracker) -> Self {
-        Self { frames, lane: Lane::Catalog, accepts_chunks, partly_sent }
+    pub(super) fn new(frames: mpsc::Sender<OutgoingMessage>, accepts_chunks: bool, partly_sent: TaskTracker) -> Self {
+        Self { frames, lane: MessageLane::Catalog, accepts_chunks, partly_sent }
     }
 
-    pub(super) fn in_lane(&self, lane: Lane) -> Self {
+    pub(super) fn in_lane(&self, lane: MessageLane) -> Self {
         Self { lane, ..self.clone() }
     }
 
@@ -135,7 +135,7 @@ impl FrameOutbox {
     pub(super) async fn send_parts(&self, parts: impl Iterator<Item = RpcFrame> + Send + 'static) -> Option<()> {
         let (last_part_taken, taken) = oneshot::channel();
         let message = LargeMessage { lane: self.lane, parts: Box::new(parts), last_part_taken };
-        self.frames.send(Outgoing::Large(Box::new(message))).await.ok()?;
+        self.frames.send(OutgoingMessage::Large(Box::new(message))).await.ok()?;
         taken.await.ok()
     }
 
@@ -148,7 +148,7 @@ impl FrameOutbox {
 /// Writes what the outboxes of a connection send, until they are dropped or the caller stops reading.
 pub(super) async fn write_outgoing(
     mut output: impl AsyncWrite + Unpin,
-    mut outgoing: mpsc::Receiver<Outgoing>,
+    mut outgoing: mpsc::Receiver<OutgoingMessage>,
 ) -> io::Result<()> {
     let mut large = LargeMessages::default();
     loop {
@@ -160,11 +160,11 @@ pub(super) async fn write_outgoing(
         let mut small_bytes = 0;
         while let Some(message) = next {
             match message {
-                Outgoing::Small(frame) => {
+                OutgoingMessage::Small(frame) => {
                     small_bytes += frame.body.len();
                     write_frame(&mut output, &frame).await?;
                 }
-                Outgoing::Large(message) => large.push(*message),
+                OutgoingMessage::Large(message) => large.push(*message),
             }
             // Small frames, too, may never end.
             let is_turn_of_part = small_bytes >= WRITE_BUFFER_BYTES && !large.is_empty();
@@ -193,8 +193,8 @@ impl LargeMessages {
 
     fn push(&mut self, message: LargeMessage) {
         match message.lane {
-            Lane::Api => self.api.push_back(message),
-            Lane::Catalog => self.catalog.push_back(message),
+            MessageLane::Api => self.api.push_back(message),
+            MessageLane::Catalog => self.catalog.push_back(message),
         }
     }
 
@@ -267,7 +267,8 @@ mod tests {
     async fn many_responses_of_the_api_leave_half_of_the_link_to_an_update() {
         let (outbox, mut reader) = connection();
         for id in 1..=30 {
-            let (outbox, chunk) = (outbox.in_lane(Lane::Api), RpcFrame::new(wire::CHUNK, id, vec![0; 64 * 1024]));
+            let (outbox, chunk) =
+                (outbox.in_lane(MessageLane::Api), RpcFrame::new(wire::CHUNK, id, vec![0; 64 * 1024]));
             tokio::spawn(async move { outbox.send_in_parts(chunk, iter::once).await });
         }
         drop(begin(&outbox, 0, 250));

@@ -41,7 +41,7 @@ const PAUSE_FOR_MIB: Duration = Duration::from_millis(30);
 /// Up to this many instances are sent again, which is cheaper than the round trip of a comparison.
 const MAX_UNCOMPARED_INSTANCES: usize = 8;
 
-/// What the publishers of one connection share.
+/// The state that the publishers of one connection share.
 pub(super) struct PublishingContext {
     outbox: FrameOutbox,
     shared_updates: SharedUpdates,
@@ -64,7 +64,7 @@ impl PublishingContext {
     }
 }
 
-/// What a subscriber has said about its data in the request.
+/// The summary of its data that a subscriber has sent with the request.
 #[derive(Clone, Copy)]
 enum HeldData {
     Nothing,

@@ -41,7 +41,7 @@ const FORMING: Duration = Duration::from_secs(20);
 const WRITER: Host = 0;
 
 #[derive(Clone, Copy, Debug)]
-enum Burst {
+enum BurstKind {
     /// The service appears.
     FirstUse,
     /// Many of its instances change.
@@ -81,9 +81,9 @@ impl BurstSimulation {
             (0..self.cluster.setup.servers).flat_map(|server| self.clients().map(move |client| (server, client)));
         let narrow = |(server, client)| ((address(server), address(client)), PathFault::SharedUplink(UPLINK_RATE));
         path_faults::set_faults(paths.map(narrow).collect());
-        let mut later = [Burst::Deploy, Burst::Restart, Burst::ServerDeath];
+        let mut later = [BurstKind::Deploy, BurstKind::Restart, BurstKind::ServerDeath];
         later.shuffle(&mut self.random);
-        for burst in [Burst::FirstUse].into_iter().chain(later) {
+        for burst in [BurstKind::FirstUse].into_iter().chain(later) {
             let changed = self.begin(burst)?;
             self.require_catch_up(burst, changed)?;
         }
@@ -91,25 +91,25 @@ impl BurstSimulation {
     }
 
     /// Causes a burst. Returns the number of instances that it has changed.
-    fn begin(&mut self, burst: Burst) -> Result<u32, Violated> {
+    fn begin(&mut self, burst: BurstKind) -> Result<u32, Violated> {
         self.cluster.shared.note(format_args!("burst: {burst:?}"));
         let changed = match burst {
-            Burst::FirstUse => INSTANCES,
-            Burst::Deploy => self.random.random_range(INSTANCES / 4..=INSTANCES),
-            Burst::Restart | Burst::ServerDeath => self.random.random_range(1..10),
+            BurstKind::FirstUse => INSTANCES,
+            BurstKind::Deploy => self.random.random_range(INSTANCES / 4..=INSTANCES),
+            BurstKind::Restart | BurstKind::ServerDeath => self.random.random_range(1..10),
         };
         let downtime = Duration::from_secs(8);
         let (faults, lasting) = match burst {
-            Burst::FirstUse | Burst::Deploy => (Vec::new(), Duration::ZERO),
-            Burst::Restart => (self.clients().map(Fault::Stop).collect(), downtime),
-            Burst::ServerDeath => {
+            BurstKind::FirstUse | BurstKind::Deploy => (Vec::new(), Duration::ZERO),
+            BurstKind::Restart => (self.clients().map(Fault::Stop).collect(), downtime),
+            BurstKind::ServerDeath => {
                 (vec![Fault::Kill(self.random.random_range(1..self.cluster.setup.servers))], Duration::from_hours(1))
             }
         };
         let from = self.cluster.sim.elapsed();
         let plan = |fault| PlannedFault { from, until: from + lasting, fault, at_leader: false };
         self.cluster.plan.extend(faults.into_iter().map(plan));
-        let is_restart = matches!(burst, Burst::Restart);
+        let is_restart = matches!(burst, BurstKind::Restart);
         self.wait(if is_restart { downtime / 2 } else { Duration::ZERO })?;
         self.version += 1;
         let first = self.random.random_range(0..=INSTANCES - changed);
@@ -122,7 +122,7 @@ impl BurstSimulation {
         Ok(changed)
     }
 
-    fn require_catch_up(&mut self, burst: Burst, changed: u32) -> Result<(), Violated> {
+    fn require_catch_up(&mut self, burst: BurstKind, changed: u32) -> Result<(), Violated> {
         let began = self.cluster.sim.elapsed();
         // A follower applies a write shortly after it is acknowledged.
         self.wait(Duration::from_secs(1))?;

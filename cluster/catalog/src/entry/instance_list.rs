@@ -82,7 +82,7 @@ impl InstanceChunk {
 }
 
 impl ServiceInstance {
-    /// What agents exchange of it: its node, its service, and the checks of the node and then its own.
+    /// Its form between agents: its node, its service, and the checks of the node and then its own.
     pub fn wire_form(&self) -> (&Node, &Service, &[Arc<Check>]) {
         (&self.node, &self.service, &self.checks)
     }
