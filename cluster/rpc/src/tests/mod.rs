@@ -1,5 +1,6 @@
 //! Calls over real sockets: responses, cancellation, refusals, and misbehaving peers.
 
+mod cancellation;
 mod other_cluster;
 mod released_messages;
 mod resumption;
@@ -142,6 +143,7 @@ impl RpcHandler for Echo {
                 RpcRequest::Api { request: ApiRequest { body, .. }, .. } => {
                     Ok(RpcResponse::Api(ApiResponse { body, ..ApiResponse::default() }))
                 }
+                RpcRequest::BackUp { .. } => Ok(RpcResponse::Backup(Some("x".repeat(48 << 20)))),
                 _ => Ok(RpcResponse::Done),
             }
         }
