@@ -6,13 +6,13 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Serialize, Serializer};
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use usher_catalog::{RemovedItems, SubscriptionSnapshot, proposal::ClusterError};
 use usher_net::transport::frame::RpcFrame;
 
@@ -23,10 +23,22 @@ use super::{
 
 /// Updates with which a new one is compared. One entry of the log changes few subscriptions that many agents have.
 const MAX_RECENT: usize = 16;
+/// Instances in the large updates that are encoded whole for several subscribers. One takes about 1 KiB.
+const MAX_ENCODED_INSTANCES: usize = 128 * 1024;
 
 /// The latest updates that are being sent. Clones share them.
-#[derive(Clone, Default)]
-pub(super) struct SharedUpdates(Arc<Mutex<RecentUpdates>>);
+#[derive(Clone)]
+pub(super) struct SharedUpdates {
+    recent: Arc<Mutex<RecentUpdates>>,
+    /// A permit for each of [`MAX_ENCODED_INSTANCES`].
+    memory: Arc<Semaphore>,
+}
+
+impl Default for SharedUpdates {
+    fn default() -> Self {
+        Self { recent: Arc::default(), memory: Arc::new(Semaphore::new(MAX_ENCODED_INSTANCES)) }
+    }
+}
 
 #[derive(Default)]
 struct RecentUpdates {
@@ -41,7 +53,7 @@ struct EncodedNames {
 }
 
 /// All that decides the bytes of an update.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 pub(super) struct OutgoingUpdate {
     pub(super) update: SubscriptionUpdate,
     /// Set if the update has only changes.
@@ -52,15 +64,16 @@ pub(super) struct OutgoingUpdate {
 
 /// An update that others can share while it is held.
 pub(super) struct SharedUpdate {
-    outgoing: OutgoingUpdate,
+    pub(super) outgoing: OutgoingUpdate,
     /// Set if the update has a whole list of names.
     names: Option<Arc<EncodedNames>>,
     body: OnceCell<Result<Bytes, ClusterError>>,
+    memory: OnceLock<OwnedSemaphorePermit>,
 }
 
 impl SharedUpdates {
     pub(super) fn share(&self, outgoing: OutgoingUpdate) -> Arc<SharedUpdate> {
-        let mut recent = self.0.lock();
+        let mut recent = self.recent.lock();
         if let Some(equal) = recent.updates.iter().filter_map(Weak::upgrade).find(|other| other.outgoing == outgoing) {
             return equal;
         }
@@ -70,10 +83,22 @@ impl SharedUpdates {
             let new = || Arc::new(EncodedNames { content: content.clone(), bytes: OnceCell::new() });
             recent.names.get_or_insert_with(new).clone()
         });
-        let new = Arc::new(SharedUpdate { outgoing, names, body: OnceCell::new() });
+        let new = Arc::new(SharedUpdate { outgoing, names, body: OnceCell::new(), memory: OnceLock::new() });
         recent.updates.truncate(MAX_RECENT - 1);
         recent.updates.push_front(Arc::downgrade(&new));
         new
+    }
+
+    /// Whether a large update of a service is to be encoded whole: several subscribers need it, and there is memory for it.
+    pub(super) fn reserve_encoding(&self, update: &Arc<SharedUpdate>) -> bool {
+        if update.memory.get().is_none()
+            && Arc::strong_count(update) > 1
+            && let Ok(instances) = u32::try_from(update.outgoing.update.content.item_count())
+            && let Ok(memory) = self.memory.clone().try_acquire_many_owned(instances)
+        {
+            update.memory.get_or_init(|| memory);
+        }
+        update.memory.get().is_some()
     }
 }
 
@@ -145,6 +170,19 @@ mod tests {
         OutgoingUpdate { update, removed: None, limit }
     }
 
+    #[test]
+    fn only_an_update_for_several_subscribers_is_encoded_whole_and_only_within_the_memory() {
+        let shared = SharedUpdates { memory: Arc::new(Semaphore::new(3)), ..SharedUpdates::default() };
+        let share = |names| shared.share(list(names, 999));
+        let first = share(&["a", "b"]);
+        assert!(!shared.reserve_encoding(&first));
+        assert!(shared.reserve_encoding(&share(&["a", "b"])) && shared.reserve_encoding(&first));
+        let others = [share(&["c", "d"]), share(&["c", "d"])];
+        assert!(!shared.reserve_encoding(&others[0]));
+        drop(first);
+        assert!(shared.reserve_encoding(&others[1]));
+    }
+
     #[tokio::test]
     async fn only_equal_updates_share_their_bytes() {
         let shared = SharedUpdates::default();
@@ -157,6 +195,6 @@ mod tests {
         assert_eq!(decoded, list(&["web"], 0).update);
         assert!(too_large.frame(4).await.is_err());
         drop((first, filtered, too_large, second));
-        assert!(shared.0.lock().updates.iter().all(|update| update.strong_count() == 0));
+        assert!(shared.recent.lock().updates.iter().all(|update| update.strong_count() == 0));
     }
 }

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The changes that a subscriber gets are the difference of two snapshots, so merged updates, permissions and relays need
-//! no log of changes. Equal small updates are encoded once.
+//! no log of changes. Equal updates are encoded once.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -152,19 +152,17 @@ impl SubscriptionPublisher {
         let items = update.content.item_count();
         let has_only_changes = removed.is_some();
         let outgoing = OutgoingUpdate { update, removed, limit: self.context.outbox.limit() };
-        self.last_changes = None;
-        let bytes = match outgoing.update.is_large() {
-            true => self.transfer_in_turn(outgoing, held.is_some()).await?,
-            false => {
-                let (shared, bytes) = self.transfer(outgoing).await?;
-                self.last_changes = (has_only_changes && pause_after(items, bytes) < MIN_PAUSE).then_some(shared);
-                bytes
-            }
+        let shared = self.context.shared_updates.share(outgoing);
+        let bytes = match shared.outgoing.update.is_large() {
+            true => self.transfer_in_turn(&shared, held.is_some()).await?,
+            false => self.transfer(&shared).await?,
         };
         let pause = pause_after(items, bytes);
         if pause >= MIN_PAUSE {
+            // The other subscribers get their turn meanwhile, and share the bytes.
             tokio::time::sleep(pause).await;
         }
+        self.last_changes = (has_only_changes && pause < MIN_PAUSE).then_some(shared);
         Some(())
     }
 
@@ -185,18 +183,24 @@ impl SubscriptionPublisher {
     }
 
     /// Sends a large update. Returns the bytes that were encoded at once.
-    async fn transfer_in_turn(&self, outgoing: OutgoingUpdate, is_first: bool) -> Option<usize> {
-        let PublishingContext { outbox, transfers, .. } = &*self.context;
+    async fn transfer_in_turn(&self, shared: &Arc<SharedUpdate>, is_first: bool) -> Option<usize> {
+        let PublishingContext { outbox, transfers, shared_updates, .. } = &*self.context;
         if is_first && self.waits_for_turn {
             outbox.send(RpcFrame::empty(ACCEPTED, self.id)).await?;
         }
+        let content = &shared.outgoing.update.content;
+        let can_stream = outbox.accepts_parts() && matches!(content, SubscriptionSnapshot::Service { .. });
+        let transfer = async {
+            if !can_stream {
+                transfers.within_memory(content.item_count(), self.transfer(shared)).await
+            } else if shared_updates.reserve_encoding(shared) {
+                self.transfer(shared).await
+            } else {
+                self.stream(shared.outgoing.clone()).await.map(|()| 0)
+            }
+        };
         let patience = if is_first && !self.waits_for_turn { Patience::Limited } else { Patience::Unlimited };
-        let items = outgoing.update.content.item_count();
-        if outbox.accepts_parts() && matches!(outgoing.update.content, SubscriptionSnapshot::Service { .. }) {
-            return transfers.run(items, patience, self.stream(outgoing)).await.map(|()| 0);
-        }
-        let buffered = transfers.within_memory(items, self.transfer(outgoing));
-        transfers.run(items, patience, buffered).await.map(|(_, bytes)| bytes)
+        transfers.run(content.item_count(), patience, transfer).await
     }
 
     async fn stream(&self, outgoing: OutgoingUpdate) -> Option<()> {
@@ -206,16 +210,15 @@ impl SubscriptionPublisher {
         }
     }
 
-    /// Encodes and sends an update. Returns it with its size in bytes.
-    async fn transfer(&self, outgoing: OutgoingUpdate) -> Option<(Arc<SharedUpdate>, usize)> {
-        let shared = self.context.shared_updates.share(outgoing);
+    /// Encodes and sends an update. Returns its size in bytes.
+    async fn transfer(&self, shared: &Arc<SharedUpdate>) -> Option<usize> {
         let frame = match shared.frame(self.id).await {
             Ok(frame) => frame,
             Err(reason) => return self.end(&reason).await,
         };
         let bytes = frame.body.len();
         self.context.outbox.send(frame).await?;
-        Some((shared, bytes))
+        Some(bytes)
     }
 
     async fn end<T>(&self, reason: &ClusterError) -> Option<T> {
