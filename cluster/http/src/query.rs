@@ -171,16 +171,6 @@ pub async fn read<T>(
             continue;
         }
         let found = match &cx.subscription {
-            // As at a server, a wait that has begun with a leader ends without one. The client has this version already.
-            Some(subscription)
-                if is_over
-                    && index == query.index
-                    && !query.consistency.allows_stale()
-                    && !subscription.age().is_zero() =>
-            {
-                let freshness = ReadFreshness::of(cx, datacenter, Consistency::Stale);
-                return Ok(with_query_meta(cx, query, query.consistency, freshness, found));
-            }
             Some(subscription) if !query.consistency.allows_stale() => {
                 drop(found);
                 // After the wait, so that the readers that one change wakes share a confirmation.

@@ -112,7 +112,7 @@ fn a_watch_ends_when_the_servers_are_gone() {
 
 #[test]
 #[ignore = "needs time"]
-fn a_watch_that_outlasts_the_leader_ends_as_at_a_server() {
+fn a_watch_that_no_server_can_confirm_fails() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
     cluster.add("c1", HostRole::Client, json!({}));
@@ -122,8 +122,7 @@ fn a_watch_that_outlasts_the_leader_ends_as_at_a_server() {
     let waiting = cluster["c1"].http().open(&Request::new("GET", &target).timeout(MAX_WAIT)).unwrap();
     read(&cluster["c1"], WEB);
     ["s2", "s3"].into_iter().for_each(|server| cluster[server].kill());
-    let response = waiting.response().unwrap();
-    assert_eq!((response.status, response.header("x-consul-knownleader")), (200, Some("false")));
+    assert_eq!(waiting.response().unwrap().status, 500);
 }
 
 #[test]
