@@ -227,7 +227,7 @@ async fn subscribe_for_read(
     }
     // The agent's tokens may lose permissions that the caller keeps, and only servers have the coordinates for `?near=`.
     let prefers_server = !is_agent_token || !cx.params.value("near").is_empty();
-    if source.start_for_program(&subscription_key, ProgramRoom::Other).is_err() {
+    if source.start_for_program(&subscription_key, ProgramRoom::StaleReads).is_err() {
         return any_server;
     }
     let pin = source.subscribe(subscription_key.clone()).await;
@@ -255,7 +255,7 @@ async fn subscribe_for_current_read(
     let authorizer =
         agent.acl_resolver().resolve_token(&agent.catalog().load(), cx.authorizer.secret(), EntryPoint::Http);
     if let Err(NeedsSubscription(rights)) = authorizer {
-        source.start_for_program(&rights, ProgramRoom::Other).ok()?;
+        source.start_for_program(&rights, ProgramRoom::Tokens).ok()?;
     }
     cx.access.verify().await.ok().filter(|()| cx.authorizer.may_read_whole_service(&cx.path_param))?;
     source.start_for_program(&key, if query.index == 0 { ProgramRoom::Lookups } else { ProgramRoom::Watches }).ok()?;

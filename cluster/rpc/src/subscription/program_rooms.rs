@@ -10,21 +10,12 @@ pub enum ProgramRoom {
     Lookups,
     /// Services of such blocking queries.
     Watches,
-    /// The data of stale reads, and the permissions of tokens.
-    Other,
-    /// Whatever has turned out not to exist. It is not refused, but removed when there is much of it.
+    /// Services and nodes of stale reads.
+    StaleReads,
+    /// The permissions of the readers' tokens.
+    Tokens,
+    /// A subscription of any room counts here instead while its data does not exist. These are not refused, but removed.
     Missing,
-}
-
-impl ProgramRoom {
-    /// The room of a subscription after an update.
-    pub(super) fn after_update(self, is_absent: bool) -> Self {
-        match self {
-            _ if is_absent => Self::Missing,
-            Self::Missing => Self::Other,
-            room => room,
-        }
-    }
 }
 
 /// Reads of the HTTP API have begun as many subscriptions as they may.
@@ -36,20 +27,22 @@ pub struct NoRoom;
 pub(super) struct ProgramRooms {
     lookups: usize,
     watches: usize,
-    other: usize,
+    stale_reads: usize,
+    tokens: usize,
     missing: usize,
 }
 
 impl ProgramRooms {
     pub(super) fn total(&self) -> usize {
-        self.lookups + self.watches + self.other + self.missing
+        self.lookups + self.watches + self.stale_reads + self.tokens + self.missing
     }
 
     pub(super) fn has_space(&self, room: ProgramRoom) -> bool {
         match room {
             ProgramRoom::Lookups => self.lookups < 64,
             ProgramRoom::Watches => self.watches < 1024,
-            ProgramRoom::Other => self.other < 4096,
+            ProgramRoom::StaleReads => self.stale_reads < 4096,
+            ProgramRoom::Tokens => self.tokens < 4096,
             ProgramRoom::Missing => self.missing < 1024,
         }
     }
@@ -64,7 +57,8 @@ impl ProgramRooms {
         match room {
             ProgramRoom::Lookups => &mut self.lookups,
             ProgramRoom::Watches => &mut self.watches,
-            ProgramRoom::Other => &mut self.other,
+            ProgramRoom::StaleReads => &mut self.stale_reads,
+            ProgramRoom::Tokens => &mut self.tokens,
             ProgramRoom::Missing => &mut self.missing,
         }
     }

@@ -82,11 +82,25 @@ async fn programs_evict_no_name_and_get_their_room_back() {
     assert_eq!(start(0..100, ProgramRoom::Lookups), 64);
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(start(100..200, ProgramRoom::Lookups), 64, "the others do not exist");
-    assert_eq!(start(200..5000, ProgramRoom::Other), 4096);
+    assert_eq!(start(200..5000, ProgramRoom::StaleReads), 4096);
     client.subscribe_to("db").await.unwrap();
     assert_eq!(client.cache.subscription_count(), 4096 + 64 + 64 + 2);
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(start(5000..5100, ProgramRoom::Other), 100);
+    assert_eq!(start(5000..5100, ProgramRoom::StaleReads), 100);
     assert_eq!(client.cache.subscription_count(), 100 + 2, "missing ones have made room");
+    client.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_appears_counts_in_the_room_of_its_reader() {
+    let (client, [_, server]) = client_between_servers().await;
+    let start = |number: u32| {
+        client.cache.start_for_program(&SubscriptionKey::service(&format!("s{number}")), ProgramRoom::Lookups)
+    };
+    (0..64).for_each(|number| start(number).unwrap());
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    (0..64).for_each(|number| _ = server.register("n1", &format!("s{number}")));
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(start(64).is_err());
     client.end().await;
 }
