@@ -152,10 +152,9 @@ impl SubscriptionPublisher {
         let items = update.content.item_count();
         let has_only_changes = removed.is_some();
         let outgoing = OutgoingUpdate { update, removed, limit: self.context.outbox.limit() };
-        let shared = self.context.shared_updates.share(outgoing);
-        let bytes = match shared.outgoing.update.is_large() {
-            true => self.transfer_in_turn(&shared, held.is_some()).await?,
-            false => self.transfer(&shared).await?,
+        let (shared, bytes) = match outgoing.update.is_large() {
+            true => self.transfer_in_turn(outgoing, held.is_some()).await?,
+            false => self.transfer(self.context.shared_updates.share(outgoing)).await?,
         };
         let pause = pause_after(items, bytes);
         if pause >= MIN_PAUSE {
@@ -182,25 +181,28 @@ impl SubscriptionPublisher {
         }
     }
 
-    /// Sends a large update. Returns the bytes that were encoded at once.
-    async fn transfer_in_turn(&self, shared: &Arc<SharedUpdate>, is_first: bool) -> Option<usize> {
+    /// Sends a large update. Returns it with the bytes that were encoded at once.
+    async fn transfer_in_turn(&self, outgoing: OutgoingUpdate, is_first: bool) -> Option<(Arc<SharedUpdate>, usize)> {
         let PublishingContext { outbox, transfers, shared_updates, .. } = &*self.context;
         if is_first && self.waits_for_turn {
             outbox.send(RpcFrame::empty(ACCEPTED, self.id)).await?;
         }
-        let content = &shared.outgoing.update.content;
-        let can_stream = outbox.accepts_parts() && matches!(content, SubscriptionSnapshot::Service { .. });
-        let transfer = async {
-            if !can_stream {
-                transfers.within_memory(content.item_count(), self.transfer(shared)).await
-            } else if shared_updates.reserve_encoding(shared) {
-                self.transfer(shared).await
-            } else {
-                self.stream(shared.outgoing.clone()).await.map(|()| 0)
-            }
-        };
         let patience = if is_first && !self.waits_for_turn { Patience::Limited } else { Patience::Unlimited };
-        transfers.run(content.item_count(), patience, transfer).await
+        let items = outgoing.update.content.item_count();
+        if !outbox.accepts_parts() || !matches!(outgoing.update.content, SubscriptionSnapshot::Service { .. }) {
+            // It is shared only at its turn, so that a subscriber that waits keeps no bytes beyond the limit.
+            let whole = async { self.transfer(shared_updates.share(outgoing)).await };
+            return transfers.run(items, patience, transfers.within_memory(items, whole)).await;
+        }
+        let shared = shared_updates.share(outgoing);
+        let transfer = async {
+            if shared_updates.reserve_encoding(&shared) {
+                return self.transfer(shared).await;
+            }
+            self.stream(shared.outgoing.clone()).await?;
+            Some((shared, 0))
+        };
+        transfers.run(items, patience, transfer).await
     }
 
     async fn stream(&self, outgoing: OutgoingUpdate) -> Option<()> {
@@ -210,15 +212,15 @@ impl SubscriptionPublisher {
         }
     }
 
-    /// Encodes and sends an update. Returns its size in bytes.
-    async fn transfer(&self, shared: &Arc<SharedUpdate>) -> Option<usize> {
+    /// Encodes and sends an update. Returns it with its size in bytes.
+    async fn transfer(&self, shared: Arc<SharedUpdate>) -> Option<(Arc<SharedUpdate>, usize)> {
         let frame = match shared.frame(self.id).await {
             Ok(frame) => frame,
             Err(reason) => return self.end(&reason).await,
         };
         let bytes = frame.body.len();
         self.context.outbox.send(frame).await?;
-        Some(bytes)
+        Some((shared, bytes))
     }
 
     async fn end<T>(&self, reason: &ClusterError) -> Option<T> {
