@@ -157,6 +157,7 @@ mod tests {
         let text =
             StyledText::from_lines([paint_state("critical") + " web\u{1b}[8m", TextStyle::Strong.paint("\u{7}")]);
         assert_eq!(text.to_ansi(), "\u{1b}[31mcritical\u{1b}[0m web\\u001b[8m\n\u{1b}[1m\\u0007\u{1b}[0m");
+        assert_eq!((StyledText::from("größe ") + paint_state("ok")).to_ansi(), "größe \u{1b}[32mok\u{1b}[0m");
         assert_eq!(text.to_string(), "critical web\u{1b}[8m\n\u{7}");
     }
 

@@ -184,6 +184,15 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_kept_list_of_names_serves_no_other_of_its_length() {
+        let shared = SharedUpdates::default();
+        for names in [["db", "web"], ["db", "www"]] {
+            let frame = shared.share(list(&names, 999)).frame(1).await.unwrap();
+            assert_eq!(wire::decode::<SubscriptionUpdate>(&frame.body).unwrap(), list(&names, 0).update);
+        }
+    }
+
+    #[tokio::test]
     async fn only_equal_updates_share_their_bytes() {
         let shared = SharedUpdates::default();
         let [first, filtered, too_large, second] =

@@ -1,6 +1,7 @@
 //! Calls over real sockets: responses, cancellation, refusals, and misbehaving peers.
 
 mod cancellation;
+mod large_updates;
 mod other_cluster;
 mod released_messages;
 mod resumption;
