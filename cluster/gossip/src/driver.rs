@@ -33,6 +33,7 @@ use super::{
 };
 use crate::{
     event::{EventError, NewEvent, ServerSignature, SignedEvent, UserEvent},
+    mailbox,
     membership::{MemberList, MemberTags},
 };
 
@@ -401,10 +402,10 @@ impl GossipShared {
         let mut request = Box::new(request);
         // A joining member can conflict with two others at most, by name and by id. Each is checked once.
         for _ in 0..3 {
-            let (sender, outcome) = oneshot::channel();
             let content = if turn.has_reply() { ReplyContent::Nothing } else { ReplyContent::MissingItems };
-            self.commands.send(DriverCommand::HandleRequest(request, content, sender)).await.ok()?;
-            match outcome.await.ok()? {
+            match mailbox::ask(&self.commands, |outcome| DriverCommand::HandleRequest(request, content, outcome))
+                .await?
+            {
                 RequestOutcome::Reply(reply) => return Some(reply),
                 RequestOutcome::VerifyHolder { holder, expected, refusal, request: retry } => {
                     *turn = JoinTurn::default();
@@ -417,9 +418,7 @@ impl GossipShared {
                             other.map_or_else(|error| error.to_string(), |_| "it is another agent".to_owned())
                         ),
                     }
-                    let (sender, done) = oneshot::channel();
-                    self.commands.send(DriverCommand::DeclareDown(holder, sender)).await.ok()?;
-                    done.await.ok()?;
+                    mailbox::ask(&self.commands, |done| DriverCommand::DeclareDown(holder, done)).await?;
                     request = retry;
                 }
             }

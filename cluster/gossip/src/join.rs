@@ -3,7 +3,6 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
-use tokio::sync::oneshot;
 use usher_model::TagKey;
 
 use crate::{
@@ -119,9 +118,8 @@ impl Gossip {
 
     async fn exchange_states(&self, reason: JoinReason, address: SocketAddr) -> Result<(), JoinError> {
         let stopped = || JoinError::Unreachable { address, reason: "this agent has stopped".to_owned() };
-        let (sender, request) = oneshot::channel();
-        self.command(DriverCommand::BuildJoinRequest(reason, address, sender)).await;
-        let request = request.await.map_err(|_| stopped())?;
+        let request =
+            self.ask(|request| DriverCommand::BuildJoinRequest(reason, address, request)).await.ok_or_else(stopped)?;
         let reply = match self.send_join(address, &request).await {
             Ok(reply @ ExchangeReply::PushPull(_)) => reply,
             Ok(_) => return Err(mismatch(address)),
@@ -135,9 +133,7 @@ impl Gossip {
             }
             Err(error) => return Err(join_error(address, error)),
         };
-        let (sender, done) = oneshot::channel();
-        self.command(DriverCommand::HandleReply { from: address, reply, done: Some(sender) }).await;
-        done.await.map_err(|_| stopped())
+        self.ask(|done| DriverCommand::HandleReply { from: address, reply, done: Some(done) }).await.ok_or_else(stopped)
     }
 
     /// Sends the request that joins a pool. If the member refuses it, the configured key is tried: the keys may have

@@ -49,6 +49,7 @@ mod keyring;
 mod known_peers;
 mod leave_guard;
 mod liveness;
+mod mailbox;
 pub mod membership;
 mod name_registry;
 mod record;
@@ -348,33 +349,25 @@ impl Gossip {
 
     /// Network coordinates of this member and of those it has probed. Empty once it has stopped.
     pub async fn coordinates(&self) -> PoolCoordinates {
-        let (sender, coordinates) = oneshot::channel();
-        self.command(DriverCommand::GetCoordinates(sender)).await;
-        coordinates.await.unwrap_or_default()
+        self.ask(DriverCommand::GetCoordinates).await.unwrap_or_default()
     }
 
     /// Start time of this member's process, which a server's signature is for when it leaves. 0 once it has stopped.
     pub async fn started(&self) -> u64 {
-        let (sender, started) = oneshot::channel();
-        self.command(DriverCommand::GetStarted(sender)).await;
-        started.await.unwrap_or_default()
+        self.ask(DriverCommand::GetStarted).await.unwrap_or_default()
     }
 
     /// Leaves the pool gracefully (status `leaving`, then `left`), and waits until some members know. In a cluster with
     /// access control `signature` is a server's: without it the servers take this member for failed.
     pub async fn leave(&self, signature: Option<ServerSignature>) {
-        let (sender, done) = oneshot::channel();
-        self.command(DriverCommand::Leave(signature, sender)).await;
-        if timeout(LEAVE_TIMEOUT, done).await.is_err() {
+        if timeout(LEAVE_TIMEOUT, self.ask(|done| DriverCommand::Leave(signature, done))).await.is_err() {
             pool_log!(self.shared.pool, debug, "timeout while leaving");
         }
     }
 
     /// Fires a user event to all members, this one included. A server signs it in a cluster with access control.
     pub async fn fire(&self, event: NewEvent, signer: Option<ServerSigner>) -> Result<UserEvent, EventError> {
-        let (sender, done) = oneshot::channel();
-        self.command(DriverCommand::Fire(event, signer, sender)).await;
-        done.await.map_err(|_| EventError::Left)?
+        self.ask(|done| DriverCommand::Fire(event, signer, done)).await.ok_or(EventError::Left)?
     }
 
     /// Subscribes to user events, in the order of Lamport time as far as possible. A subscriber that is too slow loses
@@ -391,9 +384,8 @@ impl Gossip {
         prune: bool,
         signer: Option<ServerSigner>,
     ) -> Result<(), ForceLeaveError> {
-        let (sender, done) = oneshot::channel();
-        self.command(DriverCommand::ForceLeave { name: name.to_owned(), prune, signer, done: sender }).await;
-        match done.await.map_err(|_| ForceLeaveError::Stopped)? {
+        let command = |done| DriverCommand::ForceLeave { name: name.to_owned(), prune, signer, done };
+        match self.ask(command).await.ok_or(ForceLeaveError::Stopped)? {
             // A server that was reaped is still looked for.
             Err(ForceLeaveError::UnknownMember(_)) if self.known_peers.lock().forget_servers(|it| it.name == name) => {
                 Ok(())
@@ -560,9 +552,9 @@ impl Gossip {
         })
     }
 
-    async fn command(&self, command: DriverCommand) {
-        // The driver ends with the agent. A caller that waits for a reply then sees the channel closed.
-        let _ = self.shared.commands.send(command).await;
+    /// Returns the driver's reply to a command, or `None` once this member has stopped.
+    async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> DriverCommand) -> Option<T> {
+        mailbox::ask(&self.shared.commands, command).await
     }
 }
 

@@ -8,10 +8,7 @@ use futures_util::{
     stream,
 };
 use rand::seq::{IteratorRandom, SliceRandom};
-use tokio::{
-    sync::oneshot,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 use usher_model::TagKey;
 use usher_syntax::duration;
 
@@ -41,9 +38,7 @@ impl Gossip {
     pub fn announce_stop(&self, grace: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.set_tag(TagKey::Stopping, Some(duration::format(grace)));
-            let (sender, request) = oneshot::channel();
-            self.command(DriverCommand::SpreadOwnRecord(sender)).await;
-            let Ok(request) = request.await else { return };
+            let Some(request) = self.ask(DriverCommand::SpreadOwnRecord).await else { return };
             let members = self.members();
             let is_other = |member: &&Member| member.status == MemberStatus::Alive && *member.name != *self.name;
             let clients = members.iter().filter(is_other).filter(|member| !member.is_server());
@@ -88,10 +83,9 @@ impl Gossip {
     /// A pruned server is as absent from `members` as a reaped one, but is not looked for.
     async fn forget_pruned_servers(&self, members: &MemberList) {
         let absent = self.known_peers().servers.into_iter().filter(|server| members.named(&server.name).is_none());
-        let (sender, pruned) = oneshot::channel();
-        self.command(DriverCommand::FindPruned(absent.map(|server| server.address).collect(), sender)).await;
+        let absent = absent.map(|server| server.address).collect();
         // There is no response once this member has stopped.
-        let pruned = pruned.await.unwrap_or_default();
+        let pruned = self.ask(|pruned| DriverCommand::FindPruned(absent, pruned)).await.unwrap_or_default();
         self.known_peers.lock().forget_servers(|server| pruned.contains(&server.address));
     }
 
