@@ -17,7 +17,7 @@ use usher_model::api::StatusReport;
 use usher_platform::process::{Signal, SignalListener, is_ignored};
 
 use self::{layout::DemoLayout, processes::DemoProcesses};
-use super::{CommandError, new_client, process_environment};
+use super::{CommandError, process_environment};
 use crate::output::Output;
 
 /// Longest time that the cluster may take to start. It usually takes less than a second.
@@ -74,7 +74,9 @@ pub async fn run(args: &Args, out: &mut Output) -> Result<ExitCode, CommandError
 /// Starts all processes, and reports on them. Without a terminal it ends when none is left.
 async fn supervise(layout: &DemoLayout, processes: &mut DemoProcesses, out: &mut Output) -> Result<(), CommandError> {
     let flags = HttpFlags { http_addr: Some(layout.http_address()), ..HttpFlags::default() };
-    let client = new_client(ClientSettings::from_flags(&flags, &|_| None))?;
+    // The demo reports on its start as a whole, not on single requests.
+    let client =
+        ClientSettings::from_flags(&flags, &|_| None).and_then(ApiClient::new).map_err(CommandError::Client)?;
     for member in &layout.members {
         processes.start(member)?;
     }
