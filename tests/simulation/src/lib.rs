@@ -19,7 +19,7 @@
 //! - `outages`: a run in which hosts lose their servers, and have to go on answering.
 //! - `routine`: a run with restarts, crash loops, reboots, shutdowns, new addresses and restores, also during an outage.
 //!   `routine_plan`: its faults. `application`: what really runs on its hosts.
-//! - `fleet`: a run with programs, checks and outages of all kinds, in which every answer of DNS and HTTP is judged.
+//! - `fleet`: a run with programs, checks and outages of all kinds, which counts the wrong seconds of DNS and HTTP.
 //!   `http_api`: the API of an agent.
 //! - `splits`: a run with copies of servers, lost addresses, a second cluster, slow disks and long cuts.
 //! - `grey`: a run with a server or link that responds and does not work.

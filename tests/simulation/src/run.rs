@@ -59,9 +59,12 @@ pub struct SimulationRun {
     /// Uses only the faults that bring out this bug of tests/simulation/bugs.
     #[arg(long, value_parser = |name: &str| Bug::named(name).ok_or("no bug has this name"))]
     pub bug: Option<Bug>,
-    /// Has fewer faults, in the scenarios outages, fleet, datacenters and secrets.
+    /// Has fewer faults, in the scenarios outages, datacenters and secrets.
     #[arg(long)]
     pub short: bool,
+    /// With another number, the setup and the planned faults stay, and the agents draw other random numbers.
+    #[arg(long, default_value_t = 0)]
+    pub timing: u32,
     /// Prints the log with this filter, such as agent=info or simulation=debug,info.
     #[arg(long)]
     pub log: Option<String>,
@@ -73,15 +76,16 @@ pub struct SimulationRun {
 impl SimulationRun {
     /// A simulation without bug, log and trace.
     pub fn new(scenario: Scenario, seed: u64) -> Self {
-        Self { scenario, seed, bug: None, short: false, log: None, trace: None }
+        Self { scenario, seed, bug: None, short: false, timing: 0, log: None, trace: None }
     }
 
     /// The arguments from which it is parsed.
     pub fn arguments(&self) -> Vec<String> {
-        let Self { scenario, seed, bug, short, log, trace } = self;
+        let Self { scenario, seed, bug, short, timing, log, trace } = self;
         let mut arguments = vec![format!("{scenario:?}").to_lowercase(), format!("--seed={seed}")];
         arguments.extend(bug.map(|bug| format!("--bug={bug:?}")));
         arguments.extend(short.then(|| "--short".to_owned()));
+        arguments.extend((*timing != 0).then(|| format!("--timing={timing}")));
         arguments.extend(log.as_ref().map(|log| format!("--log={log}")));
         arguments.extend(trace.as_ref().map(|trace| format!("--trace={}", trace.display())));
         arguments
@@ -96,13 +100,13 @@ impl SimulationRun {
             None => {}
         }
         let seed = self.seed;
-        let ended = on_seeded_thread(seed, || {
+        let ended = on_seeded_thread(seed ^ (u64::from(self.timing) << 32), || {
             self.bug.into_iter().for_each(Bug::seek);
             match self.scenario {
                 Scenario::Cluster => self.judge(cluster::run(&self.cluster_setup())),
                 Scenario::Outages => self.judge(outages::run(&ClusterSetup::for_outages(seed), self.short)),
                 Scenario::Routine => self.judge(routine::run(&ClusterSetup::for_outages(seed))),
-                Scenario::Fleet => self.judge(fleet::run(&ClusterSetup::for_fleet(seed), self.short)),
+                Scenario::Fleet => self.judge(fleet::run(&ClusterSetup::for_fleet(seed))),
                 Scenario::Splits => self.judge(splits::run(seed)),
                 Scenario::Grey => self.judge(grey::run(seed)),
                 Scenario::Bursts => self.judge(bursts::run(&ClusterSetup::for_bursts(seed))),

@@ -1,27 +1,75 @@
-//! Draws the events in the fleet, and applies their steps to the world when they are due. Pure.
+//! Draws the events of the programs, and applies their steps to the world when they are due. Pure.
 //!
-//! Events of programs, faults of single hosts and outages are drawn independently, so they overlap.
+//! They overlap with faults and outages. In each outage, both databases also get a new primary, and keep it.
 
-use std::{collections::BTreeSet, net::Ipv4Addr, ops::Range, time::Duration};
+use std::{mem, ops::Range, time::Duration};
 
 use rand::{
     RngExt,
     rngs::StdRng,
-    seq::{IndexedRandom, IteratorRandom},
+    seq::{IndexedRandom, IteratorRandom, SliceRandom},
 };
 
 use super::{
-    program::{CHECK_INTERVAL, Program, ProgramId, ProgramPhase, ProgramRole},
-    world::{AgentCall, CLIENTS, HostState, Outage, OutageKind, SERVERS, World},
+    fault_plan::seconds,
+    program::{Program, ProgramId, ProgramPhase, ProgramRole},
+    world::{AgentCall, HOSTS, World},
 };
-use crate::faults::{Fault, Host, PlannedFault};
+use crate::faults::Host;
 
 /// The number of programs of each kind.
-const FLEET: [(ProgramRole, usize); 5] =
-    [(ProgramRole::Web, 3), (ProgramRole::Api, 3), (ProgramRole::Db, 2), (ProgramRole::Pg, 2), (ProgramRole::Shop, 4)];
-/// Time in which a check notices that its program runs again.
-const SOME_RUNS: Duration = Duration::from_secs(6);
-const SERVER_PORT: u16 = 8300;
+const FLEET: [(ProgramRole, usize); 6] = [
+    (ProgramRole::Web, 5),
+    (ProgramRole::Api, 3),
+    (ProgramRole::Db, 2),
+    (ProgramRole::Pg, 2),
+    (ProgramRole::Shop, 4),
+    (ProgramRole::Report, 2),
+];
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    /// A program is in this phase for some time, and then runs again.
+    Interruption(ProgramPhase),
+    /// A program drains, and is replaced.
+    Deploy,
+    /// A program crashes and never deregisters. A stranger gets its address and port.
+    Eviction,
+    /// A program whose host is down is replaced. A stranger on another host gets its address and port.
+    Rescheduling,
+    /// Primary and standby exchange their roles.
+    Switchover,
+    /// The same after a crash of the primary.
+    Failover,
+    Flapping,
+    /// The checks of all programs but one fail.
+    SharedFailure,
+}
+
+/// They take place in a random order, and then again, so that short runs have all of them.
+const EVENTS: [(ProgramRole, Event); 21] = [
+    (ProgramRole::Web, Event::Interruption(ProgramPhase::Crashed)),
+    (ProgramRole::Web, Event::Interruption(ProgramPhase::Unhealthy)),
+    (ProgramRole::Web, Event::Interruption(ProgramPhase::InMaintenance)),
+    (ProgramRole::Web, Event::Interruption(ProgramPhase::Draining)),
+    (ProgramRole::Web, Event::Deploy),
+    (ProgramRole::Web, Event::Eviction),
+    (ProgramRole::Web, Event::Rescheduling),
+    (ProgramRole::Api, Event::Interruption(ProgramPhase::Crashed)),
+    (ProgramRole::Api, Event::Interruption(ProgramPhase::Unhealthy)),
+    (ProgramRole::Api, Event::Interruption(ProgramPhase::Draining)),
+    (ProgramRole::Api, Event::Deploy),
+    (ProgramRole::Db, Event::Switchover),
+    (ProgramRole::Db, Event::Failover),
+    (ProgramRole::Db, Event::Flapping),
+    (ProgramRole::Db, Event::Deploy),
+    (ProgramRole::Db, Event::Rescheduling),
+    (ProgramRole::Pg, Event::Switchover),
+    (ProgramRole::Pg, Event::Failover),
+    (ProgramRole::Shop, Event::SharedFailure),
+    (ProgramRole::Shop, Event::Interruption(ProgramPhase::InMaintenance)),
+    (ProgramRole::Shop, Event::Deploy),
+];
 
 /// A change of one program.
 #[derive(Clone, Copy, Debug)]
@@ -30,308 +78,208 @@ enum PlannedStep {
     Enter(ProgramPhase),
     SetPrimary(bool),
     Flap,
-    /// It stops, and another program of its kind starts at a new address.
-    Replace,
-    /// A stranger gets its address, once its services are removed.
-    Evict,
+    /// Nothing changes. Until this step, the program has no further event.
+    Rest,
+    /// It is gone, and tells its agent nothing.
+    Vanish,
+    /// Another program of its kind starts at a new address.
+    StartSuccessor,
+    /// A job on this host gets its address and port for some time.
+    StartStranger(Host),
 }
 
 pub(super) struct EventPlanner {
     random: StdRng,
     steps: Vec<(Duration, ProgramId, PlannedStep)>,
-    /// The programs whose services an agent may have lost. A removed service does not outlast its agent, and returns only if its
-    /// check has passed beside the program's other service, and passes again within a minute.
-    unsure: BTreeSet<ProgramId>,
+    /// The rest of the present round of events.
+    events: Vec<(ProgramRole, Event)>,
     next_event: Duration,
-    next_host_fault: Duration,
-    next_outage: Duration,
+    /// The databases that are still to get a new primary in an outage.
+    switchovers_in_outages: Vec<(Range<Duration>, ProgramRole)>,
 }
 
 impl EventPlanner {
     /// Starts the first programs. Events begin at `from`.
-    pub(super) fn new(random: StdRng, world: &mut World, from: Duration) -> Self {
-        let mut planner = Self {
-            random,
-            steps: Vec::new(),
-            unsure: BTreeSet::new(),
-            next_event: from,
-            next_host_fault: from,
-            next_outage: from,
-        };
-        planner.next_outage = from + planner.seconds(10..40);
+    pub(super) fn new(mut random: StdRng, world: &mut World, from: Duration) -> Self {
         for (role, count) in FLEET {
-            let hosts = CLIENTS.sample(&mut planner.random, count);
-            for (rank, host) in hosts.into_iter().enumerate() {
-                let id = add_program(world, role, host);
-                let program = &mut world.programs[id];
-                program.is_primary = rank == 0;
-                program.is_degraded = role == ProgramRole::Api && rank == 0;
-                world.set_phase(id, ProgramPhase::Running);
+            for (rank, host) in HOSTS.sample(&mut random, count).into_iter().enumerate() {
+                let id = world.programs.len();
+                world.programs.push(Program {
+                    phase: ProgramPhase::Running,
+                    is_primary: rank == 0,
+                    is_degraded: role == ProgramRole::Api && rank == 0,
+                    ..Program::new(id, role, host)
+                });
                 world.register(id, role.services());
             }
         }
-        planner
+        let of_outage =
+            |outage: &Range<Duration>| [ProgramRole::Db, ProgramRole::Pg].map(|role| (outage.clone(), role));
+        let switchovers_in_outages = world.faults.outages.iter().flat_map(of_outage).collect();
+        Self { random, steps: Vec::new(), events: Vec::new(), next_event: from, switchovers_in_outages }
     }
 
-    /// Begins the events that are due. Returns their faults of hosts and network.
-    pub(super) fn draw(&mut self, world: &mut World) -> Vec<PlannedFault> {
-        let mut faults = Vec::new();
+    /// Applies the steps that are due, and returns their descriptions.
+    pub(super) fn advance(&mut self, world: &mut World) -> Vec<String> {
         if world.now >= self.next_event {
-            self.next_event = world.now + self.seconds(1..6);
-            self.draw_program_event(world);
+            self.next_event = world.now + seconds(&mut self.random, 1..2);
+            self.begin_switchovers_in_outage(world);
+            self.begin_event(world);
         }
-        if world.now >= self.next_outage {
-            faults = self.draw_outage(world);
-        } else if world.now >= self.next_host_fault {
-            faults.extend(self.draw_host_fault(world));
-        }
-        faults
-    }
-
-    /// Applies the steps that are due, and returns their descriptions. `is_registered` tells whether the agent of a program
-    /// may have one of its services.
-    pub(super) fn advance(&mut self, world: &mut World, is_registered: impl Fn(&Program) -> bool) -> Vec<String> {
         let due: Vec<_> = self.steps.extract_if(.., |(at, ..)| *at <= world.now).collect();
         let mut descriptions = Vec::new();
         for (_, id, step) in due {
-            let program = &world.programs[id];
-            let has_calls = !world.hosts[program.host].calls.is_empty();
-            if matches!(step, PlannedStep::Evict) && (has_calls || is_registered(program)) {
-                self.plan(world, id, 1..2, step);
-                continue;
-            }
-            descriptions.push(format!("{:?} {} on host {}: {step:?}", program.role, program.address, program.host));
+            let Program { role, endpoint, host, .. } = world.programs[id];
+            descriptions.push(format!("{role:?} {endpoint} on host {host}: {step:?}"));
             self.apply(world, id, step);
         }
-        self.register_lost_services(world);
         descriptions
     }
 
-    fn register_lost_services(&mut self, world: &mut World) {
-        for id in 0..world.programs.len() {
-            let program = &world.programs[id];
-            let HostState { agent_started, disturbed_until, .. } = world.hosts[program.host];
-            let runs_checks = agent_started.is_some_and(|at| world.now >= at.max(disturbed_until) + CHECK_INTERVAL);
-            let may_be_removed = program.phase != ProgramPhase::Running || world.now < program.changed + SOME_RUNS;
-            if program.role == ProgramRole::Web && may_be_removed && !runs_checks {
-                self.unsure.insert(id);
-            } else if program.phase == ProgramPhase::Running && self.unsure.remove(&id) {
-                world.register(id, ProgramRole::Web.services());
+    fn begin_switchovers_in_outage(&mut self, world: &World) {
+        for (outage, role) in mem::take(&mut self.switchovers_in_outages) {
+            let free = self.free_programs(world, role, true);
+            if outage.contains(&world.now) && free.len() == 2 {
+                self.switch_over(world, &free, false);
+                self.steps.extend(free.into_iter().map(|id| (outage.end, id, PlannedStep::Rest)));
+            } else {
+                self.switchovers_in_outages.push((outage, role));
             }
         }
     }
 
-    fn apply(&mut self, world: &mut World, id: ProgramId, step: PlannedStep) {
-        let Program { role, phase, changed, .. } = world.programs[id];
-        if role == ProgramRole::Web && phase == ProgramPhase::Running && world.now < changed + SOME_RUNS {
-            self.unsure.insert(id);
+    /// The programs that no event occupies, on the hosts with power or on those without.
+    fn free_programs(&self, world: &World, role: ProgramRole, has_power: bool) -> Vec<ProgramId> {
+        let is_free = |(id, program): &(ProgramId, &Program)| {
+            let is_busy = self.steps.iter().any(|(_, busy, _)| busy == id);
+            program.phase == ProgramPhase::Running && world.has_power(program.host) == has_power && !is_busy
+        };
+        world.programs_of(role).filter(is_free).map(|(id, _)| id).collect()
+    }
+
+    /// Plans the steps of the next event, if a program is free for it.
+    fn begin_event(&mut self, world: &World) {
+        use PlannedStep::{Enter, Flap, StartStranger, StartSuccessor, Vanish};
+        if self.events.is_empty() {
+            self.events = EVENTS.to_vec();
+            self.events.shuffle(&mut self.random);
         }
-        match step {
-            PlannedStep::Enter(phase) => enter(world, id, phase),
-            PlannedStep::SetPrimary(is_primary) => {
-                let program = &mut world.programs[id];
-                (program.is_primary, program.changed) = (is_primary, world.now);
-                if role == ProgramRole::Db && program.is_listening() {
-                    world.register(id, &["db"]);
+        let (role, event) = self.events.pop().unwrap();
+        let free = self.free_programs(world, role, !matches!(event, Event::Rescheduling));
+        let Some(&id) = free.choose(&mut self.random) else { return };
+        match event {
+            Event::Interruption(phase) => self.interrupt(world, id, phase),
+            Event::Deploy => {
+                self.plan(world, id, 0..1, Enter(ProgramPhase::Draining));
+                self.plan(world, id, 2..4, Enter(ProgramPhase::Stopped));
+                self.plan(world, id, 4..5, StartSuccessor);
+            }
+            Event::Eviction => {
+                let host = if self.random.random() { world.programs[id].host } else { self.running_host(world) };
+                self.plan(world, id, 0..1, Vanish);
+                self.plan(world, id, 2..10, StartSuccessor);
+                self.plan(world, id, 10..20, StartStranger(host));
+            }
+            Event::Rescheduling => {
+                let host = self.running_host(world);
+                self.plan(world, id, 0..1, Enter(ProgramPhase::Stopped));
+                self.plan(world, id, 1..3, StartSuccessor);
+                self.plan(world, id, 1..3, StartStranger(host));
+            }
+            Event::Switchover => self.switch_over(world, &free, false),
+            Event::Failover => self.switch_over(world, &free, true),
+            Event::Flapping => self.plan(world, id, 0..1, Flap),
+            Event::SharedFailure => {
+                for other in free.into_iter().filter(|other| *other != id) {
+                    self.interrupt(world, other, ProgramPhase::Unhealthy);
                 }
             }
-            PlannedStep::Flap => {
-                world.programs[id].changed = world.now;
-                world.call(id, &["db"], |program, service| AgentCall::Flap(program.service_id(service)));
-            }
-            PlannedStep::Replace => {
-                enter(world, id, ProgramPhase::Stopped);
-                self.deploy_successor(world, id);
-            }
-            PlannedStep::Evict => {
-                let Program { host, address, .. } = world.programs[id];
-                world.set_phase(id, ProgramPhase::Stopped);
-                let stranger = add_program(world, ProgramRole::Job, host);
-                world.programs[stranger].address = address;
-                world.set_phase(stranger, ProgramPhase::Unannounced);
-                self.plan(world, stranger, 0..4, PlannedStep::Enter(ProgramPhase::Running));
-                self.deploy_successor(world, id);
-            }
         }
     }
 
-    fn deploy_successor(&mut self, world: &mut World, former: ProgramId) {
-        let Program { role, number, is_primary, is_degraded, .. } = world.programs[former];
-        let id = add_program(world, role, self.random.random_range(CLIENTS));
-        let program = &mut world.programs[id];
-        (program.is_primary, program.is_degraded) = (is_primary, is_degraded);
-        program.starts_passing = role == ProgramRole::Api && !is_degraded && self.random.random();
-        if role == ProgramRole::Db {
-            program.number = number;
-        }
-        // Such a program registers once it listens.
-        if program.starts_passing {
-            program.phase = ProgramPhase::Running;
-        }
-        world.register(id, role.services());
-        let start_time = if role == ProgramRole::Web { 0..15 } else { 0..2 };
-        self.plan(world, id, start_time, PlannedStep::Enter(ProgramPhase::Running));
-    }
-
-    fn draw_program_event(&mut self, world: &World) {
-        let (role, _) = *FLEET.choose(&mut self.random).unwrap();
-        let is_busy = |id| self.steps.iter().any(|(_, busy, _)| *busy == id);
-        let idle =
-            world.programs_of(role).filter(|(id, program)| program.phase == ProgramPhase::Running && !is_busy(*id));
-        let idle: Vec<ProgramId> = idle.map(|(id, _)| id).collect();
-        let Some(&id) = idle.choose(&mut self.random) else { return };
-        match (role, self.random.random_range(0..10)) {
-            (_, 0) => self.interrupt(world, id, ProgramPhase::Crashed),
-            (_, 1) => self.interrupt(world, id, ProgramPhase::InMaintenance),
-            (ProgramRole::Db, 2) => self.plan(world, id, 0..1, PlannedStep::Flap),
-            (ProgramRole::Db, 3) => self.plan(world, id, 0..1, PlannedStep::Replace),
-            (ProgramRole::Db | ProgramRole::Pg, kind) if idle.len() == 2 => self.switch_over(world, &idle, kind >= 7),
-            (ProgramRole::Db | ProgramRole::Pg, _) => {}
-            (_, 2) => self.interrupt(world, id, ProgramPhase::Unhealthy),
-            (_, 3) => self.interrupt(world, id, ProgramPhase::Draining),
-            (ProgramRole::Shop, 5..) => {
-                idle.iter().take(3).for_each(|id| self.interrupt(world, *id, ProgramPhase::Unhealthy))
-            }
-            (ProgramRole::Web, 6 | 7) => self.interrupt(world, id, ProgramPhase::Crashed),
-            (ProgramRole::Web, 8 | 9) => {
-                self.plan(world, id, 0..1, PlannedStep::Enter(ProgramPhase::Crashed));
-                self.plan(world, id, 8..30, PlannedStep::Evict);
-            }
-            _ => {
-                self.plan(world, id, 0..1, PlannedStep::Enter(ProgramPhase::Draining));
-                self.plan(world, id, 1..6, PlannedStep::Replace);
-            }
-        }
-    }
-
-    /// Has a program run again after some time in that phase. A removed service can still return then.
+    /// Has a program run again after some time in that phase.
     fn interrupt(&mut self, world: &World, id: ProgramId, phase: ProgramPhase) {
         self.plan(world, id, 0..1, PlannedStep::Enter(phase));
-        let length = if world.programs[id].role == ProgramRole::Web { 2..40 } else { 2..70 };
-        self.plan(world, id, length, PlannedStep::Enter(ProgramPhase::Running));
+        self.plan(world, id, 12..25, PlannedStep::Enter(ProgramPhase::Running));
     }
 
-    fn switch_over(&mut self, world: &World, pair: &[ProgramId], has_crashed: bool) {
-        let (primary, standby) =
-            if world.programs[pair[0]].is_primary { (pair[0], pair[1]) } else { (pair[1], pair[0]) };
+    fn switch_over(&mut self, world: &World, free: &[ProgramId], has_crashed: bool) {
+        let &[one, other] = free else { return };
+        let (primary, standby) = if world.programs[one].is_primary { (one, other) } else { (other, one) };
         if has_crashed {
             self.interrupt(world, primary, ProgramPhase::Crashed);
         }
         self.plan(world, primary, 1..2, PlannedStep::SetPrimary(false));
         self.plan(world, standby, 2..4, PlannedStep::SetPrimary(true));
-        // The roles stay for longer than any answer may be wrong.
-        self.plan(world, standby, 25..60, PlannedStep::Enter(ProgramPhase::Running));
+        self.plan(world, standby, 8..15, PlannedStep::Rest);
     }
 
-    fn draw_host_fault(&mut self, world: &mut World) -> Option<PlannedFault> {
-        let host = self.random.random_range(0..CLIENTS.end);
-        let (from, short, long) = (world.now, self.seconds(3..12), self.seconds(3..40));
-        self.next_host_fault = from + short + self.seconds(5..20);
-        if !world.is_steady(host) {
-            return None;
-        }
-        let (fault, length) = match self.random.random_range(0..8) {
-            0 | 1 => (Fault::Stop(host), short),
-            2 => (Fault::Kill(host), short),
-            3 | 4 => (Fault::PowerLoss(host), long),
-            5 => (Fault::Shutdown(host), long),
-            _ => {
-                world.hosts[host].disturbed_until = from + short;
-                return None;
-            }
-        };
-        self.next_host_fault = self.next_host_fault.max(from + length);
-        // Two servers that fail together are an outage.
-        let is_allowed = CLIENTS.contains(&host) || world.felt_outage().is_none() && from + length < self.next_outage;
-        is_allowed.then_some(PlannedFault { from, until: from + length, fault, at_leader: false })
-    }
-
-    fn draw_outage(&mut self, world: &mut World) -> Vec<PlannedFault> {
-        let victim = self.random.random_range(CLIENTS);
-        let kinds = [
-            OutageKind::DeadServers(2),
-            OutageKind::DeadServers(3),
-            OutageKind::PowerCut,
-            OutageKind::Cut,
-            OutageKind::ClosedPort,
-            OutageKind::ClosedPortAt(victim),
-            OutageKind::Isolation(victim),
-        ];
-        let kind = *kinds.choose(&mut self.random).unwrap();
-        let (from, until) = (world.now, world.now + self.seconds(50..80));
-        world.outage = Some(Outage { kind, from, until });
-        self.next_outage = until + self.seconds(45..70);
-        let during = |fault| PlannedFault { from, until, fault, at_leader: false };
-        let firewall = |one: Range<Host>, other: Range<Host>, port| {
-            let (one, other) = (Vec::from_iter(one), Vec::from_iter(other));
-            [Fault::Firewall(one.clone(), other.clone(), port), Fault::Firewall(other, one, port)].map(during).to_vec()
-        };
-        match kind {
-            OutageKind::DeadServers(count) => SERVERS.take(count).map(Fault::Kill).map(during).collect(),
-            OutageKind::PowerCut => {
-                let mut faults: Vec<_> = (0..CLIENTS.end).map(Fault::PowerLoss).map(during).collect();
-                for fault in &mut faults[CLIENTS] {
-                    fault.until = from + self.seconds(3..8);
+    fn apply(&mut self, world: &mut World, id: ProgramId, step: PlannedStep) {
+        let program = &mut world.programs[id];
+        match step {
+            PlannedStep::Enter(phase) => enter(world, id, phase),
+            PlannedStep::SetPrimary(is_primary) => {
+                program.is_primary = is_primary;
+                if program.role == ProgramRole::Db && program.is_listening() {
+                    world.register(id, &["db"]);
                 }
-                faults
             }
-            OutageKind::Cut => firewall(SERVERS, CLIENTS, None),
-            OutageKind::ClosedPort => firewall(SERVERS, CLIENTS, Some(SERVER_PORT)),
-            OutageKind::ClosedPortAt(host) => firewall(SERVERS, host..host + 1, Some(SERVER_PORT)),
-            OutageKind::Isolation(host) => firewall(0..CLIENTS.end, host..host + 1, None),
+            PlannedStep::Flap => world.calls[program.host].queue.push_back(AgentCall::Flap(program.service_id("db"))),
+            PlannedStep::Rest => {}
+            PlannedStep::Vanish => program.phase = ProgramPhase::Stopped,
+            PlannedStep::StartSuccessor => self.start_successor(world, id),
+            PlannedStep::StartStranger(host) => {
+                let endpoint = program.endpoint;
+                let stranger = world.programs.len();
+                let job = Program::new(stranger, ProgramRole::Job, host);
+                world.programs.push(Program { endpoint, phase: ProgramPhase::Unannounced, ..job });
+                self.plan(world, stranger, 0..4, PlannedStep::Enter(ProgramPhase::Running));
+                self.plan(world, stranger, 20..30, PlannedStep::Enter(ProgramPhase::Stopped));
+            }
         }
+    }
+
+    fn start_successor(&mut self, world: &mut World, former: ProgramId) {
+        let Program { role, number, is_primary, is_degraded, .. } = world.programs[former];
+        let id = world.programs.len();
+        let mut program = Program { is_primary, is_degraded, ..Program::new(id, role, self.running_host(world)) };
+        if role == ProgramRole::Db {
+            program.number = number;
+        }
+        // Such a program registers once it listens.
+        if role == ProgramRole::Api && !is_degraded && self.random.random() {
+            program.starts_passing = true;
+            program.phase = ProgramPhase::Running;
+        }
+        world.programs.push(program);
+        world.register(id, role.services());
+        let start_time = if role == ProgramRole::Web { 0..12 } else { 0..2 };
+        self.plan(world, id, start_time, PlannedStep::Enter(ProgramPhase::Running));
+    }
+
+    /// A random host, with power if any has it.
+    fn running_host(&mut self, world: &World) -> Host {
+        HOSTS.filter(|host| world.has_power(*host)).choose(&mut self.random).unwrap_or(HOSTS.end - 1)
     }
 
     /// Plans a step within that many seconds from now.
-    fn plan(&mut self, world: &World, id: ProgramId, seconds: Range<u64>, step: PlannedStep) {
-        let at = world.now + self.seconds(seconds);
+    fn plan(&mut self, world: &World, id: ProgramId, delay: Range<u64>, step: PlannedStep) {
+        let at = world.now + seconds(&mut self.random, delay);
         self.steps.push((at, id, step));
     }
-
-    fn seconds(&mut self, range: Range<u64>) -> Duration {
-        Duration::from_millis(self.random.random_range(range.start * 1000..range.end * 1000))
-    }
-}
-
-/// Adds a program that is starting, at an address of its own.
-fn add_program(world: &mut World, role: ProgramRole, host: Host) -> ProgramId {
-    let id = world.programs.len();
-    world.programs.push(Program {
-        role,
-        number: id,
-        host,
-        address: Ipv4Addr::new(10, 0, u8::try_from(host).unwrap(), u8::try_from(id).unwrap()),
-        phase: ProgramPhase::Starting,
-        is_primary: false,
-        is_degraded: false,
-        starts_passing: false,
-        is_admitted: false,
-        is_reported: false,
-        catalog_changed: world.now,
-        changed: world.now,
-    });
-    id
 }
 
 fn enter(world: &mut World, id: ProgramId, phase: ProgramPhase) {
     use ProgramPhase::{Crashed, Draining, InMaintenance, Running, Stopped, Unannounced};
     let Program { role, phase: before, .. } = world.programs[id];
-    if phase == before {
-        return;
-    }
-    world.set_phase(id, phase);
-    let services = role.services();
+    world.programs[id].phase = phase;
     match (before, phase) {
-        (_, Stopped) => world.call(id, services, |program, service| AgentCall::Deregister(program.service_id(service))),
-        (Crashed | Unannounced, Running) => world.register(id, &services[..1]),
-        (Draining, _) | (_, Draining) => {
-            world.call(id, services, |program, service| {
-                AgentCall::Drain(program.service_id(service), phase == Draining)
-            });
+        (_, Stopped) => world.call(id, AgentCall::Deregister),
+        (Crashed | Unannounced, Running) => world.register(id, &role.services()[..1]),
+        (Draining, _) | (_, Draining) => world.call(id, |service| AgentCall::Drain(service, phase == Draining)),
+        (InMaintenance, _) | (_, InMaintenance) => {
+            world.call(id, |service| AgentCall::Maintenance(service, phase == InMaintenance));
         }
-        (InMaintenance, _) | (_, InMaintenance) => world.call(id, services, |program, service| {
-            AgentCall::Maintenance(program.service_id(service), phase == InMaintenance)
-        }),
         _ => {}
     }
 }

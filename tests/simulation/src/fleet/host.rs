@@ -1,20 +1,9 @@
 //! The process on a host of the fleet: an agent with DNS and HTTP, the programs beside it, and clients that ask it.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    net::Ipv4Addr,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
-use hickory_proto::{
-    op::{Message, Query, ResponseCode},
-    rr::{Name, RData, RecordType},
-};
-use serde_json::Value;
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
     task::{JoinHandle, spawn_local},
     time::{sleep, timeout},
 };
@@ -27,8 +16,9 @@ use usher_model::HealthStatus;
 use usher_probe::CheckOutcome;
 
 use super::{
-    board,
-    program::{CHECK_INTERVAL, CHECK_TIMEOUT, FAIL_OPEN_PERCENT, Program, ProgramRole, address_in},
+    board, lookup,
+    program::{CHECK_INTERVAL, FAIL_OPEN_PERCENT, Program, ProgramRole, parse_check_url},
+    question::Question,
     world::AgentCall,
 };
 use crate::{
@@ -36,11 +26,12 @@ use crate::{
     closed_cluster::{AsManagement as _, MANAGEMENT},
     faults::Host,
     http_api,
-    invariants::truth::fleet::{Answer, QUESTIONS, Question, QuestionKind},
 };
 
-const DNS_INTERVAL: Duration = Duration::from_millis(500);
-const HTTP_INTERVAL: Duration = Duration::from_secs(2);
+/// The default timeout of a check.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// The reads of Spring Cloud Consul's health endpoint. It is down if one of them fails.
+const HEALTH_READS: [&str; 2] = ["/v1/status/leader", "/v1/catalog/services"];
 /// A program does not wait for a call, since that returns late without a leader.
 const CALL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -58,10 +49,7 @@ pub(crate) async fn run(shared: SimulationBoard, host: Host, mut options: Option
     };
     let dns = DnsServer::start(&[], DnsPolicy::default(), sources).await?;
     shared.agent_started(host, agent.clone());
-    board(|board| board.agent_started(host, api.clone()));
-    for question in QUESTIONS {
-        spawn_local(keep_asking(host, question, dns.handle(), api.clone()));
-    }
+    board(|board| board.apis.insert(host, api.clone()));
     spawn_local(make_calls(host, agent.clone()));
     spawn_local(send_heartbeats(host, agent.clone()));
     if host == 0 {
@@ -69,6 +57,9 @@ pub(crate) async fn run(shared: SimulationBoard, host: Host, mut options: Option
     }
     loop {
         sleep(Duration::from_millis(20)).await;
+        for question in board(|board| board.questions.remove(&host)).unwrap_or_default() {
+            spawn_local(ask(host, question, dns.handle(), api.clone()));
+        }
         if let Some(command @ (HostCommand::Stop | HostCommand::Shutdown)) = shared.next_command(host) {
             agent.announce_stop(matches!(command, HostCommand::Shutdown)).await;
             agent.shutdown().await;
@@ -80,7 +71,7 @@ pub(crate) async fn run(shared: SimulationBoard, host: Host, mut options: Option
 async fn set_fail_open_rule(agent: Agent) {
     let rule = FailOpenRule { pattern: "shop".to_owned(), below: FAIL_OPEN_PERCENT, until: None };
     while agent.local_datacenter().write(Command::FailOpen(RuleChange::Set(rule.clone()))).await.is_err() {
-        sleep(HTTP_INTERVAL).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -89,13 +80,13 @@ async fn make_calls(host: Host, agent: Agent) {
     let mut running: VecDeque<JoinHandle<()>> = VecDeque::new();
     loop {
         let next = board(|board| {
-            let state = &mut board.world.hosts[host];
+            let calls = &mut board.world.calls[host];
             // An agent that is stopping may have refused a call.
-            while state.agent_started.is_some() && running.pop_front_if(|call| call.is_finished()).is_some() {
-                state.calls.pop_front();
+            while board.apis.contains_key(&host) && running.pop_front_if(|call| call.is_finished()).is_some() {
+                calls.queue.pop_front();
             }
-            state.has_waiting_calls = running.len() < state.calls.len();
-            state.calls.get(running.len()).cloned()
+            calls.has_unsent = running.len() < calls.queue.len();
+            calls.queue.get(running.len()).cloned()
         });
         running.extend(next.map(|call| spawn_local(make_call(agent.clone(), call))));
         sleep(CALL_INTERVAL).await;
@@ -128,7 +119,7 @@ async fn send_heartbeats(host: Host, agent: Agent) {
         let services: Vec<String> = board(|board| {
             let is_sending =
                 |program: &&Program| program.host == host && program.role == ProgramRole::Db && program.is_listening();
-            let has_no_calls = !board.world.hosts[host].has_waiting_calls;
+            let has_no_calls = !board.world.calls[host].has_unsent;
             let sending = board.world.programs.iter().filter(|program| has_no_calls && is_sending(program));
             sending.map(|program| program.service_id("db")).collect()
         });
@@ -145,75 +136,45 @@ async fn report(agent: &Agent, service: &str, status: HealthStatus) {
     }
 }
 
-/// A run of the HTTP check with this URL, which reaches the program that has the address.
+/// A run of the HTTP check with this URL. It reaches whichever program listens there.
 pub(super) fn probe(url: &str) -> BoxFuture<'static, CheckOutcome> {
-    let critical = || CheckOutcome::new(HealthStatus::Critical, String::new());
-    let (program, is_exhausted, api) = board(|board| {
-        let program = board.world.holder_of(address_in(url)).clone();
-        let is_exhausted = board.world.now < board.world.hosts[program.host].disturbed_until;
-        let api = board.apis.get(&program.host).cloned();
-        (program, is_exhausted, api)
+    let (endpoint, host) = parse_check_url(url);
+    let (listener, is_exhausted, api) = board(|board| {
+        let world = &board.world;
+        let listener = world.listener_at(endpoint).filter(|program| world.connects(host, program.host));
+        (listener.cloned(), world.faults.is_exhausted(host, world.now), board.apis.get(&host).cloned())
     });
     async move {
+        let outcome = |status| CheckOutcome::new(status, String::new());
         sleep(Duration::from_millis(5)).await;
         let Some(api) = api.filter(|_| !is_exhausted) else {
-            return CheckOutcome { inconclusive: true, ..critical() };
+            return CheckOutcome { inconclusive: true, ..outcome(HealthStatus::Critical) };
         };
-        if !program.is_listening() {
-            return CheckOutcome { was_refused: true, is_unreachable: true, ..critical() };
+        let Some(program) = listener else {
+            return CheckOutcome { was_refused: true, is_unreachable: true, ..outcome(HealthStatus::Critical) };
+        };
+        let lacks_its_agent = program.role == ProgramRole::Api && !health_reads_succeed(&api).await;
+        if lacks_its_agent || program.fails_its_check() {
+            return outcome(HealthStatus::Critical);
         }
-        if program.role == ProgramRole::Api && get(&api, "/v1/catalog/services").await.is_none()
-            || program.fails_its_check()
-        {
-            return critical();
-        }
-        CheckOutcome::new(
-            if program.is_degraded { HealthStatus::Warning } else { HealthStatus::Passing },
-            String::new(),
-        )
+        outcome(if program.is_degraded { HealthStatus::Warning } else { HealthStatus::Passing })
     }
     .boxed()
 }
 
-async fn keep_asking(host: Host, question: Question, dns: DnsHandle, api: Arc<RoutedApi>) {
-    loop {
-        let (answer, pause) = match question.kind {
-            QuestionKind::Passing => (ask_http(&api, question.name).await, HTTP_INTERVAL),
-            _ => (ask_dns(&dns, question.name).await, DNS_INTERVAL),
-        };
-        board(|board| board.answers.push((host, question, answer)));
-        sleep(pause).await;
-    }
+async fn health_reads_succeed(api: &Arc<RoutedApi>) -> bool {
+    let reads = async {
+        for path in HEALTH_READS {
+            if lookup::get(api, path).await.is_none() {
+                return false;
+            }
+        }
+        true
+    };
+    timeout(CHECK_TIMEOUT, reads).await.unwrap_or(false)
 }
 
-async fn ask_dns(dns: &DnsHandle, name: &str) -> Answer {
-    let mut request = Message::query();
-    request.add_query(Query::query(Name::from_ascii(name).unwrap(), RecordType::A));
-    let response = Message::from_vec(&dns.answer_stream_query(&request.to_vec().unwrap()).await).unwrap();
-    if response.metadata.response_code == ResponseCode::ServFail {
-        return None;
-    }
-    let addresses = response.answers.iter().map(|record| match &record.data {
-        RData::A(address) => address.0,
-        other => panic!("{name} has the record {other:?}"),
-    });
-    Some(addresses.collect())
-}
-
-async fn ask_http(api: &Arc<RoutedApi>, path: &str) -> Answer {
-    let entries: Vec<Value> = serde_json::from_str(&get(api, path).await?).unwrap();
-    let address_of = |entry: &Value| entry["Service"]["Address"].as_str().unwrap().parse::<Ipv4Addr>().unwrap();
-    Some(entries.iter().map(address_of).collect::<BTreeSet<_>>())
-}
-
-/// The body of the response, if the request succeeds in time.
-async fn get(api: &Arc<RoutedApi>, path: &str) -> Option<String> {
-    let (mut client, server) = tokio::io::duplex(64 * 1024);
-    tokio::spawn(usher_http::serve_stream(api.clone(), server));
-    let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\nX-Consul-Token: {MANAGEMENT}\r\n\r\n");
-    client.write_all(request.as_bytes()).await.ok()?;
-    let mut response = String::new();
-    timeout(CHECK_TIMEOUT, client.read_to_string(&mut response)).await.ok()?.ok()?;
-    let (head, body) = response.split_once("\r\n\r\n")?;
-    head.starts_with("HTTP/1.0 200").then(|| body.to_owned())
+async fn ask(host: Host, question: Question, dns: DnsHandle, api: Arc<RoutedApi>) {
+    let answer = lookup::ask(question, &dns, &api).await;
+    board(|board| board.answers.push((host, question, answer)));
 }

@@ -3,6 +3,7 @@
 //! Each simulation runs in a process of its own: this test program, with its arguments in [`CHILD_ARGUMENTS`].
 //! The tests need Linux, because elsewhere a seed does not determine the run.
 
+mod budgets;
 mod deliberate_bugs;
 
 use std::{
@@ -28,11 +29,6 @@ const SECRETS_SEEDS: Range<u64> = 0..4;
 const OUTAGE_SEEDS: Range<u64> = 0..4;
 /// One for each operation.
 const ROUTINE_SEEDS: Range<u64> = 0..11;
-/// Without access control and with it. The gate runs these, with fewer events.
-const FLEET_SEEDS: Range<u64> = 0..2;
-const FLEET_SEARCH_SEEDS: Range<u64> = 0..20;
-/// It isolates the one host that has all instances whose health endpoints query their agent.
-const ISOLATED_SERVICE_SEEDS: Range<u64> = 896_078..896_079;
 /// Each episode comes first in one of them.
 const SPLIT_SEEDS: Range<u64> = 0..8;
 /// Three for each kind of fault.
@@ -88,19 +84,6 @@ fn routine_operations_never_make_dns_wrong_for_long() {
 }
 
 #[test]
-fn every_answer_in_a_fleet_is_true_in_time() {
-    all_pass(FLEET_SEEDS, |seed| SimulationRun { short: true, ..SimulationRun::new(Scenario::Fleet, seed) });
-}
-
-#[test]
-#[ignore = "needs time"]
-fn a_search_in_fleets_finds_no_fault() {
-    for seeds in [FLEET_SEARCH_SEEDS, ISOLATED_SERVICE_SEEDS] {
-        all_pass(seeds, |seed| SimulationRun::new(Scenario::Fleet, seed));
-    }
-}
-
-#[test]
 fn a_server_that_does_not_work_is_left_within_seconds() {
     first_seed_passes(Scenario::Grey, GREY_SEEDS);
 }
@@ -138,6 +121,7 @@ fn further_seeds_pass() {
     }
 }
 
+/// Budgets hold only for their own seeds. In `fleet` a drawn one can only break an invariant of every cluster, or panic.
 #[test]
 #[ignore = "needs time"]
 fn a_drawn_seed_passes() {

@@ -1,8 +1,8 @@
-//! Every answer is compared with what really runs. A wrong answer may last only for a bounded time, and an answer that was
-//! corrected stays so.
+//! Every answer is compared with what really runs.
 //!
-//! `fleet` judges the answers of DNS and HTTP for services of several instances. `routine` judges one instance on each
-//! host, with tight bounds for one operation.
+//! `fleet` counts the seconds in which DNS and HTTP are wrong about services of several instances. `routine` judges one
+//! instance on each host, with the types of this file: a wrong answer may last only for a bounded time, and an answer that
+//! was corrected stays so.
 
 pub(crate) mod fleet;
 pub(crate) mod routine;
@@ -57,13 +57,6 @@ impl<K: Ord> MistakeCourses<K> {
         };
         self.0.insert(key, course);
         None
-    }
-
-    /// Records an answer that is right, but does not count as a correction.
-    fn interrupt(&mut self, key: &K) {
-        if let Some(MistakeCourse::WrongSince(_)) = self.0.get(key) {
-            self.0.remove(key);
-        }
     }
 
     /// Forgets a mistake that is not possible at present.

@@ -1,0 +1,105 @@
+//! The questions that clients on every host ask their agent. Pure.
+
+use std::{fmt, time::Duration};
+
+use hickory_proto::rr::RecordType;
+
+use super::program::ProgramRole::{self, Api, Db, Job, Pg, Report, Shop, Web};
+use crate::faults::Host;
+
+/// Each is asked every second.
+const DNS_QUESTIONS: [(&str, RecordType, Interest); 12] = [
+    ("web.service.consul", RecordType::SRV, Interest::Usable(Web)),
+    ("metrics.service.consul", RecordType::A, Interest::Usable(Web)),
+    ("api.service.consul", RecordType::A, Interest::Usable(Api)),
+    ("_api._tcp.service.consul", RecordType::SRV, Interest::Usable(Api)),
+    ("db.service.consul", RecordType::A, Interest::Usable(Db)),
+    ("primary.db.service.consul", RecordType::A, Interest::Primary(Db)),
+    ("db.instance.consul", RecordType::SRV, Interest::Members(Db)),
+    ("pool.service.consul", RecordType::A, Interest::Usable(Db)),
+    ("pg.service.consul", RecordType::A, Interest::Primary(Pg)),
+    ("shop.service.consul", RecordType::A, Interest::Usable(Shop)),
+    ("job.service.consul", RecordType::A, Interest::Usable(Job)),
+    ("report.service.consul", RecordType::A, Interest::Usable(Report)),
+];
+
+/// Each is asked every [`HTTP_INTERVAL`], with `?stale` and without.
+const HTTP_QUESTIONS: [(&str, Interest); 7] = [
+    ("/v1/health/service/web?passing", Interest::Usable(Web)),
+    ("/v1/health/service/api?passing", Interest::Usable(Api)),
+    ("/v1/health/service/db?passing&tag=primary", Interest::Primary(Db)),
+    ("/v1/health/service/pg?passing", Interest::Primary(Pg)),
+    ("/v1/health/service/report?passing", Interest::Usable(Report)),
+    ("/v1/catalog/service/db", Interest::Members(Db)),
+    ("/v1/catalog/services", Interest::ServiceNames),
+];
+/// In seconds.
+const HTTP_INTERVAL: u64 = 3;
+
+/// The way in which a client asks. Each has its own budgets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Channel {
+    Dns,
+    /// HTTP without a consistency mode.
+    Http,
+    /// HTTP with `?stale`.
+    Stale,
+}
+
+/// What a client wants to know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Interest {
+    /// The programs to which it should send requests.
+    Usable(ProgramRole),
+    /// Those of them that take writes.
+    Primary(ProgramRole),
+    /// All programs that are deployed, whatever their health.
+    Members(ProgramRole),
+    ServiceNames,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Question {
+    pub(crate) channel: Channel,
+    /// A DNS name, or the path of an HTTP request.
+    pub(crate) name: &'static str,
+    /// `None` for HTTP.
+    pub(crate) record_type: Option<RecordType>,
+    pub(crate) interest: Interest,
+}
+
+impl Question {
+    /// The seconds until it is asked again, for which its answer stands.
+    pub(crate) fn interval(self) -> u64 {
+        if self.channel == Channel::Dns { 1 } else { HTTP_INTERVAL }
+    }
+}
+
+/// The questions of a host's clients in this second. Nobody asks for `report` before the first outage, so no cache has it.
+pub(super) fn due(host: Host, now: Duration, has_had_outage: bool) -> impl Iterator<Item = Question> {
+    let by_dns = DNS_QUESTIONS.map(|(name, record_type, interest)| Question {
+        channel: Channel::Dns,
+        name,
+        record_type: Some(record_type),
+        interest,
+    });
+    let by_http =
+        |channel| HTTP_QUESTIONS.map(|(name, interest)| Question { channel, name, record_type: None, interest });
+    let all = by_dns.into_iter().chain(by_http(Channel::Http)).chain(by_http(Channel::Stale));
+    // Hosts take turns, so that each second is covered.
+    let turn = now.as_secs() + host as u64;
+    all.filter(move |question| turn.is_multiple_of(question.interval()))
+        .filter(move |question| has_had_outage || question.interest != Interest::Usable(Report))
+}
+
+impl fmt::Display for Question {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)?;
+        match (self.channel, self.record_type) {
+            (_, Some(record_type)) => write!(f, " {record_type}"),
+            (Channel::Stale, _) if self.name.contains('?') => f.write_str("&stale"),
+            (Channel::Stale, _) => f.write_str("?stale"),
+            _ => Ok(()),
+        }
+    }
+}
