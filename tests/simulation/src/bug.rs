@@ -101,6 +101,26 @@ bugs! {
     RefusalsAreBelieved,
     /// An agent whose address is away takes any other one of its host at once, and stays there.
     AnyAddressIsTaken,
+    /// Without a leader, an instance stays although its host gossips that its check has failed.
+    GossipedFailuresAreIgnored,
+    /// Without a leader, an instance keeps the tags that the copy has.
+    GossipedTagsAreIgnored,
+    /// Without a leader, an instance stays although its host gossips that it is gone.
+    DeregisteredInstancesStay,
+    /// Without a leader, hosts keep the health that the copy has.
+    DeadHostsStay,
+    /// A client agent never writes its copy of the catalog.
+    CopyIsNotSaved,
+    /// A name gets NXDOMAIN although the agent may not know all its instances.
+    UncertainNamesAreDenied,
+    /// A draining instance is returned like any other.
+    DrainingIsIgnored,
+    /// `?passing` returns critical instances, too.
+    PassingIsIgnored,
+    /// A service that was removed for its critical check never returns.
+    RemovalsAreFinal,
+    /// A removed service returns although another program has its address and port.
+    StrangersAreCompanions,
 }
 
 impl Bug {

@@ -1,11 +1,11 @@
 //! Bugs that some seed must find, in the program that `.ci/build-bugs` builds.
 
-use std::ops::Range;
+use std::{ops::Range, process::Command};
 
 use parking_lot::Mutex;
 use usher_tests::{binary::other_build, environment::clean_command};
 
-use super::text;
+use super::{budgets::Accounts, text};
 use crate::{Bug, Scenario, SimulationRun, for_each_seed};
 
 /// Seeds of which one must find a deliberate bug. Few bugs need more than three.
@@ -20,19 +20,27 @@ fn finds(bug: Bug, violation: &str) {
 fn finds_by(scenario: Scenario, bug: Bug, violations: &[&str]) {
     let is_found = |text: &str| violations.iter().all(|violation| text.contains(violation));
     let outputs = Mutex::new(Vec::new());
-    let program = other_build("USHER_BUGS");
-    let command = |seed| {
-        let run = SimulationRun { bug: Some(bug), ..SimulationRun::new(scenario, seed) };
-        let mut command = clean_command(&program);
-        command.arg("run").args(run.arguments()).env(format!("BUG_{bug:?}"), "1");
-        command
-    };
+    let command = |seed| with_bug(bug, SimulationRun::new(scenario, seed));
     for_each_seed(FINDERS, 1, command, |_, output| {
         outputs.lock().push(text(&output));
         !is_found(&text(&output))
     });
     let outputs = outputs.into_inner();
     assert!(outputs.iter().any(|text| is_found(text)), "no seed finds {bug:?}; the first says\n{}", outputs[0]);
+}
+
+/// Checks that a deliberate bug exceeds this budget, with the seeds of `cargo test`.
+fn exceeds(bug: Bug, budget: &str) {
+    let accounts = Accounts::count(|run| with_bug(bug, run));
+    assert!(accounts.is_overdrawn(budget), "{bug:?} stays within the budget `{budget}`:\n{accounts}");
+    println!("\n{accounts}");
+}
+
+fn with_bug(bug: Bug, run: SimulationRun) -> Command {
+    let run = SimulationRun { bug: Some(bug), ..run };
+    let mut command = clean_command(other_build("USHER_BUGS"));
+    command.arg("run").args(run.arguments()).env(format!("BUG_{bug:?}"), "1");
+    command
 }
 
 #[test]
@@ -267,4 +275,64 @@ fn a_copy_that_a_restart_loses_is_found() {
 #[ignore = "needs the patched simulation in USHER_BUGS"]
 fn an_old_copy_that_goes_before_own_knowledge_is_found() {
     finds_by(Scenario::Outages, Bug::OldCopyIsTrusted, &["availability: ", " returns "]);
+}
+
+#[test]
+#[ignore = "needs the patched simulation in USHER_BUGS"]
+fn a_failure_that_gossip_does_not_spread_exceeds_a_budget() {
+    exceeds(Bug::GossipedFailuresAreIgnored, "dns demoted");
+}
+
+#[test]
+#[ignore = "needs the patched simulation in USHER_BUGS"]
+fn a_former_tag_in_an_outage_exceeds_a_budget() {
+    exceeds(Bug::GossipedTagsAreIgnored, "dns demoted");
+}
+
+#[test]
+#[ignore = "needs the patched simulation in USHER_BUGS"]
+fn a_deregistered_instance_in_an_outage_exceeds_a_budget() {
+    exceeds(Bug::DeregisteredInstancesStay, "dns dead");
+}
+
+#[test]
+#[ignore = "needs the patched simulation in USHER_BUGS"]
+fn a_dead_host_in_an_outage_exceeds_a_budget() {
+    exceeds(Bug::DeadHostsStay, "dns dead");
+}
+
+#[test]
+#[ignore = "needs the patched simulation in USHER_BUGS"]
+fn a_copy_that_is_not_saved_exceeds_a_budget() {
+    exceeds(Bug::CopyIsNotSaved, "dns failed");
+}
+
+#[test]
+#[ignore = "needs the patched simulation in USHER_BUGS"]
+fn a_denial_without_proof_exceeds_a_budget() {
+    exceeds(Bug::UncertainNamesAreDenied, "dns denied");
+}
+
+#[test]
+#[ignore = "needs the patched simulation in USHER_BUGS"]
+fn a_draining_instance_in_answers_exceeds_a_budget() {
+    exceeds(Bug::DrainingIsIgnored, "dns unfit");
+}
+
+#[test]
+#[ignore = "needs the patched simulation in USHER_BUGS"]
+fn a_critical_instance_among_the_passing_exceeds_a_budget() {
+    exceeds(Bug::PassingIsIgnored, "http demoted");
+}
+
+#[test]
+#[ignore = "needs the patched simulation in USHER_BUGS"]
+fn a_removed_service_that_never_returns_exceeds_a_budget() {
+    exceeds(Bug::RemovalsAreFinal, "dns missing");
+}
+
+#[test]
+#[ignore = "needs the patched simulation in USHER_BUGS"]
+fn a_return_that_leads_to_a_stranger_exceeds_a_budget() {
+    exceeds(Bug::StrangersAreCompanions, "dns foreign");
 }
