@@ -51,6 +51,7 @@ pub mod displaced;
 pub mod endpoint;
 mod entry;
 pub mod fail_open;
+mod freshness;
 mod host_knowledge;
 pub mod in_service;
 mod index_offset;
@@ -107,6 +108,7 @@ pub use entry::{
     HostAddress, InstanceChunk, InstanceIter, InstanceList, InstanceSubset, ItemChange, NodeEntry, ReaderCache,
     ServiceEntry, ServiceInstance, SortedList,
 };
+pub use freshness::{Backlog, Freshness};
 use futures_util::future::BoxFuture;
 pub use known_catalog::KnownCatalog;
 pub use node_coordinates::{CoordinateEntry, MAX_COORDINATES_PER_COMMAND, Origin};

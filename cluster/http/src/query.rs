@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use tokio::time::Instant;
-use usher_catalog::{CatalogState, Indexed, Topic, proposal::ClusterError};
+use usher_catalog::{CatalogState, Freshness, Indexed, Topic, proposal::ClusterError};
 use usher_cluster::agent::Datacenter;
 use usher_raft::LeaderProof;
 use usher_syntax::duration;
@@ -142,7 +142,7 @@ pub async fn read<T>(
     }
 
     let read = |state: &CatalogState| after_restore(state, read(state));
-    let has_backlog = query.index > 0 && datacenter.catalog().staleness().is_some_and(|it| it.backlog.is_long());
+    let has_backlog = query.index > 0 && datacenter.catalog().freshness().is_behind();
     let began = Instant::now();
     let wait = with_jitter(query.wait);
     let mut is_over = false;
@@ -166,7 +166,7 @@ pub async fn read<T>(
             is_over = tokio::select! {
                 has_changed = cx.wait(deadline, watch.changed()) => !has_changed?,
                 // The change would arrive late, if at all. The next request may go to another server.
-                () = datacenter.catalog().next_long_backlog() => true,
+                () = datacenter.catalog().wait_until(Freshness::is_behind), if !has_backlog => true,
             };
             continue;
         }
@@ -224,7 +224,8 @@ pub async fn read_nonblocking<T>(
     let datacenter = cx.datacenter().map_err(|error| ApiError::from(error).with_read_headers())?;
     ensure_consistency(datacenter, query.consistency).await.map_err(ApiError::with_read_headers)?;
     let read = |state: &CatalogState| Indexed { index: 1, value: read(state) };
-    let found = read(&datacenter.catalog().load());
+    let catalog = datacenter.catalog();
+    let found = if query.consistency.allows_stale() { read(&catalog.last_known()) } else { read(&catalog.load()) };
     refresh_if_too_old(cx, datacenter, query, found, read).await
 }
 

@@ -39,7 +39,7 @@ pub(super) async fn announce_stop(inner: &Inner, host_shuts_down: bool) {
 /// holder within the grace, whatever ends its session.
 async fn record_stop(inner: &Inner, grace: Duration) -> bool {
     let node = &inner.node;
-    let is_stale = node.catalog.staleness().is_some_and(|staleness| staleness.age.is_some());
+    let is_stale = !node.catalog.freshness().is_current();
     // A process that has not come up gets no new grace.
     if is_stale || !inner.local.has_synced() || !all_know(Registration::STOPS_SINCE, &node.servers.all()) {
         return false;

@@ -110,7 +110,7 @@ fn observe_parts(agent: &Inner, conditions: &ConditionRegistry) {
 /// Looks up the agent's own tokens, and returns the unknown ones. Without a current catalog, these are the tokens of
 /// `unknown_before` that the agent still has.
 async fn test_tokens(agent: &Inner, unknown_before: &[Secret]) -> Vec<Secret> {
-    let is_stale = agent.node.catalog.staleness().is_some_and(|staleness| staleness.age.is_some());
+    let is_stale = !agent.node.catalog.freshness().is_current();
     let tokens = Arc::clone(&agent.node.acl_resolver.agent_tokens());
     let mut invalid = BTreeSet::new();
     let mut unknown = Vec::new();

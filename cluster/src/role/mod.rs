@@ -121,11 +121,7 @@ impl AgentRole {
     /// The reason why this client agent reaches no server; `None` if it does, and on a server.
     pub fn server_outage(&self) -> Option<String> {
         let Self::Client(client) = self else { return None };
-        self.node()
-            .catalog
-            .staleness()
-            .filter(|staleness| staleness.knowledge.is_cut_off)
-            .map(|_| client.describe_outage())
+        self.node().catalog.freshness().is_cut_off().then(|| client.describe_outage())
     }
 
     /// The error of this agent's last call to a server, with the server's address, if that call got no response.

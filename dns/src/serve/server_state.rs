@@ -310,7 +310,7 @@ impl DnsServerState {
 
     /// A snapshot with an earlier state of the catalog.
     pub(crate) fn snapshot_at(&self, state: Arc<CatalogState>) -> AnswerSnapshot<'_> {
-        let age = self.sources.catalog.staleness().and_then(|staleness| staleness.age);
+        let age = self.sources.catalog.freshness().age();
         self.snapshot_of(age, KnownCatalog::uncorrected(state), self.config.load())
     }
 

@@ -14,7 +14,7 @@ use hickory_proto::{
 };
 use hickory_server::{server::Request, zone_handler::MessageResponseBuilder};
 use tokio::time::timeout;
-use usher_catalog::{authz::DnsClientMatcher, command::Command, condition::Condition, knowledge::Backlog};
+use usher_catalog::{Freshness, authz::DnsClientMatcher, command::Command, condition::Condition};
 use usher_dns_core::{
     answer::AnswerContext,
     client::{DnsClient, DnsTransport},
@@ -129,7 +129,7 @@ fn derive_command(
     let snapshot = state.last_known_snapshot();
     let context = snapshot.context_for(&request.client);
     check_zone(&request.head.qname, &context)?;
-    let is_stuck = state.catalog().staleness().is_some_and(|staleness| staleness.backlog == Backlog::Stuck);
+    let is_stuck = matches!(state.catalog().freshness(), Freshness::Behind { is_stuck: true, .. });
     if is_stuck || !context.catalog.is_complete() {
         return Err(UpdateRefusal::failed("the catalog of this server is out of date"));
     }

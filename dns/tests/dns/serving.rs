@@ -13,11 +13,7 @@ use hickory_proto::{
     op::{Message, OpCode, Query, ResponseCode},
     rr::{DNSClass, Name, Record, RecordType},
 };
-use usher_catalog::{
-    Catalog, ChangeSet,
-    acl::Secret,
-    knowledge::{Backlog, CatalogStaleness},
-};
+use usher_catalog::{Catalog, ChangeSet, Freshness, acl::Secret, knowledge::CatalogStaleness};
 use usher_dns::serve::{
     DatagramBackend, DeriveUpdate, DnsListeners, DnsServer, DnsSources, InheritedSockets, UpdateRoute, UpdateWriter,
 };
@@ -501,9 +497,13 @@ async fn an_outdated_server_does_not_report_a_removal_as_done() {
         Message::from_vec(&reply).unwrap().response_code
     };
     assert_eq!(rcode().await, ResponseCode::NoError);
-    catalog.set_staleness(Some(CatalogStaleness { backlog: Backlog::CatchingUp, ..CatalogStaleness::default() }));
+    let behind = |is_stuck| CatalogStaleness {
+        freshness: Freshness::Behind { age: Duration::ZERO, is_stuck },
+        ..CatalogStaleness::default()
+    };
+    catalog.set_staleness(Some(behind(false)));
     assert_eq!(rcode().await, ResponseCode::NoError, "a follower accepts updates during an import");
-    catalog.set_staleness(Some(CatalogStaleness { backlog: Backlog::Stuck, ..CatalogStaleness::default() }));
+    catalog.set_staleness(Some(behind(true)));
     assert_eq!(rcode().await, ResponseCode::ServFail);
     server.shutdown().await;
 }

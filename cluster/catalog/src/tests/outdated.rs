@@ -2,13 +2,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, future::BoxFuture};
 
 use super::*;
 use crate::{
-    Catalog, NoServers, RemoteCatalog, SubscriptionKey, SubscriptionPin, SubscriptionSource, Topic,
-    knowledge::{Backlog, CatalogStaleness},
+    Catalog, Freshness, NoServers, RemoteCatalog, SubscriptionKey, SubscriptionPin, SubscriptionSource, Topic,
+    knowledge::{CatalogStaleness, LeaderData},
 };
+
+const AGE: Duration = Duration::from_secs(30);
 
 struct NoSource;
 
@@ -32,13 +34,15 @@ fn catalog_with(name: &str) -> Catalog {
 
 #[test]
 fn a_catalog_with_a_long_backlog_neither_answers_nor_denies_and_ends_blocking_queries() {
-    for backlog in [Backlog::CatchingUp, Backlog::Stuck] {
+    for is_stuck in [false, true] {
         let catalog = catalog_with("a");
-        let mut fell_behind = std::pin::pin!(catalog.next_long_backlog());
-        catalog.set_staleness(Some(CatalogStaleness { backlog, ..CatalogStaleness::default() }));
+        let mut fell_behind = Box::pin(catalog.wait_until(Freshness::is_behind));
+        assert!(fell_behind.as_mut().now_or_never().is_none());
+        let freshness = Freshness::Behind { age: AGE, is_stuck };
+        catalog.set_staleness(Some(CatalogStaleness { freshness, ..CatalogStaleness::default() }));
         assert!(!catalog.known(Duration::MAX).node_entry("a").is_loaded(), "DNS leaves the name to other servers");
         assert!(catalog.last_known().stored_node("a").is_some(), "the UI and stale reads show what it has");
-        assert!(fell_behind.as_mut().enable());
+        assert!(fell_behind.now_or_never().is_some());
     }
 }
 
@@ -46,15 +50,40 @@ fn a_catalog_with_a_long_backlog_neither_answers_nor_denies_and_ends_blocking_qu
 fn the_copy_of_the_leader_takes_the_place_of_the_own_data() {
     let catalog = catalog_with("old");
     let copy = RemoteCatalog { catalog: Arc::new(catalog_with("new")), source: Arc::new(NoSource) };
-    for backlog in [Backlog::CatchingUp, Backlog::CatchingUp, Backlog::Short] {
+    let behind = Freshness::Behind { age: AGE, is_stuck: false };
+    for freshness in [behind, behind, Freshness::Current] {
         let forwards = catalog.watch(Topic::Knowledge);
-        let knowledge = Arc::default();
-        let age = Some(Duration::from_secs(30));
-        catalog.set_staleness(Some(CatalogStaleness { age, backlog, knowledge, leader_copy: Some(copy.clone()) }));
+        let leader_data = Some(LeaderData::Followed(copy.clone()));
+        catalog.set_staleness(Some(CatalogStaleness { freshness, leader_data, ..CatalogStaleness::default() }));
         let known = catalog.known(Duration::from_secs(1));
         assert!(known.node_entry("new").is_found() && known.age().is_none() && catalog.leader_source().is_some());
         assert!(catalog.last_known().stored_node("old").is_some() && forwards.has_changed());
     }
-    copy.set_staleness(Some(CatalogStaleness { age: Some(Duration::from_secs(3)), ..CatalogStaleness::default() }));
+}
+
+#[test]
+fn without_a_leader_each_name_comes_from_the_newer_source() {
+    let mut log = TestLog::default();
+    let mut copy = CatalogState::new_subscribed();
+    let mut follow = |log: &TestLog, key: SubscriptionKey| {
+        let snapshot = log.state.subscription_snapshot(&key);
+        copy.apply_subscription(&key, log.state.applied_index(), snapshot, false, &mut ChangeSet::default());
+    };
+    log.register(node("older", "10.0.0.1"));
+    follow(&log, SubscriptionKey::node("older"));
+    for name in ["older", "newer", "unqueried"] {
+        log.register(node(name, "10.0.0.2"));
+    }
+    let catalog = Catalog::default();
+    catalog.publish(log.state.clone(), ChangeSet::default());
+    log.register(node("newer", "10.0.0.3"));
+    follow(&log, SubscriptionKey::node("newer"));
+
+    let leader_data = Some(LeaderData::Merged(Arc::new(catalog.load().with_newer_parts_of(&copy))));
+    let freshness = Freshness::Interrupted { age: AGE };
+    catalog.set_staleness(Some(CatalogStaleness { freshness, leader_data, ..CatalogStaleness::default() }));
+    let known = catalog.known(Duration::MAX);
+    let addresses = ["older", "newer", "unqueried"].map(|name| known.stored_node(name).unwrap().node.address.as_str());
+    assert_eq!(addresses, ["10.0.0.2", "10.0.0.3", "10.0.0.2"]);
     assert!(catalog.leader_source().is_none(), "no query waits for a leader that is gone");
 }

@@ -18,7 +18,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
-    Catalog, CatalogState, NoServers, SubscriptionPin, SubscriptionSource, acl::Secret, authz::AclResolver,
+    Catalog, CatalogState, Freshness, NoServers, SubscriptionPin, SubscriptionSource, acl::Secret, authz::AclResolver,
     proposal::ClusterError,
 };
 use usher_model::ServiceName;
@@ -352,14 +352,14 @@ impl SubscriptionSource for SubscriptionCache {
             {
                 return Ok(pin);
             }
-            let is_cut_off = catalog.published().staleness().is_some_and(|staleness| staleness.knowledge.is_cut_off);
+            let is_cut_off = catalog.published().freshness().is_cut_off();
             if is_cut_off || !servers.timeouts.waits_for_server && !servers.selector.has_alive() {
                 return self.pin_saved_rights(&key);
             }
             let mut progress = self.start_subscription(&key);
             tokio::select! {
                 _ended = progress.wait_for(|progress| progress.filled) => {}
-                () = catalog.published().wait_until_cut_off() => {}
+                () = catalog.published().wait_until(Freshness::is_cut_off) => {}
                 () = self.stop.cancelled() => {}
                 () = tokio::time::sleep(SUBSCRIBE_DEADLINE) => {}
             }

@@ -4,12 +4,15 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-use usher_catalog::knowledge::Backlog;
+use usher_catalog::Freshness;
 use usher_model::{Service, TagKey};
 use usher_platform::backoff::Backoff;
 use usher_rpc::subscription::{CopyFile, server_selector::ServerSelector as _};
 
-use super::{leader_contact::LeaderContact, reported_node::ReportedNode};
+use super::{
+    leader_contact::{LeaderContact, without_leader},
+    reported_node::ReportedNode,
+};
 use crate::{
     agent::Inner,
     liveness::times::{ELECTION_TIME, RECONNECT_TIME, SPREADING_TIME},
@@ -101,9 +104,11 @@ impl ClientContact {
         self.announce(agent, is_cut_off && has_server);
         let has_stalled_writes = self.client.pending_writes.are_stalled() || agent.local.unsent_reason().is_some();
         LeaderContact {
-            age,
-            backlog: Backlog::Short,
-            is_cut_off,
+            freshness: match age {
+                None => Freshness::Current,
+                Some(age) if is_cut_off => Freshness::CutOff { age },
+                Some(age) => without_leader(age, self.started.elapsed()),
+            },
             has_stalled_writes,
             has_stale_part: !self.client.cache.max_age().is_zero(),
             is_from_file: self.is_from_file,

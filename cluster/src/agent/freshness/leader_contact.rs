@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use usher_catalog::knowledge::Backlog;
+use usher_catalog::Freshness;
+
+use crate::liveness::times::ELECTION_TIME;
 
 /// Time within which the servers normally elect a leader, and client agents find it.
 const FAILOVER_TIME: Duration = Duration::from_secs(5);
@@ -10,11 +12,7 @@ const FAILOVER_TIME: Duration = Duration::from_secs(5);
 /// The state of an agent's contact with its leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LeaderContact {
-    /// Time since the copy was last known to be current; `None` if it is.
-    pub(super) age: Option<Duration>,
-    pub(super) backlog: Backlog,
-    /// See [`is_cut_off`](usher_catalog::knowledge::HostKnowledge::is_cut_off).
-    pub(super) is_cut_off: bool,
+    pub(super) freshness: Freshness,
     /// Whether this agent's writes get no response, so that even a current copy lacks them.
     pub(super) has_stalled_writes: bool,
     /// Whether some services of the copy are not current. They can follow seconds after the others.
@@ -27,33 +25,49 @@ pub(super) struct LeaderContact {
 
 impl LeaderContact {
     pub(super) fn is_outage(self) -> bool {
-        self.age.is_some() || self.has_stalled_writes
+        !self.freshness.is_current() || self.has_stalled_writes
     }
 
     /// Whether the copy may lack changes that hosts have already withdrawn from gossip.
     pub(super) fn may_lack_changes(self) -> bool {
-        self.age.is_some() || self.has_stale_part
+        !self.freshness.is_current() || self.has_stale_part
     }
 
     /// Whether there has been no leader for longer than a failover takes, in the `uptime` of this process. A follower with
     /// a backlog has one.
     pub(super) fn is_lasting_outage(self, uptime: Duration) -> bool {
-        !self.backlog.is_long() && self.age.is_some_and(|age| age.min(uptime) >= FAILOVER_TIME)
+        !self.freshness.is_behind() && self.freshness.age().is_some_and(|age| age.min(uptime) >= FAILOVER_TIME)
     }
+}
+
+/// The state of a copy that no leader has confirmed for `age`. Only the `uptime` of this process shows that there is none.
+pub(super) fn without_leader(age: Duration, uptime: Duration) -> Freshness {
+    if age.min(uptime) >= ELECTION_TIME { Freshness::Leaderless { age } } else { Freshness::Interrupted { age } }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::liveness::times::ELECTION_TIME;
+
+    fn contact(freshness: Freshness) -> LeaderContact {
+        LeaderContact { freshness, ..LeaderContact::default() }
+    }
 
     #[test]
     fn a_failover_a_start_and_a_backlog_are_no_lasting_outage() {
-        let long = LeaderContact { age: Some(FAILOVER_TIME), ..LeaderContact::default() };
+        let long = contact(Freshness::Leaderless { age: FAILOVER_TIME });
         assert!(long.is_lasting_outage(FAILOVER_TIME));
         assert!(!long.is_lasting_outage(ELECTION_TIME));
-        assert!(!LeaderContact { age: Some(ELECTION_TIME), ..long }.is_lasting_outage(FAILOVER_TIME));
-        assert!(!LeaderContact { backlog: Backlog::CatchingUp, ..long }.is_lasting_outage(FAILOVER_TIME));
+        assert!(!contact(Freshness::Leaderless { age: ELECTION_TIME }).is_lasting_outage(FAILOVER_TIME));
+        assert!(!contact(Freshness::Behind { age: FAILOVER_TIME, is_stuck: false }).is_lasting_outage(FAILOVER_TIME));
+    }
+
+    #[test]
+    fn plain_reads_wait_out_an_election_and_a_start() {
+        let short = ELECTION_TIME / 2;
+        assert!(without_leader(ELECTION_TIME, ELECTION_TIME).is_leaderless());
+        assert!(!without_leader(short, ELECTION_TIME).is_leaderless());
+        assert!(!without_leader(ELECTION_TIME, short).is_leaderless());
     }
 
     #[test]
@@ -61,6 +75,6 @@ mod tests {
         let current = LeaderContact::default();
         assert!(!LeaderContact { has_stalled_writes: true, ..current }.may_lack_changes());
         assert!(LeaderContact { has_stale_part: true, ..current }.may_lack_changes());
-        assert!(LeaderContact { age: Some(Duration::ZERO), ..current }.may_lack_changes());
+        assert!(contact(Freshness::Interrupted { age: Duration::ZERO }).may_lack_changes());
     }
 }

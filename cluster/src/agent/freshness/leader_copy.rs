@@ -1,7 +1,7 @@
 //! The leader's data for the DNS of a follower that catches up. The follower subscribes to the queried parts of the leader's
 //! catalog, as a client agent does, so its answers keep its own settings and the permissions of its clients.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::{
     StreamExt as _,
@@ -9,8 +9,8 @@ use futures_util::{
 };
 use tokio_util::sync::DropGuard;
 use usher_catalog::{
-    Catalog, RemoteCatalog,
-    knowledge::{Backlog, CatalogStaleness, HostKnowledge},
+    Catalog, Freshness, RemoteCatalog,
+    knowledge::{CatalogStaleness, HostKnowledge, LeaderData},
 };
 use usher_model::STALL_TIME;
 use usher_raft::Consensus;
@@ -47,28 +47,20 @@ impl LeaderCopy {
         self.catalog.load().applied_index() > own.load().applied_index()
     }
 
-    /// The copy, if it can take the place of the server's `own` catalog.
-    pub(super) fn in_place_of(&self, own: &CatalogStaleness) -> Option<RemoteCatalog> {
-        let staleness = staleness_of_copy(own, self.cache.max_age())?;
-        let is_current = staleness.age.is_none() && !staleness.knowledge.is_held_back;
-        self.catalog.set_staleness((!is_current).then_some(staleness));
-        Some(RemoteCatalog { catalog: self.catalog.clone(), source: self.cache.clone() })
-    }
-}
-
-/// The state of a copy that has lost the leader `age` ago; `None` if clients are better served by another server.
-fn staleness_of_copy(own: &CatalogStaleness, age: Duration) -> Option<CatalogStaleness> {
-    let (age, knowledge) = match own.backlog {
-        // A fault that stops the log is likely to hold up the subscriptions, and each query with them.
-        Backlog::Stuck => return None,
-        Backlog::CatchingUp | Backlog::Short if age < STALL_TIME => {
-            (None, Arc::new(HostKnowledge { is_held_back: own.knowledge.is_held_back, ..HostKnowledge::default() }))
+    /// The data for a server whose `own` catalog is in this state; `None` if clients are better served by another server.
+    pub(super) fn data_for(&self, own: &CatalogStaleness, catalog: &Catalog) -> Option<LeaderData> {
+        match (own.freshness, self.cache.max_age() < STALL_TIME) {
+            // A fault that stops the log is likely to hold up the subscriptions, and each query with them.
+            (Freshness::Behind { is_stuck: true, .. }, _) | (Freshness::Behind { .. }, false) => None,
+            (Freshness::Behind { .. } | Freshness::Current, true) => {
+                let knowledge = Arc::new(HostKnowledge { is_held_back: true, ..HostKnowledge::default() });
+                let held_back = CatalogStaleness { knowledge, ..CatalogStaleness::default() };
+                self.catalog.set_staleness(own.knowledge.is_held_back.then_some(held_back));
+                Some(LeaderData::Followed(RemoteCatalog { catalog: self.catalog.clone(), source: self.cache.clone() }))
+            }
+            _ => Some(LeaderData::Merged(Arc::new(catalog.load().with_newer_parts_of(&self.catalog.load())))),
         }
-        Backlog::CatchingUp => return None,
-        // No leader is heard: an outage, which this server bridges as a client agent does.
-        Backlog::Short => (Some(age), own.knowledge.clone()),
-    };
-    Some(CatalogStaleness { age, knowledge, ..CatalogStaleness::default() })
+    }
 }
 
 /// Selects only the leader, since other followers may lag as well.
@@ -101,27 +93,5 @@ impl ServerSelector for LeaderSelector {
             Some((vec![leader], (consensus, Some(leader))))
         });
         leaders.boxed()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_copy_that_has_lost_the_leader_serves_only_in_an_outage() {
-        let knowledge = Arc::new(HostKnowledge { is_held_back: true, is_old_file: true, ..HostKnowledge::default() });
-        for (backlog, age, expected) in [
-            (Backlog::CatchingUp, Duration::ZERO, Some(None)),
-            (Backlog::Short, Duration::ZERO, Some(None)),
-            (Backlog::Stuck, Duration::ZERO, None),
-            (Backlog::CatchingUp, STALL_TIME, None),
-            (Backlog::Short, STALL_TIME, Some(Some(STALL_TIME))),
-        ] {
-            let own = CatalogStaleness { backlog, knowledge: knowledge.clone(), ..CatalogStaleness::default() };
-            let copy = staleness_of_copy(&own, age);
-            assert_eq!(copy.as_ref().map(|copy| copy.age), expected, "{backlog:?} {age:?}");
-            assert!(copy.is_none_or(|it| it.knowledge.is_held_back && it.knowledge.is_old_file == it.age.is_some()));
-        }
     }
 }

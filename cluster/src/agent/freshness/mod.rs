@@ -73,7 +73,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             let current = members.borrow_and_update().clone();
             let (contact, leader_copy) = match &mut source {
                 ContactSource::Client(client) => (client.look(&agent), None),
-                ContactSource::Server(server) => (server.look(&agent), server.leader_copy()),
+                ContactSource::Server(server) => (server.look(&agent, started.elapsed()), server.leader_copy()),
             };
             agent.registrations.health.set_outage(contact.is_outage()).await;
             agent.local.set_lasting_outage(contact.is_lasting_outage(started.elapsed()));
@@ -82,7 +82,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             let mut staleness = tracker.staleness(contact, &current, &local, &dead);
             if let Some(copy) = leader_copy {
                 let own = staleness.get_or_insert_default();
-                own.leader_copy = copy.in_place_of(own);
+                own.leader_data = copy.data_for(own, &agent.node.catalog);
             }
             agent.node.catalog.set_staleness(staleness);
             let reported = match &mut source {
@@ -94,7 +94,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             };
             tracker.announce_changes(contact, &current, &local, reported);
             tracker.come_up(contact, &current);
-            metrics::gauge!(AGE_GAUGE).set(contact.age.unwrap_or_default().as_secs() as f64);
+            metrics::gauge!(AGE_GAUGE).set(contact.freshness.age().unwrap_or_default().as_secs() as f64);
             let has_outage = tracker.has_outage();
             // After a start the outage counts as lasting until the agent has reached a leader.
             let may_be_stale = has_outage || !agent.local.has_synced();
@@ -116,7 +116,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
                 Ok(()) = dead_nodes.changed() => {}
                 () = agent.local.wait_for_first_sync(), if !tracker.is_up() => {}
                 _ = agent.local.wait_for_change(&local), if has_outage => {}
-                () = agent.node.catalog.wait_for_index(next_index), if contact.age.is_some() => {}
+                () = agent.node.catalog.wait_for_index(next_index), if !contact.freshness.is_current() => {}
             }
             tokio::time::sleep_until(looked + MIN_PAUSE).await;
         }
@@ -134,8 +134,5 @@ pub(super) fn with_true_age(leadership: Leadership, catalog: &Catalog) -> Leader
     if leadership.is_known {
         return leadership;
     }
-    Leadership {
-        last_contact: leadership.last_contact.max(catalog.staleness().and_then(|staleness| staleness.age)),
-        ..leadership
-    }
+    Leadership { last_contact: leadership.last_contact.max(catalog.freshness().age()), ..leadership }
 }

@@ -4,11 +4,14 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::time::Instant;
-use usher_catalog::knowledge::Backlog;
+use usher_catalog::{Backlog, Freshness};
 use usher_platform::{clock, datadir::StateFile};
 use usher_raft::Consensus;
 
-use super::{leader_contact::LeaderContact, leader_copy::LeaderCopy};
+use super::{
+    leader_contact::{LeaderContact, without_leader},
+    leader_copy::LeaderCopy,
+};
 use crate::agent::Inner;
 
 /// File with the time of the last contact, in seconds since 1970.
@@ -38,7 +41,7 @@ impl ServerContact {
         Self { consensus, file, known: (Instant::now(), age), saved: None, has_news: false, leader_copy: None }
     }
 
-    pub(super) fn look(&mut self, agent: &Inner) -> LeaderContact {
+    pub(super) fn look(&mut self, agent: &Inner, uptime: Duration) -> LeaderContact {
         let leadership = self.consensus.leadership();
         let is_copy_ahead = self.leader_copy.as_ref().is_some_and(|copy| copy.is_ahead_of(&agent.node.catalog));
         if leadership.backlog != Backlog::CatchingUp && !is_copy_ahead {
@@ -56,7 +59,12 @@ impl ServerContact {
         let age = self.age().max(leadership.last_contact.unwrap_or_default());
         // The file has to give the same age after a restart.
         self.known = (Instant::now(), age);
-        LeaderContact { age: Some(age), backlog: leadership.backlog, ..LeaderContact::default() }
+        let freshness = match leadership.backlog {
+            Backlog::Short if is_copy_ahead => Freshness::Interrupted { age },
+            Backlog::Short => without_leader(age, uptime),
+            backlog => Freshness::Behind { age, is_stuck: backlog == Backlog::Stuck },
+        };
+        LeaderContact { freshness, ..LeaderContact::default() }
     }
 
     pub(super) fn leader_copy(&self) -> Option<&LeaderCopy> {

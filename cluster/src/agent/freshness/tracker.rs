@@ -131,22 +131,22 @@ impl<'a> FreshnessTracker<'a> {
             knowledge.networks.clone_from(&records.networks);
             let outputs = dead_nodes.iter().map(|(name, reason)| (name.clone(), reason.output(DEAD_OUTPUT)));
             knowledge.dead_nodes = outputs.collect();
-            knowledge.is_cut_off = contact.is_cut_off;
+            knowledge.is_cut_off = contact.freshness.is_cut_off();
             knowledge.is_old_file = contact.is_old_file;
             // A current copy has the addresses from the leader.
-            if contact.age.is_some() {
+            if !contact.freshness.is_current() {
                 knowledge.locations = records.locations.clone();
                 knowledge.has_closed_catalog = self.agent.pools.approval.has_access_control();
             }
             knowledge.own_node = Some(self.own_node(local));
         }
         let knowledge = Arc::new(knowledge);
-        Some(CatalogStaleness { age: contact.age, backlog: contact.backlog, knowledge, leader_copy: None })
+        Some(CatalogStaleness { freshness: contact.freshness, knowledge, leader_data: None })
     }
 
     fn follow_other_hosts(&mut self, contact: LeaderContact, members: &MemberList, now: Instant) {
         let options = &self.agent.node.options;
-        let is_alone = contact.is_cut_off && is_sole_outage(members, &options.node_name, options.hold_back);
+        let is_alone = contact.freshness.is_cut_off() && is_sole_outage(members, &options.node_name, options.hold_back);
         let was_confirmed = self.sole_outage.is_confirmed();
         self.sole_outage.observe(is_alone, now);
         if self.sole_outage.is_confirmed() != was_confirmed {
@@ -195,7 +195,7 @@ impl<'a> FreshnessTracker<'a> {
         let mut others =
             members.iter().filter(|it| it.status == MemberStatus::Alive && it.name != *own_name).peekable();
         let joined = others.peek().map(|_| *self.joined.get_or_insert_with(Instant::now));
-        let has_listed = contact.age.is_some() && !others.any(|member| member.is_server());
+        let has_listed = !contact.freshness.is_current() && !others.any(|member| member.is_server());
         self.is_up =
             self.agent.local.has_synced() || joined.is_some_and(|it| has_listed || it.elapsed() >= SETTLING_TIME);
         if self.is_up {

@@ -125,7 +125,7 @@ impl PoolJoin {
         }
         let (has_leader, peers) = match role.consensus() {
             Some(consensus) => (consensus.leader().is_some(), consensus.status().peers),
-            None => (node.catalog.staleness().is_none_or(|staleness| staleness.age.is_none()), Vec::new()),
+            None => (node.catalog.freshness().is_current(), Vec::new()),
         };
         missing::in_lan(&lan.members(), &node.options.node_name, has_leader, &peers)
     }

@@ -147,7 +147,7 @@ impl GreySimulation {
         let is_dead = |id: &&String| records.dead_since.get(*id).is_some_and(|at| *at + SPREADING < self.sim.elapsed());
         for (host, agent) in self.shared.agents() {
             let is_paused = matches!(fault, GreyFault::Pauses(paused, ..) if *paused == host);
-            let admits_age = agent.is_server() && agent.catalog().staleness().is_some_and(|it| it.age.is_some());
+            let admits_age = agent.is_server() && agent.catalog().freshness().age().is_some();
             if let Some(id) = answer(&agent).iter().find(is_dead).filter(|_| !is_paused && !admits_age) {
                 return Err(format!("at {:?} host {host} answers with the dead {id}", self.sim.elapsed()));
             }

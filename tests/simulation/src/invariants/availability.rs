@@ -88,7 +88,7 @@ impl AvailabilityCheck {
             let deadline = if asked == host { OWN_DEADLINE } else { OTHERS_DEADLINE };
             let is_overdue = self.known_dead.get(&(asked, host)).is_some_and(|since| now >= *since + deadline);
             // A server that lacks the newer data of the others asks the leader, or leaves the answer to them.
-            let uses_own_data = |it: Arc<CatalogStaleness>| !it.backlog.is_long() && it.leader_copy.is_none();
+            let uses_own_data = |it: Arc<CatalogStaleness>| !it.freshness.is_behind() && it.leader_data.is_none();
             let is_behind = agent.is_server() && !agent.catalog().staleness().is_some_and(uses_own_data);
             let wrong = match answer(agent, host) {
                 InstanceAnswer::Denied if is_working => "denies the working",

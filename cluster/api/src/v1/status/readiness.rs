@@ -42,10 +42,10 @@ pub fn readiness(agent: &Agent, max_stale: Duration) -> ReadinessView {
     if agent.is_server() && (!state.is_complete() || state.agent_nodes().next().is_none()) {
         return view(false, "this server has no catalog yet: it waits for a leader");
     }
-    if staleness.backlog.is_long() || staleness.leader_copy.is_some() && staleness.age.is_some() {
+    if staleness.freshness.is_behind() || staleness.leader_data.is_some() && !staleness.freshness.is_current() {
         return view(false, "this server lacks changes that the other servers have");
     }
-    match staleness.age {
+    match staleness.freshness.age() {
         Some(age) if age > max_stale => view(false, "the catalog of this agent is older than dns_config.max_stale"),
         _ if leadership.stall.is_some() => view(true, "this server has a leader, but its writes make no progress"),
         Some(age) => view(true, &format!("no leader or no reachable server for {} s", age.as_secs())),

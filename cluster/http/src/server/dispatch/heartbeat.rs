@@ -21,7 +21,7 @@ pub(crate) async fn respond_in_time(
         if let Ok(ended) = tokio::time::timeout(MAX_WAIT, &mut renewal).await {
             return ended.map_err(ApiError::failed)?;
         }
-        if catalog.staleness().is_some_and(|staleness| staleness.age.is_some()) {
+        if !catalog.freshness().is_current() {
             return Err(ApiError::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "No cluster leader is reachable to renew the lease",

@@ -33,7 +33,7 @@ use http::{
 };
 use hyper::body::Incoming;
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{acl::AclToken, authz::EntryPoint, command::Command};
+use usher_catalog::{Freshness, acl::AclToken, authz::EntryPoint, command::Command};
 use usher_cluster::agent::Destination;
 use usher_model::permission::{Permission, Resource};
 use usher_platform::tasks;
@@ -419,7 +419,7 @@ async fn forward_or_run(
                 let request = OutgoingRequest::new(&cx, forwarded).shared_by_readers(route, &cx);
                 tokio::select! {
                     reply = request.send(api, Destination::Any) => return reply,
-                    () = api.agent.catalog().wait_until_cut_off() => {}
+                    () = api.agent.catalog().wait_until(Freshness::is_cut_off) => {}
                 }
                 // A second wait could outlast the client's timeout.
                 cx.new_interruption().cancel();
@@ -452,7 +452,7 @@ async fn run_or_pass_to_server(
     tokio::select! {
         biased;
         () = subscription.wait_while_whole() => {}
-        () = api.agent.catalog().wait_until_cut_off() => {}
+        () = api.agent.catalog().wait_until(Freshness::is_cut_off) => {}
         result = run_handler(api, route, cx) => match result {
             Ok(reply) if !is_filtered.load(Ordering::Relaxed) && subscription.is_whole() => return Ok(reply),
             Err(error) if !error.needs_leader && error.status != StatusCode::FORBIDDEN => return Err(error),
