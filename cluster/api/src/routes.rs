@@ -5,7 +5,7 @@ use usher_http::{
     context::AgentContext,
     route::{
         AnsweredBy::{AnyAgent, Leader, LeaderUnlessStale, Server, Subscription},
-        Auth, Route, delete, get, post, put, queued,
+        Auth, Route, WithoutServer, delete, get, post, put, queued,
     },
 };
 
@@ -75,20 +75,24 @@ fn agent_routes(agentless: Option<AgentlessNode>) -> Vec<Route> {
 fn catalog_routes(agentless: Option<AgentlessNode>) -> Vec<Route> {
     vec![
         get("/v1/catalog/datacenters", Auth::Public, catalog::datacenters).by(AnyAgent).cacheable(),
-        get("/v1/catalog/nodes", Auth::Filtered, catalog::nodes).by(Server).partitioned().cacheable(),
-        get("/v1/catalog/services", Auth::Filtered, catalog::services).by(Server).namespaced().cacheable(),
+        get("/v1/catalog/nodes", Auth::Filtered, catalog::nodes).by(Server).partitioned().discovery(),
+        get("/v1/catalog/services", Auth::Filtered, catalog::services)
+            .by(Server)
+            .namespaced()
+            .discovery()
+            .without_server(WithoutServer::LastServiceList),
         get("/v1/catalog/service/", Auth::Filtered, catalog::service)
             .by(Subscription(SubscriptionKey::service))
             .namespaced()
-            .cacheable(),
+            .discovery(),
         get("/v1/catalog/node/", Auth::Filtered, catalog::node)
             .by(Subscription(SubscriptionKey::node))
             .namespaced()
-            .cacheable(),
+            .discovery(),
         get("/v1/catalog/node-services/", Auth::Filtered, catalog::node_services)
             .by(Subscription(SubscriptionKey::node))
             .namespaced()
-            .cacheable(),
+            .discovery(),
         get("/v1/catalog/history/", Auth::Filtered, queued(history::service)).by(Server).cacheable(),
         get("/v1/catalog/dns/top", Auth::Filtered, queued(catalog::query_reports::top)).by(Server).cacheable(),
         get("/v1/catalog/dns/clients", Auth::Filtered, queued(catalog::query_reports::clients)).by(Server).cacheable(),
@@ -103,24 +107,24 @@ fn catalog_routes(agentless: Option<AgentlessNode>) -> Vec<Route> {
         get("/v1/health/node/", Auth::Filtered, health::node)
             .by(Subscription(SubscriptionKey::node))
             .namespaced()
-            .cacheable(),
-        get("/v1/health/checks/", Auth::Filtered, health::checks).by(Server).namespaced().cacheable(),
-        get("/v1/health/state/", Auth::Filtered, health::state).by(Server).namespaced().cacheable(),
+            .discovery(),
+        get("/v1/health/checks/", Auth::Filtered, health::checks).by(Server).namespaced().discovery(),
+        get("/v1/health/state/", Auth::Filtered, health::state).by(Server).namespaced().discovery(),
         get("/v1/health/service/", Auth::Filtered, health::service)
             .by(Subscription(SubscriptionKey::service))
             .namespaced()
-            .cacheable(),
+            .discovery(),
         get("/v1/health/connect/", Auth::Filtered, health::empty_mesh_list)
             .by(Subscription(SubscriptionKey::service))
             .namespaced()
-            .cacheable(),
+            .discovery(),
         get("/v1/health/ingress/", Auth::Filtered, health::empty_mesh_list)
             .by(Subscription(SubscriptionKey::service))
             .namespaced()
-            .cacheable(),
+            .discovery(),
         get("/v1/catalog/connect/", Auth::Filtered, health::empty_mesh_list)
             .by(Subscription(SubscriptionKey::service))
-            .cacheable(),
+            .discovery(),
         get("/v1/exported-services", Auth::Filtered, health::empty_mesh_list).by(Server),
         get("/v1/imported-services", Auth::Filtered, health::empty_mesh_list).by(Server),
         get("/v1/internal/ui/services", Auth::Filtered, internal::services).by(Server),
@@ -137,7 +141,7 @@ fn catalog_routes(agentless: Option<AgentlessNode>) -> Vec<Route> {
 
 fn operator_routes() -> Vec<Route> {
     vec![
-        get("/v1/status/leader", Auth::Public, status::leader).by(Server),
+        get("/v1/status/leader", Auth::Public, status::leader).by(Server).without_server(WithoutServer::Handler),
         get("/v1/status/peers", Auth::Public, status::peers).by(Server),
         get("/v1/status/problems", Auth::Filtered, status::reports::problems).by(AnyAgent),
         get("/v1/status/instances", Auth::Filtered, status::reports::instances).by(AnyAgent),

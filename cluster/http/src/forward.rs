@@ -5,6 +5,7 @@
 //!                  one service ─► the agent's subscription, once a server has confirmed its version; else that server
 //!                  one service or node, if staleness is allowed ─► the agent's subscription
 //!                  the same with the caller's own token or `?near=` ─► any server; without one, the subscription
+//!                  the leader's address and the list of services, without a server ─► this agent
 //!   server:        data that only the leader has ─► the leader
 //!                  a read that must be current, while this follower lags ─► the leader
 //!   both:          another datacenter (`?dc=`) ─► a server there; a client agent goes through its own servers
@@ -40,7 +41,7 @@ use super::{
     pinned_subscription::PinnedSubscription,
     query::QueryOptions,
     reply::{ApiError, Consistency, Reply, ReplyBody, SNAPSHOT},
-    route::{AnsweredBy, Route, RouteHandler},
+    route::{AnsweredBy, Route, RouteHandler, WithoutServer},
     shared_replies::{ReplyKey, SharedReplies},
     state::ApiState,
     wan_addresses,
@@ -247,9 +248,10 @@ async fn subscribe_for_current_read(
     cx: &RequestContext,
     query: QueryOptions,
 ) -> Option<PinnedSubscription> {
-    // Only servers have the coordinates for `?near=`.
-    let is_plain = query.consistency == Consistency::Leader && cx.params.value("near").is_empty();
-    if !is_plain || !matches!(key, SubscriptionKey::Service(_)) || agent.role().server_outage().is_some() {
+    if query.consistency != Consistency::Leader
+        || !matches!(key, SubscriptionKey::Service(_))
+        || agent.role().server_outage().is_some()
+    {
         return None;
     }
     let authorizer =
@@ -260,7 +262,8 @@ async fn subscribe_for_current_read(
     cx.access.verify().await.ok().filter(|()| cx.authorizer.may_read_whole_service(&cx.path_param))?;
     source.start_for_program(&key, if query.index == 0 { ProgramRoom::Lookups } else { ProgramRoom::Watches }).ok()?;
     let pin = source.pin_whole(&key).await?;
-    Some(PinnedSubscription::new(pin, key, source, true))
+    // Only servers have the coordinates for `?near=`. The subscription answers such a read in an outage.
+    cx.params.value("near").is_empty().then(|| PinnedSubscription::new(pin, key, source, true))
 }
 
 /// A request as another agent of this datacenter gets it. It outlives the context, which a local handler consumes.
@@ -317,9 +320,10 @@ impl OutgoingRequest {
         self
     }
 
-    /// Lets equal responses for one service or node share their compressed form, since applications ask their own agent.
+    /// Lets equal responses for discovery share their compressed form, since applications ask their own agent.
     pub(crate) fn shared_by_readers(self, route: &Route, cx: &RequestContext) -> Self {
-        let is_lookup = matches!(route.answered_by, AnsweredBy::Subscription(_));
+        let is_lookup = matches!(route.answered_by, AnsweredBy::Subscription(_))
+            || route.without_server == WithoutServer::LastServiceList;
         Self { shared: is_lookup.then(|| (cx.shared_replies.clone(), list_read::forwarded_key(cx))), ..self }
     }
 }

@@ -22,6 +22,7 @@ pub mod forward;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod gzip;
+mod last_service_list;
 mod limits;
 pub mod list_read;
 pub mod options;

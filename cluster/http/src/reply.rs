@@ -4,7 +4,7 @@ use std::{borrow::Cow, fmt, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
-use http::{Request, StatusCode};
+use http::{HeaderName, Request, StatusCode};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use usher_catalog::{command::CommandRefusal, proposal::ClusterError};
@@ -20,6 +20,12 @@ use super::{body_encoding, limits::MAX_BUFFERED_LIST, response_memory::MemoryCha
 
 /// Content type of a snapshot.
 pub const SNAPSHOT: &str = "application/x-gzip";
+
+/// Response header: the caller may not read all of the results.
+pub(crate) const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
+pub(crate) const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
+pub(crate) const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
+pub(crate) const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 
 /// Metadata of a read, for the headers that a client continues from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -191,6 +197,19 @@ impl Reply {
     /// See [`QueryMeta::without_cache`].
     pub fn without_cache(self) -> Self {
         Self { meta: self.meta.map(QueryMeta::without_cache), ..self }
+    }
+
+    /// Says that no leader has confirmed the result of a read, be it this agent's or another one's.
+    pub(crate) fn without_leader(mut self) -> Self {
+        for (_, value) in self.headers.iter_mut().filter(|(name, _)| name == KNOWN_LEADER.as_str()) {
+            "false".clone_into(value);
+        }
+        Self { meta: self.meta.map(|meta| QueryMeta { known_leader: false, ..meta }), ..self }
+    }
+
+    /// The value of a header that was added, or that another agent has sent.
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
     }
 
     /// Adds a header.

@@ -22,7 +22,7 @@ use super::{
     gzip::compress,
     limits::COMPRESS_INLINE,
     options::Options,
-    reply::{ApiError, QueryMeta, Reply, ReplyBody},
+    reply::{ApiError, INDEX, KNOWN_LEADER, LAST_CONTACT, QueryMeta, Reply, ReplyBody},
     response_memory::{MIN_LARGE_BYTES, MemoryCharge},
     shared_body::pieces_of,
 };
@@ -31,9 +31,6 @@ use super::{
 pub(crate) type ResponseBody = UnsyncBoxBody<Bytes, io::Error>;
 
 const TEXT: &str = "text/plain; charset=utf-8";
-const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
-const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
-const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
 /// Header that names the kind of read; newer clients look for it.
 const BACKEND: HeaderName = HeaderName::from_static("x-consul-query-backend");

@@ -94,6 +94,16 @@ pub enum AnsweredBy {
     Subscription(fn(&str) -> SubscriptionKey),
 }
 
+/// The reply of a client agent that reaches no server, for a route that servers answer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum WithoutServer {
+    Error,
+    /// That of the handler, which needs no data.
+    Handler,
+    /// The last list of all services that the caller got.
+    LastServiceList,
+}
+
 /// A path, or all paths below one, with a single method. A path with several methods has several routes.
 pub struct Route {
     /// The path, or the common part of the paths below it, which ends in a slash.
@@ -107,6 +117,9 @@ pub struct Route {
     pub(crate) protocol: &'static dyn RouteProtocol,
     pub(crate) is_acl_route: bool,
     pub(crate) is_cacheable: bool,
+    /// By the path's last part.
+    pub(crate) is_discovery: fn(&str) -> bool,
+    pub(crate) without_server: WithoutServer,
     pub(crate) is_unlimited: bool,
     pub(crate) is_partitioned: bool,
     pub(crate) is_namespaced: bool,
@@ -126,6 +139,8 @@ impl Route {
             protocol: &ConsulProtocol,
             is_acl_route: false,
             is_cacheable: false,
+            is_discovery: |_| false,
+            without_server: WithoutServer::Error,
             is_unlimited: false,
             is_partitioned: false,
             is_namespaced: false,
@@ -155,6 +170,20 @@ impl Route {
     /// their consistency.
     pub fn cacheable(self) -> Self {
         Self { is_cacheable: true, ..self }
+    }
+
+    /// Marks a read by which programs find each other. It is [cacheable](Self::cacheable), and needs no leader in an outage.
+    pub fn discovery(self) -> Self {
+        self.discovery_if(|_| true)
+    }
+
+    /// The same for some values of the path's last part.
+    pub fn discovery_if(self, is_discovery: fn(&str) -> bool) -> Self {
+        Self { is_discovery, ..self.cacheable() }
+    }
+
+    pub fn without_server(self, without_server: WithoutServer) -> Self {
+        Self { without_server, ..self }
     }
 
     /// Exempts the route from rate limits: operators need it in an emergency, or a refusal would end sessions or leases.

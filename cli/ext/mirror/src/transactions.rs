@@ -214,7 +214,7 @@ async fn index_of_copy(client: &ApiClient, name: &str) -> Result<Option<u64>, Cl
     struct Entry {
         modify_index: u64,
     }
-    let request = |path: &str| client.leader_request(path).segment(name).allow_missing();
+    let request = |path: &str| client.leader_request(path).segment(name).with_flag("leader").allow_missing();
     // The index is read first, so that any later change makes the operation fail.
     let found: Option<Found> = client.get(request("/v1/catalog/node")).await?;
     let full_node: Option<MirroredNode> = client.get(request("/v1/internal/ui/node")).await?;

@@ -53,7 +53,10 @@ pub fn routes(events: Arc<EventBuffer>) -> Vec<Route> {
         put("/v1/snapshot", Auth::AclWrite, snapshot::restore).with_body_limit(BodyLimit::File),
         get("/v1/query", Auth::Filtered, prepared::list).by(Server),
         post("/v1/query", Auth::InHandler, prepared::create),
-        get("/v1/query/", Auth::Filtered, prepared::get).by(Server).cacheable().omits_options(),
+        get("/v1/query/", Auth::Filtered, prepared::get)
+            .by(Server)
+            .discovery_if(prepared::is_execution)
+            .omits_options(),
         put("/v1/query/", Auth::InHandler, prepared::update).omits_options(),
         delete("/v1/query/", Auth::InHandler, prepared::delete).omits_options(),
     ];

@@ -69,6 +69,11 @@ pub(crate) async fn get(cx: RequestContext) -> Result<Reply, ApiError> {
     }
 }
 
+/// Whether the last part of a path executes a query.
+pub(crate) fn is_execution(tail: &str) -> bool {
+    QueryAction::of(tail).0 == QueryAction::Execute
+}
+
 async fn read_one(cx: &RequestContext) -> Result<Reply, ApiError> {
     let id = id(&cx.path_param).map_err(|text| ApiError::internal(text).with_read_headers())?;
     let (found, meta) = query::read(cx, Topic::Queries, |state| state.prepared_query(&id)).await?;

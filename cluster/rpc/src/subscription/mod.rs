@@ -14,7 +14,7 @@
 //!   runs one of them. `write_history`: what this agent wrote. `saved_copy`: the data on disk.
 //!   `subscriber_tokens`: the tokens that it subscribes with. `subscription_opener`: finds a server that accepts one.
 //!   `read_confirmation`: shows that a service is current, for reads that must not be stale. `program_rooms`: the limits
-//!   for subscriptions that the HTTP API begins.
+//!   for subscriptions that the HTTP API begins. `service_lists`: the callers' last lists of all services.
 //! - `upstream_servers`: the servers in use. `server_monitor`: polls the current one for its applied index and leader.
 //! - `server_selector`: the choice of the server. `upstream`: the RPCs to it. Both are traits, so that this module does
 //!   not depend on the transport.
@@ -27,6 +27,7 @@ mod saved_copy;
 mod saved_rights;
 mod server_monitor;
 pub mod server_selector;
+mod service_lists;
 mod shared_filters;
 mod subscriber_acl;
 mod subscriber_tokens;
@@ -48,6 +49,7 @@ pub use self::{
     partial_catalog::registered_texts,
     program_rooms::{NoRoom, ProgramRoom},
     saved_copy::CopyFile,
+    service_lists::{ServiceList, ServiceLists},
     shared_filters::SharedFilters,
     subscriber_acl::{ReadRules, SubscriberAcl},
     subscriber_tokens::SubscriberTokens,

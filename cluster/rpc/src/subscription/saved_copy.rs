@@ -6,7 +6,8 @@
 //! ```
 //!
 //! The file has what the agent's own tokens may read, and counts only with the same tokens. It also has the permissions
-//! of the tokens that applications use here, such as for heartbeats. It has no secret.
+//! of the tokens that applications use here, such as for heartbeats, and their last lists of all services. It has
+//! no secret.
 
 use std::{
     fs, io,
@@ -26,7 +27,7 @@ use usher_platform::{blocking, clock, datadir::write_atomically};
 
 use super::{
     ProgramRoom, SubscriptionCache, SubscriptionKey, SubscriptionSnapshot, partial_catalog::StoredPart,
-    saved_rights::rights_key, subscriber_tokens::own_tokens,
+    saved_rights::rights_key, service_lists::ListsByToken, subscriber_tokens::own_tokens,
 };
 
 /// File name.
@@ -47,6 +48,8 @@ struct SavedCopy {
     /// The agent's own services as the catalog had them, so that it can list its changes after a start without servers.
     #[serde(default)]
     own_services: Vec<Arc<Service>>,
+    #[serde(default)]
+    service_lists: ListsByToken,
 }
 
 /// The data of one subscription.
@@ -105,6 +108,7 @@ impl CopyFile {
             Ok(saved) if saved.fetched_with == file.digest() => {
                 file.cache.saved_rights.replace(saved.caller_rights.into_iter().map(|part| part.into_stored(false)));
                 file.own_services = saved.own_services;
+                file.cache.service_lists.restore(saved.service_lists);
                 saved.parts
             }
             Ok(_) => {
@@ -154,7 +158,11 @@ impl CopyFile {
 
     /// Whether servers have sent data since the last write.
     pub fn has_news(&self) -> bool {
-        self.cache.context.catalog.update_count() != self.saved_updates
+        self.update_count() != self.saved_updates
+    }
+
+    fn update_count(&self) -> u64 {
+        self.cache.context.catalog.update_count() + self.cache.service_lists.change_count()
     }
 
     /// The agent's own services in the file.
@@ -168,7 +176,7 @@ impl CopyFile {
         if catalog.update_count() == 0 || self.reserve_age().is_some() || self.tokens != tokens_of(&self.acl_resolver) {
             return;
         }
-        self.saved_updates = catalog.update_count();
+        self.saved_updates = self.update_count();
         let keys = catalog.filled_keys();
         let state = catalog.published().state();
         let now = clock::now();
@@ -190,6 +198,7 @@ impl CopyFile {
         self.own_services.clone_from(&own_services);
         let path = self.path.clone();
         let fetched_with = self.digest();
+        let service_lists = self.cache.service_lists.all();
         let written = blocking::run(move || {
             let part = |(key, current_at, room, real_key)| {
                 let applied_index = state.subscription_index(&real_key)?;
@@ -198,7 +207,7 @@ impl CopyFile {
             let parts = dated.into_iter().filter_map(part).collect();
             let caller_rights =
                 dated_rights.into_iter().filter_map(part).filter(|it| !it.content.is_absent()).collect();
-            write(&path, &SavedCopy { fetched_with, parts, caller_rights, own_services })
+            write(&path, &SavedCopy { fetched_with, parts, caller_rights, own_services, service_lists })
         });
         match written.await.and_then(|written| written) {
             Ok(()) => self.has_warned = false,

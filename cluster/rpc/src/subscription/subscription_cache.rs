@@ -32,6 +32,7 @@ use super::{
     saved_rights::SavedRights,
     server_monitor,
     server_selector::ServerSelector,
+    service_lists::ServiceLists,
     subscription_task,
     upstream::RpcUpstream,
     upstream_servers::{ServerTimeouts, UpstreamServers},
@@ -83,6 +84,7 @@ pub struct RemoteCacheOptions {
 pub struct SubscriptionCache {
     pub(super) context: Arc<SubscriptionContext>,
     pub(super) saved_rights: SavedRights,
+    pub service_lists: ServiceLists,
     confirmations: ReadConfirmations,
     /// Held during a fetch, so that concurrent callers share its result.
     fetching: tokio::sync::Mutex<()>,
@@ -121,6 +123,7 @@ impl SubscriptionCache {
         let cache = Arc::new(Self {
             context: Arc::clone(&context),
             saved_rights: SavedRights::default(),
+            service_lists: ServiceLists::default(),
             confirmations: ReadConfirmations::default(),
             fetching: tokio::sync::Mutex::new(()),
             tasks: tasks.clone(),

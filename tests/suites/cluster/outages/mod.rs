@@ -8,6 +8,7 @@ mod fail_open;
 mod grey_failures;
 mod half_dead_host;
 mod host_records;
+mod http_discovery;
 mod repair;
 mod restarts;
 mod silent_hosts;

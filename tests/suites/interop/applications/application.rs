@@ -33,11 +33,15 @@ pub(super) const SERVICES: [Service; 3] = [ORDERS, BILLING, STOCK];
 impl Service {
     /// Starts an instance without waiting for it.
     pub(super) fn start_on(self, host: &ClusterHost) -> Application {
+        self.start_with(host, &[])
+    }
+
+    pub(super) fn start_with(self, host: &ClusterHost, arguments: &[String]) -> Application {
         let log = host.directory().join(format!("{}.log", self.name));
         Application {
             label: format!("{} on {}", self.name, host.name),
             http: HttpClient::Tcp(SocketAddr::from((host.address, self.port))),
-            process: ChildProcess::spawn(&mut self.command(host), &log).unwrap(),
+            process: ChildProcess::spawn(self.command(host).args(arguments), &log).unwrap(),
         }
     }
 

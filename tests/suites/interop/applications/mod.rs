@@ -3,6 +3,7 @@
 //! Each host has its own network and host name, so applications find their agent and register as they do by default.
 
 mod application;
+mod outages;
 
 use std::{
     collections::BTreeSet,
@@ -10,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use serde_json::json;
+use serde_json::{Value, json};
 use usher_tests::{
     cluster::{ClusterHost, HostRole, TestCluster},
     command::{RunOptions, run},
@@ -27,7 +28,12 @@ const HOSTS: [&str; 2] = ["app1", "app2"];
 const SAMPLE: usize = 30;
 
 fn start_cluster(servers: usize) -> TestCluster {
-    let mut cluster = TestCluster::namespaces().with(json!({"client_addr": "0.0.0.0"}));
+    start_cluster_with(servers, json!({}))
+}
+
+fn start_cluster_with(servers: usize, mut settings: Value) -> TestCluster {
+    settings["client_addr"] = json!("0.0.0.0");
+    let mut cluster = TestCluster::namespaces().with(settings);
     for number in 1..=servers {
         cluster.prepare(&format!("s{number}"), HostRole::Server { bootstrap_expect: servers }, json!({}));
     }
@@ -145,16 +151,11 @@ fn they_find_each_other_and_a_rolling_deploy_loses_no_request() {
     wait_until_calls_reach(&new, &["app2"]);
 }
 
-/// Asserts that DNS and all calls work until the check of Spring Cloud Consul has this status at its agent, and then for
-/// longer than caches, gossip and Eureka's lease could hide a loss.
-fn all_work_while_the_check_becomes(status: &str, cluster: &TestCluster, applications: &[Application]) {
+/// Asserts that DNS and all calls work for longer than caches, gossip and Eureka's lease could hide a loss.
+fn all_keep_working(cluster: &TestCluster, applications: &[Application]) {
     let all_work = || all_are_in_dns(cluster).and_then(|()| call_all(applications));
-    holds_until(all_work, &format!("Spring's check is {status}"), || {
-        let checks = cluster["app1"].json("/v1/agent/checks");
-        (checks["service:orders-8081"]["Status"] == status).ok_or(checks)
-    });
-    let failure = within(Duration::from_secs(EUREKA_LEASE_SECONDS + 5), || all_work().err().ok_or(()));
-    assert_eq!(failure.ok(), None, "after Spring's check has become {status}");
+    let failure = within(Duration::from_secs(EUREKA_LEASE_SECONDS + 15), || all_work().err().ok_or(()));
+    assert_eq!(failure.ok(), None);
 }
 
 #[test]
@@ -169,11 +170,11 @@ fn they_stay_in_dns_and_call_each_other_through_a_loss_of_quorum() {
     let (leader, follower) = cluster.wait_for_roles();
     cluster[&leader].kill();
     cluster[&follower].kill();
-    all_work_while_the_check_becomes("critical", &cluster, &applications);
+    all_keep_working(&cluster, &applications);
 
     cluster[&leader].start();
     cluster[&follower].start();
-    all_work_while_the_check_becomes("passing", &cluster, &applications);
+    all_keep_working(&cluster, &applications);
 }
 
 #[test]

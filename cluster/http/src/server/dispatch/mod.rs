@@ -12,6 +12,7 @@ mod discovery_read;
 mod forwarded;
 pub(crate) mod heartbeat;
 mod new_token;
+mod plain_read;
 mod request_body;
 mod request_head;
 mod request_log;
@@ -30,6 +31,7 @@ use futures_util::{FutureExt, StreamExt as _, future::BoxFuture};
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode,
     header::{ACCEPT, CACHE_CONTROL, ORIGIN},
+    request::Parts,
 };
 use hyper::body::Incoming;
 use tokio_util::sync::CancellationToken;
@@ -53,18 +55,17 @@ use crate::{
     body_limit::BodyLimit,
     context::{AgentContext, InternalGet, RequestContext},
     forward::{self, ForwardDecision, ForwardedRequest, OutgoingRequest},
+    last_service_list,
     options::Options,
     params::QueryParams,
     pinned_subscription::PinnedSubscription,
-    reply::{ApiError, Reply, ReplyBody, RequestSource},
+    reply::{ApiError, FILTERED_BY_ACLS, Reply, ReplyBody, RequestSource},
     response::{self, ResponseBody, ResponseFormat, accepts_json},
     response_memory::MemoryHolder,
-    route::{AnsweredBy, Auth, Route, RouteHandler},
+    route::{AnsweredBy, Auth, Route, RouteHandler, WithoutServer},
     routed_api::RoutedApi,
 };
 
-/// Response header: the caller may not read all of the results.
-const FILTERED_BY_ACLS: &str = "x-consul-results-filtered-by-acls";
 /// Response header: the policy that applies where no ACL rule does.
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 /// Seconds for which the locks of this host pass to nobody else, once the agent stops.
@@ -209,31 +210,44 @@ async fn process_request<B: RequestBody>(
     request: Request<B>,
     caller: &CallerSlot,
 ) -> Result<Reply, ApiError> {
-    match prepare(api, options, peer, shutdown, request, caller).await? {
-        PreparedRequest::Handler(route, forwarded, cx, body) => handle(api, &route, forwarded, cx, body).await,
-        PreparedRequest::Reply(reply) => Ok(reply),
+    let (head, body) = request.into_parts();
+    let (route, forwarded, cx) = match prepare(api, options, peer, shutdown, &head, caller).await? {
+        PreparedRequest::Handler(route, forwarded, cx) => (route, forwarded, cx),
+        PreparedRequest::Reply(reply) => return Ok(reply),
+    };
+    let body = (route.method != "GET").then_some(body);
+    if !plain_read::is_plain_discovery(&route, &cx) {
+        drop(head);
+        return handle(api, &route, forwarded, cx, body).await;
     }
+    let stale = || async move {
+        match prepare(api, options, peer, shutdown, &plain_read::with_stale(head)?, caller).await? {
+            PreparedRequest::Handler(route, forwarded, cx) => handle(api, &route, forwarded, cx, None::<B>).await,
+            PreparedRequest::Reply(reply) => Ok(reply),
+        }
+    };
+    // Boxed: it must not enlarge the future of every blocking query.
+    Box::pin(plain_read::answer(api.agent.catalog(), handle(api, &route, forwarded, cx, body), stale)).await
 }
 
 /// Result of the steps before the body is read.
 #[allow(clippy::large_enum_variant, reason = "it is taken apart at once")]
-enum PreparedRequest<B> {
-    /// A handler to run, here or on another agent. The body of a write is not read yet.
-    Handler(Arc<Route>, Option<ForwardedRequest>, RequestContext, Option<B>),
+enum PreparedRequest {
+    /// A handler to run, here or on another agent.
+    Handler(Arc<Route>, Option<ForwardedRequest>, RequestContext),
     Reply(Reply),
 }
 
 /// Runs all steps before the body is read.
-async fn prepare<B>(
+async fn prepare(
     api: &Arc<RoutedApi>,
     options: &Arc<Options>,
     peer: RequestSource,
     shutdown: &CancellationToken,
-    request: Request<B>,
+    head: &Parts,
     caller: &CallerSlot,
-) -> Result<PreparedRequest<B>, ApiError> {
-    let (head, body) = request.into_parts();
-    let RequestedRoute { route, path, tail } = match route_lookup::find_route(api, options, peer, &head)? {
+) -> Result<PreparedRequest, ApiError> {
+    let RequestedRoute { route, path, tail } = match route_lookup::find_route(api, options, peer, head)? {
         RouteLookup::Route(requested) => requested,
         RouteLookup::Reply(reply) => return Ok(PreparedRequest::Reply(reply)),
     };
@@ -304,9 +318,8 @@ async fn prepare<B>(
     let is_remote = api.agent.is_remote_datacenter(forward::requested_datacenter(route, &cx.params, &cx.path_param));
     let may_forward = is_remote || forward::may_need_forwarding(route);
     let forwarded = may_forward
-        .then(|| ForwardedRequest { method: route.method, uri: route.protocol.forwarded_uri(options, &path, &head) });
-    let has_body = route.method != "GET";
-    Ok(PreparedRequest::Handler(route.clone(), forwarded, cx, has_body.then_some(body)))
+        .then(|| ForwardedRequest { method: route.method, uri: route.protocol.forwarded_uri(options, &path, head) });
+    Ok(PreparedRequest::Handler(route.clone(), forwarded, cx))
 }
 
 /// The caller's token, and the ID of its login on the UI. Both may be empty.
@@ -404,6 +417,9 @@ async fn forward_or_run(
         };
     }
     match forward::decide(route, &api.agent, &cx).await? {
+        ForwardDecision::ForwardTo(_) if route.without_server != WithoutServer::Error => {
+            return forward_or_substitute(api, route, forwarded, cx).await;
+        }
         ForwardDecision::ForwardTo(destination) => {
             let own_page = route.protocol.reply_without_server(&cx);
             let is_cut_off = || api.agent.role().server_outage().is_some();
@@ -435,6 +451,30 @@ async fn forward_or_run(
         ForwardDecision::AnswerLocally => return run_or_pass_to_leader(api, route, forwarded, cx).await,
     }
     run_handler(api, route, cx).await
+}
+
+/// Forwards the request of a client agent. Once that reaches no server, the route's substitute answers if it can.
+async fn forward_or_substitute(
+    api: &Arc<RoutedApi>,
+    route: &Route,
+    forwarded: ForwardedRequest,
+    cx: RequestContext,
+) -> Result<Reply, ApiError> {
+    let request = OutgoingRequest::new(&cx, forwarded).shared_by_readers(route, &cx);
+    let cut_off = api.agent.catalog().wait_until(Freshness::is_cut_off);
+    if route.without_server == WithoutServer::Handler {
+        return tokio::select! {
+            biased;
+            () = cut_off => run_handler(api, route, cx).await,
+            reply = request.send(api, Destination::Any) => reply,
+        };
+    }
+    let last_list = cut_off.then(|()| last_service_list::reply(&api.agent, &cx));
+    tokio::select! {
+        biased;
+        Ok(Some(reply)) = last_list => Ok(reply),
+        reply = request.send(api, Destination::Any) => reply.inspect(|reply| last_service_list::keep(&api.agent, &cx, reply)),
+    }
 }
 
 /// Runs the handler on a client agent's subscription. A server answers instead unless that has succeeded with all instances.
