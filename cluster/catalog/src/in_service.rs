@@ -4,7 +4,7 @@
 //! | step | leaves out |
 //! |---|---|
 //! | health | failing instances, unless the name [fails open](crate::fail_open) |
-//! | readiness | instances that drain, are excused or do not resolve, while there are better ones |
+//! | readiness | instances that drain or do not resolve, while there are better ones |
 //! | share | instances to which the [traffic rule](crate::traffic) gives 0 %, while others are as ready |
 //! | priority | all but the lowest priority |
 //!
@@ -27,9 +27,6 @@ pub const MAX_OPTIONAL_WAIT: Duration = Duration::from_millis(500);
 pub enum InstanceReadiness {
     Ready,
     Draining,
-    /// A check began to fail during an outage of the servers.
-    Excused,
-    ExcusedAndDraining,
     /// The lookup of its host name has failed. Only DNS finds this and the next one.
     LookupFailed,
     /// Its host name does not exist.
@@ -38,17 +35,12 @@ pub enum InstanceReadiness {
 
 impl InstanceReadiness {
     pub fn of(instance: &ServiceInstance) -> Self {
-        match (instance.is_excused, instance.service.draining) {
-            (false, false) => Self::Ready,
-            (false, true) => Self::Draining,
-            (true, false) => Self::Excused,
-            (true, true) => Self::ExcusedAndDraining,
-        }
+        if instance.service.draining { Self::Draining } else { Self::Ready }
     }
 
     /// Whether clients can use the instance, but get it only for lack of a better one.
     pub fn is_last_resort(self) -> bool {
-        Self::Ready < self && self < Self::LookupFailed
+        self == Self::Draining
     }
 
     /// Whether a failover prefers it to `other`, which is `None` for a datacenter without a healthy instance.
@@ -72,16 +64,6 @@ impl InstanceFacts {
     pub fn is_reachable(&self) -> bool {
         self.is_healthy && self.readiness < InstanceReadiness::LookupFailed
     }
-
-    /// The facts as fail-open counts them: an excused instance fails its checks like any other.
-    fn without_excuse(self) -> Self {
-        let readiness = match self.readiness {
-            InstanceReadiness::Excused => InstanceReadiness::Ready,
-            InstanceReadiness::ExcusedAndDraining => InstanceReadiness::Draining,
-            _ => return self,
-        };
-        Self { is_healthy: false, readiness, ..self }
-    }
 }
 
 /// The rules that apply to a request.
@@ -97,7 +79,6 @@ pub struct RequestRules<'r> {
 pub enum ExclusionReason {
     Unhealthy,
     Draining,
-    Excused,
     Unresolved,
     NoShare,
     /// There are instances with a lower priority.
@@ -110,7 +91,6 @@ impl ExclusionReason {
         match self {
             Self::Unhealthy => "it is not healthy".to_owned(),
             Self::Draining => "draining: there are other healthy instances".to_owned(),
-            Self::Excused => "a check began to fail during an outage, and there are healthy instances".to_owned(),
             Self::Unresolved => "its address does not resolve, and there are other instances".to_owned(),
             Self::NoShare => "the traffic rule gives its group no share".to_owned(),
             Self::Standby => {
@@ -150,7 +130,7 @@ impl TrafficVerdict {
         verdict.needed_rank = all.clone().filter(|it| it.is_healthy).map(|it| verdict.rank(it)).min();
         verdict.healthy_readiness = verdict.needed_rank.map(|rank| rank.readiness);
         if let Some(rule) = rules.fail_open {
-            verdict.apply_fail_open(sets.map(|(facts, size)| (facts.without_excuse(), size)), rule);
+            verdict.apply_fail_open(sets, rule);
         }
         if rules.has_priorities {
             let in_service = all.clone().filter(|it| verdict.judge(*it).is_ok());
@@ -190,12 +170,10 @@ impl TrafficVerdict {
 
     /// The reason why others take the clients of an instance, whatever its health.
     pub fn replacement_reason(&self, facts: InstanceFacts) -> Option<ExclusionReason> {
-        let facts = self.counted(facts);
         let needed = self.needed_rank.filter(|needed| *needed < self.rank(facts))?;
         Some(match facts.readiness {
             readiness if readiness == needed.readiness => ExclusionReason::NoShare,
-            InstanceReadiness::Draining | InstanceReadiness::ExcusedAndDraining => ExclusionReason::Draining,
-            InstanceReadiness::Excused => ExclusionReason::Excused,
+            InstanceReadiness::Draining => ExclusionReason::Draining,
             _ => ExclusionReason::Unresolved,
         })
     }
@@ -231,13 +209,8 @@ impl TrafficVerdict {
     }
 
     fn admits(&self, facts: InstanceFacts) -> bool {
-        let facts = self.counted(facts);
         let is_counted = || self.rank(facts).has_no_share == self.is_taken_over();
         facts.is_healthy || self.failing_open.is_some_and(|open| open.admits(facts.fail_open) && is_counted())
-    }
-
-    fn counted(&self, facts: InstanceFacts) -> InstanceFacts {
-        if self.failing_open.is_some() { facts.without_excuse() } else { facts }
     }
 
     fn is_standby(&self, facts: InstanceFacts) -> bool {

@@ -91,7 +91,6 @@ pub(crate) fn check(
         },
         ..Check::default()
     }
-    .with_excuse(prior.is_some_and(|prior| prior.is_excused))
 }
 
 fn nanos(time: Option<Duration>) -> i64 {

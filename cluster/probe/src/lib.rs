@@ -35,7 +35,7 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use usher_model::check::{CheckKind, CheckSpec, HealthStatus};
 use usher_net::dial::{
-    SilentHost, TimeLimit,
+    TimeLimit,
     tls_client::{Alpn, ClientTlsOptions, TlsClient, TlsFilesError},
 };
 use usher_platform::{error_codes::is_exhausted, net::is_out_of_ports};
@@ -98,14 +98,12 @@ pub struct CheckOutcome {
     pub was_terminated: bool,
     /// Whether nothing listens at the target.
     pub was_refused: bool,
-    /// Whether that is so, or the host of the target is down.
-    pub is_unreachable: bool,
 }
 
 impl CheckOutcome {
     /// The outcome of a run that says something about the service.
     pub fn new(status: HealthStatus, output: String) -> Self {
-        Self { status, output, inconclusive: false, was_terminated: false, was_refused: false, is_unreachable: false }
+        Self { status, output, inconclusive: false, was_terminated: false, was_refused: false }
     }
 }
 
@@ -211,16 +209,12 @@ fn critical(output: String) -> CheckOutcome {
 /// read its certificates.
 fn error_outcome(output: String, error: &(dyn Error + 'static)) -> CheckOutcome {
     let mut chain = std::iter::successors(Some(error), |error| Error::source(*error));
-    let has_kind = |kind| chain.clone().filter_map(system_error).any(|it| it.kind() == kind);
-    let was_refused = has_kind(io::ErrorKind::ConnectionRefused);
-    let is_unreachable = was_refused
-        || has_kind(io::ErrorKind::HostUnreachable)
-        || has_kind(io::ErrorKind::NetworkUnreachable)
-        || chain.clone().any(|error| error.is::<SilentHost>());
+    let was_refused =
+        chain.clone().filter_map(system_error).any(|error| error.kind() == io::ErrorKind::ConnectionRefused);
     let inconclusive = chain.any(|error| {
         error.is::<TlsFilesError>() || system_error(error).is_some_and(|it| is_exhausted(it) || is_out_of_ports(it))
     });
-    CheckOutcome { inconclusive, was_refused, is_unreachable, ..critical(output) }
+    CheckOutcome { inconclusive, was_refused, ..critical(output) }
 }
 
 fn system_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {

@@ -85,10 +85,7 @@ mod tests {
             held.push(stream);
         }
         let outcome = run(CheckSpec { timeout: Some(SHORT), ..spec(address.to_string()) }).await;
-        assert_eq!(
-            outcome,
-            CheckOutcome { is_unreachable: true, ..critical(format!("dial tcp {address}: i/o timeout")) }
-        );
+        assert_eq!(outcome, critical(format!("dial tcp {address}: i/o timeout")));
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub(super) async fn run_with(spec: CheckSpec, options: &ProbeOptions) -> CheckOu
 /// The outcome for an error with this text.
 pub(super) fn failure(output: String) -> CheckOutcome {
     let was_refused = output.contains("connection refused");
-    CheckOutcome { was_refused, is_unreachable: was_refused, ..crate::critical(output) }
+    CheckOutcome { was_refused, ..crate::critical(output) }
 }
 
 /// The probe of an active check.

@@ -6,7 +6,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use usher_local::{
     InstanceChanges, LocalError, LocalRegistry, PendingRegistration, PendingReload, RegistrationSource, SyncTarget,
     catalog_sync::comparison::SyncMode,
-    health::{DiscoveryReadGuard, HealthChecks, ReportError},
+    health::{HealthChecks, ReportError},
 };
 use usher_model::{
     HealthStatus as CheckStatus, ServiceDefinition, ServiceId, api::ReloadReport, check::CheckSpec, lease_check_id,
@@ -30,11 +30,6 @@ pub struct Registrations {
 }
 
 impl Registrations {
-    /// Records a discovery read of a client, which may be an application that works out the result of its check.
-    pub fn begin_discovery_read(&self) -> DiscoveryReadGuard<'_> {
-        self.health.begin_discovery_read()
-    }
-
     /// Validates, stores and registers a service by the API. Returns once the catalog has it, or, without a leader
     /// within the hold time, once it is stored and will be synchronised later. An error changes nothing. TTL checks
     /// start a whole TTL, and a lease is renewed. The result is whether the definition has changed.

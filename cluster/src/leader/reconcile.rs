@@ -503,8 +503,6 @@ mod tests {
         let service = Some(Service { id: "web".into(), name: "web".into(), ..Service::default() });
         fixture.apply(Command::Register(Registration { service, ..registration(&own(), "n2", "id-n2", "10.0.0.1") }));
         let stopping = with_tag(&alive, TagKey::Stopping, "20s");
-        fixture.reconcile(&with_tag(&stopping, TagKey::Unreported, ",?,*"));
-        assert!(fixture.state.stored_service("web").unwrap().non_critical().iter().any(|it| it.is_excused));
         for member in [with_tag(&stopping, TagKey::Unreported, "*"), with_tag(&stopping, TagKey::Starting, "20s")] {
             fixture.reconcile(&member);
             assert!(fixture.state.stored_service("web").unwrap().non_critical().is_empty(), "{member:?}");

@@ -14,7 +14,7 @@ use super::{
     host_survey::{SurveyedHost, is_registered_as},
     reconcile::{LocalServer, node_as_it_is},
 };
-use crate::liveness::{Sighting, Verdict, record};
+use crate::liveness::{Sighting, record};
 
 /// The commands that bring these checks in line with a host's record. They go before the verdict on the host.
 pub(super) fn plan(own: &LocalServer, host: &SurveyedHost) -> Vec<Command> {
@@ -34,11 +34,8 @@ pub(super) fn plan(own: &LocalServer, host: &SurveyedHost) -> Vec<Command> {
         let check_id = format!("{UNREPORTED_PREFIX}{}", service.id);
         match (record.loss(service).filter(is_news), entry.check(&check_id)) {
             (Some(loss), known) => {
-                // One host that is cut off is no outage of the servers.
-                let is_sole_excuse = loss == InstanceLoss::Excused && host.evidence.judge() == Verdict::CutOff;
-                let loss = if is_sole_excuse { InstanceLoss::Failed } else { loss };
                 let check = loss_check(&node.name, &service.id, loss);
-                if known.is_none_or(|known| known.notes != check.notes || known.kind != check.kind) {
+                if known.is_none_or(|known| known.kind != check.kind) {
                     checks.push(check);
                 }
             }

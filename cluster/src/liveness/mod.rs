@@ -12,7 +12,6 @@
 pub(crate) mod hold_back;
 pub(crate) mod record;
 pub(crate) mod roll_call;
-pub(crate) mod sole_outage;
 pub(crate) mod times;
 mod verdict;
 

@@ -8,7 +8,7 @@ use usher_catalog::{
     fail_open::FailOpenRule,
     knowledge::HostKnowledge,
     service_rules::RuleChange,
-    unreported::{ChangeLists, HostRecord, InstanceHealth, InstanceLoss, InstanceState, NameChecksum, loss_check},
+    unreported::{HostRecord, InstanceHealth, InstanceLoss, InstanceState, NameChecksum, loss_check},
 };
 use usher_dns_core::{policy::DnsPolicy, responder::ResponderOutcome};
 use usher_model::{
@@ -210,11 +210,7 @@ fn the_selection_runs_on_the_states_that_hosts_gossip() {
         (vec![(1, &draining, Passing)], "2", "2"),
         (vec![(1, &draining, Passing), (2, &even, Gone)], "1", "?"),
         (vec![(2, &moved, Passing)], "1", "?"),
-        (vec![(1, &odd, Excused)], "2", "2"),
-        (vec![(1, &odd, Excused), (2, &even, ExcusedWarning)], "12", "2"),
-        (vec![(1, &odd, Excused), (2, &even, Excused), (3, &odd, Passing)], "3", "2"),
-        (vec![(1, &odd, Excused), (2, &even, Excused), (3, &new, Passing)], "?", "?"),
-        (vec![(1, &odd, Excused), (2, &even, Excused), (3, &new, Excused)], "12", "2"),
+        (vec![(3, &new, Passing)], "12", "2"),
     ] {
         lay_over(&mut fixture, &copy, &states);
         assert_eq!(
@@ -260,9 +256,8 @@ fn fail_open_counts_gossiped_states_as_it_does_with_a_leader() {
     let copy = CatalogState::clone(&fixture.state);
     let services = [1, 2, 3].map(|number| (number, web_on(&copy, number)));
     for (healths, expected) in [
-        ([Excused, Excused, Passing], "34"),
-        ([Excused, Excused, Excused], "1234"),
-        ([Critical, Critical, Excused], "1234"),
+        ([Critical, Critical, Passing], "34"),
+        ([Critical, Critical, Critical], "1234"),
         ([Critical, Critical, InMaintenance], "124"),
         ([Critical, Critical, Gone], "124"),
         ([Critical, Gone, Gone], "4"),
@@ -300,24 +295,6 @@ fn an_own_instance_whose_address_is_taken_has_no_stable_name_until_it_moves() {
         let knowledge = HostKnowledge { own_node: Some(Arc::new(own)), ..HostKnowledge::default() };
         fixture.state = copy.overruled_by(&Arc::new(knowledge), false);
         assert_eq!(nodes(&fixture, "web.instance.consul"), expected, "port {port}");
-    }
-}
-
-#[test]
-fn a_successor_on_a_host_of_0_6_0_outranks_excused_instances() {
-    let mut fixture = fixture();
-    (2..=4).for_each(|number| fail(&mut fixture, number));
-    let copy = fixture.state.clone();
-    let record = |lists| Arc::new(HostRecord { lists, ..HostRecord::default() });
-    let list = || [NameChecksum::of("web")].into_iter().collect();
-    let excused = ("n1".into(), record(ChangeLists { excused: list(), ..ChangeLists::default() }));
-    let recovered = ("n2".into(), record(ChangeLists { recovered: list(), ..ChangeLists::default() }));
-    let both = BTreeMap::from([excused.clone(), recovered]);
-    for (records, dead, expected) in [([excused].into(), "n9", "1"), (both.clone(), "n9", "?"), (both, "n2", "1")] {
-        let dead_nodes = [(dead.into(), String::new())].into();
-        let knowledge = HostKnowledge { records: Arc::new(records), dead_nodes, ..HostKnowledge::default() };
-        fixture.state = copy.overruled_by(&Arc::new(knowledge), false);
-        assert_eq!(known_nodes(&fixture, WEB), expected);
     }
 }
 

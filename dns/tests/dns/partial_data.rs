@@ -7,7 +7,7 @@ use hickory_proto::op::{Message, ResponseCode};
 use usher_catalog::{
     CatalogState, ChangeSet, KnownCatalog, NodeEntry, SubscriptionKey,
     knowledge::HostKnowledge,
-    unreported::{ChangeLists, HostRecord, NameChecksum},
+    unreported::{HostRecord, NameChecksum},
     virtual_node::VirtualNode,
 };
 use usher_dns_core::{
@@ -170,10 +170,10 @@ fn a_copy_from_before_a_long_downtime_denies_no_form() {
 }
 
 #[test]
-fn no_tag_is_denied_while_gossip_reports_other_tags() {
+fn no_tag_is_denied_while_gossip_reports_a_change() {
     let mut fixture = fixture("dc1", true);
-    let lists = ChangeLists { retagged: [NameChecksum::of("d2")].into_iter().collect(), ..ChangeLists::default() };
-    let records = Arc::new([("n2".into(), Arc::new(HostRecord { lists, ..HostRecord::default() }))].into());
+    let unusable = [NameChecksum::of("d2")].into_iter().collect();
+    let records = Arc::new([("n2".into(), Arc::new(HostRecord { unusable, ..HostRecord::default() }))].into());
     let knowledge = HostKnowledge { records, own_node: own_node(&fixture), ..HostKnowledge::default() };
     fixture.state = fixture.state.overruled_by(&Arc::new(knowledge), false);
     let by_tag = OF_OTHER.into_iter().filter(|name| name.contains("second") || name.contains("standby"));

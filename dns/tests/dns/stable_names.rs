@@ -231,12 +231,7 @@ fn a_member_that_passes_takes_the_name_from_one_that_fails() {
     let (_, list) = fixture.message("db.instance.consul SRV");
     assert!(list.additionals.iter().all(|record| record.data.to_string() != "10.0.0.1"), "{list}");
     assert!(reasons(&fixture, "d1.db.instance.consul")[0].1.contains("its checks fail"));
-    let excused = Check { id: "excused".into(), service_id: "d1".into(), ..Check::default() }.with_excuse(true);
-    let (node, address) = ("n5".into(), "10.0.0.5".into());
-    let service = Some(member(1));
-    fixture.register(Registration { node, address, service, checks: vec![excused], ..Registration::default() });
-    assert_eq!(data(&fixture, "d1.db.instance.consul A"), "10.0.0.4");
-    ["n4", "n5"].into_iter().for_each(|node| fixture.remove(node));
+    fixture.remove("n4");
     assert_eq!(data(&fixture, "d1.db.instance.consul A"), "10.0.0.1");
 }
 

@@ -17,7 +17,7 @@ use std::{
 use anyhow::{Result, ensure};
 use hickory_proto::op::ResponseCode;
 use serde_json::json;
-use usher_catalog::unreported::{ChangeLists, HostRecord, InstanceHealth, InstanceState, NameChecksum};
+use usher_catalog::unreported::{HostRecord, InstanceHealth, InstanceState, NameChecksum};
 use usher_gossip::membership::MemberStatus;
 use usher_model::Service;
 use usher_tests::{cluster::TestCluster, dns, poll::MAX_WAIT};
@@ -138,7 +138,7 @@ impl Autoscaler {
             for (step, host) in ticks(self.length / 2, CHANGE_INTERVAL).zip(self.founders.clone().step_by(2)) {
                 gossip_health(&self.datacenter.hosts, host, health);
                 if step % ASKED_CHANGES == 0 {
-                    waits.push(thread::spawn(move || wait_for_dns(dns, host..host + 1, health.is_healthy())));
+                    waits.push(thread::spawn(move || wait_for_dns(dns, host..host + 1, !health.has_failed())));
                 }
             }
             for wait in waits {
@@ -267,8 +267,7 @@ fn gossip_health(hosts: &EmulatedHosts, host: u32, health: InstanceHealth) {
     let name = layout::service_name(host / HOSTS_PER_SERVICE);
     let id = NameChecksum::of(&name);
     let state = InstanceState::new(&Service { name: name.into(), ..Service::default() }, health);
-    let unusable = health.has_failed().then_some(id).into_iter().collect();
-    let record = HostRecord { states: [(id, state)].into(), lists: ChangeLists { unusable, ..ChangeLists::default() } };
+    let record = HostRecord { states: [(id, state)].into(), ..HostRecord::default() };
     let mut member = hosts.member(host, MemberStatus::Alive);
     for (key, value) in HostRecord::TAGS.into_iter().zip(record.to_tags()) {
         member.tags = value.map_or(member.tags.clone(), |value| member.tags.with(key, &value));

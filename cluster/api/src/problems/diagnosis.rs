@@ -58,7 +58,7 @@ impl InstanceFault {
         if let Some(record) = timeline.flapping(instance, now) {
             return Some(Self::Flapping(FlapRecord { cause: shortened(&record.cause, MAX_NOTE_CHARS), ..record }));
         }
-        let is_worst = |check: &&Arc<Check>| *check.counted_status() == instance.status && is_failing(check);
+        let is_worst = |check: &&Arc<Check>| check.status == instance.status && is_failing(check);
         if let Some(check) = instance.checks.iter().find(is_worst) {
             return Some(Self::Check(CheckCause::of(check, &instance.node, &instance.service.address)));
         }
@@ -79,14 +79,9 @@ impl InstanceFault {
     }
 }
 
-/// The status of an instance's checks, or critical if no client of DNS can use its address. An excused failure is a
-/// warning.
+/// The status of an instance's checks, or critical if no client of DNS can use its address.
 pub fn effective_status(instance: &ServiceInstance) -> &HealthStatus {
-    match &instance.status {
-        _ if !instance.has_usable_address() => &HealthStatus::Critical,
-        HealthStatus::Passing if instance.is_excused => &HealthStatus::Warning,
-        status => status,
-    }
+    if instance.has_usable_address() { &instance.status } else { &HealthStatus::Critical }
 }
 
 /// Whether a check does not pass, and is not one that Usher writes about hosts or maintenance.

@@ -50,7 +50,6 @@ pub(super) fn check(node: &str, fields: &RecordFields<'_>) -> Check {
         status: HealthStatus::from(&*fields.text("Status")),
         notes: fields.text("Notes"),
         output: fields.text("Output"),
-        is_excused: false,
         service_id: fields.text("ServiceID").into(),
         service_name: fields.text("ServiceName").into(),
         service_tags: fields.texts("ServiceTags").into(),

@@ -77,9 +77,6 @@ pub const LAN_IPV4: &str = "lan_ipv4";
 /// The tag of its IPv6 address.
 pub const LAN_IPV6: &str = "lan_ipv6";
 
-/// First line of the notes of a check that has failed in an outage.
-const OUTAGE_NOTE: &str = "This check began to fail during an outage of the servers.\n";
-
 /// Whether the check with this id puts its node or service into maintenance mode.
 pub fn is_maintenance(check_id: &str) -> bool {
     check_id == NODE_MAINTENANCE_ID || check_id.starts_with(SERVICE_MAINTENANCE_PREFIX)
@@ -155,10 +152,6 @@ pub struct Check {
     pub status: HealthStatus,
     pub notes: String,
     pub output: String,
-    /// Whether it began to fail during an outage of the servers, which may be the only cause. Its instance then ranks below
-    /// the others, and stays in service without them. Its status is a warning if it was one before, and otherwise critical.
-    #[serde(rename = "failed_in_outage", skip_serializing_if = "std::ops::Not::not")]
-    pub is_excused: bool,
     /// Id of the instance checked; empty for a check of the whole node.
     pub service_id: ServiceId,
     /// The name of the service checked, filled in from the instance.
@@ -175,23 +168,8 @@ pub struct Check {
 }
 
 impl Check {
-    /// The status with which it counts towards the health of its instance.
-    pub fn counted_status(&self) -> &HealthStatus {
-        if self.is_excused && self.status == HealthStatus::Critical { &HealthStatus::Passing } else { &self.status }
-    }
-
-    /// Whether it takes its instance out of service.
-    pub fn counts_as_critical(&self) -> bool {
-        *self.counted_status() == HealthStatus::Critical
-    }
-
-    /// Sets [`Self::is_excused`], and the line of the notes that explains it. Servers up to 0.4.0 drop the field. By
-    /// the notes they see a change whenever the others do, and so keep the same indexes.
-    #[must_use]
-    pub fn with_excuse(self, is_excused: bool) -> Self {
-        let own = self.notes.trim_prefix(OUTAGE_NOTE);
-        let notes = [if is_excused { OUTAGE_NOTE } else { "" }, own].concat();
-        Self { notes, is_excused, ..self }
+    pub fn is_critical(&self) -> bool {
+        self.status == HealthStatus::Critical
     }
 }
 
@@ -207,7 +185,6 @@ impl PartialEq for Check {
             status,
             notes,
             output,
-            is_excused,
             service_tags,
             kind,
             definition,
@@ -222,7 +199,6 @@ impl PartialEq for Check {
             && *status == other.status
             && *notes == other.notes
             && *output == other.output
-            && *is_excused == other.is_excused
             && *service_tags == other.service_tags
             && *kind == other.kind
             && *definition == other.definition

@@ -91,12 +91,8 @@ tag_keys! {
 
     /// In an outage, the states of its instances.
     Instances = "instances",
-    /// In an outage, its instances that are out of service.
+    /// In an outage, its instances that are out of service, if their states do not fit.
     Unreported = "unreported",
-    /// In an outage, its instances that have other tags.
-    Retagged = "retagged",
-    /// In an outage, its services that have recovered.
-    Recovered = "recovered",
 }
 
 /// The part that an agent has in its datacenter.

@@ -16,10 +16,8 @@ pub struct ServiceInstance {
     pub service: Arc<Service>,
     /// The node's checks, then its own, each ordered by id.
     pub checks: Arc<[Arc<Check>]>,
-    /// The worst counted status of its checks: critical, then any custom text, then warning. Passing without checks.
+    /// The worst status of its checks: critical, then any custom text, then warning. Passing without checks.
     pub status: HealthStatus,
-    /// Whether one of its checks is [excused](Check::is_excused).
-    pub is_excused: bool,
     /// Its own address, or its node's if it has none.
     pub address: HostAddress,
     pub node_address: HostAddress,
@@ -40,7 +38,6 @@ impl ServiceInstance {
             node: entry.node.clone(),
             service: service.clone(),
             status: worst_status(&checks),
-            is_excused: checks.iter().any(|check| check.is_excused),
             checks,
             address,
             node_address: entry.address.clone(),
@@ -54,8 +51,7 @@ impl ServiceInstance {
             "" => node_address.clone(),
             own => HostAddress::parse(own),
         };
-        let is_excused = checks.iter().any(|check| check.is_excused);
-        Self { status: worst_status(&checks), is_excused, checks: checks.into(), node, service, address, node_address }
+        Self { status: worst_status(&checks), checks: checks.into(), node, service, address, node_address }
     }
 
     /// Its own checks, without those of its node.
@@ -93,7 +89,7 @@ impl ServiceInstance {
     /// Whether its agent is gone, or has given it up without saying why.
     pub fn is_on_dead_host(&self) -> bool {
         self.host_health() == Some(&HealthStatus::Critical)
-            || self.own_checks().any(|check| check.id.starts_with(UNREPORTED_PREFIX) && !check.is_excused)
+            || self.own_checks().any(|check| check.id.starts_with(UNREPORTED_PREFIX))
     }
 
     /// The address it registered itself, if that is an IP address.
@@ -114,8 +110,8 @@ fn worst_status(checks: &[Arc<Check>]) -> HealthStatus {
     };
     let mut worst = &HealthStatus::Passing;
     for check in checks {
-        if rank(check.counted_status()) > rank(worst) {
-            worst = check.counted_status();
+        if rank(&check.status) > rank(worst) {
+            worst = &check.status;
         }
     }
     worst.clone()

@@ -169,7 +169,7 @@ impl ServiceQuery {
             _ => {}
         }
         let counts = |id: &CheckId| !self.ignore_checks.iter().any(|ignored| id.is_spelled(ignored));
-        instance.checks.iter().filter(|check| counts(&check.id)).all(|check| match check.counted_status() {
+        instance.checks.iter().filter(|check| counts(&check.id)).all(|check| match check.status {
             HealthStatus::Passing => true,
             HealthStatus::Critical => false,
             _ => !self.only_passing,

@@ -31,8 +31,6 @@ const DRAINING_BIT: u8 = 0x80;
 pub enum InstanceHealth {
     Passing = 0,
     Warning = 1,
-    Excused = 2,
-    ExcusedWarning = 3,
     Critical = 4,
     InMaintenance = 5,
     /// It is not registered.
@@ -52,15 +50,7 @@ pub struct InstanceState {
 }
 
 impl InstanceHealth {
-    const ALL: [Self; 7] = [
-        Self::Passing,
-        Self::Warning,
-        Self::Excused,
-        Self::ExcusedWarning,
-        Self::Critical,
-        Self::InMaintenance,
-        Self::Gone,
-    ];
+    const ALL: [Self; 5] = [Self::Passing, Self::Warning, Self::Critical, Self::InMaintenance, Self::Gone];
 
     /// The health of an instance with these checks. Those that the leader writes do not count.
     pub fn of<'c>(checks: impl Iterator<Item = &'c Arc<Check>>) -> Self {
@@ -68,31 +58,15 @@ impl InstanceHealth {
         if checks.iter().any(|check| is_maintenance(&check.id)) {
             return Self::InMaintenance;
         }
-        if checks.iter().any(|check| check.counts_as_critical()) {
+        if checks.iter().any(|check| check.is_critical()) {
             return Self::Critical;
         }
-        let is_excused = checks.iter().any(|check| check.is_excused);
-        let is_passing = checks.iter().all(|check| *check.counted_status() == HealthStatus::Passing);
-        match (is_excused, is_passing) {
-            (false, true) => Self::Passing,
-            (false, false) => Self::Warning,
-            (true, true) => Self::Excused,
-            (true, false) => Self::ExcusedWarning,
-        }
+        if checks.iter().all(|check| check.status == HealthStatus::Passing) { Self::Passing } else { Self::Warning }
     }
 
     /// The health of an instance of a node.
     pub fn on(node: &NodeEntry, service: &Service) -> Self {
         Self::of(node.checks_of("").chain(node.checks_of(&service.id)))
-    }
-
-    /// Whether the instance works, without an excuse.
-    pub fn is_healthy(self) -> bool {
-        matches!(self, Self::Passing | Self::Warning)
-    }
-
-    pub fn is_excused(self) -> bool {
-        matches!(self, Self::Excused | Self::ExcusedWarning)
     }
 
     pub fn has_failed(self) -> bool {
@@ -168,10 +142,8 @@ impl InstanceState {
             Some(InstanceLoss::InMaintenance)
         } else if self.health == InstanceHealth::Critical {
             Some(InstanceLoss::Failed)
-        } else if self.is_retagged(known) {
-            Some(InstanceLoss::Retagged)
         } else {
-            self.health.is_excused().then_some(InstanceLoss::Excused)
+            self.is_retagged(known).then_some(InstanceLoss::Retagged)
         }
     }
 
@@ -214,9 +186,15 @@ pub(super) fn decode(text: &str) -> Option<BTreeMap<NameChecksum, InstanceState>
         let service = take_checksum(rest)?;
         let endpoint = u16::from_be_bytes(take(rest)?);
         let [flags, tag_count] = take(rest)?;
-        let health = *InstanceHealth::ALL.get(usize::from(flags & !DRAINING_BIT))?;
+        let is_draining = flags & DRAINING_BIT != 0;
+        let (health, is_draining) = match flags & !DRAINING_BIT {
+            // By these, an agent of 0.7.0 offers an instance only for lack of others.
+            2 => (InstanceHealth::Passing, true),
+            3 => (InstanceHealth::Warning, true),
+            number => (InstanceHealth::ALL.into_iter().find(|health| *health as u8 == number)?, is_draining),
+        };
         let tags = (0..tag_count).map(|_| take_checksum(rest)).collect::<Option<_>>()?;
-        states.insert(id, InstanceState { service, endpoint, health, is_draining: flags & DRAINING_BIT != 0, tags });
+        states.insert(id, InstanceState { service, endpoint, health, is_draining, tags });
     }
     Some(states)
 }
@@ -263,10 +241,17 @@ mod tests {
         assert_eq!(bytes, b"\xe8\xb7\xbe\x43\x71\xbe\xef\xf9\x13\xa5\x84\x01\x06\xb9\xdf\x6f");
     }
 
+    #[test]
+    fn the_last_resort_of_an_agent_of_0_7_0_drains() {
+        let states = decode(&STANDARD_NO_PAD.encode(b"\0\0\0\0\0\0\0\0\0\0\x02\0")).unwrap();
+        let state = states.values().next().unwrap();
+        assert_eq!((state.health, state.is_draining), (InstanceHealth::Passing, true));
+    }
+
     proptest! {
         #[test]
         fn states_are_decoded_as_they_were_and_keep_their_length(
-            instances in prop::collection::vec((".{0,4}", prop::collection::vec(".{0,4}", 0..5), 0..7usize, any::<bool>()), 0..5),
+            instances in prop::collection::vec((".{0,4}", prop::collection::vec(".{0,4}", 0..5), 0..5usize, any::<bool>()), 0..5),
         ) {
             let state = |(id, tags, health, draining): (String, _, usize, _)| {
                 let service = Service { tags, draining, ..Service::default() };

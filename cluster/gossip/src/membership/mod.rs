@@ -206,13 +206,13 @@ mod tests {
 
     #[test]
     fn only_other_tags_take_room() {
-        let keys = [TagKey::Instances, TagKey::Retagged];
+        let keys = [TagKey::Instances, TagKey::Unreported];
         let room_beside = |key, value: &str| {
             let (name, tags) = ("n".to_owned(), MemberTags::from_iter([(key, value)]));
             MemberInfo { name, address: [10, 0, 0, 1].into(), port: 1, tags, status: MemberStatus::Alive }
                 .room_for_tags(&keys)
         };
-        assert_eq!(room_beside(TagKey::Instances, "abc"), room_beside(TagKey::Retagged, ""));
+        assert_eq!(room_beside(TagKey::Instances, "abc"), room_beside(TagKey::Unreported, ""));
         assert_eq!(room_beside(TagKey::Boot, "abc") + 3, room_beside(TagKey::Boot, ""));
     }
 }

@@ -12,9 +12,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use usher_model::{Check, CheckId};
+use usher_model::{Check, CheckId, HealthStatus};
 
-use crate::registrations::{CheckHealth, CheckResult, RegistrationTable};
+use crate::registrations::{CheckResult, RegistrationTable};
 
 /// Results that wait for the writer or are being published.
 pub(crate) struct CheckResultQueue {
@@ -64,9 +64,9 @@ impl CheckResultQueue {
         Some(ticket)
     }
 
-    /// Newest health of a check, published or not.
-    pub(crate) fn latest_health(&self, key: &CheckId) -> Option<CheckHealth> {
-        self.latest(key, |result| result.health.clone(), CheckHealth::of)
+    /// Newest status of a check, published or not.
+    pub(crate) fn latest_status(&self, key: &CheckId) -> Option<HealthStatus> {
+        self.latest(key, |result| result.status.clone(), |check| check.status.clone())
     }
 
     pub(crate) fn latest_output(&self, key: &CheckId) -> Option<String> {
@@ -154,7 +154,7 @@ mod tests {
         let mut next = RegistrationTable::clone(&records.load());
         assert_eq!(next.set_results(queue.take().0).len(), 1);
         assert_eq!(next.check(&"c".into()).unwrap().status, HealthStatus::Critical);
-        assert_eq!(queue.latest_health(&"c".into()), Some(HealthStatus::Critical.into()));
+        assert_eq!(queue.latest_status(&"c".into()), Some(HealthStatus::Critical));
     }
 
     #[test]

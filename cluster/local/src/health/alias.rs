@@ -11,16 +11,16 @@ use usher_model::{
     check::{CheckKind, CheckSpec},
 };
 
-use crate::{RegistrationTable, registrations::CheckHealth};
+use crate::RegistrationTable;
 
 pub(super) struct AliasResult {
-    pub(super) health: CheckHealth,
+    pub(super) status: HealthStatus,
     pub(super) output: String,
 }
 
 impl AliasResult {
     fn new(status: HealthStatus, output: String) -> Self {
-        Self { health: status.into(), output }
+        Self { status, output }
     }
 }
 
@@ -89,9 +89,8 @@ impl AliasWalk<'_> {
             return;
         }
         if self.table.service(id).is_none() {
-            let AliasResult { health, output } = missing(id, self.own);
-            self.worst.has_failure = true;
-            return self.worst.take(health.status, output);
+            let AliasResult { status, output } = missing(id, self.own);
+            return self.worst.take(status, output);
         }
         let checks: Vec<Arc<Check>> = self.table.checks_of(id).cloned().collect();
         checks.iter().for_each(|check| self.visit_check(check));
@@ -115,18 +114,11 @@ impl AliasWalk<'_> {
 struct WorstStatus {
     any: bool,
     found: Option<(HealthStatus, String)>,
-    /// Whether a check is critical without an excuse.
-    has_failure: bool,
-    has_warning: bool,
-    has_excuse: bool,
 }
 
 impl WorstStatus {
     fn add(&mut self, check: &Check) {
         self.any = true;
-        self.has_failure |= check.counts_as_critical();
-        self.has_warning |= check.status == HealthStatus::Warning;
-        self.has_excuse |= check.is_excused;
         if matches!(check.status, HealthStatus::Critical | HealthStatus::Warning) {
             // The output of an alias check names the check behind it already.
             let output = if check.kind == CheckKind::Alias.name() {
@@ -151,9 +143,6 @@ impl WorstStatus {
 
     fn outcome(self) -> AliasResult {
         match self.found {
-            Some((_, output)) if self.has_excuse && !self.has_failure => {
-                AliasResult { health: CheckHealth::excused(self.has_warning), output }
-            }
             Some((status, output)) => AliasResult::new(status, output),
             None if self.any => AliasResult::new(HealthStatus::Passing, "All checks passing.".to_owned()),
             None => AliasResult::new(HealthStatus::Passing, "No checks found.".to_owned()),
@@ -222,7 +211,7 @@ mod tests {
 
     fn shown(records: &RegistrationTable, key: &str) -> String {
         let node = records.node_checks();
-        let AliasResult { health: CheckHealth { status, .. }, output } =
+        let AliasResult { status, output } =
             evaluate_local(records, &node, &key.into(), records.specs().get(&AnyCase(key)).unwrap(), "n1");
         format!("{}: {output}", status.as_str())
     }
@@ -283,7 +272,7 @@ mod tests {
         let web = Arc::new(Service { id: "web".into(), name: "web".into(), ..Service::default() });
         let entry = |checks: Vec<Arc<Check>>| NodeEntry::new(node.clone(), [web.clone()], checks);
         let follow = |service: &str, entry: Option<&NodeEntry>| {
-            let AliasResult { health: CheckHealth { status, .. }, output } =
+            let AliasResult { status, output } =
                 evaluate_remote(entry, &CheckSpec { alias_node: "n2".into(), ..alias("f", service) });
             format!("{}: {output}", status.as_str())
         };

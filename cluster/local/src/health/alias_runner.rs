@@ -109,8 +109,8 @@ impl AliasRunner {
         let own = self.shared.local.node_name();
         let node = table.node_checks();
         for (key, spec) in &self.local_aliases {
-            let AliasResult { health, output } = alias::evaluate_local(&table, &node, key, spec, &own);
-            self.shared.apply(spec, CheckEvent::Derived(health), output);
+            let AliasResult { status, output } = alias::evaluate_local(&table, &node, key, spec, &own);
+            self.shared.apply(spec, CheckEvent::Derived(status), output);
         }
     }
 }
@@ -130,8 +130,8 @@ async fn watch_remote_node(shared: Arc<HealthShared>, spec: Arc<CheckSpec>) {
     let mut watch = catalog.watch(Topic::Node(node.folded()));
     loop {
         if let Ok(entry) = catalog.state().node_entry(&node).loaded() {
-            let AliasResult { health, output } = alias::evaluate_remote(entry.map(AsRef::as_ref), &spec);
-            shared.apply(&spec, CheckEvent::Derived(health), output);
+            let AliasResult { status, output } = alias::evaluate_remote(entry.map(AsRef::as_ref), &spec);
+            shared.apply(&spec, CheckEvent::Derived(status), output);
         }
         watch.changed().await;
     }

@@ -14,13 +14,12 @@ use usher_platform::deadline_queue::DeadlineQueue;
 
 use super::{
     HealthShared,
-    check_state::{CheckEffect, CheckEvent, CheckFacts, CheckState, CheckTask, ResultOutput},
-    outage::Outage,
+    check_state::{CheckEffect, CheckEvent, CheckFacts, CheckState, CheckTask},
     output,
 };
 use crate::{
     LocalRegistry, ResultTicket,
-    registrations::{CheckHealth, CheckResult, same_spec},
+    registrations::{CheckResult, same_spec},
 };
 
 #[derive(Default)]
@@ -29,7 +28,6 @@ pub(super) struct CheckTable {
     /// A deadline that has moved to a later time stays here until it is due, so that a heartbeat costs the queue nothing.
     due: DeadlineQueue<CheckId>,
     ttl_check_count: usize,
-    pub(super) outage: Outage,
     /// The tasks that the runner has not started yet.
     pub(super) tasks: Vec<PendingTask>,
     pub(super) early_runs: Vec<CheckId>,
@@ -78,15 +76,11 @@ impl CheckTable {
         }
     }
 
-    /// Applies an event to every check. Returns the ticket of the last result.
-    pub(super) fn apply_to_all(
-        &mut self,
-        shared: &HealthShared,
-        event_of: impl Fn(&CheckId) -> CheckEvent,
-    ) -> Option<ResultTicket> {
-        let registrations = shared.local.registrations();
-        let outcomes = registrations.specs().keys().map(|key| self.apply(shared, key, event_of(key), String::new()));
-        outcomes.filter_map(|outcome| outcome.ticket).last()
+    /// Applies an event to every check.
+    pub(super) fn apply_to_all(&mut self, shared: &HealthShared, event: &CheckEvent) {
+        for key in shared.local.registrations().specs().keys() {
+            self.apply(shared, key, event.clone(), String::new());
+        }
     }
 
     /// Lets the state follow the definition of a check, or its end.
@@ -123,7 +117,6 @@ impl CheckTable {
             spec,
             now: Instant::now(),
             min_removal_time: shared.options.deregister_min,
-            outage: self.outage.times(),
             catalog_index: shared.local.catalog().load().applied_index(),
         };
         let saved_parts = (state.inherited_until(), state.probation_index());
@@ -131,7 +124,7 @@ impl CheckTable {
         for change in is_defined.then_some(CheckEvent::Defined).into_iter().chain(difference) {
             state.next(change, &facts);
         }
-        let (former_status, former_health, had_run) = (state.status(), state.health(), state.has_run());
+        let (former_status, had_run) = (state.status(), state.has_run());
         let has_returned = matches!(event, Some(CheckEvent::Returned { .. }));
         let is_logged = matches!(event, Some(CheckEvent::Ran(_) | CheckEvent::Reported(_)));
         let effect = event.map_or(CheckEffect::None, |event| state.next(event, &facts));
@@ -144,10 +137,10 @@ impl CheckTable {
         if is_news && is_logged {
             log_status(&shared.local, spec, &state.status(), &output);
         }
-        let (health, next_due) = (state.health(), state.next_due());
-        let has_failed = state.status() == HealthStatus::Critical && health != former_health;
+        let (status, next_due) = (state.status(), state.next_due());
+        let has_failed = status == HealthStatus::Critical && status != former_status;
         self.schedule(shared, key, next_due);
-        let ticket = self.carry_out(shared, spec, effect, health, output);
+        let ticket = self.carry_out(shared, spec, effect, status, output);
         if has_failed || has_returned {
             // A crash must not bring back the former status, or end a probation.
             shared.result_saver.hurry();
@@ -198,14 +191,13 @@ impl CheckTable {
         shared: &HealthShared,
         spec: &Arc<CheckSpec>,
         effect: CheckEffect,
-        health: CheckHealth,
+        status: HealthStatus,
         output: String,
     ) -> Option<ResultTicket> {
         let mut start = |task, output| {
             self.tasks.push(PendingTask { spec: spec.clone(), task, output: shared.kept_output(output) });
             shared.checks_changed.notify_one();
         };
-        let last_output = || shared.local.latest_output(&spec.id).unwrap_or_default();
         let output = match effect {
             CheckEffect::None => return None,
             CheckEffect::RunEarly => {
@@ -221,14 +213,13 @@ impl CheckTable {
                 start(task, String::new());
                 output
             }
-            CheckEffect::Publish(ResultOutput::New) => output,
-            CheckEffect::Publish(ResultOutput::Kept) => last_output(),
-            CheckEffect::Publish(ResultOutput::Expired) => {
+            CheckEffect::Publish => output,
+            CheckEffect::PublishExpiry => {
                 tracing::warn!(target: "agent", "Check missed TTL, is now critical: check={}", spec.id);
-                output::expired(&last_output())
+                output::expired(&shared.local.latest_output(&spec.id).unwrap_or_default())
             }
         };
-        let result = CheckResult { spec: spec.clone(), health, output: shared.kept_output(output) };
+        let result = CheckResult { spec: spec.clone(), status, output: shared.kept_output(output) };
         let ticket = shared.local.submit(&spec.id, result)?;
         shared.result_saver.mark_changed(&spec.id);
         Some(ticket)
@@ -241,8 +232,8 @@ fn find_difference(shared: &HealthShared, state: &CheckState, key: &CheckId, has
         return (!state.is_removed()).then_some(CheckEvent::Unlisted);
     }
     // The other checks of a removed service are not listed either, and keep their states.
-    let health = shared.local.latest_health(key)?;
-    (state.is_removed() || health != state.health()).then_some(CheckEvent::Listed(health))
+    let status = shared.local.latest_status(key)?;
+    (state.is_removed() || status != state.status()).then_some(CheckEvent::Listed(status))
 }
 
 /// Logs a new status of a check, with the reason if it is not passing.

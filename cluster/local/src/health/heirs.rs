@@ -33,10 +33,9 @@ pub(super) fn assign(
         former(spec).filter(|(_, result)| result.origin.as_ref().is_none_or(|it| *it == ResultOrigin::of(spec)))
     };
     let kept: HashSet<&CheckId> = specs.values().filter_map(|spec| Some(unedited(spec)?.0)).collect();
-    let has_failed = |result: &SavedResult| result.status == HealthStatus::Critical && !result.is_excused;
     let failed: HashSet<_> = owned
         .filter(|(id, owner, result)| {
-            has_failed(result) && !kept.contains(id) && !is_lease(id, owner) && !is_maintenance(id)
+            result.status == HealthStatus::Critical && !kept.contains(id) && !is_lease(id, owner) && !is_maintenance(id)
         })
         .map(|(_, owner, _)| owner)
         .collect();

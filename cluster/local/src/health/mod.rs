@@ -4,7 +4,7 @@
 //!   local: specs ─► schedule ─► probe (I/O) ─┐
 //!   report of a TTL check ───────────────────┤                              ┌─► local: result ─► catalog
 //!   catalog, local state ─► alias ───────────┼─► check_table ─► check_state ┤
-//!   outage, deadlines, result_file ──────────┘        ▲                     └─► reaping: removal, return
+//!   deadlines, result_file ──────────────────┘        ▲                     └─► reaping: removal, return
 //!                                                     └────────────────────────────┘
 //! ```
 //!
@@ -22,7 +22,6 @@ mod check_table;
 mod heirs;
 mod inheritance;
 mod options;
-mod outage;
 mod output;
 mod reaping;
 mod result_file;
@@ -30,7 +29,6 @@ mod run_queue;
 mod runner;
 mod schedule;
 mod status_thresholds;
-mod unserved_reads;
 
 use std::{
     sync::{
@@ -55,14 +53,9 @@ use self::{
     check_table::{CheckTable, EventOutcome},
     inheritance::Downtime,
     result_file::{ResultSaver, SavedResult},
-    unserved_reads::UnservedReads,
 };
-pub use self::{inheritance::ResultStorage, options::Options, unserved_reads::DiscoveryReadGuard};
-use crate::{
-    LocalRegistry, RegisteredDefinition, ResultTicket,
-    check_ids::is_lease,
-    registrations::{CheckHealth, same_spec},
-};
+pub use self::{inheritance::ResultStorage, options::Options};
+use crate::{LocalRegistry, RegisteredDefinition, check_ids::is_lease, registrations::same_spec};
 
 /// Reason why the report of a TTL check was refused. Clients match the texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -92,7 +85,6 @@ struct HealthShared {
     /// Signals a task, or a deadline that is earlier than the runner knows.
     checks_changed: Notify,
     result_saver: Arc<ResultSaver>,
-    unserved_reads: UnservedReads,
 }
 
 impl HealthChecks {
@@ -114,7 +106,6 @@ impl HealthChecks {
             checks: Mutex::default(),
             checks_changed: Notify::new(),
             result_saver: result_saver.clone(),
-            unserved_reads: UnservedReads::default(),
         };
         let shared = Arc::new(shared);
         if let Some(storage) = storage {
@@ -140,19 +131,6 @@ impl HealthChecks {
         self.shared.checks_changed.notify_one();
     }
 
-    /// Sets whether the agent lacks a working leader. Returns once the results that this changes are published.
-    pub async fn set_outage(&self, is_outage: bool) {
-        if let Some(ticket) = self.shared.set_outage(is_outage) {
-            // This fails only if the agent is stopping.
-            let _stopped = self.shared.local.wait_published(ticket).await;
-        }
-    }
-
-    /// Records a discovery read of a client of this agent, until the guard is dropped.
-    pub fn begin_discovery_read(&self) -> DiscoveryReadGuard<'_> {
-        self.shared.unserved_reads.begin()
-    }
-
     /// Applies a reload: whether output is discarded from now on (known output stays), and the contents of certificate
     /// files.
     pub fn reload(&self, discard_output: bool) {
@@ -169,7 +147,7 @@ impl HealthChecks {
         let spec = spec.ok_or_else(|| ReportError::NoTtl(id.to_owned()))?;
         tracing::debug!(target: "agent", "Check status updated: check={} status={}", spec.id, status.as_str());
         let output = output::limit(output, shared.options.probe.output_max(&spec));
-        let finding = shared.finding(&spec, status, Instant::now());
+        let finding = Finding { status, began: Instant::now() };
         let EventOutcome { ticket, is_news } = shared.apply(&spec, CheckEvent::Reported(finding), output);
         let Some(ticket) = ticket else { return Ok(()) };
         shared.local.wait_published(ticket).await.map_err(|_| ReportError::Stopped)?;
@@ -217,29 +195,6 @@ impl HealthShared {
         checks.apply(self, &spec.id, event, output)
     }
 
-    /// The result of a run that `began` at that time, or of a report.
-    fn finding(&self, spec: &CheckSpec, status: HealthStatus, began: Instant) -> Finding {
-        // The application may have asked the agent one heartbeat before its report.
-        let earliest_read = began.checked_sub(outage::heartbeat_wait(spec)).unwrap_or(began);
-        let has_evidence = status == HealthStatus::Critical && self.unserved_reads.has_any_since(earliest_read);
-        Finding { status, began, is_unreachable: false, has_evidence }
-    }
-
-    fn set_outage(&self, is_outage: bool) -> Option<ResultTicket> {
-        let mut checks = self.checks.lock();
-        if checks.outage.times().is_ongoing == is_outage {
-            return None;
-        }
-        if !is_outage {
-            let was_brief = checks.outage.end(Instant::now());
-            return checks.apply_to_all(self, |_| CheckEvent::OutageEnded { was_brief });
-        }
-        checks.outage.begin(Instant::now());
-        checks.apply_to_all(self, |key| CheckEvent::OutageBegan {
-            is_healthy_in_catalog: self.local.is_healthy_in_catalog(key),
-        })
-    }
-
     /// Restores the results that checks had before this agent started.
     async fn restore(&self, saved: result_file::SavedResults, storage: &ResultStorage) {
         let now = clock::now();
@@ -252,15 +207,12 @@ impl HealthShared {
         let mut last = None;
         for (spec, result) in heirs::assign(&saved.results, self.local.registrations().specs()) {
             let time_left = downtime.time_left(&spec, result.deadline());
-            let SavedResult { status, mut output, is_excused, probation_index, .. } = result;
+            let SavedResult { status, mut output, probation_index, .. } = result;
             if time_left == Some(Duration::ZERO) {
                 output = if spec.ttl.is_some() { output::expired(&output) } else { String::new() };
-            } else if is_excused {
-                // Its outage counts as having just ended.
-                self.checks.lock().outage.end(Instant::now());
             }
             let until = time_left.and_then(|time_left| now.checked_add(time_left));
-            let event = CheckEvent::Inherited { health: CheckHealth { status, is_excused }, time_left, until };
+            let event = CheckEvent::Inherited { status, time_left, until };
             last = self.apply(&spec, event, output).ticket.or(last);
             if let Some(passed_index) = probation_index {
                 self.resume_probation(&spec, passed_index).await;

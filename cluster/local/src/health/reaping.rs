@@ -20,8 +20,8 @@ pub(super) async fn run(shared: Arc<HealthShared>, PendingTask { spec, task, out
         CheckTask::Remove { may_return, passed_at } => {
             Ok(Some(remove(&shared, &spec, may_return.then_some(ReturnTerms { passed_at })).await))
         }
-        CheckTask::Return { health, passed_index } => {
-            bring_back(&shared, CheckResult { spec: spec.clone(), health, output }, passed_index).await
+        CheckTask::Return { status, passed_index } => {
+            bring_back(&shared, CheckResult { spec: spec.clone(), status, output }, passed_index).await
         }
         CheckTask::Review { passed_index } => Ok(Some(review(&shared, &spec, passed_index).await)),
         CheckTask::Forget => shared.local.forget_reaped(&spec.id).await.map(|()| None),

@@ -25,11 +25,7 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use usher_model::{
-    CheckId, FoldedName, HealthStatus, ServiceId,
-    check::{CheckKind, CheckSpec},
-    definition::check_to_json,
-};
+use usher_model::{CheckId, FoldedName, HealthStatus, ServiceId, check::CheckSpec, definition::check_to_json};
 use usher_platform::{
     clock,
     datadir::{StagedFile, sync_directory},
@@ -37,7 +33,6 @@ use usher_platform::{
 };
 
 use super::{HealthShared, ResultStorage, check_state::CheckState};
-use crate::registrations::CheckHealth;
 
 /// File name.
 const FILE: &str = "check-results";
@@ -77,8 +72,6 @@ pub(super) struct SavedResult {
     pub(super) status: HealthStatus,
     #[serde(default)]
     pub(super) output: String,
-    #[serde(default, rename = "failed_in_outage", skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_excused: bool,
     /// The deadline of a result from an earlier process, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) until: Option<u64>,
@@ -108,7 +101,7 @@ impl ResultOrigin {
 }
 
 /// The parts of a result whose changes are written at once.
-type ResultEssence = (HealthStatus, bool, Option<u64>, Option<u64>, Option<ResultOrigin>);
+type ResultEssence = (HealthStatus, Option<u64>, Option<u64>, Option<ResultOrigin>);
 
 impl SavedResult {
     pub(super) fn deadline(&self) -> Option<SystemTime> {
@@ -116,7 +109,7 @@ impl SavedResult {
     }
 
     fn essence(&self) -> ResultEssence {
-        (self.status.clone(), self.is_excused, self.until, self.probation_index, self.origin.clone())
+        (self.status.clone(), self.until, self.probation_index, self.origin.clone())
     }
 }
 
@@ -338,15 +331,13 @@ impl ResultFile {
     fn current(&self, check: &CheckId) -> Option<SavedResult> {
         let checks = self.shared.checks.lock();
         let local = &self.shared.local;
-        let CheckHealth { status, is_excused } = local.latest_health(check)?;
+        let status = local.latest_status(check)?;
         let spec = local.spec(check);
-        // An alias check gets its excuse from its target again.
-        let is_alias = spec.as_ref().is_some_and(|spec| spec.kind() == Some(CheckKind::Alias));
         let until = checks.state(check).and_then(CheckState::inherited_until).map(milliseconds);
         let probation_index = checks.state(check).and_then(CheckState::probation_index);
         let output = local.latest_output(check)?;
         let origin = spec.map(|spec| ResultOrigin::of(&spec));
-        Some(SavedResult { status, output, is_excused: is_excused && !is_alias, until, probation_index, origin })
+        Some(SavedResult { status, output, until, probation_index, origin })
     }
 
     /// Stops writing for a while.

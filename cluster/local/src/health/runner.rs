@@ -161,7 +161,7 @@ impl CheckRunner {
         let Some(late) = wake.map(|wake| wake.elapsed()).filter(|late| *late >= STALL) else { return };
         self.stalls += 1;
         metrics::counter!("usher.health.stalls").increment(1);
-        self.shared.checks.lock().apply_to_all(&self.shared, |_| CheckEvent::Paused(late));
+        self.shared.checks.lock().apply_to_all(&self.shared, &CheckEvent::Paused(late));
         if late >= LONG {
             tracing::warn!(
                 target: "agent",
@@ -342,14 +342,14 @@ impl CheckRunner {
             )
         });
         active.speed = CheckSpeed::of(began.elapsed());
-        let CheckOutcome { status, output, inconclusive, is_unreachable, .. } = outcome;
+        let CheckOutcome { status, output, inconclusive, .. } = outcome;
         let event = if inconclusive {
             metrics::counter!("usher.health.inconclusive").increment(1);
             tracing::warn!(target: "agent", "Check could not be run on this host: check={} reason={output}", spec.id);
             CheckEvent::Inconclusive
         } else {
             tracing::debug!(target: "agent", "Check was run: check={} status={}", spec.id, status.as_str());
-            CheckEvent::Ran(Finding { is_unreachable, ..self.shared.finding(&spec, status, began) })
+            CheckEvent::Ran(Finding { status, began })
         };
         self.shared.apply(&spec, event, output);
     }

@@ -588,61 +588,6 @@ async fn hanging_checks_do_not_hold_up_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reported_failure_in_an_outage_counts_once_a_heartbeat_after_it_is_missing() {
-    let host = Host::new().await;
-    let check = CheckSpec { deregister_critical_service_after: Some(Duration::from_secs(5)), ..ttl("beat", 3600) };
-    let alias = CheckSpec { id: "alias".into(), alias_service: "a".into(), ..CheckSpec::default() };
-    host.register("a", vec![check]).await;
-    host.register("b", vec![alias]).await;
-    host.report("beat", HealthStatus::Passing, "").await;
-    let in_service = || host.consensus.catalog().state().stored_service("web").unwrap().non_critical().len();
-    until(|| in_service() == 2).await;
-
-    host.health.set_outage(true).await;
-    drop(host.health.begin_discovery_read());
-    host.report("beat", HealthStatus::Critical, "").await;
-    after(100).await;
-    host.health.set_outage(false).await;
-    after(29).await;
-    assert!(["beat", "alias"].iter().all(|id| host.in_catalog(id).starts_with("critical")));
-    assert_eq!(in_service(), 2);
-    until(|| in_service() == 0).await;
-    host.until_in_catalog("beat", "gone").await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_excused_warning_stays_one_also_for_its_alias() {
-    let host = Host::new().await;
-    host.register("a", vec![ttl("beat", 3600)]).await;
-    host.register("b", vec![CheckSpec { id: "alias".into(), alias_service: "a".into(), ..CheckSpec::default() }]).await;
-    host.report("beat", HealthStatus::Warning, "").await;
-    let all_are = |status: HealthStatus, is_excused: bool| {
-        let state = host.consensus.catalog().state();
-        let instances = &state.stored_service("web").unwrap().instances;
-        instances.iter().all(|instance| instance.status == status && instance.is_excused == is_excused)
-    };
-    until(|| all_are(HealthStatus::Warning, false)).await;
-    host.health.set_outage(true).await;
-    drop(host.health.begin_discovery_read());
-    host.report("beat", HealthStatus::Critical, "").await;
-    until(|| all_are(HealthStatus::Warning, true)).await;
-    host.health.set_outage(false).await;
-    until(|| all_are(HealthStatus::Critical, false)).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_outage_does_not_excuse_a_missing_heartbeat() {
-    let host = Host::new().await;
-    host.register("a", vec![ttl("beat", 10)]).await;
-    host.report("beat", HealthStatus::Passing, "").await;
-    host.health.set_outage(true).await;
-    after(9).await;
-    let _held = host.health.begin_discovery_read();
-    until(|| host.in_catalog("beat").starts_with("critical")).await;
-    assert!(host.consensus.catalog().state().stored_service("web").unwrap().non_critical().is_empty());
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_reaped_service_returns_only_within_a_minute() {
     let host = Host::new().await;
     let check = CheckSpec { deregister_critical_service_after: Some(Duration::from_secs(10)), ..ttl("beat", 3600) };

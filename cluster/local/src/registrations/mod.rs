@@ -44,7 +44,7 @@ pub(crate) use self::{
     effect::{FileChange, OperationEffect, StoredCheck, StoredService},
     first_result::NO_RESULT_YET,
     reaped::ReturnTerms,
-    results::{CheckHealth, CheckResult, ResultChange, same_spec},
+    results::{CheckResult, ResultChange, same_spec},
     undo::UndoRecord,
 };
 use super::{

@@ -8,52 +8,27 @@ use usher_model::{AnyCase, Check, CheckId, HealthStatus, check::CheckSpec};
 
 use super::RegistrationTable;
 
-/// The status of a check, with its excuse.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CheckHealth {
-    pub(crate) status: HealthStatus,
-    /// See [`Check::is_excused`].
-    pub(crate) is_excused: bool,
-}
-
 /// Latest result of a check.
 #[derive(Clone, Debug)]
 pub(crate) struct CheckResult {
     pub(crate) spec: Arc<CheckSpec>,
-    pub(crate) health: CheckHealth,
+    pub(crate) status: HealthStatus,
     pub(crate) output: String,
-}
-
-impl CheckHealth {
-    /// That of a check whose failure is excused. It counts with the status that it had.
-    pub(crate) fn excused(was_warning: bool) -> Self {
-        Self { status: if was_warning { HealthStatus::Warning } else { HealthStatus::Critical }, is_excused: true }
-    }
-
-    pub(crate) fn of(check: &Check) -> Self {
-        Self { status: check.status.clone(), is_excused: check.is_excused }
-    }
-}
-
-impl From<HealthStatus> for CheckHealth {
-    fn from(status: HealthStatus) -> Self {
-        Self { status, is_excused: false }
-    }
 }
 
 impl CheckResult {
     #[cfg(test)]
     pub(crate) fn new(spec: &Arc<CheckSpec>, status: HealthStatus, output: String) -> Self {
-        Self { spec: spec.clone(), health: status.into(), output }
+        Self { spec: spec.clone(), status, output }
     }
 
     /// Whether the check has this result.
     pub(crate) fn is_shown_by(&self, check: &Check) -> bool {
-        CheckHealth::of(check) == self.health && check.output == self.output
+        check.status == self.status && check.output == self.output
     }
 
     pub(crate) fn repeats(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.spec, &other.spec) && self.health == other.health && self.output == other.output
+        Arc::ptr_eq(&self.spec, &other.spec) && self.status == other.status && self.output == other.output
     }
 }
 
@@ -82,12 +57,11 @@ impl RegistrationTable {
             if !same_spec(&entry.spec, &result.spec) || result.is_shown_by(&entry.check) {
                 continue;
             }
-            let has_same_health = CheckHealth::of(&entry.check) == result.health;
-            let CheckResult { health: CheckHealth { status, is_excused }, output, .. } = result;
-            let has_new_output = has_same_health && entry.has_result;
+            let CheckResult { status, output, .. } = result;
+            let has_new_output = entry.check.status == status && entry.has_result;
             let is_second_reason = status != HealthStatus::Passing && !entry.has_new_output;
             let is_urgent = !has_new_output || is_second_reason;
-            let check = Arc::new(Check { status, output, ..(*entry.check).clone() }.with_excuse(is_excused));
+            let check = Arc::new(Check { status, output, ..(*entry.check).clone() });
             let entry = super::LocalCheck { check: check.clone(), has_result: true, has_new_output, ..entry.clone() };
             Arc::make_mut(&mut self.state).checks.insert(check.id.to_string(), check);
             self.checks.insert(key.clone(), entry);

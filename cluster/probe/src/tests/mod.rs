@@ -14,8 +14,7 @@ fn a_lack_of_resources_is_inconclusive() {
     let of = |code: Errno| io::Error::from_raw_os_error(code.raw_os_error());
     let connect = |code| DialError::Connect { network: "tcp", address: ([127, 0, 0, 1], 1).into(), source: of(code) };
     let refused = error_outcome("it failed".to_owned(), &ConnectError::from(connect(Errno::CONNREFUSED)));
-    assert_eq!(refused, CheckOutcome { was_refused: true, is_unreachable: true, ..critical("it failed".to_owned()) });
-    assert!(error_outcome(String::new(), &ConnectError::from(connect(Errno::HOSTUNREACH))).is_unreachable);
+    assert_eq!(refused, CheckOutcome { was_refused: true, ..critical("it failed".to_owned()) });
     let lookup =
         |code| DialError::Lookup { network: "tcp", host: "db".to_owned(), source: ResolveError::Io(of(code).into()) };
     for code in [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM] {

@@ -75,7 +75,6 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
                 ContactSource::Client(client) => (client.look(&agent), None),
                 ContactSource::Server(server) => (server.look(&agent, started.elapsed()), server.leader_copy()),
             };
-            agent.registrations.health.set_outage(contact.is_outage()).await;
             agent.local.set_lasting_outage(contact.is_lasting_outage(started.elapsed()));
             let local = agent.local.state();
             let dead = dead_nodes.borrow_and_update().clone();

@@ -1,12 +1,12 @@
 //! Follows an outage from its beginning to the end of its aftermath: what the agent adds to its copy, and what it gossips.
 
-use std::{cell::LazyCell, collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use usher_catalog::{
     NodeEntry,
     knowledge::{CatalogStaleness, HostKnowledge},
-    unreported::{HostRecord, without_excuse},
+    unreported::HostRecord,
 };
 use usher_gossip::membership::{MemberList, MemberPhase, MemberStatus};
 use usher_local::LocalState;
@@ -24,7 +24,6 @@ use crate::{
     agent::Inner,
     liveness::{
         record,
-        sole_outage::{SoleOutage, is_sole_outage},
         times::{ABSENCE_TIME, ELECTION_TIME, SETTLING_TIME, SPREADING_TIME},
     },
 };
@@ -60,8 +59,6 @@ pub(super) struct FreshnessTracker<'a> {
     own_node: Option<(Arc<LocalState>, Arc<NodeEntry>)>,
     /// Its registrations at the start, until it has had a leader. The catalog may have more of them than the copy on disk.
     stored_services: Vec<Arc<Service>>,
-    /// Such an outage excuses no check.
-    sole_outage: SoleOutage,
     /// Whether this process has been in sync with a leader.
     has_had_leader: bool,
     /// When the agent first saw another live member.
@@ -80,7 +77,6 @@ impl<'a> FreshnessTracker<'a> {
             own_record: OwnRecord::default(),
             own_node: None,
             stored_services: stored.services.values().cloned().collect(),
-            sole_outage: SoleOutage::default(),
             has_had_leader: false,
             joined: None,
             is_up: false,
@@ -107,7 +103,6 @@ impl<'a> FreshnessTracker<'a> {
     ) -> Option<CatalogStaleness> {
         let now = Instant::now();
         self.follow_outage(contact, dead_nodes, now);
-        self.follow_other_hosts(contact, members, now);
         if !self.has_had_leader && !contact.is_outage() && !contact.has_stale_part && self.agent.local.has_synced() {
             self.has_had_leader = true;
             self.records.forget_all_reported();
@@ -144,16 +139,6 @@ impl<'a> FreshnessTracker<'a> {
         Some(CatalogStaleness { freshness: contact.freshness, knowledge, leader_data: None })
     }
 
-    fn follow_other_hosts(&mut self, contact: LeaderContact, members: &MemberList, now: Instant) {
-        let options = &self.agent.node.options;
-        let is_alone = contact.freshness.is_cut_off() && is_sole_outage(members, &options.node_name, options.hold_back);
-        let was_confirmed = self.sole_outage.is_confirmed();
-        self.sole_outage.observe(is_alone, now);
-        if self.sole_outage.is_confirmed() != was_confirmed {
-            self.own_node = None;
-        }
-    }
-
     /// Gossips what this agent cannot report. `before_start` are its services in the catalog at that time.
     pub(super) fn announce_changes(
         &mut self,
@@ -173,9 +158,8 @@ impl<'a> FreshnessTracker<'a> {
                 instances.name_all();
             }
             if contact.is_outage() || instances.has_differences() {
-                let recovered = LazyCell::new(|| self.records.recovered_services());
                 let room = own.room_for_tags(&HostRecord::TAGS);
-                next = instances.into_record(&self.own_record.published, room, |service| recovered.contains(&service));
+                next = instances.into_record(&self.own_record.published, room);
             }
         }
         // A process that starts or stops may get no further chance.
@@ -238,12 +222,7 @@ impl<'a> FreshnessTracker<'a> {
         if let Some((_, entry)) = self.own_node.as_ref().filter(|(state, _)| Arc::ptr_eq(state, local)) {
             return entry.clone();
         }
-        let mut entry = self.agent.local.node_entry(local);
-        if self.sole_outage.is_confirmed() {
-            let checks = entry.checks.iter().map(without_excuse);
-            entry = NodeEntry::new(entry.node.clone(), entry.services.iter().cloned(), checks);
-        }
-        let entry = Arc::new(entry);
+        let entry = Arc::new(self.agent.local.node_entry(local));
         self.own_node = Some((local.clone(), entry.clone()));
         entry
     }

@@ -178,7 +178,7 @@ pub(super) fn answer_below_node<'a>(
             return true;
         }
     };
-    let is_critical = |id: &str| entry.checks_of(id).any(|check| check.counts_as_critical());
+    let is_critical = |id: &str| entry.checks_of(id).any(|check| check.is_critical());
     let is_at_node = |service: &&Arc<Service>| {
         service.address.is_empty()
             && prefix.port.is_none_or(|port| listens_on(service, port))

@@ -88,7 +88,7 @@ fn reason(health: Option<bool>, instance: &ServiceInstance, ignored_checks: &[St
         instance
             .checks
             .iter()
-            .filter(|check| check.counts_as_critical() && !ignored_checks.iter().any(|id| check.id.is_spelled(id)))
+            .filter(|check| check.is_critical() && !ignored_checks.iter().any(|id| check.id.is_spelled(id)))
     };
     match health {
         None => UnlistedReason::Left,

@@ -25,7 +25,7 @@ impl ClaimRank {
             let of_checks = rendered.instance.checks.iter().map(|check| check.modify_index);
             return Self::DeadHost(Reverse(of_checks.fold(rendered.instance.service.modify_index, u64::max)));
         }
-        if rendered.is_critical || rendered.instance.is_excused { Self::Failing } else { Self::Passing }
+        if rendered.is_critical { Self::Failing } else { Self::Passing }
     }
 }
 

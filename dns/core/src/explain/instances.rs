@@ -203,10 +203,6 @@ fn describe_weight(instance: &ServiceInstance, SrvRank { weight, .. }: SrvRank, 
     let checks = describe_checks(instance, |check| check.status == instance.status);
     match &instance.status {
         _ if instance.service.draining => "draining: weight 0, TTL of at most 1 s".into(),
-        _ if instance.is_excused && is_healthy => {
-            let failed = describe_checks(instance, |check| check.is_excused);
-            format!("weight {weight}; it has failed in an outage, and there is no better instance: {failed}")
-        }
         HealthStatus::Critical if is_healthy => format!("weight {weight}; an ignored check is critical: {checks}"),
         HealthStatus::Warning if is_healthy => format!("warning, weight {weight}: {checks}"),
         _ => format!("weight {weight}"),

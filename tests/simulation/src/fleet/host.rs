@@ -151,7 +151,7 @@ pub(super) fn probe(url: &str) -> BoxFuture<'static, CheckOutcome> {
             return CheckOutcome { inconclusive: true, ..outcome(HealthStatus::Critical) };
         };
         let Some(program) = listener else {
-            return CheckOutcome { was_refused: true, is_unreachable: true, ..outcome(HealthStatus::Critical) };
+            return CheckOutcome { was_refused: true, ..outcome(HealthStatus::Critical) };
         };
         let lacks_its_agent = program.role == ProgramRole::Api && !health_reads_succeed(&api).await;
         if lacks_its_agent || program.fails_its_check() {

@@ -1,6 +1,6 @@
 //! Applications whose health endpoints, lookups and heartbeats depend on the agent.
 
-use hickory_proto::op::ResponseCode::{NXDomain, NoError};
+use hickory_proto::op::ResponseCode::NoError;
 use serde_json::{Value, json};
 use usher_tests::{
     backends::http::{HttpBackend, HttpBehavior},
@@ -10,7 +10,7 @@ use usher_tests::{
     process::Signal,
 };
 
-use super::{WEB, ask, fail_check, impatient_cluster, register_checked, wait_for_reply, with_web};
+use super::{WEB, ask, fail_check, impatient_cluster, wait_for_reply, with_web};
 
 const OLD: &str = "no leader or no reachable server";
 
@@ -39,18 +39,6 @@ fn begin_outage(cluster: &mut TestCluster) {
     cluster["s1"].kill();
 }
 
-/// Lets a health endpoint depend on a read at the agent, as Spring's does.
-fn depend_on_agent(backend: &HttpBackend, host: &ClusterHost) {
-    let HttpClient::Tcp(address) = host.http() else { panic!("the API is at a TCP port") };
-    backend.set(HttpBehavior::Redirect(format!("http://{address}/v1/catalog/services")));
-}
-
-/// Reports a failure after a read that the agent has refused.
-fn fail_check_after_read(host: &ClusterHost, service: &str) {
-    assert_eq!(host.http().get("/v1/catalog/services").unwrap().status, 500);
-    fail_check(host, service);
-}
-
 fn wait_for_no_address(host: &ClusterHost, question: &str) {
     eventually(&format!("{} has no address for {question}", host.name), || match ask(host, question)? {
         reply if reply.records == 0 => Ok(()),
@@ -59,102 +47,38 @@ fn wait_for_no_address(host: &ClusterHost, question: &str) {
 }
 
 #[test]
-fn an_outage_does_not_excuse_a_check_whose_run_reads_nothing() {
-    let mut cluster = impatient_cluster(2);
+fn a_health_endpoint_that_reads_the_catalog_stays_in_dns_until_it_fails_itself() {
+    let mut cluster = TestCluster::loopback().servers(1).clients(2);
     cluster.wait_until_formed();
     let backend = HttpBackend::start();
+    let HttpClient::Tcp(address) = cluster["c1"].http() else { panic!("the API is at a TCP port") };
+    backend.set(HttpBehavior::Redirect(format!("http://{address}/v1/catalog/services")));
     let check = json!({"HTTP": backend.url("/"), "Interval": "200ms"});
     cluster["c1"].put("/v1/agent/service/register", &json!({"Name": "web", "Port": 80, "Check": check}));
     cluster.hosts().iter().for_each(|host| wait_for_reply(host, WEB, (NoError, 1), ""));
     begin_outage(&mut cluster);
     wait_for_reply(&cluster["c1"], WEB, (NoError, 1), OLD);
-    assert_eq!(cluster["c1"].http().get("/v1/catalog/services").unwrap().status, 500);
+
     backend.status(503);
     ["c1", "c2"].iter().for_each(|name| wait_for_no_address(&cluster[*name], WEB));
+    backend.set(HttpBehavior::Redirect(format!("http://{address}/v1/catalog/services")));
+    ["c1", "c2"].iter().for_each(|name| wait_for_reply(&cluster[*name], WEB, (NoError, 1), OLD));
+    assert_eq!(cluster["c1"].json("/v1/agent/checks")["service:web"]["Status"], "passing");
 }
 
 #[test]
-fn an_excused_instance_does_not_stand_in_for_one_that_has_become_healthy() {
-    const DB: &str = "db.service.consul A";
-    let mut cluster = impatient_cluster(3);
-    cluster.wait_until_formed();
-    ["db", "web"].iter().for_each(|service| register_checked(&cluster["c1"], service));
-    cluster["c2"].put("/v1/agent/service/register", &json!({"Name": "db", "Port": 80, "Check": {"TTL": "1h"}}));
-    wait_for_nodes(&cluster["c2"], "/v1/health/service/db?stale", &["c1", "c2"]);
-    let wait_for_both = |cluster: &TestCluster, reason| {
-        for name in ["c1", "c2", "c3"] {
-            [DB, WEB].iter().for_each(|question| wait_for_reply(&cluster[name], question, (NoError, 1), reason));
-        }
-    };
-    wait_for_both(&cluster, "");
+fn a_demoted_primary_stays_out_when_its_successor_fails_and_its_agent_restarts() {
+    let mut cluster = with_web(impatient_cluster(2));
     begin_outage(&mut cluster);
-    wait_for_both(&cluster, OLD);
-    ["db", "web"].iter().for_each(|service| fail_check_after_read(&cluster["c1"], service));
-    wait_for_both(&cluster, OLD);
-
-    cluster["c2"].put("/v1/agent/check/pass/service:db", &Value::Null);
-    for host in ["c1", "c2", "c3"].map(|name| &cluster[name]) {
-        host.wait_for_answer(DB, &[&cluster.address("c2").to_string()]);
-        wait_for_nodes(host, "/v1/health/service/db?stale&passing", &["c2"]);
-    }
-    wait_for_reply(&cluster["c3"], WEB, (NoError, 1), OLD);
-}
-
-#[test]
-fn checks_that_fail_in_an_outage_do_not_remove_the_last_instances() {
-    let mut cluster = impatient_cluster(2);
-    cluster.wait_until_formed();
-    let clients = ["c1", "c2"];
-    let [first, second] = clients.map(|name| {
-        let backend = HttpBackend::start();
-        let check = json!({"HTTP": backend.url("/"), "Interval": "200ms"});
-        cluster[name].put("/v1/agent/service/register", &json!({"Name": "web", "Port": 80, "Check": check}));
-        backend
-    });
-    let wait_for_instances = |cluster: &TestCluster, nodes: &[&str], reason| {
-        for name in clients {
-            wait_for_reply(&cluster[name], WEB, (NoError, nodes.len()), reason);
-            for entry in wait_for_nodes(&cluster[name], "/v1/health/service/web?stale&passing", nodes) {
-                assert!(entry["Checks"].as_array().unwrap().iter().all(|it| it["Status"] == "passing"), "{entry}");
-            }
-        }
-    };
-    wait_for_instances(&cluster, &clients, "");
-    begin_outage(&mut cluster);
-    wait_for_instances(&cluster, &clients, OLD);
-
-    depend_on_agent(&first, &cluster["c1"]);
-    wait_for_instances(&cluster, &["c2"], OLD);
-    depend_on_agent(&second, &cluster["c2"]);
-    wait_for_instances(&cluster, &clients, OLD);
-    assert_eq!(cluster["c1"].json("/v1/agent/checks")["service:web"]["Status"], "critical");
-    second.down();
-    wait_for_instances(&cluster, &["c1"], OLD);
-    // A run that the stop has interrupted fails without evidence, and only a success earns another excuse.
-    second.status(200);
-    second.up();
-    wait_for_instances(&cluster, &["c2"], OLD);
-    depend_on_agent(&second, &cluster["c2"]);
-    wait_for_instances(&cluster, &clients, OLD);
-
-    cluster["s1"].start();
-    [&first, &second].iter().for_each(|backend| backend.status(503));
-    cluster.hosts().iter().for_each(|host| wait_for_reply(host, WEB, (NXDomain, 0), ""));
-}
-
-#[test]
-fn a_failure_in_an_outage_keeps_its_rank_through_a_restart() {
-    let mut cluster = with_web(impatient_cluster(1));
-    begin_outage(&mut cluster);
-    let client = &mut cluster["c1"];
-    wait_for_reply(client, WEB, (NoError, 1), OLD);
-    let hint = client.cli(&["services", "register", "-name=late"]).err();
+    wait_for_reply(&cluster["c1"], WEB, (NoError, 2), OLD);
+    let hint = cluster["c1"].cli(&["services", "register", "-name=late"]).err();
     assert!(hint.contains("'usher status' shows the reason") && !hint.contains("bootstrap"), "{hint}");
-    fail_check_after_read(client, "web");
-    client.stop(Signal::TERM);
-    client.start();
-    wait_for_reply(client, WEB, (NoError, 1), OLD);
-    assert_eq!(client.json("/v1/agent/checks")["service:web"]["Status"], "critical");
+    assert_eq!(cluster["c1"].http().get("/v1/catalog/nodes").unwrap().status, 500);
+    ["c1", "c2"].iter().for_each(|name| fail_check(&cluster[*name], "web"));
+    ["c1", "c2"].iter().for_each(|name| wait_for_no_address(&cluster[*name], WEB));
+    cluster["c1"].stop(Signal::TERM);
+    cluster["c1"].start();
+    wait_for_no_address(&cluster["c1"], WEB);
 }
 
 #[test]
@@ -180,8 +104,8 @@ fn a_callers_own_token_reads_the_cache_within_its_permissions() {
     for mode in ["cached", "stale", "stale&near=_agent"] {
         wait_for_nodes(&cluster["c1"], &read(mode, &narrow), &["c2"]);
     }
-    // A default read, a token that the agent has never seen, and a cache that has only a part of the result.
-    let refused = [("c1", read("passing", &narrow)), ("c1", read("cached", &wide)), ("c2", read("cached", &wide))];
+    // A strict read, a token that the agent has never seen, and a cache that has only a part of the result.
+    let refused = [("c1", read("leader", &narrow)), ("c1", read("cached", &wide)), ("c2", read("cached", &wide))];
     let requests = refused.map(|(name, target)| cluster[name].http().open(&Request::new("GET", &target)).unwrap());
     assert_eq!(requests.map(|request| request.response().unwrap().status), [500; 3]);
 }

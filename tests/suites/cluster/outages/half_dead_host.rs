@@ -2,7 +2,7 @@
 
 use hickory_proto::op::ResponseCode::{NXDomain, NoError};
 use serde_json::{Value, json};
-use usher_tests::{cluster::TestCluster, poll::eventually};
+use usher_tests::cluster::TestCluster;
 
 use super::{WEB, fail_check, register_checked, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
 
@@ -41,23 +41,4 @@ fn the_servers_stop_vouching_for_what_it_cannot_report() {
     cluster.network().heal();
     server.wait_for_service("web", &["c1", "c2"]);
     wait_for_gauge(server, "usher.members.cut_off", 0.0);
-}
-
-#[test]
-#[ignore = "needs root, ip and nft"]
-fn its_own_outage_excuses_no_check() {
-    let cluster = TestCluster::namespaces().servers(1).clients(2);
-    cluster.wait_until_formed();
-    let client = &cluster["c1"];
-    register_checked(client, "web");
-    wait_for_reply(client, WEB, (NoError, 1), "");
-    cluster.network().close_port(cluster.address("c1"), cluster.address("s1"), 8300);
-    client.wait_for_output("This agent reaches no server, although gossip does");
-    assert_ne!(client.cli(&["catalog", "services"]).code, 0);
-    fail_check(client, "web");
-    eventually("the excuse", || {
-        let checks = client.try_json("/v1/agent/checks")?;
-        if checks["service:web"]["Notes"] == "" { Err(checks.to_string()) } else { Ok(()) }
-    });
-    wait_for_reply(client, WEB, (NXDomain, 0), "");
 }

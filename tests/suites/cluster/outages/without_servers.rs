@@ -302,7 +302,7 @@ fn a_tag_that_moves_is_on_one_instance_and_stale_reads_agree() {
         let members = cluster["c3"].try_json("/v1/agent/members")?;
         let tags = &members.as_array().unwrap().iter().find(|member| member["Name"] == "c1").unwrap()["Tags"];
         if tags["rc_tm"].is_string() && tags["starting"].is_null() { Ok(tags.clone()) } else { Err(tags.to_string()) }
-    })["retagged"]
+    })["instances"]
         .as_str()
         .expect("it lists its instance");
     ["c1", "c3"].iter().for_each(|name| cluster[*name].wait_for_answer(PRIMARY, &[&promoted]));

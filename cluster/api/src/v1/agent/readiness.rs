@@ -99,7 +99,7 @@ async fn absence_from_dns(cx: &AgentContext, definition: &RegisteredDefinition) 
         return Some(describe_unusable(instance.dns_address()));
     }
     // The output of a node's check needs another permission.
-    let of_node = instance.checks.iter().find(|check| check.counts_as_critical())?;
+    let of_node = instance.checks.iter().find(|check| check.is_critical())?;
     Some(format!("the check {:?} of its node is critical", of_node.id.as_str()))
 }
 

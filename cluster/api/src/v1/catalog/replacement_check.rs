@@ -1,5 +1,5 @@
-//! The critical check by which clients that know only Consul's fields see that others replace an instance, which drains, has
-//! failed in an outage or has no share.
+//! The critical check by which clients that know only Consul's fields see that others replace an instance, which drains or has
+//! no share.
 //!
 //! The catalog does not store it, because it depends on the other instances.
 
@@ -8,8 +8,7 @@ use std::{borrow::Cow, sync::Arc};
 use usher_catalog::{CatalogState, ServiceInstance, in_service::ExclusionReason, service_verdict::ServiceVerdict};
 use usher_model::{Check, HealthStatus};
 
-/// An instance as a response has it: with the check if it is replaced. Otherwise an excused check has its former status,
-/// because many clients select instances by their checks.
+/// An instance as a response has it: with the check if it is replaced.
 pub(super) fn apply_verdict<'i>(
     instance: &'i ServiceInstance,
     verdict: &ServiceVerdict<'_>,
@@ -18,11 +17,6 @@ pub(super) fn apply_verdict<'i>(
         Some(check) => {
             let checks = instance.checks.iter().cloned().chain([check]).collect();
             Cow::Owned(ServiceInstance { checks, status: HealthStatus::Critical, ..instance.clone() })
-        }
-        None if instance.is_excused => {
-            let counted = |check: &Arc<Check>| Check { status: check.counted_status().clone(), ..Check::clone(check) };
-            let checks = instance.checks.iter().map(counted).map(Arc::new).collect();
-            Cow::Owned(ServiceInstance { checks, ..instance.clone() })
         }
         None => Cow::Borrowed(instance),
     }
@@ -39,7 +33,6 @@ pub(super) fn all(state: &CatalogState) -> impl Iterator<Item = Arc<Check>> {
 fn replacement_check(instance: &ServiceInstance, verdict: &ServiceVerdict<'_>) -> Option<Arc<Check>> {
     let (kind, name, notes) = match verdict.replacement_reason(instance)? {
         ExclusionReason::NoShare => ("traffic", "Service Traffic", "The traffic rule gives this instance no share."),
-        ExclusionReason::Excused => ("outage", "Service Failing", "A check has failed in an outage, and others pass."),
         _ => ("draining", "Service Draining", "This instance is draining, and others take its clients."),
     };
     let service = &instance.service;

@@ -68,13 +68,8 @@ pub enum DialError {
     #[error("dial {network} {address}: connect: {}", error_text::io_error(source))]
     Connect { network: &'static str, address: SocketAddr, source: io::Error },
     #[error("dial {network} {address}: i/o timeout")]
-    Timeout { network: &'static str, address: SocketAddr, source: SilentHost },
+    Timeout { network: &'static str, address: SocketAddr },
 }
-
-/// Tells a timeout while connecting from a later one, among the sources of an error.
-#[derive(Debug, thiserror::Error)]
-#[error("the host does not respond")]
-pub struct SilentHost;
 
 impl HostPort {
     pub fn new(host: &str, port: u16) -> Self {
@@ -123,7 +118,7 @@ impl HostPort {
             (Ok(Err(ConnectFailure::Failed { address, source })), _) => {
                 Err(DialError::Connect { network, address, source })
             }
-            (Err(_), Some(&address)) => Err(DialError::Timeout { network, address, source: SilentHost }),
+            (Err(_), Some(&address)) => Err(DialError::Timeout { network, address }),
             _ => Err(DialError::Lookup { network, host: self.host.to_string(), source: ResolveError::Unknown }),
         }
     }

@@ -8,7 +8,6 @@
 
 mod audit;
 mod cache_miss;
-mod discovery_read;
 mod forwarded;
 pub(crate) mod heartbeat;
 mod new_token;
@@ -129,11 +128,7 @@ async fn process_and_record(
 ) -> Result<Reply, ApiError> {
     let caller = CallerSlot::new();
     let is_read = request.method() == Method::GET;
-    let read = discovery_read::is_discovery_read(&request).then(|| api.agent.registrations().begin_discovery_read());
     let mut outcome = process_request(api, options, peer, shutdown, request, &caller).await;
-    if let Some(read) = read.filter(|_| discovery_read::is_served(&outcome)) {
-        read.mark_served();
-    }
     let remote = take_report(&mut outcome);
     let holders = || match peer {
         RequestSource::Tcp(address) => {

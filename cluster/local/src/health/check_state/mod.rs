@@ -1,11 +1,9 @@
 //! The state of one check, and the one function that changes it. Pure.
 //!
 //! ```text
-//!               ┌─ a failure that an outage explains ─► Excused ─ any other failure, a missed TTL ──────┐
-//!   Healthy ────┤                                                                                       ▼
-//!      ▲        └─ any other failure, a missed TTL ─────────────────────────────────────────────────► Failing
-//!      │                                                                   critical for too long        │
-//!      └─ a success, in every phase ─── Removed ◄── Removing ◄── a further failed run ── Overdue ◄──────┘
+//!   Healthy ─ a failure, a missed TTL ─► Failing ─ critical for too long ─► Overdue
+//!      ▲                                                                       │ a further failed run
+//!      └─ a success, in every phase ─── Removed ◄────────────────────────── Removing
 //! ```
 //!
 //! A service that returns from `Removed` is on probation: its check passes for any program at the same address and port.
@@ -19,13 +17,12 @@ use std::{
 
 use tokio::time::Instant;
 use usher_model::{
-    HealthStatus, STALL_TIME,
+    HealthStatus,
     check::{CheckKind, CheckSpec},
 };
 
-pub(super) use self::event::{CheckEffect, CheckEvent, CheckFacts, CheckTask, Finding, ResultOutput};
-use super::{outage::heartbeat_wait, status_thresholds::StatusThresholds};
-use crate::registrations::CheckHealth;
+pub(super) use self::event::{CheckEffect, CheckEvent, CheckFacts, CheckTask, Finding};
+use super::status_thresholds::StatusThresholds;
 
 /// Shortest time in critical status before a service is removed.
 const MIN_REMOVAL_TIME: Duration = Duration::from_secs(1);
@@ -41,12 +38,9 @@ const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug)]
 pub(super) struct CheckState {
     phase: CheckPhase,
-    /// Whether its last success was a warning, which an excuse keeps.
-    was_warning: bool,
     /// `None` until its status is the result of a run.
     thresholds: Option<StatusThresholds>,
     is_probed: bool,
-    excuse_chance: ExcuseChance,
     heartbeat_due: Option<Instant>,
     /// The deadline of a result from before the start that nothing has confirmed since.
     inherited_until: Option<SystemTime>,
@@ -64,10 +58,6 @@ pub(super) struct CheckState {
 enum CheckPhase {
     /// Any status but critical.
     Healthy(HealthStatus),
-    /// It fails, perhaps only because of an outage. After the outage it needs a new result by `review_at`.
-    Excused {
-        review_at: Option<Instant>,
-    },
     Failing {
         removal_at: Option<Instant>,
     },
@@ -82,16 +72,6 @@ enum CheckPhase {
     Removed {
         until: Option<Instant>,
     },
-}
-
-/// Whether a check that is critical already can still be excused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ExcuseChance {
-    None,
-    /// Its failure has evidence of an outage that the agent has not noticed yet.
-    NextOutage,
-    /// It counted as healthy when the present outage began. Its application may restart in it.
-    ThisOutage,
 }
 
 /// Instances that were registered by then have not taken the address and port of the check's service.
@@ -116,10 +96,8 @@ impl CheckState {
     pub(super) fn new() -> Self {
         Self {
             phase: CheckPhase::Failing { removal_at: None },
-            was_warning: false,
             thresholds: None,
             is_probed: false,
-            excuse_chance: ExcuseChance::None,
             heartbeat_due: None,
             inherited_until: None,
             last_pass: None,
@@ -135,14 +113,6 @@ impl CheckState {
         match &self.phase {
             CheckPhase::Healthy(status) => status.clone(),
             _ => HealthStatus::Critical,
-        }
-    }
-
-    /// The health with which it is published.
-    pub(super) fn health(&self) -> CheckHealth {
-        match self.phase {
-            CheckPhase::Excused { .. } => CheckHealth::excused(self.was_warning),
-            _ => self.status().into(),
         }
     }
 
@@ -176,9 +146,7 @@ impl CheckState {
 
     fn phase_deadline(&self) -> Option<Instant> {
         match self.phase {
-            CheckPhase::Excused { review_at: at }
-            | CheckPhase::Failing { removal_at: at }
-            | CheckPhase::Removed { until: at } => at,
+            CheckPhase::Failing { removal_at: at } | CheckPhase::Removed { until: at } => at,
             CheckPhase::Healthy(_) | CheckPhase::Overdue { .. } | CheckPhase::Removing { .. } => None,
         }
     }
@@ -190,20 +158,20 @@ impl CheckState {
         }
         match event {
             CheckEvent::Defined => self.define(facts),
-            CheckEvent::Listed(health) => self.list(health, facts),
+            CheckEvent::Listed(status) => self.list(status, facts),
             CheckEvent::Unlisted => self.unlist(facts),
-            CheckEvent::Inherited { health, time_left, until } => return self.inherit(health, time_left, until, facts),
+            CheckEvent::Inherited { status, time_left, until } => return self.inherit(status, time_left, until, facts),
             CheckEvent::Ran(finding) => return self.count_run(&finding, facts),
             CheckEvent::Inconclusive if self.has_run() || self.is_removed() => {}
             // The output says why there is no result yet.
-            CheckEvent::Inconclusive => return CheckEffect::Publish(ResultOutput::New),
+            CheckEvent::Inconclusive => return CheckEffect::Publish,
             CheckEvent::Unrunnable => {
                 self.is_probed = false;
-                return self.settle(HealthStatus::Critical.into(), ResultOutput::New, facts);
+                return self.settle(HealthStatus::Critical, CheckEffect::Publish, facts);
             }
             CheckEvent::Reported(finding) => {
                 self.renew(facts);
-                return self.accept(finding.status.clone(), &finding, facts);
+                return self.accept(finding.status, false, facts);
             }
             CheckEvent::Renewed => self.renew(facts),
             CheckEvent::Awaited(since) => {
@@ -212,11 +180,7 @@ impl CheckState {
                     return CheckEffect::RunEarly;
                 }
             }
-            CheckEvent::Derived(health) => return self.derive(health, facts),
-            CheckEvent::OutageBegan { is_healthy_in_catalog } => {
-                return self.begin_outage(is_healthy_in_catalog, facts);
-            }
-            CheckEvent::OutageEnded { was_brief } => self.end_outage(was_brief, facts),
+            CheckEvent::Derived(status) => return self.accept(status, false, facts),
             CheckEvent::Paused(time) => self.postpone(time),
             CheckEvent::Due => return self.meet_deadline(facts),
             CheckEvent::RemovalEnded { has_failed } => self.stay_registered(has_failed, facts),
@@ -247,17 +211,10 @@ impl CheckState {
         }
     }
 
-    fn list(&mut self, health: CheckHealth, facts: &CheckFacts<'_>) {
-        if health.is_excused {
-            self.was_warning = health.status == HealthStatus::Warning;
-            // An excuse that outlasts its outage, or its agent, still needs an end.
-            let review_at = if facts.outage.is_ongoing { None } else { review_time(false, facts) };
-            self.phase = CheckPhase::Excused { review_at };
-        } else if health.status == HealthStatus::Critical {
-            self.begin_failing(facts);
-        } else {
-            self.was_warning = health.status == HealthStatus::Warning;
-            self.phase = CheckPhase::Healthy(health.status);
+    fn list(&mut self, status: HealthStatus, facts: &CheckFacts<'_>) {
+        match status {
+            HealthStatus::Critical => self.begin_failing(facts),
+            status => self.phase = CheckPhase::Healthy(status),
         }
     }
 
@@ -269,7 +226,7 @@ impl CheckState {
 
     fn inherit(
         &mut self,
-        health: CheckHealth,
+        status: HealthStatus,
         time_left: Option<Duration>,
         until: Option<SystemTime>,
         facts: &CheckFacts<'_>,
@@ -278,16 +235,16 @@ impl CheckState {
         self.last_pass = Some(LastPass { at: facts.now, catalog_index: 0 });
         if time_left == Some(Duration::ZERO) {
             self.begin_failing(facts);
-            return CheckEffect::Publish(ResultOutput::New);
+            return CheckEffect::Publish;
         }
-        self.last_finding = Some((facts.now, health.status.clone()));
-        self.list(health, facts);
+        self.last_finding = Some((facts.now, status.clone()));
+        self.list(status, facts);
         self.thresholds = Some(StatusThresholds::for_known_status());
         self.inherited_until = until;
         if facts.spec.ttl.is_some() {
             self.heartbeat_due = time_left.map(|time_left| facts.now + time_left);
         }
-        CheckEffect::Publish(ResultOutput::New)
+        CheckEffect::Publish
     }
 
     fn renew(&mut self, facts: &CheckFacts<'_>) {
@@ -310,7 +267,7 @@ impl CheckState {
         self.last_counted = Some(finding.began);
         let thresholds = self.thresholds.get_or_insert_with(StatusThresholds::for_unknown_status);
         let effect = match thresholds.apply(facts.spec, &current, finding.status.clone()) {
-            Some(status) => self.accept(status, finding, facts),
+            Some(status) => self.accept(status, has_failed, facts),
             None => CheckEffect::None,
         };
         let is_given_up = matches!(self.phase, CheckPhase::Overdue { since } if has_failed && finding.began >= since);
@@ -321,112 +278,33 @@ impl CheckState {
         }
     }
 
-    /// Takes the `status` that a finding leads to. A failure that is below its threshold leads to a warning.
-    fn accept(&mut self, status: HealthStatus, finding: &Finding, facts: &CheckFacts<'_>) -> CheckEffect {
-        if status != HealthStatus::Critical && finding.status != HealthStatus::Critical {
-            self.record_success(&status, facts);
-        }
-        let health = if status != HealthStatus::Critical || finding.is_unreachable {
-            self.drop_early_evidence();
-            status.into()
-        } else if self.is_excusable(finding, facts) {
-            CheckHealth::excused(self.was_warning)
-        } else {
-            HealthStatus::Critical.into()
-        };
-        self.settle(health, ResultOutput::New, facts)
-    }
-
-    fn record_success(&mut self, status: &HealthStatus, facts: &CheckFacts<'_>) {
-        self.was_warning = *status == HealthStatus::Warning;
-        // A removed service may have passed for a stranger.
-        if !self.is_removed() {
+    /// Takes a result that says something about the program.
+    fn accept(&mut self, status: HealthStatus, has_failed: bool, facts: &CheckFacts<'_>) -> CheckEffect {
+        // A failure below its threshold leads to a warning, and a removed service may have passed for a stranger.
+        if status != HealthStatus::Critical && !has_failed && !self.is_removed() {
             self.last_pass = Some(LastPass { at: facts.now, catalog_index: facts.catalog_index });
         }
+        self.settle(status, CheckEffect::Publish, facts)
     }
 
-    /// Whether an outage explains a failure. Records what it means for later ones.
-    fn is_excusable(&mut self, finding: &Finding, facts: &CheckFacts<'_>) -> bool {
-        if !finding.has_evidence {
-            self.excuse_chance = ExcuseChance::None;
-            return false;
-        }
-        let was_excused = matches!(self.phase, CheckPhase::Excused { .. });
-        let was_in_service = was_excused || matches!(self.phase, CheckPhase::Healthy(_));
-        if !was_in_service && self.excuse_chance != ExcuseChance::ThisOutage {
-            return false;
-        }
-        // An application needs a moment to notice the end.
-        let margin = if was_excused { STALL_TIME } else { Duration::ZERO };
-        if !facts.outage.covers(finding.began, margin) {
-            self.excuse_chance = ExcuseChance::NextOutage;
-            return false;
-        }
-        true
-    }
-
-    fn drop_early_evidence(&mut self) {
-        if self.excuse_chance == ExcuseChance::NextOutage {
-            self.excuse_chance = ExcuseChance::None;
-        }
-    }
-
-    fn derive(&mut self, health: CheckHealth, facts: &CheckFacts<'_>) -> CheckEffect {
-        if health.is_excused {
-            self.was_warning = health.status == HealthStatus::Warning;
-        } else if health.status != HealthStatus::Critical {
-            self.record_success(&health.status, facts);
-        }
-        self.settle(health, ResultOutput::New, facts)
-    }
-
-    /// Enters the phase of a new result. A phase that has this health already goes on, with its deadline.
-    fn settle(&mut self, health: CheckHealth, output: ResultOutput, facts: &CheckFacts<'_>) -> CheckEffect {
-        let is_failure = health.status == HealthStatus::Critical && !health.is_excused;
-        match self.phase {
-            CheckPhase::Removed { .. } if is_failure => return CheckEffect::None,
-            CheckPhase::Removed { .. } => {
+    /// Enters the phase of a new status, which is then `published`.
+    fn settle(&mut self, status: HealthStatus, published: CheckEffect, facts: &CheckFacts<'_>) -> CheckEffect {
+        match (&self.phase, status) {
+            (CheckPhase::Removed { .. }, HealthStatus::Critical) => return CheckEffect::None,
+            (CheckPhase::Removed { .. }, status) => {
                 let passed_index = self.last_pass.map_or(0, |pass| pass.catalog_index);
-                return CheckEffect::Start(CheckTask::Return { health, passed_index });
+                return CheckEffect::Start(CheckTask::Return { status, passed_index });
             }
-            CheckPhase::Healthy(_) | CheckPhase::Excused { .. } if is_failure => self.begin_failing(facts),
-            _ if is_failure => {}
-            CheckPhase::Excused { .. } if health.is_excused => {}
-            _ if health.is_excused => self.phase = CheckPhase::Excused { review_at: None },
-            _ => self.phase = CheckPhase::Healthy(health.status),
+            (CheckPhase::Healthy(_), HealthStatus::Critical) => self.begin_failing(facts),
+            // Further failures must not postpone the removal.
+            (_, HealthStatus::Critical) => {}
+            (_, status) => self.phase = CheckPhase::Healthy(status),
         }
-        CheckEffect::Publish(output)
+        published
     }
 
     fn begin_failing(&mut self, facts: &CheckFacts<'_>) {
         self.phase = CheckPhase::Failing { removal_at: removal_time(facts).map(|time| facts.now + time) };
-    }
-
-    fn begin_outage(&mut self, is_healthy_in_catalog: bool, facts: &CheckFacts<'_>) -> CheckEffect {
-        let has_failed_early = self.excuse_chance == ExcuseChance::NextOutage && is_healthy_in_catalog;
-        self.excuse_chance = ExcuseChance::ThisOutage;
-        match &mut self.phase {
-            CheckPhase::Healthy(_) => {}
-            CheckPhase::Excused { review_at } => *review_at = None,
-            CheckPhase::Failing { .. } | CheckPhase::Overdue { .. } if has_failed_early => {
-                return self.settle(CheckHealth::excused(self.was_warning), ResultOutput::Kept, facts);
-            }
-            _ => self.excuse_chance = ExcuseChance::None,
-        }
-        CheckEffect::None
-    }
-
-    fn end_outage(&mut self, was_brief: bool, facts: &CheckFacts<'_>) {
-        self.excuse_chance = ExcuseChance::None;
-        if let CheckPhase::Excused { review_at } = &mut self.phase {
-            *review_at = review_time(was_brief, facts);
-        }
-    }
-
-    /// The check gets no further excuse until it has recovered.
-    fn end_excuse(&mut self, facts: &CheckFacts<'_>) -> CheckEffect {
-        self.excuse_chance = ExcuseChance::None;
-        self.settle(HealthStatus::Critical.into(), ResultOutput::Kept, facts)
     }
 
     fn postpone(&mut self, time: Duration) {
@@ -443,9 +321,7 @@ impl CheckState {
         let has_passed = |deadline: Option<Instant>| deadline.is_some_and(|at| at <= facts.now);
         if has_passed(self.heartbeat_due) {
             self.heartbeat_due = None;
-            // Heartbeats need no server, and silence does not show that the application runs.
-            self.drop_early_evidence();
-            return self.settle(HealthStatus::Critical.into(), ResultOutput::Expired, facts);
+            return self.settle(HealthStatus::Critical, CheckEffect::PublishExpiry, facts);
         }
         if has_passed(self.phase_deadline()) {
             return self.leave_phase(facts);
@@ -464,11 +340,6 @@ impl CheckState {
 
     fn leave_phase(&mut self, facts: &CheckFacts<'_>) -> CheckEffect {
         match self.phase {
-            CheckPhase::Excused { .. } if self.is_probed => {
-                self.phase = CheckPhase::Excused { review_at: None };
-                CheckEffect::RunEarly
-            }
-            CheckPhase::Excused { .. } => self.end_excuse(facts),
             CheckPhase::Failing { .. } if self.is_probed => {
                 self.phase = CheckPhase::Overdue { since: facts.now };
                 CheckEffect::None
@@ -514,15 +385,6 @@ fn removal_time(facts: &CheckFacts<'_>) -> Option<Duration> {
 /// Time after its removal in which a service can return.
 fn return_time(facts: &CheckFacts<'_>) -> Duration {
     RETURN_TIME.saturating_sub(removal_time(facts).unwrap_or(RETURN_TIME))
-}
-
-/// The end of an excuse whose outage has just ended. That of an alias check ends with the one of its target.
-fn review_time(was_brief: bool, facts: &CheckFacts<'_>) -> Option<Instant> {
-    if facts.spec.kind() == Some(CheckKind::Alias) {
-        return None;
-    }
-    let wait = if was_brief { Duration::ZERO } else { heartbeat_wait(facts.spec) };
-    Some(facts.now + STALL_TIME + wait)
 }
 
 #[cfg(test)]

@@ -8,16 +8,12 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 use usher_catalog::{
     NodeEntry,
-    unreported::{ChangeLists, ChecksumList, HostRecord, InstanceHealth, InstanceLoss, InstanceState, NameChecksum},
+    unreported::{ChecksumList, HostRecord, InstanceHealth, InstanceState, NameChecksum},
 };
 use usher_model::{CONSUL_SERVICE, SERF_HEALTH, Service};
 
 use super::reported_node::ReportedNode;
 
-/// Instances in the lists of losses together.
-const MAX_LOSSES: usize = 64;
-/// Services that are listed as recovered.
-const MAX_RECOVERED: usize = 16;
 /// Shortest time between two updates, each of which reaches every member.
 const MIN_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -65,7 +61,7 @@ impl<'a> InstanceComparisons<'a> {
         }
         let copied = reported.copied.iter().flat_map(|entry| {
             // Readers need a state to return an instance of a host that they have as failed.
-            let is_in = entry.check(SERF_HEALTH).is_none_or(|check| !check.counts_as_critical());
+            let is_in = entry.check(SERF_HEALTH).is_none_or(|check| !check.is_critical());
             entry.services.iter().map(move |service| (service, is_in.then(|| InstanceHealth::on(entry, service))))
         });
         let written = reported.written.iter().map(|service| (service, Some(InstanceHealth::Passing)));
@@ -87,22 +83,25 @@ impl<'a> InstanceComparisons<'a> {
         self.instances.values().any(ComparedInstance::differs)
     }
 
-    /// The record that follows the `published` one. Its states get what the lists leave of `max_bytes`. `has_successor` tells
-    /// whether another host lists a service as recovered.
-    pub(super) fn into_record(
-        mut self,
-        published: &HostRecord,
-        max_bytes: usize,
-        has_successor: impl Fn(NameChecksum) -> bool,
-    ) -> HostRecord {
-        let lists = self.lists(has_successor);
+    /// The record that follows the `published` one, in at most `max_bytes`.
+    pub(super) fn into_record(mut self, published: &HostRecord, max_bytes: usize) -> HostRecord {
         for (id, state) in &published.states {
             self.instances.entry(*id).or_insert_with(|| ComparedInstance::new(state.to_gone())).is_named = true;
         }
-        let mut named: Vec<_> = self.instances.into_iter().filter(|(_, it)| it.is_named || it.differs()).collect();
-        // Removals come first, unless the lists have them already.
-        named.sort_by_cached_key(|(id, it)| (!it.differs(), lists.unusable.contains(*id), it.loss().is_none()));
-        let mut room = max_bytes.saturating_sub(lists.to_tags().iter().flatten().map(String::len).sum());
+        self.instances.retain(|_, instance| instance.is_named || instance.differs());
+        let all_bytes: usize = self.instances.values().map(|instance| instance.state.encoded_length()).sum();
+        let unusable = if all_bytes <= max_bytes {
+            ChecksumList::default()
+        } else if self.node_health.has_failed() {
+            ChecksumList::all()
+        } else {
+            let losses = self.instances.iter().filter(|(_, instance)| instance.is_lost());
+            losses.map(|(id, _)| *id).take(max_bytes / ChecksumList::ITEM_BYTES).collect()
+        };
+        let mut room = max_bytes.saturating_sub(unusable.encoded_length());
+        let mut named = Vec::from_iter(self.instances);
+        // The list takes an instance away for any loss, so those that work come first.
+        named.sort_by_cached_key(|(_, instance)| (!instance.differs(), instance.state.health as u8));
         let mut states = BTreeMap::new();
         for (id, ComparedInstance { state, .. }) in named {
             if let Some(rest) = room.checked_sub(state.encoded_length()) {
@@ -110,43 +109,7 @@ impl<'a> InstanceComparisons<'a> {
                 states.insert(id, state);
             }
         }
-        HostRecord { states, lists }
-    }
-
-    fn lists(&self, has_successor: impl Fn(NameChecksum) -> bool) -> ChangeLists {
-        if self.node_health.has_failed() {
-            return ChangeLists { unusable: ChecksumList::all(), ..ChangeLists::default() };
-        }
-        let recovered = self.instances.values().filter(|it| it.has_recovered()).map(|it| it.state.service);
-        let mut recovered = Vec::from_iter(recovered);
-        recovered.sort_unstable();
-        recovered.dedup();
-        let [mut unusable, mut retagged, mut excused] = [const { Vec::new() }; 3];
-        for (id, instance) in &self.instances {
-            let InstanceState { service, health, .. } = instance.state;
-            // Agents up to 0.6.0 do not return a successor, so that it cannot outrank this instance.
-            let is_succeeded = health.is_excused() && (recovered.contains(&service) || has_successor(service));
-            match instance.loss() {
-                Some(loss) if loss <= InstanceLoss::Failed => unusable.push(*id),
-                _ if is_succeeded => unusable.push(*id),
-                loss => {
-                    retagged.extend((loss == Some(InstanceLoss::Retagged)).then_some(*id));
-                    excused.extend(health.is_excused().then_some(*id));
-                }
-            }
-        }
-        let mut room = MAX_LOSSES;
-        let [unusable, retagged, excused] = [unusable, retagged, excused].map(|mut ids| {
-            ids.truncate(room);
-            room -= ids.len();
-            ChecksumList::from_iter(ids)
-        });
-        ChangeLists {
-            unusable,
-            retagged,
-            excused: if self.node_health.is_excused() { ChecksumList::all() } else { excused },
-            recovered: recovered.into_iter().take(MAX_RECOVERED).collect(),
-        }
+        HostRecord { states, unusable }
     }
 }
 
@@ -163,21 +126,11 @@ impl ComparedInstance<'_> {
         is_new || !self.versions.iter().all(is_same)
     }
 
-    /// Its worst loss against a version that readers may return. Without a version, a failure is news, too.
-    fn loss(&self) -> Option<InstanceLoss> {
-        if self.versions.is_empty() {
-            return self.state.health.has_failed().then_some(InstanceLoss::Failed);
-        }
-        let returned = self.versions.iter().filter(|(_, health)| !health.is_some_and(InstanceHealth::has_failed));
-        returned.filter_map(|(known, _)| self.state.loss(known)).min()
-    }
-
-    /// Whether it is healthy, and is new, has new tags, or has failed in the catalog.
-    fn has_recovered(&self) -> bool {
-        let is_known_as_healthy = |(known, health): &(&Service, Option<InstanceHealth>)| {
-            !self.state.is_retagged(known) && !health.is_some_and(InstanceHealth::has_failed)
-        };
-        self.state.health.is_healthy() && !self.versions.first().is_some_and(is_known_as_healthy)
+    /// Whether it is worse than a version that readers may return. Without a version, a failure is news, too.
+    fn is_lost(&self) -> bool {
+        let mut returned = self.versions.iter().filter(|(_, health)| !health.is_some_and(InstanceHealth::has_failed));
+        returned.any(|(known, _)| self.state.loss(known).is_some())
+            || self.versions.is_empty() && self.state.health.has_failed()
     }
 }
 

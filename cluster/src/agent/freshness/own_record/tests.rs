@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use usher_catalog::unreported::InstanceHealth::{Critical, Excused, Gone, Passing};
+use usher_catalog::unreported::InstanceHealth::{Critical, Gone, Passing};
 use usher_model::{Check, HealthStatus};
 
 use super::*;
 
 const MAX_RECORD_BYTES: usize = 760;
+const MAX_LOSSES: usize = MAX_RECORD_BYTES / ChecksumList::ITEM_BYTES;
 
 /// A node with instances of `db`, each with its ID, port, tag and health.
 fn node(instances: &[(&str, i64, &str, InstanceHealth)]) -> NodeEntry {
@@ -15,9 +16,9 @@ fn node(instances: &[(&str, i64, &str, InstanceHealth)]) -> NodeEntry {
         let tags = vec![(*tag).to_owned()];
         Arc::new(Service { id: (*id).into(), name: "db".into(), port: *port, tags, ..Service::default() })
     });
-    let checks = instances.iter().filter(|(.., health)| *health != Passing).map(|(id, .., health)| {
+    let checks = instances.iter().filter(|(.., health)| *health != Passing).map(|(id, ..)| {
         let check = Check { id: (*id).into(), service_id: (*id).into(), ..Check::default() };
-        Arc::new(Check { status: HealthStatus::Critical, ..check }.with_excuse(*health == Excused))
+        Arc::new(Check { status: HealthStatus::Critical, ..check })
     });
     NodeEntry::new(Arc::default(), services, checks)
 }
@@ -27,7 +28,7 @@ fn copied(entry: NodeEntry) -> ReportedNode {
 }
 
 fn record_after(published: &HostRecord, own: &NodeEntry, reported: &ReportedNode) -> HostRecord {
-    InstanceComparisons::new(own, reported).into_record(published, MAX_RECORD_BYTES, |_| false)
+    InstanceComparisons::new(own, reported).into_record(published, MAX_RECORD_BYTES)
 }
 
 fn record(own: &NodeEntry, reported: &ReportedNode) -> HostRecord {
@@ -39,47 +40,31 @@ fn health_in(record: &HostRecord, id: &str) -> Option<InstanceHealth> {
 }
 
 #[test]
-fn every_instance_that_differs_has_a_state_and_its_loss_is_listed() {
+fn every_instance_that_differs_has_a_state() {
     let unchanged = [("same", 1, "a", Passing), ("failed", 1, "a", Critical)];
-    let before = ["gone", "moved", "retagged", "failing", "excused"].map(|id| (id, 1, "a", Passing));
+    let before = ["gone", "moved", "retagged", "failing"].map(|id| (id, 1, "a", Passing));
     let reported = copied(node(&[&before[..], &unchanged, &[("recovered", 1, "a", Critical)]].concat()));
     let after = [
         ("moved", 2, "a", Passing),
         ("retagged", 1, "b", Passing),
         ("failing", 1, "a", Critical),
-        ("excused", 1, "a", Excused),
         ("recovered", 1, "a", Passing),
         ("new", 1, "a", Passing),
     ];
     let record = record(&node(&[&after[..], &unchanged].concat()), &reported);
-    let unusable = Some(InstanceLoss::Unusable);
-    for (id, health, listed) in [
-        ("same", None, None),
-        ("failed", None, None),
-        ("gone", Some(Gone), unusable),
-        ("moved", Some(Passing), unusable),
-        ("retagged", Some(Passing), Some(InstanceLoss::Retagged)),
-        ("failing", Some(Critical), unusable),
-        ("excused", Some(Excused), unusable),
-        ("recovered", Some(Passing), None),
-        ("new", Some(Passing), None),
+    for (id, health) in [
+        ("same", None),
+        ("failed", None),
+        ("gone", Some(Gone)),
+        ("moved", Some(Passing)),
+        ("retagged", Some(Passing)),
+        ("failing", Some(Critical)),
+        ("recovered", Some(Passing)),
+        ("new", Some(Passing)),
     ] {
-        assert_eq!((health_in(&record, id), record.lists.loss(NameChecksum::of(id))), (health, listed), "{id}");
+        assert_eq!(health_in(&record, id), health, "{id}");
     }
-    assert!(record.lists.recovered.contains(NameChecksum::of("db")));
-}
-
-#[test]
-fn older_agents_keep_an_excused_instance_until_another_host_has_a_successor() {
-    let own = node(&[("a", 1, "", Excused)]);
-    let reported = copied(node(&[("a", 1, "", Passing)]));
-    let listed = [false, true].map(|has_successor| {
-        let record =
-            InstanceComparisons::new(&own, &reported)
-                .into_record(&HostRecord::default(), MAX_RECORD_BYTES, |_| has_successor);
-        record.lists.loss(NameChecksum::of("a"))
-    });
-    assert_eq!(listed, [Some(InstanceLoss::Excused), Some(InstanceLoss::Unusable)]);
+    assert_eq!(record.unusable, ChecksumList::default());
 }
 
 #[test]
@@ -91,7 +76,6 @@ fn an_instance_stays_in_the_record_when_the_catalog_agrees_again() {
     assert!(!InstanceComparisons::new(&own, &reported).has_differences());
     let second = record_after(&first, &own, &reported);
     assert_eq!(["a", "b"].map(|id| health_in(&second, id)), [Some(Passing), Some(Gone)]);
-    assert_eq!(second.lists, ChangeLists::default());
 }
 
 #[test]
@@ -116,7 +100,7 @@ fn after_a_start_without_servers_every_instance_has_a_state() {
     let own = node(&[("a", 1, "", Passing)]);
     let before_start = own.services.iter().cloned().collect();
     let record = record(&own, &ReportedNode { before_start, ..ReportedNode::default() });
-    assert_eq!((health_in(&record, "a"), record.lists), (Some(Passing), ChangeLists::default()));
+    assert_eq!(health_in(&record, "a"), Some(Passing));
 }
 
 #[test]
@@ -135,7 +119,7 @@ fn only_the_id_of_the_servers_own_service_is_left_out() {
 
 #[test]
 fn past_the_limit_removals_come_first() {
-    for failures in [0, 20, MAX_LOSSES + 5, 300] {
+    for failures in [0, 20, MAX_LOSSES, 300] {
         let ids: Vec<String> = (0..failures + 300).map(|number| format!("i{number}")).collect();
         let with = |first, others| {
             let health = |rank| if rank < failures { first } else { others };
@@ -147,14 +131,25 @@ fn past_the_limit_removals_come_first() {
         let services = &reported.copied.as_ref().unwrap().services;
         let removals = services.iter().filter(|service| record.loss(service).is_some()).count();
         let has_returns = record.states.values().any(|state| state.health == Passing);
-        assert!(removals >= failures.min(MAX_LOSSES + 5), "{removals} of {failures}");
-        assert_eq!(has_returns, removals == failures);
+        assert!(removals >= failures.min(MAX_LOSSES), "{removals} of {failures}");
+        assert_eq!(has_returns, failures < MAX_LOSSES);
+    }
+}
+
+#[test]
+fn a_record_fits_any_room() {
+    let ids: Vec<String> = (0..100).map(|number| format!("i{number}")).collect();
+    let all = |health| node(&Vec::from_iter(ids.iter().map(|id| (id.as_str(), 1, "a", health))));
+    let (own, reported) = (all(Critical), copied(all(Passing)));
+    for room in (0..MAX_RECORD_BYTES).step_by(7) {
+        let record = InstanceComparisons::new(&own, &reported).into_record(&HostRecord::default(), room);
+        assert!(record.to_tags().iter().flatten().map(String::len).sum::<usize>() <= room, "{room}");
     }
 }
 
 #[test]
 fn a_flapping_check_causes_one_update_a_second() {
-    let records = [Critical, Excused].map(|health| record(&node(&[("a", 1, "", health)]), &ReportedNode::default()));
+    let records = [Critical, Passing].map(|health| record(&node(&[("a", 1, "", health)]), &ReportedNode::default()));
     let (mut own, start) = (OwnRecord::default(), Instant::now());
     let mut flap = |step: u8, is_urgent| {
         let now = start + Duration::from_millis(200) * step.into();

@@ -103,10 +103,8 @@ fn mistakes(
     let has_moved = address != layout::address(host);
     let has_former_address = returned.is_some_and(|instance| instance.address.ip() != Some(address));
     let has_former_tag = returned.is_some_and(|instance| instance.service.tags == [PRIMARY]);
-    // Each service has one instance, which an excused failure does not remove.
-    let is_trusted = returned.is_some_and(|instance| !instance.is_excused);
     vec![
-        (AnswerMistake::DeadInstance, (!application.works).then_some(is_trusted)),
+        (AnswerMistake::DeadInstance, (!application.works).then_some(returned.is_some())),
         (AnswerMistake::FormerAddress, has_moved.then_some(has_former_address)),
         (AnswerMistake::FormerTag, application.is_demoted.then_some(has_former_tag)),
         (AnswerMistake::DeniedInstance, application.works.then(|| answer(agent, host) == InstanceAnswer::Denied)),
