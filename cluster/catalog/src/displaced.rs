@@ -1,53 +1,11 @@
-//! Instances whose address and port a stranger has taken. Their stable names would lead to another program. Pure.
-//!
-//! A stranger is a [successor](Endpoint::is_successor) that is not the same program:
-//!
-//! | the successor is | it is a stranger if | found by |
-//! |---|---|---|
-//! | on the same node | it is of the same service, with another label | each reader of the service |
-//! | on another node | it came when the host may have been dead, and is not the same member | the leader, which adds a check |
-//!
-//! Two services on one node may share a program, and a database may be registered at several agents. While one of their hosts
-//! lives, the catalog cannot tell these from strangers. So the check stays when the host returns, whose own checks may then
-//! pass at the stranger, until the two have different endpoints.
+//! An instance on a failed host has no stable name while a live host has its address and port: the name would lead to another
+//! program. Only the leader sees all services, so it marks the instance with a check. Pure.
 
-use std::{collections::HashMap, net::IpAddr, sync::Arc};
+use std::{collections::HashMap, sync::Arc};
 
 use usher_model::{Check, DISPLACED_PREFIX, HealthStatus, Node, SERF_HEALTH, Service};
 
-use crate::{CatalogState, NodeEntry, ServiceInstance, endpoint::Endpoint};
-
-/// The instance that has last registered each endpoint, among those of one service on one node.
-pub struct LastMembers<'a>(HashMap<(&'a str, Endpoint), &'a ServiceInstance>);
-
-impl<'a> LastMembers<'a> {
-    /// `instances` are those of one service.
-    pub fn new(instances: impl Iterator<Item = &'a ServiceInstance>) -> Self {
-        let mut members = HashMap::new();
-        for instance in instances {
-            let Some(endpoint) = Self::endpoint_of(instance) else { continue };
-            let last: &mut &ServiceInstance = members.entry(endpoint).or_insert(instance);
-            if instance.service.endpoint_index() > last.service.endpoint_index() {
-                *last = instance;
-            }
-        }
-        Self(members)
-    }
-
-    /// The node and the endpoint of an instance. Only instances with equal ones displace each other.
-    pub fn endpoint_of(instance: &ServiceInstance) -> Option<(&str, Endpoint)> {
-        Some((instance.node.name.as_str(), Endpoint::of(&instance.service, &instance.node.address)?))
-    }
-
-    /// Whether another member on its node has taken the endpoint of an instance.
-    pub fn displace(&self, instance: &'a ServiceInstance) -> bool {
-        let ServiceInstance { node, service, .. } = instance;
-        let Some(endpoint) = Endpoint::of(service, &node.address) else { return false };
-        let Some(last) = self.0.get(&(node.name.as_str(), endpoint.clone())) else { return false };
-        endpoint.is_successor(&node.name, service.endpoint_index(), (&last.node.name, &last.service))
-            && !last.label_source().eq_ignore_ascii_case(instance.label_source())
-    }
-}
+use crate::{CatalogState, NodeEntry, endpoint::Endpoint};
 
 /// A change of the check that takes the stable name of an instance.
 #[derive(Debug)]
@@ -62,11 +20,8 @@ impl NodeEntry {
         self.checks.iter().any(|check| check.id.starts_with(DISPLACED_PREFIX))
     }
 
-    /// The index from which a `service` is known to fail; `None` while the host is alive.
-    fn failure_index(&self, service: &Service) -> Option<u64> {
-        let is_critical = |check: &&Arc<Check>| check.status == HealthStatus::Critical;
-        let of_host = self.check(SERF_HEALTH).filter(is_critical)?.modify_index;
-        Some(self.checks_of(&service.id).filter(is_critical).map(|check| check.modify_index).fold(of_host, u64::min))
+    fn has_failed_host(&self) -> bool {
+        self.check(SERF_HEALTH).is_some_and(|check| check.is_critical())
     }
 }
 
@@ -78,70 +33,33 @@ impl CatalogState {
         failures.filter_map(|((node, _), _)| self.nodes.get(node)).map(|entry| &**entry)
     }
 
-    /// The checks that a node needs or has to lose. A failure that is marked after `alive_index` may have begun then.
-    pub fn displacement_changes<'a>(&'a self, entry: &'a NodeEntry, alive_index: u64) -> Vec<DisplacementChange<'a>> {
+    /// The checks that a node needs or has to lose.
+    pub fn displacement_changes<'a>(&'a self, entry: &'a NodeEntry) -> Vec<DisplacementChange<'a>> {
+        let is_live = |node: &Node| self.stored_node(&node.name).is_some_and(|other| !other.has_failed_host());
         // Most instances of a host have one address, which no other node has.
-        let mut on_other_nodes = HashMap::new();
-        let mut changes = Vec::new();
-        for service in &entry.services {
-            let id = format!("{DISPLACED_PREFIX}{}", service.id);
-            let check = entry.check(&id);
-            // A stranger stays one while the instance stays where it is.
-            let Some(failure_index) = check.map(|_| service.endpoint_index()).or_else(|| entry.failure_index(service))
-            else {
-                continue;
-            };
-            let seen_index = |other: &Service| {
-                // Instances of one service that register together are those of an external database.
-                let has_come_with_it = other.name == service.name && service.endpoint_index() > alive_index;
-                if has_come_with_it {
-                    failure_index
-                } else {
-                    failure_index.min(alive_index.max(service.endpoint_index()))
-                }
-            };
-            let stranger = Endpoint::of(service, &entry.node.address).and_then(|endpoint| {
-                let address = endpoint.ip()?;
-                let others = on_other_nodes.entry(address).or_insert_with(|| self.on_other_nodes(&entry.node, address));
-                let others = others.iter().copied().filter(|(node, other)| endpoint.is_of(other, &node.address));
-                let (later, earlier): (Vec<_>, Vec<_>) = others.partition(|(node, other)| {
-                    endpoint.is_successor(&entry.node.name, seen_index(other), (&node.name, other))
-                });
-                let is_external =
-                    earlier.iter().any(|(node, other)| other.name == service.name && self.holds_endpoint(node, other));
-                later.into_iter().find(|(_, other)| !is_external && !is_same_member(service, other))
+        let mut on_live_hosts = HashMap::new();
+        let mut find_stranger = |service: &Service| {
+            let endpoint = Endpoint::of(service, &entry.node.address)?;
+            // Each host has its own loopback addresses.
+            let address = endpoint.ip().filter(|address| !address.is_loopback())?;
+            let others = on_live_hosts.entry(address).or_insert_with(|| {
+                Vec::from_iter(self.instances_near(address).into_iter().filter(|(node, _)| is_live(node)))
             });
-            match (stranger, check) {
+            others.iter().copied().find(|(node, other)| endpoint.is_of(other, &node.address))
+        };
+        let change = |service: &Arc<Service>| {
+            let id = format!("{DISPLACED_PREFIX}{}", service.id);
+            let stranger = if entry.has_failed_host() { find_stranger(service) } else { None };
+            match (stranger, entry.check(&id)) {
                 (Some(stranger), None) => {
-                    changes.push(DisplacementChange::Begins {
-                        check: Box::new(displaced_check(id, entry, service)),
-                        stranger,
-                    });
+                    Some(DisplacementChange::Begins { check: Box::new(displaced_check(id, entry, service)), stranger })
                 }
-                (None, Some(check)) => changes.push(DisplacementChange::Ends { check }),
-                (Some(_), Some(_)) | (None, None) => {}
+                (None, Some(check)) => Some(DisplacementChange::Ends { check }),
+                (Some(_), Some(_)) | (None, None) => None,
             }
-        }
-        changes
+        };
+        entry.services.iter().filter_map(change).collect()
     }
-
-    /// Whether an instance is on a live host, and no stranger has displaced it.
-    fn holds_endpoint(&self, node: &Node, service: &Service) -> bool {
-        let is_displaced = |entry: &NodeEntry| entry.check(&format!("{DISPLACED_PREFIX}{}", service.id)).is_some();
-        self.stored_node(&node.name).is_some_and(|entry| entry.failure_index(service).is_none() && !is_displaced(entry))
-    }
-
-    fn on_other_nodes(&self, own: &Node, address: IpAddr) -> Vec<(&Node, &Service)> {
-        let mut found = self.instances_near(address);
-        found.retain(|(node, _)| node.name != own.name);
-        found
-    }
-}
-
-/// Whether two registrations on different nodes are those of one member, or of one external database.
-fn is_same_member(one: &Service, other: &Service) -> bool {
-    let label = |service: &Service| service.chosen_label().unwrap_or(&service.id).to_ascii_lowercase();
-    one.name == other.name && label(one) == label(other)
 }
 
 /// It passes, because the instance's own checks decide about all other names.
@@ -152,9 +70,8 @@ fn displaced_check(id: String, entry: &NodeEntry, service: &Service) -> Check {
         name: "Address taken".to_owned(),
         status: HealthStatus::Passing,
         // Readers of this service may have no permission for the other one.
-        output:
-            "No stable name: an instance on another node has registered this address and port while the host was down"
-                .to_owned(),
+        output: "No stable name: the host has failed, and an instance on another node has this address and port"
+            .to_owned(),
         service_id: service.id.clone(),
         ..Check::default()
     }
@@ -172,7 +89,6 @@ mod tests {
     struct CatalogFixture {
         state: CatalogState,
         index: u64,
-        alive_index: u64,
     }
 
     impl CatalogFixture {
@@ -192,13 +108,12 @@ mod tests {
             }));
         }
 
-        /// A step is a long time, an event on `h1`, `NODE fails`, or `NODE NAME ID ADDRESS PORT [KEY=VALUE]`.
+        /// A step is an event on `h1`, `NODE fails`, or `NODE NAME ID ADDRESS PORT [KEY=VALUE]`.
         fn take_step(&mut self, step: &str) {
             let check = |id: &str, service_id: &str, status| {
                 vec![Check { id: id.into(), service_id: service_id.into(), status, ..Check::default() }]
             };
             match step.split(' ').collect::<Vec<_>>()[..] {
-                ["wait"] => self.alive_index = self.index,
                 ["fail"] => self.register("h1", None, check(SERF_HEALTH, "", HealthStatus::Critical)),
                 [node, "fails"] => self.register(node, None, check(SERF_HEALTH, "", HealthStatus::Critical)),
                 ["return"] => self.register("h1", None, check(SERF_HEALTH, "", HealthStatus::Passing)),
@@ -217,8 +132,7 @@ mod tests {
         /// Does the leader's work, and returns the number of changes.
         fn review(&mut self) -> usize {
             let state = self.state.clone();
-            let changes =
-                state.stored_node("h1").map_or_default(|entry| state.displacement_changes(entry, self.alive_index));
+            let changes = state.stored_node("h1").map_or_default(|entry| state.displacement_changes(entry));
             for change in &changes {
                 match change {
                     DisplacementChange::Begins { check, .. } => self.register("h1", None, vec![Check::clone(check)]),
@@ -237,30 +151,19 @@ mod tests {
     }
 
     #[test]
-    fn only_a_stranger_displaces_an_instance_of_a_failed_host() {
+    fn only_a_live_host_displaces_an_instance_and_only_on_a_failed_host() {
         const OWN: &str = "h1 db d1 10.1.0.1 5432";
         const STRANGER: &str = "h2 staging main 10.1.0.1 5432";
         let table: &[(&[&str], bool)] = &[
             (&[OWN, "fail", STRANGER], true),
-            (&[OWN, "fail", "wait", STRANGER, "wait"], true),
-            (&[OWN, "crash", STRANGER, "fail"], true),
+            (&[STRANGER, OWN, "fail"], true),
             (&[OWN, "fail", "h2 db d2 10.1.0.1 5432"], true),
-            (&[OWN, "fail", "h2 db d1 10.1.0.1 5432 dns-label=d2"], true),
             (&["h1 db d1  5432", "fail", "h2 staging main 10.0.0.1 5432"], true),
             (&["h1 db d1 10.0.0.2 5432", "fail", "h2 staging main  5432"], true),
-            (&[OWN, "fail", STRANGER, "return", "h1 db d1 10.1.0.1 5432 edited=yes"], true),
-            (&[OWN, "fail", STRANGER, "return", "h1 db d1 10.1.0.2 5432"], false),
+            (&[OWN, "fail", STRANGER, "return"], false),
+            (&[OWN, "fail", STRANGER, "h2 fails"], false),
             (&[OWN, "fail", STRANGER, "h2 staging main 10.1.0.2 5432"], false),
             (&[OWN, "crash", STRANGER], false),
-            (&[OWN, STRANGER, "wait", "fail", "h2 staging main 10.1.0.1 5432 edited=yes"], false),
-            (&[OWN, STRANGER, "fail"], true),
-            (&[STRANGER, OWN, "fail"], false),
-            (&[OWN, "wait", "h2 db d2 10.1.0.1 5432", "fail"], true),
-            (&[OWN, "h2 db d2 10.1.0.1 5432", "fail"], false),
-            (&[OWN, "h3 db d3 10.1.0.1 5432", "wait", "fail", "h2 db d2 10.1.0.1 5432"], false),
-            (&["h3 db d3 10.1.0.1 5432", "h3 fails", OWN, "wait", "fail", "h2 db d2 10.1.0.1 5432"], true),
-            (&["h3 other o 10.1.0.1 5432", OWN, "wait", "fail", STRANGER], true),
-            (&[OWN, "fail", "h2 db d1 10.1.0.1 5432"], false),
             (&[OWN, "fail", "h1 metrics m 10.1.0.1 5432"], false),
             (&[OWN, "fail", "h2 staging main 10.1.0.1 5433"], false),
             (&["h1 db d1 10.0.0.2 5432", "fail", "h2 staging main 10.1.0.9 5432"], false),

@@ -278,7 +278,7 @@ fn a_new_instance_with_the_default_id_is_no_move() {
 }
 
 #[test]
-fn an_own_instance_whose_address_is_taken_has_no_stable_name_until_it_moves() {
+fn an_own_instance_has_its_stable_name_since_its_host_lives() {
     let mut fixture = fixture();
     let checks = vec![Check {
         id: format!("{DISPLACED_PREFIX}web").into(),
@@ -290,12 +290,11 @@ fn an_own_instance_whose_address_is_taken_has_no_stable_name_until_it_moves() {
     fixture.register(Registration { node: "n1".into(), address, checks, ..Registration::default() });
     let copy = CatalogState::clone(&fixture.state);
     let node = copy.node_entry("n1").loaded().unwrap().unwrap().node.clone();
-    for (port, expected) in [(80, "234"), (81, "1234")] {
-        let own = NodeEntry::new(node.clone(), [Arc::new(Service { port, ..web_on(&copy, 1) })], []);
-        let knowledge = HostKnowledge { own_node: Some(Arc::new(own)), ..HostKnowledge::default() };
-        fixture.state = copy.overruled_by(&Arc::new(knowledge), false);
-        assert_eq!(nodes(&fixture, "web.instance.consul"), expected, "port {port}");
-    }
+    assert_eq!(nodes(&fixture, "web.instance.consul"), "234");
+    let own = NodeEntry::new(node, [Arc::new(web_on(&copy, 1))], []);
+    let knowledge = HostKnowledge { own_node: Some(Arc::new(own)), ..HostKnowledge::default() };
+    fixture.state = copy.overruled_by(&Arc::new(knowledge), false);
+    assert_eq!(nodes(&fixture, "web.instance.consul"), "1234");
 }
 
 #[test]

@@ -244,35 +244,13 @@ fn labelled(label: &str, service: Service) -> Service {
 }
 
 #[test]
-fn another_member_on_its_host_takes_the_address_of_an_instance() {
+fn members_behind_one_port_all_have_their_names() {
     let mut fixture = DnsFixture::new(DnsPolicy::default());
-    add(&mut fixture, 1, at("10.1.0.1", member(1)));
-    add(&mut fixture, 1, at("10.1.0.2", member(2)));
-    add(&mut fixture, 1, at("10.1.0.1", instance("m", "metrics", 5432)));
-    add(&mut fixture, 1, at("10.1.0.1", instance("d3", "db", 5433)));
-    add(&mut fixture, 1, at("10.1.0.1", labelled("d1", instance("again", "db", 5432))));
-    add(&mut fixture, 2, at("10.1.0.1", member(4)));
-    assert!(reasons(&fixture, "db.instance.consul").iter().all(|(is_returned, _)| *is_returned));
-
-    add(&mut fixture, 1, at("10.1.0.1", member(2)));
-    add(&mut fixture, 1, at("10.1.0.1", tagged(member(1), &["edited"])));
-    expect(&fixture, &[("d1.db.instance.consul A", "NXDomain"), ("d2.db.instance.consul A", "10.1.0.1")]);
+    (1..=3).for_each(|number| add(&mut fixture, 1, at("10.1.0.1", member(number))));
+    for number in 1..=3 {
+        assert_eq!(data(&fixture, &format!("d{number}.db.instance.consul A")), "10.1.0.1");
+    }
     assert_eq!(fixture.message("db.instance.consul SRV").1.answers.len(), 3);
-    assert!(reasons(&fixture, "db.instance.consul")[1].1.contains("has registered its address"));
-    add(&mut fixture, 1, at("10.1.0.2", member(1)));
-    assert_eq!(data(&fixture, "d1.db.instance.consul A"), "10.1.0.2");
-}
-
-#[test]
-fn members_are_displaced_on_many_hosts_at_once() {
-    let mut fixture = DnsFixture::new(DnsPolicy::default());
-    for number in 1..=100 {
-        add(&mut fixture, (number - 1) % 50 + 1, at(&format!("10.1.0.{}", (number - 1) % 50 + 1), member(number)));
-    }
-    for number in 1..=100 {
-        let expected = if number <= 50 { "NXDomain".to_owned() } else { format!("10.1.0.{}", number - 50) };
-        assert_eq!(data(&fixture, &format!("d{number}.db.instance.consul A")), expected);
-    }
 }
 
 #[test]

@@ -215,7 +215,6 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::UnevenTraffic => format!("The traffic of {services} is uneven"),
             ProblemKind::SharedLabel => format!("{instances} share a label"),
             ProblemKind::InvalidLabel => format!("{instances} {} an invalid label", by_members("has", "have")),
-            ProblemKind::TakenAddress => format!("{instances} {} no stable name", by_members("has", "have")),
             ProblemKind::FailingChecks
             | ProblemKind::UnusableAddress
             | ProblemKind::AgentCondition
@@ -306,10 +305,6 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::InvalidLabel => {
                 ("Correct the metadata. The label of the ID is in use meanwhile.", vec![for_service("services list")])
             }
-            ProblemKind::TakenAddress => (
-                "Deregister it: its checks may pass at the other program. If the address is its own, then register it again.",
-                vec![for_service("services list")],
-            ),
             ProblemKind::FailingChecks | ProblemKind::Unknown => ("", vec![for_service("services list")]),
         }
     }

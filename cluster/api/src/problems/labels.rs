@@ -1,10 +1,10 @@
-//! Stable names that are invalid or lost, or that do not stand for one instance. Pure.
+//! Stable names that are invalid, or that do not stand for one instance. Pure.
 //!
 //! These are notices: many programs give their instances one ID on all hosts, and never use stable names.
 
 use std::collections::BTreeMap;
 
-use usher_catalog::{ServiceInstance, displaced::LastMembers};
+use usher_catalog::ServiceInstance;
 use usher_model::{
     api::{ProblemKind, ProblemSeverity::Notice},
     discoverability::describe_invalid_label,
@@ -19,13 +19,7 @@ use super::{
 pub(super) fn examine<'a>(facts: &ClusterFacts<'_>, service: &JudgedService<'a>, groups: &mut ProblemGroups<'a>) {
     let Some(domain) = &facts.stable_domain else { return };
     let mut by_label = BTreeMap::<_, Vec<&ServiceInstance>>::new();
-    let members = LastMembers::new(service.instances.iter().copied());
     for instance in service.instances.iter().filter(|instance| !instance.is_on_dead_host()) {
-        if instance.is_withdrawn() || members.displace(instance) {
-            let cause = "another instance has registered the same address and port";
-            groups.entry(Notice, ProblemKind::TakenAddress, "", cause).add_instance(service.name, instance);
-            continue;
-        }
         if let Some(cause) = describe_invalid_label(&instance.service) {
             groups.entry(Notice, ProblemKind::InvalidLabel, service.name, &cause).add_instance(service.name, instance);
         }

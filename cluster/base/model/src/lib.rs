@@ -61,7 +61,7 @@ pub const SERF_HEALTH: &str = "serfHealth";
 /// server. The service id follows.
 pub const UNREPORTED_PREFIX: &str = "_unreported:";
 /// Prefix of the ids of the checks that the leader writes for instances whose address and port a stranger has taken. The service
-/// id follows. Agents leave them alone.
+/// id follows.
 pub const DISPLACED_PREFIX: &str = "_displaced:";
 /// Id of the check for a node in maintenance mode.
 pub const NODE_MAINTENANCE_ID: &str = "_node_maintenance";

@@ -14,7 +14,7 @@ use usher_catalog::{
     NodeEntry,
     command::{Command, Deregistration, Registration},
 };
-use usher_model::{CONSUL_SERVICE, Check, CheckId, DISPLACED_PREFIX, SERF_HEALTH, Service, ServiceId};
+use usher_model::{CONSUL_SERVICE, Check, CheckId, SERF_HEALTH, Service, ServiceId};
 
 use super::parts::without_service_tags;
 use crate::{
@@ -149,7 +149,6 @@ impl SyncComparison<'_> {
     fn remove_surplus_checks(&self, key: &ServiceId) -> impl Iterator<Item = Command> {
         let remote_checks = self.entry.into_iter().flat_map(|entry| entry.checks_of(key));
         remote_checks
-            .filter(|check| !check.id.starts_with(DISPLACED_PREFIX))
             .filter(|check| self.owns_node() && self.records.check(&check.id).is_none())
             .map(|check| self.deregister("", &check.id))
     }

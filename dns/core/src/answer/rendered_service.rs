@@ -11,7 +11,7 @@ use std::{
     },
 };
 
-use usher_catalog::{InstanceChunk, ServiceEntry, ServiceInstance, displaced::LastMembers};
+use usher_catalog::{InstanceChunk, ServiceEntry, ServiceInstance};
 use usher_invariant::DebugUnwrap as _;
 
 use super::{
@@ -98,19 +98,16 @@ struct ChunkLabels {
     labels: Box<[EncodedLabels]>,
     /// The [`short_key`] of each label of an instance with a usable address, and its slot.
     claims: Box<[(u32, u32)]>,
-    /// That of each instance's [endpoint](LastMembers::endpoint_of), with its slot.
-    endpoints: Box<[(u32, u32)]>,
 }
 
 impl ChunkLabels {
     fn of(instances: &[InstanceRendering]) -> Self {
         let labels: Box<[_]> = instances.iter().map(|it| EncodedLabels::of(&it.instance)).collect();
-        let (mut claims, mut endpoints) = (Vec::new(), Vec::new());
+        let mut claims = Vec::new();
         for ((slot, rendering), labels) in (0..).zip(instances).zip(&labels) {
             claims.extend(labels.texts().filter(|_| rendering.has_usable_address).map(|text| (short_key(text), slot)));
-            endpoints.extend(LastMembers::endpoint_of(&rendering.instance).map(|it| (short_key(it), slot)));
         }
-        Self { labels, claims: claims.into(), endpoints: endpoints.into() }
+        Self { labels, claims: claims.into() }
     }
 }
 
@@ -119,7 +116,7 @@ pub(super) fn short_key(value: impl Hash) -> u32 {
     record_key(value) as u32
 }
 
-/// An instance after the [`short_key`] of one of its labels, or of its endpoint.
+/// An instance after the [`short_key`] of one of its labels.
 pub(super) type KeyedLocation = (u32, InstanceLocation);
 
 /// The instances of a chunk. The sets have a bit for each.
@@ -300,10 +297,8 @@ pub(crate) struct RenderedService {
     pub(super) is_mongodb: bool,
     /// DNS-SD labels of the instances, built on first use.
     labels: OnceLock<InstanceLabels>,
-    /// The claims to stable labels, by key and rank. These two are built on first use.
+    /// The claims to stable labels, by key and rank. Built on first use.
     pub(super) label_claims: OnceLock<Box<[KeyedLocation]>>,
-    /// The instances whose address and port another member has taken, in order.
-    pub(super) displaced: OnceLock<Box<[InstanceLocation]>>,
     /// Records from the instances' metadata, parsed on first use.
     metadata_records: OnceLock<MetadataRecordCache>,
 }
@@ -332,7 +327,6 @@ impl RenderedService {
             chunks: chunks.into_iter().map(|(first, chunk)| (first, chunk.clone())).collect(),
             labels: OnceLock::new(),
             label_claims: OnceLock::new(),
-            displaced: OnceLock::new(),
             metadata_records: OnceLock::new(),
         }
     }
@@ -393,18 +387,9 @@ impl RenderedService {
 
     /// The labels of all instances with usable addresses, by key.
     pub(super) fn claims(&self) -> Vec<KeyedLocation> {
-        self.sorted_keys(|chunk| &chunk.claims)
-    }
-
-    /// The endpoints of all instances, by key.
-    pub(super) fn endpoints(&self) -> Vec<KeyedLocation> {
-        self.sorted_keys(|chunk| &chunk.endpoints)
-    }
-
-    fn sorted_keys(&self, keys_of: fn(&ChunkLabels) -> &[(u32, u32)]) -> Vec<KeyedLocation> {
         let mut all = Vec::with_capacity(self.len);
         for (number, (_, chunk)) in (0..).zip(&self.chunks) {
-            let keys = chunk.stable_labels().map_or_default(keys_of);
+            let keys = chunk.stable_labels().map_or_default(|labels| &*labels.claims);
             all.extend(keys.iter().map(|&(key, slot)| (key, InstanceLocation::new(number, slot))));
         }
         all.sort_unstable_by_key(|(key, _)| *key);

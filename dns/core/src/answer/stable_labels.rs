@@ -2,8 +2,6 @@
 
 use std::cmp::Reverse;
 
-use usher_catalog::displaced::LastMembers;
-
 use super::{
     rendered::get_or_set,
     rendered_service::{EncodedLabels, InstanceLocation, KeyedLocation, RenderedInstance, RenderedService, short_key},
@@ -44,32 +42,9 @@ impl RenderedService {
         self.stable_labels(location).into_iter().flat_map(EncodedLabels::texts)
     }
 
-    /// Whether another member on its host has taken the address and port of an instance.
-    pub(crate) fn is_displaced(&self, instance: RenderedInstance<'_>) -> bool {
-        self.displaced().binary_search(&instance.location).is_ok()
-    }
-
-    fn displaced(&self) -> &[InstanceLocation] {
-        let find = || {
-            let endpoints = self.endpoints();
-            let shared = endpoints.chunk_by(|one, next| one.0 == next.0).filter(|equal| equal.len() > 1);
-            let mut sharing = Vec::from_iter(shared.flatten().filter_map(|(_, location)| self.get(*location)));
-            sharing.sort_unstable_by_key(|it| it.location);
-            let members = LastMembers::new(sharing.iter().map(|it| &*it.rendering.instance));
-            sharing.iter().filter(|it| members.displace(&it.rendering.instance)).map(|it| it.location).collect()
-        };
-        get_or_set(&self.displaced, find).map_or_default(AsRef::as_ref)
-    }
-
-    fn may_claim(&self, instance: RenderedInstance<'_>) -> bool {
-        instance.has_usable_address && !self.is_displaced(instance)
-    }
-
     /// The claims of all instances, by key and rank.
     fn sorted_claims(&self) -> Box<[KeyedLocation]> {
-        let displaced = self.displaced();
         let mut claims = self.claims();
-        claims.retain(|(_, location)| displaced.binary_search(location).is_err());
         for equal in claims.chunk_by_mut(|one, next| one.0 == next.0).filter(|equal| equal.len() > 1) {
             equal.sort_by_cached_key(|&(_, location)| (self.get(location).as_ref().map(ClaimRank::of), location));
         }
@@ -97,12 +72,12 @@ impl RenderedService {
     /// Whether the label of an instance stands for it.
     pub(crate) fn holds_its_label(&self, instance: RenderedInstance<'_>) -> bool {
         let best = || self.holders_of_its_label(instance).next().map(|it| ClaimRank::of(&it));
-        self.may_claim(instance) && best() == Some(ClaimRank::of(&instance))
+        instance.has_usable_address && best() == Some(ClaimRank::of(&instance))
     }
 
     /// Whether the lists of its service have an instance. Hosts that all use one ID need each other, healthy or not.
     pub(crate) fn is_listed(&self, instance: RenderedInstance<'_>) -> bool {
-        if instance.traits.facts.is_on_dead_host { self.holds_its_label(instance) } else { self.may_claim(instance) }
+        if instance.traits.facts.is_on_dead_host { self.holds_its_label(instance) } else { instance.has_usable_address }
     }
 
     /// Whether the label of an instance stands for several.

@@ -55,9 +55,6 @@ pub(super) fn verdicts(
 }
 
 fn omission_reason(found: StableInstances<'_, '_>, instance: RenderedInstance<'_>, label: &str) -> String {
-    if found.rendered.is_displaced(instance) {
-        return "another instance on its host has registered its address and port".to_owned();
-    }
     if instance.instance.is_withdrawn() {
         return "it has left its address and port, or another instance has taken them".to_owned();
     }

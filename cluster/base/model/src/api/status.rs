@@ -206,8 +206,6 @@ pub enum ProblemKind {
     SharedLabel,
     /// Instances have chosen a label for their stable name that is none.
     InvalidLabel,
-    /// Instances on live hosts have no stable name, because others have taken their addresses and ports.
-    TakenAddress,
     /// Strangers can use the server that reports, and its configuration does not permit that.
     OpenCluster,
     /// A kind of a later version.
