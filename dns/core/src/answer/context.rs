@@ -6,7 +6,7 @@ use usher_catalog::{KnownCatalog, SubscriptionKey, authz::AclResolver, prepared_
 use usher_model::NameKeyword;
 
 use super::{
-    address_style::AddressStyle,
+    address_style::{AddressStyle, InstanceOrigin},
     external_names::ExternalNames,
     read_scope::{DnsAuthorizer, ReadScope},
     response::Answer,
@@ -142,7 +142,11 @@ impl<'a> AnswerContext<'a> {
     pub(crate) fn address_style(&self) -> AddressStyle {
         let policy = &self.config.policy;
         AddressStyle {
-            uses_wan: self.remote.is_remote && policy.translate_wan_addrs,
+            origin: match (self.remote.is_remote, policy.translate_wan_addrs) {
+                (false, _) => InstanceOrigin::Local,
+                (true, false) => InstanceOrigin::Remote,
+                (true, true) => InstanceOrigin::Wan,
+            },
             resolves_node_names: policy.is_rfc_mode(),
         }
     }

@@ -8,7 +8,10 @@ use usher_model::{
     node_name::{AddressPair, NodeNameForm},
 };
 
-use super::{address_style::AddressStyle, wan_addresses};
+use super::{
+    address_style::{AddressStyle, InstanceOrigin},
+    wan_addresses,
+};
 
 /// The name of a node as the address of an instance.
 #[derive(Clone, Copy, Debug)]
@@ -19,22 +22,21 @@ pub(crate) struct NodeHostName {
 }
 
 impl NodeHostName {
-    /// `None` for an instance with any other address, and in Consul mode.
+    /// `None` for an instance with any other address, with a dotted name in another datacenter, and in Consul mode.
     pub(crate) fn of(instance: &ServiceInstance, style: AddressStyle) -> Option<Self> {
         let ServiceInstance { node, service, .. } = instance;
-        if !style.resolves_node_names || (style.uses_wan && wan_addresses::has_own(service)) {
+        if !style.resolves_node_names || (style.uses_wan() && wan_addresses::has_own(service)) {
             return None;
         }
-        let resolved = node.resolved_name(name_form(instance)?).map(|resolved| resolved.addresses);
-        let own = node.ip_addresses();
-        // Another datacenter reaches a node's own address by its WAN address.
-        let is_translated = |resolved: &AddressPair| style.uses_wan && resolved.iter().any(|it| own.contains(it));
-        let name = match resolved.filter(|resolved| !is_translated(resolved)) {
-            Some(addresses) => Self { addresses, is_resolved: true },
-            None if style.uses_wan => {
-                Self { addresses: wan_addresses::node_at_wan(node).ip_addresses(), is_resolved: false }
-            }
-            None => Self { addresses: own, is_resolved: false },
+        let form = name_form(instance)?;
+        let own = |addresses| Self { addresses, is_resolved: false };
+        let name = match (style.origin, node.resolved_name(form)) {
+            (InstanceOrigin::Local, Some(resolved)) => Self { addresses: resolved.addresses, is_resolved: true },
+            (InstanceOrigin::Local, None) => own(node.ip_addresses()),
+            // With split DNS, the name has other addresses for this datacenter than for its own.
+            _ if node.name_in(form).contains('.') => return None,
+            (InstanceOrigin::Remote, _) => own(node.ip_addresses()),
+            (InstanceOrigin::Wan, _) => own(wan_addresses::node_at_wan(node).ip_addresses()),
         };
         name.addresses.iter().next().is_some().then_some(name)
     }
@@ -68,14 +70,14 @@ mod tests {
     use super::*;
 
     /// An instance at the name of a node that has the address 10.0.0.1, and 203.0.113.1 for other datacenters.
-    fn instance(resolved: &[&str]) -> Arc<ServiceInstance> {
+    fn instance(name: &str, resolved: &[&str]) -> Arc<ServiceInstance> {
         let addresses = resolved.iter().map(|address| address.parse().unwrap()).collect();
         let whole = (!resolved.is_empty()).then_some(ResolvedName { addresses, ..ResolvedName::default() });
         let registration = Registration {
-            node: "app1".into(),
+            node: name.into(),
             address: "10.0.0.1".to_owned(),
             tagged_addresses: [("wan".to_owned(), "203.0.113.1".to_owned())].into(),
-            service: Some(Service { name: "web".into(), address: "app1".to_owned(), ..Service::default() }),
+            service: Some(Service { name: "web".into(), address: name.to_owned(), ..Service::default() }),
             resolved_names: Some(Box::new(ResolvedNames { whole, short: None })),
             ..Registration::default()
         };
@@ -85,13 +87,19 @@ mod tests {
     }
 
     #[test]
-    fn another_datacenter_gets_the_wan_address_in_place_of_the_nodes_own() {
-        for (resolved, expected) in
-            [(&[][..], "203.0.113.1"), (&["10.0.0.1", "2001:db8::1"], "203.0.113.1"), (&["10.88.0.1"], "10.88.0.1")]
-        {
-            let style = AddressStyle { uses_wan: true, resolves_node_names: true };
-            let name = NodeHostName::of(&instance(resolved), style).unwrap();
-            assert_eq!(Vec::from_iter(name.addresses.iter()), [expected.parse::<IpAddr>().unwrap()]);
+    fn another_datacenter_gets_the_nodes_address_for_a_bare_name_and_resolves_a_dotted_one_itself() {
+        for (name, origin, expected) in [
+            ("app1", InstanceOrigin::Local, Some("10.88.0.1")),
+            ("app1", InstanceOrigin::Remote, Some("10.0.0.1")),
+            ("app1", InstanceOrigin::Wan, Some("203.0.113.1")),
+            ("app1.example", InstanceOrigin::Local, Some("10.88.0.1")),
+            ("app1.example", InstanceOrigin::Remote, None),
+            ("app1.example", InstanceOrigin::Wan, None),
+        ] {
+            let style = AddressStyle { origin, resolves_node_names: true };
+            let found = NodeHostName::of(&instance(name, &["10.88.0.1"]), style);
+            let expected = expected.map(|address| vec![address.parse::<IpAddr>().unwrap()]);
+            assert_eq!(found.map(|name| Vec::from_iter(name.addresses.iter())), expected, "{name} {origin:?}");
         }
     }
 }

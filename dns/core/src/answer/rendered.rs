@@ -19,7 +19,11 @@ use usher_model::{
     node_name::AddressPair,
 };
 
-use super::{address_style::AddressStyle, node_host_name::NodeHostName, txt, wan_addresses};
+use super::{
+    address_style::{AddressStyle, InstanceOrigin},
+    node_host_name::NodeHostName,
+    txt, wan_addresses,
+};
 use crate::{
     locality::LocalityId,
     wire::{name::encode_name, rtype},
@@ -189,7 +193,7 @@ pub(crate) struct InstanceRendering {
 }
 
 /// A rendered entry in each [`AddressStyle`]. Most entries have only one.
-pub(super) struct RenderCache<T>([[OnceLock<T>; 2]; 2]);
+pub(super) struct RenderCache<T>([[OnceLock<T>; 2]; 3]);
 
 impl<T> Default for RenderCache<T> {
     fn default() -> Self {
@@ -203,8 +207,12 @@ impl<T> RenderCache<T> {
     }
 
     pub(super) fn cell(&self, style: AddressStyle) -> &OnceLock<T> {
-        let [lan, wan] = &self.0;
-        let [resolved, literal] = if style.uses_wan { wan } else { lan };
+        let [local, remote, wan] = &self.0;
+        let [resolved, literal] = match style.origin {
+            InstanceOrigin::Local => local,
+            InstanceOrigin::Remote => remote,
+            InstanceOrigin::Wan => wan,
+        };
         if style.resolves_node_names { resolved } else { literal }
     }
 }
@@ -236,7 +244,7 @@ impl InstanceRendering {
     /// `neighbour` is the instance before it in the service.
     pub(super) fn new(instance: &Arc<ServiceInstance>, style: AddressStyle, neighbour: Option<&Self>) -> Self {
         let bytes = &mut Vec::with_capacity(128);
-        let at_wan = style.uses_wan.then(|| wan_addresses::service_at_wan(&instance.service, &instance.node));
+        let at_wan = style.uses_wan().then(|| wan_addresses::service_at_wan(&instance.service, &instance.node));
         let service = at_wan.as_ref().unwrap_or(&instance.service);
         // Without `..`, so that each new field needs a decision.
         let Service {
@@ -427,7 +435,7 @@ impl RenderedNode {
     pub(super) fn of(entry: &NodeEntry, style: AddressStyle) -> Option<&Self> {
         let cache: &RenderCache<Self> = get_or_cache(&entry.reader_cache, RenderCache::default)?;
         cache.get(AddressStyle { resolves_node_names: true, ..style }, || {
-            if style.uses_wan { Self::new(&wan_addresses::node_at_wan(&entry.node)) } else { Self::new(&entry.node) }
+            if style.uses_wan() { Self::new(&wan_addresses::node_at_wan(&entry.node)) } else { Self::new(&entry.node) }
         })
     }
 
