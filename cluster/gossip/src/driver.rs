@@ -56,6 +56,8 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(1500);
 pub(super) enum DriverCommand {
     /// Build the request that joins the pool of the member at this address.
     BuildJoinRequest(JoinReason, SocketAddr, oneshot::Sender<ExchangeRequest>),
+    /// Ping the member at this address, and reply at its next datagram.
+    Ping(SocketAddr, oneshot::Sender<()>),
     /// See [`GossipCore::spread_own_record`].
     SpreadOwnRecord(oneshot::Sender<ExchangeRequest>),
     HandleReply {
@@ -112,6 +114,8 @@ pub(super) struct GossipDriver {
     pub(super) request_permits: Arc<Semaphore>,
     /// Callers that wait until this member has left.
     pub(super) leave_waiters: Vec<oneshot::Sender<()>>,
+    /// Callers that wait for a datagram of the member at an address.
+    pub(super) ping_waiters: Vec<(SocketAddr, oneshot::Sender<()>)>,
 }
 
 impl GossipDriver {
@@ -158,7 +162,12 @@ impl GossipDriver {
             return;
         }
         match self.shared.transport.envelope.open(bytes) {
-            Ok(opened) if !opened.refusal => self.core.on_datagram(Instant::now(), &opened.payload),
+            Ok(opened) if !opened.refusal => {
+                let member = self.core.on_datagram(Instant::now(), &opened.payload);
+                for (_, waiter) in self.ping_waiters.extract_if(.., |(pinged, _)| Some(*pinged) == member) {
+                    let _ = waiter.send(());
+                }
+            }
             Ok(_) => {}
             Err(reason) => {
                 self.shared.rejections.log(Instant::now(), self.shared.pool, sender, reason);
@@ -170,6 +179,11 @@ impl GossipDriver {
         let now = Instant::now();
         // Fails only if the caller was cancelled.
         match command {
+            DriverCommand::Ping(address, waiter) => {
+                self.core.ping(address);
+                self.ping_waiters.retain(|(_, earlier)| !earlier.is_closed());
+                self.ping_waiters.push((address, waiter));
+            }
             DriverCommand::BuildJoinRequest(reason, address, reply_sender) => {
                 self.apply_tags();
                 let _ = reply_sender.send(self.core.join_request(now, reason, address));

@@ -39,7 +39,7 @@ pub fn member<'a>(steps: impl Iterator<Item = &'a [u8]>) {
     let mut core = GossipCore::new(settings(), StdRng::seed_from_u64(1), now);
     for step in steps {
         match step {
-            [b'd', datagram @ ..] => core.on_datagram(now, datagram),
+            [b'd', datagram @ ..] => _ = core.on_datagram(now, datagram),
             [b'q', request @ ..] => {
                 let outcome =
                     ExchangeRequest::decode(request).map(|request| core.handle_request(now, request, MissingItems));

@@ -75,7 +75,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, future::BoxFuture};
+use futures_util::{FutureExt as _, StreamExt, future::BoxFuture};
 use ipnet::IpNet;
 use rand::{SeedableRng, rngs::StdRng};
 use tokio::{
@@ -200,6 +200,13 @@ pub enum ProbeResult {
     Silent,
 }
 
+impl ProbeResult {
+    /// Whether any agent has responded. A refusal is no response: a firewall may have sent it.
+    pub fn has_responded(self) -> bool {
+        !matches!(self, Self::Refused | Self::Silent)
+    }
+}
+
 /// Time until members that left are reaped, as in Consul.
 const TOMBSTONE_TIMEOUT: Duration = Duration::from_hours(24);
 /// Timeout of a key operation at one member, and of a question about its settings.
@@ -301,6 +308,7 @@ impl Gossip {
             events,
             request_permits,
             leave_waiters,
+            ping_waiters: Vec::new(),
         };
         tasks.spawn(supervisor::essential("gossip", driver.run()));
         tasks.spawn(supervisor::essential("gossip-accept", driver::accept(tcp, shared)));
@@ -440,6 +448,20 @@ impl Gossip {
                     ProbeResult::Refused
                 }
                 Err(ExchangeError::NoConnection(_) | ExchangeError::NoReply(_)) => ProbeResult::Silent,
+            }
+        })
+    }
+
+    /// Like [`Self::probe`] for a member that is alive, but a reply over UDP counts, too: a firewall may admit only that.
+    pub fn probe_by_any_protocol<'a>(&'a self, member: &'a Member, deadline: Duration) -> BoxFuture<'a, ProbeResult> {
+        let by_udp = timeout(deadline, self.ask(|waiter| DriverCommand::Ping(member.gossip_address(), waiter)));
+        let by_tcp = self.probe(member, deadline).map(|result| result.has_responded().then_some(result));
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                Some(result) = by_tcp => result,
+                Ok(Some(())) = by_udp => ProbeResult::Answered,
+                else => ProbeResult::Silent,
             }
         })
     }

@@ -8,7 +8,10 @@ use std::{collections::BTreeMap, time::Duration};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use rand::seq::IndexedRandom;
 use tokio::time::{Instant, timeout_at};
-use usher_gossip::{Gossip, ProbeResult, membership::Member};
+use usher_gossip::{
+    Gossip, ProbeResult,
+    membership::{Member, MemberStatus},
+};
 
 use super::times::PROBE_TIME;
 
@@ -22,7 +25,7 @@ const MAX_DOUBTED: usize = 128;
 pub(crate) struct RollCall {
     /// Hosts in the sample.
     pub(crate) asked: usize,
-    /// Those of them where no agent has responded so far. A refusal is no response: a firewall may have sent it.
+    /// Those of them where no agent has responded so far.
     pub(crate) silent: usize,
     /// Results of the failed members so far, by name.
     pub(crate) doubted: BTreeMap<String, ProbeResult>,
@@ -49,7 +52,11 @@ impl RollCall {
         }
         let mut probes = FuturesUnordered::new();
         for (member, is_sampled, is_doubted) in called.into_values() {
-            let probe = gossip.probe(member, PROBE_TIME);
+            let probe = if is_doubted || member.status != MemberStatus::Alive {
+                gossip.probe(member, PROBE_TIME)
+            } else {
+                gossip.probe_by_any_protocol(member, PROBE_TIME)
+            };
             probes.push(async move { (member, is_sampled, is_doubted, probe.await) });
         }
         let earliest_end = Instant::now() + MIN_PROBE_TIME;
@@ -63,8 +70,7 @@ impl RollCall {
                 true => None,
             };
             let Some((member, is_sampled, is_doubted, result)) = next else { return roll_call };
-            roll_call.silent -=
-                usize::from(is_sampled && !matches!(result, ProbeResult::Refused | ProbeResult::Silent));
+            roll_call.silent -= usize::from(is_sampled && result.has_responded());
             if is_doubted {
                 roll_call.doubted.insert(member.name.clone(), result);
             }

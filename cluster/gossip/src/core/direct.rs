@@ -1,5 +1,7 @@
 //! Datagrams for particular members. foca sends its news only to random ones.
 
+use std::net::SocketAddr;
+
 use foca::{Header, Member, Message};
 
 use super::{CoreOutput, GossipCore, MAX_BROADCAST_BYTES};
@@ -14,6 +16,13 @@ impl GossipCore {
         let header = Header { src: *self.foca.identity(), src_incarnation: self.effects.incarnation, dst, message };
         let payload = [&datagram::encode_header(&header), news].concat();
         self.outputs.push(CoreOutput::Datagram { to: dst.address(), payload });
+    }
+
+    /// Asks the member at this address for a datagram.
+    pub(crate) fn ping(&mut self, address: SocketAddr) {
+        if let Some(member) = self.foca_member(address).map(|member| *member.id()) {
+            self.send_directly(member, Message::Ping(0), &[]);
+        }
     }
 
     /// Tells the servers of this member's own news. The catalog waits for them, and gossip takes seconds in a large pool.

@@ -276,23 +276,27 @@ impl GossipCore {
     }
 
     /// Handles a datagram without its envelope.
-    pub(super) fn on_datagram(&mut self, now: Instant, payload: &[u8]) {
+    pub(super) fn on_datagram(&mut self, now: Instant, payload: &[u8]) -> Option<SocketAddr> {
         self.observe_inbound(now);
-        self.handle_foca_data(now, payload);
+        let sender = self.handle_foca_data(now, payload);
         self.observe_round_trip(now);
+        sender
     }
 
-    /// Handles a message of foca, received by UDP or TCP.
-    fn handle_foca_data(&mut self, now: Instant, payload: &[u8]) {
+    /// Handles a message of foca, received by UDP or TCP. Returns the address of the member that has sent it.
+    fn handle_foca_data(&mut self, now: Instant, payload: &[u8]) -> Option<SocketAddr> {
         if self.has_left() {
-            return;
+            return None;
         }
         self.effects.acknowledged = false;
         self.table.lock().set_now(now);
         let datagram = match Datagram::decode(payload) {
             Ok(datagram) if self.admits_datagram(&datagram.header) => datagram,
-            Ok(_) => return,
-            Err(error) => return self.log_foca_error(Err(foca::Error::Decode(error.into()))),
+            Ok(_) => return None,
+            Err(error) => {
+                self.log_foca_error(Err(foca::Error::Decode(error.into())));
+                return None;
+            }
         };
         let accused = self.screen_datagram(now, &datagram);
         self.codec.withhold_verdicts(accused);
@@ -306,6 +310,7 @@ impl GossipCore {
         self.evict_unknown_members();
         self.process_new_events(now);
         self.flush_effects(now);
+        Some(datagram.header.src.address())
     }
 
     /// Replaces the advertised tags.

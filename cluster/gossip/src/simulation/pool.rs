@@ -374,7 +374,7 @@ impl SimulatedPool {
             return self.schedule(until, event);
         }
         match event {
-            NetworkEvent::Datagram { payload, .. } => host.core.on_datagram(now, &payload),
+            NetworkEvent::Datagram { payload, .. } => _ = host.core.on_datagram(now, &payload),
             NetworkEvent::Reply { from, reply, .. } => host.core.on_reply(now, from, reply),
             NetworkEvent::ConnectionRefused { to, .. } => host.core.on_connection_refused(now, to),
             NetworkEvent::Request { from, request, until, .. } => {

@@ -32,6 +32,18 @@ fn a_leader_that_hears_no_host_holds_back_until_they_return() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
+fn hosts_that_reply_only_over_udp_are_not_silent() {
+    let mut cluster = with_web(TestCluster::namespaces().servers(1).clients(4));
+    for name in CLIENTS {
+        cluster.network().close_port(cluster.address("s1"), cluster.address(name), 8301);
+    }
+    cluster["c4"].kill();
+    cluster["s1"].wait_for_output(MARKED);
+    wait_for_reply(&cluster["s1"], WEB, (NoError, 3), "");
+}
+
+#[test]
 #[ignore = "needs time"]
 fn refusals_count_like_silence_and_only_an_operator_removes_a_host() {
     let mut cluster = with_web(TestCluster::loopback().servers(1).clients(5));
