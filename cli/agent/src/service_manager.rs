@@ -7,7 +7,7 @@ use tracing::warn;
 use usher_catalog::{Lookup, Topic};
 use usher_client::settings::process_environment;
 use usher_cluster::agent::Agent;
-use usher_model::{HealthStatus, NodeName, SERF_HEALTH};
+use usher_model::NodeName;
 use usher_platform::{
     process::forget_variable,
     service::{self, OwnState},
@@ -106,7 +106,7 @@ pub(crate) async fn wait_until_registered(agent: Agent) {
     let is_alive = || {
         let state = agent.catalog().state();
         let Lookup::Found(entry) = state.node_entry(&name) else { return false };
-        entry.check(SERF_HEALTH).is_some_and(|check| check.status != HealthStatus::Critical)
+        entry.has_live_host()
     };
     while !is_alive() {
         changes.changed().await;

@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use usher_model::{Check, DISPLACED_PREFIX, HealthStatus, Node, SERF_HEALTH, Service};
+use usher_model::{Check, CheckRole, DISPLACED_PREFIX, HealthStatus, Node, Service};
 
 use crate::{CatalogState, NodeEntry, endpoint::Endpoint};
 
@@ -17,18 +17,14 @@ pub enum DisplacementChange<'a> {
 impl NodeEntry {
     /// Whether one of its instances has the check of a displacement.
     pub fn has_displaced_instance(&self) -> bool {
-        self.checks.iter().any(|check| check.id.starts_with(DISPLACED_PREFIX))
-    }
-
-    fn has_failed_host(&self) -> bool {
-        self.check(SERF_HEALTH).is_some_and(|check| check.is_critical())
+        self.checks.iter().any(|check| check.role() == CheckRole::Displaced)
     }
 }
 
 impl CatalogState {
     /// The nodes whose agents have failed.
     pub fn failed_nodes(&self) -> impl Iterator<Item = &NodeEntry> {
-        let is_failure = |check: &Check| check.id.is_spelled(SERF_HEALTH) && check.status == HealthStatus::Critical;
+        let is_failure = |check: &Check| check.role() == CheckRole::Host && check.status == HealthStatus::Critical;
         let failures = self.failing_checks.iter().filter(move |(_, check)| is_failure(check));
         failures.filter_map(|((node, _), _)| self.nodes.get(node)).map(|entry| &**entry)
     }
@@ -79,6 +75,8 @@ fn displaced_check(id: String, entry: &NodeEntry, service: &Service) -> Check {
 
 #[cfg(test)]
 mod tests {
+    use usher_model::SERF_HEALTH;
+
     use super::*;
     use crate::{
         ChangeSet,
@@ -178,7 +176,7 @@ mod tests {
                 assert_eq!(fixture.review(), 0, "{steps:?}");
             }
             let instance = fixture.state.stored_service("db").unwrap().instance("h1", "d1").unwrap();
-            assert_eq!(instance.is_withdrawn(), *is_displaced, "{steps:?}");
+            assert_eq!(instance.standing.is_withdrawn, *is_displaced, "{steps:?}");
         }
     }
 }

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{entry::ServiceInstance, service_rules::ServiceRule};
+use super::{
+    entry::{ServiceInstance, Standing},
+    service_rules::ServiceRule,
+};
 
 /// A rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,8 +22,7 @@ pub struct FailOpenRule {
 pub struct FailOpenFacts {
     /// Its SRV priority.
     pub priority: u16,
-    is_out_of_service: bool,
-    pub is_on_dead_host: bool,
+    pub standing: Standing,
 }
 
 /// A name that fails open.
@@ -63,14 +65,16 @@ impl FailOpenRule {
         &self,
         groups: impl Iterator<Item = (FailOpenFacts, bool, usize)> + Clone,
     ) -> Option<FailingOpen> {
-        let counted = groups.filter(|(facts, is_healthy, _)| *is_healthy || !facts.is_out_of_service);
+        let counted = groups.filter(|(facts, is_healthy, _)| *is_healthy || !facts.standing.is_out_of_service());
         let healthy = counted.clone().filter(|(_, is_healthy, _)| *is_healthy);
         let failing_open = FailingOpen {
             healthy: healthy.clone().map(|(.., count)| count).sum(),
             total: counted.clone().map(|(.., count)| count).sum(),
             below: self.below,
             min_priority: healthy.map(|(facts, ..)| facts.priority).min().unwrap_or_default(),
-            has_only_dead_hosts: counted.clone().all(|(facts, is_healthy, _)| !is_healthy && facts.is_on_dead_host),
+            has_only_dead_hosts: counted
+                .clone()
+                .all(|(facts, is_healthy, _)| !is_healthy && facts.standing.is_on_dead_host()),
         };
         let is_below = failing_open.healthy * 100 < usize::from(self.below) * failing_open.total;
         let mut failing = counted.filter(|(_, is_healthy, _)| !is_healthy);
@@ -81,25 +85,21 @@ impl FailOpenRule {
 impl FailOpenFacts {
     /// The reasons against returning a failing instance, the strongest first.
     pub(crate) fn obstacles(self) -> [bool; 2] {
-        [self.is_out_of_service, self.is_on_dead_host]
+        [self.standing.is_out_of_service(), self.standing.is_on_dead_host()]
     }
 }
 
 impl From<&ServiceInstance> for FailOpenFacts {
     fn from(instance: &ServiceInstance) -> Self {
-        Self {
-            priority: instance.service.srv_priority(),
-            is_out_of_service: instance.is_out_of_service(),
-            is_on_dead_host: instance.is_on_dead_host(),
-        }
+        Self { priority: instance.service.srv_priority(), standing: instance.standing }
     }
 }
 
 impl FailingOpen {
     /// Whether a failing instance of the name is returned.
     pub(crate) fn admits(&self, facts: FailOpenFacts) -> bool {
-        !facts.is_out_of_service
+        !facts.standing.is_out_of_service()
             && facts.priority >= self.min_priority
-            && (self.has_only_dead_hosts || !facts.is_on_dead_host)
+            && (self.has_only_dead_hosts || !facts.standing.is_on_dead_host())
     }
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use imbl::HashSet;
-use usher_model::{FoldedName, Node, NodeId, NodeName};
+use usher_model::{FoldedName, Node, NodeId, NodeName, Service};
 
 use super::{
     entry::{HostAddress, NodeEntry},
@@ -19,27 +19,66 @@ use super::{
 pub struct HostKnowledge {
     /// Its own node, with its registrations and the results of its checks.
     pub own_node: Option<Arc<NodeEntry>>,
-    /// Nodes whose agents are gone, each with the output for its `serfHealth`.
-    pub dead_nodes: BTreeMap<NodeName, String>,
-    /// Where gossip has the agents of nodes.
-    pub locations: Arc<BTreeMap<NodeName, AgentLocation>>,
-    /// Whether only a token, and not gossip, can give a node another address.
-    pub has_closed_catalog: bool,
-    /// Nodes that gossip has as alive and that may have been healthy when the staleness began. Servers that
-    /// were cut off from them may have marked them as failed.
-    pub living_nodes: BTreeSet<NodeName>,
-    /// The records of hosts that could not report their changes.
-    pub records: Arc<BTreeMap<NodeName, Arc<HostRecord>>>,
-    /// Those of these hosts that gossip has as alive. An instance in their records counts even if its host had failed before.
-    pub living_authors: BTreeSet<NodeName>,
+    pub hosts: Arc<HostViews>,
+    pub new_addresses: NewAddressRule,
     /// Whether the copy is from before a long downtime. What it lacks may exist.
     pub is_old_file: bool,
     /// The networks of the members, each as [`network_of`] gives it.
     pub networks: BTreeSet<IpAddr>,
     /// Whether no server can be reached for what the copy lacks.
     pub is_cut_off: bool,
+    /// Whether that has lasted while gossip has live servers, so that other hosts report changes which this agent misses.
+    pub is_left_out: bool,
     /// Whether the leader suspects a network partition, and so does not mark unreachable hosts as failed.
     pub is_held_back: bool,
+}
+
+pub type HostViews = BTreeMap<NodeName, HostView>;
+
+/// All that an agent has learned of a host from gossip and from its own probes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostView {
+    pub presence: HostPresence,
+    /// The output for its `serfHealth`, if its agent is gone for certain.
+    pub death: Option<String>,
+    /// Whether it may have been healthy when the copy became stale. Servers that were cut off may have marked it as failed since.
+    pub was_healthy: bool,
+    /// The last place at which it was alive.
+    pub location: Option<AgentLocation>,
+    /// Its word on the changes that it could not report.
+    pub record: Arc<HostRecord>,
+}
+
+/// How gossip has a host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum HostPresence {
+    #[default]
+    Unknown,
+    Alive,
+    /// Alive, and it says that it reaches no server.
+    CutOff,
+    Silent,
+}
+
+/// The effect of a host that gossip has at another address than the copy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NewAddressRule {
+    /// None: a current copy has the addresses from the leader.
+    #[default]
+    Ignore,
+    /// Its node has no address: only a token, and not gossip, can give it another one.
+    Doubt,
+    Follow,
+}
+
+impl HostView {
+    pub(crate) fn is_alive(&self) -> bool {
+        matches!(self.presence, HostPresence::Alive | HostPresence::CutOff)
+    }
+
+    pub(crate) fn has_state_of(&self, service: &Service) -> bool {
+        self.record.states.contains_key(&NameChecksum::of(&service.id))
+    }
 }
 
 /// The agent that has the name of a node in gossip.
@@ -63,9 +102,10 @@ impl HostKnowledge {
         if let Some(own) = self.own_node.as_ref().filter(|own| own.node.name == node.name) {
             return if own.address == *address { Whereabouts::AsCopied } else { Whereabouts::Moved(own.node.clone()) };
         }
-        match self.locations.get(&node.name) {
+        match self.hosts.get(&node.name).and_then(|host| host.location.as_ref()) {
+            _ if self.new_addresses == NewAddressRule::Ignore => Whereabouts::AsCopied,
             Some(agent) if address.ip() == Some(agent.address) => Whereabouts::AsCopied,
-            Some(agent) if self.has_closed_catalog || agent.id != node.id => Whereabouts::Uncertain,
+            Some(agent) if self.new_addresses == NewAddressRule::Doubt || agent.id != node.id => Whereabouts::Uncertain,
             Some(agent) => Whereabouts::Moved(Arc::new(moved_to(node, agent.address))),
             None => Whereabouts::AsCopied,
         }

@@ -7,13 +7,14 @@
 //! | readiness | instances that drain or do not resolve, while there are better ones |
 //! | share | instances to which the [traffic rule](crate::traffic) gives 0 %, while others are as ready |
 //! | priority | all but the lowest priority |
+//! | silence | instances on [silent](HostStanding::Silent) hosts, while a healthy one with as low a priority responds |
 //!
 //! Only the first step can leave none. So the last healthy instances of a name stay in service, whatever their state.
 
 use std::time::Duration;
 
 use crate::{
-    entry::ServiceInstance,
+    entry::{HostStanding, ServiceInstance},
     fail_open::{FailOpenFacts, FailOpenRule, FailingOpen},
     traffic::{GroupShares, TrafficSplit},
 };
@@ -64,6 +65,10 @@ impl InstanceFacts {
     pub fn is_reachable(&self) -> bool {
         self.is_healthy && self.readiness < InstanceReadiness::LookupFailed
     }
+
+    fn host(&self) -> HostStanding {
+        self.fail_open.standing.host
+    }
 }
 
 /// The rules that apply to a request.
@@ -81,6 +86,7 @@ pub enum ExclusionReason {
     Draining,
     Unresolved,
     NoShare,
+    SilentHost,
     /// There are instances with a lower priority.
     Standby,
 }
@@ -93,6 +99,7 @@ impl ExclusionReason {
             Self::Draining => "draining: there are other healthy instances".to_owned(),
             Self::Unresolved => "its address does not resolve, and there are other instances".to_owned(),
             Self::NoShare => "the traffic rule gives its group no share".to_owned(),
+            Self::SilentHost => "its host does not respond, and those of other instances do".to_owned(),
             Self::Standby => {
                 format!("priority {}: there are instances with a lower one", instance.service.srv_priority())
             }
@@ -117,9 +124,13 @@ pub struct TrafficVerdict {
     pub best_priority: Option<u16>,
     /// Whether the instances are in more than one group of the traffic rule.
     pub has_several_groups: bool,
+    /// Whether tags, checks and priorities select a single instance, which may be a [former primary](HostStanding::Unheard).
+    pub is_unproven: bool,
     shares: GroupShares,
     /// The worst rank of the instances in service.
     needed_rank: Option<InstanceRank>,
+    /// The best priority of a healthy instance in service whose host is not silent.
+    responding_priority: Option<u16>,
 }
 
 impl TrafficVerdict {
@@ -130,8 +141,12 @@ impl TrafficVerdict {
         verdict.needed_rank = all.clone().filter(|it| it.is_healthy).map(|it| verdict.rank(it)).min();
         verdict.healthy_readiness = verdict.needed_rank.map(|rank| rank.readiness);
         if let Some(rule) = rules.fail_open {
-            verdict.apply_fail_open(sets, rule);
+            verdict.apply_fail_open(sets.clone(), rule);
         }
+        let responding = all.clone().filter(|facts| facts.is_healthy && facts.host() != HostStanding::Silent);
+        let in_service = responding.filter(|facts| verdict.judge(*facts).is_ok());
+        verdict.responding_priority = in_service.map(|facts| facts.fail_open.priority).min();
+        verdict.is_unproven = is_unproven(sets, rules.has_priorities);
         if rules.has_priorities {
             let in_service = all.clone().filter(|it| verdict.judge(*it).is_ok());
             verdict.best_priority = in_service.map(|it| it.fail_open.priority).min();
@@ -170,7 +185,10 @@ impl TrafficVerdict {
 
     /// The reason why others take the clients of an instance, whatever its health.
     pub fn replacement_reason(&self, facts: InstanceFacts) -> Option<ExclusionReason> {
-        let needed = self.needed_rank.filter(|needed| *needed < self.rank(facts))?;
+        let Some(needed) = self.needed_rank.filter(|needed| *needed < self.rank(facts)) else {
+            let has_substitute = self.responding_priority.is_some_and(|best| best <= facts.fail_open.priority);
+            return (facts.host() == HostStanding::Silent && has_substitute).then_some(ExclusionReason::SilentHost);
+        };
         Some(match facts.readiness {
             readiness if readiness == needed.readiness => ExclusionReason::NoShare,
             InstanceReadiness::Draining => ExclusionReason::Draining,
@@ -220,4 +238,12 @@ impl TrafficVerdict {
     fn rank(&self, facts: InstanceFacts) -> InstanceRank {
         InstanceRank { readiness: facts.readiness, has_no_share: self.shares.is_zero(facts.traffic_group) }
     }
+}
+
+/// See [`TrafficVerdict::is_unproven`].
+fn is_unproven(sets: impl Iterator<Item = (InstanceFacts, usize)> + Clone, has_priorities: bool) -> bool {
+    let healthy = sets.filter(|(facts, _)| facts.is_healthy);
+    let best = healthy.clone().map(|(facts, _)| facts.fail_open.priority).min();
+    let mut selected = healthy.filter(|(facts, _)| !has_priorities || Some(facts.fail_open.priority) == best);
+    matches!((selected.next(), selected.next()), (Some((only, 1)), None) if only.host() == HostStanding::Unheard)
 }

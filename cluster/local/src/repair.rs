@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{NodeEntry, Topic};
-use usher_model::UNREPORTED_PREFIX;
+use usher_model::CheckRole;
 
 use super::{LocalRegistry, catalog_sync::comparison::SyncMode, registrations::SyncTarget};
 
@@ -64,8 +64,7 @@ impl LocalRegistry {
             let checks = entry.checks.iter().filter(|it| current.is_none_or(|now| now.check(&it.id).is_none()));
             targets.extend(checks.filter_map(|it| records.target_of_check(&it.id)));
         }
-        let stand_ins =
-            current.iter().flat_map(|entry| &entry.checks).filter(|it| it.id.starts_with(UNREPORTED_PREFIX));
+        let stand_ins = current.iter().flat_map(|entry| &entry.checks).filter(|it| it.role() == CheckRole::Unreported);
         targets.extend(stand_ins.map(|check| SyncTarget::Service(check.service_id.clone())));
         Vec::from_iter(targets)
     }

@@ -3,7 +3,7 @@
 use std::{collections::HashSet, fmt::Display, sync::Arc, time::SystemTime};
 
 use usher_catalog::{CatalogState, ChangedServices, ServiceInstance};
-use usher_model::{Check, HealthStatus, SERF_HEALTH, Service, Weights, api::RecordedState, lease_check_id};
+use usher_model::{Check, CheckRole, HealthStatus, Service, Weights, api::RecordedState, lease_check_id};
 
 /// Change of a service instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,9 +96,9 @@ fn change(
 }
 
 fn origin_of(before: &[Arc<Check>], instance: &ServiceInstance) -> ChangeOrigin {
-    let is_failed_host = |check: &Check| check.id.is_spelled(SERF_HEALTH) && check.status != HealthStatus::Passing;
+    let is_failed_host = |check: &Check| check.role() == CheckRole::Host && check.status != HealthStatus::Passing;
     match find_cause(before, instance) {
-        Some(check) if is_maintenance(check) => ChangeOrigin::Maintenance,
+        Some(check) if check.is_maintenance() => ChangeOrigin::Maintenance,
         Some(check) if is_failed_host(check) => ChangeOrigin::Host,
         None if before.iter().any(|check| is_failed_host(check)) => ChangeOrigin::Host,
         _ => ChangeOrigin::Other,
@@ -196,7 +196,7 @@ fn reason(old: &ServiceInstance, new: &ServiceInstance) -> String {
     let failing = old.checks.iter().filter(|check| check.status == old.status);
     let causes = failing.map(|check| match new.checks.iter().find(|it| it.id == check.id) {
         Some(check) => describe_check(check, new),
-        None if is_maintenance(check) => "maintenance ended".to_owned(),
+        None if check.is_maintenance() => "maintenance ended".to_owned(),
         None => format!("check {:?} was removed", check.id),
     });
     causes.collect::<Vec<_>>().join("; ")
@@ -211,12 +211,8 @@ fn find_cause<'i>(before: &[Arc<Check>], instance: &'i ServiceInstance) -> Optio
     instance.checks.iter().find(|check| check.status == instance.status && !had_status(check)).map(AsRef::as_ref)
 }
 
-fn is_maintenance(check: &Check) -> bool {
-    check.id.starts_with("_service_maintenance") || check.id.starts_with("_node_maintenance")
-}
-
 fn describe_check(check: &Check, instance: &ServiceInstance) -> String {
-    if is_maintenance(check) {
+    if check.is_maintenance() {
         return format!("maintenance: {}", check.notes);
     }
     let output = check.cause(&instance.node, &instance.service.address);

@@ -166,8 +166,7 @@ async fn reconcile(
     census: &mut HostCensus<'_>,
 ) -> Result<(ReconcileOutcome, Vec<NodeName>), DutyError> {
     let (hosts, state) = census.review(scope, members).await?;
-    let with_index =
-        |host: &SurveyedHost| Some((host.name.clone(), host.entry.as_ref()?.check(SERF_HEALTH)?.modify_index));
+    let with_index = |host: &SurveyedHost| Some((host.name.clone(), host.entry.as_ref()?.host_check()?.modify_index));
     context
         .absent_nodes
         .lock()

@@ -20,7 +20,7 @@ use usher_catalog::{
     transaction::{CatalogVerb, TxnOp},
 };
 use usher_local::node::SEGMENT;
-use usher_model::{FoldedName, Node, SERF_HEALTH};
+use usher_model::{FoldedName, Node};
 
 use super::serf_health::alive_check;
 
@@ -30,7 +30,7 @@ const TAKEOVER_DEADLINE: Duration = Duration::from_secs(5);
 /// Whether the node belongs to an agent, and to another one than that with node id `id`.
 pub(super) fn is_other_agents_node(entry: &NodeEntry, id: &str) -> bool {
     let known = &entry.node.id;
-    !id.is_empty() && !known.is_empty() && known != id && entry.check(SERF_HEALTH).is_some()
+    !id.is_empty() && !known.is_empty() && known != id && entry.has_agent()
 }
 
 /// Removes the node with its services, checks and sessions, if it has not changed since it was read.
@@ -105,9 +105,12 @@ fn claimed_node(registration: &Registration, state: &CatalogState) -> Option<Fol
 
 #[cfg(test)]
 mod tests {
+
     //! Registrations before the leader knows of a takeover, and by hosts that have lost their name.
 
     use std::{collections::BTreeMap, sync::Arc};
+
+    use usher_model::SERF_HEALTH;
 
     use usher_catalog::ChangeSet;
     use usher_model::{Check, HealthStatus};
@@ -193,6 +196,6 @@ mod tests {
         let state = catalog.state();
         let entry = state.stored_node("web").unwrap();
         assert_eq!(entry.node.id, "new");
-        assert!(entry.check(SERF_HEALTH).is_some_and(|check| check.status == HealthStatus::Passing));
+        assert!(entry.host_check().is_some_and(|check| check.status == HealthStatus::Passing));
     }
 }

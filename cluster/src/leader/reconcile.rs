@@ -20,7 +20,7 @@ use usher_catalog::{
 };
 use usher_gossip::membership::{Member, MemberPhase, protocol};
 use usher_local::catalog_sync::comparison::checks_match;
-use usher_model::{CONSUL_SERVICE, Check, HealthStatus, SERF_HEALTH, Service};
+use usher_model::{CONSUL_SERVICE, Check, HealthStatus, Service};
 
 use super::{
     host_survey::{SurveyedHost, is_registered_as},
@@ -102,7 +102,7 @@ impl ReconciliationPlanner<'_> {
 /// The command that records that a healthy node is in the catalog only by a snapshot. Every leader then knows that its
 /// absence says nothing about the network.
 pub(super) fn mark_restored(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
-    let shown = entry.check(SERF_HEALTH).filter(|check| check.status != HealthStatus::Critical)?;
+    let shown = entry.host_check().filter(|check| check.status != HealthStatus::Critical)?;
     let check = serf_health_check(&entry.node.name, shown.status.clone(), RESTORED_OUTPUT);
     let is_shown = checks_match(&check, shown);
     (!is_shown).then(|| Command::Register(Registration { checks: vec![check], ..node_as_it_is(own, entry) }))
@@ -152,7 +152,7 @@ fn register_alive(
     }
     // Of a known node only id and address are compared, since its agent registers the rest.
     let node_shown = entry.is_some_and(|it| it.node.id == id && it.node.address == member.address.to_string());
-    let health_shown = entry.and_then(|it| it.check(SERF_HEALTH)).is_some_and(|check| checks_match(&health, check));
+    let health_shown = entry.and_then(|it| it.host_check()).is_some_and(|check| checks_match(&health, check));
     let service = ServerMember::of(member).map(|server| consul_service(&server)).filter(|_| !consul_is_taken);
     let service = service.filter(|service| {
         !entry.and_then(|it| it.service(CONSUL_SERVICE)).is_some_and(|shown| Service::has_fields_of(service, shown))
@@ -177,7 +177,7 @@ fn register_alive(
 /// The command that removes the node of an agent with everything on it. This server never removes itself.
 pub(super) fn deregister(own: &LocalServer, entry: &NodeEntry) -> Option<Command> {
     let name = &entry.node.name;
-    let is_agent_node = entry.check(SERF_HEALTH).is_some();
+    let is_agent_node = entry.has_agent();
     if !is_agent_node || *name == own.name {
         return None;
     }
@@ -215,9 +215,12 @@ fn consul_service(server: &ServerMember) -> Service {
 
 #[cfg(test)]
 mod tests {
+
     //! Reconciliation for members in every status, with various catalogs.
 
     use std::{cell::RefCell, time::Duration};
+
+    use usher_model::SERF_HEALTH;
 
     use tokio::time::Instant;
     use usher_catalog::{
@@ -309,7 +312,7 @@ mod tests {
         }
 
         fn health(&self, name: &str) -> Option<(HealthStatus, String)> {
-            let check = self.state.stored_node(name)?.check(SERF_HEALTH)?;
+            let check = self.state.stored_node(name)?.host_check()?;
             Some((check.status.clone(), check.output.clone()))
         }
     }

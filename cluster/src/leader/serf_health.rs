@@ -13,7 +13,7 @@ pub(super) const RESTORED_OUTPUT: &str = "Restored from a snapshot, and its agen
 
 /// Whether a snapshot has brought the node, and its agent has not been a member since.
 pub fn is_only_restored(entry: &NodeEntry) -> bool {
-    entry.check(SERF_HEALTH).is_some_and(|check| check.output == RESTORED_OUTPUT)
+    entry.host_check().is_some_and(|check| check.output == RESTORED_OUTPUT)
 }
 
 /// The check of a node whose agent is alive.

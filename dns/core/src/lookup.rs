@@ -73,6 +73,11 @@ impl LookupFailure {
         extra_text: "this agent has had no leader or no reachable server for longer than max_stale",
         is_authoritative: false,
     };
+    /// The name selects one of several instances, and this agent misses their changes.
+    pub const SELECTION_UNPROVEN: Self = Self {
+        extra_text: "no server is reachable to tell whether another instance has replaced the selected one",
+        ..Self::NO_SERVER_REACHABLE
+    };
     /// No instance is known, but a datacenter of the failover cannot be asked.
     pub const FAILOVER_UNREACHABLE: Self = Self {
         rcode: rcode::SERVFAIL,

@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use hickory_proto::op::ResponseCode;
 use usher_catalog::{
     CatalogState, ChangeSet, NodeEntry, SubscriptionKey,
     command::{Command, Registration},
     fail_open::FailOpenRule,
-    knowledge::HostKnowledge,
+    knowledge::{HostKnowledge, HostPresence, HostView},
     service_rules::RuleChange,
-    unreported::{HostRecord, InstanceHealth, InstanceLoss, InstanceState, NameChecksum, loss_check},
+    unreported::{InstanceHealth, InstanceLoss, InstanceState, NameChecksum, loss_check},
 };
 use usher_dns_core::{policy::DnsPolicy, responder::ResponderOutcome};
 use usher_model::{
@@ -92,7 +93,7 @@ fn fail_open_omits_what_hosts_without_a_server_have_withdrawn_or_put_into_mainte
         let checks = vec![loss_check(&node, "web", loss)];
         fixture.register(Registration { node: node.into(), address, checks, ..Registration::default() });
     }
-    assert_eq!(nodes(&fixture, WEB), "34");
+    assert_eq!(nodes(&fixture, WEB), "4", "a failed check counts as it does in gossip, and not as a dead host");
 }
 
 #[test]
@@ -121,6 +122,69 @@ fn the_most_specific_rule_in_force_applies() {
     }
 }
 
+fn present(presence: HostPresence) -> HostView {
+    HostView { presence, ..HostView::default() }
+}
+
+/// Knowledge with one view of the nodes with these digits.
+fn with_hosts(digits: &str, view: &HostView) -> HostKnowledge {
+    let hosts = digits.chars().map(|digit| (format!("n{digit}").into(), view.clone()));
+    HostKnowledge { hosts: Arc::new(hosts.collect()), ..HostKnowledge::default() }
+}
+
+#[test]
+fn silence_omits_an_instance_only_for_one_that_responds_and_has_its_tags_and_priority() {
+    let mut fixture = fixture();
+    fixture.add("n3", "10.0.0.3", Service { priority: Some(2), ..service("web", "", 80) });
+    let copy = fixture.state.clone();
+    // The silent hosts, and the nodes in the answers without and with the tag.
+    for (silent, all, even) in
+        [("1", "24", "24"), ("2", "14", "4"), ("24", "1", "24"), ("124", "124", "24"), ("1234", "124", "24")]
+    {
+        fixture.state = copy.overruled_by(&Arc::new(with_hosts(silent, &present(HostPresence::Silent))), false);
+        assert_eq!([WEB, "even.web.service.consul"].map(|name| nodes(&fixture, name)), [all, even], "{silent}");
+    }
+}
+
+#[test]
+fn an_agent_that_is_left_out_refuses_only_a_name_that_selects_one_of_several_instances() {
+    let mut fixture = fixture();
+    for (number, tag, priority) in [(1, "primary", 1), (2, "standby", 2), (3, "standby", 2)] {
+        let (node, address) = (format!("n{number}"), format!("10.0.0.{number}"));
+        fixture.add(&node, &address, tagged(service("db", "", 80), &[tag]));
+        fixture.add(&node, &address, Service { priority: Some(priority), ..service("ranked", "", 80) });
+        fixture.add(&node, &address, service("checked", "", 80));
+        fixture.add(&node, &address, Service { draining: number > 1, ..service("draining", "", 80) });
+        fixture.check(&node, &address, "checked", if number == 1 { "passing" } else { "critical" });
+    }
+    fixture.add("n1", "10.0.0.1", service("single", "", 80));
+    let copy = fixture.state.clone();
+    let selective = ["primary.db", "ranked", "checked"].map(|name| format!("{name}.service.consul"));
+    let others = [
+        ("db.service", "123"),
+        ("standby.db.service", "23"),
+        ("single.service", "1"),
+        ("draining.service", "1"),
+        ("n1.db.instance", "1"),
+    ];
+    for (presence, is_left_out, expected) in
+        [(HostPresence::Alive, true, ""), (HostPresence::Alive, false, "1"), (HostPresence::CutOff, true, "1")]
+    {
+        let knowledge = HostKnowledge { is_left_out, ..with_hosts("123", &present(presence)) };
+        fixture.state = copy.overruled_by(&Arc::new(knowledge), false);
+        for name in &selective {
+            assert_eq!(nodes(&fixture, name), expected, "{name} {presence:?}");
+            assert_eq!(
+                fixture.message(&format!("{name} A")).1.response_code == ResponseCode::ServFail,
+                expected.is_empty()
+            );
+        }
+        for (name, expected) in others {
+            assert_eq!(nodes(&fixture, &format!("{name}.consul")), expected, "{name} {presence:?}");
+        }
+    }
+}
+
 #[test]
 fn an_agent_corrects_an_old_copy_by_what_it_knows() {
     let mut fixture = fixture();
@@ -139,8 +203,8 @@ fn an_agent_corrects_an_old_copy_by_what_it_knows() {
         (own_with(&services, Some(failed)), false, "23"),
         (own_with(&[], None), false, "23"),
         (own_with(&services, None), true, "1"),
-        (HostKnowledge { dead_nodes: [("n2".into(), String::new())].into(), ..HostKnowledge::default() }, false, "13"),
-        (HostKnowledge { living_nodes: ["n4".into()].into(), ..HostKnowledge::default() }, false, "1234"),
+        (with_hosts("2", &HostView { death: Some(String::new()), ..HostView::default() }), false, "13"),
+        (with_hosts("4", &HostView { was_healthy: true, ..present(HostPresence::Alive) }), false, "1234"),
     ] {
         let knowledge = Arc::new(knowledge);
         fixture.state = copy.overruled_by(&knowledge, is_too_old);
@@ -158,13 +222,14 @@ fn known_nodes(fixture: &DnsFixture, name: &str) -> String {
 
 /// Lays the states of instances over the copy, each with the number of its node.
 fn lay_over(fixture: &mut DnsFixture, copy: &CatalogState, states: &[(u8, &Service, InstanceHealth)]) {
-    let mut records = BTreeMap::<_, Arc<HostRecord>>::new();
+    let mut hosts = BTreeMap::new();
     for (number, service, health) in states {
-        let record = Arc::make_mut(records.entry(format!("n{number}").into()).or_default());
-        record.states.insert(NameChecksum::of(&service.id), InstanceState::new(service, *health));
+        let host = hosts.entry(format!("n{number}").into()).or_insert_with(|| present(HostPresence::Alive));
+        Arc::make_mut(&mut host.record)
+            .states
+            .insert(NameChecksum::of(&service.id), InstanceState::new(service, *health));
     }
-    let living_authors = records.keys().cloned().collect();
-    let knowledge = HostKnowledge { records: Arc::new(records), living_authors, ..HostKnowledge::default() };
+    let knowledge = HostKnowledge { hosts: Arc::new(hosts), ..HostKnowledge::default() };
     fixture.state = copy.overruled_by(&Arc::new(knowledge), false);
 }
 

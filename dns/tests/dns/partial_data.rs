@@ -6,8 +6,8 @@ use std::{sync::Arc, time::Duration};
 use hickory_proto::op::{Message, ResponseCode};
 use usher_catalog::{
     CatalogState, ChangeSet, KnownCatalog, NodeEntry, SubscriptionKey,
-    knowledge::HostKnowledge,
-    unreported::{HostRecord, NameChecksum},
+    knowledge::{HostKnowledge, HostView},
+    unreported::{HostRecord, InstanceHealth, InstanceState, NameChecksum},
     virtual_node::VirtualNode,
 };
 use usher_dns_core::{
@@ -170,11 +170,14 @@ fn a_copy_from_before_a_long_downtime_denies_no_form() {
 }
 
 #[test]
-fn no_tag_is_denied_while_gossip_reports_a_change() {
+fn no_tag_is_denied_while_gossip_reports_other_tags() {
     let mut fixture = fixture("dc1", true);
-    let unusable = [NameChecksum::of("d2")].into_iter().collect();
-    let records = Arc::new([("n2".into(), Arc::new(HostRecord { unusable, ..HostRecord::default() }))].into());
-    let knowledge = HostKnowledge { records, own_node: own_node(&fixture), ..HostKnowledge::default() };
+    let held = fixture.state.stored_node("n2").unwrap().service("d2").unwrap().clone();
+    let untagged = Service { tags: Vec::new(), ..Service::clone(&held) };
+    let states = [(NameChecksum::of("d2"), InstanceState::new(&untagged, InstanceHealth::Passing))].into();
+    let record = Arc::new(HostRecord { states, ..HostRecord::default() });
+    let hosts = Arc::new([("n2".into(), HostView { record, ..HostView::default() })].into());
+    let knowledge = HostKnowledge { hosts, own_node: own_node(&fixture), ..HostKnowledge::default() };
     fixture.state = fixture.state.overruled_by(&Arc::new(knowledge), false);
     let by_tag = OF_OTHER.into_iter().filter(|name| name.contains("second") || name.contains("standby"));
     assert_eq!(answered(&fixture, by_tag), [""; 0]);

@@ -76,16 +76,8 @@ fn a_member_has_no_name_while_a_stranger_has_its_address() {
     cluster["c2"].put("/v1/agent/service/register", &stranger);
     cluster.wait_for_answer_everywhere(NAME, &[]);
 
-    // The host returns, and its check passes at the stranger.
+    // Live hosts may share an address and port.
     cluster["c1"].start();
-    cluster.wait_until_formed();
-    cluster["c1"].put("/v1/agent/check/pass/service:db1", &Value::Null);
-    cluster["c2"].wait_for_answer("db.service.consul A", &["10.0.0.1"]);
-    assert_eq!(cluster["c2"].answers(NAME), Ok(Vec::new()));
-    let status = cluster["s1"].cli(&["status"]).out();
-    assert!(status.contains("1 instance of db has no stable name"), "{status}");
-
-    cluster["c2"].put("/v1/agent/service/deregister/cache", &Value::Null);
     cluster.wait_for_answer_everywhere(NAME, &["10.0.0.1"]);
 }
 

@@ -74,7 +74,7 @@ fn what_happens_without_a_leader_is_told_later() {
     for name in ["s2", "s3"] {
         cluster[name].kill();
     }
-    eventually("no leader", || match cluster["s1"].try_get("/v1/catalog/nodes")?.status {
+    eventually("no leader", || match cluster["s1"].try_get("/v1/catalog/nodes?leader")?.status {
         500 => Ok(()),
         other => Err(format!("{other}")),
     });

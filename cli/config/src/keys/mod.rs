@@ -187,7 +187,7 @@ settings! {
         flags: &["max-query-time"], debug: "MaxQueryTime",
         help: "Maximum wait time of a blocking query." }
     discovery_max_stale: DurationNs => ApiOptions.discovery_max_stale { reload: Now, debug: "DiscoveryMaxStale",
-        help: "Maximum staleness of responses to reads without a consistency mode. With 0 the leader answers them." }
+        help: "Maximum staleness of responses to reads without a consistency mode. With 0 the leader answers them while there is one." }
     session_ttl_min: DurationNs => ApiOptions.session_ttl_min { reload: Now,
         debug: "SessionTTLMin",
         help: "Minimum TTL of a session." }

@@ -3,10 +3,7 @@
 use std::{sync::Arc, time::SystemTime};
 
 use usher_catalog::ServiceInstance;
-use usher_model::{
-    Check, HealthStatus, SERF_HEALTH, UNREPORTED_PREFIX, cause::CheckCause, discoverability::describe_unusable,
-    is_maintenance,
-};
+use usher_model::{Check, CheckRole, HealthStatus, cause::CheckCause, discoverability::describe_unusable};
 use usher_syntax::shortened;
 
 use super::{
@@ -44,12 +41,11 @@ impl InstanceFault {
         now: SystemTime,
     ) -> Option<Self> {
         let host = hosts.state(&instance.node.name);
-        let host_check =
-            instance.checks.iter().find(|check| check.id.is_spelled(SERF_HEALTH)).map(|check| &check.status);
+        let host_check = instance.host_health();
         if host == Some(HostState::Failed) || host_check == Some(&HealthStatus::Critical) {
             return Some(Self::HostFailed);
         }
-        if let Some(check) = instance.checks.iter().find(|check| is_maintenance(&check.id)) {
+        if let Some(check) = instance.checks.iter().find(|check| check.is_maintenance()) {
             return Some(Self::Maintenance(maintenance_reason(check)));
         }
         if !instance.has_usable_address() {
@@ -86,8 +82,7 @@ pub fn effective_status(instance: &ServiceInstance) -> &HealthStatus {
 
 /// Whether a check does not pass, and is not one that Usher writes about hosts or maintenance.
 pub(super) fn is_failing(check: &Check) -> bool {
-    let is_built_in =
-        check.id.is_spelled(SERF_HEALTH) || check.id.starts_with(UNREPORTED_PREFIX) || is_maintenance(&check.id);
+    let is_built_in = check.role() != CheckRole::Defined;
     check.status != HealthStatus::Passing && !is_built_in
 }
 

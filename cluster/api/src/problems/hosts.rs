@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use usher_cluster::liveness::{HostEvidence, OutReason, UnknownReason, Verdict};
 use usher_gossip::membership::MemberPhase;
 use usher_model::{
-    AnyCase, HealthStatus, SERF_HEALTH,
+    AnyCase,
     api::{HealthCounts, ProblemKind, ProblemSeverity},
 };
 
@@ -40,7 +40,7 @@ impl<'a> HostTable<'a> {
     pub(super) fn of(facts: &'a ClusterFacts<'_>) -> Self {
         let (mut hosts, mut causes) = (BTreeMap::new(), BTreeMap::new());
         for entry in facts.state.agent_nodes() {
-            let has_failed = entry.check(SERF_HEALTH).is_some_and(|check| check.status == HealthStatus::Critical);
+            let has_failed = entry.has_failed_host();
             let state = if has_failed { HostState::Failed } else { HostState::Alive };
             hosts.insert(AnyCase(&entry.node.name), (entry.node.name.as_str(), state));
         }

@@ -19,7 +19,7 @@ use super::{
 pub(super) fn examine<'a>(facts: &ClusterFacts<'_>, service: &JudgedService<'a>, groups: &mut ProblemGroups<'a>) {
     let Some(domain) = &facts.stable_domain else { return };
     let mut by_label = BTreeMap::<_, Vec<&ServiceInstance>>::new();
-    for instance in service.instances.iter().filter(|instance| !instance.is_on_dead_host()) {
+    for instance in service.instances.iter().filter(|instance| !instance.standing.is_on_dead_host()) {
         if let Some(cause) = describe_invalid_label(&instance.service) {
             groups.entry(Notice, ProblemKind::InvalidLabel, service.name, &cause).add_instance(service.name, instance);
         }

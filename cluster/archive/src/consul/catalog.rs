@@ -50,6 +50,7 @@ pub(super) fn check(node: &str, fields: &RecordFields<'_>) -> Check {
         status: HealthStatus::from(&*fields.text("Status")),
         notes: fields.text("Notes"),
         output: fields.text("Output"),
+        failed_in_outage: false,
         service_id: fields.text("ServiceID").into(),
         service_name: fields.text("ServiceName").into(),
         service_tags: fields.texts("ServiceTags").into(),

@@ -152,6 +152,9 @@ pub struct Check {
     pub status: HealthStatus,
     pub notes: String,
     pub output: String,
+    /// Only agents of 0.7.0 set and read it. The others pass it on.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub failed_in_outage: bool,
     /// Id of the instance checked; empty for a check of the whole node.
     pub service_id: ServiceId,
     /// The name of the service checked, filled in from the instance.
@@ -167,7 +170,40 @@ pub struct Check {
     pub modify_index: u64,
 }
 
+/// The meaning of a check, which its ID tells.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckRole {
+    /// A user has defined it.
+    Defined,
+    Maintenance,
+    /// [`SERF_HEALTH`]. The leader writes this one and the following ones.
+    Host,
+    /// See [`UNREPORTED_PREFIX`].
+    Unreported,
+    /// See [`DISPLACED_PREFIX`].
+    Displaced,
+}
+
 impl Check {
+    pub fn role(&self) -> CheckRole {
+        match self.id.as_str() {
+            SERF_HEALTH => CheckRole::Host,
+            id if is_maintenance(id) => CheckRole::Maintenance,
+            id if id.starts_with(UNREPORTED_PREFIX) => CheckRole::Unreported,
+            id if id.starts_with(DISPLACED_PREFIX) => CheckRole::Displaced,
+            _ => CheckRole::Defined,
+        }
+    }
+
+    pub fn is_maintenance(&self) -> bool {
+        self.role() == CheckRole::Maintenance
+    }
+
+    /// Whether the agent of its node writes it, and not the leader.
+    pub fn is_from_agent(&self) -> bool {
+        matches!(self.role(), CheckRole::Defined | CheckRole::Maintenance)
+    }
+
     pub fn is_critical(&self) -> bool {
         self.status == HealthStatus::Critical
     }
@@ -185,6 +221,7 @@ impl PartialEq for Check {
             status,
             notes,
             output,
+            failed_in_outage,
             service_tags,
             kind,
             definition,
@@ -199,6 +236,7 @@ impl PartialEq for Check {
             && *status == other.status
             && *notes == other.notes
             && *output == other.output
+            && *failed_in_outage == other.failed_in_outage
             && *service_tags == other.service_tags
             && *kind == other.kind
             && *definition == other.definition

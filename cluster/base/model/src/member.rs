@@ -93,6 +93,10 @@ tag_keys! {
     Instances = "instances",
     /// In an outage, its instances that are out of service, if their states do not fit.
     Unreported = "unreported",
+    /// Only agents of 0.7.0 set and read these two.
+    Retagged = "retagged",
+    /// See [`Self::Retagged`].
+    Recovered = "recovered",
 }
 
 /// The part that an agent has in its datacenter.

@@ -3,7 +3,7 @@
 //! Clients of Consul match the texts of refusals.
 
 use usher_model::{
-    AnyCase, FoldedName, HealthStatus, Node, SERF_HEALTH,
+    AnyCase, FoldedName, Node,
     service::meta::{MetaOwner, validate_meta},
 };
 
@@ -77,7 +77,7 @@ fn validate_node(
 
 /// Whether the entry belongs to another node than `id` that is alive. Nodes without a passing agent check may be replaced.
 fn is_name_reserved(entry: &NodeEntry, id: &str) -> bool {
-    let alive = entry.check(SERF_HEALTH).is_some_and(|check| check.status != HealthStatus::Critical);
+    let alive = entry.has_live_host();
     alive && entry.node.id != id
 }
 

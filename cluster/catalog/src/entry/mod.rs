@@ -11,6 +11,7 @@ mod service;
 mod service_instance;
 mod sorted_list;
 mod stable_label;
+mod standing;
 
 use std::{
     any::Any,
@@ -24,6 +25,7 @@ pub use node::NodeEntry;
 pub use service::ServiceEntry;
 pub use service_instance::ServiceInstance;
 pub use sorted_list::SortedList;
+pub use standing::{HostStanding, InstanceLoss, Standing};
 
 /// Holds a value that one reader computed from an entry; cleared whenever the entry changes.
 pub type ReaderCache = OnceLock<Arc<dyn Any + Send + Sync>>;

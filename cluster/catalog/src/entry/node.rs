@@ -8,7 +8,7 @@ use std::{
 };
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use usher_model::{Check, Node, Service, limits::NodeSize};
+use usher_model::{Check, Node, SERF_HEALTH, Service, limits::NodeSize};
 
 use super::{
     HostAddress, ReaderCache, SortedList,
@@ -78,6 +78,23 @@ impl NodeEntry {
     /// The check with that id.
     pub fn check(&self, id: &str) -> Option<&Arc<Check>> {
         self.checks.get(SortKey::by_id(id))
+    }
+
+    /// The check with the leader's verdict on its host; `None` on a node without an agent.
+    pub fn host_check(&self) -> Option<&Arc<Check>> {
+        self.check(SERF_HEALTH)
+    }
+
+    pub fn has_agent(&self) -> bool {
+        self.host_check().is_some()
+    }
+
+    pub fn has_failed_host(&self) -> bool {
+        self.host_check().is_some_and(|check| check.is_critical())
+    }
+
+    pub fn has_live_host(&self) -> bool {
+        self.has_agent() && !self.has_failed_host()
     }
 
     /// Checks of the instance with that id, ordered by check id. An empty id stands for the node itself.

@@ -3,11 +3,11 @@
 use std::{net::IpAddr, sync::Arc};
 
 use usher_model::{
-    Check, HealthStatus, LAN_IPV4, LAN_IPV6, Node, SERF_HEALTH, Service, UNREPORTED_PREFIX,
+    Check, CheckRole, HealthStatus, LAN_IPV4, LAN_IPV6, Node, Service,
     discoverability::{is_unspecified, is_usable_address},
 };
 
-use super::{HostAddress, NodeEntry};
+use super::{HostAddress, NodeEntry, Standing};
 
 /// One instance for readers: the service, its node and its health, rebuilt when any of them changes.
 #[derive(Clone, Debug, PartialEq)]
@@ -18,6 +18,7 @@ pub struct ServiceInstance {
     pub checks: Arc<[Arc<Check>]>,
     /// The worst status of its checks: critical, then any custom text, then warning. Passing without checks.
     pub status: HealthStatus,
+    pub standing: Standing,
     /// Its own address, or its node's if it has none.
     pub address: HostAddress,
     pub node_address: HostAddress,
@@ -38,6 +39,7 @@ impl ServiceInstance {
             node: entry.node.clone(),
             service: service.clone(),
             status: worst_status(&checks),
+            standing: Standing::of(&checks),
             checks,
             address,
             node_address: entry.address.clone(),
@@ -51,7 +53,15 @@ impl ServiceInstance {
             "" => node_address.clone(),
             own => HostAddress::parse(own),
         };
-        Self { status: worst_status(&checks), checks: checks.into(), node, service, address, node_address }
+        Self {
+            status: worst_status(&checks),
+            standing: Standing::of(&checks),
+            checks: checks.into(),
+            node,
+            service,
+            address,
+            node_address,
+        }
     }
 
     /// Its own checks, without those of its node.
@@ -60,8 +70,8 @@ impl ServiceInstance {
     }
 
     /// The status of its node's `serfHealth`; `None` on a node without an agent.
-    pub(crate) fn host_health(&self) -> Option<&HealthStatus> {
-        self.checks.iter().find(|check| check.id.is_spelled(SERF_HEALTH)).map(|check| &check.status)
+    pub fn host_health(&self) -> Option<&HealthStatus> {
+        self.checks.iter().find(|check| check.role() == CheckRole::Host).map(|check| &check.status)
     }
 
     /// The address of its service, or else that of its node.
@@ -84,12 +94,6 @@ impl ServiceInstance {
     /// Whether a client can connect to that.
     pub fn has_usable_address(&self) -> bool {
         is_usable_address(self.dns_address())
-    }
-
-    /// Whether its agent is gone, or has given it up without saying why.
-    pub fn is_on_dead_host(&self) -> bool {
-        self.host_health() == Some(&HealthStatus::Critical)
-            || self.own_checks().any(|check| check.id.starts_with(UNREPORTED_PREFIX))
     }
 
     /// The address it registered itself, if that is an IP address.

@@ -39,7 +39,7 @@ impl ServiceInstance {
     /// The label in the reverse name of its own address, while that cannot be another program's.
     pub fn reverse_label(&self) -> Option<&str> {
         let label = self.service.chosen_label()?;
-        (!self.is_withdrawn() && !self.is_on_dead_host()).then_some(label)
+        (!self.standing.is_withdrawn && !self.standing.is_on_dead_host()).then_some(label)
     }
 
     /// Its stable name below a domain such as `instance.consul`.

@@ -59,7 +59,7 @@ use std::{
     sync::Arc,
 };
 
-use usher_model::{AnyCase, Check, FoldedName, HealthStatus, Node, SERF_HEALTH, ServiceName};
+use usher_model::{AnyCase, Check, FoldedName, HealthStatus, Node, ServiceName};
 
 pub use self::{acl::AclVersion, distances::NodeDistances, lookup::Lookup};
 use crate::{
@@ -234,7 +234,7 @@ impl CatalogState {
 impl CatalogState {
     /// The nodes of agents, which have the check that gossip updates. In no particular order.
     pub fn agent_nodes(&self) -> impl Iterator<Item = &Arc<NodeEntry>> {
-        self.nodes.values().filter(|entry| entry.check(SERF_HEALTH).is_some())
+        self.nodes.values().filter(|entry| entry.has_agent())
     }
 
     /// Whether names of nodes end in a dot and `name`, as `a.b` does for `b`.

@@ -19,24 +19,13 @@ use usher_model::{Service, TagKey, fold_case};
 
 pub use self::{
     overlay::loss_check,
-    state::{InstanceHealth, InstanceState, is_run_by_agent},
+    state::{InstanceHealth, InstanceState},
 };
+pub use crate::entry::InstanceLoss;
 
 /// Stands for an ID, a name or a tag, in any case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NameChecksum(u32);
-
-/// The way in which an instance is worse than the catalog may have it. The worst is the lowest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum InstanceLoss {
-    /// It is gone or has moved.
-    Withdrawn,
-    InMaintenance,
-    /// The list gives no reason.
-    Unusable,
-    Failed,
-    Retagged,
-}
 
 /// A host's word on its instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,7 +17,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
-use usher_model::{Check, DISPLACED_PREFIX, HealthStatus, SERF_HEALTH, Service, UNREPORTED_PREFIX, is_maintenance};
+use usher_model::{Check, HealthStatus, Service};
 
 use super::{InstanceLoss, NameChecksum};
 use crate::NodeEntry;
@@ -54,8 +54,8 @@ impl InstanceHealth {
 
     /// The health of an instance with these checks. Those that the leader writes do not count.
     pub fn of<'c>(checks: impl Iterator<Item = &'c Arc<Check>>) -> Self {
-        let checks: Vec<_> = checks.filter(|check| is_run_by_agent(check)).collect();
-        if checks.iter().any(|check| is_maintenance(&check.id)) {
+        let checks: Vec<_> = checks.filter(|check| check.is_from_agent()).collect();
+        if checks.iter().any(|check| check.is_maintenance()) {
             return Self::InMaintenance;
         }
         if checks.iter().any(|check| check.is_critical()) {
@@ -72,13 +72,6 @@ impl InstanceHealth {
     pub fn has_failed(self) -> bool {
         matches!(self, Self::Critical | Self::InMaintenance)
     }
-}
-
-/// Whether the agent writes a check, and not the leader.
-pub fn is_run_by_agent(check: &Check) -> bool {
-    !check.id.is_spelled(SERF_HEALTH)
-        && !check.id.starts_with(UNREPORTED_PREFIX)
-        && !check.id.starts_with(DISPLACED_PREFIX)
 }
 
 impl InstanceState {

@@ -1,7 +1,7 @@
 //! Any instance of the catalog as Eureka's clients see it, however it was registered. Pure.
 
 use usher_catalog::{ServiceInstance, lease, service_verdict::ServiceVerdict};
-use usher_model::{Check, HealthStatus, is_maintenance};
+use usher_model::{Check, HealthStatus};
 
 use super::{
     instance::{EurekaInstance, EurekaStatus},
@@ -48,7 +48,7 @@ impl<'a> AppInstance<'a> {
         }
         // The output of a lease is the instance's effective status.
         match self.lease().and_then(|lease| EurekaStatus::parse(&lease.output)) {
-            Some(EurekaStatus::Up) if self.instance.checks.iter().any(|it| is_maintenance(&it.id)) => {
+            Some(EurekaStatus::Up) if self.instance.checks.iter().any(|it| it.is_maintenance()) => {
                 EurekaStatus::OutOfService
             }
             Some(EurekaStatus::Up) | None => EurekaStatus::Down,

@@ -4,7 +4,7 @@ use maud::{Html, html};
 use usher_api::{problems::effective_status, v1::catalog::views::aggregated_status};
 use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, service_verdict::ServiceVerdict};
 use usher_http::context::{ItemPermission, RequestContext};
-use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID, SERF_HEALTH, is_maintenance};
+use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID};
 
 use super::widgets;
 
@@ -110,7 +110,7 @@ pub(super) fn instances_on<'s>(
 /// `maintenance`, or else the worst status of the checks.
 pub(super) fn state_of<'c>(checks: impl Iterator<Item = &'c Check>) -> &'static str {
     checks.fold("passing", |state, check| match (&check.status, state) {
-        _ if state == "maintenance" || is_maintenance(&check.id) => "maintenance",
+        _ if state == "maintenance" || check.is_maintenance() => "maintenance",
         (HealthStatus::Critical, _) | (_, "critical") => "critical",
         (HealthStatus::Passing, _) => state,
         _ => "warning",
@@ -179,7 +179,7 @@ pub(super) enum NodeState {
 impl NodeState {
     /// `cut_off` has the names of the agents that reach no server.
     pub(super) fn new(entry: &NodeEntry, cut_off: &[String]) -> Self {
-        let gossip = entry.check(SERF_HEALTH).map(|check| &check.status);
+        let gossip = entry.host_check().map(|check| &check.status);
         match state_of(entry.checks_of("").map(AsRef::as_ref)) {
             _ if gossip == Some(&HealthStatus::Critical) => Self::Failed,
             _ if cut_off.iter().any(|name| entry.node.name == *name) => Self::CutOff,

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     agent::Inner,
-    liveness::times::{ELECTION_TIME, RECONNECT_TIME, SPREADING_TIME},
+    liveness::times::{ELECTION_TIME, RECONNECT_TIME, SETTLING_TIME, SPREADING_TIME},
     role::ClientRole,
 };
 
@@ -109,6 +109,8 @@ impl ClientContact {
                 Some(age) if is_cut_off => Freshness::CutOff { age },
                 Some(age) => without_leader(age, self.started.elapsed()),
             },
+            // Hosts with the same fault have said so by then.
+            is_left_out: self.half_dead.is_some_and(|(since, _)| since.elapsed() >= SPREADING_TIME + SETTLING_TIME),
             has_stalled_writes,
             has_stale_part: !self.client.cache.max_age().is_zero(),
             is_from_file: self.is_from_file,

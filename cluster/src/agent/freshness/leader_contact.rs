@@ -13,6 +13,8 @@ const FAILOVER_TIME: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LeaderContact {
     pub(super) freshness: Freshness,
+    /// See [`is_left_out`](usher_catalog::knowledge::HostKnowledge::is_left_out).
+    pub(super) is_left_out: bool,
     /// Whether this agent's writes get no response, so that even a current copy lacks them.
     pub(super) has_stalled_writes: bool,
     /// Whether some services of the copy are not current. They can follow seconds after the others.

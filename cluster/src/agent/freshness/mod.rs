@@ -3,7 +3,7 @@
 //! ```text
 //!   client_contact | server_contact: the age of the copy ─┐
 //!   local registrations and check results ────────────────┼─► CatalogStaleness ─► Catalog::known ─► DNS, forwards, page
-//!   gossip ─► dead_hosts, host_records ───────────────────┤
+//!   gossip ─► dead_hosts, host_views ─────────────────────┤
 //!   leader_copy, on a follower that catches up ───────────┘
 //!
 //!   local registrations × the copy ─► own_record ─► gossip, and the end of the phase `Starting`
@@ -11,7 +11,7 @@
 
 mod client_contact;
 mod dead_hosts;
-mod host_records;
+mod host_views;
 mod leader_contact;
 mod leader_copy;
 mod outage_file;
@@ -30,7 +30,7 @@ use usher_raft::Leadership;
 
 use self::{
     client_contact::ClientContact,
-    host_records::HostRecords,
+    host_views::{HostObserver, HostRecords},
     outage_file::{OutageFile, OutageFindings},
     server_contact::ServerContact,
     tracker::FreshnessTracker,
@@ -98,10 +98,14 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             // After a start the outage counts as lasting until the agent has reached a leader.
             let may_be_stale = has_outage || !agent.local.has_synced();
             stale_sender.send_if_modified(|is_stale| std::mem::replace(is_stale, may_be_stale) != may_be_stale);
-            if !may_be_stale {
-                tracker.records = HostRecords::default();
+            if !may_be_stale && agent.node.catalog.staleness().is_none() {
+                tracker.hosts = HostObserver::default();
             }
-            file.save(OutageFindings { dead, records: tracker.records.records.clone() }).await;
+            file.save(OutageFindings {
+                dead,
+                records: if may_be_stale { tracker.hosts.records() } else { HostRecords::new() },
+            })
+            .await;
             match &mut source {
                 ContactSource::Client(client) => client.save_if_due(&agent).await,
                 ContactSource::Server(server) => server.save_if_due().await,

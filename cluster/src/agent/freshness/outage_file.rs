@@ -1,15 +1,13 @@
 //! Keeps on disk what an agent has learned of other hosts during an outage, so that its restart brings none of them back.
 //! The file exists only as long as the outage.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+use std::{path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use usher_catalog::unreported::HostRecord;
-use usher_model::NodeName;
 use usher_platform::datadir::StateFile;
 
-use super::dead_hosts::DeadHosts;
+use super::{dead_hosts::DeadHosts, host_views::HostRecords};
 
 const FILE: &str = "outage.json";
 /// Pause after a write for each record in it, so that a large outage costs no more than a small one.
@@ -20,7 +18,7 @@ const PAUSE_PER_RECORD: Duration = Duration::from_millis(2);
 pub(super) struct OutageFindings {
     pub(super) dead: DeadHosts,
     #[serde(rename = "unreported")]
-    pub(super) records: Arc<BTreeMap<NodeName, Arc<HostRecord>>>,
+    pub(super) records: HostRecords,
 }
 
 pub(super) struct OutageFile {

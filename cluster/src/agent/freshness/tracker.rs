@@ -1,11 +1,11 @@
 //! Follows an outage from its beginning to the end of its aftermath: what the agent adds to its copy, and what it gossips.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use usher_catalog::{
-    NodeEntry,
-    knowledge::{CatalogStaleness, HostKnowledge},
+    Freshness, NodeEntry,
+    knowledge::{CatalogStaleness, HostKnowledge, NewAddressRule},
     unreported::HostRecord,
 };
 use usher_gossip::membership::{MemberList, MemberPhase, MemberStatus};
@@ -14,7 +14,7 @@ use usher_model::{NodeName, Service, TagKey};
 
 use super::{
     dead_hosts::DeadHosts,
-    host_records::HostRecords,
+    host_views::HostObserver,
     leader_contact::LeaderContact,
     outage_file::OutageFindings,
     own_record::{InstanceComparisons, OwnRecord},
@@ -28,9 +28,6 @@ use crate::{
     },
 };
 
-/// Output of `serfHealth` for a host that this agent finds to be out.
-const DEAD_OUTPUT: &str = "Agent not live or unreachable from this agent";
-
 /// A time in which the copy is not current, with its aftermath: the agent's own knowledge goes first until the servers
 /// have it, too.
 struct StalePeriod {
@@ -39,13 +36,13 @@ struct StalePeriod {
     last_seen: Instant,
     /// The last look at which a part of the copy was not current, or the first one.
     last_stale: Instant,
-    /// Nodes of the copy that may have been healthy at first.
-    healthy_nodes: BTreeSet<NodeName>,
+    /// Whether the copy had instances on healthy hosts at first.
+    has_hosts: bool,
 }
 
 impl StalePeriod {
     fn new(now: Instant) -> Self {
-        Self { began: now, last_seen: now, last_stale: now, healthy_nodes: BTreeSet::new() }
+        Self { began: now, last_seen: now, last_stale: now, has_hosts: false }
     }
 }
 
@@ -53,7 +50,7 @@ pub(super) struct FreshnessTracker<'a> {
     agent: &'a Inner,
     started: Instant,
     outage: Option<StalePeriod>,
-    pub(super) records: HostRecords,
+    pub(super) hosts: HostObserver,
     own_record: OwnRecord,
     /// The agent's registrations, and its node with them.
     own_node: Option<(Arc<LocalState>, Arc<NodeEntry>)>,
@@ -73,7 +70,7 @@ impl<'a> FreshnessTracker<'a> {
             agent,
             started: now,
             outage: (findings != OutageFindings::default()).then(|| StalePeriod::new(now)),
-            records: HostRecords::new(findings.records, now),
+            hosts: HostObserver::new(findings.records, now),
             own_record: OwnRecord::default(),
             own_node: None,
             stored_services: stored.services.values().cloned().collect(),
@@ -105,37 +102,33 @@ impl<'a> FreshnessTracker<'a> {
         self.follow_outage(contact, dead_nodes, now);
         if !self.has_had_leader && !contact.is_outage() && !contact.has_stale_part && self.agent.local.has_synced() {
             self.has_had_leader = true;
-            self.records.forget_all_reported();
+            // The leader has all that hosts had withdrawn before the start.
+            self.hosts.forget_withdrawn(|_| true);
             self.stored_services = Vec::new();
         }
-        let mut knowledge = HostKnowledge { is_held_back: record::is_held_back(members), ..HostKnowledge::default() };
-        if self.outage.is_none() && !knowledge.is_held_back {
+        let is_held_back = record::is_held_back(members);
+        if self.outage.is_none() && !is_held_back {
             return None;
         }
-        if let Some(StalePeriod { healthy_nodes, last_stale, .. }) = &mut self.outage {
-            let records = &mut self.records;
-            records.observe(members, now);
-            if contact.may_lack_changes() {
-                *last_stale = now;
-            }
-            records.forget_reported(*last_stale, now);
-            knowledge.records = records.records.clone();
-            let authors = records.records.keys().filter(|name| records.living.contains(*name));
-            knowledge.living_authors = authors.cloned().collect();
-            knowledge.living_nodes = records.living.intersection(healthy_nodes).cloned().collect();
-            knowledge.networks.clone_from(&records.networks);
-            let outputs = dead_nodes.iter().map(|(name, reason)| (name.clone(), reason.output(DEAD_OUTPUT)));
-            knowledge.dead_nodes = outputs.collect();
-            knowledge.is_cut_off = contact.freshness.is_cut_off();
-            knowledge.is_old_file = contact.is_old_file;
-            // A current copy has the addresses from the leader.
-            if !contact.freshness.is_current() {
-                knowledge.locations = records.locations.clone();
-                knowledge.has_closed_catalog = self.agent.pools.approval.has_access_control();
-            }
-            knowledge.own_node = Some(self.own_node(local));
+        if let Some(outage) = self.outage.as_mut().filter(|_| contact.may_lack_changes()) {
+            outage.last_stale = now;
         }
-        let knowledge = Arc::new(knowledge);
+        self.hosts.observe(members, dead_nodes, now);
+        self.hosts.forget_reported(self.outage.as_ref().map_or(self.started, |outage| outage.last_stale), now);
+        let knowledge = Arc::new(HostKnowledge {
+            own_node: self.outage.is_some().then(|| self.own_node(local)),
+            hosts: self.hosts.views.clone(),
+            new_addresses: match contact.freshness {
+                Freshness::Current => NewAddressRule::Ignore,
+                _ if self.agent.pools.approval.has_access_control() => NewAddressRule::Doubt,
+                _ => NewAddressRule::Follow,
+            },
+            is_old_file: contact.is_old_file,
+            networks: self.hosts.networks.clone(),
+            is_cut_off: contact.freshness.is_cut_off(),
+            is_left_out: contact.is_left_out,
+            is_held_back,
+        });
         Some(CatalogStaleness { freshness: contact.freshness, knowledge, leader_data: None })
     }
 
@@ -197,10 +190,12 @@ impl<'a> FreshnessTracker<'a> {
         let outage = self.outage.get_or_insert_with(|| StalePeriod::new(now));
         outage.last_seen = now;
         // After a start the copy comes later than the outage.
-        if outage.healthy_nodes.is_empty() {
+        if !outage.has_hosts {
             let state = self.agent.node.catalog.state();
-            let healthy = state.instance_hosts().filter(|(_, has_failed)| !has_failed || contact.is_from_file);
-            outage.healthy_nodes = healthy.map(|(name, _)| name.clone()).collect();
+            for (name, _) in state.instance_hosts().filter(|(_, has_failed)| !has_failed || contact.is_from_file) {
+                self.hosts.view_mut(name.clone()).was_healthy = true;
+                outage.has_hosts = true;
+            }
         }
     }
 
@@ -209,9 +204,9 @@ impl<'a> FreshnessTracker<'a> {
         let state = self.agent.node.catalog.state();
         let is_unmarked = |(name, has_failed): (&NodeName, bool)| !has_failed && dead_nodes.contains_key(name);
         let has_unmarked_death = !dead_nodes.is_empty() && state.instance_hosts().any(is_unmarked);
-        if has_unmarked_death || self.records.has_unreported_changes() {
+        if has_unmarked_death || self.hosts.has_unreported_changes() {
             ABSENCE_TIME + SETTLING_TIME
-        } else if outage.last_seen - outage.began >= ELECTION_TIME && !outage.healthy_nodes.is_empty() {
+        } else if outage.last_seen - outage.began >= ELECTION_TIME && outage.has_hosts {
             SETTLING_TIME
         } else {
             Duration::ZERO

@@ -13,7 +13,7 @@ use usher_gossip::{
     membership::{MemberList, MemberTags},
 };
 use usher_local::LocalRegistry;
-use usher_model::{SERF_HEALTH, TagKey};
+use usher_model::TagKey;
 use usher_net::transport::key_proof::ProofKeys;
 use usher_platform::supervisor;
 use usher_raft::Consensus;
@@ -124,7 +124,7 @@ fn member_names(options: &Options, catalog: &Arc<Catalog>) -> NameRegistry {
     NameRegistry::new(move |name| {
         let state = catalog.load();
         let entry = state.stored_node(name)?;
-        entry.check(SERF_HEALTH).map(|_| entry.node.id.clone())
+        entry.host_check().map(|_| entry.node.id.clone())
     })
 }
 

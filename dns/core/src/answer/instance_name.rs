@@ -22,6 +22,7 @@ use super::{
     selection::{InstanceCriteria, InstanceSelection, SelectionInputs, SelectionPurpose},
 };
 use crate::{
+    lookup::LookupFailure,
     policy::TcPolicy,
     wire::{rcode, rtype},
 };
@@ -172,6 +173,10 @@ impl<'q> ServiceRequest<'q, '_> {
             dead_hosts: &out.dead_hosts,
         };
         let selection = picker.selections.select(name, rendered, &inputs);
+        if selection.rules.verdict.is_unproven && !is_one_instance {
+            out.failure = Some(LookupFailure::SELECTION_UNPROVEN);
+            return None;
+        }
         found.selected = Some(SelectedService { entry, rendered, selection, traffic_rule });
         Some(found)
     }

@@ -6,7 +6,6 @@ use usher_catalog::ServiceInstance;
 use usher_model::{
     Check, HealthStatus,
     api::{ListedInstance, UnlistedReason},
-    is_maintenance,
 };
 
 use super::{
@@ -93,7 +92,7 @@ fn reason(health: Option<bool>, instance: &ServiceInstance, ignored_checks: &[St
     match health {
         None => UnlistedReason::Left,
         Some(true) => UnlistedReason::Spare,
-        Some(false) if critical().any(|check| is_maintenance(&check.id)) => UnlistedReason::Left,
+        Some(false) if critical().any(|check| check.is_maintenance()) => UnlistedReason::Left,
         Some(false) if critical().next().is_some() && critical().all(|check| has_not_run(check)) => {
             UnlistedReason::Unchecked
         }

@@ -58,7 +58,7 @@ impl<'a, 'q> StableInstances<'a, 'q> {
             })
         });
         let holders = with_label.chain(listed.filter(move |it| self.rendered.is_listed(*it)));
-        let holders = holders.filter(|it| !it.instance.is_withdrawn());
+        let holders = holders.filter(|it| !it.instance.standing.is_withdrawn);
         let may_read_all = self.read_scope.may_read_all_nodes();
         holders.filter(move |it| may_read_all || self.read_scope.may_read_node(&it.instance.node.name))
     }

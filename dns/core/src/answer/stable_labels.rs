@@ -19,7 +19,7 @@ enum ClaimRank {
 
 impl ClaimRank {
     fn of(rendered: &RenderedInstance<'_>) -> Self {
-        if rendered.traits.facts.is_on_dead_host {
+        if rendered.traits.facts.standing.is_on_dead_host() {
             let of_checks = rendered.instance.checks.iter().map(|check| check.modify_index);
             return Self::DeadHost(Reverse(of_checks.fold(rendered.instance.service.modify_index, u64::max)));
         }
@@ -77,7 +77,11 @@ impl RenderedService {
 
     /// Whether the lists of its service have an instance. Hosts that all use one ID need each other, healthy or not.
     pub(crate) fn is_listed(&self, instance: RenderedInstance<'_>) -> bool {
-        if instance.traits.facts.is_on_dead_host { self.holds_its_label(instance) } else { instance.has_usable_address }
+        if instance.traits.facts.standing.is_on_dead_host() {
+            self.holds_its_label(instance)
+        } else {
+            instance.has_usable_address
+        }
     }
 
     /// Whether the label of an instance stands for several.

@@ -55,7 +55,7 @@ pub(super) fn verdicts(
 }
 
 fn omission_reason(found: StableInstances<'_, '_>, instance: RenderedInstance<'_>, label: &str) -> String {
-    if instance.instance.is_withdrawn() {
+    if instance.instance.standing.is_withdrawn {
         return "it has left its address and port, or another instance has taken them".to_owned();
     }
     if !found.rendered.is_listed(instance) {

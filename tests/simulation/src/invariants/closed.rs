@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use usher_catalog::authz::EntryPoint;
 use usher_model::{
-    HealthStatus, SERF_HEALTH,
+    HealthStatus,
     permission::{Permission, Resource},
 };
 
@@ -46,7 +46,7 @@ pub(crate) fn check_absent(shared: &SimulationBoard, node: &str, address: IpAddr
         if entry.node.address != address.to_string() {
             return Err(format!("{node} has the address {} at host {host}", entry.node.address));
         }
-        if entry.check(SERF_HEALTH).is_none_or(|check| check.status != HealthStatus::Critical) {
+        if entry.host_check().is_none_or(|check| check.status != HealthStatus::Critical) {
             return Err(format!("{node} is down, but healthy at host {host}"));
         }
     }

@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 
 use usher_gossip::membership::MemberStatus;
-use usher_model::{HealthStatus, SERF_HEALTH};
+use usher_model::HealthStatus;
 
 use crate::board::SimulationBoard;
 
@@ -23,7 +23,7 @@ pub(crate) fn check(shared: &SimulationBoard, name: &str, address: IpAddr) -> Re
     }
     for (host, agent) in agents.into_iter().filter(|(_, agent)| agent.is_server()) {
         let state = agent.catalog().load();
-        let check = state.stored_node(name).and_then(|entry| entry.check(SERF_HEALTH));
+        let check = state.stored_node(name).and_then(|entry| entry.host_check());
         if check.is_none_or(|check| check.status != HealthStatus::Critical) {
             return Err(format!("the catalog of host {host} has {:?}", check.map(|check| &check.status)));
         }

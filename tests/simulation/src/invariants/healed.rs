@@ -11,7 +11,7 @@ use std::{
 
 use usher_cluster::agent::Agent;
 use usher_gossip::membership::MemberStatus;
-use usher_model::{HealthStatus, SERF_HEALTH};
+use usher_model::HealthStatus;
 use usher_platform::conditions::ConditionKind;
 
 use super::convergence;
@@ -68,8 +68,7 @@ fn check_cluster(agents: &[(Host, Agent)], expected: &BTreeSet<(String, IpAddr)>
         }
         let nodes = agent.catalog().state().node_dump().value;
         let healthy = nodes.iter().filter(|node| {
-            node.service(SERVICE).is_some()
-                && node.check(SERF_HEALTH).is_none_or(|it| it.status == HealthStatus::Passing)
+            node.service(SERVICE).is_some() && node.host_check().is_none_or(|it| it.status == HealthStatus::Passing)
         });
         let healthy: BTreeSet<_> = healthy.map(|it| (it.node.name.to_string(), it.address.ip().unwrap())).collect();
         if healthy != *expected {

@@ -12,7 +12,7 @@ use usher_catalog::{
     CatalogState,
     acl::{AclToken, Secret},
 };
-use usher_model::{HealthStatus, SERF_HEALTH};
+use usher_model::HealthStatus;
 use usher_net::tls::pem;
 use usher_telemetry::audit::AuditLog;
 use uuid::Uuid;
@@ -110,7 +110,7 @@ impl SecretsHistory {
             let entry = state.stored_node(&node).ok_or(format!("{node} is not in the catalog"))?;
             let has_lost_right = host >= SERVERS && registers_with_first_token(host) && self.were_away.contains(&node);
             let token = agent.acl_resolver().agent_tokens().agent.clone();
-            let is_healthy = entry.check(SERF_HEALTH).is_some_and(|check| check.status == HealthStatus::Passing);
+            let is_healthy = entry.host_check().is_some_and(|check| check.status == HealthStatus::Passing);
             let problems = [
                 (!is_healthy, "is not healthy"),
                 (state.token_by_secret(&token).is_none(), "has no valid token"),

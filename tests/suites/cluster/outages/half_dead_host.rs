@@ -1,6 +1,6 @@
 //! A host whose agent gossips, but reaches no server.
 
-use hickory_proto::op::ResponseCode::{NXDomain, NoError};
+use hickory_proto::op::ResponseCode::{NXDomain, NoError, ServFail};
 use serde_json::{Value, json};
 use usher_tests::cluster::TestCluster;
 
@@ -41,4 +41,34 @@ fn the_servers_stop_vouching_for_what_it_cannot_report() {
     cluster.network().heal();
     server.wait_for_service("web", &["c1", "c2"]);
     wait_for_gauge(server, "usher.members.cut_off", 0.0);
+}
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn it_refuses_a_primary_that_may_have_changed_meanwhile() {
+    const PRIMARY: &str = "primary.db.service.consul A";
+    let cluster = with_web(
+        TestCluster::namespaces().with(json!({"performance": {"rpc_hold_timeout": "1s"}})).servers(1).clients(3),
+    );
+    let set_primary = |primary: &str| {
+        for name in ["c1", "c2"] {
+            let tag = if name == primary { "primary" } else { "standby" };
+            cluster[name].put("/v1/agent/service/register", &json!({"Name": "db", "Port": 80, "Tags": [tag]}));
+        }
+    };
+    let cut_off = |name| cluster.network().close_port(cluster.address(name), cluster.address("s1"), 8300);
+    let client = &cluster["c3"];
+    set_primary("c1");
+    wait_for_reply(client, "db.service.consul A", (NoError, 2), "");
+    cut_off("c3");
+    set_primary("c2");
+    wait_for_reply(client, PRIMARY, (ServFail, 0), "has replaced the selected one");
+    wait_for_reply(client, "db.service.consul A", (NoError, 2), "");
+    wait_for_reply(client, "c1.db.instance.consul A", (NoError, 1), "");
+    for path in ["/v1/health/service/db", "/v1/catalog/service/db"] {
+        assert_eq!(client.json(path).as_array().unwrap().len(), 2);
+        assert_eq!(client.http().get(&format!("{path}?tag=primary")).unwrap().status, 500);
+    }
+    cluster.network().heal();
+    client.wait_for_answer(PRIMARY, &[&cluster.address("c2").to_string()]);
 }

@@ -124,7 +124,7 @@ fn without_a_server_the_agent_answers_what_was_read_before_also_after_its_restar
             host.stop(Signal::TERM);
             host.start();
         }
-        assert_eq!(host.json("/v1/status/leader"), "");
+        assert_eq!(eventually("it listens", || host.try_json("/v1/status/leader")), "");
         assert_eq!(read_without_leader(host, SERVICES).json(), services);
         assert_eq!(read_without_leader(host, by_distance).json()[0]["Node"], "c2");
         wait_for_passing(host, &["c1"]);
@@ -162,6 +162,7 @@ fn a_read_of_what_the_agent_lacks_still_waits_for_a_server() {
 fn a_server_without_data_lists_nothing() {
     let mut cluster = TestCluster::loopback().with(short_hold());
     let server = cluster.add("s1", HostRole::Server { bootstrap_expect: 3 }, json!({}));
+    eventually("it listens", || server.try_get("/v1/agent/self"));
     assert_all_fail(server, &[SERVICES, PASSING]);
 }
 

@@ -4,7 +4,7 @@ use hickory_proto::op::ResponseCode::{NXDomain, NoError};
 use serde_json::json;
 use usher_tests::cluster::TestCluster;
 
-use super::{WEB, ask, wait_for_command, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
+use super::{WEB, ask, register_checked, wait_for_command, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
 
 const CLIENTS: [&str; 4] = ["c1", "c2", "c3", "c4"];
 const MARKED: &str = "member failed, marking health critical";
@@ -109,4 +109,35 @@ fn a_host_that_returns_fails_nobody() {
     let log = cluster["s1"].log();
     let wronged: Vec<&str> = log.lines().filter(|line| line.contains(MARKED) && !line.contains("member=c4")).collect();
     assert_eq!(wronged, Vec::<&str>::new());
+}
+
+#[test]
+#[ignore = "needs time"]
+fn without_a_quorum_the_instances_of_silent_servers_stay_only_if_they_are_the_last() {
+    let mut cluster = with_web(TestCluster::loopback().servers(2).clients(1));
+    for service in ["web", "single"] {
+        register_checked(&cluster["s2"], service);
+    }
+    for name in ["s1", "c1"] {
+        wait_for_reply(&cluster[name], WEB, (NoError, 2), "");
+        wait_for_reply(&cluster[name], "single.service.consul A", (NoError, 1), "");
+    }
+    cluster["s2"].freeze();
+    for host in [&cluster["s1"], &cluster["c1"]] {
+        host.wait_for_answer(WEB, &[&cluster.address("c1").to_string()]);
+        assert_eq!(ask(host, "single.service.consul A").unwrap().records, 1);
+        assert_eq!(host.json("/v1/health/service/web?passing").as_array().unwrap().len(), 1);
+    }
+}
+
+#[test]
+#[ignore = "needs time"]
+fn while_the_leader_holds_back_the_hosts_that_respond_get_the_clients() {
+    let mut cluster = with_web(TestCluster::loopback().servers(1).clients(4));
+    ["c1", "c2", "c3"].iter().for_each(|name| cluster[*name].freeze());
+    wait_for_gauge(&cluster["s1"], "usher.members.held_back", 3.0);
+    for name in ["s1", "c4"] {
+        cluster[name].wait_for_answer(WEB, &[&cluster.address("c4").to_string()]);
+    }
+    assert!(!cluster["s1"].log().contains(MARKED));
 }

@@ -17,7 +17,7 @@ use super::{
     find_service,
     views::{AgentServiceView, EmptyDefinitionView, ServiceHealthView},
 };
-use crate::v1::catalog::{maintenance, views::CheckView};
+use crate::v1::catalog::views::CheckView;
 
 /// The worst status of a service's checks; the order is from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +34,7 @@ impl AggregatedStatus {
             Self::Passing => "passing",
             Self::Warning => "warning",
             Self::Critical => "critical",
-            Self::Maintenance => maintenance::STATUS,
+            Self::Maintenance => "maintenance",
         }
     }
 
@@ -47,7 +47,7 @@ impl AggregatedStatus {
     }
 
     fn of(check: &Check) -> Self {
-        if maintenance::is_maintenance(&check.id) {
+        if check.is_maintenance() {
             return Self::Maintenance;
         }
         match check.status {

@@ -15,7 +15,6 @@ use usher_model::{
     Check, HealthStatus, Service,
     api::InstanceReadiness,
     discoverability::{describe_unusable, name_problem},
-    is_maintenance,
     permission::{Permission, Resource},
 };
 use usher_syntax::shortened;
@@ -59,7 +58,7 @@ fn unconfirmed_check(cx: &AgentContext, definition: &RegisteredDefinition) -> Op
 
 fn describe_failure(check: &Check) -> String {
     let output = if check.output.is_empty() { "it has no result yet" } else { check.output.trim() };
-    match is_maintenance(&check.id) {
+    match check.is_maintenance() {
         true => format!("it is in maintenance: {}", check.notes),
         false => format!(
             "the check {:?} is {}: {}",

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use usher_local::{LocalState, declared_checks, defined_id};
-use usher_model::{Check, Service, ServiceDefinition, is_maintenance};
+use usher_model::{Check, Service, ServiceDefinition};
 
 use super::find_service;
 
@@ -20,7 +20,7 @@ pub(super) fn describe(definition: &ServiceDefinition, before: &LocalState, afte
     let declared: HashSet<_> = declared_checks(definition).into_iter().map(|spec| spec.id).collect();
     let is_declared = |check: &Check| declared.contains(&check.id) || declared.contains(&defined_id(&check.id, id));
     let own = before.checks.iter().filter(|(_, check)| check.service_id == former.id);
-    let omitted = own.filter(|(_, check)| !is_declared(check) && !is_maintenance(&check.id));
+    let omitted = own.filter(|(_, check)| !is_declared(check) && !check.is_maintenance());
     let (kept, removed): (Vec<_>, Vec<_>) = omitted.map(|(id, _)| id).partition(|id| after.checks.contains_key(*id));
     if !kept.is_empty() {
         sentences.push(format!("Kept checks that the definition lacks (-replace-checks removes them): {kept:?}"));

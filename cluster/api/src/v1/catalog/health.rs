@@ -11,7 +11,7 @@ use usher_http::{
 use usher_model::{Check, FoldedName, HealthStatus};
 use usher_syntax::filter::Filter;
 
-use super::{has_meta, instances, replacement_check, selectors, views};
+use super::{has_meta, instances, replacement_check, require_proven, selectors, views};
 
 /// `GET /v1/health/node/:node`: the checks of a node and of its services.
 pub(crate) async fn node(cx: RequestContext) -> Result<Reply, ApiError> {
@@ -95,6 +95,7 @@ pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
         requested.retain(|instance| !passing || instance.status == HealthStatus::Passing);
         let requested = requested.iter().map(|instance| &***instance);
         let selected = requested.clone().filter(|instance| filter.matches(instance));
+        require_proven(selected.clone())?;
         let of_selected = state.list_verdict(&cx.path_param, &tags, selected);
         let of_all = LazyCell::new(|| state.list_verdict(&cx.path_param, &tags, requested.clone()));
         // Only the instances that a filter selects replace each other, so that it can ask for a version without a share.

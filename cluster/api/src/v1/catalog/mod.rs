@@ -8,7 +8,6 @@ pub(crate) mod fail_open;
 pub(crate) mod health;
 pub mod history;
 pub(crate) mod internal;
-pub(crate) mod maintenance;
 pub mod query_reports;
 mod replacement_check;
 pub mod selectors;
@@ -19,7 +18,7 @@ pub mod write;
 
 use std::sync::Arc;
 
-use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, Topic};
+use usher_catalog::{CatalogState, HostStanding, NodeEntry, ServiceEntry, ServiceInstance, Topic};
 use usher_http::{
     context::{AgentContext, ItemPermission, RequestContext},
     list_read,
@@ -80,10 +79,22 @@ pub(crate) async fn service(cx: RequestContext) -> Result<Reply, ApiError> {
         let entry = state.service(&cx.path_param).value;
         let mut instances = instances(cx, entry.as_deref());
         filter.retain(&mut instances, |instance| instance);
+        require_proven(instances.iter().map(|instance| &***instance))?;
         let views: Vec<_> = instances.iter().map(|instance| views::ServiceNodeView::from(&***instance)).collect();
         Reply::json(&views)
     });
     reply.await
+}
+
+/// Fails if a request selects a single instance that may be a former primary.
+pub(crate) fn require_proven<'i>(mut selected: impl Iterator<Item = &'i ServiceInstance>) -> Result<(), ApiError> {
+    match (selected.next(), selected.next()) {
+        (Some(only), None) if only.standing.host == HostStanding::Unheard => {
+            let text = "This agent reaches no server, so it cannot tell whether another instance has replaced the selected one";
+            Err(ApiError::internal(text).with_read_headers())
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The instances that have every `?tag=`, whose node has every `?node-meta=` and that the caller may read, in the order of

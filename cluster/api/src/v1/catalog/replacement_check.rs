@@ -1,5 +1,5 @@
-//! The critical check by which clients that know only Consul's fields see that others replace an instance, which drains or has
-//! no share.
+//! The critical check by which clients that know only Consul's fields see that others replace an instance, which drains, has
+//! no share, or is on a silent host.
 //!
 //! The catalog does not store it, because it depends on the other instances.
 
@@ -33,6 +33,9 @@ pub(super) fn all(state: &CatalogState) -> impl Iterator<Item = Arc<Check>> {
 fn replacement_check(instance: &ServiceInstance, verdict: &ServiceVerdict<'_>) -> Option<Arc<Check>> {
     let (kind, name, notes) = match verdict.replacement_reason(instance)? {
         ExclusionReason::NoShare => ("traffic", "Service Traffic", "The traffic rule gives this instance no share."),
+        ExclusionReason::SilentHost => {
+            ("silent", "Host Silent", "Its host does not respond, and those of other instances do.")
+        }
         _ => ("draining", "Service Draining", "This instance is draining, and others take its clients."),
     };
     let service = &instance.service;

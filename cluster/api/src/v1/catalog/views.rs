@@ -10,7 +10,7 @@ use usher_catalog::{NodeEntry, ServiceInstance};
 use usher_model::{Check, Node, Service, ServiceAddress, Weights};
 use usher_syntax::duration;
 
-use super::{check_definition::CheckDefinitionView, maintenance};
+use super::check_definition::CheckDefinitionView;
 
 /// A map; `null` if empty.
 pub(crate) fn map_or_null<V: Serialize>(map: &BTreeMap<String, V>) -> Option<&BTreeMap<String, V>> {
@@ -328,8 +328,8 @@ impl<'a> HealthView<'a> {
 
 /// `maintenance` if a check puts the instance into that mode, else the worst status of its checks.
 pub fn aggregated_status(instance: &ServiceInstance) -> &str {
-    if instance.checks.iter().any(|check| maintenance::is_maintenance(&check.id)) {
-        return maintenance::STATUS;
+    if instance.checks.iter().any(|check| check.is_maintenance()) {
+        return "maintenance";
     }
     instance.status.as_str()
 }

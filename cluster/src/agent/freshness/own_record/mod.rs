@@ -10,7 +10,7 @@ use usher_catalog::{
     NodeEntry,
     unreported::{ChecksumList, HostRecord, InstanceHealth, InstanceState, NameChecksum},
 };
-use usher_model::{CONSUL_SERVICE, SERF_HEALTH, Service};
+use usher_model::{CONSUL_SERVICE, Service};
 
 use super::reported_node::ReportedNode;
 
@@ -61,7 +61,7 @@ impl<'a> InstanceComparisons<'a> {
         }
         let copied = reported.copied.iter().flat_map(|entry| {
             // Readers need a state to return an instance of a host that they have as failed.
-            let is_in = entry.check(SERF_HEALTH).is_none_or(|check| !check.is_critical());
+            let is_in = !entry.has_failed_host();
             entry.services.iter().map(move |service| (service, is_in.then(|| InstanceHealth::on(entry, service))))
         });
         let written = reported.written.iter().map(|service| (service, Some(InstanceHealth::Passing)));

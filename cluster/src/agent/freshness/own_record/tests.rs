@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use usher_catalog::unreported::InstanceHealth::{Critical, Gone, Passing};
-use usher_model::{Check, HealthStatus};
+use usher_model::{Check, HealthStatus, SERF_HEALTH};
 
 use super::*;
 
