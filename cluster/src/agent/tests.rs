@@ -190,11 +190,9 @@ async fn a_reload_in_memory_forgets_the_api_and_on_disk_keeps_it() {
     ] {
         let agent = start(Options { services: [service("old", 1)].into(), ..options }).await;
         agent.registrations().register_service(service("api", 3), false).await.unwrap();
-        agent
-            .registrations()
-            .reload(ReloadableConfig { services: vec![service("new", 2)], ..ReloadableConfig::default() })
-            .await
-            .unwrap();
+        let declared = ReloadableConfig { services: vec![service("new", 2)], ..ReloadableConfig::default() };
+        let reload = agent.registrations().reload(declared).await.unwrap();
+        agent.registrations().publish_reload(reload, agent.has_leader()).await;
         wait_for_n1(&agent, expected).await;
         let refused = agent
             .registrations()
