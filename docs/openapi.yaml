@@ -1857,12 +1857,16 @@ paths:
           in: query
           schema: {$ref: '#/components/schemas/RemovalSwitch'}
           description: Do not save the present state first.
+        - name: backups
+          in: query
+          schema: {$ref: '#/components/schemas/RemovalSwitch'}
+          description: List the backups of the former state in the response.
         - {$ref: '#/components/parameters/dc'}
       requestBody:
         description: The archive.
         content: {application/octet-stream: {schema: {type: string, format: binary}}}
       responses:
-        '200': {description: 'The backups of the former state, and tokens that have returned or are lost.', content: {text/plain: {}}}
+        '200': {description: 'Tokens that have returned or are lost, if any.', content: {text/plain: {}}}
         default: {$ref: '#/components/responses/Error'}
 
   /v1/operator/raft/configuration:

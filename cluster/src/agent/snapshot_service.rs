@@ -104,7 +104,9 @@ pub struct RestoreOptions {
 pub struct RestoreReport {
     /// The kinds of Consul's records that were skipped.
     pub skipped: SkippedRecords,
-    /// Lines about backups, tokens and hosts.
+    /// Lines about the saved former state.
+    pub backups: Vec<String>,
+    /// Lines about tokens and hosts.
     pub notes: Vec<String>,
 }
 
@@ -217,7 +219,7 @@ pub(super) async fn restore(
             RestoreStepError::Propose(error) => SnapshotRestoreError::OutcomeUnknown(error),
         })?;
         let may_be_locked_out = !backups.is_empty() && !notes.is_empty() && agent.node.options.secure.is_none();
-        Ok([backups, notes, Vec::from_iter(may_be_locked_out.then(|| LOCKED_OUT.to_owned()))].concat())
+        Ok((backups, [notes, Vec::from_iter(may_be_locked_out.then(|| LOCKED_OUT.to_owned()))].concat()))
     };
     let restored = replacing.await;
     if let Err(error) = &restored {
@@ -227,7 +229,7 @@ pub(super) async fn restore(
     } else {
         tracing::info!(target: "agent.server", index = info.index, without = %skipped, "A snapshot was restored");
     }
-    restored.map(|notes| RestoreReport { skipped, notes })
+    restored.map(|(backups, notes)| RestoreReport { skipped, backups, notes })
 }
 
 /// Commits all pieces, and returns the step that activates them.

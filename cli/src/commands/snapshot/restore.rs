@@ -61,7 +61,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
             Err(error) => Some((Err(error), (file, progress))),
         }
     });
-    let mut request = client.leader_request("/v1/snapshot");
+    let mut request = client.leader_request("/v1/snapshot").with_flag("backups");
     for (flag, is_set) in [("force", args.force), ("skip-backup", args.skip_backup)] {
         if is_set {
             request = request.with_flag(flag);
