@@ -322,7 +322,7 @@ impl RunningAgent {
         }
         info!(target: "agent", "Gracefully shutting down agent...");
         // A signal is how agents are restarted. `usher leave` is how they are removed.
-        self.agent.pools().plan_return();
+        self.agent.pools().plan_return(self.agent.has_leader());
         let code = self.leave().await;
         self.manager.exit_code_after_signal(code)
     }

@@ -71,7 +71,7 @@ mod timing;
 use std::{
     net::{IpAddr, SocketAddr},
     path::PathBuf,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -241,8 +241,7 @@ pub struct Gossip {
     was_moved: bool,
     /// Held during a join.
     join_turn: Arc<tokio::sync::Mutex<()>>,
-    /// See [`Gossip::plan_return`].
-    returns: Arc<AtomicBool>,
+    return_plan: Arc<OnceLock<restart::ReturnPlan>>,
 }
 
 impl Gossip {
@@ -294,7 +293,7 @@ impl Gossip {
             has_new_join_entries: recollection.has_new_join_entries,
             was_moved: recollection.was_moved(),
             join_turn: Arc::default(),
-            returns: Arc::default(),
+            return_plan: Arc::default(),
         };
         let request_permits = GossipDriver::new_request_permits();
         let leave_waiters = Vec::new();

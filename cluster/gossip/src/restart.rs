@@ -1,6 +1,6 @@
 //! A member's way through a restart: it announces its stop, and keeps the known peers on disk.
 
-use std::{future::ready, net::SocketAddr, path::PathBuf, sync::atomic::Ordering, time::Duration};
+use std::{future::ready, net::SocketAddr, path::PathBuf, time::Duration};
 
 use futures_util::{
     StreamExt,
@@ -32,6 +32,12 @@ const STOP_WITNESSES: usize = 3;
 const MAX_STOP_CANDIDATES: usize = 16;
 /// Timeout for telling them.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// See [`Gossip::plan_return`].
+#[derive(Debug)]
+pub(super) struct ReturnPlan {
+    has_leader: bool,
+}
 
 impl Gossip {
     /// Announces that this member stops without leaving. It counts as restarting for `grace` after it has failed.
@@ -75,9 +81,10 @@ impl Gossip {
         reply.inspect_err(|error| pool_log!(self.shared.pool, debug, "announcing the stop to {address}: {error}")).ok()
     }
 
-    /// Has this member rejoin the known members at its next start, even if it leaves before.
-    pub fn plan_return(&self) {
-        self.returns.store(true, Ordering::Relaxed);
+    /// Has this member rejoin the known members at its next start, even if it leaves before. Only if its cluster
+    /// `has_leader` do other addresses to join mean that it [was moved](Self::was_moved).
+    pub fn plan_return(&self, has_leader: bool) {
+        self.return_plan.get_or_init(|| ReturnPlan { has_leader });
     }
 
     /// A pruned server is as absent from `members` as a reaped one, but is not looked for.
@@ -115,7 +122,8 @@ impl Gossip {
             let snapshot = MemberSnapshot {
                 started,
                 left: members.named(&self.name).is_some_and(|own| own.status == MemberStatus::Left),
-                returns: self.returns.load(Ordering::Relaxed),
+                returns: self.return_plan.get().is_some(),
+                had_leader: self.return_plan.get().is_some_and(|plan| plan.has_leader),
                 signed_leaves: guard.fingerprints(),
                 ..recollection.stored.clone()
             };

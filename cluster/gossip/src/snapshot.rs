@@ -22,6 +22,8 @@ pub(super) struct MemberSnapshot {
     pub(super) left: bool,
     /// Whether it rejoins although it has left.
     pub(super) returns: bool,
+    /// Whether its cluster had a leader when it planned that return, and so is not lost.
+    pub(super) had_leader: bool,
     /// Gossip addresses of the known peers.
     pub(super) members: Vec<SocketAddr>,
     /// The servers among them.
@@ -58,7 +60,7 @@ impl Recollection {
     }
 
     pub(super) fn was_moved(&self) -> bool {
-        self.has_new_join_entries && self.stored.left && !self.stored.returns
+        self.has_new_join_entries && self.stored.left && (!self.stored.returns || self.stored.had_leader)
     }
 
     /// The peers to join, for a member at the address `own`, which may have been another one's.
@@ -137,6 +139,7 @@ mod tests {
             started: 7,
             left: true,
             returns: true,
+            had_leader: true,
             members: vec!["10.0.0.2:8301".parse().unwrap()],
             servers: vec!["10.0.0.2:8300".parse().unwrap()],
             named_servers: vec![KnownServer { name: "s1".to_owned(), address: "10.0.0.2:8301".parse().unwrap() }],

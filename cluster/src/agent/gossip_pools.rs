@@ -142,8 +142,8 @@ impl GossipPools {
     }
 
     /// Has this agent rejoin the members of its datacenter at its next start, even if it leaves before.
-    pub fn plan_return(&self) {
-        self.lan.plan_return();
+    pub fn plan_return(&self, has_leader: bool) {
+        self.lan.plan_return(has_leader);
     }
 
     /// Whether the leader leaves silent hosts unmarked, because nearly all have fallen silent at once.

@@ -57,7 +57,10 @@ fn a_host_is_moved(signal: Signal) {
     });
     assert_eq!(member_names(&cluster["host"]), ["host"]);
     cluster["b"].start();
-    take_over(&cluster["b"]);
+    if signal == Signal::KILL {
+        take_over(&cluster["b"]);
+    }
+    cluster["b"].wait_for_service("web", &["host"]);
     assert_eq!(member_names(&cluster["b"]), ["b", "host"]);
     assert_eq!(member_names(&cluster["a"]), ["a", "host"]);
     cluster["a"].wait_for_answer("web.service.consul A", &[]);

@@ -79,7 +79,7 @@ pub(super) async fn run(
         biased;
         reason = agent.wait_for_failure() => reason,
         () = termination => {
-            agent.pools().plan_return();
+            agent.pools().plan_return(agent.has_leader());
             agent.leave().await;
             "it has left".to_owned()
         }
