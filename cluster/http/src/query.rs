@@ -328,7 +328,10 @@ struct ReadFreshness {
 impl ReadFreshness {
     fn of(cx: &RequestContext, datacenter: &Datacenter, consistency: Consistency) -> Self {
         if let Some(subscription) = &cx.subscription {
-            let age = if consistency.allows_stale() { subscription.age() } else { Duration::ZERO };
+            // A subscription does not notice that its connection is silent.
+            let outage = Some(datacenter.catalog().freshness()).filter(|it| it.is_cut_off()).and_then(Freshness::age);
+            let age = subscription.age().max(outage.unwrap_or_default());
+            let age = if consistency.allows_stale() { age } else { Duration::ZERO };
             // A current subscription comes from a server in contact with the leader.
             return Self { known_leader: age.is_zero(), last_contact: Some(age) };
         }

@@ -189,6 +189,12 @@ impl ServerConnections {
         self.outage.lock().clone()
     }
 
+    /// The outage of a network that drops packets. Calls fail only when their connections end, which is much later.
+    pub fn silence(&self) -> Option<ServerOutage> {
+        let (since, server) = self.pool.silent_since()?;
+        Some(ServerOutage { since, error: ClusterError::unreachable(server, "no response".to_owned()).to_string() })
+    }
+
     /// The error for a request that no server has done in time.
     pub fn timeout_error(&self) -> ClusterError {
         self.outage().map_or(ClusterError::NoLeader, |outage| ClusterError::Unreachable(outage.error))

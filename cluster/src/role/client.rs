@@ -115,7 +115,7 @@ impl ClientRole {
 
     /// The reason why no server is reached, in words.
     pub(crate) fn describe_outage(&self) -> String {
-        match self.node.connections.outage() {
+        match self.node.connections.outage().or_else(|| self.node.connections.silence()) {
             Some(outage) if self.node.servers.has_alive() => outage.error,
             _ => "gossip knows no live server".to_owned(),
         }

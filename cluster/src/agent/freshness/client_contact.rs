@@ -44,6 +44,8 @@ pub(super) struct ClientContact {
     is_old_file: bool,
     /// Since when a server is alive and none is reached, and when that was last logged.
     half_dead: Option<(Instant, Option<Instant>)>,
+    /// The servers' last sign of life, from when the connections fall silent until a server responds.
+    silent_since: Option<Instant>,
 }
 
 impl ClientContact {
@@ -68,6 +70,7 @@ impl ClientContact {
             is_from_file: false,
             is_old_file: false,
             half_dead: None,
+            silent_since: None,
         }
     }
 
@@ -76,11 +79,16 @@ impl ClientContact {
         self.has_started = self.started.elapsed() >= RECONNECT_TIME;
         let reserve_age = if self.has_started { self.file.as_ref().and_then(CopyFile::reserve_age) } else { None };
         let has_server = self.client.node.servers.has_alive();
-        let is_failing = agent.node.connections.outage().is_some_and(|outage| outage.since.elapsed() >= ELECTION_TIME);
+        let outage = agent.node.connections.outage();
+        let is_failing = outage.as_ref().is_some_and(|outage| outage.since.elapsed() >= ELECTION_TIME);
         let is_moving = self.client.cache.is_moving();
         let copy_age = self.client.cache.copy_age();
         let lacks_updates = copy_age.is_none_or(|age| !age.is_zero()) && !is_moving;
-        let is_cut_off = self.has_started && (!has_server || is_failing && lacks_updates);
+        let still_silent = self.silent_since.filter(|_| outage.is_some() && copy_age != Some(Duration::ZERO));
+        self.silent_since = still_silent.or_else(|| Some(agent.node.connections.silence()?.since));
+        let silence = self.silent_since.map(|since| since.elapsed());
+        let copy_age = copy_age.map(|age| age.max(silence.unwrap_or_default()));
+        let is_cut_off = self.has_started && (!has_server || silence.is_some() || is_failing && lacks_updates);
         let was_stale = self.is_stale || self.client.cache.keeps_former_data();
         let age = copy_age.or(is_cut_off.then(|| self.started.elapsed()));
         let age = age.filter(|age| is_cut_off || is_stale_at(*age, was_stale)).max(reserve_age);

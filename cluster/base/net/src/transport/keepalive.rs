@@ -29,24 +29,35 @@ struct SilentPeriod {
     since: Instant,
     /// Time of the first request in it.
     first_request: Option<Instant>,
-    has_missed_ping: bool,
+    /// Time at which the first ping in it went unanswered.
+    missed_ping: Option<Instant>,
+    is_dialing: bool,
+}
+
+/// What a link says about the way to its server.
+pub(super) enum LinkReach {
+    /// It is not connected, or not any more.
+    Unknown,
+    Working,
+    SilentSince(Instant),
 }
 
 impl SilentPeriod {
     fn begin() -> Self {
-        Self { since: Instant::now(), first_request: None, has_missed_ping: false }
+        Self { since: Instant::now(), first_request: None, missed_ping: None, is_dialing: false }
     }
 }
 
 impl LinkActivity {
     pub(super) fn new() -> Self {
-        Self { silence: Mutex::new(SilentPeriod::begin()), requested: Notify::new(), recovered: Notify::new() }
+        let dialing = SilentPeriod { is_dialing: true, ..SilentPeriod::begin() };
+        Self { silence: Mutex::new(dialing), requested: Notify::new(), recovered: Notify::new() }
     }
 
     /// Records that the server reads requests, or that a reply is arriving which delays the others.
     pub(super) fn record_response(&self) {
         let ended = std::mem::replace(&mut *self.silence.lock(), SilentPeriod::begin());
-        if ended.has_missed_ping {
+        if ended.missed_ping.is_some() {
             self.recovered.notify_one();
         }
     }
@@ -59,7 +70,7 @@ impl LinkActivity {
 
     /// Waits while the link has missed a ping.
     pub(super) async fn wait_until_responsive(&self) {
-        while self.silence.lock().has_missed_ping {
+        while self.silence.lock().missed_ping.is_some() {
             self.recovered.notified().await;
         }
     }
@@ -67,8 +78,20 @@ impl LinkActivity {
     /// Returns whether the server has been silent since `last_heard`, and so has missed a ping.
     fn check_ping(&self, last_heard: Instant) -> bool {
         let mut silence = self.silence.lock();
-        silence.has_missed_ping = silence.since == last_heard;
-        silence.has_missed_ping
+        let is_missed = silence.since == last_heard;
+        silence.missed_ping = is_missed.then(|| silence.missed_ping.unwrap_or_else(Instant::now));
+        is_missed
+    }
+
+    /// A link counts as silent once it has missed its pings for `limit`.
+    pub(super) fn reach(&self, limit: Duration) -> LinkReach {
+        match *self.silence.lock() {
+            SilentPeriod { is_dialing: true, .. } => LinkReach::Unknown,
+            SilentPeriod { since, missed_ping: Some(missed), .. } if missed.elapsed() >= limit => {
+                LinkReach::SilentSince(since)
+            }
+            _ => LinkReach::Working,
+        }
     }
 
     fn last_heard(&self) -> Instant {

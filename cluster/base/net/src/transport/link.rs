@@ -34,7 +34,7 @@ use super::{
     connection::AgentTransport,
     frame::{FrameReader, MemoryBudget, PROGRESS_INTERVAL, RpcFrame, with_write_deadline, write_frame},
     handshake::{self, Handshake},
-    keepalive::{LinkActivity, LinkKeepalive},
+    keepalive::{LinkActivity, LinkKeepalive, LinkReach},
 };
 
 /// Asks the server for a sign of life. Sent by the side that opened the connection.
@@ -208,6 +208,11 @@ impl RpcLink {
     /// Whether the link has ended.
     pub fn is_closed(&self) -> bool {
         self.shared.state.lock().ended.is_some()
+    }
+
+    /// A link is silent if it outlasts the first attempt of its failover.
+    pub(super) fn reach(&self, failover: &LinkFailover) -> LinkReach {
+        if self.is_closed() { LinkReach::Unknown } else { self.shared.activity.reach(failover.after + REDIAL_INTERVAL) }
     }
 
     /// Sends a ping that fills a packet. If the path drops such packets, later requests get no reply.

@@ -4,10 +4,12 @@
 use std::{collections::HashMap, net::SocketAddr, sync::Arc};
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::{
     connection::AgentTransport,
     handshake::Handshake,
+    keepalive::LinkReach,
     link::{LinkConfig, LinkFailover, LinkGroup, RpcLink},
 };
 use crate::tls::TlsConfig;
@@ -31,6 +33,21 @@ impl LinkPool {
     pub fn with_failover(failover: LinkFailover) -> Self {
         let group = Arc::new(LinkGroup { failover: Some(failover), ..LinkGroup::default() });
         Self(Arc::new(Mutex::new(PooledLinks { group, ..PooledLinks::default() })))
+    }
+
+    /// The last sign of life and its server, if all connected links are silent, and no new connection has replaced them.
+    pub fn silent_since(&self) -> Option<(Instant, SocketAddr)> {
+        let links = self.0.lock();
+        let failover = links.group.failover.as_ref()?;
+        let mut last_heard = None;
+        for ((server, _), link) in &links.open {
+            match link.reach(failover) {
+                LinkReach::Unknown => {}
+                LinkReach::Working => return None,
+                LinkReach::SilentSince(since) => last_heard = last_heard.max(Some((since, *server))),
+            }
+        }
+        last_heard
     }
 
     /// Returns the link to a server, and creates it if there is none.
