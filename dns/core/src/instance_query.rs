@@ -110,6 +110,11 @@ impl InstanceQuery {
             datacenters: results.filter_map(|result| result.context.remote_datacenter()).map(str::to_owned).collect(),
         };
         let list = match (found.take_needed_lookup(), found.failure) {
+            // After an error, a forward would keep the instance that may be a former primary.
+            (_, Some(failure)) if failure == LookupFailure::SELECTION_UNPROVEN => {
+                let service = source.service.clone().unwrap_or_default();
+                Ok(InstanceList { service, reason: failure.extra_text.to_owned(), ..InstanceList::default() })
+            }
             (_, Some(failure)) => Err(InstanceListError::Failed(failure)),
             // External host names are resolved when somebody connects.
             (None | Some(AsyncLookup::ResolveNames(_)), None) => {

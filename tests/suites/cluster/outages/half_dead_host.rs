@@ -43,6 +43,21 @@ fn the_servers_stop_vouching_for_what_it_cannot_report() {
     wait_for_gauge(server, "usher.members.cut_off", 0.0);
 }
 
+/// A health check has less time than a silent connection.
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn it_answers_plain_reads_before_its_connection_ends() {
+    let cluster = with_web(TestCluster::namespaces().with(json!({"log_level": "debug"})).servers(1).clients(1));
+    let client = &cluster["c1"];
+    let services = client.json("/v1/catalog/services");
+    cluster.network().close_port(cluster.address("c1"), cluster.address("s1"), 8300);
+    let logged = client.log().len();
+    assert_eq!(client.json("/v1/catalog/services"), services);
+    let stale = client.try_get("/v1/health/service/web?stale").unwrap();
+    assert_eq!(stale.header("X-Consul-KnownLeader"), Some("false"));
+    assert!(!client.log()[logged..].contains("subscription ended"));
+}
+
 #[test]
 #[ignore = "needs root, ip and nft"]
 fn it_refuses_a_primary_that_may_have_changed_meanwhile() {
@@ -65,6 +80,8 @@ fn it_refuses_a_primary_that_may_have_changed_meanwhile() {
     wait_for_reply(client, PRIMARY, (ServFail, 0), "has replaced the selected one");
     wait_for_reply(client, "db.service.consul A", (NoError, 2), "");
     wait_for_reply(client, "c1.db.instance.consul A", (NoError, 1), "");
+    let for_forwards = client.json("/v1/agent/dns/instances?name=primary.db.service.consul");
+    assert_eq!(for_forwards["Instances"], json!([]), "{for_forwards}");
     for path in ["/v1/health/service/db", "/v1/catalog/service/db"] {
         assert_eq!(client.json(path).as_array().unwrap().len(), 2);
         assert_eq!(client.http().get(&format!("{path}?tag=primary")).unwrap().status, 500);
