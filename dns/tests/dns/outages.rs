@@ -147,6 +147,17 @@ fn silence_omits_an_instance_only_for_one_that_responds_and_has_its_tags_and_pri
 }
 
 #[test]
+fn a_failing_instance_does_not_displace_a_healthy_one_on_a_silent_host() {
+    let mut fixture = fixture();
+    set_rule(&mut fixture, "web", 50, None);
+    for number in 2..=4 {
+        fixture.check(&format!("n{number}"), &format!("10.0.0.{number}"), "web", "critical");
+    }
+    fixture.state = fixture.state.overruled_by(&Arc::new(with_hosts("1", &present(HostPresence::Silent))), false);
+    assert_eq!(nodes(&fixture, WEB), "1234");
+}
+
+#[test]
 fn an_agent_that_is_left_out_refuses_only_a_name_that_selects_one_of_several_instances() {
     let mut fixture = fixture();
     for (number, tag, priority) in [(1, "primary", 1), (2, "standby", 2), (3, "standby", 2)] {
@@ -158,19 +169,35 @@ fn an_agent_that_is_left_out_refuses_only_a_name_that_selects_one_of_several_ins
         fixture.check(&node, &address, "checked", if number == 1 { "passing" } else { "critical" });
     }
     fixture.add("n1", "10.0.0.1", service("single", "", 80));
+    for (protocol, port) in [("http", 80), ("grpc", 81)] {
+        fixture.add(
+            "n1",
+            "10.0.0.1",
+            tagged(Service { id: protocol.into(), ..service("ports", "", port) }, &[protocol]),
+        );
+    }
+    // This agent hears of all that happens on n4.
+    for (number, status) in [(1, "passing"), (4, "critical")] {
+        let (node, address) = (format!("n{number}"), format!("10.0.0.{number}"));
+        fixture.add(&node, &address, service("pair", "", 80));
+        fixture.check(&node, &address, "pair", status);
+    }
     let copy = fixture.state.clone();
     let selective = ["primary.db", "ranked", "checked"].map(|name| format!("{name}.service.consul"));
     let others = [
         ("db.service", "123"),
         ("standby.db.service", "23"),
         ("single.service", "1"),
+        ("http.ports.service", "1"),
+        ("pair.service", "1"),
         ("draining.service", "1"),
         ("n1.db.instance", "1"),
     ];
     for (presence, is_left_out, expected) in
         [(HostPresence::Alive, true, ""), (HostPresence::Alive, false, "1"), (HostPresence::CutOff, true, "1")]
     {
-        let knowledge = HostKnowledge { is_left_out, ..with_hosts("123", &present(presence)) };
+        let mut knowledge = HostKnowledge { is_left_out, ..with_hosts("123", &present(presence)) };
+        Arc::make_mut(&mut knowledge.hosts).insert("n4".into(), present(HostPresence::CutOff));
         fixture.state = copy.overruled_by(&Arc::new(knowledge), false);
         for name in &selective {
             assert_eq!(nodes(&fixture, name), expected, "{name} {presence:?}");
