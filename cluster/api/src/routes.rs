@@ -104,12 +104,9 @@ fn catalog_routes(agentless: Option<AgentlessNode>) -> Vec<Route> {
         delete("/v1/catalog/traffic/", Auth::InHandler, traffic::remove).by(Server).unlimited(),
         put("/v1/catalog/register", Auth::InHandler, catalog_write::register).namespaced(),
         put("/v1/catalog/deregister", Auth::InHandler, catalog_write::deregister).namespaced(),
-        get("/v1/health/node/", Auth::Filtered, health::node)
-            .by(Subscription(SubscriptionKey::node))
-            .namespaced()
-            .discovery(),
-        get("/v1/health/checks/", Auth::Filtered, health::checks).by(Server).namespaced().discovery(),
-        get("/v1/health/state/", Auth::Filtered, health::state).by(Server).namespaced().discovery(),
+        get("/v1/health/node/", Auth::Filtered, health::node).by(Subscription(SubscriptionKey::node)).namespaced(),
+        get("/v1/health/checks/", Auth::Filtered, health::checks).by(Server).namespaced(),
+        get("/v1/health/state/", Auth::Filtered, health::state).by(Server).namespaced(),
         get("/v1/health/service/", Auth::Filtered, health::service)
             .by(Subscription(SubscriptionKey::service))
             .namespaced()

@@ -80,7 +80,7 @@ fn without_a_quorum_plain_reads_work_and_all_others_fail() {
     for name in ["s1", "c1"] {
         let host = &cluster[name];
         assert!(read_without_leader(host, SERVICES).json()["web"].is_array());
-        for target in ["/v1/catalog/nodes", "/v1/health/state/any", "/v1/health/node/c2", "/v1/catalog/service/web"] {
+        for target in ["/v1/catalog/nodes", "/v1/catalog/node/c2", "/v1/catalog/service/web"] {
             assert_ne!(read_without_leader(host, target).json(), json!([]), "{target}");
         }
         wait_for_passing(host, &["c1", "c2"]);
@@ -95,7 +95,9 @@ fn without_a_quorum_plain_reads_work_and_all_others_fail() {
         });
         let strict = ["leader", "consistent", "index=1"].map(|mode| format!("{PASSING}&{mode}"));
         let others = ["/v1/kv/key", "/v1/session/list", "/v1/catalog/services?leader", "/v1/catalog/traffic"];
-        assert_all_fail(host, &Vec::from_iter(strict.iter().map(String::as_str).chain(others)));
+        // Gossip does not say which check has failed, and a monitor must not take that for health.
+        let checks = ["/v1/health/state/critical", "/v1/health/checks/web", "/v1/health/node/c2"];
+        assert_all_fail(host, &Vec::from_iter(strict.iter().map(String::as_str).chain(others).chain(checks)));
     }
     cluster["s2"].start();
     eventually("reads are current again", || {
@@ -172,7 +174,10 @@ fn each_token_gets_only_the_list_that_it_has_read_and_may_still_read() {
     let (server, client) = (&cluster["s1"], &cluster["c1"]);
     ["api", "narrowed", "deleted"].iter().for_each(|service| register_checked(client, service));
     let [web, new, narrowed, deleted] = ["web", "api", "narrowed", "deleted"].map(|it| list_for_reader_of(it, server));
-    for target in [SERVICES, &web, &narrowed, &deleted] {
+    let policies = json!({"Policies": [{"Name": "web"}, {"Name": "narrowed"}]});
+    let of_two =
+        format!("{SERVICES}?token={}", server.send("PUT", "/v1/acl/token", &policies)["SecretID"].as_str().unwrap());
+    for target in [SERVICES, &web, &narrowed, &of_two, &deleted] {
         assert_ne!(keep_list(client, target), json!({}));
     }
     let policy = server.json("/v1/acl/policy/name/narrowed");
@@ -185,6 +190,10 @@ fn each_token_gets_only_the_list_that_it_has_read_and_may_still_read() {
             (response.status == 403 || response.json() == json!({})).ok_or_else(|| response.text())
         });
     }
+    eventually("the agent knows what is left of the two policies", || {
+        let services = client.json(&of_two.replace(SERVICES, "/v1/agent/services"));
+        services["narrowed"].is_null().ok_or(services)
+    });
 
     cluster["s1"].kill();
     for is_restarted in [false, true] {
@@ -200,7 +209,7 @@ fn each_token_gets_only_the_list_that_it_has_read_and_may_still_read() {
             read_without_leader(client, &web.replace(SERVICES, "/v1/health/service/web")).json()[0]["Node"]["Node"],
             "c1"
         );
-        assert_all_fail(client, &[&new, &narrowed, &deleted]);
+        assert_all_fail(client, &[&new, &narrowed, &of_two, &deleted]);
     }
 }
 

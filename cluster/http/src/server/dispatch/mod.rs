@@ -222,7 +222,7 @@ async fn process_request<B: RequestBody>(
         }
     };
     // Boxed: it must not enlarge the future of every blocking query.
-    Box::pin(plain_read::answer(api.agent.catalog(), handle(api, &route, forwarded, cx, body), stale)).await
+    Box::pin(plain_read::answer(&api.agent, handle(api, &route, forwarded, cx, body), stale)).await
 }
 
 /// Result of the steps before the body is read.

@@ -2,7 +2,9 @@
 //! no consistency and does not block.
 
 use http::{Uri, request::Parts};
-use usher_catalog::{Catalog, Freshness};
+use tokio::time::{Instant, sleep_until};
+use usher_catalog::Freshness;
+use usher_cluster::agent::Agent;
 
 use crate::{
     context::RequestContext,
@@ -28,20 +30,30 @@ pub(super) fn with_stale(mut head: Parts) -> Result<Parts, ApiError> {
 }
 
 /// The `strict` reply, or the `stale` one once the agent has no leader. If that fails, as for data that the agent lacks, a leader
-/// may still come in time.
+/// has the usual time to come.
 pub(super) async fn answer<F: Future<Output = Result<Reply, ApiError>>>(
-    catalog: &Catalog,
+    agent: &Agent,
     strict: impl Future<Output = Result<Reply, ApiError>>,
     stale: impl FnOnce() -> F,
 ) -> Result<Reply, ApiError> {
+    let deadline = Instant::now() + agent.options().rpc_hold;
+    let no_leader = || agent.catalog().wait_until(Freshness::is_leaderless);
     let without_leader = async {
-        catalog.wait_until(Freshness::is_leaderless).await;
-        Box::pin(stale()).await.ok().filter(|reply| reply.status.is_success())
+        no_leader().await;
+        match Box::pin(stale()).await {
+            // A server may have a leader again by now, which says nothing about this read.
+            Ok(reply) => reply.status.is_success().then(|| Ok(reply.without_leader())),
+            Err(error) if error.status.is_server_error() => {
+                sleep_until(deadline).await;
+                no_leader().await;
+                Some(Err(error))
+            }
+            Err(_) => None,
+        }
     };
     tokio::select! {
         biased;
-        // A server may have a leader again by now, which says nothing about this read.
-        Some(reply) = without_leader => Ok(reply.without_leader()),
+        Some(result) = without_leader => result,
         result = strict => result,
     }
 }
