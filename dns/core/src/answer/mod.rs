@@ -227,10 +227,10 @@ fn mark_old_data(context: &AnswerContext<'_>, out: &mut Answer<'_>) {
             code,
             format_args!("this data is {seconds} s old: no leader or no reachable server since then{overruled}{open}"),
         );
-    } else if is_overruled {
-        out.set_ede(code, format_args!("after an outage, this agent's checks and gossip override the catalog"));
     } else if out.has_instances && context.catalog.is_held_back() {
         out.set_ede(code, format_args!("the servers cannot reach most hosts and hold back: instances may have failed"));
+    } else if is_overruled {
+        out.set_ede(code, format_args!("after an outage, this agent's checks and gossip override the catalog"));
     } else {
         return;
     }
