@@ -91,7 +91,8 @@ fn a_restore_of_a_longer_history_does_not_delay_reads() {
     let (server, client) = (&cluster["s1"], &cluster["c1"]);
     register(server, "a", "web", 1);
     read(client, WEB);
-    assert_eq!(server.http().send(&Request::new("PUT", "/v1/snapshot?force").body(snapshot)).unwrap().status, 200);
+    let restored = server.http().send(&Request::new("PUT", "/v1/snapshot?force").body(snapshot)).unwrap();
+    assert_eq!((restored.status, restored.text().contains(".snap")), (200, false), "{}", restored.text());
     for key in ["a", "b"] {
         server.put(&format!("/v1/kv/{key}"), &json!(1));
         assert_eq!(client.json(WEB)[0]["Service"]["Port"], 99);
@@ -112,7 +113,7 @@ fn a_watch_ends_when_the_servers_are_gone() {
 
 #[test]
 #[ignore = "needs time"]
-fn a_watch_that_no_server_can_confirm_fails() {
+fn a_watch_that_no_server_can_confirm_says_so() {
     let mut cluster = TestCluster::loopback().servers(3);
     cluster.wait_until_formed();
     cluster.add("c1", HostRole::Client, json!({}));
@@ -122,7 +123,8 @@ fn a_watch_that_no_server_can_confirm_fails() {
     let waiting = cluster["c1"].http().open(&Request::new("GET", &target).timeout(MAX_WAIT)).unwrap();
     read(&cluster["c1"], WEB);
     ["s2", "s3"].into_iter().for_each(|server| cluster[server].kill());
-    assert_eq!(waiting.response().unwrap().status, 500);
+    let response = waiting.response().unwrap();
+    assert_eq!((response.status, response.header("X-Consul-KnownLeader")), (200, Some("false")));
 }
 
 #[test]

@@ -198,7 +198,9 @@ impl Client<'_> {
 
     fn get(&mut self, register: Register, mode: &str) -> Option<(RegisterValue, u64)> {
         let request = Request::new("GET", &register.read_path(mode)).timeout(READ_TIMEOUT);
-        register.parse(&self.send(&request).ok()?)
+        // Without a leader, a read of a service gets an old value, and says so.
+        let is_current = |response: &Response| response.header("X-Consul-KnownLeader") != Some("false");
+        register.parse(&self.send(&request).ok().filter(|response| mode == "stale" || is_current(response))?)
     }
 
     fn send(&mut self, request: &Request) -> io::Result<Response> {

@@ -101,7 +101,7 @@ fn a_host_that_returns_fails_nobody() {
         cluster.network().isolate(cluster.address("c4"));
         cluster.wait_for_members(&["c4"], &[&seen_alone[..], &[("s1", "failed")]].concat());
         wait_for_reply(&cluster["s1"], WEB, (NoError, 3), "");
-        assert_eq!(ask(&cluster["c4"], WEB).unwrap().records, 4, "it cannot tell who is dead");
+        cluster["c4"].wait_for_answer(WEB, &[&cluster.address("c4").to_string()]);
         cluster.network().heal();
         cluster.wait_for_members(&["s1", "c1", "c2", "c3", "c4"], &all_with_status("alive"));
         wait_for_reply(&cluster["s1"], WEB, (NoError, 4), "");

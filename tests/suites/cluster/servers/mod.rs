@@ -139,7 +139,7 @@ fn without_a_quorum_reads_that_allow_it_are_answered() {
         cluster[&name].kill();
     }
     let host = &cluster[&last];
-    for target in ["/v1/catalog/nodes", "/v1/catalog/nodes?consistent", "/v1/health/service/web"] {
+    for target in ["/v1/catalog/nodes?leader", "/v1/catalog/nodes?consistent", "/v1/health/service/web?leader"] {
         eventually("an error that says why", || {
             let response = host.try_get(target)?;
             match (response.status, response.text().trim()) {

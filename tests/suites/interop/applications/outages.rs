@@ -43,7 +43,8 @@ impl ApplicationSite {
     fn start(has_acls: bool) -> Self {
         let tokens = json!({"initial_management": ROOT, "default": ROOT});
         let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
-        let cluster = start_cluster_with(3, if has_acls { json!({"acl": acl}) } else { json!({}) });
+        let acl = if has_acls { acl } else { json!({}) };
+        let cluster = start_cluster_with(3, json!({"acl": acl, "leave_on_terminate": false}));
         let token = if has_acls { create_token(&cluster["s1"]) } else { String::new() };
         let properties = [
             "--spring.cloud.consul.discovery.tags=public".to_owned(),
