@@ -47,15 +47,15 @@ fn the_servers_stop_vouching_for_what_it_cannot_report() {
 #[test]
 #[ignore = "needs root, ip and nft"]
 fn it_answers_plain_reads_before_its_connection_ends() {
-    let cluster = with_web(TestCluster::namespaces().with(json!({"log_level": "debug"})).servers(1).clients(1));
+    let cluster = with_web(TestCluster::namespaces().servers(1).clients(1));
     let client = &cluster["c1"];
     let services = client.json("/v1/catalog/services");
     cluster.network().close_port(cluster.address("c1"), cluster.address("s1"), 8300);
-    let logged = client.log().len();
     assert_eq!(client.json("/v1/catalog/services"), services);
     let stale = client.try_get("/v1/health/service/web?stale").unwrap();
     assert_eq!(stale.header("X-Consul-KnownLeader"), Some("false"));
-    assert!(!client.log()[logged..].contains("subscription ended"));
+    let age: u64 = stale.header("X-Consul-LastContact").unwrap().parse().unwrap();
+    assert!(age >= 4000, "the age counts from the last sign of life, and not from the end of the connection: {age}");
 }
 
 #[test]
