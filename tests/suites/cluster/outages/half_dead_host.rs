@@ -2,7 +2,7 @@
 
 use hickory_proto::op::ResponseCode::{NXDomain, NoError, ServFail};
 use serde_json::{Value, json};
-use usher_tests::cluster::TestCluster;
+use usher_tests::{cluster::TestCluster, poll::eventually};
 
 use super::{WEB, fail_check, register_checked, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
 
@@ -49,6 +49,10 @@ fn the_servers_stop_vouching_for_what_it_cannot_report() {
 fn it_answers_plain_reads_before_its_connection_ends() {
     let cluster = with_web(TestCluster::namespaces().servers(1).clients(1));
     let client = &cluster["c1"];
+    eventually("the agent has a current copy of the service", || {
+        let response = client.try_get("/v1/health/service/web?stale")?;
+        (response.header("X-Consul-KnownLeader") == Some("true")).ok_or_else(|| response.text())
+    });
     let services = client.json("/v1/catalog/services");
     cluster.network().close_port(cluster.address("c1"), cluster.address("s1"), 8300);
     assert_eq!(client.json("/v1/catalog/services"), services);
