@@ -1,4 +1,4 @@
-//! What is known of an instance besides the results of its own checks. Pure.
+//! The standing of an instance, apart from the results of its own checks. Pure.
 
 use std::sync::Arc;
 

@@ -46,7 +46,7 @@ pub(crate) enum Channel {
     Stale,
 }
 
-/// What a client wants to know.
+/// The subject of a client's lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Interest {
     /// The programs to which it should send requests.

@@ -34,7 +34,7 @@ struct SilentPeriod {
     is_dialing: bool,
 }
 
-/// What a link says about the way to its server.
+/// The reachability of a link's server.
 pub(super) enum LinkReach {
     /// It is not connected, or not any more.
     Unknown,

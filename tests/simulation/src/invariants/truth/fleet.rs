@@ -36,7 +36,7 @@ enum Mistake {
     Refused,
 }
 
-/// What a program is worth to the client who asks. The best is the lowest.
+/// The rank of a program for the client who asks. The best is the lowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Worth {
     /// The answer must have it.
