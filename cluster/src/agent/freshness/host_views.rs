@@ -9,6 +9,7 @@ use std::{
     sync::Arc,
 };
 
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use usher_catalog::{
     knowledge::{AgentLocation, HostPresence, HostView, HostViews, network_of},
@@ -23,8 +24,16 @@ use crate::liveness::{HostEvidence, Sighting, UnknownReason, Verdict, record, ti
 /// Output of `serfHealth` for a host that this agent finds to be out.
 const DEAD_OUTPUT: &str = "Agent not live or unreachable from this agent";
 
-/// The word of each host that has given any.
-pub(super) type HostRecords = BTreeMap<NodeName, Arc<HostRecord>>;
+/// What an agent has learned of other hosts, and may be unable to learn again after a restart.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct OutageFindings {
+    pub(super) dead: DeadHosts,
+    #[serde(default)]
+    pub(super) silent: BTreeSet<NodeName>,
+    /// The word of each host that has given any.
+    #[serde(rename = "unreported")]
+    pub(super) records: BTreeMap<NodeName, Arc<HostRecord>>,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct HostObserver {
@@ -38,19 +47,27 @@ pub(super) struct HostObserver {
 }
 
 impl HostObserver {
-    /// Begins with the records from before a restart.
-    pub(super) fn new(records: HostRecords, now: Instant) -> Self {
+    /// Begins with the findings from before a restart.
+    pub(super) fn new(findings: OutageFindings, now: Instant) -> Self {
         let mut observer = Self::default();
-        for (name, record) in records {
+        for name in findings.silent {
+            observer.view_mut(name).presence = HostPresence::Silent;
+        }
+        for (name, record) in findings.records {
             observer.withdrawn.insert(name.clone(), (record.clone(), now));
             observer.view_mut(name).record = record;
         }
         observer
     }
 
-    pub(super) fn records(&self) -> HostRecords {
+    pub(super) fn findings(&self, dead: DeadHosts) -> OutageFindings {
         let authors = self.views.iter().filter(|(_, view)| !view.record.is_empty());
-        authors.map(|(name, view)| (name.clone(), view.record.clone())).collect()
+        let records = authors.map(|(name, view)| (name.clone(), view.record.clone())).collect();
+        OutageFindings { dead, silent: self.silent().cloned().collect(), records }
+    }
+
+    pub(super) fn silent(&self) -> impl Iterator<Item = &NodeName> {
+        self.views.iter().filter(|(_, view)| view.presence == HostPresence::Silent).map(|(name, _)| name)
     }
 
     /// Whether a live host has not reported its changes yet, or has only just done so.
@@ -155,7 +172,7 @@ mod tests {
     /// Whether the instances `a` and `b` are taken away.
     fn losses(records: &HostObserver) -> [bool; 2] {
         let service = |id: &str| Service { id: id.into(), ..Service::default() };
-        ["a", "b"].map(|id| records.records().values().any(|record| record.loss(&service(id)).is_some()))
+        ["a", "b"].map(|id| records.views.values().any(|view| view.record.loss(&service(id)).is_some()))
     }
 
     /// The tag with the state of one critical instance.

@@ -30,8 +30,8 @@ use usher_raft::Leadership;
 
 use self::{
     client_contact::ClientContact,
-    host_views::{HostObserver, HostRecords},
-    outage_file::{OutageFile, OutageFindings},
+    host_views::{HostObserver, OutageFindings},
+    outage_file::OutageFile,
     server_contact::ServerContact,
     tracker::FreshnessTracker,
 };
@@ -63,11 +63,11 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
         }
     };
     let (stale_sender, is_stale) = watch::channel(true);
-    let (dead_sender, mut dead_nodes) = watch::channel(file.saved.dead.clone());
+    let (dead_sender, mut dead_nodes) = watch::channel(file.findings.dead.clone());
     let finding = dead_hosts::run(&agent, members.clone(), is_stale, dead_sender);
     let tracking = async {
         let started = Instant::now();
-        let mut tracker = FreshnessTracker::new(&agent, file.saved.clone(), &stored, started);
+        let mut tracker = FreshnessTracker::new(&agent, file.findings.clone(), &stored, started);
         drop(stored);
         loop {
             let current = members.borrow_and_update().clone();
@@ -101,11 +101,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
             if !may_be_stale && agent.node.catalog.staleness().is_none() {
                 tracker.hosts = HostObserver::default();
             }
-            file.save(OutageFindings {
-                dead,
-                records: if may_be_stale { tracker.hosts.records() } else { HostRecords::new() },
-            })
-            .await;
+            file.update(if may_be_stale { tracker.hosts.findings(dead) } else { OutageFindings::default() }).await;
             match &mut source {
                 ContactSource::Client(client) => client.save_if_due(&agent).await,
                 ContactSource::Server(server) => server.save_if_due().await,
@@ -125,6 +121,7 @@ pub(super) async fn run(agent: Arc<Inner>, mut members: watch::Receiver<Arc<Memb
         }
     };
     agent.node.stop.run_until_cancelled(async { tokio::join!(finding, tracking) }).await;
+    file.save().await;
     match &mut source {
         ContactSource::Client(client) => client.save(&agent).await,
         ContactSource::Server(server) => server.save().await,

@@ -3,28 +3,20 @@
 
 use std::{path::Path, time::Duration};
 
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use usher_platform::datadir::StateFile;
 
-use super::{dead_hosts::DeadHosts, host_views::HostRecords};
+use super::host_views::OutageFindings;
 
 const FILE: &str = "outage.json";
-/// Pause after a write for each record in it, so that a large outage costs no more than a small one.
-const PAUSE_PER_RECORD: Duration = Duration::from_millis(2);
-
-/// Contents of the file.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct OutageFindings {
-    pub(super) dead: DeadHosts,
-    #[serde(rename = "unreported")]
-    pub(super) records: HostRecords,
-}
+/// Pause after a write for each host in it, so that a large outage costs no more than a small one.
+const PAUSE_PER_HOST: Duration = Duration::from_millis(2);
 
 pub(super) struct OutageFile {
     file: StateFile,
     next_write: Instant,
-    pub(super) saved: OutageFindings,
+    has_news: bool,
+    pub(super) findings: OutageFindings,
 }
 
 impl OutageFile {
@@ -32,21 +24,26 @@ impl OutageFile {
     pub(super) async fn open(data_dir: Option<&Path>) -> Self {
         let file = StateFile::unsynced(data_dir, FILE);
         let json = file.read().await;
-        let saved = json.and_then(|json| serde_json::from_value(json).ok()).unwrap_or_default();
-        Self { file, next_write: Instant::now(), saved }
+        let findings = json.and_then(|json| serde_json::from_value(json).ok()).unwrap_or_default();
+        Self { file, next_write: Instant::now(), has_news: false, findings }
     }
 
-    /// Writes the findings if they have changed.
-    pub(super) async fn save(&mut self, findings: OutageFindings) {
-        let now = Instant::now();
-        if now < self.next_write || findings == self.saved {
-            return;
+    /// Takes the present findings, and writes them soon if they have changed.
+    pub(super) async fn update(&mut self, findings: OutageFindings) {
+        self.has_news |= findings != self.findings;
+        self.findings = findings;
+        if self.has_news && Instant::now() >= self.next_write {
+            self.save().await;
         }
-        self.next_write = now + PAUSE_PER_RECORD.mul_f64(findings.records.len() as f64);
-        self.saved = findings;
-        let has_findings = self.saved != OutageFindings::default();
+    }
+
+    pub(super) async fn save(&mut self) {
+        let hosts = self.findings.silent.len() + self.findings.records.len();
+        self.next_write = Instant::now() + PAUSE_PER_HOST.mul_f64(hosts as f64);
+        self.has_news = false;
+        let has_findings = self.findings != OutageFindings::default();
         let write =
-            async { self.file.set(has_findings.then(|| serde_json::to_string(&self.saved)).transpose()?).await };
+            async { self.file.set(has_findings.then(|| serde_json::to_string(&self.findings)).transpose()?).await };
         // A disk that hangs must not delay the detection of failures.
         if let Ok(Err(error)) = tokio::time::timeout(super::OUTAGE_INTERVAL, write).await {
             tracing::warn!(target: "agent", %error, "Cannot store which hosts have failed during the outage");

@@ -1,6 +1,6 @@
 //! Follows an outage from its beginning to the end of its aftermath: what the agent adds to its copy, and what it gossips.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use usher_catalog::{
@@ -14,9 +14,8 @@ use usher_model::{NodeName, Service, TagKey};
 
 use super::{
     dead_hosts::DeadHosts,
-    host_views::HostObserver,
+    host_views::{HostObserver, OutageFindings},
     leader_contact::LeaderContact,
-    outage_file::OutageFindings,
     own_record::{InstanceComparisons, OwnRecord},
     reported_node::ReportedNode,
 };
@@ -70,7 +69,7 @@ impl<'a> FreshnessTracker<'a> {
             agent,
             started: now,
             outage: (findings != OutageFindings::default()).then(|| StalePeriod::new(now)),
-            hosts: HostObserver::new(findings.records, now),
+            hosts: HostObserver::new(findings, now),
             own_record: OwnRecord::default(),
             own_node: None,
             stored_services: stored.services.values().cloned().collect(),
@@ -110,7 +109,9 @@ impl<'a> FreshnessTracker<'a> {
         if self.outage.is_none() && !is_held_back {
             return None;
         }
-        if let Some(outage) = self.outage.as_mut().filter(|_| contact.may_lack_changes()) {
+        if let Some(outage) = &mut self.outage
+            && contact.may_lack_changes()
+        {
             outage.last_stale = now;
         }
         self.hosts.observe(members, dead_nodes, now);
@@ -184,7 +185,7 @@ impl<'a> FreshnessTracker<'a> {
         if !contact.is_outage() {
             let outage = self.outage.take();
             self.outage = outage.filter(|outage| now < outage.last_seen + self.aftermath(outage, dead_nodes));
-            self.own_node = self.own_node.take().filter(|_| self.outage.is_some());
+            self.own_node.take_if(|_| self.outage.is_none());
             return;
         }
         let outage = self.outage.get_or_insert_with(|| StalePeriod::new(now));
@@ -202,9 +203,10 @@ impl<'a> FreshnessTracker<'a> {
     /// The time that the servers may need to learn what this agent knows.
     fn aftermath(&self, outage: &StalePeriod, dead_nodes: &DeadHosts) -> Duration {
         let state = self.agent.node.catalog.state();
-        let is_unmarked = |(name, has_failed): (&NodeName, bool)| !has_failed && dead_nodes.contains_key(name);
-        let has_unmarked_death = !dead_nodes.is_empty() && state.instance_hosts().any(is_unmarked);
-        if has_unmarked_death || self.hosts.has_unreported_changes() {
+        let missed: BTreeSet<&NodeName> = dead_nodes.keys().chain(self.hosts.silent()).collect();
+        let is_unmarked = |(name, has_failed): (&NodeName, bool)| !has_failed && missed.contains(name);
+        let has_unmarked_host = !missed.is_empty() && state.instance_hosts().any(is_unmarked);
+        if has_unmarked_host || self.hosts.has_unreported_changes() {
             ABSENCE_TIME + SETTLING_TIME
         } else if outage.last_seen - outage.began >= ELECTION_TIME && outage.has_hosts {
             SETTLING_TIME

@@ -237,6 +237,22 @@ fn a_host_that_was_out_stays_out_when_its_last_witness_restarts() {
     });
 }
 
+/// A single witness cannot tell a silent host from its own isolation, so it finds no death.
+#[test]
+#[ignore = "needs time"]
+fn a_silent_host_stays_out_when_its_last_witness_restarts() {
+    let mut cluster =
+        with_web(TestCluster::loopback().with(json!({"leave_on_terminate": false})).servers(1).clients(2));
+    wait_for_saved_copy(&cluster["c2"], &["service:web"]);
+    cluster["s1"].kill();
+    cluster["c1"].freeze();
+    let witness = &mut cluster["c2"];
+    wait_for_reply(witness, WEB, (NoError, 1), OLD);
+    witness.stop(Signal::TERM);
+    witness.start();
+    wait_for_reply(witness, WEB, (NoError, 1), OLD);
+}
+
 #[test]
 fn the_instances_of_a_server_leave_when_its_host_shuts_down() {
     let mut cluster = with_web(TestCluster::loopback().servers(2).clients(1));
