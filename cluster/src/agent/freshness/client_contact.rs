@@ -21,6 +21,8 @@ use crate::{
 
 /// A copy on disk that is older at the start proves no absence.
 const OLD_FILE_AGE: Duration = Duration::from_secs(600);
+/// Time without a live server's response after which other hosts with the same fault have said so.
+const LEFT_OUT_TIME: Duration = SPREADING_TIME.saturating_add(SETTLING_TIME);
 /// Interval at which the log says so again.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Pauses between writes of a copy that has changed. A new agent learns most of its names at first. With the time for a look
@@ -84,8 +86,9 @@ impl ClientContact {
         let is_moving = self.client.cache.is_moving();
         let copy_age = self.client.cache.copy_age();
         let lacks_updates = copy_age.is_none_or(|age| !age.is_zero()) && !is_moving;
-        let still_silent = self.silent_since.filter(|_| outage.is_some() && copy_age != Some(Duration::ZERO));
-        self.silent_since = still_silent.or_else(|| Some(agent.node.connections.silence()?.since));
+        if self.silent_since.is_none() || outage.is_none() || copy_age == Some(Duration::ZERO) {
+            self.silent_since = agent.node.connections.silence().map(|silence| silence.since);
+        }
         let silence = self.silent_since.map(|since| since.elapsed());
         let copy_age = copy_age.map(|age| age.max(silence.unwrap_or_default()));
         let is_cut_off = self.has_started && (!has_server || silence.is_some() || is_failing && lacks_updates);
@@ -109,7 +112,7 @@ impl ClientContact {
             (true, false) if agent.local.unsent_reason().is_some() => agent.local.request_full_sync(),
             _ => {}
         }
-        self.announce(agent, is_cut_off && has_server);
+        self.announce(agent, is_cut_off && has_server, age.unwrap_or_default());
         let has_stalled_writes = self.client.pending_writes.are_stalled() || agent.local.unsent_reason().is_some();
         LeaderContact {
             freshness: match age {
@@ -117,8 +120,7 @@ impl ClientContact {
                 Some(age) if is_cut_off => Freshness::CutOff { age },
                 Some(age) => without_leader(age, self.started.elapsed()),
             },
-            // Hosts with the same fault have said so by then.
-            is_left_out: self.half_dead.is_some_and(|(since, _)| since.elapsed() >= SPREADING_TIME + SETTLING_TIME),
+            is_left_out: self.half_dead.is_some_and(|(since, _)| since.elapsed() >= LEFT_OUT_TIME),
             has_stalled_writes,
             has_stale_part: !self.client.cache.max_age().is_zero(),
             is_from_file: self.is_from_file,
@@ -136,7 +138,7 @@ impl ClientContact {
     }
 
     /// Says in gossip and in the log that this agent reaches no live server, once that has lasted.
-    fn announce(&mut self, agent: &Inner, is_half_dead: bool) {
+    fn announce(&mut self, agent: &Inner, is_half_dead: bool, copy_age: Duration) {
         let now = Instant::now();
         if !is_half_dead {
             if let Some((_, Some(_))) = self.half_dead.take() {
@@ -145,7 +147,8 @@ impl ClientContact {
             }
             return;
         }
-        let (since, logged) = self.half_dead.get_or_insert((now, None));
+        let began = now.checked_sub(time_cut_off_before(self.started.elapsed(), copy_age)).unwrap_or(now);
+        let (since, logged) = self.half_dead.get_or_insert((began, None));
         // Servers that are dead have failed in gossip by then.
         if now - *since < SPREADING_TIME {
             return;
@@ -194,6 +197,11 @@ fn is_stale_at(age: Duration, was_stale: bool) -> bool {
     age >= RECONNECT_TIME || was_stale && !age.is_zero()
 }
 
+/// The time for which an agent has missed changes when it first fails to reach a live server. A restart does not begin it anew.
+fn time_cut_off_before(uptime: Duration, copy_age: Duration) -> Duration {
+    if uptime < SETTLING_TIME { copy_age.min(LEFT_OUT_TIME) } else { Duration::ZERO }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -202,6 +210,14 @@ mod tests {
     fn a_copy_that_keeps_changing_is_saved_within_30_seconds() {
         let mut pauses = SAVE_PAUSES;
         assert!((0..100).all(|_| pauses.next_pause() < Duration::from_secs(28)));
+    }
+
+    #[test]
+    fn a_restart_gives_a_former_primary_no_further_time() {
+        let hour = Duration::from_hours(1);
+        assert_eq!(time_cut_off_before(SPREADING_TIME, hour), LEFT_OUT_TIME);
+        assert_eq!(time_cut_off_before(SPREADING_TIME, ELECTION_TIME), ELECTION_TIME);
+        assert_eq!(time_cut_off_before(hour, hour), Duration::ZERO, "servers that return are not reached at once");
     }
 
     #[test]
