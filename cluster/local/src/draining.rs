@@ -48,7 +48,7 @@ impl LocalRegistry {
 
 /// Runs until `stop`.
 pub async fn run(local: Arc<LocalRegistry>, stop: CancellationToken) {
-    let mut states = local.states.subscribe();
+    let mut states = local.watch_states();
     let ending = async {
         loop {
             let (next, now) = (local.registrations.load().next_draining_end(), clock::unix_millis());

@@ -1,15 +1,15 @@
 //! Registrations of this agent: saved on disk, and synchronised with the catalog (anti-entropy).
 //!
 //! ```text
-//!   definition ─► validate ─► registrations (a change tried on a clone) ─► store (on disk) ─► published
+//!   definition ─► validate ─► registrations (a change tried on a draft) ─► store (on disk) ─► published
 //!                                                                                                │
 //!             catalog ◄── commands ◄── catalog_sync (what differs) ◄─────────────────────────────┘
 //! ```
 //!
 //! `validate`, `from_definition` and `registrations` are pure. One task (`writer`) makes the changes in batches, so that
 //! many registrations share the syncs of the disk. The caller then pushes its own change to the catalog by
-//! `catalog_sync`, and a task (`anti_entropy`) compares everything periodically. `check_results` are published the same
-//! way, but not written to the store, and many are sent to the catalog together.
+//! `catalog_sync`, and a task (`anti_entropy`) compares everything periodically. Check results are `published` at once,
+//! and not written to the store. `check_results` sends many to the catalog together.
 //!
 //! Changes of one service are serialised: the catalog never gets an older state of it after a newer one.
 
@@ -26,6 +26,7 @@ mod from_definition;
 mod growth;
 pub mod health;
 pub mod node;
+mod published;
 pub(crate) mod registrations;
 mod repair;
 mod store;
@@ -35,10 +36,9 @@ mod writer;
 
 use std::{sync::Arc, time::Duration};
 
-use arc_swap::ArcSwap;
 use futures_util::{FutureExt, future::BoxFuture};
 use imbl::OrdMap;
-use tokio::sync::{MutexGuard, watch};
+use tokio::sync::MutexGuard;
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
     Catalog, NodeEntry, SubscriptionSource, Topic, TopicWatch,
@@ -60,7 +60,7 @@ use usher_platform::{
 pub use self::{
     anti_entropy::run as run_anti_entropy,
     check_ids::defined_id,
-    check_results::{push_task::run as run_check_sync, queue::ResultTicket},
+    check_results::push_task::run as run_check_sync,
     draining::run as run_draining_timer,
     from_definition::checks as declared_checks,
     registrations::{
@@ -72,9 +72,10 @@ pub use self::{
 };
 use self::{
     catalog_sync::{CatalogSync, SyncOptions, comparison::SyncMode},
-    check_results::{queue::CheckResultQueue, schedule::CheckSchedule},
+    check_results::schedule::UnsentResults,
     declared_tags::DeclaredTags,
     node::OwnNode,
+    published::PublishedTable,
     registrations::{FileChange, OperationEffect, RegistrationOperation, StoredCheck, StoredService, UndoRecord},
     store::RegistrationStore,
     validate::ScriptPolicy,
@@ -238,12 +239,7 @@ pub struct LocalRegistry {
     catalog: Arc<Catalog>,
     source: Option<Arc<dyn SubscriptionSource>>,
     registrations: RegistrationEditor,
-    states: watch::Sender<Arc<LocalState>>,
-    specs: watch::Sender<CheckSpecs>,
-    results: Arc<CheckResultQueue>,
-    /// Number of the last result that the writer has published. Closed when the writer has ended.
-    published_results: watch::Receiver<u64>,
-    check_schedule: Arc<CheckSchedule>,
+    unsent_results: Arc<UnsentResults>,
     sync: CatalogSync,
 }
 
@@ -268,21 +264,12 @@ impl LocalRegistry {
                 (Some(store), records)
             }
         };
-        let states = watch::Sender::new(records.state().clone());
-        let specs = watch::Sender::new(records.specs().clone());
-        let records = Arc::new(ArcSwap::from_pointee(records));
-        let (registrations, requests) = RegistrationEditor::new(records.clone());
-        let results = Arc::new(CheckResultQueue::new(records.clone()));
-        let check_schedule = Arc::new(CheckSchedule::new(options.update_interval));
+        let published = Arc::new(PublishedTable::new(records));
+        let (registrations, requests) = RegistrationEditor::new(published.clone());
+        let unsent_results = Arc::new(UnsentResults::new(options.update_interval));
         let declared_tags = Arc::<DeclaredTags>::default();
-        let (published_sender, published_results) = watch::channel(0);
         let writer = RegistrationWriter {
-            records,
-            states: states.clone(),
-            specs: specs.clone(),
-            results: results.clone(),
-            published_results: published_sender,
-            check_schedule: check_schedule.clone(),
+            published,
             declared_tags: declared_tags.clone(),
             store,
             conditions: options.conditions.clone(),
@@ -295,7 +282,7 @@ impl LocalRegistry {
             proposer,
             acl_resolver: options.acl_resolver,
             registrations: registrations.clone(),
-            check_schedule: check_schedule.clone(),
+            unsent_results: unsent_results.clone(),
             declared_tags,
             conditions: options.conditions,
         });
@@ -306,11 +293,7 @@ impl LocalRegistry {
             source: options.source,
             catalog,
             registrations,
-            states,
-            specs,
-            results,
-            published_results,
-            check_schedule,
+            unsent_results,
             sync,
         }))
     }
@@ -447,7 +430,7 @@ impl LocalRegistry {
 
     /// Waits until the registrations differ from the snapshot `seen`, and returns the current ones.
     pub async fn wait_for_change(&self, seen: &Arc<LocalState>) -> Arc<LocalState> {
-        let mut versions = self.states.subscribe();
+        let mut versions = self.watch_states();
         // The sender lives in `self`, so the wait cannot fail. If it did, the newest snapshot would be the right
         // result.
         let _ = versions.wait_for(|version| !Arc::ptr_eq(version, seen)).await;

@@ -50,7 +50,7 @@ use self::{
 };
 use super::{
     LocalError, Proposer,
-    check_results::schedule::CheckSchedule,
+    check_results::schedule::UnsentResults,
     declared_tags::DeclaredTags,
     node::OwnNode,
     registrations::{OperationEffect, RegistrationOperation, SyncTarget},
@@ -81,7 +81,7 @@ pub(crate) struct CatalogSync {
     proposer: Arc<dyn Proposer>,
     acl_resolver: Arc<AclResolver>,
     registrations: RegistrationEditor,
-    check_schedule: Arc<CheckSchedule>,
+    unsent_results: Arc<UnsentResults>,
     declared_tags: Arc<DeclaredTags>,
     former_tokens: FormerTokens,
     /// Held through a whole change of a target, from the disk to the catalog.
@@ -108,7 +108,7 @@ pub(crate) struct SyncOptions {
     pub(crate) proposer: Arc<dyn Proposer>,
     pub(crate) acl_resolver: Arc<AclResolver>,
     pub(crate) registrations: RegistrationEditor,
-    pub(crate) check_schedule: Arc<CheckSchedule>,
+    pub(crate) unsent_results: Arc<UnsentResults>,
     pub(crate) declared_tags: Arc<DeclaredTags>,
     pub(crate) conditions: ConditionRegistry,
 }
@@ -122,7 +122,7 @@ impl CatalogSync {
             proposer: options.proposer,
             acl_resolver: options.acl_resolver,
             registrations: options.registrations,
-            check_schedule: options.check_schedule,
+            unsent_results: options.unsent_results,
             declared_tags: options.declared_tags,
             former_tokens: FormerTokens::default(),
             change_locks: TargetLocks::new(),
@@ -229,7 +229,7 @@ impl CatalogSync {
         let entry = self.catalog_entry();
         let records = self.registrations.load();
         let node = self.node.load();
-        let is_output_pending = |key: &CheckId| self.check_schedule.is_output_pending(key);
+        let is_output_pending = |key: &CheckId| self.unsent_results.queue.lock().is_output_pending(key);
         let are_tags_pending = |key: &ServiceId| self.declared_tags.is_pending(key);
         look(SyncComparison {
             node: &node,

@@ -4,6 +4,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::OptionFuture;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::proposal::ClusterError;
 use usher_platform::backoff::Backoff;
@@ -17,23 +19,17 @@ const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_
 
 /// Runs until `stop`.
 pub async fn run(local: Arc<LocalRegistry>, stop: CancellationToken) {
-    let schedule = local.check_schedule.clone();
+    let unsent = &local.unsent_results;
     let mut pauses = PAUSES;
     let mut has_failed = false;
     loop {
-        let next = schedule.next_due();
-        let due = async {
-            match next {
-                Some(at) => tokio::time::sleep_until(at).await,
-                None => std::future::pending().await,
-            }
-        };
+        let next_due = unsent.queue.lock().next_due();
         tokio::select! {
             () = stop.cancelled() => return,
-            () = schedule.changed() => {}
-            () = due => {}
+            () = unsent.added.notified() => {}
+            Some(()) = OptionFuture::from(next_due.map(sleep_until)) => {}
         }
-        let keys = schedule.take(MAX_BATCH);
+        let keys = unsent.queue.lock().take(Instant::now(), MAX_BATCH);
         if keys.is_empty() {
             continue;
         }
@@ -52,7 +48,7 @@ pub async fn run(local: Arc<LocalRegistry>, stop: CancellationToken) {
                 if !std::mem::replace(&mut has_failed, true) {
                     tracing::warn!(target: "agent", %error, checks = keys.len(), "Check results will be synchronised later");
                 }
-                schedule.retry(keys, pauses.next_pause());
+                unsent.queue.lock().retry(keys, Instant::now() + pauses.next_pause());
             }
         }
     }

@@ -26,64 +26,25 @@ const CHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// `allowances` is cleaned up when its size has doubled, and not below this size.
 const MIN_ALLOWANCES: usize = 1024;
 
-/// The results to send, as the writer and the task that sends them share them.
-pub(crate) struct CheckSchedule {
-    queue: Mutex<CheckSyncQueue>,
-    changed: Notify,
+/// The results to send, as the checks and the task that sends them share them.
+pub(crate) struct UnsentResults {
+    pub(crate) queue: Mutex<CheckSyncQueue>,
+    pub(super) added: Notify,
 }
 
-impl CheckSchedule {
+impl UnsentResults {
     pub(crate) fn new(update_interval: Duration) -> Self {
-        Self { queue: Mutex::new(CheckSyncQueue::new(update_interval)), changed: Notify::new() }
+        Self { queue: Mutex::new(CheckSyncQueue::new(update_interval)), added: Notify::new() }
     }
 
-    /// Schedules changed results.
-    pub(crate) fn add(&self, changes: Vec<ResultChange>) {
-        if changes.is_empty() {
-            return;
-        }
-        let now = Instant::now();
-        let mut queue = self.queue.lock();
-        for change in changes {
-            queue.schedule(change, now, rand::random());
-        }
-        drop(queue);
-        self.changed.notify_one();
-    }
-
-    /// Clears the queue.
-    pub(crate) fn clear(&self) {
-        self.queue.lock().clear();
-    }
-
-    /// Whether only a change of output is queued for this check.
-    pub(crate) fn is_output_pending(&self, key: &CheckId) -> bool {
-        self.queue.lock().is_output_pending(key)
-    }
-
-    /// Waits until results are added.
-    pub(super) async fn changed(&self) {
-        self.changed.notified().await;
-    }
-
-    /// Time at which the next result is due.
-    pub(super) fn next_due(&self) -> Option<Instant> {
-        self.queue.lock().next_due()
-    }
-
-    /// Takes the checks that are due, at most `max`.
-    pub(super) fn take(&self, max: usize) -> Vec<CheckId> {
-        self.queue.lock().take(Instant::now(), max)
-    }
-
-    /// Schedules results that could not be sent for another attempt after `pause`.
-    pub(super) fn retry(&self, keys: Vec<CheckId>, pause: Duration) {
-        self.queue.lock().retry(keys, Instant::now() + pause);
+    pub(crate) fn add(&self, change: ResultChange) {
+        self.queue.lock().schedule(change, Instant::now(), rand::random());
+        self.added.notify_one();
     }
 }
 
 /// Results to send, with at most one entry per check.
-struct CheckSyncQueue {
+pub(crate) struct CheckSyncQueue {
     update_interval: Duration,
     /// Due times by check id.
     due: DeadlineQueue<CheckId>,
@@ -131,7 +92,7 @@ impl CheckSyncQueue {
     }
 
     /// Schedules results that could not be sent for another attempt at `at`.
-    fn retry(&mut self, keys: Vec<CheckId>, at: Instant) {
+    pub(super) fn retry(&mut self, keys: Vec<CheckId>, at: Instant) {
         for key in keys {
             self.output_only.remove(&key);
             let at = self.due.get(&key).map_or(at, |due_at| due_at.min(at));
@@ -140,7 +101,7 @@ impl CheckSyncQueue {
     }
 
     /// Takes the checks that are due, at most `max`.
-    fn take(&mut self, now: Instant, max: usize) -> Vec<CheckId> {
+    pub(super) fn take(&mut self, now: Instant, max: usize) -> Vec<CheckId> {
         let mut keys = Vec::new();
         while keys.len() < max
             && let Some((_, key)) = self.due.pop(now)
@@ -152,17 +113,17 @@ impl CheckSyncQueue {
     }
 
     /// Clears the queue.
-    fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Self::new(self.update_interval);
     }
 
     /// Time at which the next result is due.
-    fn next_due(&self) -> Option<Instant> {
+    pub(super) fn next_due(&self) -> Option<Instant> {
         self.due.next_due()
     }
 
     /// Whether only a change of output is queued for this check: the catalog may have an older one.
-    fn is_output_pending(&self, key: &CheckId) -> bool {
+    pub(crate) fn is_output_pending(&self, key: &CheckId) -> bool {
         self.output_only.contains(key)
     }
 

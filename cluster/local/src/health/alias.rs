@@ -206,7 +206,7 @@ mod tests {
 
     fn set(records: &mut RegistrationTable, key: &str, status: HealthStatus, output: &str) {
         let spec = records.specs().get(&AnyCase(key)).unwrap().clone();
-        records.set_results([(key.into(), CheckResult::new(&spec, status, output.to_owned()))]);
+        records.set_result(CheckResult::new(&spec, status, output.to_owned()));
     }
 
     fn shown(records: &RegistrationTable, key: &str) -> String {

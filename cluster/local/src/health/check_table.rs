@@ -18,7 +18,7 @@ use super::{
     output,
 };
 use crate::{
-    LocalRegistry, ResultTicket,
+    LocalRegistry, RegistrationTable,
     registrations::{CheckResult, same_spec},
 };
 
@@ -44,15 +44,6 @@ pub(super) struct PendingTask {
     pub(super) task: CheckTask,
     /// That of the event.
     pub(super) output: String,
-}
-
-/// The consequences of an event.
-#[derive(Default)]
-pub(super) struct EventOutcome {
-    /// Of a result that is not published yet.
-    pub(super) ticket: Option<ResultTicket>,
-    /// Whether the check has another status, or its first result.
-    pub(super) is_news: bool,
 }
 
 impl CheckTable {
@@ -88,31 +79,19 @@ impl CheckTable {
         self.transition(shared, key, None, String::new());
     }
 
-    /// Applies an event that comes with this output.
-    pub(super) fn apply(
-        &mut self,
-        shared: &HealthShared,
-        key: &CheckId,
-        event: CheckEvent,
-        output: String,
-    ) -> EventOutcome {
+    /// Applies an event that comes with this output. Returns whether the check has another status, or its first result.
+    pub(super) fn apply(&mut self, shared: &HealthShared, key: &CheckId, event: CheckEvent, output: String) -> bool {
         self.transition(shared, key, Some(event), output)
     }
 
-    fn transition(
-        &mut self,
-        shared: &HealthShared,
-        key: &CheckId,
-        event: Option<CheckEvent>,
-        output: String,
-    ) -> EventOutcome {
+    fn transition(&mut self, shared: &HealthShared, key: &CheckId, event: Option<CheckEvent>, output: String) -> bool {
         let registrations = shared.local.registrations();
         let Some(spec) = registrations.specs().get(key) else {
             self.remove(shared, key);
-            return EventOutcome::default();
+            return false;
         };
         let is_defined = self.define(shared, key, spec);
-        let Some(CheckEntry { state, .. }) = self.entries.get_mut(key) else { return EventOutcome::default() };
+        let Some(CheckEntry { state, .. }) = self.entries.get_mut(key) else { return false };
         let facts = CheckFacts {
             spec,
             now: Instant::now(),
@@ -120,7 +99,7 @@ impl CheckTable {
             catalog_index: shared.local.catalog().load().applied_index(),
         };
         let saved_parts = (state.inherited_until(), state.probation_index());
-        let difference = find_difference(shared, state, key, registrations.has_reaped(spec));
+        let difference = find_difference(&registrations, state, spec);
         for change in is_defined.then_some(CheckEvent::Defined).into_iter().chain(difference) {
             state.next(change, &facts);
         }
@@ -140,12 +119,12 @@ impl CheckTable {
         let (status, next_due) = (state.status(), state.next_due());
         let has_failed = status == HealthStatus::Critical && status != former_status;
         self.schedule(shared, key, next_due);
-        let ticket = self.carry_out(shared, spec, effect, status, output);
+        self.carry_out(shared, spec, effect, status, output);
         if has_failed || has_returned {
             // A crash must not bring back the former status, or end a probation.
             shared.result_saver.hurry();
         }
-        EventOutcome { ticket, is_news }
+        is_news
     }
 
     /// Returns whether the definition is new to the check's state.
@@ -193,22 +172,19 @@ impl CheckTable {
         effect: CheckEffect,
         status: HealthStatus,
         output: String,
-    ) -> Option<ResultTicket> {
+    ) {
         let mut start = |task, output| {
             self.tasks.push(PendingTask { spec: spec.clone(), task, output: shared.kept_output(output) });
             shared.checks_changed.notify_one();
         };
         let output = match effect {
-            CheckEffect::None => return None,
+            CheckEffect::None => return,
             CheckEffect::RunEarly => {
                 self.early_runs.push(spec.id.clone());
                 shared.checks_changed.notify_one();
-                return None;
+                return;
             }
-            CheckEffect::Start(task) => {
-                start(task, output);
-                return None;
-            }
+            CheckEffect::Start(task) => return start(task, output),
             CheckEffect::PublishAndStart(task) => {
                 start(task, String::new());
                 output
@@ -216,23 +192,21 @@ impl CheckTable {
             CheckEffect::Publish => output,
             CheckEffect::PublishExpiry => {
                 tracing::warn!(target: "agent", "Check missed TTL, is now critical: check={}", spec.id);
-                output::expired(&shared.local.latest_output(&spec.id).unwrap_or_default())
+                output::expired(shared.local.registrations().check(&spec.id).map_or("", |check| &check.output))
             }
         };
-        let result = CheckResult { spec: spec.clone(), status, output: shared.kept_output(output) };
-        let ticket = shared.local.submit(&spec.id, result)?;
+        shared.local.set_result(CheckResult { spec: spec.clone(), status, output: shared.kept_output(output) });
         shared.result_saver.mark_changed(&spec.id);
-        Some(ticket)
     }
 }
 
 /// The event by which a state learns what the registrations have, if that differs.
-fn find_difference(shared: &HealthShared, state: &CheckState, key: &CheckId, has_reaped: bool) -> Option<CheckEvent> {
-    if has_reaped {
+fn find_difference(registrations: &RegistrationTable, state: &CheckState, spec: &CheckSpec) -> Option<CheckEvent> {
+    if registrations.has_reaped(spec) {
         return (!state.is_removed()).then_some(CheckEvent::Unlisted);
     }
     // The other checks of a removed service are not listed either, and keep their states.
-    let status = shared.local.latest_status(key)?;
+    let status = registrations.check(&spec.id)?.status.clone();
     (state.is_removed() || status != state.status()).then_some(CheckEvent::Listed(status))
 }
 

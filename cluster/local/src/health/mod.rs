@@ -50,7 +50,7 @@ use usher_probe::CompletedCheck;
 
 use self::{
     check_state::{CheckEvent, Finding},
-    check_table::{CheckTable, EventOutcome},
+    check_table::CheckTable,
     inheritance::Downtime,
     result_file::{ResultSaver, SavedResult},
 };
@@ -81,6 +81,7 @@ struct HealthShared {
     discard_output: AtomicBool,
     /// Cancelled when the agent's ports are open. Checks may be of these, so none runs before.
     ports_open: CancellationToken,
+    stop: CancellationToken,
     checks: Mutex<CheckTable>,
     /// Signals a task, or a deadline that is earlier than the runner knows.
     checks_changed: Notify,
@@ -103,6 +104,7 @@ impl HealthChecks {
             discard_output: AtomicBool::new(options.discard_output),
             options,
             ports_open: CancellationToken::new(),
+            stop: stop.clone(),
             checks: Mutex::default(),
             checks_changed: Notify::new(),
             result_saver: result_saver.clone(),
@@ -148,9 +150,10 @@ impl HealthChecks {
         tracing::debug!(target: "agent", "Check status updated: check={} status={}", spec.id, status.as_str());
         let output = output::limit(output, shared.options.probe.output_max(&spec));
         let finding = Finding { status, began: Instant::now() };
-        let EventOutcome { ticket, is_news } = shared.apply(&spec, CheckEvent::Reported(finding), output);
-        let Some(ticket) = ticket else { return Ok(()) };
-        shared.local.wait_published(ticket).await.map_err(|_| ReportError::Stopped)?;
+        let is_news = shared.apply(&spec, CheckEvent::Reported(finding), output);
+        if shared.stop.is_cancelled() {
+            return Err(ReportError::Stopped);
+        }
         if is_news {
             shared.result_saver.wait_saved(shared.result_saver.mark_changed(&key)).await;
         }
@@ -186,11 +189,11 @@ impl HealthChecks {
 }
 
 impl HealthShared {
-    /// Applies an event of a check, unless that has another definition by now.
-    fn apply(&self, spec: &Arc<CheckSpec>, event: CheckEvent, output: String) -> EventOutcome {
+    /// Applies an event of a check, unless that has another definition by now. See [`CheckTable::apply`].
+    fn apply(&self, spec: &Arc<CheckSpec>, event: CheckEvent, output: String) -> bool {
         let mut checks = self.checks.lock();
         if !self.local.spec(&spec.id).is_some_and(|present| same_spec(&present, spec)) {
-            return EventOutcome::default();
+            return false;
         }
         checks.apply(self, &spec.id, event, output)
     }
@@ -204,7 +207,6 @@ impl HealthShared {
             restart_grace: storage.restart_grace,
             has_booted: !saved.boot_id.is_empty() && saved.boot_id != storage.boot_id,
         };
-        let mut last = None;
         for (spec, result) in heirs::assign(&saved.results, self.local.registrations().specs()) {
             let time_left = downtime.time_left(&spec, result.deadline());
             let SavedResult { status, mut output, probation_index, .. } = result;
@@ -213,16 +215,12 @@ impl HealthShared {
             }
             let until = time_left.and_then(|time_left| now.checked_add(time_left));
             let event = CheckEvent::Inherited { status, time_left, until };
-            last = self.apply(&spec, event, output).ticket.or(last);
+            self.apply(&spec, event, output);
             if let Some(passed_index) = probation_index {
                 self.resume_probation(&spec, passed_index).await;
             }
         }
-        if let Some(last) = last {
-            // This fails only if the agent is stopping already.
-            let _stopped = self.local.wait_published(last).await;
-            self.local.discard_pending_updates();
-        }
+        self.local.discard_pending_updates();
     }
 
     /// Begins the probation anew in which the former process has ended.

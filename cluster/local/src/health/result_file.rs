@@ -25,7 +25,7 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use usher_model::{CheckId, FoldedName, HealthStatus, ServiceId, check::CheckSpec, definition::check_to_json};
+use usher_model::{Check, CheckId, FoldedName, HealthStatus, ServiceId, check::CheckSpec, definition::check_to_json};
 use usher_platform::{
     clock,
     datadir::{StagedFile, sync_directory},
@@ -331,11 +331,10 @@ impl ResultFile {
     fn current(&self, check: &CheckId) -> Option<SavedResult> {
         let checks = self.shared.checks.lock();
         let local = &self.shared.local;
-        let status = local.latest_status(check)?;
+        let Check { status, output, .. } = Check::clone(local.registrations().check(check)?);
         let spec = local.spec(check);
         let until = checks.state(check).and_then(CheckState::inherited_until).map(milliseconds);
         let probation_index = checks.state(check).and_then(CheckState::probation_index);
-        let output = local.latest_output(check)?;
         let origin = spec.map(|spec| ResultOrigin::of(&spec));
         Some(SavedResult { status, output, until, probation_index, origin })
     }

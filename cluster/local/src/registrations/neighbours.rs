@@ -118,10 +118,7 @@ mod tests {
                     continue;
                 }
                 "fail" => {
-                    table.set_results([(
-                        "own".into(),
-                        CheckResult::new(&spec(), HealthStatus::Critical, String::new()),
-                    )]);
+                    table.set_result(CheckResult::new(&spec(), HealthStatus::Critical, String::new()));
                     continue;
                 }
                 "move" => {

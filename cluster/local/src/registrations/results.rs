@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use usher_model::{AnyCase, Check, CheckId, HealthStatus, check::CheckSpec};
+use usher_model::{Check, CheckId, HealthStatus, check::CheckSpec};
 
 use super::RegistrationTable;
 
@@ -26,10 +26,6 @@ impl CheckResult {
     pub(crate) fn is_shown_by(&self, check: &Check) -> bool {
         check.status == self.status && check.output == self.output
     }
-
-    pub(crate) fn repeats(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.spec, &other.spec) && self.status == other.status && self.output == other.output
-    }
 }
 
 /// A check whose result changed.
@@ -43,31 +39,25 @@ pub(crate) struct ResultChange {
 }
 
 impl RegistrationTable {
-    /// Applies results. Returns the checks that changed.
-    pub(crate) fn set_results(
-        &mut self,
-        results: impl IntoIterator<Item = (CheckId, CheckResult)>,
-    ) -> Vec<ResultChange> {
-        let mut changes = Vec::new();
-        for (key, result) in results {
-            let Some(entry) = self.checks.get(&AnyCase(&key)) else {
-                self.keep_for_return(result);
-                continue;
-            };
-            if !same_spec(&entry.spec, &result.spec) || result.is_shown_by(&entry.check) {
-                continue;
-            }
-            let CheckResult { status, output, .. } = result;
-            let has_new_output = entry.check.status == status && entry.has_result;
-            let is_second_reason = status != HealthStatus::Passing && !entry.has_new_output;
-            let is_urgent = !has_new_output || is_second_reason;
-            let check = Arc::new(Check { status, output, ..(*entry.check).clone() });
-            let entry = super::LocalCheck { check: check.clone(), has_result: true, has_new_output, ..entry.clone() };
-            Arc::make_mut(&mut self.state).checks.insert(check.id.to_string(), check);
-            self.checks.insert(key.clone(), entry);
-            changes.push(ResultChange { key, is_urgent });
+    /// Applies a result, and returns the change if there is one.
+    pub(crate) fn set_result(&mut self, result: CheckResult) -> Option<ResultChange> {
+        let key = result.spec.id.clone();
+        let Some(entry) = self.checks.get(&key) else {
+            self.keep_for_return(result);
+            return None;
+        };
+        if !same_spec(&entry.spec, &result.spec) || result.is_shown_by(&entry.check) {
+            return None;
         }
-        changes
+        let CheckResult { status, output, .. } = result;
+        let has_new_output = entry.check.status == status && entry.has_result;
+        let is_second_reason = status != HealthStatus::Passing && !entry.has_new_output;
+        let is_urgent = !has_new_output || is_second_reason;
+        let check = Arc::new(Check { status, output, ..(*entry.check).clone() });
+        let entry = super::LocalCheck { check: check.clone(), has_result: true, has_new_output, ..entry.clone() };
+        Arc::make_mut(&mut self.state).checks.insert(check.id.to_string(), check);
+        self.checks.insert(key.clone(), entry);
+        Some(ResultChange { key, is_urgent })
     }
 }
 

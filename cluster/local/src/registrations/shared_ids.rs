@@ -114,9 +114,9 @@ mod tests {
     fn run_checks(table: &mut RegistrationTable) {
         let status = |spec: &CheckSpec| if spec.ttl == WORKS { HealthStatus::Passing } else { HealthStatus::Critical };
         let specs = table.specs().clone();
-        table.set_results(
-            specs.iter().map(|(id, spec)| (id.clone(), CheckResult::new(spec, status(spec), "ran".into()))),
-        );
+        for spec in specs.values() {
+            table.set_result(CheckResult::new(spec, status(spec), "ran".into()));
+        }
     }
 
     fn is_in_dns(table: &RegistrationTable, service: &ServiceDefinition) -> bool {

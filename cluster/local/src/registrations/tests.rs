@@ -326,25 +326,21 @@ fn maintenance_goes_with_its_service_and_is_restored() {
     assert_eq!(refused.to_string(), "No service registered with ID \"a\"");
 }
 
-fn result(records: &RegistrationTable, key: &str, status: HealthStatus, output: &str) -> (CheckId, CheckResult) {
+fn result(records: &RegistrationTable, key: &str, status: HealthStatus, output: &str) -> CheckResult {
     let spec = records.specs().get(&AnyCase(key)).unwrap().clone();
-    (key.into(), CheckResult::new(&spec, status, output.to_owned()))
+    CheckResult::new(&spec, status, output.to_owned())
 }
 
 #[test]
 fn results_change_no_definition_and_changes_of_others_disturb_none() {
     let mut records = after(vec![api(service("a", "web", &["x", "y"]), false)]);
     let before = records.specs().clone();
-    let changes = records.set_results([
-        result(&records, "x", HealthStatus::Passing, "fine"),
-        result(&records, "y", HealthStatus::Critical, "bad"),
-    ]);
-    let changes: Vec<_> = changes.iter().map(|changes| (changes.key.as_str(), changes.is_urgent)).collect();
-    assert_eq!(changes, [("x", true), ("y", true)], "the first result says why");
-    let changes = records.set_results([result(&records, "y", HealthStatus::Critical, "another reason")]);
-    assert!(changes[0].is_urgent, "so does the second reason of a failure");
-    let changes = records.set_results([result(&records, "y", HealthStatus::Critical, "still bad")]);
-    assert!(!changes[0].is_urgent);
+    let mut is_urgent =
+        |key, status, output| records.set_result(result(&records, key, status, output)).unwrap().is_urgent;
+    assert!(is_urgent("x", HealthStatus::Passing, "fine"));
+    assert!(is_urgent("y", HealthStatus::Critical, "bad"), "the first result says why");
+    assert!(is_urgent("y", HealthStatus::Critical, "another reason"), "so does the second reason of a failure");
+    assert!(!is_urgent("y", HealthStatus::Critical, "still bad"));
     assert!(records.specs().ptr_eq(&before));
     assert_eq!(records.state().checks.get("x").unwrap().output, "fine");
     records.apply(api(service("a", "web", &["x", "y"]), false)).unwrap();
@@ -362,9 +358,9 @@ fn a_result_of_another_definition_counts_no_more() {
     let late = result(&records, "x", HealthStatus::Passing, "");
     let slower = CheckSpec { ttl: Some(Duration::from_secs(9)), ..check("x", "a") };
     records.apply(alone(slower)).unwrap();
-    assert_eq!(records.set_results([late.clone()]), []);
+    assert_eq!(records.set_result(late.clone()), None);
     records.apply(deregister("a")).unwrap();
-    assert_eq!(records.set_results([late]), []);
+    assert_eq!(records.set_result(late), None);
 }
 
 #[test]
@@ -375,11 +371,11 @@ fn only_what_is_critical_still_takes_its_service_with_it() {
         records.apply(RegistrationOperation::Reap { check: key.into(), spec, terms: None }).unwrap().existed
     };
     let passing = result(&records, "x", HealthStatus::Passing, "");
-    records.set_results([passing]);
+    records.set_result(passing);
     assert!(!reap(&mut records, "x"));
     assert!(!reap(&mut records, "n"), "a check of the node takes nothing with it");
     let critical = result(&records, "x", HealthStatus::Critical, "");
-    records.set_results([critical]);
+    records.set_result(critical);
     assert!(reap(&mut records, "x"));
     assert_eq!(shown(&records), [":n"]);
 }

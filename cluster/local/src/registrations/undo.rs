@@ -169,7 +169,7 @@ mod tests {
         let before = register(&mut records, 2, &["a"], false);
         let spec = records.specs().get(&AnyCase("a")).unwrap().clone();
         let result = CheckResult::new(&spec, HealthStatus::Passing, "up".to_owned());
-        records.set_results([("a".into(), result)]);
+        records.set_result(result);
         records.apply(RegistrationOperation::Undo(Box::new(before))).unwrap();
         assert_eq!(records.check(&"a".into()).unwrap().output, "up");
     }
