@@ -3,15 +3,15 @@
 //! Where an alias check leads to other alias checks, the checks behind all of them count, each once. So cycles settle,
 //! and no output repeats that of another alias check.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use usher_catalog::NodeEntry;
 use usher_model::{
-    Check, CheckId, HealthStatus, ServiceId,
+    Check, HealthStatus, ServiceId,
     check::{CheckKind, CheckSpec},
 };
 
-use crate::RegistrationTable;
+use crate::{RegistrationTable, registrations::severity};
 
 pub(super) struct AliasResult {
     pub(super) status: HealthStatus,
@@ -19,8 +19,24 @@ pub(super) struct AliasResult {
 }
 
 impl AliasResult {
-    fn new(status: HealthStatus, output: String) -> Self {
-        Self { status, output }
+    fn of(check: &Check) -> Self {
+        let output = match severity(&check.status) {
+            0 => return Self { status: HealthStatus::Passing, output: "All checks passing.".to_owned() },
+            // The output of an alias check names the check behind it already.
+            _ if check.kind == CheckKind::Alias.name() => check.output.clone(),
+            _ => format!("Aliased check {:?} failing: {}", check.name, check.output),
+        };
+        Self { status: check.status.clone(), output }
+    }
+
+    fn missing(service: &str, node: &str) -> Self {
+        Self { status: HealthStatus::Critical, output: format!("Service {service} could not be found on node {node}") }
+    }
+
+    /// The first of those with the worst status.
+    fn worst(results: impl IntoIterator<Item = Self>) -> Self {
+        let worst = results.into_iter().min_by_key(|result| Reverse(severity(&result.status)));
+        worst.unwrap_or_else(|| Self { status: HealthStatus::Passing, output: "No checks found.".to_owned() })
     }
 }
 
@@ -29,130 +45,62 @@ pub(super) fn is_local(spec: &CheckSpec, own: &str) -> bool {
     spec.alias_node.is_empty() || spec.alias_node == own
 }
 
-/// Status of an alias check with a target on this node. `key` is its id, `own` the node's name, and `node` has
-/// the node checks, which count for every service.
-pub(super) fn evaluate_local(
-    table: &RegistrationTable,
-    node: &[Arc<Check>],
-    key: &CheckId,
-    spec: &CheckSpec,
-    own: &str,
-) -> AliasResult {
-    let mut walk = AliasWalk {
-        table,
-        own,
-        seen: BTreeSet::from([key.clone()]),
-        services: BTreeSet::new(),
-        worst: WorstStatus::default(),
-    };
-    walk.visit_alias(spec);
-    node.iter().for_each(|check| walk.visit_check(check));
-    walk.worst.outcome()
+/// Status of an alias check with a target on this node, named `own`. The node's checks count for every service.
+pub(super) fn evaluate_local(table: &RegistrationTable, spec: &CheckSpec, own: &str) -> AliasResult {
+    let mut walk = AliasWalk { table, own, services: BTreeSet::new(), results: Vec::new() };
+    walk.visit_target(&spec.alias_service);
+    table.node_check_keys().filter_map(|key| table.check(key)).for_each(|check| walk.visit_check(check));
+    AliasResult::worst(walk.results)
 }
 
 /// Status of an alias check with a target on another node. `entry` is the catalog's entry of that node.
 pub(super) fn evaluate_remote(entry: Option<&NodeEntry>, spec: &CheckSpec) -> AliasResult {
     let Some(entry) = entry else {
-        return AliasResult::new(HealthStatus::Critical, format!("Node {} could not be found", spec.alias_node));
+        let output = format!("Node {} could not be found", spec.alias_node);
+        return AliasResult { status: HealthStatus::Critical, output };
     };
     let service = spec.alias_service.as_str();
     if !service.is_empty() && entry.service(service).is_none() {
-        return missing(service, &entry.node.name);
+        return AliasResult::missing(service, &entry.node.name);
     }
-    let mut worst = WorstStatus::default();
-    entry.checks_of("").for_each(|check| worst.add(check));
-    if !service.is_empty() {
-        entry.checks_of(service).for_each(|check| worst.add(check));
-    }
-    worst.outcome()
-}
-
-fn missing(service: &str, node: &str) -> AliasResult {
-    AliasResult::new(HealthStatus::Critical, format!("Service {service} could not be found on node {node}"))
+    AliasResult::worst(entry.checks_of("").chain(entry.checks_of(service)).map(|check| AliasResult::of(check)))
 }
 
 /// Traversal of this agent's checks.
 struct AliasWalk<'a> {
     table: &'a RegistrationTable,
     own: &'a str,
-    /// Ids of the checks and services visited so far.
-    seen: BTreeSet<CheckId>,
-    services: BTreeSet<ServiceId>,
-    worst: WorstStatus,
+    /// The services visited so far. Each is visited once, so the traversal ends.
+    services: BTreeSet<&'a ServiceId>,
+    results: Vec<AliasResult>,
 }
 
-impl AliasWalk<'_> {
-    /// Visits the target of an alias check. Each service is visited once, so the traversal ends.
-    fn visit_alias(&mut self, spec: &CheckSpec) {
-        let id = &spec.alias_service;
-        if id.is_empty() || !self.services.insert(id.clone()) {
+impl<'a> AliasWalk<'a> {
+    fn visit_target(&mut self, id: &'a ServiceId) {
+        if id.is_empty() || !self.services.insert(id) {
             return;
         }
         if self.table.service(id).is_none() {
-            let AliasResult { status, output } = missing(id, self.own);
-            return self.worst.take(status, output);
+            self.results.push(AliasResult::missing(id, self.own));
         }
-        let checks: Vec<Arc<Check>> = self.table.checks_of(id).cloned().collect();
-        checks.iter().for_each(|check| self.visit_check(check));
+        for check in self.table.checks_of(id) {
+            self.visit_check(check);
+        }
     }
 
     fn visit_check(&mut self, check: &Check) {
-        let key = check.id.clone();
-        let table = self.table;
-        if !self.seen.insert(key.clone()) {
-            return;
-        }
-        match table.specs().get(&key).filter(|spec| spec.kind() == Some(CheckKind::Alias) && is_local(spec, self.own)) {
-            Some(spec) => self.visit_alias(spec),
-            None => self.worst.add(check),
-        }
-    }
-}
-
-/// Worst status of the visited checks, with the output of the first one that has it.
-#[derive(Default)]
-struct WorstStatus {
-    any: bool,
-    found: Option<(HealthStatus, String)>,
-}
-
-impl WorstStatus {
-    fn add(&mut self, check: &Check) {
-        self.any = true;
-        if matches!(check.status, HealthStatus::Critical | HealthStatus::Warning) {
-            // The output of an alias check names the check behind it already.
-            let output = if check.kind == CheckKind::Alias.name() {
-                check.output.clone()
-            } else {
-                format!("Aliased check {:?} failing: {}", check.name, check.output)
-            };
-            self.take(check.status.clone(), output);
-        }
-    }
-
-    fn take(&mut self, status: HealthStatus, output: String) {
-        self.any = true;
-        let is_worse = match &self.found {
-            None => true,
-            Some((known, _)) => *known == HealthStatus::Warning && status == HealthStatus::Critical,
-        };
-        if is_worse {
-            self.found = Some((status, output));
-        }
-    }
-
-    fn outcome(self) -> AliasResult {
-        match self.found {
-            Some((status, output)) => AliasResult::new(status, output),
-            None if self.any => AliasResult::new(HealthStatus::Passing, "All checks passing.".to_owned()),
-            None => AliasResult::new(HealthStatus::Passing, "No checks found.".to_owned()),
+        match self.table.specs().get(&check.id) {
+            Some(spec) if spec.kind() == Some(CheckKind::Alias) && is_local(spec, self.own) => {
+                self.visit_target(&spec.alias_service);
+            }
+            _ => self.results.push(AliasResult::of(check)),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::{sync::Arc, time::Duration};
 
     use usher_model::{AnyCase, Node, Service, ServiceDefinition};
 
@@ -210,9 +158,7 @@ mod tests {
     }
 
     fn shown(records: &RegistrationTable, key: &str) -> String {
-        let node = records.node_checks();
-        let AliasResult { status, output } =
-            evaluate_local(records, &node, &key.into(), records.specs().get(&AnyCase(key)).unwrap(), "n1");
+        let AliasResult { status, output } = evaluate_local(records, records.specs().get(&AnyCase(key)).unwrap(), "n1");
         format!("{}: {output}", status.as_str())
     }
 

@@ -1,9 +1,9 @@
 //! Health checks of this agent: runs them, derives their statuses, and deregisters services that stay critical.
 //!
 //! ```text
-//!   local: specs ─► schedule ─► probe (I/O) ─┐
+//!   local: specs ─► probe_task (I/O) ────────┐
 //!   report of a TTL check ───────────────────┤                              ┌─► local: result ─► catalog
-//!   catalog, local state ─► alias ───────────┼─► check_table ─► check_state ┤
+//!   catalog, local state ─► alias_task ──────┼─► check_table ─► check_state ┤
 //!   deadlines, result_file ──────────────────┘        ▲                     └─► reaping: removal, return
 //!                                                     └────────────────────────────┘
 //! ```
@@ -11,21 +11,23 @@
 //! `local` owns the check definitions, and this module follows their changes: an unchanged check is not disturbed by a
 //! reload or by another registration. Nothing here knows consensus, DNS or the HTTP API.
 //!
-//! `check_state` has all rules for a check. One task (`runner`) starts the runs that are due, and wakes for the deadlines of
+//! `check_state` has all rules for a check. One task (`runner`) gives each check its own task, and wakes for the deadlines of
 //! the states. A report of a TTL check that changes nothing touches only its state. Another task (`result_file`) saves the
 //! results for the next start.
 
 mod alias;
-mod alias_runner;
+mod alias_task;
 mod check_state;
 mod check_table;
 mod heirs;
 mod inheritance;
 mod options;
 mod output;
+mod pauses;
+mod probe_task;
 mod reaping;
 mod result_file;
-mod run_queue;
+mod run_slots;
 mod runner;
 mod schedule;
 mod status_thresholds;
@@ -53,9 +55,15 @@ use self::{
     check_table::CheckTable,
     inheritance::Downtime,
     result_file::{ResultSaver, SavedResult},
+    run_slots::RunSlots,
 };
 pub use self::{inheritance::ResultStorage, options::Options};
 use crate::{LocalRegistry, RegisteredDefinition, check_ids::is_lease, registrations::same_spec};
+
+/// Limit of network checks running at a time, if the process may have twice as many files open.
+const MAX_NETWORK_RUNS: u64 = 2048;
+/// Limit of checks running at a time that start a process.
+const MAX_PROCESS_RUNS: usize = 256;
 
 /// Reason why the report of a TTL check was refused. Clients match the texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -86,6 +94,8 @@ struct HealthShared {
     /// Signals a task, or a deadline that is earlier than the runner knows.
     checks_changed: Notify,
     result_saver: Arc<ResultSaver>,
+    network_slots: RunSlots,
+    process_slots: RunSlots,
 }
 
 impl HealthChecks {
@@ -99,6 +109,7 @@ impl HealthChecks {
         stop: CancellationToken,
     ) -> Self {
         let result_saver = Arc::new(if storage.is_some() { ResultSaver::default() } else { ResultSaver::disabled() });
+        let open_files = usher_platform::process::open_file_limit().unwrap_or(u64::MAX);
         let shared = HealthShared {
             local,
             discard_output: AtomicBool::new(options.discard_output),
@@ -108,6 +119,8 @@ impl HealthChecks {
             checks: Mutex::default(),
             checks_changed: Notify::new(),
             result_saver: result_saver.clone(),
+            network_slots: RunSlots::new(MAX_NETWORK_RUNS.min(open_files / 2) as usize),
+            process_slots: RunSlots::new(MAX_PROCESS_RUNS),
         };
         let shared = Arc::new(shared);
         if let Some(storage) = storage {
@@ -119,18 +132,13 @@ impl HealthChecks {
                 result_saver.run(shared.clone(), storage, stop.clone()),
             ));
         }
-        tasks.spawn(supervisor::essential(
-            "alias-checks",
-            alias_runner::run(shared.clone(), tasks.clone(), stop.clone()),
-        ));
-        tasks.spawn(supervisor::essential("checks", runner::run(shared.clone(), stop)));
+        tasks.spawn_until(&stop, supervisor::essential("checks", runner::run(shared.clone())));
         Self { shared }
     }
 
     /// Lets the first runs begin.
     pub fn allow_runs(&self) {
         self.shared.ports_open.cancel();
-        self.shared.checks_changed.notify_one();
     }
 
     /// Applies a reload: whether output is discarded from now on (known output stays), and the contents of certificate
@@ -149,7 +157,7 @@ impl HealthChecks {
         let spec = spec.ok_or_else(|| ReportError::NoTtl(id.to_owned()))?;
         tracing::debug!(target: "agent", "Check status updated: check={} status={}", spec.id, status.as_str());
         let output = output::limit(output, shared.options.probe.output_max(&spec));
-        let finding = Finding { status, began: Instant::now() };
+        let finding = Finding { status, began: Instant::now(), is_early: false };
         let is_news = shared.apply(&spec, CheckEvent::Reported(finding), output);
         if shared.stop.is_cancelled() {
             return Err(ReportError::Stopped);
@@ -235,8 +243,9 @@ impl HealthShared {
     }
 
     /// The definition with the address of its service, if its target has no host or that one.
-    fn completed_spec(&self, spec: &CheckSpec) -> Option<CompletedCheck> {
-        CompletedCheck::new(spec, &self.local.service_of_check(spec).unwrap_or_default(), &self.local.node_address())
+    fn completed_spec(&self, spec: &CheckSpec) -> Option<Box<CompletedCheck>> {
+        let service = self.local.service_of_check(spec).unwrap_or_default();
+        CompletedCheck::new(spec, &service, &self.local.node_address()).map(Box::new)
     }
 }
 

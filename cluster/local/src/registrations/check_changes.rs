@@ -87,8 +87,9 @@ impl RegistrationTable {
         if let Some(old) = &old {
             self.unlink_check(&key, old);
         }
-        if let Some(entry) = self.services.get_mut(&service_key) {
-            entry.checks.push(key.clone());
+        match self.services.get_mut(&service_key) {
+            Some(entry) => entry.checks.push(key.clone()),
+            None => _ = self.node_checks.insert(key.clone()),
         }
         Arc::make_mut(&mut self.state).checks.insert(check.id.to_string(), check.clone());
         if !self.specs.get(&key).is_some_and(|known| Arc::ptr_eq(known, &spec)) {
@@ -130,10 +131,11 @@ impl RegistrationTable {
         true
     }
 
-    /// Removes a check from its service and from the snapshot.
+    /// Removes a check from its service or its node, and from the snapshot.
     fn unlink_check(&mut self, key: &CheckId, entry: &LocalCheck) {
-        if let Some(service) = self.services.get_mut(&entry.check.service_id) {
-            service.checks.retain(|check| check != key);
+        match self.services.get_mut(&entry.check.service_id) {
+            Some(service) => service.checks.retain(|check| check != key),
+            None => _ = self.node_checks.remove(key),
         }
         Arc::make_mut(&mut self.state).checks.remove(entry.check.id.as_str());
     }

@@ -41,7 +41,7 @@ pub(super) fn worst<'a>(statuses: impl IntoIterator<Item = &'a HealthStatus>) ->
     failures.max_by_key(|status| severity(status)).cloned().unwrap_or(HealthStatus::Passing)
 }
 
-fn severity(status: &HealthStatus) -> u8 {
+pub(crate) fn severity(status: &HealthStatus) -> u8 {
     match status {
         HealthStatus::Passing | HealthStatus::Other(_) => 0,
         HealthStatus::Warning => 1,

@@ -21,7 +21,7 @@ mod undo;
 
 use std::{collections::HashSet, sync::Arc};
 
-use imbl::{OrdMap, Vector};
+use imbl::{OrdMap, OrdSet, Vector};
 use tokio::time::Instant;
 use usher_model::{
     Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, ServiceName,
@@ -42,7 +42,7 @@ use self::{
 pub(crate) use self::{
     draining::StoredDraining,
     effect::{FileChange, OperationEffect, StoredCheck, StoredService},
-    first_result::NO_RESULT_YET,
+    first_result::{NO_RESULT_YET, severity},
     reaped::ReturnTerms,
     results::{CheckResult, ResultChange, same_spec},
     undo::UndoRecord,
@@ -167,6 +167,8 @@ pub struct RegistrationTable {
     node: Arc<OwnNode>,
     services: OrdMap<ServiceId, LocalService>,
     checks: OrdMap<CheckId, LocalCheck>,
+    /// Ids of those that belong to no service.
+    node_checks: OrdSet<CheckId>,
     /// Definitions of `checks`, and of those of the `reaped`. Kept separately, so that the runner can skip
     /// result-only updates with a pointer comparison.
     specs: CheckSpecs,
@@ -205,6 +207,7 @@ impl RegistrationTable {
             node: Arc::new(node.clone()),
             services: OrdMap::new(),
             checks: OrdMap::new(),
+            node_checks: OrdSet::new(),
             specs: OrdMap::new(),
             reaped: OrdMap::new(),
             returned: OrdMap::new(),
@@ -345,13 +348,7 @@ impl RegistrationTable {
 
     /// Ids of the node checks.
     pub(crate) fn node_check_keys(&self) -> impl Iterator<Item = &CheckId> {
-        self.checks.iter().filter(|(_, entry)| entry.check.service_id.is_empty()).map(|(key, _)| key)
-    }
-
-    /// Node checks.
-    pub(crate) fn node_checks(&self) -> Vec<Arc<Check>> {
-        let checks = self.checks.values().map(|entry| &entry.check);
-        checks.filter(|check| check.service_id.is_empty()).cloned().collect()
+        self.node_checks.iter()
     }
 
     /// The name of each service with its token, and with those of its checks.

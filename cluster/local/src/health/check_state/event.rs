@@ -47,6 +47,8 @@ pub(crate) enum CheckEvent {
 pub(crate) struct Finding {
     pub(crate) status: HealthStatus,
     pub(crate) began: Instant,
+    /// Whether it is of a run ahead of the schedule.
+    pub(crate) is_early: bool,
 }
 
 /// The surroundings of a check at the time of an event.

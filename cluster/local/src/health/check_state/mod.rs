@@ -10,10 +10,7 @@
 
 mod event;
 
-use std::{
-    mem,
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 use usher_model::{
@@ -47,10 +44,6 @@ pub(super) struct CheckState {
     last_pass: Option<LastPass>,
     /// The start and the status of the last run or report of its present definition.
     last_finding: Option<(Instant, HealthStatus)>,
-    /// Whether its next run takes place because somebody waits for it.
-    is_run_awaited: bool,
-    /// The start of the last run that the thresholds have counted.
-    last_counted: Option<Instant>,
     probation: Option<Probation>,
 }
 
@@ -102,8 +95,6 @@ impl CheckState {
             inherited_until: None,
             last_pass: None,
             last_finding: None,
-            is_run_awaited: false,
-            last_counted: None,
             probation: None,
         }
     }
@@ -176,7 +167,6 @@ impl CheckState {
             CheckEvent::Renewed => self.renew(facts),
             CheckEvent::Awaited(since) => {
                 if self.last_finding.take_if(|(began, _)| self.is_probed && *began < since).is_some() {
-                    self.is_run_awaited = true;
                     return CheckEffect::RunEarly;
                 }
             }
@@ -259,12 +249,13 @@ impl CheckState {
         }
         let current = self.status();
         // `failures_before_critical` stands for a time, which runs ahead of the interval must not shorten.
-        let due = self.last_counted.zip(facts.spec.interval).map(|(last, interval)| last + interval);
-        let is_early = mem::take(&mut self.is_run_awaited) && due.is_some_and(|due| finding.began < due);
-        if is_early && has_failed && current != HealthStatus::Critical && facts.spec.failures_before_critical > 1 {
+        if finding.is_early
+            && has_failed
+            && current != HealthStatus::Critical
+            && facts.spec.failures_before_critical > 1
+        {
             return CheckEffect::None;
         }
-        self.last_counted = Some(finding.began);
         let thresholds = self.thresholds.get_or_insert_with(StatusThresholds::for_unknown_status);
         let effect = match thresholds.apply(facts.spec, &current, finding.status.clone()) {
             Some(status) => self.accept(status, has_failed, facts),

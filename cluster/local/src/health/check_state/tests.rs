@@ -72,7 +72,7 @@ impl TestCheck {
     }
 
     fn find(&mut self, status: HealthStatus) -> String {
-        let finding = Finding { status, began: self.now };
+        let finding = Finding { status, began: self.now, is_early: false };
         self.send(if self.spec.ttl.is_some() { Reported(finding) } else { Ran(finding) })
     }
 
@@ -95,7 +95,7 @@ fn every_phase_meets_every_event() {
         CheckPhase::Removing { since: now },
         CheckPhase::Removed { until: Some(now) },
     ];
-    let found = |status| Finding { status, began: now };
+    let found = |status| Finding { status, began: now, is_early: false };
     let inherited = |time| Inherited { status: Passing, time_left: Some(seconds(time)), until: None };
     let all = |cell: &str| [cell; 6].join(" ");
     let unless_removed = |cell: &str| [cell; 5].join(" ") + " Removed+Return";
@@ -247,9 +247,12 @@ fn an_inconclusive_run_is_published_only_before_the_first_result() {
 fn awaited_runs_do_not_use_up_the_tolerated_failures_sooner() {
     let mut check =
         TestCheck::passing(CheckSpec { interval: Some(seconds(10)), failures_before_critical: 2, ..probed() });
-    for second in 1..=20 {
-        check.now += seconds(1);
-        assert_eq!(check.send(Awaited(check.now)), "Passing+Run");
-        assert_eq!(check.find(Critical), if second < 20 { "Passing" } else { "Failing!" }, "after {second} s");
+    for expected in ["Passing", "Failing!"] {
+        for _ in 0..10 {
+            check.now += seconds(1);
+            assert_eq!(check.send(Awaited(check.now)), "Passing+Run");
+            assert_eq!(check.send(Ran(Finding { status: Critical, began: check.now, is_early: true })), "Passing");
+        }
+        assert_eq!(check.find(Critical), expected);
     }
 }
