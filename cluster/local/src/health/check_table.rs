@@ -27,7 +27,6 @@ pub(super) struct CheckTable {
     entries: HashMap<CheckId, CheckEntry>,
     /// A deadline that has moved to a later time stays here until it is due, so that a heartbeat costs the queue nothing.
     due: DeadlineQueue<CheckId>,
-    ttl_check_count: usize,
     /// The tasks that the runner has not started yet.
     pub(super) tasks: Vec<PendingTask>,
     pub(super) early_runs: Vec<CheckId>,
@@ -49,10 +48,6 @@ pub(super) struct PendingTask {
 impl CheckTable {
     pub(super) fn state(&self, key: &CheckId) -> Option<&CheckState> {
         self.entries.get(key).map(|entry| &entry.state)
-    }
-
-    pub(super) fn has_ttl_checks(&self) -> bool {
-        self.ttl_check_count > 0
     }
 
     pub(super) fn next_due(&self) -> Option<Instant> {
@@ -86,19 +81,30 @@ impl CheckTable {
 
     fn transition(&mut self, shared: &HealthShared, key: &CheckId, event: Option<CheckEvent>, output: String) -> bool {
         let registrations = shared.local.registrations();
-        let Some(spec) = registrations.specs().get(key) else {
-            self.remove(shared, key);
-            return false;
-        };
-        let is_defined = self.define(shared, key, spec);
-        let Some(CheckEntry { state, .. }) = self.entries.get_mut(key) else { return false };
+        let spec = registrations.specs().get(key);
+        let is_gone = |entry: &CheckEntry| spec.is_none_or(|spec| spec.service_id != entry.spec.service_id);
+        if self.entries.get(key).is_some_and(is_gone) {
+            self.entries.remove(key);
+            self.due.remove(key);
+            shared.result_saver.mark_changed(key);
+        }
+        let Some(spec) = spec else { return false };
+        let is_defined = !self.entries.get(key).is_some_and(|entry| same_spec(&entry.spec, spec));
+        let entry = self
+            .entries
+            .entry(key.clone())
+            .or_insert_with(|| CheckEntry { spec: spec.clone(), state: CheckState::new() });
+        entry.spec.clone_from(spec);
+        let state = &mut entry.state;
         let facts = CheckFacts {
             spec,
             now: Instant::now(),
             min_removal_time: shared.options.deregister_min,
             catalog_index: shared.local.catalog().load().applied_index(),
         };
-        let saved_parts = (state.inherited_until(), state.probation_index());
+        let saved_parts =
+            |state: &CheckState| (state.status(), state.has_run(), state.inherited_until(), state.probation_index());
+        let former_parts = saved_parts(state);
         let difference = find_difference(&registrations, state, spec);
         for change in is_defined.then_some(CheckEvent::Defined).into_iter().chain(difference) {
             state.next(change, &facts);
@@ -107,7 +113,7 @@ impl CheckTable {
         let has_returned = matches!(event, Some(CheckEvent::Returned { .. }));
         let is_logged = matches!(event, Some(CheckEvent::Ran(_) | CheckEvent::Reported(_)));
         let effect = event.map_or(CheckEffect::None, |event| state.next(event, &facts));
-        if (state.inherited_until(), state.probation_index()) != saved_parts {
+        if is_defined || saved_parts(state) != former_parts {
             shared.result_saver.mark_changed(key);
         }
         // A new check is critical before it has run, so its first failure is no change.
@@ -125,33 +131,6 @@ impl CheckTable {
             shared.result_saver.hurry();
         }
         is_news
-    }
-
-    /// Returns whether the definition is new to the check's state.
-    fn define(&mut self, shared: &HealthShared, key: &CheckId, spec: &Arc<CheckSpec>) -> bool {
-        if self.entries.get(key).is_some_and(|entry| entry.spec.service_id != spec.service_id) {
-            self.remove(shared, key);
-        }
-        match self.entries.get_mut(key) {
-            Some(entry) if same_spec(&entry.spec, spec) => return false,
-            Some(entry) => {
-                self.ttl_check_count -= usize::from(std::mem::replace(&mut entry.spec, spec.clone()).ttl.is_some())
-            }
-            None => drop(self.entries.insert(key.clone(), CheckEntry { spec: spec.clone(), state: CheckState::new() })),
-        }
-        if spec.ttl.is_some() {
-            self.ttl_check_count += 1;
-            // Saved even if its application never reports a new status, so that a TTL missed during a restart is noticed.
-            shared.result_saver.mark_changed(key);
-        }
-        true
-    }
-
-    fn remove(&mut self, shared: &HealthShared, key: &CheckId) {
-        let Some(entry) = self.entries.remove(key) else { return };
-        self.ttl_check_count -= usize::from(entry.spec.ttl.is_some());
-        self.due.remove(key);
-        shared.result_saver.mark_changed(key);
     }
 
     fn schedule(&mut self, shared: &HealthShared, key: &CheckId, at: Option<Instant>) {
@@ -196,7 +175,6 @@ impl CheckTable {
             }
         };
         shared.local.set_result(CheckResult { spec: spec.clone(), status, output: shared.kept_output(output) });
-        shared.result_saver.mark_changed(&spec.id);
     }
 }
 

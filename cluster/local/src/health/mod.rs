@@ -93,7 +93,7 @@ struct HealthShared {
     checks: Mutex<CheckTable>,
     /// Signals a task, or a deadline that is earlier than the runner knows.
     checks_changed: Notify,
-    result_saver: Arc<ResultSaver>,
+    result_saver: ResultSaver,
     network_slots: RunSlots,
     process_slots: RunSlots,
 }
@@ -108,7 +108,6 @@ impl HealthChecks {
         tasks: &TaskSet,
         stop: CancellationToken,
     ) -> Self {
-        let result_saver = Arc::new(if storage.is_some() { ResultSaver::default() } else { ResultSaver::disabled() });
         let open_files = usher_platform::process::open_file_limit().unwrap_or(u64::MAX);
         let shared = HealthShared {
             local,
@@ -118,20 +117,17 @@ impl HealthChecks {
             stop: stop.clone(),
             checks: Mutex::default(),
             checks_changed: Notify::new(),
-            result_saver: result_saver.clone(),
+            result_saver: ResultSaver::default(),
             network_slots: RunSlots::new(MAX_NETWORK_RUNS.min(open_files / 2) as usize),
             process_slots: RunSlots::new(MAX_PROCESS_RUNS),
         };
         let shared = Arc::new(shared);
-        if let Some(storage) = storage {
+        if let Some(storage) = &storage {
             let path = storage.data_dir.clone();
             let saved = usher_platform::blocking::run(move || result_file::read(&path)).await.unwrap_or_default();
-            shared.restore(saved, &storage).await;
-            tasks.spawn(supervisor::essential(
-                "check-results-file",
-                result_saver.run(shared.clone(), storage, stop.clone()),
-            ));
+            shared.restore(saved, storage).await;
         }
+        tasks.spawn(supervisor::essential("check-results-file", result_file::run(shared.clone(), storage)));
         tasks.spawn_until(&stop, supervisor::essential("checks", runner::run(shared.clone())));
         Self { shared }
     }

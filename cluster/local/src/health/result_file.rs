@@ -7,13 +7,13 @@
 //! ```
 //!
 //! A line has the CRC-32 of the rest, and JSON: a result, the boot of the host, or a time at which this process ran its
-//! checks. Output that changes without the status is written when the file is rewritten, and at shutdown.
+//! checks. Output that changes alone is written when the file is rewritten, and at shutdown.
 
 use std::{
     collections::{BTreeSet, HashMap},
     fs::{self, File},
     io::{self, ErrorKind, Write},
-    path::{Path, PathBuf},
+    path::Path,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -22,29 +22,28 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{Notify, watch},
-    time::Instant,
+    time::{Instant, timeout},
 };
-use tokio_util::sync::CancellationToken;
-use usher_model::{Check, CheckId, FoldedName, HealthStatus, ServiceId, check::CheckSpec, definition::check_to_json};
+use usher_model::{CheckId, FoldedName, HealthStatus, ServiceId, check::CheckSpec, definition::check_to_json};
 use usher_platform::{
-    clock,
+    blocking, clock,
     datadir::{StagedFile, sync_directory},
     fs::sync_data,
 };
 
-use super::{HealthShared, ResultStorage, check_state::CheckState};
+use super::{HealthShared, ResultStorage};
 
 /// File name.
 const FILE: &str = "check-results";
-/// Interval at which the time is written while there are TTL checks.
+/// Interval at which the time is written while a check has a deadline.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The same while there are only other checks.
+/// The same while there are checks without one.
 const LONG_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for which a changed result waits for others, to be written with them.
 const GATHERING: Duration = Duration::from_millis(100);
 /// Reports may have been accepted for this long after the time in the file.
 pub(super) const MAX_HEARD_ERROR: Duration = INTERVAL.saturating_add(GATHERING);
-/// The file is rewritten when it is longer than this and than twice its length after the last rewrite.
+/// The file is rewritten when it has grown by this much, and has doubled.
 const REWRITE_BYTES: u64 = 1024 * 1024;
 /// A longer file is not one of Usher's.
 const MAX_FILE_BYTES: u64 = 256 * 1024 * 1024;
@@ -100,16 +99,9 @@ impl ResultOrigin {
     }
 }
 
-/// The parts of a result whose changes are written at once.
-type ResultEssence = (HealthStatus, Option<u64>, Option<u64>, Option<ResultOrigin>);
-
 impl SavedResult {
     pub(super) fn deadline(&self) -> Option<SystemTime> {
         UNIX_EPOCH.checked_add(Duration::from_millis(self.until?))
-    }
-
-    fn essence(&self) -> ResultEssence {
-        (self.status.clone(), self.until, self.probation_index, self.origin.clone())
     }
 }
 
@@ -199,25 +191,15 @@ struct UnsavedChecks {
 }
 
 impl ResultSaver {
-    /// A saver that saves nothing.
-    pub(super) fn disabled() -> Self {
-        Self { done: watch::Sender::new(u64::MAX), ..Self::default() }
-    }
-
     /// Marks the result of a check as changed, by its id. Returns the number of the change.
     pub(super) fn mark_changed(&self, key: &CheckId) -> u64 {
         let mut unsaved = self.unsaved.lock();
         unsaved.last += 1;
-        let number = unsaved.last;
-        let first = unsaved.checks.is_empty();
-        if !unsaved.checks.contains(key) {
-            unsaved.checks.insert(key.clone());
-        }
-        drop(unsaved);
-        if first {
+        if unsaved.checks.is_empty() {
             self.arrived.notify_one();
         }
-        number
+        unsaved.checks.insert(key.clone());
+        unsaved.last
     }
 
     /// Has the changes written without waiting for further ones.
@@ -229,7 +211,7 @@ impl ResultSaver {
     pub(super) async fn wait_saved(&self, number: u64) {
         self.hurry();
         let mut done = self.done.subscribe();
-        if tokio::time::timeout(MAX_WAIT, done.wait_for(|done| *done >= number)).await.is_err() {
+        if timeout(MAX_WAIT, done.wait_for(|done| *done >= number)).await.is_err() {
             tracing::debug!(target: "agent", "A check result is in effect, but not on disk yet");
         }
     }
@@ -239,186 +221,125 @@ impl ResultSaver {
         (std::mem::take(&mut unsaved.checks), unsaved.last)
     }
 
-    /// Saves results until `stop`, and then the remaining ones. A process that never opens its ports changes nothing.
-    pub(super) async fn run(
-        self: Arc<Self>,
-        shared: Arc<HealthShared>,
-        storage: ResultStorage,
-        stop: CancellationToken,
-    ) {
-        tokio::select! {
-            biased;
-            () = shared.ports_open.cancelled() => {}
-            () = stop.cancelled() => {
-                self.done.send_replace(u64::MAX);
-                return;
-            }
+    /// Waits for changes, or for `interval`.
+    async fn wait_for_changes(&self, interval: Duration) {
+        if timeout(interval, self.arrived.notified()).await.is_ok() {
+            // A change that no caller waits for is written together with the next ones.
+            let _gathered = timeout(GATHERING, self.urgent.notified()).await;
         }
-        let mut file = ResultFile {
-            shared,
-            path: storage.data_dir.join(FILE),
-            boot_id: storage.boot_id,
-            statuses: HashMap::new(),
-            output_changed: BTreeSet::new(),
-            file: None,
-            time_written: Instant::now(),
-            failed: false,
-        };
-        let mut paused_until = None;
-        file.rewrite().await.unwrap_or_else(|error| paused_until = file.suspend(&error));
+    }
+}
+
+/// Saves results until the agent stops, and then all of them. A process that never opens its ports changes nothing.
+pub(super) async fn run(shared: Arc<HealthShared>, storage: Option<ResultStorage>) {
+    let HealthShared { result_saver: saver, stop, ports_open, .. } = &*shared;
+    if let Some(storage) = storage
+        && (ports_open.is_cancelled() || stop.run_until_cancelled(ports_open.cancelled()).await.is_some())
+    {
+        let mut file = ResultFile { shared: &shared, storage, open: None, paused_until: None };
         loop {
-            let next_change = async {
-                let batch = async {
-                    self.arrived.notified().await;
-                    // A change that no caller waits for is written together with the next ones.
-                    drop(tokio::time::timeout(GATHERING, self.urgent.notified()).await);
-                };
-                // The time is written even if no result changes.
-                match file.time_interval() {
-                    Some(interval) => drop(tokio::time::timeout(interval, batch).await),
-                    None => batch.await,
-                }
-            };
-            if stop.run_until_cancelled(next_change).await.is_none() {
+            let (changed, number) = saver.take();
+            file.save(changed).await;
+            // Callers do not wait for a disk that fails. The file is rewritten as soon as that works.
+            saver.done.send_replace(number);
+            if stop.run_until_cancelled(saver.wait_for_changes(file.time_interval())).await.is_none() {
                 break;
             }
-            let (changed, number) = self.take();
-            if paused_until.is_none_or(|until| until <= Instant::now()) {
-                paused_until = file.append(changed, false).await.err().and_then(|error| file.suspend(&error));
-            }
-            // Callers do not wait for a disk that fails. The file is rewritten as soon as that works.
-            self.done.send_replace(number);
         }
-        let (changed, _) = self.take();
-        if let Err(error) = file.append(changed, true).await {
-            file.suspend(&error);
-        }
-        self.done.send_replace(u64::MAX);
+        let (mut changed, _) = saver.take();
+        changed.extend(shared.local.check_keys());
+        file.paused_until = None;
+        file.save(changed).await;
     }
+    saver.done.send_replace(u64::MAX);
 }
 
-/// The file and its contents.
-struct ResultFile {
-    shared: Arc<HealthShared>,
-    path: PathBuf,
-    boot_id: String,
-    /// The last written result of each check, by id.
-    statuses: HashMap<CheckId, ResultEssence>,
-    /// Checks of which only the output has changed since.
-    output_changed: BTreeSet<CheckId>,
-    file: Option<OpenResultFile>,
-    /// When the time was last appended.
-    time_written: Instant,
-    /// Whether writing has failed, and the failure was logged.
-    failed: bool,
+struct ResultFile<'a> {
+    shared: &'a HealthShared,
+    storage: ResultStorage,
+    /// `None` if the file has to be rewritten.
+    open: Option<OpenResultFile>,
+    /// Set from a failure until a write succeeds.
+    paused_until: Option<Instant>,
 }
 
-#[derive(Clone)]
 struct OpenResultFile {
-    file: Arc<File>,
-    length: u64,
-    /// Length after the last rewrite.
-    first: u64,
+    file: File,
+    /// The bytes that may be appended until the next rewrite.
+    room: u64,
 }
 
-impl ResultFile {
-    /// Interval at which the time is written; `None` without checks.
-    fn time_interval(&self) -> Option<Duration> {
-        let has_ttl_checks = self.shared.checks.lock().has_ttl_checks();
-        if has_ttl_checks { Some(INTERVAL) } else { (!self.statuses.is_empty()).then_some(LONG_INTERVAL) }
-    }
-
-    fn current(&self, check: &CheckId) -> Option<SavedResult> {
-        let checks = self.shared.checks.lock();
-        let local = &self.shared.local;
-        let Check { status, output, .. } = Check::clone(local.registrations().check(check)?);
-        let spec = local.spec(check);
-        let until = checks.state(check).and_then(CheckState::inherited_until).map(milliseconds);
-        let probation_index = checks.state(check).and_then(CheckState::probation_index);
-        let origin = spec.map(|spec| ResultOrigin::of(&spec));
-        Some(SavedResult { status, output, until, probation_index, origin })
-    }
-
-    /// Stops writing for a while.
-    fn suspend(&mut self, error: &io::Error) -> Option<Instant> {
-        if !std::mem::replace(&mut self.failed, true) {
-            tracing::warn!(
-                target: "agent", path = %self.path.display(), %error,
-                "Cannot store the check results, retrying. Checks continue"
-            );
+impl ResultFile<'_> {
+    /// Interval at which the time is written, even if no result changes.
+    fn time_interval(&self) -> Duration {
+        match self.shared.checks.lock().next_due() {
+            Some(_) => INTERVAL,
+            None if self.shared.local.registrations().specs().is_empty() => Duration::MAX,
+            None => LONG_INTERVAL,
         }
-        self.file = None;
-        Some(Instant::now() + PAUSE)
     }
 
-    /// Appends the changed results; with `include_output` also those of which only the output changed.
-    async fn append(&mut self, mut changed: BTreeSet<CheckId>, include_output: bool) -> io::Result<()> {
-        let Some(open) = self.file.clone().filter(|open| open.length <= REWRITE_BYTES.max(open.first * 2)) else {
-            return self.rewrite().await;
-        };
-        if include_output {
-            changed.append(&mut self.output_changed);
+    async fn save(&mut self, changed: BTreeSet<CheckId>) {
+        if self.paused_until.is_some_and(|until| Instant::now() < until) {
+            return;
         }
+        let open = self.open.take().filter(|open| open.room > 0);
+        let keys = if open.is_some() { Vec::from_iter(changed) } else { self.shared.local.check_keys() };
         let mut bytes = Vec::new();
         let mut has_probation = false;
-        for check in changed {
-            let result = self.current(&check);
-            let status = result.as_ref().map(SavedResult::essence);
-            if !include_output && status.is_some() && status.as_ref() == self.statuses.get(&check) {
-                self.output_changed.insert(check);
-                continue;
-            }
-            match status {
-                Some(status) => drop(self.statuses.insert(check.clone(), status)),
-                None => drop(self.statuses.remove(&check)),
-            }
-            self.output_changed.remove(&check);
+        for key in keys {
+            let result = self.current(&key);
             has_probation |= result.as_ref().is_some_and(|result| result.probation_index.is_some());
-            encode_line(&ResultLine::Result { check: check.folded(), result }, &mut bytes);
+            encode_line(&ResultLine::Result { check: key.folded(), result }, &mut bytes);
         }
-        let is_due = |interval| interval == INTERVAL || include_output || self.time_written.elapsed() >= interval;
-        if self.time_interval().is_some_and(is_due) {
-            self.time_written = Instant::now();
-            encode_line(&heard_now(), &mut bytes);
+        if open.is_none() {
+            encode_line(&ResultLine::Boot(self.storage.boot_id.clone()), &mut bytes);
         }
-        if bytes.is_empty() {
-            return Ok(());
+        encode_line(&heard_now(), &mut bytes);
+        let data_dir = self.storage.data_dir.clone();
+        match blocking::run(move || write(&data_dir, open, &bytes, has_probation)).await.flatten() {
+            Ok(open) => (self.open, self.paused_until) = (Some(open), None),
+            Err(_) if self.paused_until.replace(Instant::now() + PAUSE).is_some() => {}
+            Err(error) => tracing::warn!(
+                target: "agent", path = %self.storage.data_dir.join(FILE).display(), %error,
+                "Cannot store the check results, retrying. Checks continue"
+            ),
         }
-        let length = open.length + bytes.len() as u64;
-        let file = open.file.clone();
-        let synced_directory = self.path.parent().filter(|_| has_probation).map(Path::to_owned);
-        usher_platform::blocking::run(move || {
-            (&*file).write_all(&bytes)?;
-            synced_directory.map_or(Ok(()), |directory| sync_data(&file).and_then(|()| sync_directory(&directory)))
-        })
-        .await??;
-        self.file = Some(OpenResultFile { length, ..open });
-        Ok(())
     }
 
-    /// Rewrites the file with all current results.
-    async fn rewrite(&mut self) -> io::Result<()> {
-        let mut bytes = Vec::new();
-        self.statuses.clear();
-        self.output_changed.clear();
-        for check in self.shared.local.check_keys() {
-            let Some(result) = self.current(&check) else { continue };
-            self.statuses.insert(check.clone(), result.essence());
-            encode_line(&ResultLine::Result { check: check.folded(), result: Some(result) }, &mut bytes);
-        }
-        encode_line(&ResultLine::Boot(self.boot_id.clone()), &mut bytes);
-        encode_line(&heard_now(), &mut bytes);
-        let path = self.path.clone();
-        let first = bytes.len() as u64;
-        let file = usher_platform::blocking::run(move || {
-            StagedFile::write_unsynced(&path, &bytes)?.publish()?;
-            File::options().append(true).open(&path)
-        });
-        let file = Arc::new(file.await??);
-        self.failed = false;
-        self.file = Some(OpenResultFile { file, length: first, first });
-        Ok(())
+    fn current(&self, key: &CheckId) -> Option<SavedResult> {
+        let mut checks = self.shared.checks.lock();
+        checks.follow_definition(self.shared, key);
+        let (state, registrations) = (checks.state(key)?, self.shared.local.registrations());
+        Some(SavedResult {
+            status: state.status(),
+            output: registrations.check(key).map_or_default(|check| check.output.clone()),
+            until: state.inherited_until().map(milliseconds),
+            probation_index: state.probation_index(),
+            origin: Some(ResultOrigin::of(registrations.specs().get(key)?)),
+        })
     }
+}
+
+/// Appends the bytes to the `open` file, or replaces the file with them.
+fn write(data_dir: &Path, open: Option<OpenResultFile>, bytes: &[u8], is_synced: bool) -> io::Result<OpenResultFile> {
+    let length = bytes.len() as u64;
+    let open = match open {
+        Some(OpenResultFile { mut file, room }) => {
+            file.write_all(bytes)?;
+            OpenResultFile { file, room: room.saturating_sub(length) }
+        }
+        None => {
+            let path = data_dir.join(FILE);
+            StagedFile::write_unsynced(&path, bytes)?.publish()?;
+            OpenResultFile { file: File::options().append(true).open(&path)?, room: length.max(REWRITE_BYTES) }
+        }
+    };
+    if is_synced {
+        sync_data(&open.file)?;
+        sync_directory(data_dir)?;
+    }
+    Ok(open)
 }
 
 fn heard_now() -> ResultLine {
