@@ -152,29 +152,27 @@ impl CheckTable {
         status: HealthStatus,
         output: String,
     ) {
-        let mut start = |task, output| {
-            self.tasks.push(PendingTask { spec: spec.clone(), task, output: shared.kept_output(output) });
-            shared.checks_changed.notify_one();
+        let publish = |output| {
+            shared.local.set_result(CheckResult { spec: spec.clone(), status, output: shared.kept_output(output) });
         };
-        let output = match effect {
-            CheckEffect::None => return,
+        match effect {
+            CheckEffect::None => {}
+            CheckEffect::Publish => publish(output),
+            CheckEffect::PublishExpiry => {
+                tracing::warn!(target: "agent", "Check missed TTL, is now critical: check={}", spec.id);
+                publish(output::expired(
+                    shared.local.registrations().check(&spec.id).map_or("", |check| &check.output),
+                ));
+            }
+            CheckEffect::Start(task) => {
+                self.tasks.push(PendingTask { spec: spec.clone(), task, output: shared.kept_output(output) });
+                shared.checks_changed.notify_one();
+            }
             CheckEffect::RunEarly => {
                 self.early_runs.push(spec.id.clone());
                 shared.checks_changed.notify_one();
-                return;
             }
-            CheckEffect::Start(task) => return start(task, output),
-            CheckEffect::PublishAndStart(task) => {
-                start(task, String::new());
-                output
-            }
-            CheckEffect::Publish => output,
-            CheckEffect::PublishExpiry => {
-                tracing::warn!(target: "agent", "Check missed TTL, is now critical: check={}", spec.id);
-                output::expired(shared.local.registrations().check(&spec.id).map_or("", |check| &check.output))
-            }
-        };
-        shared.local.set_result(CheckResult { spec: spec.clone(), status, output: shared.kept_output(output) });
+        }
     }
 }
 

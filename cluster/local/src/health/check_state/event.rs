@@ -70,8 +70,6 @@ pub(crate) enum CheckEffect {
     Publish,
     /// The same with its last output, and a note that the TTL has expired.
     PublishExpiry,
-    /// Publish, and then start a task.
-    PublishAndStart(CheckTask),
     Start(CheckTask),
     /// Run the probe ahead of its schedule.
     RunEarly,

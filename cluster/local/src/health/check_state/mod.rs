@@ -257,15 +257,13 @@ impl CheckState {
             return CheckEffect::None;
         }
         let thresholds = self.thresholds.get_or_insert_with(StatusThresholds::for_unknown_status);
-        let effect = match thresholds.apply(facts.spec, &current, finding.status.clone()) {
-            Some(status) => self.accept(status, has_failed, facts),
-            None => CheckEffect::None,
-        };
-        let is_given_up = matches!(self.phase, CheckPhase::Overdue { since } if has_failed && finding.began >= since);
-        match effect {
-            _ if !is_given_up => effect,
-            CheckEffect::None => CheckEffect::Start(self.begin_removal(facts)),
-            _ => CheckEffect::PublishAndStart(self.begin_removal(facts)),
+        let status = thresholds.apply(facts.spec, &current, finding.status.clone());
+        match (&self.phase, status) {
+            (CheckPhase::Overdue { since }, _) if has_failed && finding.began >= *since => {
+                CheckEffect::Start(self.begin_removal(facts))
+            }
+            (_, Some(status)) => self.accept(status, has_failed, facts),
+            (_, None) => CheckEffect::None,
         }
     }
 

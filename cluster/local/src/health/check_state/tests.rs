@@ -61,7 +61,6 @@ impl TestCheck {
             CheckEffect::None => String::new(),
             CheckEffect::Publish => "!".to_owned(),
             CheckEffect::PublishExpiry => "!expired".to_owned(),
-            CheckEffect::PublishAndStart(task) => format!("!+{}", first_word(format!("{task:?}"))),
             CheckEffect::Start(task) => format!("+{}", first_word(format!("{task:?}"))),
             CheckEffect::RunEarly => "+Run".to_owned(),
         };
@@ -109,7 +108,7 @@ fn every_phase_meets_every_event() {
         (inherited(0), all("Failing!")),
         (Ran(found(Passing)), unless_removed("Passing!")),
         (Ran(found(Warning)), unless_removed("Warning!")),
-        (Ran(found(Critical)), "Failing! Failing! Failing! Removing!+Remove Removing! =".into()),
+        (Ran(found(Critical)), "Failing! Failing! Failing! Removing+Remove Removing! =".into()),
         (Ran(Finding { began: now - seconds(1), ..found(Critical) }), failure.into()),
         (Inconclusive, all("=")),
         (Unrunnable, failure.into()),
