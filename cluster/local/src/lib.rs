@@ -36,7 +36,7 @@ mod writer;
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::future::BoxFuture;
 use imbl::OrdMap;
 use tokio::sync::MutexGuard;
 use tokio_util::sync::CancellationToken;
@@ -377,15 +377,24 @@ impl LocalRegistry {
         Ok(PendingRegistration { local: self, effect, checks, undo_record, _lock: lock })
     }
 
-    /// Deregisters a service with its checks. Returns `false` for an unknown id.
-    pub fn deregister_service<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<bool, LocalError>> {
-        async move {
-            let _lock = self.sync.lock(&SyncTarget::Service(id.into())).await;
-            let effect = self.sync.change(RegistrationOperation::DeregisterService { id: id.into() }).await?;
+    /// Changes a target under its lock, and sends the change to the catalog. Returns whether the target existed.
+    pub(crate) fn change_target(
+        &self,
+        target: SyncTarget,
+        operation: RegistrationOperation,
+    ) -> BoxFuture<'_, Result<bool, LocalError>> {
+        Box::pin(async move {
+            let _lock = self.sync.lock(&target).await;
+            let effect = self.sync.change(operation).await?;
             self.sync.push_or_log(&effect).await;
             Ok(effect.existed)
-        }
-        .boxed()
+        })
+    }
+
+    /// Deregisters a service with its checks. Returns `false` for an unknown id.
+    pub async fn deregister_service(&self, id: &str) -> Result<bool, LocalError> {
+        self.change_target(SyncTarget::Service(id.into()), RegistrationOperation::DeregisterService { id: id.into() })
+            .await
     }
 
     /// The same for a single check.
@@ -415,17 +424,9 @@ impl LocalRegistry {
     }
 
     /// Deregisters a check. Returns `false` for an unknown id.
-    pub fn deregister_check<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<bool, LocalError>> {
-        async move {
-            let Some(target) = self.registrations.load().target_of_check(&id.into()) else {
-                return Ok(false);
-            };
-            let _lock = self.sync.lock(&target).await;
-            let effect = self.sync.change(RegistrationOperation::DeregisterCheck { id: id.into() }).await?;
-            self.sync.push_or_log(&effect).await;
-            Ok(effect.existed)
-        }
-        .boxed()
+    pub async fn deregister_check(&self, id: &str) -> Result<bool, LocalError> {
+        let Some(target) = self.registrations.load().target_of_check(&id.into()) else { return Ok(false) };
+        self.change_target(target, RegistrationOperation::DeregisterCheck { id: id.into() }).await
     }
 
     /// Waits until the registrations differ from the snapshot `seen`, and returns the current ones.

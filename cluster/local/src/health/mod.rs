@@ -58,7 +58,11 @@ use self::{
     run_slots::RunSlots,
 };
 pub use self::{inheritance::ResultStorage, options::Options};
-use crate::{LocalRegistry, RegisteredDefinition, check_ids::is_lease, registrations::same_spec};
+use crate::{
+    LocalRegistry, RegisteredDefinition,
+    check_ids::is_lease,
+    registrations::{RegistrationOperation, same_spec},
+};
 
 /// Limit of network checks running at a time, if the process may have twice as many files open.
 const MAX_NETWORK_RUNS: u64 = 2048;
@@ -229,8 +233,8 @@ impl HealthShared {
 
     /// Begins the probation anew in which the former process has ended.
     async fn resume_probation(&self, spec: &Arc<CheckSpec>, passed_index: u64) {
-        match self.local.resume_probation(&spec.id).await {
-            Ok(()) => _ = self.apply(spec, CheckEvent::Returned { passed_index }, String::new()),
+        match self.local.sync.change(RegistrationOperation::ResumeProbation { cause: spec.id.clone() }).await {
+            Ok(_) => _ = self.apply(spec, CheckEvent::Returned { passed_index }, String::new()),
             Err(error) => tracing::warn!(
                 target: "agent", service = %spec.service_id, %error,
                 "Cannot watch for other instances at the address and port of a service that has returned"

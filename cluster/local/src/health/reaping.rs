@@ -10,12 +10,12 @@ use super::{
     check_table::PendingTask,
 };
 use crate::{
-    LocalError,
-    registrations::{CheckResult, ReturnTerms},
+    LocalError, SyncTarget,
+    registrations::{CheckResult, RegistrationOperation, ReturnTerms},
 };
 
 pub(super) async fn run(shared: Arc<HealthShared>, PendingTask { spec, task, output }: PendingTask) {
-    let service = &spec.service_id;
+    let (service, cause) = (&spec.service_id, spec.id.clone());
     let ended = match task {
         CheckTask::Remove { may_return, passed_at } => {
             Ok(Some(remove(&shared, &spec, may_return.then_some(ReturnTerms { passed_at })).await))
@@ -24,8 +24,12 @@ pub(super) async fn run(shared: Arc<HealthShared>, PendingTask { spec, task, out
             bring_back(&shared, CheckResult { spec: spec.clone(), status, output }, passed_index).await
         }
         CheckTask::Review { passed_index } => Ok(Some(review(&shared, &spec, passed_index).await)),
-        CheckTask::Forget => shared.local.forget_reaped(&spec.id).await.map(|()| None),
-        CheckTask::EndProbation => shared.local.end_probation(&spec.id).await.map(|()| None),
+        CheckTask::Forget => {
+            shared.local.sync.change(RegistrationOperation::ForgetReaped { cause }).await.map(|_| None)
+        }
+        CheckTask::EndProbation => {
+            shared.local.sync.change(RegistrationOperation::EndProbation { cause }).await.map(|_| None)
+        }
     };
     match ended {
         Ok(Some(event)) => _ = shared.checks.lock().apply(&shared, &spec.id, event, String::new()),
@@ -41,7 +45,8 @@ async fn remove(shared: &HealthShared, spec: &Arc<CheckSpec>, terms: Option<Retu
     if shared.local.may_be_failing_open(&spec.service_id).await {
         return CheckEvent::RemovalEnded { has_failed: false };
     }
-    let result = shared.local.reap(&spec.id, spec, terms).await;
+    let removal = RegistrationOperation::Reap { check: spec.id.clone(), spec: spec.clone(), terms };
+    let result = shared.local.change_target(SyncTarget::Service(spec.service_id.clone()), removal).await;
     match &result {
         Ok(true) => tracing::info!(
             target: "agent",
@@ -64,7 +69,12 @@ async fn bring_back(
 ) -> Result<Option<CheckEvent>, LocalError> {
     let spec = result.spec.clone();
     let service = &spec.service_id;
-    if !shared.local.review_return(service, passed_index).await? || !shared.local.revive(result).await? {
+    if !shared.local.review_return(service, passed_index).await?
+        || !shared
+            .local
+            .change_target(SyncTarget::Service(service.clone()), RegistrationOperation::Revive { result })
+            .await?
+    {
         return Ok(None);
     }
     tracing::info!(target: "agent", %service, check = %spec.id, "Check has recovered; registered service again");
