@@ -28,7 +28,7 @@ const FLEET: [(ProgramRole, usize); 6] = [
 ];
 
 #[derive(Clone, Copy, Debug)]
-enum Event {
+enum FleetEvent {
     /// A program is in this phase for some time, and then runs again.
     Interruption(ProgramPhase),
     /// A program drains, and is replaced.
@@ -47,28 +47,28 @@ enum Event {
 }
 
 /// They take place in a random order, and then again, so that short runs have all of them.
-const EVENTS: [(ProgramRole, Event); 21] = [
-    (ProgramRole::Web, Event::Interruption(ProgramPhase::Crashed)),
-    (ProgramRole::Web, Event::Interruption(ProgramPhase::Unhealthy)),
-    (ProgramRole::Web, Event::Interruption(ProgramPhase::InMaintenance)),
-    (ProgramRole::Web, Event::Interruption(ProgramPhase::Draining)),
-    (ProgramRole::Web, Event::Deploy),
-    (ProgramRole::Web, Event::Eviction),
-    (ProgramRole::Web, Event::Rescheduling),
-    (ProgramRole::Api, Event::Interruption(ProgramPhase::Crashed)),
-    (ProgramRole::Api, Event::Interruption(ProgramPhase::Unhealthy)),
-    (ProgramRole::Api, Event::Interruption(ProgramPhase::Draining)),
-    (ProgramRole::Api, Event::Deploy),
-    (ProgramRole::Db, Event::Switchover),
-    (ProgramRole::Db, Event::Failover),
-    (ProgramRole::Db, Event::Flapping),
-    (ProgramRole::Db, Event::Deploy),
-    (ProgramRole::Db, Event::Rescheduling),
-    (ProgramRole::Pg, Event::Switchover),
-    (ProgramRole::Pg, Event::Failover),
-    (ProgramRole::Shop, Event::SharedFailure),
-    (ProgramRole::Shop, Event::Interruption(ProgramPhase::InMaintenance)),
-    (ProgramRole::Shop, Event::Deploy),
+const EVENTS: [(ProgramRole, FleetEvent); 21] = [
+    (ProgramRole::Web, FleetEvent::Interruption(ProgramPhase::Crashed)),
+    (ProgramRole::Web, FleetEvent::Interruption(ProgramPhase::Unhealthy)),
+    (ProgramRole::Web, FleetEvent::Interruption(ProgramPhase::InMaintenance)),
+    (ProgramRole::Web, FleetEvent::Interruption(ProgramPhase::Draining)),
+    (ProgramRole::Web, FleetEvent::Deploy),
+    (ProgramRole::Web, FleetEvent::Eviction),
+    (ProgramRole::Web, FleetEvent::Rescheduling),
+    (ProgramRole::Api, FleetEvent::Interruption(ProgramPhase::Crashed)),
+    (ProgramRole::Api, FleetEvent::Interruption(ProgramPhase::Unhealthy)),
+    (ProgramRole::Api, FleetEvent::Interruption(ProgramPhase::Draining)),
+    (ProgramRole::Api, FleetEvent::Deploy),
+    (ProgramRole::Db, FleetEvent::Switchover),
+    (ProgramRole::Db, FleetEvent::Failover),
+    (ProgramRole::Db, FleetEvent::Flapping),
+    (ProgramRole::Db, FleetEvent::Deploy),
+    (ProgramRole::Db, FleetEvent::Rescheduling),
+    (ProgramRole::Pg, FleetEvent::Switchover),
+    (ProgramRole::Pg, FleetEvent::Failover),
+    (ProgramRole::Shop, FleetEvent::SharedFailure),
+    (ProgramRole::Shop, FleetEvent::Interruption(ProgramPhase::InMaintenance)),
+    (ProgramRole::Shop, FleetEvent::Deploy),
 ];
 
 /// A change of one program.
@@ -92,7 +92,7 @@ pub(super) struct EventPlanner {
     random: StdRng,
     steps: Vec<(Duration, ProgramId, PlannedStep)>,
     /// The rest of the present round of events.
-    events: Vec<(ProgramRole, Event)>,
+    events: Vec<(ProgramRole, FleetEvent)>,
     next_event: Duration,
     /// The databases that are still to get a new primary in an outage.
     switchovers_in_outages: Vec<(Range<Duration>, ProgramRole)>,
@@ -165,31 +165,31 @@ impl EventPlanner {
             self.events.shuffle(&mut self.random);
         }
         let (role, event) = self.events.pop().unwrap();
-        let free = self.free_programs(world, role, !matches!(event, Event::Rescheduling));
+        let free = self.free_programs(world, role, !matches!(event, FleetEvent::Rescheduling));
         let Some(&id) = free.choose(&mut self.random) else { return };
         match event {
-            Event::Interruption(phase) => self.interrupt(world, id, phase),
-            Event::Deploy => {
+            FleetEvent::Interruption(phase) => self.interrupt(world, id, phase),
+            FleetEvent::Deploy => {
                 self.plan(world, id, 0..1, Enter(ProgramPhase::Draining));
                 self.plan(world, id, 2..4, Enter(ProgramPhase::Stopped));
                 self.plan(world, id, 4..5, StartSuccessor);
             }
-            Event::Eviction => {
+            FleetEvent::Eviction => {
                 let host = if self.random.random() { world.programs[id].host } else { self.running_host(world) };
                 self.plan(world, id, 0..1, Vanish);
                 self.plan(world, id, 2..10, StartSuccessor);
                 self.plan(world, id, 10..20, StartStranger(host));
             }
-            Event::Rescheduling => {
+            FleetEvent::Rescheduling => {
                 let host = self.running_host(world);
                 self.plan(world, id, 0..1, Enter(ProgramPhase::Stopped));
                 self.plan(world, id, 1..3, StartSuccessor);
                 self.plan(world, id, 1..3, StartStranger(host));
             }
-            Event::Switchover => self.switch_over(world, &free, false),
-            Event::Failover => self.switch_over(world, &free, true),
-            Event::Flapping => self.plan(world, id, 0..1, Flap),
-            Event::SharedFailure => {
+            FleetEvent::Switchover => self.switch_over(world, &free, false),
+            FleetEvent::Failover => self.switch_over(world, &free, true),
+            FleetEvent::Flapping => self.plan(world, id, 0..1, Flap),
+            FleetEvent::SharedFailure => {
                 for other in free.into_iter().filter(|other| *other != id) {
                     self.interrupt(world, other, ProgramPhase::Unhealthy);
                 }

@@ -21,7 +21,7 @@ use crate::{closed_cluster::MANAGEMENT, layout};
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum LookupAnswer {
     /// The host's agent does not run.
     NoAgent,
     /// An error, or no response in time.
@@ -38,22 +38,22 @@ pub(crate) struct Target {
     pub(crate) port: Option<u16>,
 }
 
-pub(super) async fn ask(question: Question, dns: &DnsHandle, api: &Arc<RoutedApi>) -> Answer {
+pub(super) async fn ask(question: Question, dns: &DnsHandle, api: &Arc<RoutedApi>) -> LookupAnswer {
     let lookup = async {
         match question.record_type {
             Some(record_type) => ask_dns(dns, question.name, record_type).await,
             None => ask_http(api, &question.to_string()).await,
         }
     };
-    timeout(PATIENCE, lookup).await.unwrap_or(Answer::Failure)
+    timeout(PATIENCE, lookup).await.unwrap_or(LookupAnswer::Failure)
 }
 
-async fn ask_dns(dns: &DnsHandle, name: &str, record_type: RecordType) -> Answer {
+async fn ask_dns(dns: &DnsHandle, name: &str, record_type: RecordType) -> LookupAnswer {
     let mut request = Message::query();
     request.add_query(Query::query(Name::from_ascii(name).unwrap(), record_type));
     let response = Message::from_vec(&dns.answer_stream_query(&request.to_vec().unwrap()).await).unwrap();
     if !matches!(response.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain) {
-        return Answer::Failure;
+        return LookupAnswer::Failure;
     }
     let target_in = |record: &Record| match &record.data {
         RData::SRV(srv) => {
@@ -63,14 +63,14 @@ async fn ask_dns(dns: &DnsHandle, name: &str, record_type: RecordType) -> Answer
         }
         other => Some(Target { address: other.ip_addr()?, port: None }),
     };
-    Answer::Targets(response.answers.iter().filter_map(target_in).collect())
+    LookupAnswer::Targets(response.answers.iter().filter_map(target_in).collect())
 }
 
-async fn ask_http(api: &Arc<RoutedApi>, path: &str) -> Answer {
-    let Some(body) = get(api, path).await else { return Answer::Failure };
+async fn ask_http(api: &Arc<RoutedApi>, path: &str) -> LookupAnswer {
+    let Some(body) = get(api, path).await else { return LookupAnswer::Failure };
     match serde_json::from_str(&body).unwrap() {
-        Value::Array(entries) => Answer::Targets(entries.iter().map(target_in_entry).collect()),
-        Value::Object(services) => Answer::ServiceNames(services.keys().cloned().collect()),
+        Value::Array(entries) => LookupAnswer::Targets(entries.iter().map(target_in_entry).collect()),
+        Value::Object(services) => LookupAnswer::ServiceNames(services.keys().cloned().collect()),
         other => panic!("{path} returns {other}"),
     }
 }

@@ -25,7 +25,7 @@ use usher_http::RoutedApi;
 use self::{
     events::EventPlanner,
     fault_plan::FaultPlan,
-    lookup::Answer,
+    lookup::LookupAnswer,
     question::Question,
     world::{HOSTS, World},
 };
@@ -50,7 +50,7 @@ struct FleetBoard {
     /// The questions that clients are about to ask.
     questions: BTreeMap<Host, Vec<Question>>,
     /// The answers that are not judged yet.
-    answers: Vec<(Host, Question, Answer)>,
+    answers: Vec<(Host, Question, LookupAnswer)>,
 }
 
 thread_local! {
@@ -70,7 +70,7 @@ impl FleetBoard {
                 if self.apis.contains_key(&host) {
                     self.questions.entry(host).or_default().push(question);
                 } else {
-                    self.answers.push((host, question, Answer::NoAgent));
+                    self.answers.push((host, question, LookupAnswer::NoAgent));
                 }
             }
         }

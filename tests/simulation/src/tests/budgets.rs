@@ -18,14 +18,14 @@ const HEADROOM_SECONDS: u64 = 200;
 const TIMING: &str = "USHER_TEST_TIMING";
 
 #[derive(Debug, Default)]
-struct Account {
+struct BudgetAccount {
     budget: u64,
     seconds: u64,
     /// The longest mistake of each seed.
     examples: BTreeMap<u64, String>,
 }
 
-impl Account {
+impl BudgetAccount {
     fn limit(&self) -> u64 {
         self.budget + self.budget * HEADROOM_PERCENT / 100 + HEADROOM_SECONDS
     }
@@ -37,9 +37,9 @@ impl Account {
 
 /// The accounts by their names, such as `dns dead`.
 #[derive(Debug)]
-pub(super) struct Accounts(BTreeMap<String, Account>);
+pub(super) struct BudgetAccounts(BTreeMap<String, BudgetAccount>);
 
-impl Accounts {
+impl BudgetAccounts {
     /// Runs all seeds, each by the `command` for its run.
     pub(super) fn count(command: impl Fn(SimulationRun) -> Command + Sync) -> Self {
         let timing = env::var(TIMING).map_or(0, |number| number.parse().unwrap());
@@ -71,7 +71,7 @@ impl Accounts {
         for mut cells in rows.map(str::split_whitespace) {
             let kind = cells.next().unwrap();
             for (channel, budget) in channels.iter().zip(cells) {
-                let account = Account { budget: budget.parse().unwrap(), ..Account::default() };
+                let account = BudgetAccount { budget: budget.parse().unwrap(), ..BudgetAccount::default() };
                 accounts.insert(format!("{channel} {kind}"), account);
             }
         }
@@ -88,7 +88,7 @@ impl Accounts {
     }
 }
 
-impl fmt::Display for Accounts {
+impl fmt::Display for BudgetAccounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{:14}{:>8}{:>8}{:>8}", "wrong seconds", "count", "budget", "limit")?;
         for (name, account) in &self.0 {
@@ -107,9 +107,9 @@ impl fmt::Display for Accounts {
 
 #[test]
 fn wrong_seconds_stay_within_their_budgets() {
-    let accounts = Accounts::count(|run| child(&run));
+    let accounts = BudgetAccounts::count(|run| child(&run));
     assert!(
-        !accounts.0.values().any(Account::is_overdrawn),
+        !accounts.0.values().any(BudgetAccount::is_overdrawn),
         "\n{accounts}list all events and mistakes of a seed with\n  \
          cargo run --example simulate -- run fleet --seed=0 --log=simulation=debug"
     );

@@ -5,7 +5,7 @@ use std::{ops::Range, process::Command};
 use parking_lot::Mutex;
 use usher_tests::{binary::other_build, environment::clean_command};
 
-use super::{budgets::Accounts, text};
+use super::{budgets::BudgetAccounts, text};
 use crate::{Bug, Scenario, SimulationRun, for_each_seed};
 
 /// Seeds of which one must find a deliberate bug. Few bugs need more than three.
@@ -31,7 +31,7 @@ fn finds_by(scenario: Scenario, bug: Bug, violations: &[&str]) {
 
 /// Checks that a deliberate bug exceeds this budget, with the seeds of `cargo test`.
 fn exceeds(bug: Bug, budget: &str) {
-    let accounts = Accounts::count(|run| with_bug(bug, run));
+    let accounts = BudgetAccounts::count(|run| with_bug(bug, run));
     assert!(accounts.is_overdrawn(budget), "{bug:?} stays within the budget `{budget}`:\n{accounts}");
     println!("\n{accounts}");
 }

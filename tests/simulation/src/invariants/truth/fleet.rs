@@ -8,16 +8,16 @@ use std::{collections::BTreeMap, fmt};
 use crate::{
     faults::Host,
     fleet::{
-        lookup::{Answer, Target},
+        lookup::{LookupAnswer, Target},
         program::{Program, ProgramPhase, ProgramRole},
-        question::{Channel, Interest, Question},
+        question::{ClientInterest, LookupChannel, Question},
         world::World,
     },
 };
 
 /// A way in which an answer is wrong. One answer can be wrong in several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Mistake {
+enum MistakeKind {
     /// It has an instance that runs, but is unhealthy or in maintenance, or drains beside a working one.
     Unfit,
     /// It has a standby in place of the primary.
@@ -38,7 +38,7 @@ enum Mistake {
 
 /// The rank of a program for the client who asks. The best is the lowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Worth {
+enum InstanceWorth {
     /// The answer must have it.
     Needed,
     /// The answer may have it, and must not be empty.
@@ -48,58 +48,62 @@ enum Worth {
     /// It is sufficient while no program is needed, and otherwise unfit.
     LastResort,
     /// The answer must not have it.
-    Harmful(Mistake),
+    Harmful(MistakeKind),
 }
 
 /// The mistakes of an answer, each with a description of one case.
-type Mistakes = BTreeMap<Mistake, String>;
+type Mistakes = BTreeMap<MistakeKind, String>;
 
 /// A client with its question.
 #[derive(Clone, Copy)]
-struct Client<'w> {
+struct AskingClient<'w> {
     world: &'w World,
     host: Host,
     question: Question,
 }
 
-impl Client<'_> {
-    fn mistakes(self, answer: &Answer) -> Mistakes {
+impl AskingClient<'_> {
+    fn mistakes(self, answer: &LookupAnswer) -> Mistakes {
         let programs = self.world.programs.iter().filter(|program| self.asks_for(program.role));
         let programs: Vec<_> = programs.map(|program| (program, self.worth(program))).collect();
-        let mut needed = programs.iter().filter(|(_, worth)| *worth == Worth::Needed).map(|(program, _)| *program);
-        let usable =
-            programs.iter().find(|(_, worth)| matches!(worth, Worth::Needed | Worth::Sufficient | Worth::LastResort));
+        let mut needed =
+            programs.iter().filter(|(_, worth)| *worth == InstanceWorth::Needed).map(|(program, _)| *program);
+        let usable = programs.iter().find(|(_, worth)| {
+            matches!(worth, InstanceWorth::Needed | InstanceWorth::Sufficient | InstanceWorth::LastResort)
+        });
         let usable = usable.map(|(program, _)| *program);
         let (omission, omitted) = match answer {
-            Answer::NoAgent => (Mistake::Refused, usable),
-            Answer::Failure => (Mistake::Failed, usable),
-            Answer::ServiceNames(names) => {
+            LookupAnswer::NoAgent => (MistakeKind::Refused, usable),
+            LookupAnswer::Failure => (MistakeKind::Failed, usable),
+            LookupAnswer::ServiceNames(names) => {
                 let is_listed = |program: &Program| names.iter().any(|name| name == program.role.services()[0]);
-                (Mistake::Denied, needed.find(|program| !is_listed(program)))
+                (MistakeKind::Denied, needed.find(|program| !is_listed(program)))
             }
-            Answer::Targets(targets) if targets.is_empty() => (Mistake::Denied, usable),
-            Answer::Targets(targets) => {
+            LookupAnswer::Targets(targets) if targets.is_empty() => (MistakeKind::Denied, usable),
+            LookupAnswer::Targets(targets) => {
                 let is_returned = |program: &Program| targets.iter().any(|target| leads_to(*target, program));
-                (Mistake::Missing, needed.find(|program| !is_returned(program)))
+                (MistakeKind::Missing, needed.find(|program| !is_returned(program)))
             }
         };
         let mut mistakes = Mistakes::new();
         mistakes.extend(omitted.map(|program| (omission, format!("lacks {}", self.describe(program)))));
-        if let Answer::Targets(targets) = answer {
+        if let LookupAnswer::Targets(targets) = answer {
             mistakes.extend(targets.iter().filter_map(|target| self.mistake_in(*target, &programs)));
         }
         mistakes
     }
 
-    fn mistake_in(self, target: Target, programs: &[(&Program, Worth)]) -> Option<(Mistake, String)> {
+    fn mistake_in(self, target: Target, programs: &[(&Program, InstanceWorth)]) -> Option<(MistakeKind, String)> {
         // An address without a port can stand for several programs of one host.
         let candidates = programs.iter().filter(|(program, _)| leads_to(target, program));
         let Some((program, worth)) = candidates.min_by_key(|(_, worth)| *worth) else {
-            return Some((Mistake::Foreign, format!("has {target:?}, where this service never ran")));
+            return Some((MistakeKind::Foreign, format!("has {target:?}, where this service never ran")));
         };
         let mistake = match worth {
-            Worth::Harmful(mistake) => *mistake,
-            Worth::LastResort if programs.iter().any(|(_, worth)| *worth == Worth::Needed) => Mistake::Unfit,
+            InstanceWorth::Harmful(mistake) => *mistake,
+            InstanceWorth::LastResort if programs.iter().any(|(_, worth)| *worth == InstanceWorth::Needed) => {
+                MistakeKind::Unfit
+            }
             _ => return None,
         };
         Some((mistake, format!("has {}", self.describe(program))))
@@ -107,43 +111,47 @@ impl Client<'_> {
 
     fn asks_for(self, role: ProgramRole) -> bool {
         match self.question.interest {
-            Interest::Usable(asked) | Interest::Primary(asked) | Interest::Members(asked) => asked == role,
-            Interest::ServiceNames => true,
+            ClientInterest::Usable(asked) | ClientInterest::Primary(asked) | ClientInterest::Members(asked) => {
+                asked == role
+            }
+            ClientInterest::ServiceNames => true,
         }
     }
 
-    fn worth(self, program: &Program) -> Worth {
+    fn worth(self, program: &Program) -> InstanceWorth {
         let worth =
             if self.world.is_up(program) { self.worth_while_up(program) } else { self.worth_while_down(program) };
         match worth {
-            Worth::Harmful(_) => worth,
+            InstanceWorth::Harmful(_) => worth,
             _ if self.world.connects(self.host, program.host) => worth,
-            _ => Worth::Indifferent,
+            _ => InstanceWorth::Indifferent,
         }
     }
 
-    fn worth_while_down(self, program: &Program) -> Worth {
+    fn worth_while_down(self, program: &Program) -> InstanceWorth {
         let is_member =
-            matches!(self.question.interest, Interest::Members(_)) && program.phase != ProgramPhase::Stopped;
+            matches!(self.question.interest, ClientInterest::Members(_)) && program.phase != ProgramPhase::Stopped;
         match self.world.listener_at(program.endpoint) {
-            Some(_) => Worth::Harmful(Mistake::Foreign),
-            None if is_member => Worth::Indifferent,
-            None => Worth::Harmful(Mistake::Dead),
+            Some(_) => InstanceWorth::Harmful(MistakeKind::Foreign),
+            None if is_member => InstanceWorth::Indifferent,
+            None => InstanceWorth::Harmful(MistakeKind::Dead),
         }
     }
 
-    fn worth_while_up(self, program: &Program) -> Worth {
+    fn worth_while_up(self, program: &Program) -> InstanceWorth {
         match (self.question.interest, program.phase) {
-            (_, ProgramPhase::Unannounced) => Worth::Indifferent,
-            (Interest::Members(_), _) => Worth::Needed,
-            (Interest::Primary(_), _) if !program.is_primary => Worth::Harmful(Mistake::Demoted),
+            (_, ProgramPhase::Unannounced) => InstanceWorth::Indifferent,
+            (ClientInterest::Members(_), _) => InstanceWorth::Needed,
+            (ClientInterest::Primary(_), _) if !program.is_primary => InstanceWorth::Harmful(MistakeKind::Demoted),
             // Only the check of a shop fails. It still serves its clients.
-            (_, ProgramPhase::Unhealthy) if program.role == ProgramRole::Shop => Worth::Sufficient,
-            (_, ProgramPhase::Unhealthy | ProgramPhase::InMaintenance) => Worth::Harmful(Mistake::Unfit),
+            (_, ProgramPhase::Unhealthy) if program.role == ProgramRole::Shop => InstanceWorth::Sufficient,
+            (_, ProgramPhase::Unhealthy | ProgramPhase::InMaintenance) => InstanceWorth::Harmful(MistakeKind::Unfit),
             // A client that says `?passing` wants no instance with a warning.
-            _ if program.is_degraded && self.question.name.contains("?passing") => Worth::Harmful(Mistake::Unfit),
-            (_, ProgramPhase::Draining) => Worth::LastResort,
-            _ => Worth::Needed,
+            _ if program.is_degraded && self.question.name.contains("?passing") => {
+                InstanceWorth::Harmful(MistakeKind::Unfit)
+            }
+            (_, ProgramPhase::Draining) => InstanceWorth::LastResort,
+            _ => InstanceWorth::Needed,
         }
     }
 
@@ -160,29 +168,35 @@ fn leads_to(target: Target, program: &Program) -> bool {
 
 /// Consecutive answers to one client that have the same mistake.
 #[derive(Clone, Debug, Default)]
-struct Episode {
+struct WrongEpisode {
     seconds: u64,
     /// Its first answer.
     description: String,
 }
 
 #[derive(Debug, Default)]
-struct Count {
+struct MistakeCount {
     seconds: u64,
-    longest: Episode,
+    longest: WrongEpisode,
 }
 
 /// The wrong seconds of a run, summed over hosts and questions.
 #[derive(Debug, Default)]
 pub(crate) struct WrongSeconds {
-    counts: BTreeMap<(Channel, Mistake), Count>,
-    episodes: BTreeMap<(Host, Question), BTreeMap<Mistake, Episode>>,
+    counts: BTreeMap<(LookupChannel, MistakeKind), MistakeCount>,
+    episodes: BTreeMap<(Host, Question), BTreeMap<MistakeKind, WrongEpisode>>,
 }
 
 impl WrongSeconds {
     /// Counts an answer of a host's agent. Returns a line for each mistake that begins with it.
-    pub(crate) fn judge(&mut self, world: &World, host: Host, question: Question, answer: &Answer) -> Vec<String> {
-        let mistakes = Client { world, host, question }.mistakes(answer);
+    pub(crate) fn judge(
+        &mut self,
+        world: &World,
+        host: Host,
+        question: Question,
+        answer: &LookupAnswer,
+    ) -> Vec<String> {
+        let mistakes = AskingClient { world, host, question }.mistakes(answer);
         let episodes = self.episodes.entry((host, question)).or_default();
         episodes.retain(|mistake, _| mistakes.contains_key(mistake));
         let mut beginnings = Vec::new();
@@ -190,7 +204,7 @@ impl WrongSeconds {
             let episode = episodes.entry(mistake).or_insert_with(|| {
                 let description = format!("from second {} at host {host}, {question} {case}", world.now.as_secs());
                 beginnings.push(format!("{mistake:?}: {description}"));
-                Episode { seconds: 0, description }
+                WrongEpisode { seconds: 0, description }
             });
             episode.seconds += question.interval();
             let count = self.counts.entry((question.channel, mistake)).or_default();
@@ -206,7 +220,7 @@ impl WrongSeconds {
 /// A line for each count: `wrong CHANNEL KIND SECONDS EXAMPLE`.
 impl fmt::Display for WrongSeconds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for ((channel, mistake), Count { seconds, longest }) in &self.counts {
+        for ((channel, mistake), MistakeCount { seconds, longest }) in &self.counts {
             let name = format!("{channel:?} {mistake:?}").to_lowercase();
             writeln!(f, "wrong {name} {seconds} (longest: {} s {})", longest.seconds, longest.description)?;
         }
