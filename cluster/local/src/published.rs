@@ -105,6 +105,7 @@ mod tests {
         let mut draft = published.draft();
         define(&mut draft, "edited", 2);
         for spec in &specs {
+            published.set_result(CheckResult::new(spec, HealthStatus::Warning, String::new()));
             let pass = || published.set_result(CheckResult::new(spec, HealthStatus::Passing, String::new()));
             assert_eq!([pass().is_some(), pass().is_some()], [true, false]);
         }

@@ -217,12 +217,12 @@ impl HealthShared {
         };
         for (spec, result) in heirs::assign(&saved.results, self.local.registrations().specs()) {
             let time_left = downtime.time_left(&spec, result.deadline());
-            let SavedResult { status, mut output, probation_index, .. } = result;
+            let SavedResult { status, mut output, is_initial, probation_index, .. } = result;
             if time_left == Some(Duration::ZERO) {
                 output = if spec.ttl.is_some() { output::expired(&output) } else { String::new() };
             }
             let until = time_left.and_then(|time_left| now.checked_add(time_left));
-            let event = CheckEvent::Inherited { status, time_left, until };
+            let event = CheckEvent::Inherited { status, has_run: !is_initial, time_left, until };
             self.apply(&spec, event, output);
             if let Some(passed_index) = probation_index {
                 self.resume_probation(&spec, passed_index).await;

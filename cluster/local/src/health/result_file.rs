@@ -71,6 +71,9 @@ pub(super) struct SavedResult {
     pub(super) status: HealthStatus,
     #[serde(default)]
     pub(super) output: String,
+    /// Whether the status is still that of the definition, so that the first run counts at once.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_initial: bool,
     /// The deadline of a result from an earlier process, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) until: Option<u64>,
@@ -311,12 +314,14 @@ impl ResultFile<'_> {
         let mut checks = self.shared.checks.lock();
         checks.follow_definition(self.shared, key);
         let (state, registrations) = (checks.state(key)?, self.shared.local.registrations());
+        let spec = registrations.specs().get(key)?;
         Some(SavedResult {
             status: state.status(),
+            is_initial: spec.interval.is_some() && !state.has_run(),
             output: registrations.check(key).map_or_default(|check| check.output.clone()),
             until: state.inherited_until().map(milliseconds),
             probation_index: state.probation_index(),
-            origin: Some(ResultOrigin::of(registrations.specs().get(key)?)),
+            origin: Some(ResultOrigin::of(spec)),
         })
     }
 }

@@ -527,6 +527,65 @@ async fn a_tcp_check_runs_and_changes_its_status() {
     host.stop().await;
 }
 
+fn tcp(listener: &tokio::net::TcpListener, interval: Duration) -> CheckSpec {
+    let tcp = listener.local_addr().unwrap().to_string();
+    CheckSpec { id: "t".into(), name: "t".to_owned(), tcp, interval: Some(interval), ..CheckSpec::default() }
+}
+
+#[tokio::test]
+async fn the_first_run_counts_at_once_if_a_restart_comes_before_it() {
+    let (directory, consensus) = (tempfile::tempdir().unwrap(), Arc::default());
+    let start = || Host::start(Some(directory.path()), &consensus, Options::default());
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let hourly = tcp(&listener, Duration::from_hours(1));
+    let http = format!("http://{}/", hourly.tcp);
+    let timeout = Some(Duration::from_hours(1));
+    let status = Some(HealthStatus::Passing);
+    let host = start().await;
+    let hanging = CheckSpec { tcp: String::new(), http, timeout, status, failures_before_critical: 3, ..hourly };
+    host.register("a", vec![hanging]).await;
+    host.stop().await;
+    drop(listener);
+    let host = start().await;
+    until(|| host.shown("t").starts_with("critical")).await;
+    host.stop().await;
+}
+
+#[tokio::test]
+async fn runs_ahead_of_the_schedule_do_not_postpone_it() {
+    let host = Host::new().await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    host.register("a", vec![tcp(&listener, Duration::from_secs(1))]).await;
+    let spec = host.local.spec(&"t".into()).unwrap();
+    let has_passed_since =
+        |since| host.health.shared.checks.lock().state(&spec.id).is_some_and(|state| state.has_passed_since(since));
+    for _ in 0..100 {
+        let since = Instant::now();
+        until(|| {
+            host.health.run_again(&spec, since);
+            has_passed_since(since)
+        })
+        .await;
+    }
+    // One run may still be asked for. The other follows the schedule.
+    for _ in 0..2 {
+        let since = Instant::now();
+        until(|| has_passed_since(since)).await;
+    }
+    host.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_is_saved_every_second_while_a_ttl_runs() {
+    let directory = tempfile::tempdir().unwrap();
+    let host = Host::start(Some(directory.path()), &Arc::default(), Options::default()).await;
+    host.register("a", vec![ttl("c", 1000)]).await;
+    after(30).await;
+    let times = std::fs::read_to_string(directory.path().join("check-results")).unwrap().matches("heard").count();
+    assert!(times >= 29, "{times}");
+    host.stop().await;
+}
+
 /// With one kind of slot the last two checks would never get one: those before them hang for ten minutes.
 #[tokio::test]
 #[ignore = "needs 1,024 open files for itself"]

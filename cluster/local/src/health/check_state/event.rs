@@ -14,8 +14,8 @@ pub(crate) enum CheckEvent {
     Listed(HealthStatus),
     /// The registrations keep its service only for a return.
     Unlisted,
-    /// It has a result from before the start, which counts for `time_left`, or until `until` by the wall clock.
-    Inherited { status: HealthStatus, time_left: Option<Duration>, until: Option<SystemTime> },
+    /// It has a status from before the start, which counts for `time_left`, or until `until` by the wall clock.
+    Inherited { status: HealthStatus, has_run: bool, time_left: Option<Duration>, until: Option<SystemTime> },
     /// A run has ended. It counts once the thresholds are met.
     Ran(Finding),
     /// A run says nothing about the target.

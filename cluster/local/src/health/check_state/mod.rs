@@ -151,7 +151,11 @@ impl CheckState {
             CheckEvent::Defined => self.define(facts),
             CheckEvent::Listed(status) => self.list(status, facts),
             CheckEvent::Unlisted => self.unlist(facts),
-            CheckEvent::Inherited { status, time_left, until } => return self.inherit(status, time_left, until, facts),
+            CheckEvent::Inherited { status, has_run, time_left, until } => {
+                self.inherit(status, time_left, until, facts);
+                self.thresholds.take_if(|_| !has_run);
+                return CheckEffect::Publish;
+            }
             CheckEvent::Ran(finding) => return self.count_run(&finding, facts),
             CheckEvent::Inconclusive if self.has_run() || self.is_removed() => {}
             // The output says why there is no result yet.
@@ -220,12 +224,11 @@ impl CheckState {
         time_left: Option<Duration>,
         until: Option<SystemTime>,
         facts: &CheckFacts<'_>,
-    ) -> CheckEffect {
+    ) {
         // The program may have died meanwhile, so a later instance at its endpoint is a stranger.
         self.last_pass = Some(LastPass { at: facts.now, catalog_index: 0 });
         if time_left == Some(Duration::ZERO) {
-            self.begin_failing(facts);
-            return CheckEffect::Publish;
+            return self.begin_failing(facts);
         }
         self.last_finding = Some((facts.now, status.clone()));
         self.list(status, facts);
@@ -234,7 +237,6 @@ impl CheckState {
         if facts.spec.ttl.is_some() {
             self.heartbeat_due = time_left.map(|time_left| facts.now + time_left);
         }
-        CheckEffect::Publish
     }
 
     fn renew(&mut self, facts: &CheckFacts<'_>) {

@@ -95,7 +95,7 @@ fn every_phase_meets_every_event() {
         CheckPhase::Removed { until: Some(now) },
     ];
     let found = |status| Finding { status, began: now, is_early: false };
-    let inherited = |time| Inherited { status: Passing, time_left: Some(seconds(time)), until: None };
+    let inherited = |time| Inherited { status: Passing, has_run: true, time_left: Some(seconds(time)), until: None };
     let all = |cell: &str| [cell; 6].join(" ");
     let unless_removed = |cell: &str| [cell; 5].join(" ") + " Removed+Return";
     let failure = "Failing! Failing! Failing! Overdue! Removing! =";
@@ -214,7 +214,7 @@ fn only_a_success_of_a_registered_service_tells_who_shares_its_program() {
     assert_eq!(pass_after(4, |check| check.send(Unlisted)), Some(2));
     assert_eq!(pass_after(5, |check| check.find(Passing)), Some(2));
     assert_eq!(
-        pass_after(6, |check| check.send(Inherited { status: Critical, time_left: None, until: None })),
+        pass_after(6, |check| check.send(Inherited { status: Critical, has_run: true, time_left: None, until: None })),
         Some(0)
     );
 }
@@ -222,7 +222,7 @@ fn only_a_success_of_a_registered_service_tells_who_shares_its_program() {
 #[test]
 fn an_inherited_result_keeps_its_deadline_until_it_is_confirmed() {
     let until = Some(SystemTime::UNIX_EPOCH);
-    let inherited = |status| Inherited { status, time_left: Some(seconds(4)), until };
+    let inherited = |status| Inherited { status, has_run: true, time_left: Some(seconds(4)), until };
     let mut check = TestCheck::new(CheckSpec { failures_before_critical: 2, ..probed() });
     check.send(inherited(Passing));
     assert_eq!((check.find(Critical), check.state.inherited_until()), ("Passing".into(), until));
