@@ -112,7 +112,7 @@ impl ClientContact {
             (true, false) if agent.local.unsent_reason().is_some() => agent.local.request_full_sync(),
             _ => {}
         }
-        self.announce(agent, is_cut_off && has_server, age.unwrap_or_default());
+        self.announce(agent, is_cut_off && has_server);
         let has_stalled_writes = self.client.pending_writes.are_stalled() || agent.local.unsent_reason().is_some();
         LeaderContact {
             freshness: match age {
@@ -120,7 +120,10 @@ impl ClientContact {
                 Some(age) if is_cut_off => Freshness::CutOff { age },
                 Some(age) => without_leader(age, self.started.elapsed()),
             },
-            is_left_out: self.half_dead.is_some_and(|(since, _)| since.elapsed() >= LEFT_OUT_TIME),
+            is_left_out: self
+                .half_dead
+                .zip(age)
+                .is_some_and(|((since, _), age)| is_left_out(since - self.started, since.elapsed(), age)),
             has_stalled_writes,
             has_stale_part: !self.client.cache.max_age().is_zero(),
             is_from_file: self.is_from_file,
@@ -138,7 +141,7 @@ impl ClientContact {
     }
 
     /// Says in gossip and in the log that this agent reaches no live server, once that has lasted.
-    fn announce(&mut self, agent: &Inner, is_half_dead: bool, copy_age: Duration) {
+    fn announce(&mut self, agent: &Inner, is_half_dead: bool) {
         let now = Instant::now();
         if !is_half_dead {
             if let Some((_, Some(_))) = self.half_dead.take() {
@@ -147,8 +150,7 @@ impl ClientContact {
             }
             return;
         }
-        let began = now.checked_sub(time_cut_off_before(self.started.elapsed(), copy_age)).unwrap_or(now);
-        let (since, logged) = self.half_dead.get_or_insert((began, None));
+        let (since, logged) = self.half_dead.get_or_insert((now, None));
         // Servers that are dead have failed in gossip by then.
         if now - *since < SPREADING_TIME {
             return;
@@ -197,9 +199,10 @@ fn is_stale_at(age: Duration, was_stale: bool) -> bool {
     age >= RECONNECT_TIME || was_stale && !age.is_zero()
 }
 
-/// The time for which an agent has missed changes when it first fails to reach a live server. A restart does not begin it anew.
-fn time_cut_off_before(uptime: Duration, copy_age: Duration) -> Duration {
-    if uptime < SETTLING_TIME { copy_age.min(LEFT_OUT_TIME) } else { Duration::ZERO }
+/// Whether other hosts report changes that this one misses. It has failed to reach live servers from this `uptime` on, which
+/// has `lasted`. After a restart the age of the copy counts in place of that time.
+fn is_left_out(uptime: Duration, lasted: Duration, copy_age: Duration) -> bool {
+    lasted >= ELECTION_TIME && (if uptime < LEFT_OUT_TIME { copy_age } else { lasted }) >= LEFT_OUT_TIME
 }
 
 #[cfg(test)]
@@ -215,9 +218,10 @@ mod tests {
     #[test]
     fn a_restart_gives_a_former_primary_no_further_time() {
         let hour = Duration::from_hours(1);
-        assert_eq!(time_cut_off_before(SPREADING_TIME, hour), LEFT_OUT_TIME);
-        assert_eq!(time_cut_off_before(SPREADING_TIME, ELECTION_TIME), ELECTION_TIME);
-        assert_eq!(time_cut_off_before(hour, hour), Duration::ZERO, "servers that return are not reached at once");
+        assert!(is_left_out(SPREADING_TIME, ELECTION_TIME, hour));
+        assert!(!is_left_out(SPREADING_TIME, ELECTION_TIME, SETTLING_TIME));
+        assert!(!is_left_out(SPREADING_TIME, Duration::ZERO, hour), "a server has just appeared");
+        assert!(!is_left_out(hour, SETTLING_TIME, hour) && is_left_out(hour, LEFT_OUT_TIME, hour));
     }
 
     #[test]

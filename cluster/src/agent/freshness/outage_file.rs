@@ -50,3 +50,20 @@ impl OutageFile {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_during_the_pause_is_written_after_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let silent = |name: &str| OutageFindings { silent: [name.into()].into(), ..OutageFindings::default() };
+        let mut file = OutageFile::open(Some(directory.path())).await;
+        file.update(silent("first")).await;
+        file.update(silent("second")).await;
+        tokio::time::advance(PAUSE_PER_HOST).await;
+        file.update(silent("second")).await;
+        assert_eq!(OutageFile::open(Some(directory.path())).await.findings, silent("second"));
+    }
+}

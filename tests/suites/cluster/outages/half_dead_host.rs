@@ -2,9 +2,9 @@
 
 use hickory_proto::op::ResponseCode::{NXDomain, NoError, ServFail};
 use serde_json::{Value, json};
-use usher_tests::{cluster::TestCluster, poll::eventually};
+use usher_tests::{cluster::TestCluster, poll::eventually, process::Signal};
 
-use super::{WEB, fail_check, register_checked, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
+use super::{WEB, ask, fail_check, register_checked, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
 
 #[test]
 #[ignore = "needs root, ip and nft"]
@@ -60,6 +60,49 @@ fn it_answers_plain_reads_before_its_connection_ends() {
     assert_eq!(stale.header("X-Consul-KnownLeader"), Some("false"));
     let age: u64 = stale.header("X-Consul-LastContact").unwrap().parse().unwrap();
     assert!(age >= 4000, "the age counts from the last sign of life, and not from the end of the connection: {age}");
+}
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn a_restart_gives_a_former_primary_no_further_time() {
+    const WARNING: &str = "This agent reaches no server, although gossip does";
+    let settings = json!({"leave_on_terminate": false});
+    let mut cluster = with_web(TestCluster::namespaces().with(settings).servers(1).clients(3));
+    fail_check(&cluster["c2"], "web");
+    fail_check(&cluster["c3"], "web");
+    cluster["c3"].wait_for_answer(WEB, &[&cluster.address("c1").to_string()]);
+    cluster.network().close_port(cluster.address("c3"), cluster.address("s1"), 8300);
+    let client = &mut cluster["c3"];
+    wait_for_reply(client, WEB, (ServFail, 0), "has replaced the selected one");
+    client.stop(Signal::TERM);
+    let earlier = client.log().matches(WARNING).count();
+    client.start();
+    eventually("the new process warns", || (client.log().matches(WARNING).count() > earlier).ok_or(()));
+    assert_eq!(ask(client, WEB).map(|reply| reply.code), Ok(ServFail));
+}
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn it_omits_a_primary_whose_successor_it_knows() {
+    let cluster = with_web(TestCluster::namespaces().servers(1).clients(3));
+    let set_primary = |primary: &str| {
+        for name in ["c1", "c2"] {
+            let (tag, status) = if name == primary { ("primary", "pass") } else { ("standby", "fail") };
+            cluster[name].put("/v1/agent/service/register", &json!({"Name": "db", "Port": 80, "Tags": [tag]}));
+            cluster[name].put(&format!("/v1/agent/check/{status}/service:pg"), &Value::Null);
+        }
+        for host in ["c2", "c3"] {
+            for question in ["primary.db.service.consul A", "pg.service.consul A"] {
+                cluster[host].wait_for_answer(question, &[&cluster.address(primary).to_string()]);
+            }
+        }
+    };
+    ["c1", "c2"].iter().for_each(|name| register_checked(&cluster[*name], "pg"));
+    set_primary("c1");
+    for name in ["c2", "c3"] {
+        cluster.network().close_port(cluster.address(name), cluster.address("s1"), 8300);
+    }
+    set_primary("c2");
 }
 
 #[test]
