@@ -11,6 +11,13 @@ fn short_lived(name: &str, address: &str, port: u16) -> Value {
     json!({"Name": name, "Address": address, "Port": port, "Check": check})
 }
 
+/// The same with a check that passes at first, for a test that has more to do before the removal.
+fn passing(name: &str, address: &str, port: u16) -> Value {
+    let mut service = short_lived(name, address, port);
+    service["Check"]["Status"] = json!("passing");
+    service
+}
+
 #[test]
 fn a_service_returns_as_it_was_when_its_check_passes() {
     let directory = tempfile::tempdir().unwrap();
@@ -60,11 +67,11 @@ fn a_registration_of_the_same_address_and_port_ends_the_return() {
     };
     let names = ["failing", "removed", "returned", "spared"];
     for (name, port) in names.iter().zip(1..) {
-        agent.put_ok("/v1/agent/service/register", &short_lived(name, "", port));
+        agent.put_ok("/v1/agent/service/register", &passing(name, "", port));
     }
     report(&agent, "failing", "pass", "");
     take(1);
-    report(&agent, "failing", "fail", "");
+    names.iter().for_each(|name| report(&agent, name, "fail", ""));
     names.iter().for_each(|name| is_gone(&agent, name));
     take(2);
     report(&agent, "returned", "pass", "");
@@ -83,7 +90,8 @@ fn a_restart_of_the_agent_does_not_end_the_probation() {
     let builder = AgentBuilder::server(data.path());
     let mut agent = builder.start();
     let names = ["web", "metrics"];
-    names.iter().for_each(|name| agent.put_ok("/v1/agent/service/register", &short_lived(name, "", 80)));
+    names.iter().for_each(|name| agent.put_ok("/v1/agent/service/register", &passing(name, "", 80)));
+    names.iter().for_each(|name| report(&agent, name, "fail", ""));
     names.iter().for_each(|name| is_gone(&agent, name));
     names.iter().for_each(|name| report(&agent, name, "pass", ""));
     eventually("both results are stored", || {
@@ -106,7 +114,10 @@ fn a_companion_that_the_catalog_still_has_is_no_stranger() {
     cluster.wait_until_formed();
     let host = &cluster["c1"];
     for name in ["web", "metrics"] {
-        host.put("/v1/agent/service/register", &short_lived(name, "", 80));
+        host.put("/v1/agent/service/register", &passing(name, "", 80));
+    }
+    for name in ["web", "metrics"] {
+        host.put(&format!("/v1/agent/check/fail/{name}-check"), &Value::Null);
     }
     eventually("both are removed", || {
         let services = host.try_json("/v1/agent/services")?;
@@ -127,12 +138,13 @@ fn a_companion_that_the_catalog_still_has_is_no_stranger() {
 fn services_of_one_port_survive_a_slow_start_and_a_restart() {
     let agent = AgentBuilder::dev().start();
     let names = ["web", "metrics"];
-    let register = |name| agent.put_ok("/v1/agent/service/register", &short_lived(name, "", 80));
+    let register = |name| agent.put_ok("/v1/agent/service/register", &passing(name, "", 80));
     let pass_all = || {
         names.iter().for_each(|name| report(&agent, name, "pass", ""));
         names.iter().for_each(|name| answered(&agent, name));
     };
     names.into_iter().for_each(register);
+    names.iter().for_each(|name| report(&agent, name, "fail", ""));
     names.iter().for_each(|name| is_gone(&agent, name));
     pass_all();
 
@@ -234,9 +246,7 @@ fn a_return_lasts_beside_instances_that_have_taken_nothing() {
     elsewhere("a", "earlier", "10.0.1.2");
     let services = [("shared", "10.0.1.1"), ("later", "10.0.1.2"), ("virtual", "10.0.1.3"), ("local", "127.0.0.1")];
     for (name, address) in services {
-        let mut service = short_lived(name, address, 80);
-        service["Check"]["Status"] = json!("passing");
-        agent.put_ok("/v1/agent/service/register", &service);
+        agent.put_ok("/v1/agent/service/register", &passing(name, address, 80));
         report(&agent, name, "pass", "");
         report(&agent, name, "fail", "");
     }
