@@ -1,18 +1,11 @@
 //! An instance on a failed host has no stable name while a live host has its address and port: the name would lead to another
 //! program. Only the leader sees all services, so it marks the instance with a check. Pure.
 
-use std::{collections::HashMap, sync::Arc};
+use std::collections::HashMap;
 
 use usher_model::{Check, CheckRole, DISPLACED_PREFIX, HealthStatus, Node, Service};
 
 use crate::{CatalogState, NodeEntry, endpoint::Endpoint};
-
-/// A change of the check that takes the stable name of an instance.
-#[derive(Debug)]
-pub enum DisplacementChange<'a> {
-    Begins { check: Box<Check>, stranger: (&'a Node, &'a Service) },
-    Ends { check: &'a Check },
-}
 
 impl NodeEntry {
     /// Whether one of its instances has the check of a displacement.
@@ -29,8 +22,11 @@ impl CatalogState {
         failures.filter_map(|((node, _), _)| self.nodes.get(node)).map(|entry| &**entry)
     }
 
-    /// The checks that a node needs or has to lose.
-    pub fn displacement_changes<'a>(&'a self, entry: &'a NodeEntry) -> Vec<DisplacementChange<'a>> {
+    /// The checks that a node needs, each with the stranger that is its reason.
+    pub fn displaced_checks(&self, entry: &NodeEntry) -> Vec<(Check, (&Node, &Service))> {
+        if !entry.has_failed_host() {
+            return Vec::new();
+        }
         let is_live = |node: &Node| self.stored_node(&node.name).is_some_and(|other| !other.has_failed_host());
         // Most instances of a host have one address, which no other node has.
         let mut on_live_hosts = HashMap::new();
@@ -43,26 +39,19 @@ impl CatalogState {
             });
             others.iter().copied().find(|(node, other)| endpoint.is_of(other, &node.address))
         };
-        let change = |service: &Arc<Service>| {
-            let id = format!("{DISPLACED_PREFIX}{}", service.id);
-            let stranger = if entry.has_failed_host() { find_stranger(service) } else { None };
-            match (stranger, entry.check(&id)) {
-                (Some(stranger), None) => {
-                    Some(DisplacementChange::Begins { check: Box::new(displaced_check(id, entry, service)), stranger })
-                }
-                (None, Some(check)) => Some(DisplacementChange::Ends { check }),
-                (Some(_), Some(_)) | (None, None) => None,
-            }
-        };
-        entry.services.iter().filter_map(change).collect()
+        entry
+            .services
+            .iter()
+            .filter_map(|service| Some((displaced_check(entry, service), find_stranger(service)?)))
+            .collect()
     }
 }
 
 /// It passes, because the instance's own checks decide about all other names.
-fn displaced_check(id: String, entry: &NodeEntry, service: &Service) -> Check {
+fn displaced_check(entry: &NodeEntry, service: &Service) -> Check {
     Check {
         node: entry.node.name.clone(),
-        id: id.into(),
+        id: format!("{DISPLACED_PREFIX}{}", service.id).into(),
         name: "Address taken".to_owned(),
         status: HealthStatus::Passing,
         // Readers of this service may have no permission for the other one.
@@ -80,7 +69,7 @@ mod tests {
     use super::*;
     use crate::{
         ChangeSet,
-        command::{Command, Deregistration, Registration},
+        command::{Command, Registration},
     };
 
     #[derive(Default)]
@@ -126,26 +115,6 @@ mod tests {
                 _ => panic!("{step}"),
             }
         }
-
-        /// Does the leader's work, and returns the number of changes.
-        fn review(&mut self) -> usize {
-            let state = self.state.clone();
-            let changes = state.stored_node("h1").map_or_default(|entry| state.displacement_changes(entry));
-            for change in &changes {
-                match change {
-                    DisplacementChange::Begins { check, .. } => self.register("h1", None, vec![Check::clone(check)]),
-                    DisplacementChange::Ends { check } => {
-                        let removal = Deregistration {
-                            node: "h1".into(),
-                            check_id: check.id.clone(),
-                            ..Deregistration::default()
-                        };
-                        self.apply(Command::Deregister(removal));
-                    }
-                }
-            }
-            changes.len()
-        }
     }
 
     #[test]
@@ -170,11 +139,10 @@ mod tests {
         ];
         for (steps, is_displaced) in table {
             let mut fixture = CatalogFixture::default();
-            for step in *steps {
-                fixture.take_step(step);
-                fixture.review();
-                assert_eq!(fixture.review(), 0, "{steps:?}");
-            }
+            steps.iter().for_each(|step| fixture.take_step(step));
+            let checks = fixture.state.displaced_checks(fixture.state.stored_node("h1").unwrap());
+            let checks = checks.into_iter().map(|(check, _)| check).collect();
+            fixture.register("h1", None, checks);
             let instance = fixture.state.stored_service("db").unwrap().instance("h1", "d1").unwrap();
             assert_eq!(instance.standing.is_withdrawn, *is_displaced, "{steps:?}");
         }

@@ -2,14 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use usher_catalog::{
-    CatalogState, NodeEntry, Topic,
-    command::{Command, Deregistration, Registration},
-    displaced::DisplacementChange,
-};
-use usher_model::{FoldedName, HealthStatus};
+use usher_catalog::{CatalogState, Topic};
+use usher_model::{CheckRole, FoldedName, HealthStatus};
 
-use super::{LeaderContext, duty_error::DutyError, reconcile::node_as_it_is};
+use super::{LeaderContext, duty_error::DutyError, reconcile::replace_checks};
 use crate::liveness::times::REVIEW_INTERVAL;
 
 /// Added to the pause between two reviews for each instance that they cover.
@@ -46,30 +42,17 @@ pub(super) async fn take_their_names(context: &LeaderContext) {
 async fn review(context: &LeaderContext, state: &CatalogState, nodes: &BTreeSet<FoldedName>) -> Result<(), DutyError> {
     for name in nodes {
         let Some(entry) = state.stored_node(name) else { continue };
-        for change in state.displacement_changes(entry) {
-            write(context, entry, change).await?;
-        }
-    }
-    Ok(())
-}
-
-async fn write(context: &LeaderContext, entry: &NodeEntry, change: DisplacementChange<'_>) -> Result<(), DutyError> {
-    let node = &entry.node.name;
-    match change {
-        DisplacementChange::Begins { check, stranger: (new_node, new_service) } => {
-            let service = check.service_id.clone();
-            let registration = Registration { checks: vec![*check], ..node_as_it_is(&context.local_server, entry) };
-            context.proposer.propose(Command::Register(registration)).await?.outcome?;
+        let displaced = state.displaced_checks(entry);
+        for (check, (new_node, new_service)) in displaced.iter().filter(|(check, _)| entry.check(&check.id).is_none()) {
             tracing::info!(
-                target: "agent.server", %node, %service, new_node = %new_node.name, new_service = %new_service.id,
+                target: "agent.server", node = %entry.node.name, service = %check.service_id,
+                new_node = %new_node.name, new_service = %new_service.id,
                 "An instance on a failed host loses its stable name, because another one has its address and port"
             );
         }
-        DisplacementChange::Ends { check } => {
-            let removal =
-                Deregistration { node: node.clone(), check_id: check.id.clone(), ..Deregistration::default() };
-            context.proposer.propose(Command::Deregister(removal)).await?.outcome?;
-            tracing::info!(target: "agent.server", %node, service = %check.service_id, "An instance has its stable name again");
+        let wanted = displaced.into_iter().map(|(check, _)| check).collect();
+        for command in replace_checks(&context.local_server, entry, CheckRole::Displaced, wanted) {
+            context.proposer.propose(command).await?.outcome?;
         }
     }
     Ok(())

@@ -15,12 +15,12 @@ use std::collections::BTreeMap;
 
 use usher_catalog::{
     CatalogState, NodeEntry,
-    command::{Command, Deregistration, Registration, StopNotice},
+    command::{Command, Deregistration, Registration, StopNotice, split_into_batches},
     transaction::TxnOp,
 };
 use usher_gossip::membership::{Member, MemberPhase, protocol};
 use usher_local::catalog_sync::comparison::checks_match;
-use usher_model::{CONSUL_SERVICE, Check, HealthStatus, Service};
+use usher_model::{CONSUL_SERVICE, Check, CheckRole, HealthStatus, Service};
 
 use super::{
     host_survey::{SurveyedHost, is_registered_as},
@@ -106,6 +106,23 @@ pub(super) fn mark_restored(own: &LocalServer, entry: &NodeEntry) -> Option<Comm
     let check = serf_health_check(&entry.node.name, shown.status.clone(), RESTORED_OUTPUT);
     let is_shown = checks_match(&check, shown);
     (!is_shown).then(|| Command::Register(Registration { checks: vec![check], ..node_as_it_is(own, entry) }))
+}
+
+/// The commands that give a node the `wanted` checks in place of its others with this role, which only the leader writes.
+pub(super) fn replace_checks(
+    own: &LocalServer,
+    entry: &NodeEntry,
+    role: CheckRole,
+    wanted: Vec<Check>,
+) -> Vec<Command> {
+    let mut wanted: BTreeMap<_, _> = wanted.into_iter().map(|check| (check.id.clone(), check)).collect();
+    let obsolete = entry.checks.iter().filter(|check| check.role() == role && !wanted.contains_key(&check.id));
+    let removal = |check_id| Deregistration { node: entry.node.name.clone(), check_id, ..Deregistration::default() };
+    let mut commands = Vec::from_iter(obsolete.map(|check| Command::Deregister(removal(check.id.clone()))));
+    wanted.retain(|id, check| entry.check(id).is_none_or(|known| known.kind != check.kind));
+    let batches = split_into_batches(wanted.into_values().collect(), usize::MAX).into_iter();
+    commands.extend(batches.map(|checks| Command::Register(Registration { checks, ..node_as_it_is(own, entry) })));
+    commands
 }
 
 /// A registration that changes nothing.

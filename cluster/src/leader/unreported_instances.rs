@@ -4,15 +4,15 @@
 //! agent is about to report by itself. It removes these checks when it has written the real ones.
 
 use usher_catalog::{
-    command::{Command, Deregistration, Registration, split_into_batches},
+    command::Command,
     unreported::{InstanceHealth, InstanceLoss, loss_check},
 };
 use usher_gossip::membership::MemberPhase;
-use usher_model::UNREPORTED_PREFIX;
+use usher_model::CheckRole;
 
 use super::{
     host_survey::{SurveyedHost, is_registered_as},
-    reconcile::{LocalServer, node_as_it_is},
+    reconcile::{LocalServer, replace_checks},
 };
 use crate::liveness::{Sighting, record};
 
@@ -24,30 +24,14 @@ pub(super) fn plan(own: &LocalServer, host: &SurveyedHost) -> Vec<Command> {
     if !(cannot_report || host.is_returning) || !is_registered_as(member, entry) {
         return Vec::new();
     }
-    let node = &entry.node;
-    let mut checks = Vec::new();
-    let mut commands = Vec::new();
     let record = record::of(member);
-    for service in &entry.services {
+    let wanted = entry.services.iter().filter_map(|service| {
         let is_news =
             |loss: &InstanceLoss| *loss != InstanceLoss::Failed || !InstanceHealth::on(entry, service).has_failed();
-        let check_id = format!("{UNREPORTED_PREFIX}{}", service.id);
-        match (record.loss(service).filter(is_news), entry.check(&check_id)) {
-            (Some(loss), known) => {
-                let check = loss_check(&node.name, &service.id, loss);
-                if known.is_none_or(|known| known.kind != check.kind) {
-                    checks.push(check);
-                }
-            }
-            (None, Some(_)) if member.phase() == MemberPhase::Up => {
-                let removal =
-                    Deregistration { node: node.name.clone(), check_id: check_id.into(), ..Deregistration::default() };
-                commands.push(Command::Deregister(removal));
-            }
-            _ => {}
-        }
-    }
-    let batches = split_into_batches(checks, usize::MAX).into_iter();
-    commands.extend(batches.map(|checks| Command::Register(Registration { checks, ..node_as_it_is(own, entry) })));
+        Some(loss_check(&entry.node.name, &service.id, record.loss(service).filter(is_news)?))
+    });
+    let mut commands = replace_checks(own, entry, CheckRole::Unreported, wanted.collect());
+    // A process that has not come up may not have listed its losses yet.
+    commands.retain(|command| member.phase() == MemberPhase::Up || !matches!(command, Command::Deregister(_)));
     commands
 }
