@@ -58,28 +58,30 @@ impl CheckTable {
     pub(super) fn apply_due(&mut self, shared: &HealthShared) {
         let now = Instant::now();
         while let Some((_, key)) = self.due.pop(now) {
-            self.apply(shared, &key, CheckEvent::Due, String::new());
+            self.apply(shared, &key, Some(CheckEvent::Due), String::new());
         }
     }
 
     /// Applies an event to every check.
     pub(super) fn apply_to_all(&mut self, shared: &HealthShared, event: &CheckEvent) {
         for key in shared.local.registrations().specs().keys() {
-            self.apply(shared, key, event.clone(), String::new());
+            self.apply(shared, key, Some(event.clone()), String::new());
         }
     }
 
     /// Lets the state follow the definition of a check, or its end.
     pub(super) fn follow_definition(&mut self, shared: &HealthShared, key: &CheckId) {
-        self.transition(shared, key, None, String::new());
+        self.apply(shared, key, None, String::new());
     }
 
     /// Applies an event that comes with this output. Returns whether the check has another status, or its first result.
-    pub(super) fn apply(&mut self, shared: &HealthShared, key: &CheckId, event: CheckEvent, output: String) -> bool {
-        self.transition(shared, key, Some(event), output)
-    }
-
-    fn transition(&mut self, shared: &HealthShared, key: &CheckId, event: Option<CheckEvent>, output: String) -> bool {
+    pub(super) fn apply(
+        &mut self,
+        shared: &HealthShared,
+        key: &CheckId,
+        event: Option<CheckEvent>,
+        output: String,
+    ) -> bool {
         let registrations = shared.local.registrations();
         let spec = registrations.specs().get(key);
         let is_gone = |entry: &CheckEntry| spec.is_none_or(|spec| spec.service_id != entry.spec.service_id);

@@ -203,7 +203,7 @@ impl HealthShared {
         if !self.local.spec(&spec.id).is_some_and(|present| same_spec(&present, spec)) {
             return false;
         }
-        checks.apply(self, &spec.id, event, output)
+        checks.apply(self, &spec.id, Some(event), output)
     }
 
     /// Restores the results that checks had before this agent started.

@@ -32,8 +32,7 @@ pub(super) async fn run(shared: Arc<HealthShared>, PendingTask { spec, task, out
         }
     };
     match ended {
-        Ok(Some(event)) => _ = shared.checks.lock().apply(&shared, &spec.id, event, String::new()),
-        Ok(None) => {}
+        Ok(event) => _ = shared.checks.lock().apply(&shared, &spec.id, event, String::new()),
         // The next result of the check tries a return again.
         Err(error) => {
             tracing::warn!(target: "agent", %service, %error, "Cannot change the registration of a removed service")
