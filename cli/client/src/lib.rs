@@ -29,6 +29,7 @@ mod result_version;
 pub mod settings;
 pub mod subprocess;
 pub mod tls;
+mod token;
 pub mod watch;
 
 use std::{
@@ -54,7 +55,7 @@ use usher_net::http::{OWN_USER_AGENT, ResponseBody};
 
 use self::{
     address::ApiAddress, connect::Connector, json_list::JsonListParser, lock::stop_notice::StopObserver,
-    long_wait::WaitObserver, request_target::RequestTarget, settings::ClientSettings,
+    long_wait::WaitObserver, request_target::RequestTarget, settings::ClientSettings, token::TokenSource,
 };
 pub use self::{error::ClientError, result_version::ResultVersion};
 
@@ -92,7 +93,7 @@ impl<'a> From<Option<&'a Value>> for OutgoingBody<'a> {
 /// Client of one agent.
 pub struct ApiClient {
     connector: Connector,
-    token: String,
+    token: TokenSource,
     basic_auth: Option<String>,
     datacenter: String,
     stale: bool,
@@ -104,7 +105,7 @@ pub struct ApiClient {
 impl ApiClient {
     /// Creates a client. Reads the files that the settings name, but opens no connection.
     pub fn new(settings: ClientSettings) -> Result<Self, ClientError> {
-        let token = settings.resolve_token()?;
+        let token = TokenSource::open(settings.token, settings.token_file)?;
         let tls = match settings.address {
             ApiAddress::Tcp { tls: true, .. } => Some(tls::client_config(&settings.tls)?),
             _ => None,
@@ -132,9 +133,9 @@ impl ApiClient {
         self.connector.address()
     }
 
-    /// Whether requests carry a token.
-    pub fn has_token(&self) -> bool {
-        !self.token.is_empty()
+    /// The token that the next request carries; empty for none.
+    pub fn token(&self) -> String {
+        self.token.current()
     }
 
     /// Whether a response has said that it omits what the token may not read.
@@ -444,8 +445,9 @@ impl ApiClient {
             .uri(target)
             .header(HOST, self.connector.address().host_header())
             .header(USER_AGENT, OWN_USER_AGENT);
-        if !self.token.is_empty() {
-            message = message.header("X-Consul-Token", &self.token);
+        let token = self.token();
+        if !token.is_empty() {
+            message = message.header("X-Consul-Token", token);
         }
         if let Some(credentials) = &self.basic_auth {
             message = message.header(AUTHORIZATION, credentials);

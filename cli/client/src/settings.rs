@@ -6,7 +6,6 @@
 use std::path::PathBuf;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use usher_net::error_text;
 use usher_syntax::values::go_bool;
 
 use super::{
@@ -98,18 +97,6 @@ impl ClientSettings {
     pub fn from_cluster_flags(flags: &ClusterFlags, environment: EnvLookup<'_>) -> Result<Self, ClientError> {
         let settings = Self::from_flags(&flags.http, environment)?;
         Ok(Self { datacenter: flags.datacenter.clone().unwrap_or_default(), stale: flags.stale, ..settings })
-    }
-
-    /// The token to send. The token file overrides `token`, unless it is empty.
-    pub fn resolve_token(&self) -> Result<String, ClientError> {
-        let Some(path) = &self.token_file else { return Ok(self.token.clone()) };
-        let failed = |problem| ClientError::File { what: "token file", path: path.clone(), problem };
-        let bytes = std::fs::read(path).map_err(|error| failed(error_text::io_error(&error)))?;
-        let text = usher_syntax::decode_text(&bytes).map_err(|problem| failed(problem.to_string()))?;
-        match text.trim() {
-            "" => Ok(self.token.clone()),
-            token => Ok(token.to_owned()),
-        }
     }
 }
 
@@ -224,19 +211,5 @@ mod tests {
             let settings = with(&environment, &flags).unwrap();
             assert_eq!((settings.token_file, settings.token.as_str()), (file.map(PathBuf::from), token));
         }
-    }
-
-    #[test]
-    fn a_token_file_overrides_a_token() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let flags =
-            HttpFlags { token: Some("flag".into()), token_file: Some(file.path().to_owned()), ..HttpFlags::default() };
-        let settings = with(&[], &flags).unwrap();
-        assert_eq!(settings.resolve_token().unwrap(), "flag");
-        std::fs::write(file.path(), " secret\n").unwrap();
-        assert_eq!(settings.resolve_token().unwrap(), "secret");
-        let missing = ClientSettings { token_file: Some("/nonexistent/token".into()), ..settings };
-        let text = missing.resolve_token().unwrap_err().to_string();
-        assert!(text.starts_with("Error loading token file: /nonexistent/token: "), "{text}");
     }
 }

@@ -22,7 +22,7 @@ fn explain_filtered(client: &ApiClient, out: &mut Output) {
 
 /// Prints a hint after nothing was found, if access control may be the reason.
 pub async fn explain_empty(client: &ApiClient, out: &mut Output) {
-    if client.has_token() {
+    if !client.token().is_empty() {
         return explain_filtered(client, out);
     }
     // Any caller may ask for its own token. The anonymous one is returned or refused.

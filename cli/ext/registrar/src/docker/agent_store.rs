@@ -35,11 +35,19 @@ pub(super) struct AgentStore<'a> {
     conflict: StateSession,
     /// The registrations of this process by their ID. The agent does not return the definitions of their checks.
     sent: RefCell<HashMap<String, Rc<ContainerService>>>,
+    /// The token of those. The agent keeps it for its own writes to the catalog.
+    token: RefCell<String>,
 }
 
 impl<'a> AgentStore<'a> {
     pub(super) fn new(agent: &'a ApiClient, options: &'a ContainerOptions) -> Self {
-        Self { agent, options, conflict: StateSession::default(), sent: RefCell::default() }
+        Self {
+            agent,
+            options,
+            conflict: StateSession::default(),
+            sent: RefCell::default(),
+            token: agent.token().into(),
+        }
     }
 
     /// The source of a service; `None` if it is no container's, or may be of another host without naming its engine.
@@ -137,6 +145,10 @@ impl InstanceStore for AgentStore<'_> {
             return Ok(HeartbeatResult::Renewed);
         }
         let mut result = HeartbeatResult::Renewed;
+        if self.token.replace(self.agent.token()) != *self.token.borrow() {
+            self.sent.borrow_mut().clear();
+            result = HeartbeatResult::Forgotten;
+        }
         let services: Vec<_> = self.sent.borrow().values().cloned().collect();
         for service in services {
             match self.report_health(&service).await {
