@@ -294,7 +294,7 @@ fn run_with(
         let agent = start.await?;
         tokio::select! {
             end = agent.until_end(addresses) => Ok(end),
-            never = usher_platform::process::reap_orphans() => never,
+            never = usher_platform::process::reap_orphans(None) => never,
         }
     };
     let ended = runtime.block_on(async {

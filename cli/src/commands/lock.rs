@@ -265,7 +265,7 @@ impl LockRun<'_> {
                     return Ok(if succeeded { ChildEnd::Succeeded } else { stop.map_or(ChildEnd::Failed, ChildEnd::Stopped) });
                 }
                 signal = self.signals.next() => match signal {
-                    Signal::User1 | Signal::User2 => program.signal(signal),
+                    Signal::User1 | Signal::User2 => program.forward(signal),
                     _ => break Some(signal),
                 },
                 _ = &mut watching => break None,

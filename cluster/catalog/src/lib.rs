@@ -106,7 +106,7 @@ use arc_swap::{ArcSwap, Guard};
 pub use change_feed::{ChangedServices, ServiceChangeFeed};
 pub use entry::{
     HostAddress, HostStanding, InstanceChunk, InstanceIter, InstanceList, InstanceSubset, ItemChange, NodeEntry,
-    ReaderCache, ServiceEntry, ServiceInstance, SortedList, Standing,
+    ReaderCache, ServiceEntry, ServiceInstance, SortedList, Standing, host_label,
 };
 pub use freshness::{Backlog, Freshness};
 use futures_util::future::BoxFuture;

@@ -11,7 +11,7 @@ use usher_tests::{
     environment::clean_command,
     poll::{MAX_WAIT, eventually},
     ports::Ports,
-    process::{ChildProcess, CloseBarrier, Signal},
+    process::{ChildProcess, Signal},
 };
 
 use crate::{
@@ -42,7 +42,11 @@ impl Exec {
     }
 
     fn with_drain(agent: &TestAgent, lease: &str, drain: &str, text: &str) -> Self {
-        Self::at_port(agent.ports.http, &["-port=80", &format!("-lease={lease}"), &format!("-drain={drain}")], text)
+        Self::at_port(
+            agent.ports.http,
+            &["-id=web", "-port=80", &format!("-lease={lease}"), &format!("-drain={drain}")],
+            text,
+        )
     }
 
     /// `port` is that of the agent's API.
@@ -175,7 +179,7 @@ fn copies_of_a_program_get_their_own_ports_and_ids() {
         services.as_object().unwrap().iter().map(|(id, it)| format!("{id} {}", it["Port"])).collect::<Vec<_>>()
     };
     assert_eq!(registered(), given);
-    assert!(given[0].starts_with("web ") && given[1].starts_with("web-"), "{given:?}");
+    assert!(given.iter().all(|line| line.starts_with("web-auto-")), "{given:?}");
     assert_eq!(agent.dns_answers("web.service.consul SRV").len(), 3);
     for (ended, copy) in copies.iter_mut().enumerate() {
         copy.end();
@@ -338,30 +342,101 @@ fn an_agent_that_comes_back_is_told_again() {
 fn programs_run_before_their_agent_and_get_ids_of_their_own() {
     let ports = Ports::free();
     let copies = [&["-port=80"][..], &["-port=81"], &[]].map(|flags| Exec::at_port(ports.http, flags, NAMING));
-    copies.iter().zip(["got web 80", "got web 81", "got web-"]).for_each(|(copy, line)| copy.prints(line));
+    copies.iter().zip(["got web-80 80", "got web-81 81", "got web-auto-"]).for_each(|(copy, line)| copy.prints(line));
     copies[0].prints("registered as soon as possible: no agent responds");
     let agent = AgentBuilder::dev().ports(ports).start();
     copies.iter().for_each(|copy| copy.prints("Registered service: web"));
     let services = agent.get("/v1/agent/services").json();
     assert_eq!(services.as_object().unwrap().len(), 3, "{services}");
-    copies[usize::from(services["web"]["Port"] == 80)].prints("but the process has USHER_SERVICE_ID=web");
+    assert_eq!([&services["web-80"]["Port"], &services["web-81"]["Port"]], [80, 81]);
+}
+
+/// 0.7.0 gave the first copy the name of its service as its ID.
+#[test]
+fn a_program_keeps_its_maintenance_and_its_stable_name_under_another_id() {
+    let agent = AgentBuilder::dev().config(json!({"node_name": "h1"})).start();
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Port": 80, "Lease": "1h"}));
+    agent.put_ok("/v1/agent/service/maintenance/web?enable=true&reason=corrupt", &json!({}));
+    agent.put_ok("/v1/agent/service/deregister/web", &json!({}));
+    // The last one is another copy than the one in maintenance.
+    for (flags, marks) in [(&[][..], 1), (&[], 1), (&["-port=80"], 1), (&["-port=80"], 1), (&["-port=81"], 0)] {
+        let mut exec = Exec::at_port(agent.ports.http, flags, NAMING);
+        exec.prints("Registered service: web");
+        let checks = agent.get("/v1/agent/checks").json();
+        let is_mark = |check: &&serde_json::Value| check["Notes"] == "corrupt";
+        assert_eq!(checks.as_object().unwrap().values().filter(is_mark).count(), marks, "{flags:?}: {checks}");
+        eventually("its stable name", || (agent.dns_answers("h1.web.instance.consul A").len() == 1).ok_or(()));
+        exec.end();
+        assert_eq!(exec.code(), Some(0));
+    }
 }
 
 #[test]
-fn a_program_that_starts_before_its_agent_stays_in_maintenance() {
-    let data = tempfile::tempdir().unwrap();
-    let ports = Ports::free();
-    let (port, builder) = (ports.http, AgentBuilder::server(data.path()).ports(ports));
-    let mut agent = builder.start();
-    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Port": 80, "Lease": "1h"}));
-    agent.put_ok("/v1/agent/service/maintenance/web?enable=true", &json!({}));
-    agent.kill();
-    let exec = Exec::at_port(port, &["-port=80"], NAMING);
-    exec.prints("got web");
-    let agent = builder.start();
+fn a_program_that_ends_leaves_another_instance_with_its_id() {
+    let agent = AgentBuilder::dev().start();
+    for other in [json!({"Name": "web", "Port": 81}), json!({"Name": "db", "ID": "web", "Port": 80})] {
+        let mut exec = Exec::start(&agent, "1h", TELLING);
+        exec.prints("Registered service: web");
+        agent.put_ok("/v1/agent/service/register", &other);
+        exec.end();
+        assert_eq!(exec.code(), Some(7));
+        assert_eq!(agent.get("/v1/agent/services").json()["web"]["Service"], other["Name"]);
+    }
+}
+
+#[test]
+fn signals_do_not_reach_the_workers_of_the_program() {
+    let agent = AgentBuilder::dev().start();
+    let mut exec = Exec::start(&agent, "1h", &format!(r#"sleep 600 & echo $! > "$1/worker"; {TELLING}"#));
+    exec.program();
+    let worker = fs::read_to_string(exec.file("worker")).unwrap().trim().parse().unwrap();
+    for (signal, name) in [(Signal::HUP, "HUP"), (Signal::TERM, "TERM"), (Signal::USR1, "USR1")] {
+        exec.process.signal(signal);
+        exec.prints(&format!("got {name}"));
+    }
+    assert!(is_running(worker));
+    exec.end();
+    assert_eq!(exec.code(), Some(7));
+    eventually("the worker ends with the program", || (!is_running(worker)).ok_or(()));
+}
+
+#[test]
+#[ignore = "needs root and unshare"]
+#[cfg(target_os = "linux")]
+fn the_first_process_of_a_container_reaps_orphans_and_keeps_the_exit_code() {
+    let agent = AgentBuilder::dev().start();
+    let script = r#"id=$(sh -c 'sleep 0.1 >/dev/null & echo $!'); while [ -e /proc/$id ]; do sleep 0.05; done; exit 7"#;
+    let mut command = clean_command("unshare");
+    command.args(["--pid", "--fork", "--kill-child", "--mount-proc"]).arg(usher());
+    command.args(["services", "register", "-name=web", &format!("-http-addr=127.0.0.1:{}", agent.ports.http)]);
+    let mut process =
+        ChildProcess::spawn(command.args(["-exec", "/bin/sh", "-c", script]), &agent.directory().join("exec")).unwrap();
+    assert_eq!(process.wait(MAX_WAIT).and_then(|status| status.code()), Some(7), "{}", process.output());
+}
+
+#[test]
+fn an_instance_outlasts_the_token_of_its_start() {
+    let tokens = json!({"initial_management": "root", "default": "root"});
+    let agent = AgentBuilder::dev()
+        .config(json!({"acl": {"enabled": true, "default_policy": "deny", "tokens": tokens}}))
+        .start();
+    let file = agent.directory().join("token");
+    let log_in = || {
+        let token = agent.put("/v1/acl/token", &json!({"ServiceIdentities": [{"ServiceName": "web"}]})).json();
+        fs::write(&file, token["SecretID"].as_str().unwrap()).unwrap();
+        token["AccessorID"].as_str().unwrap().to_owned()
+    };
+    let first = log_in();
+    let mut exec = Exec::at_port(agent.ports.http, &["-lease=1s", &format!("-token-file={}", file.display())], TELLING);
     exec.prints("Registered service: web");
-    assert_eq!(agent.get("/v1/agent/services").json().as_object().unwrap().len(), 1);
-    not_answered(&agent, "web");
+    log_in();
+    assert_eq!(agent.cli(&["acl", "token", "delete", "-accessor-id", &first]).code, 0);
+    // A service that is not renewed shows that several leases have passed.
+    agent.put_ok("/v1/agent/service/register", &json!({"Name": "clock", "Lease": "1s"}));
+    is_gone(&agent, "clock");
+    answered(&agent, "web");
+    exec.end();
+    assert_eq!((exec.code(), agent.get("/v1/agent/services").json()), (Some(7), json!({})));
 }
 
 #[test]
@@ -395,29 +470,6 @@ fn a_frozen_agent_gets_no_deregistration() {
 }
 
 #[test]
-fn a_registration_that_a_frozen_agent_stores_late_is_removed() {
-    let ports = Ports::free();
-    let barrier = CloseBarrier::before_open();
-    let frozen = TcpListener::bind(("127.0.0.1", ports.http)).unwrap();
-    let mut exec =
-        Exec::at_port(ports.http, &["-lease=1h"], r#"echo $PORT > "$1/port"; echo started; exec sleep 1000"#);
-    exec.prints("started");
-    let port: u16 = fs::read_to_string(exec.file("port")).unwrap().trim().parse().unwrap();
-    // The agent that continues is another one here, so the test sends it the first request.
-    exec.process.signal(Signal::STOP);
-    drop(frozen);
-    barrier.wait();
-    let agent = AgentBuilder::dev().ports(ports).start();
-    agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Port": port, "Lease": "1h"}));
-    exec.process.signal(Signal::CONT);
-    eventually("only its own ID is registered", || {
-        let services = agent.get("/v1/agent/services").json();
-        let is_alone = services.as_object().unwrap().keys().eq([&format!("web-{port}")]);
-        is_alone.ok_or_else(|| format!("{services}: {}", exec.process.output()))
-    });
-}
-
-#[test]
 fn a_program_runs_without_a_leader() {
     let closed = json!({"acl": {"enabled": true, "default_policy": "deny"}});
     for settings in [json!({}), closed] {
@@ -425,7 +477,7 @@ fn a_program_runs_without_a_leader() {
         let agent = AgentBuilder::server(data.path()).config(settings).flag("-bootstrap-expect=3").spawn();
         eventually("the API responds", || agent.http().get("/v1/status/leader"));
         let exec = Exec::at_port(agent.ports.http, &["-port=80", "-token=unknown"], NAMING);
-        exec.prints("got web 80");
+        exec.prints("got web-80 80");
         exec.prints("registered as soon as possible");
     }
 }

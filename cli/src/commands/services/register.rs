@@ -35,8 +35,8 @@ use crate::{
 /// but keeps the checks that you omit, unless you give -replace-checks.
 ///
 /// With -exec the service is registered while the command runs. The command gets its port in the environment variable
-/// PORT (a free port, unless -port or PORT is set) and its ID in USHER_SERVICE_ID. If another instance has the name as
-/// its ID, this one gets NAME-PORT. If the agent is down or has no leader, the command starts at once, and is registered
+/// PORT (a free port, unless -port or PORT is set) and its ID in USHER_SERVICE_ID. Without -id, that is NAME-PORT, or
+/// NAME-auto-PORT for a free port. If the agent is down or has no leader, the command starts at once, and is registered
 /// as soon as possible.
 ///
 /// A check may omit the service's address: -check-http=/health, -check-tcp=5432, or -check-tcp=true for the service's

@@ -25,6 +25,7 @@ pub use node::NodeEntry;
 pub use service::ServiceEntry;
 pub use service_instance::ServiceInstance;
 pub use sorted_list::SortedList;
+pub use stable_label::host_label;
 pub use standing::{HostStanding, InstanceLoss, Standing};
 
 /// Holds a value that one reader computed from an entry; cleared whenever the entry changes.

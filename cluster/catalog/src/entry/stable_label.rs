@@ -50,7 +50,7 @@ impl ServiceInstance {
 
 /// The text in lower case, if it is a host label (RFC 1123 section 2.1). Otherwise its words, and a hash that keeps similar
 /// texts apart.
-fn host_label(text: &str) -> String {
+pub fn host_label(text: &str) -> String {
     let text = text.to_ascii_lowercase();
     if is_stable_label(&text) {
         return text;

@@ -1,10 +1,12 @@
 //! Maintenance mode: a critical check that a user sets for a service or for the node. It is saved and synchronised like
 //! a registered check, and survives reloads and registrations of its service. Pure.
 //!
-//! An instance with a lease ends whenever its program does. Its mark then stays on this agent, for a successor with its id.
+//! An instance with a lease ends whenever its program does. Its mark then stays on this agent, for a successor with its id,
+//! or for the next copy if its id was for one start only.
 
 use usher_model::{
-    Check, CheckId, HealthStatus, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, Service, ServiceId, check::CheckSpec,
+    Check, CheckId, HealthStatus, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, Service, ServiceId, ServiceName,
+    check::CheckSpec, service::exec_id::names_no_copy,
 };
 
 use super::{
@@ -89,6 +91,26 @@ impl RegistrationTable {
     pub(super) fn resume_maintenance(&mut self, id: &ServiceId, effect: &mut OperationEffect) {
         if let Some(mark) = self.kept_mark_id(id).and_then(|key| self.orphaned_checks.remove(&key)) {
             self.put_stored(&mark, effect);
+        }
+    }
+
+    /// Gives a new instance without a mark one of its service that no instance will claim by its ID.
+    pub(super) fn inherit_maintenance(&mut self, id: &ServiceId, name: &ServiceName, effect: &mut OperationEffect) {
+        let is_unclaimed = |mark: &&StoredCheck| {
+            mark.ended_service.as_ref() == Some(name) && names_no_copy(&mark.spec.service_id, name)
+        };
+        let found = self.orphaned_checks.values().map(|orphan| &orphan.stored).find(is_unclaimed);
+        if let Some(former) = found.map(|mark| mark.spec.clone())
+            && self.checks_of(id).all(|check| !check.is_maintenance())
+        {
+            self.orphaned_checks.remove(&former.id);
+            effect.files.push(FileChange::RemoveCheck(former.id));
+            self.put_check(
+                spec(check_id(id), Some(id), &former.notes, &former.token),
+                RegistrationSource::Api,
+                None,
+                effect,
+            );
         }
     }
 

@@ -23,9 +23,10 @@ use std::{collections::HashSet, sync::Arc};
 
 use imbl::{OrdMap, OrdSet, Vector};
 use tokio::time::Instant;
+use usher_catalog::host_label;
 use usher_model::{
     Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, ServiceName,
-    ServiceOrigin, check::CheckSpec,
+    ServiceOrigin, check::CheckSpec, service::meta::LABEL_META_KEY,
 };
 
 pub use self::{
@@ -401,6 +402,9 @@ impl RegistrationTable {
         let key = self.put_service(definition, source, effect);
         self.claim_endpoint(&key, former.as_deref(), effect);
         self.resume_maintenance(&key, effect);
+        if former.is_none() && definition.has_exec_id() {
+            self.inherit_maintenance(&key, &definition.name, effect);
+        }
         for spec in &mut specs {
             spec.id = self.own_id(&spec.id, &key);
         }
@@ -430,6 +434,10 @@ impl RegistrationTable {
     ) -> ServiceId {
         let mut service = from_definition::service(definition);
         self.node.locate(&mut service);
+        if definition.has_exec_id() {
+            // Other hosts have the same ID. Like any instance without an ID of its own, it is named after its node.
+            service.meta.entry(LABEL_META_KEY.to_owned()).or_insert_with(|| host_label(&self.node.name));
+        }
         let key = service.id.clone();
         self.take_reaped(&key);
         let declares_draining = service.draining;

@@ -7,6 +7,7 @@
 //!
 //! The documentation of a field is also its help text in the manual and `-help`.
 
+pub mod exec_id;
 mod field;
 pub mod meta;
 mod origin;

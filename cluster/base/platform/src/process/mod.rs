@@ -108,9 +108,15 @@ impl ChildProcess {
         status
     }
 
-    /// Whether the program is in a group of its own, which a terminal's signals do not reach.
-    pub fn has_own_group(&self) -> bool {
-        self.group.is_some()
+    /// Passes on a signal that this process has received, as if the sender had addressed the program. The program decides
+    /// what its workers get. Only a terminal signals a whole group, which includes a program without one of its own.
+    pub fn forward(&self, signal: Signal) {
+        let is_for_group = cfg!(windows) || matches!(signal, Signal::Interrupt | Signal::Quit) && is_in_foreground();
+        match &self.group {
+            Some(group) if is_for_group => group.signal(signal),
+            None if is_for_group => {}
+            _ => system::signal_child(&self.child, signal),
+        }
     }
 
     /// Sends a signal to the program, and to its group if it leads one.
