@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use usher_dns_core::{client::DnsTransport, wire::write_u16};
-use usher_net::dns::{DnsQuerier, ExchangeError, QueryTransport};
+use usher_net::dns::{ExchangeError, QueryTransport, upstream};
 
 /// Sends `query` to `server` under a random id (RFC 5452), which the reply has as well. Each transport may take `wait`.
 pub(super) async fn exchange_messages(
@@ -14,7 +14,7 @@ pub(super) async fn exchange_messages(
 ) -> Result<Vec<u8>, ExchangeError> {
     let mut query = query.to_vec();
     write_u16(&mut query, 0, rand::random());
-    match DnsQuerier::new(server).ask(transport_for(transport), &query, wait).await {
+    match upstream::querier(server).ask(transport_for(transport), &query, wait).await {
         // The client may get further with its own attempt over TCP.
         Err(ExchangeError::Truncated { reply, .. }) => Ok(reply),
         result => result,

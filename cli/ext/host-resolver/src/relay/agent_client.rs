@@ -11,16 +11,13 @@ use tokio::{
     sync::watch,
     time::{self, Instant},
 };
-use usher_net::dns::{DnsQuerier, QueryTransport};
+use usher_net::dns::{DnsQuerier, QueryTransport, upstream};
 use usher_platform::{
     net::{HostRoute, route_to},
     tasks,
 };
 
-use super::{
-    failure_log::FailureLog,
-    query::{RESEND, empty_query},
-};
+use super::{failure_log::FailureLog, query::empty_query};
 
 /// After this time the agent is down, and not restarting. Its queries then fail at once.
 pub(super) const MAX_RESTART_TIME: Duration = Duration::from_secs(10);
@@ -66,7 +63,8 @@ impl AgentClient {
         transport: QueryTransport,
         source: Option<IpAddr>,
     ) -> Option<Vec<u8>> {
-        let querier = DnsQuerier { source, ..DnsQuerier::new(self.address) }.resending(RESEND);
+        // An agent that stops loses the queries that it has not read.
+        let querier = DnsQuerier { source, ..upstream::querier(self.address) };
         loop {
             match querier.ask_only(transport, query).await {
                 Ok(response) => return Some(response),
@@ -98,7 +96,7 @@ impl AgentClient {
             let is_restarting = since.elapsed() < self.max_restart_time;
             time::sleep(if is_restarting { RESTART_PROBE_INTERVAL } else { DOWN_PROBE_INTERVAL }).await;
             let query = empty_query();
-            let probe = DnsQuerier::new(self.address).resending(RESEND).ask_only(QueryTransport::Udp, &query);
+            let probe = upstream::querier(self.address).ask_only(QueryTransport::Udp, &query);
             if matches!(time::timeout(DOWN_PROBE_INTERVAL, probe).await, Ok(Ok(_))) {
                 self.outage.send_replace(None);
                 return;

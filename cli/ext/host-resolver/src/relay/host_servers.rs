@@ -5,16 +5,11 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use tokio::time;
 use usher_net::dns::{
-    DnsQuerier, QueryTransport, code_name,
-    upstream::{ReplyKind, UpstreamSearch, UpstreamServer},
+    QueryTransport, code_name,
+    upstream::{ReplyKind, UpstreamSearch, UpstreamServer, querier},
 };
 
-use super::{
-    admission::RelayClient,
-    failure_log::FailureLog,
-    query::{RESEND, RelayQuery},
-    server_list::ServerList,
-};
+use super::{admission::RelayClient, failure_log::FailureLog, query::RelayQuery, server_list::ServerList};
 use crate::detection::MAX_SERVERS;
 
 /// Other replies are the client's to judge, as they are without the relay.
@@ -83,7 +78,7 @@ impl HostServer {
     }
 
     async fn ask(&self, query: &RelayQuery, transport: QueryTransport, timeout: Duration) -> Option<Vec<u8>> {
-        let exchange = DnsQuerier::new(self.server.address).resending(RESEND).ask_only(transport, &query.packet);
+        let exchange = querier(self.server.address).ask_only(transport, &query.packet);
         let (reason, response) = match time::timeout(timeout, exchange).await {
             Ok(Ok(response)) if ReplyKind::of(&response) >= LEAST_FINAL => return Some(response),
             Ok(Ok(response)) => (format!("{} without an answer", code_name(&response)), Some(response)),

@@ -10,10 +10,7 @@ use hickory_proto::{
     },
     serialize::binary::{BinDecodable as _, BinDecoder},
 };
-use usher_net::dns::ResendPauses;
 
-/// An agent that stops loses the queries that it has not read, and the client would wait for seconds.
-pub(super) const RESEND: ResendPauses = ResendPauses { first: Duration::from_millis(500), max: Duration::MAX };
 /// The byte of the header that has the flag RA and the response code (RFC 1035 4.1.1).
 const STATUS_BYTE: usize = 3;
 const RECURSION_AVAILABLE: u8 = 0x80;

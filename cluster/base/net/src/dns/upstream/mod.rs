@@ -41,7 +41,13 @@ pub use self::{
 };
 use super::{DnsQuerier, QueryTransport, ResendPauses};
 
-const PROBE_RESEND: ResendPauses = ResendPauses { first: Duration::from_millis(500), max: Duration::MAX };
+/// The second datagram is in time for a client that waits for half a second.
+const RESEND: ResendPauses = ResendPauses { first: Duration::from_millis(300), max: Duration::MAX };
+
+/// The way to a server that answers the queries of clients. It sends a query again after a loss (RFC 1035 4.2.1).
+pub fn querier(server: SocketAddr) -> DnsQuerier {
+    DnsQuerier::new(server).resending(RESEND)
+}
 
 /// One question for a list of servers.
 #[derive(Clone, Debug)]
@@ -140,21 +146,21 @@ impl UpstreamServer {
         self.update(|health, _| health.has_failed_probe = !has_replied);
     }
 
-    fn is_demoted(&self) -> bool {
-        self.health.borrow().is_demoted(Instant::now())
+    fn is_demoted(&self, search: &UpstreamSearch) -> bool {
+        self.health.borrow().is_demoted_for(&search.question)
     }
 
     fn update(&self, change: impl FnOnce(&mut UpstreamHealth, Instant)) {
         let now = Instant::now();
-        let mut is_demoted = false;
-        let has_changed = self.health.send_if_modified(|health| {
-            let was_demoted = health.is_demoted(now);
+        let mut is_new = false;
+        self.health.send_if_modified(|health| {
+            let before = (health.is_demoted(), health.is_silent);
             change(health, now);
-            is_demoted = health.is_demoted(now);
-            is_demoted != was_demoted
+            is_new = health.is_demoted() && !before.0;
+            (health.is_demoted(), health.is_silent) != before
         });
-        if has_changed && is_demoted {
-            tracing::warn!(target: "agent.dns", server = %self.address, "A name server answers no query: not waiting for it");
+        if is_new {
+            tracing::warn!(target: "agent.dns", server = %self.address, "A name server misses queries: not waiting for it");
         }
     }
 
@@ -170,14 +176,14 @@ impl UpstreamServer {
 
     /// Resolves when the next server is not to wait for this one, which has just got a query.
     async fn wait_for_demotion(self: &Arc<Self>, search: &UpstreamSearch) {
-        if self.is_demoted() {
+        if self.is_demoted(search) {
             self.start_probes(search);
             let head_start = self.health.borrow().head_start();
             sleep(head_start).await;
         }
         loop {
             let began = Instant::now();
-            if timeout(PROBE_INTERVAL, self.wait_until_demoted_is(true)).await.is_ok() {
+            if timeout(PROBE_INTERVAL, self.wait_until_demoted_is(true, search)).await.is_ok() {
                 return;
             }
             if !self.health.borrow().has_responded_since(began) {
@@ -186,9 +192,9 @@ impl UpstreamServer {
         }
     }
 
-    async fn wait_until_demoted_is(&self, wanted: bool) {
+    async fn wait_until_demoted_is(&self, wanted: bool, search: &UpstreamSearch) {
         let _sender_lives =
-            self.health.subscribe().wait_for(|it| it.is_demoted(Instant::now()) == wanted).await.is_ok();
+            self.health.subscribe().wait_for(|it| it.is_demoted_for(&search.question) == wanted).await.is_ok();
     }
 
     /// The probes outlast the query that has started them, so that a late response is noticed.
@@ -199,10 +205,10 @@ impl UpstreamServer {
         let server = self.clone();
         let search = search.clone();
         tasks::spawn(async move {
-            if !server.is_demoted() {
+            if !server.is_demoted(&search) {
                 server.probe_for_silence(&search).await;
             }
-            if server.is_demoted() {
+            if server.is_demoted(&search) {
                 let _stays_demoted = timeout(search.patience, server.probe_for_recovery(&search)).await;
             }
             server.is_probed.store(false, Ordering::Relaxed);
@@ -232,7 +238,7 @@ impl UpstreamServer {
         };
         tokio::select! {
             _ = join(repetition, self.wait_for_contact(root_question(), search.transport)) => {}
-            () = self.wait_until_demoted_is(false) => {}
+            () = self.wait_until_demoted_is(false, search) => {}
         }
     }
 
@@ -245,7 +251,7 @@ impl UpstreamServer {
     /// Never resolves after an error.
     async fn wait_for_reply(&self, question: Query, transport: QueryTransport) -> Vec<u8> {
         let query = recursive_query(question).to_vec().debug_unwrap();
-        match DnsQuerier::new(self.address).resending(PROBE_RESEND).ask_only(transport, &query).await {
+        match querier(self.address).ask_only(transport, &query).await {
             Ok(reply) => reply,
             Err(_) => pending().await,
         }
@@ -286,7 +292,7 @@ mod tests {
         };
         for _outage in 0..2 {
             timeout(MAX_WAIT, server.wait_for_demotion(&search)).await.unwrap();
-            assert!(server.is_demoted());
+            assert!(server.is_demoted(&search));
             let respond = async {
                 let mut packet = [0; 512];
                 while let Ok((length, client)) = socket.recv_from(&mut packet).await {
@@ -304,7 +310,7 @@ mod tests {
             };
             tokio::select! {
                 biased;
-                recovery = timeout(MAX_WAIT, server.wait_until_demoted_is(false)) => recovery.unwrap(),
+                recovery = timeout(MAX_WAIT, server.wait_until_demoted_is(false, &search)) => recovery.unwrap(),
                 _ = join(respond, query_again) => panic!("the socket has failed"),
             }
         }
