@@ -3,7 +3,7 @@
 use std::{
     fmt::Display,
     fs, io,
-    net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6},
+    net::{IpAddr, SocketAddr, SocketAddrV6},
     path::{Path, PathBuf},
 };
 
@@ -18,10 +18,7 @@ use usher_dns_core::{
 };
 use usher_model::discoverability::DottedNames;
 use usher_net::tls::{CertificateAuthorities, certificate::CertificateFiles};
-use usher_platform::{
-    host,
-    system::{IS_LINUX, unavailable},
-};
+use usher_platform::system::unavailable;
 
 use super::{
     ConfigError, Warning,
@@ -32,8 +29,6 @@ use super::{
 
 /// Default port of name servers.
 const DNS_PORT: u16 = 53;
-/// The address of systemd-resolved.
-const SYSTEMD_RESOLVED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 53));
 /// Maximum size of a zone file in bytes: enough for the 4,000,000 records that a zone may have.
 const MAX_ZONE_FILE: u64 = 256 * 1024 * 1024;
 
@@ -90,10 +85,7 @@ pub(crate) fn policy(settings: &Settings, values: &Map<String, Value>) -> Result
             .iter()
             .map(|(name, addresses)| Ok((zone_name(name), recursors(addresses)?)))
             .collect::<Result<_, ConfigError>>()?,
-        host_resolvers: match &dns.host_resolvers {
-            Some(addresses) => host_resolvers(addresses)?,
-            None => resolvers_of_host(host::resolver_settings().unwrap_or_default()),
-        },
+        host_resolvers: dns.host_resolvers.as_deref().map(host_resolvers).transpose()?,
         recursor_random: parse_choice(
             "dns_config.recursor_strategy",
             &dns.recursor_strategy,
@@ -317,18 +309,6 @@ fn host_resolvers(addresses: &[String]) -> Result<Vec<SocketAddr>, ConfigError> 
     addresses.iter().map(|text| parse_name_server(text).map_err(|_| wrong(text))).collect()
 }
 
-/// This host's resolvers, and on Linux that of systemd-resolved, which answers applications whatever `resolv.conf` has.
-/// Those behind the relay follow it, so that the agent outlasts its removal.
-fn resolvers_of_host(settings: host::ResolverSettings) -> Vec<SocketAddr> {
-    let mut resolvers = [settings.servers, settings.hidden_servers].concat();
-    // These need an interface, which an address does not have here.
-    resolvers.retain(|address| !matches!(address, IpAddr::V6(it) if it.is_unicast_link_local()));
-    if IS_LINUX && !resolvers.contains(&SYSTEMD_RESOLVED) {
-        resolvers.push(SYSTEMD_RESOLVED);
-    }
-    resolvers.into_iter().map(|address| SocketAddr::new(address, DNS_PORT)).collect()
-}
-
 /// Parses the address of a name server. The default port is 53. A link-local address has its interface, by name or
 /// number: `fe80::1%eth0`, `[fe80::1%2]:53`.
 fn parse_name_server(text: &str) -> Result<SocketAddr, AddressError> {
@@ -404,7 +384,7 @@ mod tests {
         [settings.ports.dns_tls, settings.ports.dns_https, settings.ports.dns_quic] = ports;
         [settings.dns_config.cert_file, settings.dns_config.key_file] = own.map(str::to_owned);
         [settings.cert_file, settings.key_file] = agents.map(str::to_owned);
-        encrypted(&settings, &[Ipv4Addr::LOCALHOST.into()], &[]).map_err(|error| error.to_string())
+        encrypted(&settings, &[IpAddr::from([127, 0, 0, 1])], &[]).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -445,21 +425,6 @@ mod tests {
         }
         assert!(parsed("fe80::53%nosuch").unwrap_err().ends_with("this host has no interface \"nosuch\""));
         assert!(parsed("10.0.0.53%7").is_err());
-    }
-
-    #[test]
-    fn the_resolvers_of_this_host_are_found() {
-        let found = |text: &str| {
-            resolvers_of_host(host::ResolverSettings::parse(text.as_bytes()))
-                .iter()
-                .map(ToString::to_string)
-                .collect::<Vec<_>>()
-        };
-        let text = "search corp.example\n# nameserver 10.0.0.9\nnameserver 10.0.0.53\nnameserver\t2001:db8::53 \n\
-                    nameserver fe80::1%eth0\noptions edns0\n";
-        assert_eq!(found(text), ["10.0.0.53:53", "[2001:db8::53]:53", "127.0.0.53:53"][..2 + usize::from(IS_LINUX)]);
-        assert_eq!(found("nameserver 127.0.0.53"), ["127.0.0.53:53"]);
-        assert_eq!(found("#usher-dns 10.0.0.53\nnameserver 169.254.86.53")[..2], ["169.254.86.53:53", "10.0.0.53:53"]);
     }
 
     #[test]

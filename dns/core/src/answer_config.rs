@@ -389,7 +389,7 @@ impl AnswerConfig {
 
     /// Whether the host name `labels` can be resolved, by recursors or by this host's own resolvers.
     pub(crate) fn can_resolve_host(&self, labels: &[u8]) -> bool {
-        self.has_recursors_for(labels) || !self.policy.host_resolvers.is_empty()
+        self.has_recursors_for(labels) || self.policy.host_resolvers.as_ref().is_none_or(|listed| !listed.is_empty())
     }
 
     /// The TTL of node, `.addr.` and NS records in seconds.

@@ -114,7 +114,8 @@ pub struct DnsPolicy {
     /// Whether the next recursor is queried if one answers that the name does not exist.
     pub recursor_retry_nxdomain: bool,
     /// The resolvers of this host. They resolve host names in the catalog that no recursor is configured for.
-    pub host_resolvers: Vec<SocketAddr>,
+    /// `None` stands for those that the system has at the time of a lookup.
+    pub host_resolvers: Option<Vec<SocketAddr>>,
     pub recursor_timeout: Duration,
     pub recursor_random: bool,
     /// Maximum number of cached answers of recursors; 0 for none.
@@ -233,7 +234,7 @@ impl Default for DnsPolicy {
             recursors: Vec::new(),
             domain_recursors: Vec::new(),
             recursor_retry_nxdomain: false,
-            host_resolvers: Vec::new(),
+            host_resolvers: Some(Vec::new()),
             recursor_timeout: Duration::from_secs(2),
             recursor_random: false,
             recursor_cache_size: 10_000,

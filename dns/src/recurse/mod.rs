@@ -29,6 +29,7 @@ mod cache;
 mod exchange;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
+pub(crate) mod host_resolvers;
 mod inflight;
 mod loop_detection;
 mod loop_probe;
@@ -171,7 +172,10 @@ impl AsRef<Arc<UpstreamServer>> for Upstream {
 impl Recursors {
     /// Creates the recursors of this policy. They run in `runtime` until `ending` is cancelled.
     pub(crate) fn new(policy: &DnsPolicy, ending: &CancellationToken, runtime: Handle) -> Self {
-        let settings = RecursorSettings::of(policy);
+        Self::with_settings(RecursorSettings::of(policy), ending, runtime)
+    }
+
+    fn with_settings(settings: RecursorSettings, ending: &CancellationToken, runtime: Handle) -> Self {
         let now = Instant::now();
         let upstream = |(domain, address): (&Vec<u8>, &SocketAddr)| Upstream {
             domain: domain.clone(),
@@ -237,32 +241,42 @@ impl Recursors {
             return Err(LookupFailure::LOOP_PROBE);
         }
         let query = UpstreamQuery::from_client(packet).ok_or(LookupFailure::NO_RECURSOR)?;
-        self.inner.resolve(query, transport).await.ok_or(LookupFailure::NO_RECURSOR)
+        self.inner.resolve(query, transport, MAX_RESOLVE_TIME).await.flatten().ok_or(LookupFailure::NO_RECURSOR)
     }
 
     /// Resolves the addresses of type `qtype` for a name (labels), and the aliases before them. Also returns the
-    /// response code, which is SERVFAIL if no recursor answers.
-    pub(crate) async fn resolve_host(&self, name: &[u8], qtype: u16) -> (u8, Vec<ExternalRecord>) {
-        let reply = self.inner.resolve(UpstreamQuery::for_host(name, qtype), DnsTransport::Udp).await;
-        let Some(RecursorReply { message, .. }) = reply else { return (rcode::SERVFAIL, Vec::new()) };
-        (u8::try_from(upstream_reply::rcode(&message)).unwrap_or(rcode::SERVFAIL), records(&message))
+    /// response code, which is SERVFAIL if no recursor answers. `None` if there is nothing within `limit`.
+    pub(crate) async fn resolve_host(
+        &self,
+        name: &[u8],
+        qtype: u16,
+        limit: Duration,
+    ) -> Option<(u8, Vec<ExternalRecord>)> {
+        let reply = self.inner.resolve(UpstreamQuery::for_host(name, qtype), DnsTransport::Udp, limit).await?;
+        let Some(RecursorReply { message, .. }) = reply else { return Some((rcode::SERVFAIL, Vec::new())) };
+        Some((u8::try_from(upstream_reply::rcode(&message)).unwrap_or(rcode::SERVFAIL), records(&message)))
     }
 }
 
 impl Inner {
-    /// The reply to a query, from the cache or from a recursor.
-    async fn resolve(self: &Arc<Self>, query: UpstreamQuery, transport: DnsTransport) -> Option<RecursorReply> {
+    /// The reply to a query, from the cache or from a recursor, or their failure. `None` if there is neither within the
+    /// caller's `limit`, nor a stale reply. The query then continues, and its reply is cached for the next caller.
+    async fn resolve(
+        self: &Arc<Self>,
+        query: UpstreamQuery,
+        transport: DnsTransport,
+        limit: Duration,
+    ) -> Option<Option<RecursorReply>> {
         let stale_reply = match self.cached_reply(&query) {
-            Ok(reply) => return reply,
+            Ok(reply) => return Some(reply),
             Err(CacheMiss { stale_reply }) => stale_reply,
         };
-        let new_reply = self.ask_once(query, transport);
-        let fresh = |reply: Arc<[u8]>| RecursorReply { message: reply.to_vec(), is_stale: false };
-        let Some(stale_reply) = stale_reply else { return new_reply.await.map(fresh) };
-        match timeout(CLIENT_RESPONSE_TIMEOUT, new_reply).await {
-            Ok(Some(reply)) => Some(fresh(reply)),
-            // The query continues in the background, and its reply is cached.
-            Ok(None) | Err(_) => Some(stale(stale_reply)),
+        let limit = if stale_reply.is_some() { limit.min(CLIENT_RESPONSE_TIMEOUT) } else { limit };
+        match (timeout(limit, self.ask_once(query, transport)).await, stale_reply) {
+            (Ok(Some(reply)), _) => Some(Some(RecursorReply { message: reply.to_vec(), is_stale: false })),
+            (_, Some(stale_reply)) => Some(Some(stale(stale_reply))),
+            (Ok(None), None) => Some(None),
+            (Err(_), None) => None,
         }
     }
 

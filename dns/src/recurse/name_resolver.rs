@@ -1,7 +1,7 @@
 //! Looks up the addresses of host names for the agent itself. It has a cache and limits of its own, so the queries of
 //! clients cannot crowd it out, and it needs no DNS listener.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use futures_util::future::join;
 use tokio::runtime::Handle;
@@ -12,24 +12,21 @@ use usher_dns_core::{
     wire::{name::encoded_name, rcode, rtype},
 };
 
-use super::Recursors;
+use super::{MAX_RESOLVE_TIME, Recursors, host_resolvers::HostResolvers};
 
 /// Asks the recursors of a name, or else this host's resolvers.
-pub struct NameResolver(Recursors);
+pub struct NameResolver {
+    policy: DnsPolicy,
+    recursors: Recursors,
+    host_resolvers: HostResolvers,
+}
 
 impl NameResolver {
     /// Must be called within the runtime that its queries are to run in.
     pub fn new(policy: &DnsPolicy) -> Self {
-        let or_host_resolvers = |recursors: &Vec<SocketAddr>| {
-            if recursors.is_empty() { policy.host_resolvers.clone() } else { recursors.clone() }
-        };
-        let domains = policy.domain_recursors.iter();
-        let policy = DnsPolicy {
-            recursors: or_host_resolvers(&policy.recursors),
-            domain_recursors: domains.map(|(domain, list)| (domain.clone(), or_host_resolvers(list))).collect(),
-            ..policy.clone()
-        };
-        Self(Recursors::new(&policy, &CancellationToken::new(), Handle::current()))
+        let ending = CancellationToken::new();
+        let recursors = Recursors::new(policy, &ending, Handle::current());
+        Self { policy: policy.clone(), recursors, host_resolvers: HostResolvers::new(&[], &ending) }
     }
 
     /// The IPv4 and the IPv6 addresses of a name; `None` where the lookup has failed.
@@ -39,7 +36,9 @@ impl NameResolver {
 
     async fn addresses_of_type(&self, name: &str, qtype: u16) -> Option<Vec<IpAddr>> {
         let Ok(labels) = encoded_name(name) else { return Some(Vec::new()) };
-        let (code, records) = self.0.resolve_host(&labels, qtype).await;
+        let has_recursors = self.recursors.inner.domain_of(&labels).is_some_and(|domain| !domain.recursors.is_empty());
+        let resolvers = if has_recursors { &self.recursors } else { &self.host_resolvers.current(&self.policy) };
+        let (code, records) = resolvers.resolve_host(&labels, qtype, MAX_RESOLVE_TIME).await?;
         matches!(code, rcode::NOERROR | rcode::NXDOMAIN)
             .then(|| records.iter().filter_map(ExternalRecord::address).collect())
     }

@@ -310,10 +310,9 @@ impl<'q> LookupRounds<'q> {
                 // Without recursion the alias alone is an answer.
                 MAX_OPTIONAL_WAIT
             };
-            // After a timeout the query continues, and its reply is cached for the next client.
             let resolvers = resolvers_of(state, &name);
-            let lookup = state.lookup_limits.wait_for_recursors(resolvers.resolve_host(&name, qtype));
-            (timeout(max_wait, lookup).await.ok().and_then(Result::ok), name, qtype)
+            let lookup = state.lookup_limits.wait_for_recursors(resolvers.resolve_host(&name, qtype, max_wait));
+            (lookup.await.ok().flatten(), name, qtype)
         });
         self.name_rounds += 1;
         let external_names = &mut self.progress.external_names;

@@ -43,7 +43,7 @@ use super::{
     update_route::UpdateRoute,
     zone_reports,
 };
-use crate::recurse::{Recursors, self_detection};
+use crate::recurse::{Recursors, host_resolvers::HostResolvers, self_detection};
 
 /// Maximum number of concurrent zone transfers, as in BIND. Further ones are refused, and the client retries.
 const MAX_TRANSFERS: usize = 10;
@@ -79,7 +79,7 @@ pub(crate) struct DnsServerState {
     signer: ArcSwapOption<ZoneSigner>,
     recursors: ArcSwap<Recursors>,
     /// This host's own resolvers, for host names in the catalog without a recursor.
-    host_resolvers: ArcSwap<Recursors>,
+    host_resolvers: HostResolvers,
     listening: Vec<SocketAddr>,
     /// The secret of cookies if none is configured: random for each process.
     cookie_secret: [u8; 16],
@@ -136,11 +136,7 @@ impl DnsServerState {
             remote_sources: RemoteSources::new(sources.datacenters.clone()),
             sources,
             recursors: ArcSwap::from_pointee(Recursors::new(&config.policy, &ending, runtime.clone())),
-            host_resolvers: ArcSwap::from_pointee(Recursors::new(
-                &host_resolver_policy(&config.policy),
-                &ending,
-                runtime.clone(),
-            )),
+            host_resolvers: HostResolvers::new(listening, &ending),
             config: ArcSwap::from_pointee(config),
             acl_snapshot: ArcSwapOption::empty(),
             signer: ArcSwapOption::empty(),
@@ -171,24 +167,16 @@ impl DnsServerState {
     pub(crate) fn reconfigure(&self, config: AnswerConfig) {
         config.transferable_zones.adopt_serials(&self.config.load().transferable_zones);
         zone_reports::report(&config.policy.zones, self.conditions());
-        if let Some(new) = self.renew_recursors(&self.recursors, &config.policy) {
-            new.start_loop_probes();
+        if self.recursors.load().has_settings_of(&config.policy) {
+            self.recursors.load().expire_cache();
+        } else {
+            self.recursors.store(Arc::new(Recursors::new(&config.policy, &self.ending, self.runtime.clone())));
+            self.recursors.load().start_loop_probes();
         }
-        self.renew_recursors(&self.host_resolvers, &host_resolver_policy(&config.policy));
         self.query_log.set_logging(config.policy.log_queries);
         self.config.store(Arc::new(config));
+        self.host_resolvers.expire();
         self.reloads.send_replace(());
-    }
-
-    /// Recursors whose settings have not changed stay, with an expired cache. Returns those that replace others.
-    fn renew_recursors(&self, current: &ArcSwap<Recursors>, policy: &DnsPolicy) -> Option<Arc<Recursors>> {
-        if current.load().has_settings_of(policy) {
-            current.load().expire_cache();
-            return None;
-        }
-        let new = Arc::new(Recursors::new(policy, &self.ending, self.runtime.clone()));
-        current.store(new.clone());
-        Some(new)
     }
 
     /// The zones that may be transferred.
@@ -379,14 +367,8 @@ impl DnsServerState {
 
     /// This host's own resolvers, for the other host names in the catalog.
     pub(crate) fn host_resolvers(&self) -> Arc<Recursors> {
-        self.host_resolvers.load_full()
+        self.host_resolvers.current(&self.config.load().policy)
     }
-}
-
-/// The settings with which this host's own resolvers are queried. They get no loop probes, since clients' queries are
-/// never forwarded to them.
-fn host_resolver_policy(policy: &DnsPolicy) -> DnsPolicy {
-    DnsPolicy { recursors: policy.host_resolvers.clone(), domain_recursors: Vec::new(), ..policy.clone() }
 }
 
 /// Compiles the settings. Recursors that are this agent itself are left out: a query would come back at once.
@@ -398,7 +380,7 @@ fn compile_config(
     policy.random_cookie_secret = secret;
     let lists = || {
         let of_domains = policy.domain_recursors.iter().map(|(_, list)| list);
-        [&policy.recursors, &policy.host_resolvers].into_iter().chain(of_domains)
+        [&policy.recursors].into_iter().chain(of_domains)
     };
     let interfaces = if lists().all(Vec::is_empty) { Vec::new() } else { self_detection::interface_addresses() };
     let is_other = |recursor: &SocketAddr| {
@@ -408,7 +390,6 @@ fn compile_config(
         }
         !is_own
     };
-    policy.host_resolvers.retain(|resolver| !self_detection::is_own_address(*resolver, listening, &interfaces));
     policy.recursors.retain(is_other);
     policy.domain_recursors.iter_mut().for_each(|(_, recursors)| recursors.retain(is_other));
     AnswerConfig::new(policy)

@@ -99,7 +99,7 @@ fn resolvers_that_follow_aliases_get_addresses() {
         );
     }
     // Unknown addresses are looked up, by this host's own resolvers if there are no recursors.
-    let policy = DnsPolicy { host_resolvers: vec!["192.0.2.53:53".parse().unwrap()], ..DnsPolicy::default() };
+    let policy = DnsPolicy { host_resolvers: Some(vec!["192.0.2.53:53".parse().unwrap()]), ..DnsPolicy::default() };
     let mut fixture = DnsFixture::new(policy);
     fixture.add("n1", "10.0.0.1", service("db", "db.example.com", 5432));
     let unresolved = vec![(encoded_name("db.example.com").unwrap(), rtype::A)];

@@ -10,6 +10,7 @@
 )]
 
 use std::{
+    collections::HashSet,
     net::SocketAddr,
     sync::{Arc, Mutex},
 };
@@ -54,10 +55,21 @@ impl ScriptedUpstream {
         self.backend.udp().reply_late(|packet| script(&ReceivedQuery { packet: packet.to_vec(), tcp: false }));
     }
 
-    /// The names queried so far, without the root of probes. Those over TCP are followed by `tcp`.
+    /// The names queried so far, without the root of probes and without resent datagrams. Those over TCP are followed by `tcp`.
     pub fn received_names(&self) -> Vec<String> {
         let name = |query: &ReceivedQuery| if query.tcp { format!("{} tcp", query.name()) } else { query.name() };
-        self.received.lock().unwrap().iter().filter(|query| !query.name().is_empty()).map(name).collect()
+        let received = self.received.lock().unwrap();
+        let mut seen = HashSet::new();
+        received
+            .iter()
+            .filter(|query| !query.name().is_empty() && (query.tcp || seen.insert(&query.packet)))
+            .map(name)
+            .collect()
+    }
+
+    /// The number of messages that have asked for a name.
+    pub fn message_count(&self, name: &str) -> usize {
+        self.received.lock().unwrap().iter().filter(|query| query.name() == name).count()
     }
 
     /// The last query.

@@ -7,7 +7,10 @@ use std::{
     assert_matches,
     collections::BTreeSet,
     net::{Ipv4Addr, SocketAddr},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -195,9 +198,8 @@ async fn a_recursor_that_pauses_for_less_than_its_timeout_keeps_its_place() {
     agent.ask("ftp.example.com A").await;
     first.set_script(silent);
     let pause = async {
-        // The last name that it has answered is a probe, which is sent the third time after about 2 s.
-        let probe_count = || first.received_names().iter().skip(1).filter(|name| *name == "ftp.example.com").count();
-        until("it is probed", || probe_count() >= 3).await;
+        // The last name that it has answered is a probe, which is sent the fourth time after about 2 s.
+        until("it is probed", || first.message_count("ftp.example.com") > 4).await;
         first.reply_late(|received| good(received).unwrap());
     };
     assert_eq!(tokio::join!(agent.ask("www.example.com A"), pause).0, www(300));
@@ -205,9 +207,36 @@ async fn a_recursor_that_pauses_for_less_than_its_timeout_keeps_its_place() {
 }
 
 #[tokio::test]
+async fn a_lost_datagram_is_sent_again() {
+    let is_lost = AtomicBool::new(true);
+    let lossy =
+        ScriptedUpstream::new(move |received| good(received).filter(|_| !is_lost.swap(false, Ordering::Relaxed)));
+    let patient = DnsPolicy { recursor_timeout: Duration::from_secs(3600), ..policy(&[lossy.address]) };
+    let agent = RecursingAgent::start(patient).await;
+    assert_eq!(agent.ask("www.example.com A").await, www(300));
+    assert_eq!(lossy.received_names(), ["www.example.com"]);
+    agent.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_host_name_gets_its_stale_address_while_the_resolver_is_silent() {
+    let resolver = ScriptedUpstream::new(good);
+    let host_resolvers = Some(vec![resolver.address]);
+    let policy = DnsPolicy { host_resolvers, recursor_stale_max: Duration::from_secs(3600), ..policy(&[]) };
+    let agent = RecursingAgent::start(policy.clone()).await;
+    let has_address = |reply: &str| reply.contains("192.0.2.80");
+    assert!(has_address(&agent.ask_until("ext.service.consul A", has_address).await));
+    resolver.set_script(silent);
+    agent.server.reconfigure(agent.server.prepare(policy).unwrap());
+    let reply = agent.ask("ext.service.consul A").await;
+    assert!(has_address(&reply), "{reply}");
+    agent.server.shutdown().await;
+}
+
+#[tokio::test]
 async fn host_resolvers_are_used_after_a_reload() {
     let resolver = ScriptedUpstream::new(good);
-    let policy = DnsPolicy { host_resolvers: vec![resolver.address], ..policy(&[]) };
+    let policy = DnsPolicy { host_resolvers: Some(vec![resolver.address]), ..policy(&[]) };
     let agent = RecursingAgent::start(policy.clone()).await;
     agent.server.reconfigure(agent.server.prepare(policy).unwrap());
     let reply = agent.ask("ext.service.consul A").await;
