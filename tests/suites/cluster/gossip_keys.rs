@@ -46,7 +46,7 @@ fn a_wrong_key_or_none_is_refused() {
         cluster["s1"].cli_ok(&["keyring", "-install", &other]);
         // From here on the server may list the agent, which cannot read a request under the former key.
         let used = cluster["s1"].cli(&["keyring", "-use", &other]);
-        assert!(used.code == 0 || used.err().contains("'wrong' does not have the key"), "{}", used.err());
+        assert!(used.code == 0 || used.err().contains("'wrong' has another gossip key"), "{}", used.err());
         cluster["wrong"].conditions().wait_until_cleared("join-refused");
     }
 }

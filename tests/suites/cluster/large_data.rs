@@ -154,6 +154,12 @@ fn who_registers_is_told_that_the_catalog_refuses() {
     cluster["s1"].wait_for_answer("db.service.consul A", &[&other]);
     cluster["c1"].thaw();
     let host = &cluster["c1"];
+    // Until the host has heard of the leader again, it stores a registration without asking the catalog.
+    host.wait_for_answer("db.service.consul A", &[&other]);
+    eventually("the outage of the host has ended", || {
+        let metrics = host.try_get("/v1/agent/metrics?format=prometheus")?.text();
+        metrics.contains("consul_usher_catalog_stale_seconds 0\n").ok_or(metrics)
+    });
     for (name, port) in [("new", 1), ("web", 81)] {
         let refused = host.try_put("/v1/agent/service/register", &json!({"Name": name, "Port": port})).unwrap_err();
         assert!(refused.contains("nothing was changed") && refused.contains("is reserved by node"), "{refused}");
