@@ -20,6 +20,7 @@ pub mod forward_sockets;
 pub mod forwards;
 mod free_memory;
 mod host_address;
+mod host_identity;
 mod listeners;
 mod node_names;
 pub mod open_files;
@@ -177,7 +178,6 @@ fn run_to_end(mut flags: AgentFlags) -> Result<u8, AgentError> {
     }
     let user = change_user(&config)?;
     close_unused(&mut sockets, &config);
-    keep_default_node_name(&config)?;
     let audit_gaps = Arc::default();
     let log = open_log(&config, &audit_gaps)?;
     log.print("==> Starting Usher agent...");
@@ -189,7 +189,7 @@ fn run_to_end(mut flags: AgentFlags) -> Result<u8, AgentError> {
     open_files::raise_limit();
     let secure = secured.map(|secured| secured.options);
     let start = RunningAgent::start(flags, config.clone(), secure, log.clone(), audit_gaps.clone(), manager, sockets);
-    let result = run_with(start, addresses, &log, &audit_gaps);
+    let result = run_with(start, config.clone(), addresses, &log, &audit_gaps);
     log.flush();
     Ok(match result {
         Ok(AgentEnd::Exit(code)) => code,
@@ -252,15 +252,6 @@ fn change_user(config: &Config) -> Result<Option<ProcessUser>, AgentError> {
     Ok(changed.inspect_err(|error| print_error(&error.to_string())).ok())
 }
 
-fn keep_default_node_name(config: &Config) -> Result<(), AgentError> {
-    if config.has_default_node_name
-        && let Some(data_dir) = &config.agent.data_dir
-    {
-        usher_platform::datadir::keep_node_name(data_dir, &config.agent.node_name).map_err(AgentStartError::from)?;
-    }
-    Ok(())
-}
-
 fn fail(error: &AgentError) -> u8 {
     print_error(&error.to_string());
     1
@@ -285,6 +276,7 @@ fn open_log(config: &Config, audit_gaps: &Arc<AuditGaps>) -> Result<LogHub, Agen
 
 fn run_with(
     start: impl Future<Output = Result<RunningAgent, AgentError>>,
+    config: Config,
     addresses: HostAddresses,
     log: &LogHub,
     audit_gaps: &AuditGaps,
@@ -292,6 +284,7 @@ fn run_with(
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let running = async {
         let agent = start.await?;
+        usher_platform::tasks::spawn(host_identity::remember(agent.agent.clone(), config));
         tokio::select! {
             end = agent.until_end(addresses) => Ok(end),
             never = usher_platform::process::reap_orphans(None) => never,

@@ -73,7 +73,7 @@ pub(crate) struct RunningAgent {
     config: Config,
     log: LogHub,
     audit_gaps: Arc<AuditGaps>,
-    agent: Agent,
+    pub(crate) agent: Agent,
     secrets_changed: watch::Receiver<()>,
     /// `None` if DNS is disabled.
     dns: Option<DnsServer>,

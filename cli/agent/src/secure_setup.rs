@@ -8,11 +8,15 @@ use usher_catalog::acl::Secret;
 use usher_cloud::auto_join;
 use usher_cluster::{
     agent::{SecureOptions, has_been_in_cluster},
-    secure::{FirstStart, JOIN_VARIABLE, SecureDirectory, SecureError},
+    secure::{FirstStart, JOIN_VARIABLE, JoinBundle, SecureDirectory, SecureError},
 };
 use usher_config::{self as config, ConfigError, MergedConfig, SecureSettings};
+use usher_platform::datadir::{DataDirError, is_unnamed};
 
-use super::print_error;
+use super::{
+    host_identity::{CopiedDirectory, wait_for_host_name},
+    print_error,
+};
 
 /// Reason why the agent is not secured as its settings say.
 #[derive(Debug, thiserror::Error)]
@@ -23,6 +27,8 @@ pub(crate) enum SetupError {
     NoDataDir,
     #[error(transparent)]
     Secure(#[from] SecureError),
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
 }
 
 /// An agent that is secured.
@@ -41,6 +47,9 @@ pub(crate) fn prepare(merged: &MergedConfig, dev: bool) -> Result<Option<Secured
     }
     let data_dir = settings.data_dir.clone().ok_or(SetupError::NoDataDir)?;
     let directory = SecureDirectory::new(&data_dir, &settings.datacenter, &settings.domain);
+    if !dev && let Some(copy) = CopiedDirectory::find(&settings) {
+        adopt(copy, &directory, &settings)?;
+    }
     let has_join_string = !matches!(join_string(&settings), Ok(None));
     let join_string = if directory.exists()? {
         directory.resume()?;
@@ -71,11 +80,44 @@ pub(crate) fn prepare(merged: &MergedConfig, dev: bool) -> Result<Option<Secured
     Ok(Some(SecuredAgent { directory, options }))
 }
 
-fn create(directory: &SecureDirectory, settings: &SecureSettings) -> Result<(), SecureError> {
+fn create(directory: &SecureDirectory, settings: &SecureSettings) -> Result<(), SetupError> {
+    // A host's token is for one name.
+    if !settings.server && settings.configured_node_name.is_none() && is_unnamed(&settings.node_name()?) {
+        wait_for_host_name();
+    }
+    let secrets = obtain_secrets(directory, settings, &settings.node_name()?)?;
+    Ok(directory.create(&secrets, settings.server)?)
+}
+
+/// Gives a copy of a data directory its own identity. A secured client agent keeps the former one unless it is admitted.
+fn adopt(copy: CopiedDirectory, directory: &SecureDirectory, settings: &SecureSettings) -> Result<(), SetupError> {
+    if settings.server || !directory.exists()? {
+        return copy.adopt(|| Ok(()));
+    }
+    let reason = match obtain_secrets(directory, settings, &copy.node_name) {
+        // The token of all agents is valid for the new name, too.
+        Ok(secrets) if secrets.agents == directory.agent_token()?.reveal() => return copy.adopt(|| Ok(())),
+        Ok(secrets) if secrets.is_admitted() => return copy.adopt(|| Ok(directory.create(&secrets, false)?)),
+        Ok(_) => "the join string is no ticket".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    print_error(&format!(
+        "The data directory comes from another machine, and the agent keeps the identity that it had there. To become the \
+         node {}, it needs a ticket in {JOIN_VARIABLE} or secure_join_file: {reason}",
+        copy.node_name
+    ));
+    Ok(())
+}
+
+fn obtain_secrets(
+    directory: &SecureDirectory,
+    settings: &SecureSettings,
+    node: &str,
+) -> Result<JoinBundle, SecureError> {
     let join_string = join_string(settings)?;
     let first_start = FirstStart {
         directory,
-        node: &settings.node_name,
+        node,
         is_server: settings.server,
         join_string: join_string.as_deref(),
         retry_join: settings.retry_join.clone(),
@@ -84,7 +126,7 @@ fn create(directory: &SecureDirectory, settings: &SecureSettings) -> Result<(), 
     // A runtime without threads of its own: the environment is changed afterwards.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|source| SecureError::File { path: directory.path().to_owned(), source })?;
-    runtime.block_on(first_start.create_directory())
+    runtime.block_on(first_start.obtain_secrets())
 }
 
 /// The join string, from the environment or from a file.

@@ -42,7 +42,8 @@ pub(crate) fn build(
     settings.datacenter = identity::datacenter(&settings.datacenter)?;
     let data_dir = data_dir(&settings.data_dir, dev, &mut warnings)?;
     let has_default_node_name = settings.node_name.trim().is_empty();
-    settings.node_name = identity::node_name(&settings.node_name, data_dir.as_deref(), &mut warnings)?;
+    settings.node_name =
+        identity::node_name(&settings.node_name, data_dir.as_deref(), !settings.node_id.is_empty(), &mut warnings)?;
     // The node keeps this name while the agent runs, even if the host's name changes.
     value.insert("node_name".to_owned(), settings.node_name.as_str().into());
     identity::check_node_meta(&settings.node_meta)?;

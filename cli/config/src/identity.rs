@@ -35,11 +35,12 @@ fn datacenter_in(key: &str, name: &str) -> Result<String, ConfigError> {
 pub(crate) fn node_name(
     given: &str,
     data_dir: Option<&Path>,
+    has_configured_id: bool,
     warnings: &mut Vec<Warning>,
 ) -> Result<String, ConfigError> {
     let mut name = given.trim().to_owned();
     if name.is_empty() {
-        name = default_node_name(data_dir)?;
+        name = default_node_name(data_dir, has_configured_id)?;
     }
     if name.is_empty() {
         return Err(ConfigError::Invalid("node_name cannot be empty".into()));
@@ -122,12 +123,12 @@ mod tests {
     #[test]
     fn names_that_dns_cannot_return_cause_warnings() {
         let mut warnings = Vec::new();
-        assert_eq!(node_name(" n1 ", None, &mut warnings).unwrap(), "n1");
+        assert_eq!(node_name(" n1 ", None, false, &mut warnings).unwrap(), "n1");
         assert!(warnings.is_empty());
-        node_name("a b", None, &mut warnings).unwrap();
-        node_name(&"x".repeat(64), None, &mut warnings).unwrap();
+        node_name("a b", None, false, &mut warnings).unwrap();
+        node_name(&"x".repeat(64), None, false, &mut warnings).unwrap();
         assert!(warnings[0].0.contains("invalid characters") && warnings[1].0.contains("too long"));
-        assert!(!node_name("", None, &mut warnings).unwrap().is_empty());
+        assert!(!node_name("", None, false, &mut warnings).unwrap().is_empty());
     }
 
     #[test]

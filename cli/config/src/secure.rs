@@ -17,13 +17,23 @@ pub struct SecureSettings {
     pub data_dir: Option<PathBuf>,
     /// `secure_join_file`. `None` if it is not set.
     pub join_file: Option<PathBuf>,
-    pub node_name: String,
+    /// `node_name`. `None` if it is not set.
+    pub configured_node_name: Option<String>,
+    has_configured_id: bool,
     pub server: bool,
     pub datacenter: String,
     /// Domain that DNS answers for, without dots around it.
     pub domain: String,
     /// The agents to join in the datacenter.
     pub retry_join: RetryJoinOptions,
+}
+
+impl SecureSettings {
+    /// The name with which the agent would start at present.
+    pub fn node_name(&self) -> Result<String, ConfigError> {
+        let configured = self.configured_node_name.as_deref().unwrap_or_default();
+        identity::node_name(configured, self.data_dir.as_deref(), self.has_configured_id, &mut Vec::new())
+    }
 }
 
 /// Finds these settings among all.
@@ -43,7 +53,8 @@ pub fn secure_settings(merged: &MergedConfig, parse_join: JoinParser) -> Result<
         secure: settings.secure,
         data_dir: path(&settings.data_dir),
         join_file: path(&settings.secure_join_file),
-        node_name: identity::node_name(&settings.node_name, path(&settings.data_dir).as_deref(), &mut Vec::new())?,
+        configured_node_name: Some(settings.node_name.trim().to_owned()).filter(|name| !name.is_empty()),
+        has_configured_id: !settings.node_id.is_empty(),
         server: settings.server,
         datacenter: identity::datacenter(&settings.datacenter)?,
         domain: settings.domain.trim_matches('.').to_lowercase(),

@@ -1,4 +1,4 @@
-//! The first start of a secured agent: creates its directory, for a new cluster or from a join string.
+//! The first start of a secured agent: obtains the secrets for its directory, for a new cluster or from a join string.
 //!
 //! ```text
 //!   no string, on a server ─► authority, keys, tokens ─┐
@@ -45,18 +45,17 @@ pub struct FirstStart<'a> {
 }
 
 impl FirstStart<'_> {
-    /// Creates the directory. With a ticket it waits until a server has admitted or refused the host. Blocks on the
-    /// disk.
-    pub fn create_directory(&self) -> BoxFuture<'_, Result<(), SecureError>> {
+    /// The secrets from which the directory is created. With a ticket it waits until a server has admitted or refused the host.
+    /// Blocks on the disk.
+    pub fn obtain_secrets(&self) -> BoxFuture<'_, Result<JoinBundle, SecureError>> {
         Box::pin(async move {
-            let bundle = match self.join_string.map(JoinString::parse).transpose()? {
-                Some(JoinString::Bundle(bundle)) => *bundle,
-                Some(JoinString::Ticket(_)) if self.is_server => return Err(SecureError::ClientJoinString),
-                Some(JoinString::Ticket(ticket)) => self.redeem(*ticket).await?,
-                None if self.is_server => JoinBundle::for_new_cluster()?,
-                None => return Err(SecureError::NoJoinString),
-            };
-            self.directory.create(&bundle, self.is_server)
+            match self.join_string.map(JoinString::parse).transpose()? {
+                Some(JoinString::Bundle(bundle)) => Ok(*bundle),
+                Some(JoinString::Ticket(_)) if self.is_server => Err(SecureError::ClientJoinString),
+                Some(JoinString::Ticket(ticket)) => self.redeem(*ticket).await,
+                None if self.is_server => JoinBundle::for_new_cluster(),
+                None => Err(SecureError::NoJoinString),
+            }
         })
     }
 

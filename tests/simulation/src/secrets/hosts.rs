@@ -109,7 +109,7 @@ async fn start_first(host: Host, secure: &SecureDirectory) -> Result<(), SecureE
         retry_join: PoolOptions::default().retry_join,
         report: &|_| {},
     };
-    first_start.create_directory().await
+    secure.create(&first_start.obtain_secrets().await?, host < SERVERS)
 }
 
 /// The options that `agent.json` stands for.

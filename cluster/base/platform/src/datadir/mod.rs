@@ -3,7 +3,8 @@
 //! ```text
 //!   <data_dir>/lock       held by the one agent that uses the directory (flock; freed by the system when it dies)
 //!   <data_dir>/node-id    the node's UUID
-//!   <data_dir>/node-name  on macOS, the node's default name (see `node_name`)
+//!   <data_dir>/node-name  the node's default name (see `node_name`)
+//!   <data_dir>/machine    the machine that it belongs to (see `machine`)
 //!   <data_dir>/raft       Raft log and snapshots (see `usher_raft`)
 //!   <data_dir>/services   registrations of this agent (see `usher_local`)
 //!   <data_dir>/checks
@@ -13,6 +14,7 @@
 //! names the file. The content of other modules' files is not interpreted here.
 
 mod file_lock;
+mod machine;
 mod node_name;
 mod space_monitor;
 mod state_file;
@@ -30,7 +32,8 @@ use uuid::Uuid;
 
 pub use self::{
     file_lock::FileLock,
-    node_name::{default_node_name, keep_node_name},
+    machine::{DirectoryOwner, MachineRecord, replace_identity},
+    node_name::{default_node_name, is_unnamed, keep_node_name},
     state_file::StateFile,
 };
 use crate::fs::{self as system, IfExists, PRIVATE};
@@ -42,6 +45,7 @@ const MAX_UNSYNCED_FILES: usize = 64;
 const MAX_NODE_ID_BYTES: u64 = 256;
 /// Usher's directory in a data directory of Consul.
 pub const IMPORTED_DIRECTORY: &str = "usher";
+const NODE_ID_FILE: &str = "node-id";
 const TEMPORARY_SUFFIX: &str = ".tmp";
 
 /// The data directory, or a file in it, cannot be used. Nothing was overwritten.
@@ -83,7 +87,7 @@ impl DataDir {
         if let Some(configured) = configured {
             return Ok(configured.to_ascii_lowercase());
         }
-        let path = self.path.join("node-id");
+        let path = self.path.join(NODE_ID_FILE);
         if let Some(stored) = read_node_id(&path)? {
             return Ok(stored);
         }

@@ -45,6 +45,13 @@ pub fn boot_id() -> String {
     uuid.chars().take_while(char::is_ascii_hexdigit).collect()
 }
 
+/// The ID of this installation of the system (machine-id(5)). Empty if it has none.
+pub fn machine_id() -> String {
+    // A system that has not completed its first boot has the word `uninitialized` there.
+    let text = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    text.chars().take_while(char::is_ascii_hexdigit).collect()
+}
+
 /// Keeps all freed memory within reach of [`release_free_memory`]. Must be called before other threads allocate.
 ///
 /// glibc shortens the heap of a thread only if its free end exceeds a threshold, whatever `malloc_trim` asks for. Unless
