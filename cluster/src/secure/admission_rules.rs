@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use usher_catalog::{
-    CatalogState,
-    acl::{AclChange, AclPolicy, AclToken, ServiceIdentity},
+    CatalogState, NodeEntry,
+    acl::{AclChange, AclPolicy, AclToken, ServiceIdentity, Ticket},
     rotation::RotationTable,
 };
 use usher_gossip::membership::MemberStatus;
@@ -107,10 +107,13 @@ pub(crate) fn admit(
     // A host that has just got its token is neither a member nor a node.
     let is_name_taken = entry.is_some() || has_token && member != Some(MemberStatus::Left);
     let given = proof.as_ticket();
+    let is_passed_on = revocation.is_none()
+        && member != Some(MemberStatus::Alive)
+        && given.zip(entry).is_some_and(|(given, entry)| is_abandoned(entry, &known, &given));
     match given {
         None if proof.is_for_host(node) || proof.is_shared_by_agents() && !has_token => {}
         None => return Err(UNKNOWN_TICKET.to_owned()),
-        Some(given) if given.node.is_empty() && is_name_taken => {
+        Some(given) if given.node.is_empty() && is_name_taken && !is_passed_on => {
             return Err(format!(
                 "the cluster has a host {node} already. If this is the same one, it needs a ticket for its name: \
                  `usher secure ticket -node={node}`"
@@ -142,6 +145,15 @@ pub(crate) fn admit(
     Ok(AdmissionDecision::New(TokenExchange { node: node.clone(), proof, ended, created: Box::new(created) }))
 }
 
+/// Whether the host that has a name is out, and was admitted by this reusable ticket. `known` are the tokens about it.
+fn is_abandoned(entry: &NodeEntry, known: &[Arc<AclToken>], ticket: &Ticket<'_>) -> bool {
+    let Some(failure) = entry.host_check().filter(|check| check.is_critical()) else { return false };
+    let mut held = known.iter().filter(|token| !is_named_ticket(token)).peekable();
+    // A token from after the failure is that of a successor, which is about to join.
+    let is_of_failed_host = |token: &AclToken| token.host().is_none() || token.create_index < failure.modify_index;
+    held.peek().is_some() && held.all(|token| token.is_admitted_by(ticket) && is_of_failed_host(token))
+}
+
 /// Whether an operator has made it for one name.
 fn is_named_ticket(token: &AclToken) -> bool {
     token.as_ticket().is_some_and(|ticket| !ticket.node.is_empty() && !ticket.is_for_return)
@@ -161,7 +173,7 @@ mod tests {
         acl::Secret,
         command::{Command, CommandRefusal, Registration},
     };
-    use usher_model::Service;
+    use usher_model::{Check, HealthStatus, SERF_HEALTH, Service};
 
     use super::*;
 
@@ -255,6 +267,40 @@ mod tests {
             let refused = admit(&state, &request(node, ticket), None, "dc1", 100).unwrap_err();
             assert!(refused.contains(problem), "{node} {ticket}: {refused}");
         }
+    }
+
+    fn set_host_status(state: &mut CatalogState, node: &str, status: HealthStatus) {
+        let checks = vec![Check { node: node.into(), id: SERF_HEALTH.into(), status, ..Check::default() }];
+        let host = Registration { node: node.into(), address: "10.0.0.2".into(), checks, ..Registration::default() };
+        state.set_applied_index(state.applied_index() + 1);
+        state.apply(state.applied_index(), Command::Register(host), &mut ChangeSet::default()).unwrap();
+    }
+
+    #[test]
+    fn the_name_of_a_failed_host_passes_once_among_the_hosts_of_its_reusable_ticket() {
+        let mut state = state();
+        let first = JoinRequest { token: Uuid::new_v4().to_string().as_str().into(), ..request("app", "6") };
+        let admitted = exchange(&state, &first, None).into_change();
+        apply(&mut state, admitted).unwrap();
+        let passes =
+            |state: &CatalogState, ticket, member| admit(state, &request("app", ticket), member, "dc1", 100).is_ok();
+        set_host_status(&mut state, "app", HealthStatus::Passing);
+        assert!(!passes(&state, "6", Some(MemberStatus::Failed)));
+        set_host_status(&mut state, "app", HealthStatus::Critical);
+        assert!(!passes(&state, "6", Some(MemberStatus::Alive)));
+        assert_eq!(
+            ["6", "52", "10"].map(|ticket| passes(&state, ticket, Some(MemberStatus::Failed))),
+            [true, false, false]
+        );
+
+        let mut revoked = state.clone();
+        apply(&mut revoked, AclChange::RevokeHost(Box::new(numbered(70, AclToken::new_revocation("app"))))).unwrap();
+        assert!(!passes(&revoked, "6", None));
+
+        let second = JoinRequest { token: Uuid::new_v4().to_string().as_str().into(), ..request("app", "6") };
+        let admitted = exchange(&state, &second, None).into_change();
+        apply(&mut state, admitted).unwrap();
+        assert!(state.token_by_secret(&first.token).is_none() && !passes(&state, "6", None));
     }
 
     #[test]

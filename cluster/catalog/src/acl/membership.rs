@@ -23,6 +23,8 @@ pub(super) const IMAGE_TICKET: &str = "builtin/image-ticket";
 pub(super) const RETURN_TICKET: &str = "builtin/return-ticket";
 /// Template of the record that the host of this name was revoked.
 pub(super) const REVOCATION: &str = "builtin/revocation";
+/// Template of the record that a reusable ticket has admitted a host. Its name is the accessor id of that ticket.
+pub(super) const ADMISSION: &str = "builtin/admission";
 /// Template of the permission to read the DNSSEC keys, which sign responses.
 pub(super) const DNSSEC: &str = "builtin/dnssec";
 /// Template of the token that any number of agents share.
@@ -131,6 +133,12 @@ impl AclToken {
         add_missing(&mut self.services, former.services.iter().cloned());
         add_missing(&mut self.nodes, former.nodes.iter().cloned());
         add_missing(&mut self.templates, former.templates.iter().filter(is_given).cloned());
+        add_missing(&mut self.templates, former.as_ticket().and_then(|ticket| ticket.admission()));
+    }
+
+    /// Whether it follows from a reusable ticket, also through rotations and returns.
+    pub fn is_admitted_by(&self, ticket: &Ticket<'_>) -> bool {
+        ticket.admission().is_some_and(|admission| self.templates.contains(&admission))
     }
 
     /// The token as a ticket; `None` if it is none.
@@ -186,6 +194,10 @@ impl AclToken {
 }
 
 impl Ticket<'_> {
+    fn admission(&self) -> Option<AclTemplatedPolicy> {
+        self.is_reusable.then(|| template(ADMISSION, &self.accessor.to_string()))
+    }
+
     /// Accessor id of the token that a host gets for a ticket that is valid once. It follows from the ticket's id, so that
     /// of two hosts only the first one gets a token: for the second one the id is in use. `None` for any new id.
     pub fn host_accessor(&self) -> Option<Uuid> {

@@ -60,9 +60,11 @@ pub fn template_rules(template: &str, name: &str) -> Option<Vec<AclRule>> {
         "builtin/workload-identity" => Vec::new(),
         membership::DNSSEC => vec![all(Resource::Keyring, AccessLevel::Read)],
         // Servers exchange tickets; they permit nothing.
-        membership::TICKET | membership::IMAGE_TICKET | membership::RETURN_TICKET | membership::REVOCATION => {
-            Vec::new()
-        }
+        membership::TICKET
+        | membership::IMAGE_TICKET
+        | membership::RETURN_TICKET
+        | membership::REVOCATION
+        | membership::ADMISSION => Vec::new(),
         _ => return None,
     })
 }
