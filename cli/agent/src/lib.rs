@@ -35,7 +35,7 @@ mod signals;
 mod socket_handover;
 mod startup_hints;
 
-use std::{io::Write as _, net::IpAddr, process::ExitCode, sync::Arc};
+use std::{io::Write as _, process::ExitCode, sync::Arc};
 
 use usher_client::settings::process_environment;
 use usher_cloud::auto_join;
@@ -53,7 +53,7 @@ use usher_telemetry::{
 };
 
 use self::{
-    host_address::HostAddresses,
+    host_address::{AddressChange, HostAddresses},
     listeners::BindError,
     running_agent::{AgentEnd, RunningAgent},
     secure_setup::SecuredAgent,
@@ -193,7 +193,7 @@ fn run_to_end(mut flags: AgentFlags) -> Result<u8, AgentError> {
     log.flush();
     Ok(match result {
         Ok(AgentEnd::Exit(code)) => code,
-        Ok(AgentEnd::AddressChanged(address)) => restart_at(address),
+        Ok(AgentEnd::AddressChanged(change)) => restart_after(change),
         Err(AgentError::Start(AgentStartError::Open(refusal))) => {
             refusal.to_string().lines().for_each(print_error);
             1
@@ -216,12 +216,12 @@ fn close_unused(sockets: &mut HandedSockets, config: &Config) {
 }
 
 /// Starts the agent again, or exits with an error so that the service manager does.
-fn restart_at(address: IpAddr) -> u8 {
+fn restart_after(change: AddressChange) -> u8 {
     if service::is_run_by_systemd() {
-        print_error(&format!("The address of this host has changed to {address}: exiting, to be restarted by systemd"));
+        print_error(&format!("{change}: exiting, to be restarted by systemd"));
     } else {
         let Err(error) = usher_platform::process::restart_in_place();
-        print_error(&format!("The address of this host has changed to {address}: start the agent again ({error})"));
+        print_error(&format!("{change}: start the agent again ({error})"));
     }
     1
 }

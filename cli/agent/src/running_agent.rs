@@ -1,6 +1,6 @@
 //! A running agent: its parts, its reloads and its end.
 
-use std::{net::IpAddr, pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use tokio::{
@@ -41,7 +41,7 @@ use super::{
     file_stamps::FileStamps,
     forwards::{AgentForwards, OpenedSockets},
     free_memory,
-    host_address::HostAddresses,
+    host_address::{AddressChange, HostAddresses},
     listeners,
     node_names::NodeNameResolver,
     pid_file::PidFile,
@@ -64,7 +64,7 @@ const DRAIN_TIME: Duration = Duration::from_secs(5);
 pub(crate) enum AgentEnd {
     Exit(u8),
     /// It has to start again, at this address.
-    AddressChanged(IpAddr),
+    AddressChanged(AddressChange),
 }
 
 /// All parts of a running agent.
@@ -269,7 +269,7 @@ impl RunningAgent {
     }
 
     async fn handle_events(&mut self, addresses: HostAddresses) -> AgentEnd {
-        let mut new_address = pin!(addresses.watch(self.flags.clone(), self.agent.clone()));
+        let mut address_change = pin!(addresses.watch(self.flags.clone(), self.agent.clone()));
         loop {
             let agent = self.agent.clone();
             tokio::select! {
@@ -301,9 +301,9 @@ impl RunningAgent {
                     reason.lines().for_each(print_error);
                     return AgentEnd::Exit(1);
                 }
-                address = &mut new_address => {
-                    info!(target: "agent", %address, "Restarting at the new address of this host");
-                    return AgentEnd::AddressChanged(address);
+                change = &mut address_change => {
+                    info!(target: "agent", "{change}: restarting");
+                    return AgentEnd::AddressChanged(change);
                 }
             }
         }

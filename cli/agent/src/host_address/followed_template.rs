@@ -1,19 +1,62 @@
 //! A setting with a template: what it has selected at the start, and what it would select at present. Pure.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use usher_config::{AddressTemplate, OwnAddresses, TemplateMatch};
-use usher_platform::net::HostInterface;
+use usher_platform::net::{
+    HostInterface,
+    own_address::{ADDRESS_WAIT, AddressChoice, AddressDecision, AddressTracker, WaitReason},
+};
 
 #[derive(Clone)]
 pub(super) struct FollowedTemplate {
     template: AddressTemplate,
     at_start: TemplateMatch,
+    /// Follows an address that other hosts are given.
+    tracker: Option<AddressTracker>,
+    /// The time since which the template has selected nothing in place of that address.
+    unmatched_since: Option<Duration>,
+}
+
+/// The state of the address that a template has selected for other hosts.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum TemplateAddress {
+    Kept,
+    /// The host has lost it, and may get it back.
+    Awaited(IpAddr),
+    /// The host has another one in its place.
+    Replaced(IpAddr),
+    /// The agent has to do without it.
+    Gone(IpAddr),
+}
+
+fn choice_in(matched: &TemplateMatch) -> Option<AddressChoice> {
+    matched.addresses.first().map(|&address| AddressChoice { address, is_fallback: false })
 }
 
 impl FollowedTemplate {
     pub(super) fn begin(template: &AddressTemplate, host: &[HostInterface]) -> Self {
-        Self { template: template.clone(), at_start: template.evaluate(host) }
+        let at_start = template.evaluate(host);
+        let choice = choice_in(&at_start).filter(|_| !template.is_listener);
+        let tracker = choice.and_then(|choice| AddressTracker::begin(choice, template.key, host));
+        Self { template: template.clone(), at_start, tracker, unmatched_since: None }
+    }
+
+    /// Decides by the host's addresses at the time `now`, which has any origin.
+    pub(super) fn observe(&mut self, host: &[HostInterface], now: Duration) -> TemplateAddress {
+        let Some(tracker) = &mut self.tracker else { return TemplateAddress::Kept };
+        let unmatched_since = self.unmatched_since.take().unwrap_or(now);
+        match tracker.observe(host, choice_in(&self.template.evaluate(host)), now) {
+            AddressDecision::Keep => TemplateAddress::Kept,
+            AddressDecision::Move(address) => TemplateAddress::Replaced(address),
+            AddressDecision::Wait(WaitReason::NoCandidate) => {
+                self.unmatched_since = Some(unmatched_since);
+                let state =
+                    if now < unmatched_since + ADDRESS_WAIT { TemplateAddress::Awaited } else { TemplateAddress::Gone };
+                state(tracker.address())
+            }
+            AddressDecision::Wait(_) => TemplateAddress::Awaited(tracker.address()),
+        }
     }
 
     /// An address that shows that the agent has started before its network. Others, such as that of each new container

@@ -7,7 +7,7 @@ mod address_files;
 mod followed_address;
 mod followed_template;
 
-use std::{net::IpAddr, time::Duration};
+use std::{fmt, net::IpAddr, time::Duration};
 
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
@@ -20,7 +20,11 @@ use usher_platform::{
     tasks,
 };
 
-use self::{address_files::AddressFiles, followed_address::FollowedAddress, followed_template::FollowedTemplate};
+use self::{
+    address_files::AddressFiles,
+    followed_address::FollowedAddress,
+    followed_template::{FollowedTemplate, TemplateAddress},
+};
 use super::{AgentError, ReloadError, print_error, service_manager::ServiceManager, signals};
 
 /// Interval at which an agent without its address looks for one.
@@ -80,8 +84,8 @@ impl HostAddresses {
         })
     }
 
-    /// Follows the addresses of a running agent, and resolves with a new one at which it has to restart.
-    pub(crate) async fn watch(mut self, flags: AgentFlags, agent: Agent) -> IpAddr {
+    /// Follows the addresses of a running agent, and resolves with a change for which it has to restart.
+    pub(crate) async fn watch(mut self, flags: AgentFlags, agent: Agent) -> AddressChange {
         let mut files = AddressFiles::new(agent.options().data_dir.clone());
         files.store(|role| self.of(role)?.remembered()).await;
         self.followed.retain(FollowedAddress::may_change);
@@ -94,10 +98,10 @@ impl HostAddresses {
             let host = interfaces();
             // The list is empty if the system cannot tell.
             if !host.is_empty() {
-                let (new_address, problems) = self.observe_while_running(&host, &flags).await;
+                let (change, problems) = self.observe_while_running(&host, &flags).await;
                 files.store(|role| self.of(role)?.remembered()).await;
-                if let Some(address) = new_address {
-                    return address;
+                if let Some(change) = change {
+                    return change;
                 }
                 report(&agent, &reported, &problems);
                 reported = problems;
@@ -122,33 +126,62 @@ impl HostAddresses {
         }
     }
 
-    /// Returns the address at which the agent has to restart, if any, and what the operator has to know.
+    /// Returns the change for which the agent has to restart, if any, and what the operator has to know.
     async fn observe_while_running(
         &mut self,
         host: &[HostInterface],
         flags: &AgentFlags,
-    ) -> (Option<IpAddr>, Vec<AddressProblem>) {
-        let mut next = self.clone();
-        let mut new_address = None;
+    ) -> (Option<AddressChange>, Vec<AddressProblem>) {
+        let (mut next, now) = (self.clone(), self.started.elapsed());
+        let mut change = None;
         for followed in &mut next.followed {
-            if let AddressDecision::Move(address) = followed.observe(&self.settings, host, self.started.elapsed()) {
-                new_address = Some(address);
+            if let AddressDecision::Move(address) = followed.observe(&self.settings, host, now) {
+                change = Some(AddressChange::New(address));
             }
         }
-        // Without a data directory a restart would lose all state.
-        if self.settings.data_dir.is_some() {
-            new_address =
-                new_address.or_else(|| self.templates.iter().find_map(|it| it.late_address(host, next.own())));
+        let mut problems = Vec::from_iter(next.followed.iter().filter_map(FollowedAddress::problem));
+        // Without a data directory a restart would lose all state. Without the main address it would have to wait.
+        if self.settings.data_dir.is_some() && !problems.iter().any(|it| matches!(it, AddressProblem::Lost(_))) {
+            let own = next.own();
+            for template in &mut next.templates {
+                match template.observe(host, now) {
+                    TemplateAddress::Kept => {
+                        change = change.or(template.late_address(host, own).map(AddressChange::New))
+                    }
+                    TemplateAddress::Replaced(address) => change = Some(AddressChange::New(address)),
+                    TemplateAddress::Gone(address) => change = Some(AddressChange::Lost(address)),
+                    TemplateAddress::Awaited(address) => problems.push(AddressProblem::Lost(format!(
+                        "Waiting for the address {address}, which no working interface has. A restart selects it anew"
+                    ))),
+                }
+            }
         }
-        if let Some(address) = new_address
+        if let Some(change) = change
             && let Err(error) = validate(AgentFlags { addresses: next.own(), ..flags.clone() }).await
         {
-            let detail = format!("Cannot restart at {address} until the configuration is valid: {error}");
+            let detail = format!("{change}. Cannot restart until the configuration is valid: {error}");
             return (None, vec![AddressProblem::Lost(detail)]);
         }
         *self = next;
-        let missing = self.templates.iter().filter_map(|it| it.missing_listener(host)).map(AddressProblem::NoListener);
-        (new_address, self.followed.iter().filter_map(FollowedAddress::problem).chain(missing).collect())
+        problems
+            .extend(self.templates.iter().filter_map(|it| it.missing_listener(host)).map(AddressProblem::NoListener));
+        (change, problems)
+    }
+}
+
+/// The reason for a restart.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum AddressChange {
+    New(IpAddr),
+    Lost(IpAddr),
+}
+
+impl fmt::Display for AddressChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::New(address) => write!(f, "The address of this host has changed to {address}"),
+            Self::Lost(address) => write!(f, "This host has lost the address {address}"),
+        }
     }
 }
 
