@@ -25,6 +25,7 @@ mod draining;
 mod from_definition;
 mod growth;
 pub mod health;
+mod move_file;
 pub mod node;
 mod published;
 pub(crate) mod registrations;
@@ -74,9 +75,12 @@ use self::{
     catalog_sync::{CatalogSync, SyncOptions, comparison::SyncMode},
     check_results::schedule::UnsentResults,
     declared_tags::DeclaredTags,
+    move_file::MoveFile,
     node::OwnNode,
     published::PublishedTable,
-    registrations::{FileChange, OperationEffect, RegistrationOperation, StoredCheck, StoredService, UndoRecord},
+    registrations::{
+        AddressMoves, FileChange, OperationEffect, RegistrationOperation, StoredCheck, StoredService, UndoRecord,
+    },
     store::RegistrationStore,
     validate::ScriptPolicy,
     writer::{RegistrationEditor, RegistrationWriter},
@@ -239,6 +243,7 @@ pub struct LocalRegistry {
     catalog: Arc<Catalog>,
     source: Option<Arc<dyn SubscriptionSource>>,
     registrations: RegistrationEditor,
+    move_file: MoveFile,
     unsent_results: Arc<UnsentResults>,
     sync: CatalogSync,
 }
@@ -255,11 +260,12 @@ impl LocalRegistry {
     ) -> Result<Arc<Self>, DataDirError> {
         let node = options.node.clone();
         let keep_api = options.data_dir.is_some();
+        let (move_file, moves) = MoveFile::open(options.data_dir.as_deref(), &node.address).await;
         let (store, records) = match options.data_dir {
             None => (None, RegistrationTable::new(&node)),
             Some(path) => {
                 let directory = path.clone();
-                let loaded = usher_platform::blocking::run(move || load(&path, &node, options.scripts)).await;
+                let loaded = usher_platform::blocking::run(move || load(&path, &node, moves, options.scripts)).await;
                 let (store, records) = loaded.map_err(|error| data_dir_error(&directory, error.to_string()))??;
                 (Some(store), records)
             }
@@ -293,6 +299,7 @@ impl LocalRegistry {
             source: options.source,
             catalog,
             registrations,
+            move_file,
             unsent_results,
             sync,
         }))
@@ -344,7 +351,9 @@ impl LocalRegistry {
         definition: ServiceDefinition,
         replace_existing_checks: bool,
     ) -> Result<PendingRegistration<'_>, LocalError> {
-        let (name, address, port) = (definition.name.clone(), definition.address.clone(), definition.port);
+        let address =
+            self.registrations.load().present_address(&definition.effective_id(), &definition.address).to_owned();
+        let (name, port) = (definition.name.clone(), definition.port);
         let is_other =
             |known: &Service| !known.name.is_spelled(&name) || known.address != address || known.port != port;
         self.save_service(definition, RegistrationSource::Api, replace_existing_checks, is_other).await
@@ -454,6 +463,7 @@ impl LocalRegistry {
         }
         let (keep_api, before) = (self.keep_api, self.registrations.load());
         let effect = self.sync.change(RegistrationOperation::Reload { services, checks, keep_api }).await?;
+        self.move_file.update(self.registrations.load().moves()).await;
         for waiting in self.registrations.load().waiting_checks() {
             let check = &waiting.id;
             let service = &waiting.service_id;
@@ -536,7 +546,8 @@ impl LocalRegistry {
 
     /// The target of a check of `service`, without credentials, query, headers and arguments.
     pub fn shown_target(&self, spec: &CheckSpec, service: &Service) -> String {
-        usher_probe::shown_target(spec, service, &self.node_address())
+        let followed = self.registrations.load().followed_check(spec);
+        usher_probe::shown_target(followed.as_ref().unwrap_or(spec), service, &self.node_address())
     }
 
     /// Whether a service with this id is registered on this agent.
@@ -575,11 +586,12 @@ pub fn write_initial_registrations(
 fn load(
     data_dir: &std::path::Path,
     node: &OwnNode,
+    moves: AddressMoves,
     scripts: ScriptPolicy,
 ) -> Result<(RegistrationStore, RegistrationTable), DataDirError> {
     let store = RegistrationStore::open(data_dir)?;
     let restored = store.load()?;
-    let mut table = RegistrationTable::restore(node, restored.services, restored.checks, scripts);
+    let mut table = RegistrationTable::restore(node, moves, restored.services, restored.checks, scripts);
     table.restore_draining(restored.draining);
     Ok((store, table))
 }

@@ -54,7 +54,7 @@ use self::{
     udp::UdpProbe,
 };
 pub use self::{
-    service_target::{CompletedCheck, follow_service},
+    service_target::{CompletedCheck, follow_host, follow_service},
     shown_target::shown_target,
 };
 

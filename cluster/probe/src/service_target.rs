@@ -52,6 +52,21 @@ pub fn follow_service(spec: &CheckSpec, former: &Service, service: &Service, nod
     let endpoint = |host: &str, service: &Service| format!("{}:{}", bracketed(host), service.port);
     let endpoints =
         Vec::from_iter(hosts.iter().map(|(before, now)| (endpoint(before, former), endpoint(now, service))));
+    let follow = |authority: &str| endpoints.iter().find(|(before, _)| before == authority).map(|(_, now)| now.clone());
+    with_authority(spec, follow).filter(|_| service.port != 0)
+}
+
+/// The check of the host `former`, for the host `now`. `None` for any other check.
+pub fn follow_host(spec: &CheckSpec, former: &str, now: &str) -> Option<CheckSpec> {
+    with_authority(spec, |authority| {
+        let port =
+            authority.strip_prefix(&bracketed(former)).filter(|rest| rest.is_empty() || rest.starts_with(':'))?;
+        Some(bracketed(now) + port)
+    })
+}
+
+/// The check with the host and port that `replace` returns for those of its target. `None` if that changes nothing.
+fn with_authority(spec: &CheckSpec, replace: impl Fn(&str) -> Option<String>) -> Option<CheckSpec> {
     let follow = |target: &mut String| {
         let start = target
             .split_once("://")
@@ -59,14 +74,14 @@ pub fn follow_service(spec: &CheckSpec, former: &Service, service: &Service, nod
             .map_or(0, |(scheme, _)| scheme.len() + 3);
         let (scheme, rest) = target.split_at(start);
         let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-        if let Some((_, now)) = endpoints.iter().find(|(before, _)| before == authority) {
+        if let Some(now) = replace(authority) {
             *target = format!("{scheme}{now}{path}");
         }
     };
     let mut followed = spec.clone();
     follow(&mut followed.http);
     followed.service_addresses_mut().for_each(follow);
-    (service.port != 0 && followed != *spec).then_some(followed)
+    (followed != *spec).then_some(followed)
 }
 
 /// The check without the host of its target, if that is `address` and has a port.

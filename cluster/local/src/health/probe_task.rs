@@ -29,10 +29,11 @@ pub(super) async fn run(
     is_awaited: Arc<Notify>,
 ) {
     let options = &shared.options.probe;
-    let mut target = shared.completed_spec(&spec);
+    let probed = shared.local.registrations.load().followed_check(&spec).map_or_else(|| spec.clone(), Arc::new);
+    let mut target = shared.completed_spec(&probed);
     let mut probe = match target
         .as_ref()
-        .map_or_else(|| Probe::new(&spec, options), |target| Probe::for_service(target, options))
+        .map_or_else(|| Probe::new(&probed, options), |target| Probe::for_service(target, options))
     {
         Ok(Some(probe)) => probe,
         Ok(None) => return,
@@ -53,7 +54,7 @@ pub(super) async fn run(
             () = is_awaited.notified() => true,
         };
         // The service may have moved.
-        if let Some(present) = shared.completed_spec(&spec)
+        if let Some(present) = shared.completed_spec(&probed)
             && target.as_ref() != Some(&present)
             && let Ok(Some(moved)) = Probe::for_service(&present, options)
         {

@@ -12,6 +12,7 @@ mod draining;
 mod effect;
 mod first_result;
 mod maintenance;
+mod moves;
 mod neighbours;
 mod reaped;
 mod reload;
@@ -44,6 +45,7 @@ pub(crate) use self::{
     draining::StoredDraining,
     effect::{FileChange, OperationEffect, StoredCheck, StoredService},
     first_result::{NO_RESULT_YET, severity},
+    moves::AddressMoves,
     reaped::ReturnTerms,
     results::{CheckResult, ResultChange, same_spec},
     undo::UndoRecord,
@@ -189,6 +191,7 @@ pub struct RegistrationTable {
     /// The services of the configuration files with their names, also those that were replaced or deregistered since.
     configured: OrdMap<ServiceId, (ServiceName, ServiceOrigin)>,
     draining: DrainingMarks,
+    moves: Arc<AddressMoves>,
     /// Whether the configuration files were read. From then on a reload changes a running agent.
     is_configured: bool,
     state: Arc<LocalState>,
@@ -219,6 +222,7 @@ impl RegistrationTable {
             waiting_checks: Vec::new(),
             configured: OrdMap::new(),
             draining: DrainingMarks::default(),
+            moves: Arc::default(),
             is_configured: false,
             state: Arc::default(),
         }
@@ -228,11 +232,12 @@ impl RegistrationTable {
     /// and their output says why. Checks of unknown services wait for configuration files to declare these.
     pub(crate) fn restore(
         node: &OwnNode,
+        moves: AddressMoves,
         services: Vec<StoredService>,
         checks: Vec<StoredCheck>,
         scripts: ScriptPolicy,
     ) -> Self {
-        let mut records = Self::new(node);
+        let mut records = Self { moves: Arc::new(moves), ..Self::new(node) };
         for StoredService { definition } in services {
             records.put_service(&definition, RegistrationSource::Api, &mut OperationEffect::default());
         }
@@ -432,7 +437,7 @@ impl RegistrationTable {
         source: RegistrationSource,
         effect: &mut OperationEffect,
     ) -> ServiceId {
-        let mut service = from_definition::service(definition);
+        let mut service = from_definition::service(&self.follow_node(definition));
         self.node.locate(&mut service);
         if definition.has_exec_id() {
             // Other hosts have the same ID. Like any instance without an ID of its own, it is named after its node.

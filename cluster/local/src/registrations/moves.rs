@@ -71,7 +71,12 @@ mod tests {
 
     fn definition(name: &str, address: &str) -> ServiceDefinition {
         let check = CheckSpec { http: "http://10.0.0.1/health".to_owned(), ..CheckSpec::default() };
-        ServiceDefinition { name: name.into(), address: address.to_owned(), checks: vec![check], ..ServiceDefinition::default() }
+        ServiceDefinition {
+            name: name.into(),
+            address: address.to_owned(),
+            checks: vec![check],
+            ..ServiceDefinition::default()
+        }
     }
 
     fn start(address: &str, moves: AddressMoves) -> RegistrationTable {
@@ -89,10 +94,12 @@ mod tests {
             let mut table = start(address, moves);
             for name in ["own", "later"] {
                 let (definition, source) = (Box::new(definition(name, "10.0.0.1")), RegistrationSource::Api);
-                let operation = RegistrationOperation::RegisterService { definition, source, replace_existing_checks: false };
+                let operation =
+                    RegistrationOperation::RegisterService { definition, source, replace_existing_checks: false };
                 table.apply(operation).unwrap();
             }
-            let addresses = ["own", "plain", "other", "later"].map(|id| table.service(&id.into()).unwrap().address.as_str());
+            let addresses =
+                ["own", "plain", "other", "later"].map(|id| table.service(&id.into()).unwrap().address.as_str());
             assert_eq!(addresses, [address, "", "10.9.9.9", "10.0.0.1"]);
             let target = |id: &str| Some(table.followed_check(&table.specs()[&usher_model::CheckId::from(id)])?.http);
             assert_eq!(target("service:plain"), Some(format!("http://{address}/health")));

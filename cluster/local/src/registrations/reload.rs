@@ -89,6 +89,7 @@ impl RegistrationTable {
         if !self.is_configured {
             // Only the catalog knows which tags others have set before this start.
             effect.declared_tags.clear();
+            self.finish_move();
             self.is_configured = true;
         }
     }

@@ -245,8 +245,13 @@ fn saved_registrations_are_restored_and_orphans_dropped_at_the_reload() {
     let of_file = ["extra", "both", "_service_maintenance:filed"].map(|id| stored(check(id, "filed")));
     let mut checks = vec![stored(check("x", "a")), stored(check("n", "")), stored(check("O", "gone"))];
     checks.extend(of_file);
-    let mut records =
-        RegistrationTable::restore(&crate::OwnNode::named("n1"), services, checks, ScriptPolicy::default());
+    let mut records = RegistrationTable::restore(
+        &crate::OwnNode::named("n1"),
+        AddressMoves::default(),
+        services,
+        checks,
+        ScriptPolicy::default(),
+    );
     assert_eq!(shown(&records), ["a:x", ":n"]);
     let effect = records.apply(reload(vec![service("filed", "web", &["own", "both"])], vec![], true)).unwrap();
     assert_eq!(files(&effect), ["-check both", "-check O"]);
@@ -266,7 +271,13 @@ fn programs_that_may_no_longer_be_run_are_not() {
         let stored = StoredCheck { spec: spec.clone(), status: HealthStatus::Passing, ..StoredCheck::default() };
         let services = vec![StoredService { definition: service("a", "web", &[]) }];
         let scripts = ScriptPolicy { from_config: true, from_api };
-        RegistrationTable::restore(&crate::OwnNode::named("n1"), services, vec![stored], scripts)
+        RegistrationTable::restore(
+            &crate::OwnNode::named("n1"),
+            AddressMoves::default(),
+            services,
+            vec![stored],
+            scripts,
+        )
     };
     assert!(restored(true).specs().contains_key(&AnyCase("x")));
     let records = restored(false);
@@ -311,6 +322,7 @@ fn maintenance_goes_with_its_service_and_is_restored() {
     let Some(FileChange::WriteCheck(_, stored)) = effect.files.first() else { panic!("{effect:?}") };
     let restored = RegistrationTable::restore(
         &crate::OwnNode::named("n1"),
+        AddressMoves::default(),
         vec![],
         vec![(**stored).clone()],
         ScriptPolicy::default(),
