@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
 use usher_model::forward::ListenAddress;
@@ -50,8 +50,6 @@ impl ListenAddresses {
             Some(own) => own,
             None => selection.bind(host)?,
         };
-        let serf_lan = optional_ip("serf_lan", settings.serf_lan.as_deref(), host, warnings)?.unwrap_or(bind);
-        let serf_wan = optional_ip("serf_wan", settings.serf_wan.as_deref(), host, warnings)?.unwrap_or(bind);
         let advertise = match own.advertise.filter(|_| is_selected(selection.advertise_addr)) {
             Some(own) => {
                 let mut of_choice = Vec::new();
@@ -72,6 +70,11 @@ impl ListenAddresses {
         if advertise_wan.is_unspecified() {
             return Err(invalid("Advertise WAN address cannot be 0.0.0.0, :: or [::]"));
         }
+        // `::` covers both families. As the default it would bypass firewalls that have rules only for IPv4.
+        let needs_ipv6 = bind.is_unspecified() && (advertise.is_ipv6() || advertise_wan.is_ipv6());
+        let bind = if needs_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { bind };
+        let serf_lan = optional_ip("serf_lan", settings.serf_lan.as_deref(), host, warnings)?.unwrap_or(bind);
+        let serf_wan = optional_ip("serf_wan", settings.serf_wan.as_deref(), host, warnings)?.unwrap_or(bind);
         let client = only_ips("client_addr", client_addresses("client_addr", &settings.client_addr, host)?)?;
         if client.is_empty() && address::is_template(&settings.client_addr) {
             return Err(no_match("client_addr", &settings.client_addr));
