@@ -89,7 +89,7 @@ impl NetlinkEvents {
 }
 
 /// Not known here.
-pub(super) fn tentative_addresses() -> Vec<(Ipv6Addr, String)> {
+pub(super) fn unsettled_addresses() -> Vec<(Ipv6Addr, String, super::interface::UnsettledAddress)> {
     Vec::new()
 }
 

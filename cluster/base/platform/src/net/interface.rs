@@ -76,3 +76,12 @@ fn is_bridge(name: &str) -> bool {
     let is_network_id = |id: &str| id.len() == DOCKER_NETWORK_DIGITS && id.bytes().all(|it| it.is_ascii_hexdigit());
     BRIDGE_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) || name.strip_prefix("br-").is_some_and(is_network_id)
 }
+
+/// An IPv6 address at which other hosts cannot rely on reaching this one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UnsettledAddress {
+    /// It cannot be used yet.
+    Tentative,
+    /// It is for outgoing connections, and is replaced within a day (RFC 8981).
+    Temporary,
+}

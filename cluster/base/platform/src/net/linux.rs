@@ -17,7 +17,7 @@ use nix::{
 use rustix::pipe::{SpliceFlags, fcntl_setpipe_size, splice};
 use socket2::Socket;
 
-use super::interface::HostInterface;
+use super::interface::{HostInterface, UnsettledAddress};
 use crate::optional_call::{F_SETPIPE_SZ, IP_RECVERR, PIPE, SPLICE, TCP_INFO, TCP_NOTSENT_LOWAT};
 
 const MOVE: SpliceFlags = SpliceFlags::MOVE.union(SpliceFlags::NONBLOCK);
@@ -112,18 +112,22 @@ pub fn udp_socket_in(namespace: &fs::File, local: SocketAddr) -> io::Result<UdpS
     })
 }
 
-/// The IPv6 addresses that cannot be used yet, with their interfaces. A kernel without IPv6 lacks the file.
-pub(super) fn tentative_addresses() -> Vec<(Ipv6Addr, String)> {
-    fs::read_to_string("/proc/net/if_inet6").unwrap_or_default().lines().filter_map(tentative_address).collect()
+/// The IPv6 addresses that are not for lasting use, with their interfaces. A kernel without IPv6 lacks the file.
+pub(super) fn unsettled_addresses() -> Vec<(Ipv6Addr, String, UnsettledAddress)> {
+    fs::read_to_string("/proc/net/if_inet6").unwrap_or_default().lines().filter_map(unsettled_address).collect()
 }
 
-fn tentative_address(line: &str) -> Option<(Ipv6Addr, String)> {
+fn unsettled_address(line: &str) -> Option<(Ipv6Addr, String, UnsettledAddress)> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let [address, _index, _prefix, _scope, flags, name] = fields.as_slice() else { return None };
     let (address, flags) = (u128::from_str_radix(address, 16).ok()?, u32::from_str_radix(flags, 16).ok()?);
     // An optimistic address is in use during the detection (RFC 4429).
     let is_tentative = flags & (libc::IFA_F_TENTATIVE | libc::IFA_F_OPTIMISTIC) == libc::IFA_F_TENTATIVE;
-    is_tentative.then(|| (address.into(), (*name).to_owned()))
+    let kind = match flags & libc::IFA_F_TEMPORARY {
+        0 => is_tentative.then_some(UnsettledAddress::Tentative)?,
+        _ => UnsettledAddress::Temporary,
+    };
+    Some((address.into(), (*name).to_owned(), kind))
 }
 
 pub(super) fn default_interface(_: &[HostInterface]) -> Option<String> {
@@ -186,10 +190,11 @@ mod tests {
     }
 
     #[test]
-    fn tentative_addresses_are_told_by_their_flags() {
-        for (flags, is_tentative) in [("80", false), ("c0", true), ("c8", true), ("44", false)] {
-            let found = tentative_address(&format!("fd000000000000000000000000000007 02 40 00 {flags}     eth0"));
-            assert_eq!(found, is_tentative.then(|| ("fd00::7".parse().unwrap(), "eth0".to_owned())), "{flags}");
+    fn unsettled_addresses_are_told_by_their_flags() {
+        let [tentative, temporary] = [UnsettledAddress::Tentative, UnsettledAddress::Temporary].map(Some);
+        for (flags, kind) in [("80", None), ("c0", tentative), ("c8", tentative), ("44", None), ("01", temporary)] {
+            let found = unsettled_address(&format!("fd000000000000000000000000000007 02 40 00 {flags}     eth0"));
+            assert_eq!(found, kind.map(|kind| ("fd00::7".parse().unwrap(), "eth0".to_owned(), kind)), "{flags}");
         }
     }
 

@@ -38,7 +38,7 @@ cfg_select! {
         pub use self::linux::{
             KernelPipe, discard_icmp_errors, force_receive_buffer, report_icmp_errors, udp_socket_in, unanswered_time,
         };
-        use self::linux::{default_interface, limit_unsent, tentative_addresses};
+        use self::linux::{default_interface, limit_unsent, unsettled_addresses};
         pub use self::netlink::{NetlinkEvents, network_links, route_to};
     }
     _ => {
@@ -47,7 +47,7 @@ cfg_select! {
             KernelPipe, NetlinkEvents, discard_icmp_errors, force_receive_buffer, network_links, report_icmp_errors,
             route_to, udp_socket_in, unanswered_time,
         };
-        use self::fallback::{default_interface, limit_unsent, tentative_addresses};
+        use self::fallback::{default_interface, limit_unsent, unsettled_addresses};
     }
 }
 cfg_select! {
@@ -130,17 +130,19 @@ fn socket_of_family(address: SocketAddr, kind: Type) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// The host's addresses in the order of their interfaces, IPv4 before IPv6. Empty if the system reports an error.
+/// The host's addresses in the order of their interfaces, IPv4 before IPv6, without temporary ones. Empty if the
+/// system reports an error.
 pub fn interfaces() -> Vec<HostInterface> {
     let (names, mut all) = crate::optional_call::GETIFADDRS.best_effort(system::interfaces()).unwrap_or_default();
     let default = default_interface(&all);
-    let tentative = tentative_addresses();
-    for each in &mut all {
+    let unsettled = unsettled_addresses();
+    all.retain_mut(|each| {
+        let found = unsettled.iter().find(|(address, name, _)| each.address.addr() == *address && each.name == *name);
+        let kind = found.map(|(_, _, kind)| *kind);
         each.default = default.as_ref() == Some(&each.name);
-        let is_tentative =
-            tentative.iter().any(|(address, name)| each.address.addr() == *address && each.name == *name);
-        each.flags.set(InterfaceFlags::TENTATIVE, is_tentative);
-    }
+        each.flags.set(InterfaceFlags::TENTATIVE, kind == Some(interface::UnsettledAddress::Tentative));
+        kind != Some(interface::UnsettledAddress::Temporary)
+    });
     all.sort_by_key(|each| (names.iter().position(|name| *name == each.name), each.address.addr().is_ipv6()));
     all
 }
