@@ -17,7 +17,10 @@ use tokio::{
     time::timeout_at,
 };
 use url::{Position, Url};
-use usher_platform::net::ClientTcpStream;
+use usher_platform::{
+    host,
+    net::{ClientTcpStream, interfaces},
+};
 
 use super::{
     HttpError,
@@ -84,7 +87,7 @@ impl ProxyEnvironment {
     fn find(&self, secure: bool, target: &HostPort) -> Result<Option<&Proxy>, &str> {
         let named = if secure { &self.https } else { &self.http };
         let Some(proxy) = named else { return Ok(None) };
-        if is_this_host(target) || self.no_proxy.iter().any(|direct| direct.matches(target)) {
+        if self.no_proxy.iter().any(|direct| direct.matches(target)) || is_this_host(target) {
             return Ok(None);
         }
         proxy.as_ref().map(Some).map_err(String::as_str)
@@ -92,8 +95,14 @@ impl ProxyEnvironment {
 }
 
 fn is_this_host(target: &HostPort) -> bool {
-    let host = target.host();
-    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    match target.host().parse::<IpAddr>() {
+        Ok(address) => {
+            address.is_loopback()
+                || address.is_unspecified()
+                || interfaces().iter().any(|it| it.address.addr() == address)
+        }
+        Err(_) => ["localhost", &host::name()].iter().any(|name| name.eq_ignore_ascii_case(target.host())),
+    }
 }
 
 impl Proxy {
@@ -266,6 +275,16 @@ mod tests {
         for (direct, target, proxied) in cases {
             let proxies = proxies(&[("HTTP_PROXY", "proxy:3128"), ("NO_PROXY", direct)]);
             assert_eq!(!proxy_of(&proxies, false, target).is_empty(), proxied, "{direct:?}: {target}");
+        }
+    }
+
+    #[test]
+    fn this_host_is_reached_directly() {
+        let proxies = proxies(&[("HTTP_PROXY", "proxy:3128")]);
+        let interfaces = interfaces();
+        let addresses = interfaces.iter().filter(|it| it.is_usable() && it.address.addr().is_ipv4());
+        for host in addresses.map(|it| it.address.addr().to_string()).chain([host::name()]) {
+            assert_eq!(proxy_of(&proxies, false, &format!("{host}:80")), "", "{host}");
         }
     }
 
