@@ -20,19 +20,24 @@ pub fn report(reply: Reply, warnings: &[String]) -> Reply {
     if lines.is_empty() { reply } else { reply.with_header(WARNING_HEADER, lines.join(WARNING_SEPARATOR)) }
 }
 
-/// The reply to a change of this agent's registrations, with a warning if the catalog does not have it yet.
+/// The reply to a change of this agent's registrations, with a warning if the catalog or the disk does not have it yet.
 pub fn report_unsent(agent: &Agent) -> Reply {
     report(Reply::empty(), unsent(agent).as_slice())
 }
 
 /// That warning.
 pub fn unsent(agent: &Agent) -> Option<String> {
-    agent.local().unsent_reason().map(|reason| {
-        let reason = agent.role().last_call_error().unwrap_or(reason);
-        format!(
+    let unsent = agent.local().unsent_reason().map(|reason| agent.role().last_call_error().unwrap_or(reason));
+    let unstored = agent.local().unstored_reason().map(|reason| {
+        format!("The agent cannot store this yet, so a restart would undo it. It keeps trying: {reason}")
+    });
+    match (unsent, unstored) {
+        (Some(reason), None) => Some(format!(
             "This has no effect on other hosts yet. The agent has stored it, and sends it as soon as it can: {reason}"
-        )
-    })
+        )),
+        (Some(reason), Some(unstored)) => Some(format!("This has no effect on other hosts yet: {reason}. {unstored}")),
+        (None, unstored) => unstored,
+    }
 }
 
 /// A warning with escapes for the characters that a header cannot have.

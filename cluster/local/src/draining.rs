@@ -20,19 +20,13 @@ impl LocalRegistry {
     /// for a service from a file.
     pub async fn set_draining(&self, id: &ServiceId, enable: bool, time: Option<Duration>) -> Result<(), LocalError> {
         let until = time.and_then(|time| u64::try_from((clock::unix_time() + time).as_millis()).ok());
-        let _lock = self.sync.lock(&SyncTarget::Service(id.clone())).await;
-        self.change_draining(id.clone(), enable, until).await
+        let operation = RegistrationOperation::SetDraining { id: id.clone(), enable, until };
+        self.change_target(SyncTarget::Service(id.clone()), operation).await.map(drop)
     }
 
     /// Whether the service with this id was drained and then removed, since the start of this process.
     pub fn is_drained(&self, id: &str) -> bool {
         self.registrations.load().is_drained(&id.into())
-    }
-
-    async fn change_draining(&self, id: ServiceId, enable: bool, until: Option<u64>) -> Result<(), LocalError> {
-        let effect = self.sync.change(RegistrationOperation::SetDraining { id, enable, until }).await?;
-        self.sync.push_or_log(&effect).await;
-        Ok(())
     }
 
     /// Removes a mark, unless it has been extended meanwhile.
@@ -42,7 +36,9 @@ impl LocalRegistry {
             return Ok(());
         }
         tracing::info!(target: "agent", service = %id, "The time for draining is over");
-        self.change_draining(id, false, None).await
+        let effect = self.sync.change(RegistrationOperation::SetDraining { id, enable: false, until: None }).await?;
+        self.sync.push_or_log(&effect).await;
+        Ok(())
     }
 }
 

@@ -8,8 +8,8 @@
 //!
 //! `validate`, `from_definition` and `registrations` are pure. One task (`writer`) makes the changes in batches, so that
 //! many registrations share the syncs of the disk. The caller then pushes its own change to the catalog by
-//! `catalog_sync`, and a task (`anti_entropy`) compares everything periodically. Check results are `published` at once,
-//! and not written to the store. `check_results` sends many to the catalog together.
+//! `catalog_sync`, and a task (`anti_entropy`) compares everything periodically. Withdrawals and check results are
+//! `published` at once, and results are not written to the store. `check_results` sends many to the catalog together.
 //!
 //! Changes of one service are serialised: the catalog never gets an older state of it after a newer one.
 
@@ -74,7 +74,6 @@ pub use self::{
 use self::{
     catalog_sync::{CatalogSync, SyncOptions, comparison::SyncMode},
     check_results::schedule::UnsentResults,
-    declared_tags::DeclaredTags,
     move_file::MoveFile,
     node::OwnNode,
     published::PublishedTable,
@@ -83,7 +82,7 @@ use self::{
     },
     store::RegistrationStore,
     validate::ScriptPolicy,
-    writer::{RegistrationEditor, RegistrationWriter},
+    writer::RegistrationEditor,
 };
 
 /// A registration that is saved and visible on this agent, and not in the catalog yet. Other changes of the same
@@ -271,16 +270,10 @@ impl LocalRegistry {
             }
         };
         let published = Arc::new(PublishedTable::new(records));
-        let (registrations, requests) = RegistrationEditor::new(published.clone());
+        let declared_tags = published.declared_tags.clone();
+        let (registrations, writer) = RegistrationEditor::new(published, store, options.conditions.clone());
         let unsent_results = Arc::new(UnsentResults::new(options.update_interval));
-        let declared_tags = Arc::<DeclaredTags>::default();
-        let writer = RegistrationWriter {
-            published,
-            declared_tags: declared_tags.clone(),
-            store,
-            conditions: options.conditions.clone(),
-        };
-        tasks.spawn(supervisor::essential("registrations", writer.run(requests, stop)));
+        tasks.spawn(supervisor::essential("registrations", writer.run(stop)));
         let sync = CatalogSync::new(SyncOptions {
             node: options.node,
             is_server: options.server,
@@ -313,6 +306,11 @@ impl LocalRegistry {
     /// The reason why the catalog lacks a change that was made here; `None` once a later one has reached it.
     pub fn unsent_reason(&self) -> Option<String> {
         self.sync.unsent_reason()
+    }
+
+    /// The reason why the disk may lack withdrawals, which a restart would then undo.
+    pub fn unstored_reason(&self) -> Option<String> {
+        self.registrations.unstored_reason()
     }
 
     /// The reason why the servers have refused the last attempt to register the instance with this id.
@@ -393,7 +391,13 @@ impl LocalRegistry {
         operation: RegistrationOperation,
     ) -> BoxFuture<'_, Result<bool, LocalError>> {
         Box::pin(async move {
-            let _lock = self.sync.lock(&target).await;
+            let is_withdrawal = self.registrations.load().is_withdrawal(&operation);
+            let _lock = tokio::select! {
+                biased;
+                lock = self.sync.lock(&target) => Some(lock),
+                // The holder of the lock may wait for the disk.
+                () = self.registrations.wait_for_stall(), if is_withdrawal => None,
+            };
             let effect = self.sync.change(operation).await?;
             self.sync.push_or_log(&effect).await;
             Ok(effect.existed)

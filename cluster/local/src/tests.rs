@@ -349,6 +349,36 @@ async fn a_damaged_registration_keeps_the_agent_from_starting() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn withdrawals_take_effect_without_the_disk_and_are_stored_later() {
+    let directory = tempfile::tempdir().unwrap();
+    let host = Host::start(Some(directory.path()), &Arc::default()).await;
+    for name in ["drained", "gone", "marked", "replaced"] {
+        host.register(service(name, 1)).await;
+    }
+    let (checks, aside) = (directory.path().join("checks"), directory.path().join("aside"));
+    std::fs::rename(&checks, &aside).unwrap();
+    host.local.set_maintenance(Some("marked"), true, "", "").await.unwrap();
+    host.local.set_draining(&"drained".into(), true, None).await.unwrap();
+    host.register(ServiceDefinition { draining: true, ..service("replaced", 1) }).await;
+    assert!(host.local.deregister_service("gone").await.unwrap());
+    let withdrawn = ["drained:1", "marked:1", "replaced:1", "+_service_maintenance:marked"];
+    assert_eq!(host.shown(), withdrawn);
+    assert!(host.local.unstored_reason().is_some());
+    host.local.reload(vec![service("declared", 1)], Vec::new()).await.expect("it needs no disk");
+
+    std::fs::rename(&aside, &checks).unwrap();
+    // The time is virtual.
+    tokio::time::sleep(Duration::from_secs(61)).await;
+    assert_eq!(host.local.unstored_reason(), None);
+    host.stop().await;
+    let host = Host::start(Some(directory.path()), &Arc::default()).await;
+    host.local.sync_full().await.unwrap();
+    assert_eq!(host.shown(), withdrawn);
+    assert!(["drained", "replaced"].iter().all(|id| host.local.state().services[*id].draining));
+    host.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_registration_that_cannot_be_saved_is_refused_and_reported_until_the_disk_works() {
     let directory = tempfile::tempdir().unwrap();
     let host = Host::start(Some(directory.path()), &Arc::default()).await;

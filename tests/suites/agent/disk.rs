@@ -195,3 +195,27 @@ fn a_server_whose_disk_hangs_leaves_answering_to_the_others() {
     cluster[&follower].conditions().wait_until_cleared("disk-hung");
     cluster.wait_for_answer_everywhere("web.service.consul A", &both);
 }
+
+#[test]
+#[ignore = "needs root, a loop device, mkfs.ext4 and fsfreeze"]
+fn instances_leave_dns_while_their_agents_disk_hangs() {
+    let mut cluster = TestCluster::loopback().servers(1);
+    let host = cluster.prepare("c1", HostRole::Client, json!({}));
+    let disk = HangingDisk::at(&host.data_dir());
+    host.start();
+    cluster.wait_until_formed();
+    ["web", "db"].iter().for_each(|name| cluster["c1"].register(name, 80));
+    cluster["s1"].wait_for_service("db", &["c1"]);
+    disk.freeze();
+    for (name, words) in [("web", ["maint", "-enable", "-service=web"]), ("db", ["services", "deregister", "-id=db"])] {
+        let ended = cluster["c1"].cli(&words);
+        assert!(ended.code == 0 && ended.err().contains("a restart would undo it"), "{ended:?}");
+        cluster["s1"].wait_for_answer(&format!("{name}.service.consul A"), &[]);
+    }
+    disk.thaw();
+    cluster["c1"].register("later", 81);
+    cluster["c1"].kill();
+    cluster["c1"].start();
+    let checks = eventually("the agent runs", || cluster["c1"].try_json("/v1/agent/checks"));
+    assert!(checks["_service_maintenance:web"].is_object() && cluster["c1"].json("/v1/agent/services")["db"].is_null());
+}

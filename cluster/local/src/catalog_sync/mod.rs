@@ -174,7 +174,7 @@ impl CatalogSync {
         self.full_sync_requested.notified().await;
     }
 
-    /// Changes the registrations. When this returns, the change is on disk and published.
+    /// Changes the registrations. See [`RegistrationEditor::change`].
     pub(crate) async fn change(&self, operation: RegistrationOperation) -> Result<OperationEffect, LocalError> {
         let before = self.registrations.load();
         let effect = self.registrations.change(operation).await?;
@@ -341,9 +341,12 @@ impl CatalogSync {
                     );
                     *self.unsent_reason.lock() = Some(error.to_string());
                     self.request_full_sync();
-                    return outcome;
+                    break;
                 }
             }
+        }
+        if effect.is_ahead_of_disk {
+            self.registrations.flush().await;
         }
         outcome
     }

@@ -55,6 +55,8 @@ pub(crate) struct OperationEffect {
     pub(crate) existed: bool,
     /// Whether a registration of a service by the API differs from the one before.
     pub(crate) has_changed: bool,
+    /// Whether it has taken effect before it is on disk.
+    pub(crate) is_ahead_of_disk: bool,
     pub(crate) files: Vec<FileChange>,
     pub(crate) targets: Vec<SyncTarget>,
     /// Newly declared tags of services whose tags others may change, by id. `None` if there are none any more.

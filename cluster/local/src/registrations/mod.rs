@@ -133,6 +133,8 @@ pub(crate) enum RegistrationOperation {
         checks: Vec<CheckSpec>,
         keep_api: bool,
     },
+    /// Changes nothing. The writer stores the earlier withdrawals with it.
+    Flush,
 }
 
 #[derive(Clone, Debug)]
@@ -320,10 +322,26 @@ impl RegistrationTable {
             RegistrationOperation::Reload { services, checks, keep_api } => {
                 self.reload(&services, checks, keep_api, &mut effect);
             }
+            RegistrationOperation::Flush => {}
         }
         effect.targets.sort_unstable();
         effect.targets.dedup();
         Ok(effect)
+    }
+
+    /// Whether a change takes instances out of answers.
+    pub(crate) fn is_withdrawal(&self, operation: &RegistrationOperation) -> bool {
+        match operation {
+            RegistrationOperation::DeregisterService { .. }
+            | RegistrationOperation::Reap { .. }
+            | RegistrationOperation::EndReturn { .. } => true,
+            RegistrationOperation::SetMaintenance { enable, .. }
+            | RegistrationOperation::SetDraining { enable, .. } => *enable,
+            RegistrationOperation::RegisterService { definition, .. } => {
+                definition.draining && self.service(&definition.effective_id()).is_some_and(|known| !known.draining)
+            }
+            _ => false,
+        }
     }
 
     /// Check definitions.
