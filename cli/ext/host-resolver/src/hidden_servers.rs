@@ -9,6 +9,9 @@
 //!
 //! The other servers stay in the file as comments. So an administrator sees and edits them in the usual place, and a VPN client
 //! that saves and restores the file restores them, too.
+//!
+//! A program that adds its line in front of the relay's may look for that line later, to remove it. Such a line stays as it is.
+//! Further lines for the relay precede it, and fill the places that libraries use.
 
 use std::{collections::HashSet, net::IpAddr};
 
@@ -16,7 +19,7 @@ use resolv_conf::ScopedIp;
 use usher_platform::host::{HIDDEN_SERVER_KEYWORD, ResolverSettings, SERVER_KEYWORD, name_server_in};
 
 use crate::{
-    detection::{DOCKER_RESOLVER, FORWARDER, SHARED_ADDRESS, has_unknown_generator},
+    detection::{DOCKER_RESOLVER, FORWARDER, MAX_SERVERS, SHARED_ADDRESS, has_unknown_generator},
     facts::{RESOLV_CONF, SAVED_SERVERS},
 };
 
@@ -66,7 +69,21 @@ pub(crate) fn hide(content: &[u8], former: &[ScopedIp], way_back: &str) -> Vec<u
     if !has_relay {
         missing += &format!("{RELAY_LINE}\n");
     }
-    with_lines(lines(content).flat_map(hidden).collect(), &missing)
+    let all = Vec::from_iter(lines(content));
+    let relay = all.iter().rposition(|line| is_relay_line(line)).filter(|_| has_note);
+    let (front, rest) = all.split_at(relay.unwrap_or(0));
+    let mut padding = format!("{RELAY_LINE}\n").repeat(MAX_SERVERS).into_bytes();
+    let mut result = Vec::new();
+    for line in front.iter().filter(|line| !is_relay_line(line)) {
+        if name_server_in(line, SERVER_KEYWORD).is_some_and(|server| !is_relay_address(server.into())) {
+            result.append(&mut padding);
+            result.extend_from_slice(line);
+        } else {
+            result.extend(hidden(line));
+        }
+    }
+    result.extend(rest.iter().flat_map(|line| hidden(line)));
+    with_lines(result, &missing)
 }
 
 /// [`reveal`] for a file that has to work without the relay. If it has no other server, it gets the `former` ones.
@@ -128,7 +145,8 @@ pub(crate) fn listing(servers: &[ScopedIp]) -> String {
 }
 
 pub(crate) fn is_relay_alone(content: &[u8]) -> bool {
-    ResolverSettings::parse(content).servers == [SHARED_ADDRESS]
+    let servers = ResolverSettings::parse(content).servers;
+    !servers.is_empty() && servers.iter().take(MAX_SERVERS).all(|server| *server == SHARED_ADDRESS)
 }
 
 /// Whether another resolver has taken the file over. It may guard the file in turn, and forward to the relay, so the relay
@@ -192,6 +210,19 @@ mod tests {
             assert_eq!(reveal(&after), before);
         }
         assert_eq!(reveal(&hidden(b"nameserver 192.0.2.1", &[])), b"nameserver 192.0.2.1\n");
+    }
+
+    #[test]
+    fn a_line_in_front_of_the_relay_stays_for_its_writer_to_remove() {
+        const ADDED: &str = "nameserver 10.9.0.1\n";
+        let before = String::from_utf8(hidden(b"nameserver 127.0.0.1\nnameserver 192.0.2.1\n", &[])).unwrap();
+        for written in [format!("{ADDED}{before}"), before.replace(RELAY_LINE, &format!("{ADDED}{RELAY_LINE}"))] {
+            let during = hidden(written.as_bytes(), &[]);
+            assert!(is_relay_alone(&during) && hidden(&during, &[]) == during);
+            assert_eq!(reveal(&during), reveal(written.as_bytes()));
+            let after = String::from_utf8(during).unwrap().replace(ADDED, "");
+            assert_eq!(hidden(after.as_bytes(), &[]), before.as_bytes());
+        }
     }
 
     #[test]
