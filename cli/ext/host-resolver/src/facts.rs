@@ -8,9 +8,8 @@ pub(crate) const RESOLVED_UPLINK: &str = "/run/systemd/resolve/resolv.conf";
 pub(crate) const NETWORK_MANAGER_UPLINK: &str = "/run/NetworkManager/no-stub-resolv.conf";
 /// The content that `resolv.conf` had when Debian's resolvconf was installed, which that uses until the next boot.
 pub(crate) const RESOLVCONF_RECORD: &str = "/run/resolvconf/interface/original.resolvconf";
-/// The copies that resolvconf and openresolv make of the file, and bring back later.
-pub(crate) const RESOLV_CONF_COPIES: [&str; 3] =
-    [RESOLVCONF_RECORD, "/etc/resolvconf/resolv.conf.d/original", "/etc/resolv.conf.bak"];
+/// The copies that resolvconf makes of the file, and brings back later.
+pub(crate) const RESOLVCONF_COPIES: [&str; 2] = [RESOLVCONF_RECORD, "/etc/resolvconf/resolv.conf.d/original"];
 /// Exists if systemd is the service manager (sd_booted(3)).
 pub(crate) const SYSTEMD_RUNTIME: &str = "/run/systemd/system";
 pub(crate) const DHCLIENT_HOOKS: &str = "/etc/dhcp/dhclient-enter-hooks.d";

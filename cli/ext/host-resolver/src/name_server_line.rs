@@ -24,6 +24,12 @@ pub(crate) fn add(content: &[u8], address: IpAddr) -> Vec<u8> {
     [header, format!("# {MARK}\n").as_bytes(), &line_of(address), rest].concat()
 }
 
+/// Removes the line from a file that has the mark.
+pub(crate) fn remove_marked(content: &[u8], address: IpAddr) -> Vec<u8> {
+    let mark = format!("# {MARK}\n").into_bytes();
+    if lines(content).any(|line| line == mark) { remove(content, address, 0) } else { content.to_vec() }
+}
+
 /// Removes the mark, and the first such line if there are more than `former_count`. A DHCP client rewrites the line
 /// without its mark.
 pub(crate) fn remove(content: &[u8], address: IpAddr, former_count: usize) -> Vec<u8> {

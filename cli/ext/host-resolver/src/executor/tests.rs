@@ -184,6 +184,16 @@ fn root_with_relay() -> TestRoot {
     root
 }
 
+#[test]
+fn a_copy_that_a_vpn_client_will_restore_works_without_the_relay() {
+    let root = root_with_relay();
+    let copy = root.path("run/vpnc/resolv.conf-backup.7");
+    fs::create_dir_all(copy.parent().unwrap()).unwrap();
+    fs::copy(root.path("etc/servers"), &copy).unwrap();
+    root.undo(&mut FakeRunner::default());
+    assert_eq!(fs::read_to_string(copy).unwrap(), fs::read_to_string(root.path("etc/servers")).unwrap());
+}
+
 /// Not even root can write to a directory.
 fn swap_file_and_directory(root: &TestRoot) {
     let (path, aside) = (root.path("etc/servers"), root.path("aside"));
