@@ -102,6 +102,13 @@ impl AgentBuilder {
         self
     }
 
+    /// Runs it on a machine with this host name and machine ID, whose node has the default name. That needs root.
+    #[must_use]
+    pub fn on_machine(mut self, host_name: &str, machine_id: u128) -> Self {
+        self.launcher.run_on_machine(host_name, machine_id);
+        self.config(json!({"node_name": ""}))
+    }
+
     /// Makes a system call of the agent fail.
     #[cfg(target_os = "linux")]
     #[must_use]

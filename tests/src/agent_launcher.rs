@@ -64,6 +64,14 @@ impl AgentLauncher {
         self.wrapped_command(self.binary.as_deref().unwrap_or_else(|| binary::usher()), directory)
     }
 
+    /// Runs programs with this host name and machine ID, in place of any other wrapper. That needs root.
+    pub(crate) fn run_on_machine(&mut self, host_name: &str, machine_id: u128) {
+        const SCRIPT: &str =
+            r#"hostname "$0"; echo "$1" >machine-id; mount --bind machine-id /etc/machine-id; shift; exec "$@""#;
+        let words = ["unshare", "--uts", "--mount", "sh", "-ec", SCRIPT, host_name, &format!("{machine_id:032x}")];
+        self.wrapper = words.map(str::to_owned).into();
+    }
+
     /// Any program, with the agent's wrapper and environment.
     pub(crate) fn wrapped_command(&self, program: &Path, directory: &Path) -> Command {
         let mut words = self.wrapper.iter().map(Path::new).chain([program]);

@@ -94,10 +94,14 @@ fn adopt(copy: CopiedDirectory, directory: &SecureDirectory, settings: &SecureSe
     if settings.server || !directory.exists()? {
         return copy.adopt(|| Ok(()));
     }
+    let has_ticket = matches!(
+        join_string(settings).ok().flatten().as_deref().map(JoinString::parse),
+        Some(Ok(JoinString::Ticket(_)))
+    );
     let reason = match obtain_secrets(directory, settings, &copy.node_name) {
         // The token of all agents is valid for the new name, too.
         Ok(secrets) if secrets.agents == directory.agent_token()?.reveal() => return copy.adopt(|| Ok(())),
-        Ok(secrets) if secrets.is_admitted() => return copy.adopt(|| Ok(directory.create(&secrets, false)?)),
+        Ok(secrets) if has_ticket => return copy.adopt(|| Ok(directory.create(&secrets, false)?)),
         Ok(_) => "the join string is no ticket".to_owned(),
         Err(error) => error.to_string(),
     };

@@ -76,11 +76,6 @@ impl JoinString {
 }
 
 impl JoinBundle {
-    /// Whether a server has given it to this host for a ticket.
-    pub fn is_admitted(&self) -> bool {
-        self.place.is_some()
-    }
-
     /// Creates the authority, keys and tokens of a new cluster.
     pub fn for_new_cluster() -> Result<Self, SecureError> {
         let IssuedCertificate { certificate: ca, key: ca_key } = issuing::create_authority(issuing::DEFAULT_DAYS, &[])?;

@@ -87,6 +87,12 @@ impl ClusterHost {
             .extend(["unshare", "--uts", "--mount", "sh", "-ec", SCRIPT, &self.name].map(str::to_owned));
     }
 
+    /// Starts it from now on with this host name and machine ID, and with the default node name. For a host on loopback.
+    pub fn use_machine(&mut self, host_name: &str, machine_id: u128) {
+        self.launcher.run_on_machine(host_name, machine_id);
+        self.change_settings(json!({"node_name": ""}));
+    }
+
     /// A command that runs a program on this host, in its directory.
     pub fn command(&self, program: &Path) -> Command {
         self.launcher.wrapped_command(program, &self.directory)

@@ -181,3 +181,53 @@ fn a_late_address_gets_its_listeners_and_a_further_one_is_reported() {
     wait_for_status(PUBLIC, "fewer listeners");
     assert_eq!(starts(&cluster["s1"]), 2);
 }
+
+#[test]
+#[ignore = "needs root, ip and nft"]
+fn instances_and_checks_at_the_nodes_address_move_with_it() {
+    let mut cluster = servers(1, "0.0.0.0");
+    let own = cluster.address("s1").to_string();
+    let check = json!({"tcp": format!("{own}:8500"), "interval": "1s"});
+    let service = json!({"name": "web", "address": own, "port": 8500, "check": check});
+    cluster["s1"].change_settings(json!({"service": service, "check_update_interval": "0s"}));
+    cluster["s1"].start();
+    wait_for_advertised(&cluster["s1"], &own);
+    let mut former = own;
+    for address in ["192.168.77.5", "192.168.77.6"] {
+        ip(
+            &cluster,
+            "s1",
+            &[&format!("address del {former}/24 dev lan0"), &format!("address add {address}/24 dev lan0")],
+        );
+        eventually("the instance and its check have moved", || {
+            let health = cluster["s1"].cli(&["watch", "-type=service", "-service=web", LOCAL_API]).out();
+            let has_moved = health.contains(&format!("TCP connect {address}:8500: Success"));
+            (has_moved && !health.contains(&former)).ok_or(health)
+        });
+        former = address.to_owned();
+    }
+}
+
+#[test]
+#[ignore = "needs root, ip, nft and IPv6"]
+fn the_address_of_a_template_follows_a_new_prefix() {
+    let mut cluster = servers(1, "0.0.0.0");
+    let template = r#"{{ GetAllInterfaces | include "network" "2001:db8::/32" | attr "address" }}"#;
+    cluster["s1"].change_settings(json!({"advertise_addr_ipv6": template}));
+    ip(&cluster, "s1", &["address add 2001:db8:1::7/64 dev lan0 nodad"]);
+    cluster["s1"].start();
+    cluster["s1"].wait_for_answer("s1.node.consul AAAA", &["2001:db8:1::7"]);
+    ip(&cluster, "s1", &["address add 2001:db8:2::7/64 dev lan0 nodad", "address del 2001:db8:1::7/64 dev lan0"]);
+    cluster["s1"].wait_for_answer("s1.node.consul AAAA", &["2001:db8:2::7"]);
+}
+
+#[test]
+#[ignore = "needs root, ip, nft and IPv6"]
+fn an_advertised_ipv6_address_is_served() {
+    let mut cluster = servers(1, "0.0.0.0");
+    cluster["s1"].change_settings(json!({"advertise_addr": "2001:db8::7"}));
+    ip(&cluster, "s1", &["address add 2001:db8::7/64 dev lan0 nodad"]);
+    cluster["s1"].start();
+    wait_for_advertised(&cluster["s1"], "[2001:db8::7]");
+    cluster["s1"].cli_ok(&["join", LOCAL_API, "[2001:db8::7]:8301"]);
+}

@@ -20,6 +20,7 @@ mod faults;
 #[cfg(target_os = "linux")]
 mod fleet;
 mod gossip_keys;
+mod host_identity;
 mod large_data;
 mod linearizability;
 mod members;

@@ -37,6 +37,48 @@ fn a_host_gets_its_own_node_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "needs root, unshare and /etc/machine-id"]
+fn a_copy_of_a_host_keeps_the_former_identity_until_it_is_admitted() {
+    let cluster = ClosedCluster::start();
+    let used = cluster.ticket(&[]);
+    let original = cluster.host("c1", &used).on_machine("c1", 1).spawn();
+    cluster.wait_until_it_works("c1", &original);
+    eventually("its name is stored", || (cluster.read("c1/node-name") == "c1").ok_or(()));
+    drop(original);
+    let [image, copy] = ["c1", "c2"].map(|name| cluster.directory.path().join(name));
+    usher_tests::file_tree::copy_tree(&image, &copy);
+    let identity = |node: &str| (cluster.read(&format!("{node}/node-id")), cluster.host_token(node));
+
+    let refused = cluster.host("c2", &used).on_machine("c2", 2).spawn();
+    refused.wait_for_output("the ticket is not valid");
+    refused.wait_for_output("Node name: 'c1'");
+    drop(refused);
+    assert_eq!(identity("c2"), identity("c1"));
+
+    let admitted = cluster.host("c2", &cluster.ticket(&["-reusable"])).on_machine("c2", 2).spawn();
+    cluster.wait_until_it_works("c2", &admitted);
+    let (former, new) = (identity("c1"), identity("c2"));
+    assert!(former.0 != new.0 && former.1 != new.1 && cluster.is_valid(&former.1));
+}
+
+#[test]
+#[ignore = "needs time"]
+fn a_new_host_of_an_image_takes_the_name_of_a_failed_one() {
+    let cluster = ClosedCluster::start();
+    let image = cluster.ticket(&["-reusable"]);
+    drop(cluster.join("app", &image));
+    eventually("the host is out", || {
+        let checks = cluster.get("/v1/health/node/app");
+        (checks[0]["Status"] == "critical").ok_or(checks)
+    });
+    let former = cluster.host_token("app");
+    std::fs::remove_dir_all(cluster.directory.path().join("app")).unwrap();
+    let _successor = cluster.join("app", &image);
+    cluster.wait_for_status("app", ALIVE);
+    assert!(!cluster.is_valid(&former));
+}
+
+#[test]
 fn tickets_permit_nothing_and_are_listed_and_deleted() {
     let cluster = ClosedCluster::start();
     let ticket = cluster.ticket(&["-reusable", "-service=web"]);

@@ -1,6 +1,6 @@
 //! A query as the relay passes it on, and the responses that the relay makes itself. Pure.
 
-use std::{net::SocketAddr, time::Duration};
+use std::net::SocketAddr;
 
 use hickory_proto::{
     op::{Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode},

@@ -22,7 +22,7 @@ use tokio::{
 use usher_net::dns::{DnsQuerier, frames};
 use usher_tests::{poll::MAX_WAIT, ports::free_port};
 
-use super::{query::RESEND, *};
+use super::*;
 
 /// The last bytes of the addresses.
 const RELAY: u8 = 1;
@@ -124,7 +124,7 @@ impl TestRelay {
 
     async fn ask(&self, name: &str, transport: QueryTransport) -> Message {
         let query = query(name);
-        let querier = DnsQuerier::new(self.address(RELAY)).resending(RESEND);
+        let querier = usher_net::dns::upstream::querier(self.address(RELAY));
         let response = in_time(querier.ask_only(transport, &query.to_vec().unwrap())).await.unwrap();
         let response = Message::from_vec(&response).unwrap();
         assert_eq!(response.queries, query.queries);
