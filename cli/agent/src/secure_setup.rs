@@ -8,7 +8,7 @@ use usher_catalog::acl::Secret;
 use usher_cloud::auto_join;
 use usher_cluster::{
     agent::{SecureOptions, has_been_in_cluster},
-    secure::{FirstStart, JOIN_VARIABLE, JoinBundle, SecureDirectory, SecureError},
+    secure::{FirstStart, JOIN_VARIABLE, JoinBundle, JoinString, SecureDirectory, SecureError},
 };
 use usher_config::{self as config, ConfigError, MergedConfig, SecureSettings};
 use usher_platform::datadir::{DataDirError, is_unnamed};
