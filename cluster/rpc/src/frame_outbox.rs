@@ -76,7 +76,7 @@ impl FrameOutbox {
         Self { lane, ..self.clone() }
     }
 
-    /// Returns the frame with a response or its failure; `None` if it was sent in chunks, or the connection has ended.
+    /// Returns the frame with a response or its failure; `None` if it was sent in chunks, or the connection ends.
     pub(super) async fn send_response(
         &self,
         id: u64,
@@ -85,9 +85,13 @@ impl FrameOutbox {
     ) -> Option<RpcFrame> {
         let answer = match answer {
             Ok(RpcResponse::Api(response)) if self.accepts_chunks && chunked_response::needs_chunks(&response) => {
-                let sending =
-                    chunked_response::send(id, response, credit, |frame| self.send_in_parts(frame, iter::once));
-                return self.partly_sent.track_future(sending).await;
+                let _begun = self.partly_sent.token();
+                // The stop may have waited already. The caller repeats its request elsewhere when the connection ends.
+                if self.partly_sent.is_closed() {
+                    return None;
+                }
+                return chunked_response::send(id, response, credit, |frame| self.send_in_parts(frame, iter::once))
+                    .await;
             }
             Ok(RpcResponse::Api(response)) => chunked_response::collect(response).await,
             answer => answer,
@@ -233,6 +237,17 @@ mod tests {
         tokio::spawn(write_outgoing(output, outgoing));
         let reader = FrameReader::new(input, ANSWER_LIMIT, MemoryBudget::of_kib(1024), 2 * IDLE);
         (FrameOutbox::new(frames, true, TaskTracker::new()), reader)
+    }
+
+    #[tokio::test]
+    async fn a_stopping_server_begins_no_response_that_it_might_not_finish() {
+        let (frames, mut outgoing) = mpsc::channel(64);
+        let outbox = FrameOutbox::new(frames, true, TaskTracker::new());
+        outbox.partly_sent.close();
+        let response = crate::message::ApiResponse { body: vec![0; 100_000], ..Default::default() };
+        let credit = Semaphore::new(1);
+        let sent = timeout(IDLE, outbox.send_response(1, Ok(RpcResponse::Api(response)), &credit)).await;
+        assert!(sent.is_ok_and(|frame| frame.is_none()) && outgoing.try_recv().is_err());
     }
 
     fn begin(outbox: &FrameOutbox, id: u64, kib: usize) -> JoinHandle<Option<()>> {
