@@ -78,6 +78,13 @@ fn a_restart_gives_a_former_primary_no_further_time() {
     let earlier = client.log().matches(WARNING).count();
     client.start();
     eventually("the new process warns", || (client.log().matches(WARNING).count() > earlier).ok_or(()));
+    // The warning precedes the effect of the same look at the servers. This gauge changes with a later one.
+    let age = || {
+        let metrics = client.try_get("/v1/agent/metrics?format=prometheus").unwrap().text();
+        metrics.lines().find(|line| line.starts_with("consul_usher_catalog_stale_seconds")).map(str::to_owned)
+    };
+    let first = age();
+    eventually("another look", || (age() != first).ok_or(()));
     assert_eq!(ask(client, WEB).map(|reply| reply.code), Ok(ServFail));
 }
 
