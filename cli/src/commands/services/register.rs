@@ -47,7 +47,7 @@ use crate::{
 ///     usher services register -name=web -port=8080 -check-http=/health
 ///     usher services register -name=db -port=5432 -check-tcp=true -wait=30s
 ///     usher services register -name=web -exec node server.js
-///     usher services register -name=web -exec sh -c 'python3 -m http.server $PORT'
+///     usher services register -name=web -exec sh -c 'exec python3 -m http.server $PORT'
 ///     usher services register web.json db.hcl
 ///
 /// where web.json is for example:

@@ -38,12 +38,19 @@ pub(super) fn start(words: &[String], variables: Vec<(&str, String)>) -> Result<
     ChildProcess::start_tied(&mut command, io::stdin().is_terminal()).map_err(|source| SpawnError { program, source })
 }
 
-/// Waits for the program's end, ends the processes that it left, and returns its status. The future may be dropped, and this
-/// called again.
+/// Waits for the program's end. The future may be dropped, and this called again.
 pub(super) async fn wait(program: &mut ChildProcess) -> io::Result<ExitStatus> {
     let id = program.id();
     tokio::select! {
-        ended = program.wait_and_end_group(LEFTOVER_TIMEOUT) => ended,
+        ended = program.wait_for_leader() => ended,
         never = reap_orphans(Some(id)) => never,
+    }
+}
+
+/// Ends the processes that the program has left.
+pub(super) async fn end_leftovers(mut program: ChildProcess) {
+    tokio::select! {
+        () = program.end_group(LEFTOVER_TIMEOUT) => {}
+        never = reap_orphans(None) => never,
     }
 }

@@ -110,7 +110,7 @@ pub async fn run(
     let mut signals = listen_for_signals().map_err(|error| CommandError::Other(format!("cannot listen: {error}")))?;
     let mut response = pin!(send(LeaseRequest::RegisterFirst, Duration::ZERO).fuse());
     let mut timer = pin!(Fuse::terminated());
-    let (mut program, mut status, mut spawn_code) = (None, None, None);
+    let (mut program, mut ended_program, mut status, mut spawn_code) = (None, None, None, None);
     let mut next_event = None;
     'events: loop {
         let event = match next_event.take() {
@@ -118,7 +118,7 @@ pub async fn run(
             None => tokio::select! {
                 biased;
                 Some(ended) = OptionFuture::from(program.as_mut().map(child::wait)) => {
-                    (program, status) = (None, Some(ended));
+                    (ended_program, status) = (program.take(), Some(ended));
                     ExecEvent::ProgramEnded
                 }
                 signal = signals.next() => ExecEvent::Signalled(signal),
@@ -144,6 +144,7 @@ pub async fn run(
             }
         }
     }
+    OptionFuture::from(ended_program.map(child::end_leftovers)).await;
     let status =
         status.transpose().map_err(|error| CommandError::Other(format!("cannot wait for the process: {error}")))?;
     let is_terminated = |status| exit_signal(status) == Some(signal_number(Signal::Terminate));

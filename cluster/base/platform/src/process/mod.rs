@@ -98,14 +98,17 @@ impl ChildProcess {
         status
     }
 
-    /// Like [`Self::wait`], but processes that the program left running are terminated, and killed after `limit`.
-    pub async fn wait_and_end_group(&mut self, limit: Duration) -> io::Result<ExitStatus> {
-        let status = self.child.wait().await;
+    /// Like [`Self::wait`], but processes that the program left running remain for [`Self::end_group`].
+    pub async fn wait_for_leader(&mut self) -> io::Result<ExitStatus> {
+        self.child.wait().await
+    }
+
+    /// Terminates the processes of the group, and kills them after `limit`.
+    pub async fn end_group(&mut self, limit: Duration) {
         if self.group.as_ref().is_some_and(ProcessGroup::is_alive) && self.terminate(limit).await.is_none() {
             self.signal(Signal::Kill);
         }
         self.release_group();
-        status
     }
 
     /// Passes on a signal that this process has received, as if the sender had addressed the program. The program decides
