@@ -129,7 +129,9 @@ impl AgentLink<'_> {
     /// Whether the instance with this ID has the name, address and port of this one.
     async fn has_own_instance(&self) -> Result<bool, ClientError> {
         let ServiceDefinition { id, name, address, port, .. } = self.service;
-        let own = [("Service", json!(name)), ("Address", json!(address)), ("Port", json!(port))];
+        let mut own = vec![("Service", json!(name)), ("Port", json!(port))];
+        // A generated ID contains the address, while the instance may have followed its node to another.
+        own.extend((!self.service.has_exec_id()).then(|| ("Address", json!(address))));
         match self.client.get::<Value>(self.client.agent_request("/v1/agent/service").segment(id)).await {
             Err(ClientError::Status { code: 404, .. }) => Ok(false),
             known => known.map(|known| own.iter().all(|(field, value)| known.get(field) == Some(value))),

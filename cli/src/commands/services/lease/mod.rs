@@ -24,7 +24,7 @@ use usher_client::{
     request_target::RequestTarget,
     subprocess::{Signal, end_after, exit_code, listen_for_signals},
 };
-use usher_model::ServiceDefinition;
+use usher_model::{ServiceDefinition, ServiceOrigin};
 use usher_platform::process::{exit_signal, signal_number};
 use usher_syntax::values::{go_duration, go_duration_or_zero};
 
@@ -97,6 +97,7 @@ pub async fn run(
 ) -> Result<ExitCode, CommandError> {
     let [mut service] = <[_; 1]>::try_from(services)
         .map_err(|all| CommandError::Usage(format!("-exec needs exactly one service, not {}.", all.len())))?;
+    service.origin = ServiceOrigin::Exec;
     let lease = *service.lease.get_or_insert(DEFAULT_LEASE);
     let is_announced = service.id.is_empty() || port_source != PortSource::Definition;
     if service.id.is_empty() {
