@@ -335,6 +335,39 @@ async fn acknowledged_registrations_survive_a_restart() {
 }
 
 #[tokio::test]
+async fn copies_under_exec_keep_their_own_labels_and_marks() {
+    let directory = tempfile::tempdir().unwrap();
+    let copy = |name: &str, port| {
+        let mut definition =
+            ServiceDefinition { name: name.into(), port, origin: ServiceOrigin::Exec, ..ServiceDefinition::default() };
+        (definition.id, definition.lease) = (definition.exec_id(false), Some(Duration::from_secs(3600)));
+        definition
+    };
+    let labels =
+        |host: &Host| Vec::from_iter(host.local.state().services.values().map(|it| it.meta["dns-label"].clone()));
+    let host = Host::start(Some(directory.path()), &Arc::default()).await;
+    for (name, port) in [("shop", 2), ("shop", 1), ("shop", 1), ("shop", 2), ("web", 3)] {
+        host.register(copy(name, port)).await;
+    }
+    assert_eq!(labels(&host), ["n1-shop-1", "n1", "n1"]);
+    host.stop().await;
+    let host = Host::start(Some(directory.path()), &Arc::default()).await;
+    assert_eq!(labels(&host), ["n1-shop-1", "n1", "n1"]);
+
+    host.local.set_maintenance(Some("shop-2"), true, "", "").await.unwrap();
+    host.local.deregister_service("shop-2").await.unwrap();
+    let marked = || {
+        Vec::from_iter(
+            host.local.state().checks.values().filter(|it| it.is_maintenance()).map(|it| it.service_id.to_string()),
+        )
+    };
+    host.register(copy("shop", 4)).await;
+    host.register(copy("shop", 2)).await;
+    assert_eq!(marked(), ["shop-2"]);
+    host.stop().await;
+}
+
+#[tokio::test]
 async fn a_damaged_registration_keeps_the_agent_from_starting() {
     let directory = tempfile::tempdir().unwrap();
     let consensus = Arc::default();
@@ -364,6 +397,9 @@ async fn withdrawals_take_effect_without_the_disk_and_are_stored_later() {
     let withdrawn = ["drained:1", "marked:1", "replaced:1", "+_service_maintenance:marked"];
     assert_eq!(host.shown(), withdrawn);
     assert!(host.local.unstored_reason().is_some());
+    assert!(
+        host.local.register_service(with_check("refused", 2, "ttl"), RegistrationSource::Api, false).await.is_err()
+    );
     host.local.reload(vec![service("declared", 1)], Vec::new()).await.expect("it needs no disk");
 
     std::fs::rename(&aside, &checks).unwrap();

@@ -20,7 +20,7 @@ mod results;
 mod shared_ids;
 mod undo;
 
-use std::{collections::HashSet, sync::Arc};
+use std::{borrow::Cow, collections::HashSet, sync::Arc};
 
 use imbl::{OrdMap, OrdSet, Vector};
 use tokio::time::Instant;
@@ -455,10 +455,10 @@ impl RegistrationTable {
         source: RegistrationSource,
         effect: &mut OperationEffect,
     ) -> ServiceId {
+        let definition = &*self.label_further_copy(definition);
         let mut service = from_definition::service(&self.follow_node(definition));
         self.node.locate(&mut service);
         if definition.has_exec_id() {
-            // Other hosts have the same ID. Like any instance without an ID of its own, it is named after its node.
             service.meta.entry(LABEL_META_KEY.to_owned()).or_insert_with(|| host_label(&self.node.name));
         }
         let key = service.id.clone();
@@ -513,6 +513,26 @@ impl RegistrationTable {
         self.services.insert(key.clone(), entry);
         self.refresh_checks_of(&key);
         key
+    }
+
+    /// Other hosts have the same generated ID, so such an instance is named after its node. A further copy on the node gets a
+    /// label of its own, which is stored with it.
+    fn label_further_copy<'d>(&self, definition: &'d ServiceDefinition) -> Cow<'d, ServiceDefinition> {
+        if !definition.has_exec_id() || definition.meta.contains_key(LABEL_META_KEY) {
+            return Cow::Borrowed(definition);
+        }
+        let (of_node, own) =
+            (host_label(&self.node.name), host_label(&format!("{}-{}", self.node.name, definition.id)));
+        let is_further = |other: &Service| {
+            let label = if other.id == definition.id { &own } else { &of_node };
+            other.name == definition.name && other.meta.get(LABEL_META_KEY) == Some(label)
+        };
+        if !self.services.values().any(|entry| is_further(&entry.service)) {
+            return Cow::Borrowed(definition);
+        }
+        let mut labelled = definition.clone();
+        labelled.meta.insert(LABEL_META_KEY.to_owned(), own);
+        Cow::Owned(labelled)
     }
 
     fn remove_service(&mut self, key: &ServiceId, effect: &mut OperationEffect) -> bool {
