@@ -27,9 +27,17 @@ impl MoveFile {
 
     /// After a failure the next start finds the same moves again.
     pub(crate) async fn update(&self, moves: &AddressMoves) {
-        if std::mem::replace(&mut *self.stored.lock(), moves.clone()) != *moves
-            && let Err(error) = self.file.set(Some(serde_json::json!(moves).to_string())).await
-        {
+        let (mut moves, stored) = (moves.clone(), self.stored.lock().clone());
+        // The loss of an address behind NAT cannot be told from a change of the settings.
+        moves.node_address.take_if(|address| stored.node_address.as_ref() != Some(address) && !is_on_host(address));
+        if moves == stored {
+            return;
+        }
+        for (id, former) in moves.instances.iter().filter(|(id, former)| stored.instances.get(*id) != Some(former)) {
+            tracing::info!(target: "agent", service = %id, former, "A registration follows the node to its new address");
+        }
+        self.stored.lock().clone_from(&moves);
+        if let Err(error) = self.file.set(Some(serde_json::json!(moves).to_string())).await {
             tracing::warn!(target: "agent", file = FILE, %error, "Cannot store the node's address");
         }
     }
@@ -37,11 +45,12 @@ impl MoveFile {
 
 /// Whether nothing on this host can be at the `former` address of its node any more. Loopback is no place that others reach.
 fn has_left(former: &str, present: &str) -> bool {
-    let (Ok(former), Ok(present)) = (former.parse::<IpAddr>(), present.parse::<IpAddr>()) else { return false };
-    former != present
-        && !former.is_loopback()
-        && !present.is_loopback()
-        && interfaces().iter().all(|interface| interface.address.addr() != former)
+    let is_loopback = |address: &str| address.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    former != present && !is_loopback(former) && !is_loopback(present) && !is_on_host(former)
+}
+
+fn is_on_host(address: &str) -> bool {
+    interfaces().iter().any(|interface| address.parse() == Ok(interface.address.addr()))
 }
 
 impl FromStr for AddressMoves {
@@ -49,5 +58,21 @@ impl FromStr for AddressMoves {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         serde_json::from_str(text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn nothing_follows_from_an_address_that_the_host_has_or_never_had() {
+        let directory = tempfile::tempdir().unwrap();
+        let instances = [("back".into(), "127.0.0.1".to_owned()), ("moved".into(), "192.0.2.1".to_owned())];
+        let behind_nat =
+            AddressMoves { node_address: Some("192.0.2.2".to_owned()), instances: instances.clone().into() };
+        MoveFile::open(Some(directory.path()), "192.0.2.2").await.0.update(&behind_nat).await;
+        let (_, moves) = MoveFile::open(Some(directory.path()), "192.0.2.3").await;
+        assert_eq!(moves, AddressMoves { node_address: None, instances: [instances[1].clone()].into() });
     }
 }
