@@ -92,6 +92,9 @@ impl DataDir {
             return Ok(stored);
         }
         let id = new_id.hyphenated().to_string();
+        // The name of the former ID would count again.
+        let name = self.path.join(node_name::FILE);
+        remove_durably(&name).map_err(|source| data_dir_error(&name, source.to_string()))?;
         write_atomically(&path, id.as_bytes()).map_err(|source| data_dir_error(&path, source.to_string()))?;
         Ok(id)
     }

@@ -60,6 +60,14 @@ mod tests {
     }
 
     #[test]
+    fn a_new_id_ends_the_name() {
+        let directory = tempfile::tempdir().unwrap();
+        keep_node_name(directory.path(), Some("original")).unwrap();
+        super::super::DataDir::open(directory.path()).unwrap().node_id(None, uuid::Uuid::nil()).unwrap();
+        assert_eq!(default_node_name(Some(directory.path()), false).unwrap(), host::name());
+    }
+
+    #[test]
     fn a_damaged_name_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(FILE);
