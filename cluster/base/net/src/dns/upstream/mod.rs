@@ -18,7 +18,7 @@ use std::{
 };
 
 use futures_util::{
-    StreamExt as _,
+    Stream, StreamExt as _,
     future::{join, pending},
     stream::FuturesUnordered,
 };
@@ -33,7 +33,7 @@ use tokio::{
 use usher_invariant::DebugUnwrap as _;
 use usher_platform::tasks;
 
-use self::policy::{PROBE_COUNT, PROBE_INTERVAL, ReplyChoice, UpstreamHealth};
+use self::policy::{DENIAL_WAIT, PROBE_COUNT, PROBE_INTERVAL, ReplyChoice, UpstreamHealth};
 pub use self::{
     inflight_limit::InflightLimit,
     log_throttle::LogThrottle,
@@ -90,8 +90,13 @@ impl UpstreamSearch {
                     finished = exchanges.next() => {
                         let Some((replier, reply)) = finished else { break };
                         if let Some(chosen) = reply.and_then(|reply| choice.offer(replier, reply)) {
-                            self.note_overtaken(servers.iter().take(replier).map(AsRef::as_ref), &choice, &chosen);
-                            return Ok(chosen);
+                            let earlier = || servers.iter().take(replier).map(AsRef::as_ref);
+                            self.note_overtaken(earlier(), &choice, &chosen);
+                            if ReplyKind::of(&chosen) != ReplyKind::Denial || !earlier().any(|it| it.may_have_privately(self)) {
+                                return Ok(chosen);
+                            }
+                            let late = timeout(DENIAL_WAIT, first_answer(&mut exchanges)).await;
+                            return Ok(late.ok().flatten().unwrap_or(chosen));
                         }
                         if replier == position && has_next {
                             break;
@@ -117,6 +122,16 @@ impl UpstreamSearch {
             }
         }
     }
+}
+
+/// The next reply that is an answer.
+async fn first_answer(exchanges: &mut (impl Stream<Item = (usize, Option<Vec<u8>>)> + Unpin)) -> Option<Vec<u8>> {
+    while let Some((_, reply)) = exchanges.next().await {
+        if let Some(answer) = reply.filter(|reply| ReplyKind::of(reply) == ReplyKind::Answer) {
+            return Some(answer);
+        }
+    }
+    None
 }
 
 /// A server, with what is known of it.
@@ -148,6 +163,10 @@ impl UpstreamServer {
 
     fn is_demoted(&self, search: &UpstreamSearch) -> bool {
         self.health.borrow().is_demoted_for(&search.question)
+    }
+
+    fn may_have_privately(&self, search: &UpstreamSearch) -> bool {
+        self.health.borrow().may_have_privately(&search.question)
     }
 
     fn update(&self, change: impl FnOnce(&mut UpstreamHealth, Instant)) {
@@ -272,6 +291,7 @@ pub fn recursive_query(question: Query) -> Message {
 
 #[cfg(test)]
 mod tests {
+    use hickory_proto::op::ResponseCode;
     use tokio::net::UdpSocket;
     use usher_tests::poll::MAX_WAIT;
 
@@ -313,6 +333,46 @@ mod tests {
                 recovery = timeout(MAX_WAIT, server.wait_until_demoted_is(false, &search)) => recovery.unwrap(),
                 _ = join(respond, query_again) => panic!("the socket has failed"),
             }
+        }
+    }
+
+    /// A server with the delay and the code of its replies.
+    struct ScriptedServer(Arc<UpstreamServer>, Duration, ResponseCode);
+
+    impl AsRef<Arc<UpstreamServer>> for ScriptedServer {
+        fn as_ref(&self) -> &Arc<UpstreamServer> {
+            &self.0
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_denial_waits_for_a_server_without_an_uplink_only_in_an_unknown_domain() {
+        let question = |name: &str| Query::query(name.parse().unwrap(), RecordType::A);
+        let sockets = [(); 2].map(|()| std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+        for (name, expected) in [("host.private.", ReplyKind::Answer), ("host.a.example.", ReplyKind::Denial)] {
+            let [first, second] = sockets.each_ref().map(|socket| UpstreamServer::new(socket.local_addr().unwrap()));
+            for public in ["a.example.", "b.example.", "c.example."] {
+                first.update(|health, _| health.record_answer_of_other(&question(public)));
+            }
+            let servers = [
+                ScriptedServer(first, DENIAL_WAIT / 2, ResponseCode::NoError),
+                ScriptedServer(second, Duration::ZERO, ResponseCode::NXDomain),
+            ];
+            let search = UpstreamSearch {
+                question: question(name),
+                transport: QueryTransport::Udp,
+                patience: MAX_WAIT,
+                min_silence: MAX_WAIT,
+                least_final: ReplyKind::Denial,
+                has_client_more_servers: false,
+            };
+            let exchange = async |ScriptedServer(_, delay, code): &ScriptedServer| {
+                sleep(*delay).await;
+                let mut reply = recursive_query(question(name)).into_response();
+                (reply.metadata.response_code, reply.metadata.recursion_available) = (*code, true);
+                reply.to_vec().ok()
+            };
+            assert_eq!(ReplyKind::of(&search.run(&servers, &exchange).await.unwrap()), expected, "{name}");
         }
     }
 }
