@@ -401,6 +401,19 @@ fn signals_do_not_reach_the_workers_of_the_program() {
 }
 
 #[test]
+fn a_worker_that_ignores_sigterm_keeps_neither_the_instance_nor_the_command() {
+    let agent = AgentBuilder::dev().start();
+    let mut exec = Exec::start(&agent, "1s", &format!(r#"trap "" TERM; sleep 600 & echo $! > "$1/worker"; {TELLING}"#));
+    exec.program();
+    let worker = fs::read_to_string(exec.file("worker")).unwrap().trim().parse().unwrap();
+    answered(&agent, "web");
+    exec.end();
+    is_gone(&agent, "web");
+    assert_eq!(exec.code(), Some(7));
+    eventually("the worker is killed", || (!is_running(worker)).ok_or(()));
+}
+
+#[test]
 #[ignore = "needs root and unshare"]
 #[cfg(target_os = "linux")]
 fn the_first_process_of_a_container_reaps_orphans_and_keeps_the_exit_code() {

@@ -82,3 +82,27 @@ impl FollowedTemplate {
         selected.filter(is_usable).filter(|address| !self.at_start.addresses.contains(address))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use usher_config::{AddressSettings, AgentFlags, ConfigFiles, merge};
+    use usher_platform::net::InterfaceFlags;
+
+    use super::{TemplateAddress::*, *};
+
+    #[test]
+    fn each_loss_of_an_address_has_its_own_time() {
+        let hcl = vec![r#"advertise_addr_wan = "{{ GetInterfaceIP `wan0` }}""#.to_owned()];
+        let flags = AgentFlags { hcl, ..AgentFlags::default() };
+        let settings = AddressSettings::of(&merge(&flags, &ConfigFiles::of(&flags).unwrap()).unwrap(), false).unwrap();
+        let (name, address) = ("wan0".to_owned(), "203.0.113.7/24".parse().unwrap());
+        let host = [HostInterface { name, address, flags: InterfaceFlags::UP, default: false }];
+        let (mut template, own) = (FollowedTemplate::begin(&settings.templates[0], &host), host[0].address.addr());
+        for (seconds, has_it, expected) in
+            [(0, false, Awaited(own)), (1, true, Kept), (100, false, Awaited(own)), (130, false, Gone(own))]
+        {
+            let present = if has_it { &host[..] } else { &[] };
+            assert_eq!(template.observe(present, Duration::from_secs(seconds)), expected, "{seconds}");
+        }
+    }
+}
