@@ -171,7 +171,8 @@ impl CopyFile {
     }
 
     /// Writes the file, unless it is better than what this agent has. Without `own_services` it keeps those that it has.
-    pub async fn save(&mut self, own_services: Option<Vec<Arc<Service>>>) {
+    /// No part is newer than the `silence` of the servers, although its subscription may not have ended yet.
+    pub async fn save(&mut self, own_services: Option<Vec<Arc<Service>>>, silence: Duration) {
         let catalog = &self.cache.context.catalog;
         if catalog.update_count() == 0 || self.reserve_age().is_some() || self.tokens != tokens_of(&self.acl_resolver) {
             return;
@@ -184,7 +185,7 @@ impl CopyFile {
         let mut dated = Vec::new();
         let mut dated_rights = Vec::new();
         for key in keys.into_iter().filter(|key| key != catalog.own_node()) {
-            let Some(current_at) = self.cache.age(&key).map(|age| seconds(now - age)) else { continue };
+            let Some(current_at) = self.cache.age(&key).map(|age| seconds(now - age.max(silence))) else { continue };
             let room = catalog.room_of(&key);
             match (self.without_secret(&key), &key) {
                 (Some(saved_key), _) => dated.push((saved_key, current_at, room, key)),

@@ -188,7 +188,8 @@ impl ClientContact {
 
     pub(super) async fn save(&mut self, agent: &Inner) {
         if let Some(file) = &mut self.file {
-            file.save(ReportedNode::of(agent, []).services()).await;
+            let silence = self.silent_since.map_or_default(|since| since.elapsed());
+            file.save(ReportedNode::of(agent, []).services(), silence).await;
         }
     }
 }

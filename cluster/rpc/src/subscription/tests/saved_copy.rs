@@ -26,7 +26,7 @@ async fn directory_after_an_outage() -> TempDir {
     let client = client_with_web().await;
     client.cluster.kill(1);
     tokio::time::sleep(Duration::from_secs(3601)).await;
-    open(&directory, &client).await.save(None).await;
+    open(&directory, &client).await.save(None, std::time::Duration::ZERO).await;
     client.end().await;
     directory
 }
