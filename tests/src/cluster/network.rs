@@ -214,7 +214,13 @@ impl NamespaceNetwork {
 
     /// Drops the packets from `one` to a TCP port of `other`.
     pub fn close_port(&self, one: Ipv4Addr, other: Ipv4Addr, port: u16) {
-        rules(self.namespace(other), &format!("ip saddr {one} tcp dport {port} drop"));
+        self.close_port_to_all(&[one], other, port);
+    }
+
+    /// The same for several senders. Each call replaces the rules of the receiver.
+    pub fn close_port_to_all(&self, senders: &[Ipv4Addr], receiver: Ipv4Addr, port: u16) {
+        let each = Vec::from_iter(senders.iter().map(|sender| format!("ip saddr {sender} tcp dport {port} drop")));
+        rules(self.namespace(receiver), &each.join("\n"));
     }
 
     /// Drops the large packets from `senders` to a host, as a tunnel with a wrong MTU does.

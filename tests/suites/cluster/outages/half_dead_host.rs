@@ -106,8 +106,14 @@ fn it_omits_a_primary_whose_successor_it_knows() {
     };
     ["c1", "c2"].iter().for_each(|name| register_checked(&cluster[*name], "pg"));
     set_primary("c1");
-    for name in ["c2", "c3"] {
-        cluster.network().close_port(cluster.address(name), cluster.address("s1"), 8300);
+    cluster.network().close_port_to_all(&["c2", "c3"].map(|name| cluster.address(name)), cluster.address("s1"), 8300);
+    // Until then the server's updates still arrive.
+    for (name, service) in [("c2", "db"), ("c2", "pg"), ("c3", "db"), ("c3", "pg")] {
+        eventually("the subscription has ended", || {
+            let is_end =
+                |line: &str| line.contains("subscription ended") && line.contains(&format!("\\\"{service}\\\""));
+            cluster[name].log().lines().any(is_end).ok_or((name, service))
+        });
     }
     set_primary("c2");
 }
