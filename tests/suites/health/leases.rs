@@ -447,6 +447,10 @@ fn an_instance_outlasts_the_token_of_its_start() {
     // A service that is not renewed shows that several leases have passed.
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "clock", "Lease": "1s"}));
     is_gone(&agent, "clock");
+    // The agent repairs the catalog with the token of the registration.
+    let listed = agent.get("/v1/catalog/service/web").json()[0].take();
+    agent.put_ok("/v1/catalog/deregister", &json!({"Node": listed["Node"], "ServiceID": listed["ServiceID"]}));
+    eventually("the catalog has it again", || agent.get("/v1/catalog/service/web").json()[0].is_object().ok_or(()));
     answered(&agent, "web");
     exec.end();
     assert_eq!((exec.code(), agent.get("/v1/agent/services").json()), (Some(7), json!({})));
