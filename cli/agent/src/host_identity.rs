@@ -72,8 +72,15 @@ impl CopiedDirectory {
 pub(crate) async fn remember(agent: Agent, config: Config) {
     let Some(data_dir) = config.agent.data_dir else { return };
     let (name, host_name) = (config.agent.node_name, host::name());
-    let (machine, directory) = (MachineRecord::present(Some(&name)), data_dir.clone());
-    store(move || machine.store(&directory)).await;
+    let (configured, machine) =
+        ((!config.has_default_node_name).then(|| name.clone()), MachineRecord::present(Some(&name)));
+    let directory = data_dir.clone();
+    store(move || match MachineRecord::present(configured.as_deref()).owner_of(&directory) {
+        DirectoryOwner::ThisMachine => machine.store(&directory),
+        // A copy that was not admitted tries again at its next start.
+        DirectoryOwner::Undecided | DirectoryOwner::OtherMachine => Ok(()),
+    })
+    .await;
     if config.has_default_node_name {
         if name != host_name {
             info!(target: "agent", "The node keeps the name {name} on the host {host_name}. To rename it, set node_name");

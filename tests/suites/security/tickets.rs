@@ -51,7 +51,7 @@ fn a_copy_of_a_host_keeps_the_former_identity_until_it_is_admitted() {
 
     let refused = cluster.host("c2", &used).on_machine("c2", 2).spawn();
     refused.wait_for_output("the ticket is not valid");
-    refused.wait_for_output("Node name: 'c1'");
+    refused.wait_for_output("The node keeps the name c1");
     drop(refused);
     assert_eq!(identity("c2"), identity("c1"));
 
