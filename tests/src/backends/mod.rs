@@ -78,7 +78,8 @@ type Serve = Arc<dyn Fn(TcpStream) -> Pin<Box<dyn Future<Output = ()> + Send>> +
 pub struct TcpBackend {
     port: u16,
     serve: Serve,
-    task: Mutex<Option<BackendTask>>,
+    /// With a copy of its listener.
+    task: Mutex<Option<(BackendTask, TcpListener)>>,
 }
 
 impl TcpBackend {
@@ -106,10 +107,12 @@ impl TcpBackend {
         if task.is_some() {
             return;
         }
-        *task = Some(BackendTask::spawn(|| {
+        let mut copy = None;
+        let started = BackendTask::spawn(|| {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, self.port));
             let listener = listener.unwrap_or_else(|error| panic!("port {}: {error}", self.port));
             listener.set_nonblocking(true).expect("a listener can be made non-blocking");
+            copy = Some(listener.try_clone().expect("a listener can be copied"));
             let serve = Arc::clone(&self.serve);
             async move {
                 let listener = tokio::net::TcpListener::from_std(listener).expect("the runtime takes a listener");
@@ -123,13 +126,22 @@ impl TcpBackend {
                     }
                 }
             }
-        }));
+        });
+        *task = copy.map(|listener| (started, listener));
     }
 
     /// Stops listening and closes open connections. Does nothing if it is down.
     pub fn down(&self) {
         let task = lock(&self.task).take();
-        if let Some(task) = task {
+        if let Some((task, listener)) = task {
+            // A process that is being started closes its copies one by one, so the barrier may end before the listener does. On
+            // Linux this ends the listening for all copies.
+            #[cfg(target_os = "linux")]
+            std::net::TcpStream::from(std::os::fd::OwnedFd::from(listener))
+                .shutdown(std::net::Shutdown::Both)
+                .expect("a listener can be shut down");
+            #[cfg(not(target_os = "linux"))]
+            drop(listener);
             task.end();
         }
     }
