@@ -24,7 +24,7 @@ use crate::liveness::{HostEvidence, Sighting, UnknownReason, Verdict, record, ti
 /// Output of `serfHealth` for a host that this agent finds to be out.
 const DEAD_OUTPUT: &str = "Agent not live or unreachable from this agent";
 
-/// What an agent has learned of other hosts, and may be unable to learn again after a restart.
+/// An agent's findings about other hosts, which it may be unable to make again after a restart.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct OutageFindings {
     pub(super) dead: DeadHosts,

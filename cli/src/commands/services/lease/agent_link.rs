@@ -34,7 +34,7 @@ pub(super) struct AgentLink<'a> {
     pub(super) sent: SentRegistration,
 }
 
-/// What the agent may have of the instance.
+/// The registration as it was last sent to the agent.
 #[derive(Default)]
 pub(super) struct SentRegistration {
     may_exist: Cell<bool>,

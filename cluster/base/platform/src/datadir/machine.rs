@@ -9,7 +9,7 @@ use super::{
 use crate::host;
 
 const FILE: &str = "machine";
-/// What a client agent remembers of its own node. Registrations and the keys of the cluster are not among it.
+/// The state of a client agent's own node. Registrations and the keys of the cluster are not part of it.
 const FILES_OF_CLIENT: [&str; 8] = [
     NODE_ID_FILE,
     node_name::FILE,
