@@ -158,6 +158,19 @@ fn a_failing_instance_does_not_displace_a_healthy_one_on_a_silent_host() {
 }
 
 #[test]
+fn an_agent_that_is_left_out_resolves_the_last_instance_of_a_pool() {
+    let mut fixture = fixture();
+    for number in 1..=3 {
+        fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), service("pool", "", 80));
+    }
+    let dead = HostView { death: Some("dead".to_owned()), ..HostView::default() };
+    let mut knowledge = HostKnowledge { is_left_out: true, ..with_hosts("23", &dead) };
+    Arc::make_mut(&mut knowledge.hosts).insert("n1".into(), present(HostPresence::Alive));
+    fixture.state = fixture.state.overruled_by(&Arc::new(knowledge), false);
+    assert_eq!(nodes(&fixture, "pool.service.consul"), "1");
+}
+
+#[test]
 fn an_agent_that_is_left_out_refuses_only_a_name_that_selects_one_of_several_instances() {
     let mut fixture = fixture();
     for (number, tag, priority) in [(1, "primary", 1), (2, "standby", 2), (3, "standby", 2)] {
@@ -182,14 +195,18 @@ fn an_agent_that_is_left_out_refuses_only_a_name_that_selects_one_of_several_ins
         fixture.add(&node, &address, service("pair", "", 80));
         fixture.check(&node, &address, "pair", status);
     }
+    // These nodes have no agent.
+    for (number, tag) in [(7, "primary"), (8, "standby")] {
+        fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), tagged(service("external", "", 80), &[tag]));
+    }
     let copy = fixture.state.clone();
-    let selective = ["primary.db", "ranked", "checked"].map(|name| format!("{name}.service.consul"));
+    let selective = ["primary.db", "ranked", "checked", "pair"].map(|name| format!("{name}.service.consul"));
     let others = [
         ("db.service", "123"),
         ("standby.db.service", "23"),
         ("single.service", "1"),
         ("http.ports.service", "1"),
-        ("pair.service", "1"),
+        ("external.service", "78"),
         ("draining.service", "1"),
         ("n1.db.instance", "1"),
     ];
@@ -206,6 +223,7 @@ fn an_agent_that_is_left_out_refuses_only_a_name_that_selects_one_of_several_ins
                 expected.is_empty()
             );
         }
+        assert_eq!(nodes(&fixture, "primary.external.service.consul"), if is_left_out { "" } else { "7" });
         for (name, expected) in others {
             assert_eq!(nodes(&fixture, &format!("{name}.consul")), expected, "{name} {presence:?}");
         }

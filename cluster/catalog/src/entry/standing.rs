@@ -19,8 +19,7 @@ pub enum HostStanding {
     /// Nothing speaks against the host, or the node has no agent.
     #[default]
     Trusted,
-    /// It reports to servers that this agent cannot reach, and the service has further instances. One of those may have taken
-    /// the role of this one.
+    /// Its changes go to servers that this agent cannot reach, and the instance has a role alone, which it may have lost.
     Unheard,
     /// Its agent does not respond, which proves no death: it is a server in an outage, or most hosts are silent.
     Silent,

@@ -7,6 +7,7 @@
 //! A record has checksums in place of names. A reader can use only what its copy has, so gossip admits no address.
 
 pub(crate) mod overlay;
+pub(crate) mod roles;
 mod state;
 
 use std::{
