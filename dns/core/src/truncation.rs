@@ -122,7 +122,7 @@ impl MessageLimit {
     }
 
     pub(crate) fn of_answers(&self) -> AnswerLimit {
-        AnswerLimit { answers_max: self.answers_max, records_max: self.max / ANSWER_MIN }
+        AnswerLimit { answers_max: self.answers_max, records_max: self.max / ANSWER_MIN, is_sample: !self.is_stream }
     }
 
     /// Whether a message of `length` bytes before its OPT record is sent as it is.

@@ -34,8 +34,9 @@ fn in_order(fixture: &DnsFixture, query_text: &str) -> Vec<String> {
     answers.iter().map(|record| format!("{}", record.data)).collect()
 }
 
+/// Over TCP, where an answer has the instances of all weights.
 fn any_order(fixture: &DnsFixture, query_text: &str) -> String {
-    let mut all = in_order(fixture, query_text);
+    let mut all = in_order(fixture, &format!("{query_text} tcp"));
     all.sort();
     all.join(" ")
 }
@@ -90,7 +91,7 @@ fn the_nearest_come_first_up_to_the_limit() {
         // Without `near`, any two instances may be returned.
         let mut returned = BTreeSet::new();
         for seed in 0..200 {
-            let (packet, transport) = crate::common::query("some.query.consul A edns=1232");
+            let (packet, transport) = crate::common::query("some.query.consul A tcp");
             let mut reply = Vec::new();
             Responder::new(seed).respond(&packet, &DnsClient::by(transport), &fixture.context(), &mut reply);
             let reply = hickory_proto::op::Message::from_vec(&reply).unwrap();

@@ -463,3 +463,31 @@ fn an_alias_has_as_many_addresses_as_its_target() {
     set_traffic(&mut fixture, &[], 1);
     assert_eq!(values(&fixture, "web.service.consul A tcp").len(), 1);
 }
+
+#[test]
+fn an_answer_over_udp_has_an_address_as_often_as_its_weight_is_a_part_of_the_highest() {
+    const ANSWERS: u64 = 4_000;
+    let mut fixture = DnsFixture::new(DnsPolicy::default());
+    for (number, weight) in [(1, 100), (2, 70), (3, 25)] {
+        fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), weighted(service("web", "", 80), weight, 1));
+        fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), weighted(service("even", "", 80), 7, 1));
+    }
+    let percents = |question: &str| {
+        let (packet, transport) = crate::common::query(question);
+        let mut counts = [0_u64; 3];
+        for seed in 0..ANSWERS {
+            let (_, response) = fixture.packet(seed, &packet, transport);
+            for (number, count) in (1..).zip(&mut counts) {
+                *count += u64::from(response.windows(6).any(|data| data == [0, 4, 10, 0, 0, number]));
+            }
+        }
+        counts.map(|count| count * 100 / ANSWERS)
+    };
+    for question in ["web.service.consul A", "web.service.consul A edns=1232"] {
+        let [heavy, middle, light] = percents(question);
+        assert!(heavy == 100 && middle.abs_diff(70) <= 3 && light.abs_diff(25) <= 3, "{heavy} {middle} {light}");
+    }
+    for question in ["even.service.consul A", "web.service.consul A tcp", "web.service.consul SRV edns=1232"] {
+        assert_eq!(percents(question), [100; 3], "{question}");
+    }
+}

@@ -443,7 +443,7 @@ fn instances_are_ordered_by_weight() {
     for (node, address, weight) in [("n1", "10.0.0.1", 1), ("n2", "10.0.0.2", 3), ("n3", "10.0.0.3", 6)] {
         fixture.add(node, "127.0.0.1", weighted(service("web", address, 80), weight, 1));
     }
-    let (packet, transport) = query("web.service.consul A");
+    let (packet, transport) = query("web.service.consul A tcp");
     let mut responder = Responder::new(5);
     let mut first = [0_u32; 4];
     let rounds = 10_000;

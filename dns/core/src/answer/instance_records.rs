@@ -118,6 +118,8 @@ impl<'a> ServiceLookup<'a, '_> {
         let mut first_priority = None;
         // Whether a host name is drawn first, and all further instances have registered names, too.
         let mut is_turn_of_alias = false;
+        // They use up the limit of answers, which thus bounds the work.
+        let mut omitted = 0;
         for at in 0.. {
             let Some(DrawnInstance { rendered, rank }) = self.pick(at, picker) else { break };
             // Selections for other types have all priorities.
@@ -145,12 +147,19 @@ impl<'a> ServiceLookup<'a, '_> {
             if !matches_qtype(address, self.query.qtype, self.context.config) {
                 continue;
             }
-            if repeats && !picker.seen.insert(key) {
+            if repeats && picker.seen.contains(&key) {
                 continue;
             }
-            if out.answers.len() >= self.query.answers_max {
+            if out.answers.len() + omitted >= self.query.answers_max {
                 out.is_incomplete = true;
                 break;
+            }
+            if self.query.is_sample && !out.answers.is_empty() && !picker.draw.keeps(rank.weight, &mut picker.rng) {
+                omitted += 1;
+                continue;
+            }
+            if repeats {
+                picker.seen.insert(key);
             }
             out.answers.push(ResourceRecord {
                 owner: self.query.owner,

@@ -152,6 +152,7 @@ pub fn answer<'a>(
         client_ip: request.edns.and_then(|edns| edns.subnet?.ip()).or(client),
         answers_max: limit.answers_max,
         records_max: limit.records_max,
+        is_sample: limit.is_sample && matches!(request.qtype, rtype::A | rtype::AAAA),
     };
     let parsed = context.parse_name(&request.qname, request.qtype);
     let mut resolution = None;

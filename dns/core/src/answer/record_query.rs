@@ -31,9 +31,10 @@ pub(crate) struct RecordQuery<'a> {
     pub(crate) has_edns: bool,
     /// The client's subnet by EDNS, else its address, if known.
     pub(crate) client_ip: Option<IpAddr>,
-    /// These two are those of [`AnswerLimit`].
+    /// These three are those of [`AnswerLimit`].
     pub(crate) answers_max: usize,
     pub(crate) records_max: usize,
+    pub(crate) is_sample: bool,
 }
 
 /// How many answers are collected. More cannot be sent.
@@ -43,10 +44,12 @@ pub struct AnswerLimit {
     pub(crate) answers_max: usize,
     /// For one that must have all: no message has room for more.
     pub(crate) records_max: usize,
+    /// Whether the addresses of a service are a sample by weight, as over UDP.
+    pub(crate) is_sample: bool,
 }
 
 impl AnswerLimit {
-    pub const NONE: Self = Self { answers_max: usize::MAX, records_max: usize::MAX };
+    pub const NONE: Self = Self { answers_max: usize::MAX, records_max: usize::MAX, is_sample: false };
 }
 
 /// Maximum length of a chain of own names.

@@ -71,6 +71,9 @@ impl InstanceExplainer<'_> {
                     },
                 ));
                 steps.extend(describe_shares(selected, context));
+                if matches!(self.qtype, rtype::A | rtype::AAAA) && selection.has_uneven_weights() {
+                    steps.push("over UDP, an instance with a lower weight is in fewer answers".to_owned());
+                }
                 rendered.iter().map(|instance| self.verdict(instance, selection)).collect()
             }
             None => match self.stable_instances() {

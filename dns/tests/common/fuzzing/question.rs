@@ -178,16 +178,21 @@ pub fn run(bytes: &[u8]) {
         }
         for (transport, response) in [(DnsTransport::Tcp, &stream), (DnsTransport::Udp, &datagram)] {
             let Some(other) = server.ask_another(&packet, &DnsClient::by(transport)) else { panic!("no other reply") };
-            compare(response, &other, &packet);
+            compare(response, &other, transport, &packet);
         }
     });
 }
 
 /// Compares responses from two responders. They may select different instances, but of the same kind and number.
 /// Aliases may lead to chains of different length, so the number of records that fit differs.
-fn compare(one: &ReplySummary, other: &ReplySummary, packet: &[u8]) {
+/// Over UDP, weights decide how many addresses there are beyond the first.
+fn compare(one: &ReplySummary, other: &ReplySummary, transport: DnsTransport, packet: &[u8]) {
     assert_eq!((one.code, one.authoritative), (other.code, other.authoritative), "{packet:02x?}");
     if !one.truncated && !other.truncated && !one.aliased && !other.aliased {
-        assert_eq!(one.counts[..2], other.counts[..2], "{packet:02x?}");
+        let query = hickory_proto::op::Message::from_vec(packet);
+        let is_for_addresses = query.is_ok_and(|query| query.queries.iter().any(|it| it.query_type().is_ip_addr()));
+        let is_sample = is_for_addresses && transport == DnsTransport::Udp;
+        let counts = |it: &ReplySummary| (if is_sample { it.counts[0].min(1) } else { it.counts[0] }, it.counts[1]);
+        assert_eq!(counts(one), counts(other), "{packet:02x?}");
     }
 }

@@ -25,7 +25,7 @@ const ANSWERS: &[(&str, &[&str])] = &[
     (
         "web.service.consul SRV",
         &[
-            "web.service.consul. 0 SRV 1 1 81 0a000001.addr.dc1.consul.",
+            "web.service.consul. 0 SRV 1 5 81 0a000001.addr.dc1.consul.",
             "web.service.consul. 0 SRV 1 5 82 0a000002.addr.dc1.consul.",
             "web.service.consul. 0 SRV 1 1 83 20010db8000000000000000000000003.addr.dc1.consul.",
         ],
@@ -36,8 +36,8 @@ const ANSWERS: &[(&str, &[&str])] = &[
     ("v1.web.service.dc1.consul A", &["v1.web.service.dc1.consul. 0 A 10.0.0.1"]),
     ("release.2.web.service.consul A", &["release.2.web.service.consul. 0 A 10.0.0.2"]),
     ("v2.primary._and.web.service.consul A", &["v2.primary._and.web.service.consul. 0 A 10.0.0.2"]),
-    ("_web._v1.service.consul SRV", &["_web._v1.service.consul. 0 SRV 1 1 81 0a000001.addr.dc1.consul."]),
-    ("_web._v1.service.dc1.consul SRV", &["_web._v1.service.dc1.consul. 0 SRV 1 1 81 0a000001.addr.dc1.consul."]),
+    ("_web._v1.service.consul SRV", &["_web._v1.service.consul. 0 SRV 1 5 81 0a000001.addr.dc1.consul."]),
+    ("_web._v1.service.dc1.consul SRV", &["_web._v1.service.dc1.consul. 0 SRV 1 5 81 0a000001.addr.dc1.consul."]),
     ("_db._tcp.service.consul SRV", &["_db._tcp.service.consul. 0 SRV 1 1 5432 n1.node.dc1.consul."]),
     ("_db._tcp.consul SRV", &["_db._tcp.consul. 0 SRV 1 1 5432 n1.node.dc1.consul."]),
     ("_db._tcp.service.consul A", &["_db._tcp.service.consul. 0 A 10.0.0.9"]),
@@ -126,8 +126,9 @@ pub(crate) fn reverse() -> Value {
 pub(crate) fn agent(domain: &str, builder: AgentBuilder) -> TestAgent {
     let agent = builder.config(json!({"domain": domain})).start();
     let register = |service: Value| agent.put_ok("/v1/agent/service/register", &service);
+    // Equal, so that every answer has both addresses.
     let both = json!({"Passing": 5, "Warning": 1});
-    register(json!({"Name": "web", "ID": "w1", "Address": "10.0.0.1", "Port": 81, "Tags": ["v1"]}));
+    register(json!({"Name": "web", "ID": "w1", "Weights": both, "Address": "10.0.0.1", "Port": 81, "Tags": ["v1"]}));
     register(json!({"Name": "web", "ID": "w2", "Address": "10.0.0.2", "Port": 82, "Weights": both,
         "Tags": ["v2", "primary", "release.2"]}));
     register(json!({"Name": "web", "ID": "w3", "Address": "2001:db8::3", "Port": 83}));

@@ -3,6 +3,8 @@
 //! Within a tier each instance comes next with the probability of its weight among those left (RFC 2782). It uses
 //! rejection sampling: draw as if all instances had the highest weight of their class, and retry if the point exceeds
 //! the true weight. Fewer than half of the draws are rejected.
+//!
+//! glibc replaces the order of addresses by its own, so a weight also decides how often an address is in an answer at all.
 
 use std::ops::Range;
 
@@ -21,6 +23,8 @@ pub(in crate::answer) struct InstanceDraw {
     classes: Vec<WeightClass>,
     /// The sum of `max_weight` over these positions.
     weight_left: u64,
+    /// The highest weight in the current tier, and the sum of all. `None` if they are equal.
+    uneven_weights: Option<(u64, u64)>,
     /// The instance at each position (Fisher-Yates). It is the position itself, except at those in `moved`.
     positions: Vec<u32>,
     moved: Vec<u32>,
@@ -72,7 +76,23 @@ impl InstanceDraw {
         self.classes.clear();
         self.classes.extend_from_slice(selection.classes.get(tier.clone())?);
         self.weight_left = self.classes.iter().map(WeightClass::weight_bound).sum();
+        self.uneven_weights = match &*self.classes {
+            [only] if only.is_even => None,
+            classes => {
+                let highest = classes.iter().map(|class| class.max_weight).max()?;
+                Some((highest, classes.iter().map(|class| class.total_weight).sum()))
+            }
+        };
         Some(())
+    }
+
+    /// Whether the instance that was drawn last, and not first, stays in a sample. With the answers in which it comes first, it
+    /// is in the part of all answers that its weight is of the highest.
+    #[inline]
+    pub(in crate::answer) fn keeps(&self, srv_weight: u16, rng: &mut SmallRng) -> bool {
+        let Some((highest, total)) = self.uneven_weights else { return true };
+        let [weight, highest, total] = [draw_weight(srv_weight), highest, total].map(|weight| weight as f64);
+        weight >= highest || rng.random::<f64>() * highest * (total - weight) < weight * (total - highest)
     }
 
     fn draw(&mut self, selection: &InstanceSelection, rng: &mut SmallRng) -> Option<SelectedInstance> {

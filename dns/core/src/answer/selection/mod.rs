@@ -121,6 +121,7 @@ struct WeightClass {
     instances: Range<u32>,
     /// The highest [`draw_weight`].
     max_weight: u64,
+    total_weight: u64,
     /// Whether all have the same chance.
     is_even: bool,
 }
@@ -196,6 +197,11 @@ impl InstanceSelection {
     /// Whether every answer has the same instances, and every order has the same chance.
     pub(super) fn is_uniform(&self) -> bool {
         matches!(&*self.classes, [only] if only.is_even)
+    }
+
+    /// Whether instances of one tier differ in their weights.
+    pub(crate) fn has_uneven_weights(&self) -> bool {
+        self.tiers.iter().any(|tier| tier.len() > 1) || self.classes.iter().any(|class| !class.is_even)
     }
 
     /// An instance as a group of its own; `None` if the name does not stand for it.
@@ -308,11 +314,12 @@ impl InstanceSelection {
         if !has_one_rank && let Some(added) = self.instances.get_mut(start..) {
             added.sort_unstable_by_key(|instance| instance.location);
         }
-        let max_weight = groups.iter().map(|group| group.rank.weight).max().unwrap_or_default();
+        let weight_of = |group: &PlacedGroup| draw_weight(if has_weights { group.rank.weight } else { 1 });
         let position = |at: usize| u32::try_from(at).debug_unwrap_or(u32::MAX);
         self.classes.push(WeightClass {
             instances: position(start)..position(self.instances.len()),
-            max_weight: draw_weight(max_weight),
+            max_weight: groups.iter().map(weight_of).max().unwrap_or(1),
+            total_weight: groups.iter().map(|group| weight_of(group) * u64::from(group.members.count_ones())).sum(),
             is_even: has_one_rank || !has_weights,
         });
     }
