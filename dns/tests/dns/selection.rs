@@ -134,8 +134,8 @@ fn each_instance_comes_next_by_its_weight() {
         }
     }
     assert_about(&percent_by_network(&fixture, "few.service.consul A", 0), &[(1, 20), (2, 30), (3, 50)]);
-    assert_about(&percent_by_network(&fixture, "few.service.consul A", 1), &[(1, 29), (2, 38), (3, 34)]);
-    assert_about(&percent_by_network(&fixture, "many.service.consul A", 2), &[(1, 20), (2, 30), (3, 50)]);
+    assert_about(&percent_by_network(&fixture, "few.service.consul A tcp", 1), &[(1, 29), (2, 38), (3, 34)]);
+    assert_about(&percent_by_network(&fixture, "many.service.consul A tcp", 2), &[(1, 20), (2, 30), (3, 50)]);
     assert_eq!(BTreeSet::from_iter(values(&fixture, "many.service.consul A tcp")).len(), 300);
 }
 
@@ -489,5 +489,18 @@ fn an_answer_over_udp_has_an_address_as_often_as_its_weight_is_a_part_of_the_hig
     }
     for question in ["even.service.consul A", "web.service.consul A tcp", "web.service.consul SRV edns=1232"] {
         assert_eq!(percents(question), [100; 3], "{question}");
+    }
+}
+
+#[test]
+fn an_endpoint_that_several_nodes_register_has_one_srv_record() {
+    let mut fixture = DnsFixture::new(DnsPolicy::default());
+    for (number, port) in [(1, 80), (2, 80), (3, 81)] {
+        for (name, address) in [("ip", "10.9.0.1"), ("named", "db.example"), ("own", "own.service.consul")] {
+            fixture.add(&format!("n{number}"), &format!("10.0.0.{number}"), service(name, address, port));
+        }
+    }
+    for (name, expected) in [("ip", 2), ("named", 2), ("own", 3)] {
+        assert_eq!(fixture.message(&format!("{name}.service.consul SRV tcp")).1.answers.len(), expected, "{name}");
     }
 }

@@ -307,7 +307,7 @@ impl<'a> ServiceLookup<'a, '_> {
         }
         for at in 0.. {
             let Some(rendered) = self.pick(at, picker).filter(|_| !self.has_enough(out)) else { break };
-            if repeats && !picker.seen.insert(rendered.record_keys[SRV_KEY]) {
+            if repeats && !picker.seen.insert(self.srv_key(*rendered)) {
                 continue;
             }
             if out.answers.len() >= self.query.answers_max {
@@ -316,6 +316,17 @@ impl<'a> ServiceLookup<'a, '_> {
             }
             self.add_srv_with_metadata(rendered, picker, out);
             out.additional_ends.resize(out.answers.len(), out.additional.len());
+        }
+    }
+
+    /// Identifies the target and the port of an instance's SRV record.
+    pub(super) fn srv_key(&self, rendered: RenderedInstance<'_>) -> u64 {
+        match rendered.address(AddressFamily::Any) {
+            // The node takes the place of the query's own name.
+            RenderedAddress::HostName(host) if rendered.rendering.bytes(host) == self.query.owner_wire => {
+                record_key((&rendered.instance.node.name, rendered.port))
+            }
+            _ => rendered.record_keys[SRV_KEY],
         }
     }
 

@@ -24,7 +24,6 @@ use super::{
     negative::answer_nodata,
     port_prefix::{PortPrefix, listens_on},
     record_query::RecordQuery,
-    rendered::SRV_KEY,
     response::{Answer, TruncationStyle, buffered},
 };
 use crate::{
@@ -106,7 +105,7 @@ impl<'a> ServiceLookup<'a, '_> {
             let Some(params) = cache.of(rendered.index).and_then(|records| records.svc_params.as_ref()) else {
                 continue;
             };
-            if !picker.seen.insert(rendered.record_keys[SRV_KEY]) {
+            if !picker.seen.insert(self.srv_key(*rendered)) {
                 continue;
             }
             let answers = out.answers.len();

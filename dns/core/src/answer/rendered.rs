@@ -315,11 +315,8 @@ impl InstanceRendering {
         };
         let any_key = key_of(any);
         let [v4_key, v6_key] = [v4, v6].map(|address| if address == any { any_key } else { key_of(address) });
-        let srv_key = record_key((
-            &instance.node.name,
-            service_address(&instance.service, AddressFamily::Any),
-            instance.service.port,
-        ));
+        let targets = [srv_target, rfc_target, host_target].map(|target| target.map(|range| slice(bytes, range)));
+        let srv_key = record_key((targets, port));
         let node_txt = match neighbour.filter(|it| Arc::ptr_eq(&it.instance.node, &instance.node)) {
             Some(neighbour) => neighbour.node_txt.clone(),
             None => {
