@@ -840,6 +840,7 @@ paths:
       tags: [discovery]
       operationId: setTrafficRule
       summary: Divide the traffic of a service among its tags, or limit the addresses of its answers
+      description: Without `Shares` or without `Addresses`, that part of the rule stays as it is. An empty list or 0 removes it.
       x-permission: service:write
       parameters:
         - {$ref: '#/components/parameters/dc'}
@@ -857,7 +858,7 @@ paths:
     delete:
       tags: [discovery]
       operationId: removeTrafficRule
-      summary: Remove such a rule
+      summary: Remove the shares of such a rule, and keep its limit of addresses
       x-permission: service:write
       parameters:
         - {$ref: '#/components/parameters/dc'}

@@ -46,13 +46,17 @@ pub trait ServiceRule: Clone + PartialEq {
 
     /// Its end as the API shows it.
     fn formatted_end(&self) -> Option<String> {
-        UNIX_EPOCH.checked_add(Duration::from_secs(self.until()?)).map(format_time)
+        self.until().and_then(format_end)
     }
 
     /// Whether it is in force at `now`, in seconds since 1970.
     fn is_in_force(&self, now: u64) -> bool {
         self.until().is_none_or(|until| now < until)
     }
+}
+
+pub(crate) fn format_end(seconds: u64) -> Option<String> {
+    UNIX_EPOCH.checked_add(Duration::from_secs(seconds)).map(format_time)
 }
 
 /// The beginning of the names that a pattern is for; `None` if it is for one name.
@@ -101,6 +105,14 @@ impl<R: ServiceRule> RuleTable<R> {
     /// All rules of a complete state: those for one name first.
     pub(crate) fn rules(&self) -> impl Iterator<Item = &R> {
         self.by_name.values().chain(self.by_prefix.values())
+    }
+
+    /// The rule with this very pattern.
+    pub(crate) fn get(&self, pattern: &str) -> Option<&R> {
+        match prefix_of(pattern) {
+            Some(prefix) => self.by_prefix.get(&AnyCase(prefix)),
+            None => self.by_name.get(&AnyCase(pattern)),
+        }
     }
 
     /// The rules for the service with that name, the most specific first.

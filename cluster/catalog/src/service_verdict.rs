@@ -7,7 +7,7 @@ use crate::{
     entry::{ServiceEntry, ServiceInstance},
     in_service::{ExclusionReason, InstanceFacts, InstanceReadiness, RequestRules, TrafficVerdict},
     state::CatalogState,
-    traffic::{GroupShares, TrafficRule, TrafficSplit},
+    traffic::{GroupShares, ServiceTrafficRule, TrafficSplit},
 };
 
 /// The settings of an agent's DNS that a verdict depends on.
@@ -34,7 +34,7 @@ impl DnsCriteria {
 #[derive(Clone, Copy, Debug)]
 pub struct ServiceVerdict<'s> {
     pub traffic: TrafficVerdict,
-    pub rule: Option<&'s TrafficRule>,
+    pub rule: Option<ServiceTrafficRule<'s>>,
     is_healthy: HealthTest,
 }
 
@@ -42,7 +42,7 @@ impl<'s> ServiceVerdict<'s> {
     fn new<'i>(
         instances: impl Iterator<Item = &'i ServiceInstance>,
         is_healthy: HealthTest,
-        rule: Option<&'s TrafficRule>,
+        rule: Option<ServiceTrafficRule<'s>>,
         rules: RequestRules<'_>,
     ) -> Self {
         let empty = Self { traffic: TrafficVerdict::default(), rule, is_healthy };
@@ -86,12 +86,12 @@ fn is_not_critical(instance: &ServiceInstance) -> bool {
     instance.status != HealthStatus::Critical
 }
 
-fn shares_for(rule: Option<&TrafficRule>, tags: &[&str]) -> GroupShares {
+fn shares_for(rule: Option<ServiceTrafficRule<'_>>, tags: &[&str]) -> GroupShares {
     match (rule, tags) {
         (None, _) => GroupShares::default(),
-        (Some(rule), []) => GroupShares::new(&rule.shares),
+        (Some(rule), []) => GroupShares::new(rule.shares),
         (Some(rule), _) => {
-            GroupShares::for_tags(&rule.shares, |own| tags.iter().any(|tag| tag.eq_ignore_ascii_case(own)))
+            GroupShares::for_tags(rule.shares, |own| tags.iter().any(|tag| tag.eq_ignore_ascii_case(own)))
         }
     }
 }
@@ -145,7 +145,7 @@ impl CatalogState {
         is_healthy: HealthTest,
     ) -> ServiceVerdict<'_> {
         // A list changes only with its index, so an expired rule applies until the leader removes it.
-        let rule = self.traffic.matching(service).next();
+        let rule = self.traffic_rule(service, 0);
         let rules = RequestRules { shares: shares_for(rule, tags), ..RequestRules::default() };
         let mut instances: Vec<_> = instances.collect();
         // As in DNS, a version without usable addresses replaces no other. Unlike there, it stays in the list.

@@ -8,11 +8,17 @@
 //!
 //! Percentages divide only the instances with the best priority. Otherwise the rest of the traffic would go to a
 //! standby once all primaries have the canary's tag.
+//!
+//! Shares belong to a deploy, and the limit of addresses is a lasting setting. So each of the two is changed, inherited from a
+//! prefix and ended without the other.
 
 use serde::{Deserialize, Serialize};
 use usher_model::api::{ServiceTraffic, TrafficGroupView, TrafficRuleView, TrafficShareView};
 
-use super::{entry::ServiceInstance, service_rules::ServiceRule};
+use super::{
+    entry::ServiceInstance,
+    service_rules::{ServiceRule, format_end},
+};
 
 /// Maximum number of tags in a rule.
 pub const MAX_SHARES: usize = 8;
@@ -26,6 +32,17 @@ pub struct TrafficRule {
     pub pattern: String,
     pub shares: Vec<TrafficShare>,
     /// Maximum number of addresses in an answer; 0 for no limit.
+    pub addresses: u16,
+    /// The end of its shares, or of the limit in a rule without any.
+    pub until: Option<u64>,
+}
+
+/// The settings for one service: the shares and the limit, each from the most specific rule that has any.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ServiceTrafficRule<'r> {
+    /// That of the rule with the shares, if there is one.
+    pub pattern: &'r str,
+    pub shares: &'r [TrafficShare],
     pub addresses: u16,
     pub until: Option<u64>,
 }
@@ -133,6 +150,40 @@ impl TrafficRule {
     /// The [`Command::GENERATION`](crate::command::Command::GENERATION) of the agents that follow traffic rules.
     pub const SINCE: u32 = 8;
 
+    /// The part that outlasts its shares.
+    pub fn without_shares(&self) -> Option<Self> {
+        let until = if self.shares.is_empty() { self.until } else { None };
+        (self.addresses > 0).then(|| Self { shares: Vec::new(), until, ..self.clone() })
+    }
+
+    pub fn view(&self) -> TrafficRuleView {
+        ServiceTrafficRule::from(self).view()
+    }
+}
+
+impl<'r> From<&'r TrafficRule> for ServiceTrafficRule<'r> {
+    fn from(TrafficRule { pattern, shares, addresses, until }: &'r TrafficRule) -> Self {
+        Self { pattern, shares, addresses: *addresses, until: *until }
+    }
+}
+
+impl<'r> ServiceTrafficRule<'r> {
+    /// Combines the rules for a service, the most specific first, at `now` in seconds since 1970.
+    pub fn combine(rules: impl Iterator<Item = &'r TrafficRule>, now: u64) -> Option<Self> {
+        let (mut with_shares, mut with_limit) = (None, None);
+        for rule in rules {
+            let (has_shares, is_in_force) = (!rule.shares.is_empty(), rule.is_in_force(now));
+            if has_shares && is_in_force {
+                with_shares.get_or_insert(Self::from(rule));
+            }
+            if rule.addresses > 0 && (has_shares || is_in_force) {
+                with_limit.get_or_insert(Self { shares: &[], ..rule.into() });
+            }
+        }
+        let addresses = with_limit.map_or(0, |rule| rule.addresses);
+        Some(Self { addresses, ..with_shares.or(with_limit)? })
+    }
+
     pub(crate) fn group_of(&self, instance: &ServiceInstance) -> usize {
         let has_tag =
             |share: &TrafficShare| instance.service.tags.iter().any(|tag| tag.eq_ignore_ascii_case(&share.tag));
@@ -142,10 +193,10 @@ impl TrafficRule {
     pub fn view(&self) -> TrafficRuleView {
         let view = |share: &TrafficShare| TrafficShareView { tag: share.tag.clone(), percent: share.percent };
         TrafficRuleView {
-            service: self.pattern.clone(),
+            service: self.pattern.to_owned(),
             shares: self.shares.iter().map(view).collect(),
             addresses: self.addresses,
-            until: self.formatted_end(),
+            until: self.until.and_then(format_end),
         }
     }
 

@@ -128,6 +128,11 @@ impl BodyFields {
         found.filter(|value| !value.is_null())
     }
 
+    /// Whether [`Self::take`] would find a field.
+    pub fn has(&self, name: &str) -> bool {
+        self.remaining.iter().rfind(|(key, _)| is_same_name(key, name)).is_some_and(|(_, value)| !value.is_null())
+    }
+
     /// Takes a string; empty if absent.
     pub fn string(&mut self, name: &str) -> Result<String, BodyError> {
         match self.take(name) {

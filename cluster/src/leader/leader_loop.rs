@@ -7,7 +7,13 @@ use tokio::{
     time::{Instant, sleep},
 };
 use tokio_util::sync::CancellationToken;
-use usher_catalog::{CatalogState, Topic, command::Command, restore::RestoreStep, service_rules::RuleChange};
+use usher_catalog::{
+    CatalogState, Topic,
+    command::Command,
+    restore::RestoreStep,
+    service_rules::{RuleChange, ServiceRule as _},
+    traffic::TrafficRule,
+};
 use usher_platform::clock;
 
 use super::{
@@ -85,6 +91,11 @@ async fn remove_ended_rules(context: &LeaderContext) {
 
 /// The earliest end of a rule, and the command that removes the rules of its kind that have ended at `now`.
 fn first_rule_end(state: &CatalogState, now: u64) -> Option<(u64, Command)> {
+    // A limit of addresses outlasts the shares of its rule.
+    let mut ended = state.traffic_rules().filter(|rule| !rule.is_in_force(now) && !rule.shares.is_empty());
+    if let Some(limit) = ended.find_map(TrafficRule::without_shares) {
+        return Some((now, Command::Traffic(RuleChange::Set(limit))));
+    }
     let kinds = [
         (state.fail_open_rules().filter_map(|rule| rule.until).min(), Command::FailOpen(RuleChange::Expire(now))),
         (state.traffic_rules().filter_map(|rule| rule.until).min(), Command::Traffic(RuleChange::Expire(now))),

@@ -54,6 +54,48 @@ fn every_agent_follows_a_rule_until_it_ends() {
 }
 
 #[test]
+fn a_limit_of_addresses_outlasts_deploys_until_it_is_set_to_zero() {
+    let agent = AgentBuilder::dev().start();
+    for (tag, address) in [("v1", OLD), ("v2", NEW), ("v2", "10.0.0.3")] {
+        let service = json!({"Name": "web", "ID": address, "Tags": [tag], "Address": address});
+        agent.put_ok("/v1/agent/service/register", &service);
+    }
+    let traffic = |words: &str| {
+        let ended = agent.cli(&["services", "traffic"].into_iter().chain(words.split(' ')).collect::<Vec<_>>());
+        assert_eq!(ended.code, 0, "{words}: {ended:?}");
+        ended.out()
+    };
+    for (words, addresses) in [
+        ("web -addresses=1", 1),
+        ("web v2=100", 1),
+        ("web -addresses=0", 2),
+        ("web -addresses=1", 1),
+        ("web -off", 1),
+        ("web -off", 1),
+        ("web -addresses=0", 3),
+        ("* -addresses=1", 1),
+        ("web v2=100", 1),
+        ("web -addresses=0", 2),
+        ("web -off", 3),
+        ("* -addresses=0", 3),
+        ("web -addresses=5", 3),
+        ("w* v2=100", 2),
+        ("w* -off", 3),
+    ] {
+        traffic(words);
+        assert_eq!(agent.dns_answers(WEB).len(), addresses, "{words}");
+    }
+    traffic("web v2=100 -addresses=1 -for=1s");
+    eventually("the limit alone remains", || {
+        let rules = agent.get("/v1/catalog/traffic").json();
+        let expected = json!([{"Service": "web", "Shares": [], "Addresses": 1, "Until": null}]);
+        if rules == expected { Ok(()) } else { Err(rules) }
+    });
+    traffic("web -addresses=0");
+    assert_eq!(agent.get("/v1/catalog/traffic").json(), json!([]));
+}
+
+#[test]
 fn mistakes_are_refused_or_get_a_warning() {
     let agent = AgentBuilder::dev().start();
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Tags": ["a=b"]}));

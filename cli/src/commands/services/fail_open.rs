@@ -57,7 +57,10 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
             let summary = format!("{service:?} fails open while fewer than {below} % of its instances are healthy");
             endpoint.set(service, &rule, &summary, out).await?;
         }
-        (Some(service), None, None, true) => endpoint.remove(service, out).await?,
+        (Some(service), None, None, true) => {
+            endpoint.remove(service).await?;
+            out.step(format!("There is no fail-open rule for {service:?} any more"))?;
+        }
         _ => return Err(CommandError::Usage("Give a service with -below or with -off, or nothing for a list.".into())),
     }
     Ok(ExitCode::SUCCESS)

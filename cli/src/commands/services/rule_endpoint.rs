@@ -36,10 +36,9 @@ impl RuleEndpoint<'_> {
         Ok(())
     }
 
-    pub(super) async fn remove(&self, service: &str, out: &mut Output) -> Result<(), CommandError> {
-        let removed = self.client.delete(self.client.cluster_request(self.path()).segment(service)).await;
-        let _done: bool = removed.map_err(|error| self.failure("Error removing the rule", error))?;
-        Ok(out.step(format!("There is no {} rule for {service:?} any more", self.kind))?)
+    pub(super) async fn remove(&self, service: &str) -> Result<(), CommandError> {
+        let removed = self.client.delete::<bool>(self.client.cluster_request(self.path()).segment(service)).await;
+        removed.map(drop).map_err(|error| self.failure("Error removing the rule", error))
     }
 
     fn path(&self) -> String {

@@ -1,6 +1,6 @@
 //! `usher services traffic`.
 
-use std::{process::ExitCode, time::Duration};
+use std::{cmp::Reverse, process::ExitCode, time::Duration};
 
 use serde_json::json;
 use usher_client::{ApiClient, flags::ClusterFlags};
@@ -18,8 +18,8 @@ use crate::{
 /// Each tag gets its percentage of the DNS answers and forwarded connections, and the instances without any of these tags
 /// get the rest. If a tag has no instance in service, the others get its share. Clients of the HTTP API and of Eureka,
 /// and names with another tag, follow only shares of 0 and 100 %. The rule is stored in the catalog, applies to every
-/// agent, and replaces the service's former rule. With only a service, shows the rule that applies to it. Without
-/// arguments, lists all rules.
+/// agent, and replaces the service's former shares. A limit of addresses lasts through such changes. With only a service,
+/// shows the rules that apply to it. Without arguments, lists all rules.
 ///
 /// Examples:
 ///     usher services traffic web v2=10
@@ -37,13 +37,13 @@ pub struct Args {
     /// A tag and its percentage, 0 to 100.
     #[arg(value_name = "tag=percent")]
     shares: Vec<String>,
-    /// Maximum number of addresses in an answer, drawn by weight. With 1, weights hold behind any resolver.
-    #[arg(long, value_name = "number", value_parser = clap::value_parser!(u16).range(1..))]
+    /// Maximum number of addresses in an answer, drawn by weight. With 1, weights hold behind any resolver. 0 removes the limit.
+    #[arg(long, value_name = "number")]
     addresses: Option<u16>,
-    /// Time after which the rule expires, such as 2h. The default is never.
+    /// Time after which the shares expire, such as 2h. The default is never.
     #[arg(long = "for", value_name = "time", value_parser = go_duration)]
     time: Option<Duration>,
-    /// Remove the rule.
+    /// Remove the shares.
     #[arg(long)]
     off: bool,
     #[command(flatten)]
@@ -61,27 +61,21 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
         }
         // A share in the place of the service is a change whose service was left out.
         (Some(service), false, None, false) if !service.is_empty() && !service.contains('=') => {
-            let rule = applicable_rule(endpoint.list().await?, service);
-            print_rules(rule.as_slice(), &format!("{service:?} has no traffic rule."), args.format, out)?;
-            if rule.is_none() {
+            let rules = applicable_rules(endpoint.list().await?, service);
+            print_rules(&rules, &format!("{service:?} has no traffic rule."), args.format, out)?;
+            if rules.is_empty() {
                 access_hint::explain_empty(client, out).await;
             }
         }
-        (Some(service), true, time, false) => {
-            let rule = TrafficRuleView {
-                shares: args.shares.iter().map(|text| parse_share(text)).collect::<Result<_, _>>()?,
-                addresses: args.addresses.unwrap_or(0),
-                ..TrafficRuleView::default()
-            };
-            let body = json!({ "Shares": rule.shares, "Addresses": rule.addresses, "For": time.map(duration::format) });
-            endpoint.set(service, &body, &format!("{service:?} has the traffic rule {rule}"), out).await?;
-            if rule.shares.iter().any(|share| (1..100).contains(&share.percent)) {
-                out.problem(
-                    "Clients of the HTTP API and of Eureka, such as Traefik, follow only shares of 0 and 100 %.",
-                );
-            }
+        (Some(service), true, _, false) => set(service, args, &endpoint, out).await?,
+        (Some(service), false, None, true) => {
+            endpoint.remove(service).await?;
+            let rules: Vec<TrafficRuleView> = endpoint.list().await?;
+            out.step(match rules.iter().find(|rule| rule.service.eq_ignore_ascii_case(service)) {
+                Some(rule) => format!("{service:?} has no shares any more, and keeps {rule}"),
+                None => format!("There is no traffic rule for {service:?} any more"),
+            })?;
         }
-        (Some(service), false, None, true) => endpoint.remove(service, out).await?,
         _ => {
             let usage =
                 "Give a service with TAG=PERCENT, with -addresses or with -off. Without flags, rules are shown.";
@@ -91,14 +85,50 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     Ok(ExitCode::SUCCESS)
 }
 
-/// The rule with the name of the service, or else that with its longest prefix.
-fn applicable_rule(rules: Vec<TrafficRuleView>, service: &str) -> Option<TrafficRuleView> {
+async fn set(service: &str, args: &Args, endpoint: &RuleEndpoint<'_>, out: &mut Output) -> Result<(), CommandError> {
+    let shares: Vec<_> = args.shares.iter().map(|text| parse_share(text)).collect::<Result<_, _>>()?;
+    let addresses = match args.addresses {
+        Some(0) if inherits_limit(endpoint.list().await?, service) => Some(TrafficRuleView::ALL_ADDRESSES),
+        given => given,
+    };
+    let rule = TrafficRuleView { shares, addresses: addresses.unwrap_or(0), ..TrafficRuleView::default() };
+    let shares = (!rule.shares.is_empty()).then_some(&rule.shares);
+    let body = json!({ "Shares": shares, "Addresses": addresses, "For": args.time.map(duration::format) });
+    let summary = match (shares, args.addresses) {
+        (None, Some(0)) => format!("{service:?} has no limit of addresses"),
+        _ => format!("{service:?} has the traffic rule {rule}"),
+    };
+    endpoint.set(service, &body, &summary, out).await?;
+    if rule.shares.iter().any(|share| (1..100).contains(&share.percent)) {
+        out.problem("Clients of the HTTP API and of Eureka, such as Traefik, follow only shares of 0 and 100 %.");
+    }
+    Ok(())
+}
+
+/// Whether a service or a pattern has a limit of addresses without one of its own.
+fn inherits_limit(mut rules: Vec<TrafficRuleView>, service: &str) -> bool {
+    rules.retain(|rule| !rule.service.eq_ignore_ascii_case(service));
+    let limit = applicable_rules(rules, service).into_iter().find(|rule| rule.addresses > 0);
+    limit.is_some_and(|rule| rule.addresses != TrafficRuleView::ALL_ADDRESSES)
+}
+
+/// The most specific rule with shares and the most specific one with a limit, in the order of their specificity.
+fn applicable_rules(mut rules: Vec<TrafficRuleView>, service: &str) -> Vec<TrafficRuleView> {
     let service = service.to_ascii_lowercase();
     let specificity = |rule: &TrafficRuleView| match rule.service.to_ascii_lowercase() {
         name if name == service => Some(usize::MAX),
         pattern => pattern.strip_suffix('*').filter(|prefix| service.starts_with(prefix)).map(str::len),
     };
-    rules.into_iter().filter(|rule| specificity(rule).is_some()).max_by_key(specificity)
+    rules.retain(|rule| specificity(rule).is_some());
+    rules.sort_by_key(|rule| Reverse(specificity(rule)));
+    let (mut has_shares, mut has_limit) = (false, false);
+    rules.retain(|rule| {
+        let before = (has_shares, has_limit);
+        has_shares |= !rule.shares.is_empty();
+        has_limit |= rule.addresses > 0;
+        (has_shares, has_limit) != before
+    });
+    rules
 }
 
 fn print_rules(
@@ -136,13 +166,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_specific_rule_applies() {
-        let rule = |service: &str| TrafficRuleView { service: service.to_owned(), ..TrafficRuleView::default() };
-        let rules = ["w*", "Web", "web*", "web-admin"].map(rule);
+    fn the_most_specific_shares_and_limit_apply() {
+        let rule = |(service, has_shares, addresses): (&str, bool, u16)| TrafficRuleView {
+            service: service.to_owned(),
+            shares: Vec::from_iter(has_shares.then(TrafficShareView::default)),
+            addresses,
+            until: None,
+        };
+        let rules = [("w*", true, 1), ("Web", true, 0), ("web*", true, 0), ("web-admin", true, 2)].map(rule);
         for (service, expected) in
-            [("WEB", Some("Web")), ("web2", Some("web*")), ("www", Some("w*")), ("w*", Some("w*")), ("db", None)]
+            [("WEB", "Web w*"), ("web2", "web* w*"), ("web-admin", "web-admin"), ("w*", "w*"), ("db", "")]
         {
-            assert_eq!(applicable_rule(rules.to_vec(), service).map(|rule| rule.service).as_deref(), expected);
+            let found = applicable_rules(rules.to_vec(), service).into_iter().map(|rule| rule.service);
+            assert_eq!(Vec::from_iter(found).join(" "), expected);
         }
+        assert!(inherits_limit(rules.to_vec(), "web*") && !inherits_limit(rules.to_vec(), "w*"));
     }
 }

@@ -1,6 +1,10 @@
 //! Reads the rules for services.
 
-use crate::{fail_open::FailOpenRule, state::CatalogState, traffic::TrafficRule};
+use crate::{
+    fail_open::FailOpenRule,
+    state::CatalogState,
+    traffic::{ServiceTrafficRule, TrafficRule},
+};
 
 impl CatalogState {
     /// All fail-open rules of a complete state (`Topic::ServiceRules`), also those that have just ended.
@@ -19,7 +23,12 @@ impl CatalogState {
     }
 
     /// Like [`Self::fail_open_rule`].
-    pub fn traffic_rule(&self, name: &str, now: u64) -> Option<&TrafficRule> {
-        self.traffic.in_force(name, now)
+    pub fn traffic_rule(&self, name: &str, now: u64) -> Option<ServiceTrafficRule<'_>> {
+        ServiceTrafficRule::combine(self.traffic.matching(name), now)
+    }
+
+    /// The stored rule with this very pattern.
+    pub fn traffic_rule_of_pattern(&self, pattern: &str) -> Option<&TrafficRule> {
+        self.traffic.get(pattern)
     }
 }

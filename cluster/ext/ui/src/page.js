@@ -247,7 +247,7 @@ function readRule({ shares, addresses, time }) {
 
 function describeRule({ Shares, For }) {
   const shares = Shares.map(({ Tag, Percent }) => `${Tag} gets ${Percent} %. `).join("");
-  const end = For ? `The rule expires after ${For}, and then every version gets traffic again.` : "The rule does not expire.";
+  const end = For ? `The shares expire after ${For}, and then every version gets traffic again.` : "The rule does not expire.";
   return `${shares}${end} Clients of the HTTP API follow only shares of 0 and 100 %.`;
 }
 
@@ -261,7 +261,7 @@ async function changeRule(form, method, rule) {
     if (!answer.ok) return report(`Failed: ${await answer.text()}`);
     // Fields follow live updates only while they have no typed text.
     form.reset();
-    report(`The rule is ${rule ? "set" : "removed"}. ${answer.headers.get("X-Usher-Warning") ?? ""}`);
+    report(`${rule ? "The rule is set" : "The shares are removed"}. ${answer.headers.get("X-Usher-Warning") ?? ""}`);
   } catch {
     report("Failed: the agent does not respond.");
   }
@@ -274,7 +274,7 @@ document.addEventListener("submit", async (event) => {
   event.preventDefault();
   if (event.submitter?.name === "remove") {
     const effect = "Versions with a share of 0 get traffic again, unless the rule of a prefix applies.";
-    if (await confirmChange(`Remove the traffic rule of ${service}?`, effect, "Remove")) await changeRule(form, "DELETE");
+    if (await confirmChange(`Remove the shares of ${service}?`, effect, "Remove")) await changeRule(form, "DELETE");
     return;
   }
   const rule = readRule(form.elements);

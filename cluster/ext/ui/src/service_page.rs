@@ -118,7 +118,7 @@ pub(super) fn view(
         }
         (instances(cx, site, datacenter, entry, counts, &verdict))
         @if actions::is_permitted(cx, &Permission::write(Resource::Service, name)) {
-            (traffic_form::card(site, name, verdict.rule, SystemTime::now()))
+            (traffic_form::card(site, name, state.traffic_rule_of_pattern(name), verdict.rule, SystemTime::now()))
         }
         (past(cx, site, datacenter, name, counts, changes))
     };

@@ -3,29 +3,41 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use maud::{Html, html};
-use usher_catalog::traffic::TrafficRule;
+use usher_catalog::traffic::{ServiceTrafficRule, TrafficRule};
+use usher_model::api::TrafficRuleView;
 
 use super::frame::Site;
 
-/// Renders the form with the `rule` in force, which may be that of a prefix.
-pub(super) fn card(site: &Site<'_>, service: &str, rule: Option<&TrafficRule>, now: SystemTime) -> Html {
+/// Renders the form with the service's `own` rule. The settings in force may be those of a prefix.
+pub(super) fn card(
+    site: &Site<'_>,
+    service: &str,
+    own: Option<&TrafficRule>,
+    in_force: Option<ServiceTrafficRule<'_>>,
+    now: SystemTime,
+) -> Html {
     // A rule with such a name would match other services.
     if service.contains('*') {
         return html! {};
     }
-    let shares = rule.iter().flat_map(|rule| &rule.shares);
+    let shares = in_force.iter().flat_map(|rule| rule.shares);
     let shares: Vec<_> = shares.map(|share| format!("{}={}", share.tag, share.percent)).collect();
-    let addresses = rule.map(|rule| rule.addresses).filter(|addresses| *addresses > 0);
-    let remaining = rule.and_then(|rule| rule.until).map(|until| remaining_time(until, now));
+    let addresses = own.map(|rule| rule.addresses).filter(|addresses| *addresses > 0);
+    let inherited = match in_force.map_or(0, |rule| rule.addresses) {
+        0 | TrafficRuleView::ALL_ADDRESSES => "any".to_owned(),
+        _ if addresses.is_some() => "any".to_owned(),
+        limit => limit.to_string(),
+    };
+    let remaining = in_force.and_then(|rule| rule.until).map(|until| remaining_time(until, now));
     html! {
         form.card.traffic hidden data-dc=(site.datacenter()) data-traffic=(service) {
             h2 { "Traffic rule" }
             label { "Shares" input name="shares" value=(shares.join(" ")) placeholder="TAG=PERCENT"; }
-            label { "Addresses in an answer" input name="addresses" type="number" min="1" max="65535" value=[addresses] placeholder="any"; }
+            label { "Addresses in an answer" input name="addresses" type="number" min="1" max="65535" value=[addresses] placeholder=(inherited); }
             label { "Expires after" input name="time" value=[remaining] placeholder="never"; }
             button { "Set rule" }
-            @if rule.is_some_and(|rule| rule.pattern.eq_ignore_ascii_case(service)) {
-                button.danger name="remove" { "Remove rule" }
+            @if own.is_some_and(|rule| !rule.shares.is_empty()) {
+                button.danger name="remove" { "Remove shares" }
             }
         }
     }
@@ -51,7 +63,7 @@ mod tests {
         let now = UNIX_EPOCH + Duration::from_secs(1_000);
         for (until, expected) in [(1_001, "1m"), (1_061, "2m"), (8_200, "2h"), (8_100, "1h59m")] {
             let rule = TrafficRule { until: Some(until), ..TrafficRule::default() };
-            let form = card(&Site::new("/ui/", "dc1"), "web", Some(&rule), now).into_string();
+            let form = card(&Site::new("/ui/", "dc1"), "web", None, Some((&rule).into()), now).into_string();
             assert!(form.contains(&format!("name=\"time\" value=\"{expected}\"")), "{form}");
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use usher_catalog::{
     NodeDistances, ServiceEntry, SubscriptionKey, in_service::InstanceReadiness, prepared_query::QueryFailover,
-    traffic::TrafficRule,
+    traffic::ServiceTrafficRule,
 };
 
 use super::{
@@ -73,7 +73,7 @@ pub(crate) struct SelectedService<'a> {
     pub(crate) entry: &'a Arc<ServiceEntry>,
     pub(crate) rendered: &'a RenderedService,
     pub(crate) selection: Arc<InstanceSelection>,
-    pub(crate) traffic_rule: Option<&'a TrafficRule>,
+    pub(crate) traffic_rule: Option<ServiceTrafficRule<'a>>,
 }
 
 /// A selection that a name asks for.
@@ -91,7 +91,7 @@ pub(super) struct ServiceRequest<'q, 's> {
 /// The data that a selection is made from.
 pub(super) struct ServiceSource<'a, K> {
     pub(super) entry: Option<&'a Arc<ServiceEntry>>,
-    pub(super) traffic_rule: Option<&'a TrafficRule>,
+    pub(super) traffic_rule: Option<ServiceTrafficRule<'a>>,
     /// Returns the subscription that has the data.
     pub(super) key: K,
 }
@@ -165,7 +165,7 @@ impl<'q> ServiceRequest<'q, '_> {
             read_scope,
             config,
             fail_open: may_fail_open.then(|| context.catalog.fail_open_rule(name, context.now.into())).flatten(),
-            shares: traffic_rule.map_or(&[], |rule| &rule.shares),
+            shares: traffic_rule.map_or(&[], |rule| rule.shares),
             draws_group: context.is_for_client,
             has_weights: config.policy.is_rfc_mode() || traffic_rule.is_some(),
             zone: config.preferred_zone(name).filter(|_| context.is_for_client && !is_one_instance),

@@ -16,7 +16,7 @@ use std::{borrow::Cow, net::IpAddr};
 use usher_catalog::{
     CatalogState, NodeDistances, Origin, SubscriptionKey,
     prepared_query::{PreparedQuery, QueryFailover},
-    service_rules::ServiceRule as _,
+    traffic::ServiceTrafficRule,
 };
 
 use super::{
@@ -146,7 +146,7 @@ impl<'a> InstanceName<'a> for QueryName<'a, '_> {
         let result = context.catalog.query_result(self.name).map_err(|key| out.need_subscription(context, key)).ok()?;
         let source = ServiceSource {
             entry: result.entry.as_ref(),
-            traffic_rule: result.traffic.iter().find(|rule| rule.is_in_force(context.now.into())),
+            traffic_rule: ServiceTrafficRule::combine(result.traffic.iter(), context.now.into()),
             key: || SubscriptionKey::query_result(self.name),
         };
         ServiceRequest { read_scope: ReadScope::All, ..request }.select_from(

@@ -9,7 +9,8 @@ use usher_gossip::membership::Member;
 use usher_http::{
     body::{self, BodyError, BodyFields},
     context::{ItemPermission, RequestContext},
-    reply::{ApiError, Reply},
+    query,
+    reply::{ApiError, Consistency, Reply},
     warnings,
 };
 
@@ -24,20 +25,37 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     Reply::json(&views)
 }
 
-/// `PUT /v1/catalog/traffic/:service`, with `Shares` or `Addresses`, and perhaps `For`.
+/// `PUT /v1/catalog/traffic/:service`, with `Shares` or `Addresses`, and perhaps `For`. The one that is absent stays as it is.
 pub(crate) async fn set(cx: RequestContext) -> Result<Reply, ApiError> {
-    let pattern = service_rules::pattern(&cx)?;
-    let rule = RuleBody::decode(&cx.body).map_err(ApiError::decode_failed)?.into_rule(pattern)?;
-    let mut warnings = Vec::from_iter(service_rules::set(&cx, rule.clone(), Command::Traffic).await?);
-    let datacenter = cx.datacenter()?;
-    warnings.extend(old_agents_warning(&cx, &datacenter.agent().pools().members_before(TrafficRule::SINCE)));
-    warnings.extend(empty_group_warnings(&cx, &rule, &datacenter.catalog().state()));
-    Ok(warnings::report(Reply::json(&true)?, &warnings))
+    let body = RuleBody::decode(&cx.body).map_err(ApiError::decode_failed)?;
+    if body.shares.is_none() && body.addresses.is_none() {
+        return Err(service_rules::invalid::<TrafficRule>("it needs the share of a tag, or a number of addresses"));
+    }
+    change(&cx, body).await
 }
 
-/// `DELETE /v1/catalog/traffic/:service`.
+/// `DELETE /v1/catalog/traffic/:service` removes the shares.
 pub(crate) async fn remove(cx: RequestContext) -> Result<Reply, ApiError> {
-    service_rules::remove(&cx, Command::Traffic).await
+    change(&cx, RuleBody { shares: Some(Vec::new()), addresses: None, time: 0 }).await
+}
+
+async fn change(cx: &RequestContext, body: RuleBody) -> Result<Reply, ApiError> {
+    let pattern = service_rules::pattern(cx)?;
+    let datacenter = cx.datacenter()?;
+    query::ensure_consistency(datacenter, Consistency::Leader).await?;
+    let former = datacenter.catalog().state().traffic_rule_of_pattern(&pattern).cloned().unwrap_or_default();
+    let is_removal = body.shares.as_ref().is_none_or(Vec::is_empty) && body.addresses.is_none_or(|limit| limit == 0);
+    let rule = body.apply_to(TrafficRule { pattern, ..former })?;
+    if rule.shares.is_empty() && rule.addresses == 0 {
+        return service_rules::remove(cx, Command::Traffic).await;
+    }
+    let mut warnings = Vec::from_iter(service_rules::set(cx, rule.clone(), Command::Traffic).await?);
+    if is_removal {
+        return Reply::json(&true);
+    }
+    warnings.extend(old_agents_warning(cx, &datacenter.agent().pools().members_before(TrafficRule::SINCE)));
+    warnings.extend(empty_group_warnings(cx, &rule, &datacenter.catalog().state()));
+    Ok(warnings::report(Reply::json(&true)?, &warnings))
 }
 
 fn old_agents_warning(cx: &RequestContext, old: &[Member]) -> Option<String> {
@@ -64,8 +82,8 @@ fn empty_group_warnings(cx: &RequestContext, rule: &TrafficRule, state: &Catalog
 
 /// The body of a request, with numbers of any size.
 struct RuleBody {
-    shares: Vec<(String, i64)>,
-    addresses: i64,
+    shares: Option<Vec<(String, i64)>>,
+    addresses: Option<i64>,
     /// In nanoseconds.
     time: i64,
 }
@@ -78,24 +96,35 @@ impl RuleBody {
             fields.finish().map(|()| share)
         };
         let mut fields = BodyFields::of(body::parse(bytes)?, "")?;
+        let [has_shares, has_addresses] = ["Shares", "Addresses"].map(|name| fields.has(name));
         let shares = fields.list("Shares")?.into_iter().map(decode_share).collect::<Result<_, _>>()?;
-        let body = Self { shares, addresses: fields.integer("Addresses")?, time: fields.duration("For")? };
+        let addresses = has_addresses.then_some(fields.integer("Addresses")?);
+        let body = Self { shares: has_shares.then_some(shares), addresses, time: fields.duration("For")? };
         fields.finish().map(|()| body)
     }
 
-    fn into_rule(self, pattern: String) -> Result<TrafficRule, ApiError> {
+    fn apply_to(self, mut rule: TrafficRule) -> Result<TrafficRule, ApiError> {
         let Self { shares, addresses, time } = self;
         let invalid = |reason: String| service_rules::invalid::<TrafficRule>(&reason);
         let share = |(tag, percent): (String, i64)| match u8::try_from(percent) {
             Ok(percent) => Ok(TrafficShare { tag, percent }),
             Err(_) => Err(invalid(format!("a percentage must be 0 to 100, not {percent}"))),
         };
-        Ok(TrafficRule {
-            pattern,
-            shares: shares.into_iter().map(share).collect::<Result<_, _>>()?,
-            addresses: u16::try_from(addresses)
-                .map_err(|_| invalid(format!("Addresses must be 0 to 65535, not {addresses}")))?,
-            until: service_rules::end_after::<TrafficRule>(time)?,
-        })
+        let until = service_rules::end_after::<TrafficRule>(time)?;
+        match shares {
+            // A rule without shares has none to remove, and its limit keeps its end.
+            Some(shares) if shares.is_empty() && rule.shares.is_empty() && addresses.is_none() => {}
+            Some(shares) => {
+                (rule.shares, rule.until) = (shares.into_iter().map(share).collect::<Result<_, _>>()?, until)
+            }
+            None if rule.shares.is_empty() => rule.until = until,
+            None if until.is_some() => return Err(invalid("For would end its shares: give them, too".to_owned())),
+            None => {}
+        }
+        if let Some(limit) = addresses {
+            let out_of_range = |_| invalid(format!("Addresses must be 0 to 65535, not {limit}"));
+            rule.addresses = u16::try_from(limit).map_err(out_of_range)?;
+        }
+        Ok(rule)
     }
 }

@@ -35,11 +35,20 @@ api_types! {
     }
 }
 
+impl TrafficRuleView {
+    /// The limit with which a service has none, although its prefix has one. No answer has room for so many.
+    pub const ALL_ADDRESSES: u16 = u16::MAX;
+}
+
 /// As the arguments of the command: `v2=10 -addresses=1`.
 impl fmt::Display for TrafficRuleView {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shares = self.shares.iter().map(|share| format!("{}={}", share.tag.escape_debug(), share.percent));
-        let addresses = (self.addresses > 0).then(|| format!("-addresses={}", self.addresses));
+        let addresses = match self.addresses {
+            0 => None,
+            Self::ALL_ADDRESSES => Some("-addresses=0".to_owned()),
+            limit => Some(format!("-addresses={limit}")),
+        };
         out.write_str(&shares.chain(addresses).collect::<Vec<_>>().join(" "))
     }
 }
