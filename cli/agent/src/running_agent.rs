@@ -10,7 +10,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::{error, info, warn};
 use usher_client::{settings::process_environment, watch::agent::RunningWatches};
-use usher_cluster::agent::{Agent, Options, ReloadableConfig, SecureOptions};
+use usher_cluster::agent::{Agent, Options, ReloadableConfig, SecureOptions, ServerRole};
 use usher_config::{AgentFlags, Config, EncryptedDns, HttpListenAddr, config_files, reload::SettingChange};
 use usher_dns::serve::{
     DnsListeners, DnsServer, DnsSources, EncryptedListeners, InheritedSockets, PreparedDnsPolicy, TlsIdentity,
@@ -206,10 +206,17 @@ impl RunningAgent {
             _socket_files: http_sockets.socket_files,
             _pid_file: pid_file,
         };
+        running.configure_history();
         running.watch_servers();
         running.announce();
         running.watches.update(&running.config.watches, &running.config.http.addrs);
         Ok(running)
+    }
+
+    fn configure_history(&self) {
+        if let Some(history) = self.agent.server().and_then(ServerRole::history) {
+            history.set_criteria(self.config.http.options.dns_criteria);
+        }
     }
 
     /// Starts the task that warns while there is no leader or server.
@@ -460,6 +467,7 @@ impl RunningAgent {
             warn!(target: "agent", "{warning}");
         }
         self.config = next;
+        self.configure_history();
     }
 }
 

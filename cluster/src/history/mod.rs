@@ -1,5 +1,5 @@
 //! Changes of service instances in the last hour, as this server saw them: which instances came, went, or changed their
-//! status or their records, when, and why.
+//! status, their records or their part in the answers of DNS, when, and why.
 //!
 //! ```text
 //!   catalog ─► journal: changed services ─► transition: compares the two states ─► a log, kept in memory
@@ -16,12 +16,12 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
-use usher_catalog::Catalog;
+use usher_catalog::{Catalog, service_verdict::DnsCriteria};
 use usher_model::FoldedName;
 use usher_platform::clock;
 
-use self::packed::PackedTransition;
 pub use self::transition::{ChangeOrigin, InstanceTransition};
+use self::{packed::PackedTransition, transition::StateComparison};
 
 /// Interval at which changes are read. Shorter changes may be missed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,11 +33,17 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 pub struct History {
     since: SystemTime,
     log: Arc<Mutex<ChangeLog>>,
+    criteria: Arc<Mutex<DnsCriteria>>,
 }
 
 impl History {
     pub(crate) fn new() -> Self {
-        Self { since: clock::now(), log: Arc::default() }
+        Self { since: clock::now(), log: Arc::default(), criteria: Arc::default() }
+    }
+
+    /// Sets the settings of this server's DNS, by which later changes are judged.
+    pub fn set_criteria(&self, criteria: DnsCriteria) {
+        *self.criteria.lock() = criteria;
     }
 
     /// Time since which changes are recorded.
@@ -67,10 +73,11 @@ impl History {
             };
             // A state that was replaced as a whole does not tell when anything changed.
             if !changed.everything {
-                let now = clock::now();
+                let (at, criteria) = (clock::now(), *self.criteria.lock());
+                let comparison = StateComparison { before: &before, after: &after, changed: &changed, criteria, at };
                 for service in &changed.services {
-                    let changes = transition::diff_service(&before, &after, &changed, service, now);
-                    self.log.lock().add(service, changes, now);
+                    let changes = comparison.diff_service(service);
+                    self.log.lock().add(service, changes, at);
                 }
             }
             before = after;

@@ -12,6 +12,8 @@ pub(super) struct PackedTransition {
     pub(super) at: SystemTime,
     port: i64,
     origin: ChangeOrigin,
+    was_answered: bool,
+    is_answered: bool,
     /// Node, ID, address, states before and after, and cause.
     texts: Box<str>,
     lengths: [u32; 6],
@@ -19,13 +21,16 @@ pub(super) struct PackedTransition {
 
 impl PackedTransition {
     pub(super) fn new(change: &InstanceTransition) -> Self {
-        let InstanceTransition { at, node, id, address, port, before, after, cause, origin } = change;
+        let InstanceTransition { at, node, id, address, port, before, after, was_answered, is_answered, cause, origin } =
+            change;
         let texts = [node, id, address, before.as_str(), after.as_str(), cause];
         // They come from commands, which are limited to a few MiB.
         Self {
             at: *at,
             port: *port,
             origin: *origin,
+            was_answered: *was_answered,
+            is_answered: *is_answered,
             texts: texts.concat().into(),
             lengths: texts.map(|text| text.len() as u32),
         }
@@ -43,14 +48,17 @@ impl PackedTransition {
             after: after.into(),
             cause: cause.into(),
             origin: self.origin,
+            was_answered: self.was_answered,
+            is_answered: self.is_answered,
         }
     }
 
-    /// Node and ID of the instance, if it stays registered and has changed its state, as one with a flapping check does.
+    /// Node and ID of the instance, if it stays registered and has changed its state or verdict, as one with a flapping check does.
     pub(super) fn instance_with_new_state(&self) -> Option<(&str, &str)> {
         let [node, id, _, before, after, _] = self.texts();
         let [before, after] = [before, after].map(RecordedState::from);
-        (before.is_registered() && after.is_registered() && before != after).then_some((node, id))
+        let has_changed = before != after || self.was_answered != self.is_answered;
+        (before.is_registered() && after.is_registered() && has_changed).then_some((node, id))
     }
 
     fn texts(&self) -> [&str; 6] {
@@ -79,6 +87,8 @@ mod tests {
             before: RecordedState::Absent,
             after: RecordedState::Draining,
             cause,
+            was_answered: false,
+            is_answered: true,
             origin: ChangeOrigin::Host,
         };
         assert_eq!(PackedTransition::new(&change).unpack(), change);

@@ -2,8 +2,15 @@
 
 use std::{collections::HashSet, fmt::Display, sync::Arc, time::SystemTime};
 
-use usher_catalog::{CatalogState, ChangedServices, ServiceInstance};
+use usher_catalog::{
+    CatalogState, ChangedServices, ServiceInstance,
+    in_service::ExclusionReason,
+    service_verdict::{DnsCriteria, ServiceVerdict},
+};
 use usher_model::{Check, CheckRole, HealthStatus, Service, Weights, api::RecordedState, lease_check_id};
+
+/// Instances that are listed when others or a rule have changed their part in the answers. The rest is counted.
+const MAX_BYSTANDERS: usize = 20;
 
 /// Change of a service instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +24,9 @@ pub struct InstanceTransition {
     pub before: RecordedState,
     /// It equals `before` if only the instance's records have changed.
     pub after: RecordedState,
+    /// Whether DNS returned it for the name of its service, and whether it does now.
+    pub was_answered: bool,
+    pub is_answered: bool,
     pub cause: String,
     pub origin: ChangeOrigin,
 }
@@ -35,64 +45,122 @@ impl InstanceTransition {
     pub(super) fn at(at: SystemTime) -> Self {
         let [node, id, address, cause] = [const { String::new() }; 4];
         let [before, after] = [const { RecordedState::Absent }; 2];
-        Self { at, node, id, address, port: 0, before, after, cause, origin: ChangeOrigin::Other }
+        let (was_answered, is_answered, origin) = (false, false, ChangeOrigin::Other);
+        Self { at, node, id, address, port: 0, before, after, was_answered, is_answered, cause, origin }
     }
 }
 
-/// Changes of the instances of `service`.
-pub(super) fn diff_service(
-    before: &CatalogState,
-    after: &CatalogState,
-    changed: &ChangedServices,
-    service: &str,
-    at: SystemTime,
-) -> Vec<InstanceTransition> {
-    let instances =
-        |state: &CatalogState| state.stored_service(service).map_or_default(|entry| entry.instances.clone());
-    let (old, new) = (instances(before), instances(after));
-    new.changes_since(&old).filter_map(|it| change(it.before(), it.after(), after, changed, at)).collect()
+/// Two states of the catalog.
+pub(super) struct StateComparison<'a> {
+    pub(super) before: &'a CatalogState,
+    pub(super) after: &'a CatalogState,
+    pub(super) changed: &'a ChangedServices,
+    pub(super) criteria: DnsCriteria,
+    pub(super) at: SystemTime,
 }
 
-fn change(
-    old: Option<&Arc<ServiceInstance>>,
-    new: Option<&Arc<ServiceInstance>>,
-    after: &CatalogState,
-    changed: &ChangedServices,
-    at: SystemTime,
-) -> Option<InstanceTransition> {
-    let before = old.map_or_default(|it| state(it));
-    let now = new.map_or_default(|it| state(it));
-    let instance = new.or(old)?;
-    let cause = match (old, new) {
-        (None, Some(new)) => match find_cause(&[], new) {
-            Some(check) => format!("registered; {}", describe_check(check, new)),
-            None => "registered".to_owned(),
-        },
-        (Some(old), None) => match changed.expired_check(&old.node.name, &old.service.id) {
-            Some(check) if *check == lease_check_id(&old.service.id) => {
-                "deregistered: its lease has expired".to_owned()
-            }
-            Some(check) => format!("deregistered: check {check:?} was critical for too long"),
-            None if after.stored_node(&old.node.name).is_some() => "deregistered".to_owned(),
-            None => "its node was removed".to_owned(),
-        },
-        (Some(old), Some(new)) => {
-            let of_state = (before != now).then(|| reason(old, new));
-            of_state.into_iter().chain(record_changes(old, new)).reduce(|all, next| format!("{all}; {next}"))?
+type InstanceVersion<'a> = Option<&'a Arc<ServiceInstance>>;
+
+impl StateComparison<'_> {
+    /// Changes of the instances of `service`.
+    pub(super) fn diff_service(&self, service: &str) -> Vec<InstanceTransition> {
+        let [(old, former), (new, verdict)] = [self.before, self.after].map(|state| {
+            let instances = state.stored_service(service).map_or_default(|entry| entry.instances.clone());
+            // A rule counts until the leader removes it, which is a change of the state.
+            let verdict = state.dns_verdict(service, &[], instances.iter().map(AsRef::as_ref), self.criteria, 0);
+            (instances, verdict)
+        });
+        let verdicts = [&former, &verdict];
+        let mut own_changes = Vec::new();
+        let mut listed = HashSet::new();
+        for difference in new.changes_since(&old) {
+            let (old, new) = (difference.before(), difference.after());
+            own_changes.extend(self.transition(old, new, self.own_cause(old, new), verdicts));
+            listed.extend(new.map(Arc::as_ptr));
         }
-        (None, None) => return None,
-    };
-    Some(InstanceTransition {
-        at,
-        node: instance.node.name.to_string(),
-        id: instance.service.id.to_string(),
-        address: instance.registered_address().to_owned(),
-        port: instance.service.port,
-        before,
-        after: now,
-        cause,
-        origin: new.map_or_default(|new| origin_of(old.map_or(&[], |old| &old.checks), new)),
-    })
+        let [former_rule, rule] = verdicts.map(|it| it.rule.map_or("none".to_owned(), |rule| rule.view().to_string()));
+        let new_rule = (former_rule != rule).then(|| format!("traffic rule changed from {former_rule} to {rule}"));
+        let mut bystanders = new.iter().filter(|instance| {
+            let [was_answered, is_answered] = verdicts.map(|verdict| verdict.judge(instance).is_ok());
+            let is_affected = was_answered != is_answered || is_answered && new_rule.is_some();
+            is_affected && !listed.contains(&Arc::as_ptr(instance))
+        });
+        let describe = |instance| self.transition(Some(instance), Some(instance), new_rule.clone(), verdicts);
+        let mut changes: Vec<_> = bystanders.by_ref().take(MAX_BYSTANDERS).filter_map(describe).collect();
+        if let (Some(last), more @ 1..) = (changes.last_mut(), bystanders.count()) {
+            last.cause += &format!("; this change affects {more} more");
+        }
+        changes.extend(own_changes);
+        changes
+    }
+
+    /// The change of an instance itself; `None` if that does not concern DNS.
+    fn own_cause(&self, old: InstanceVersion<'_>, new: InstanceVersion<'_>) -> Option<String> {
+        match (old, new) {
+            (None, Some(new)) => Some(match find_cause(&[], new) {
+                Some(check) => format!("registered; {}", describe_check(check, new)),
+                None => "registered".to_owned(),
+            }),
+            (Some(old), None) => Some(match self.changed.expired_check(&old.node.name, &old.service.id) {
+                Some(check) if *check == lease_check_id(&old.service.id) => {
+                    "deregistered: its lease has expired".to_owned()
+                }
+                Some(check) => format!("deregistered: check {check:?} was critical for too long"),
+                None if self.after.stored_node(&old.node.name).is_some() => "deregistered".to_owned(),
+                None => "its node was removed".to_owned(),
+            }),
+            (Some(old), Some(new)) => {
+                let of_state = (state(old) != state(new)).then(|| reason(old, new));
+                of_state.into_iter().chain(record_changes(old, new)).reduce(|all, next| format!("{all}; {next}"))
+            }
+            (None, None) => None,
+        }
+    }
+
+    /// `None` if there is no `cause`, and the verdict on the instance is the same.
+    fn transition(
+        &self,
+        old: InstanceVersion<'_>,
+        new: InstanceVersion<'_>,
+        cause: Option<String>,
+        [former, verdict]: [&ServiceVerdict<'_>; 2],
+    ) -> Option<InstanceTransition> {
+        let instance = new.or(old)?;
+        let was_answered = old.is_some_and(|old| former.judge(old).is_ok());
+        let is_answered = new.is_some_and(|new| verdict.judge(new).is_ok());
+        if cause.is_none() && was_answered == is_answered {
+            return None;
+        }
+        let [before, after] = [old, new].map(|version| version.map_or_default(|it| state(it)));
+        let is_evident = is_answered == (after.is_healthy() && after != RecordedState::Draining)
+            && (was_answered == is_answered || before != after);
+        let effect = (!is_evident).then(|| describe_verdict(instance, verdict));
+        Some(InstanceTransition {
+            at: self.at,
+            node: instance.node.name.to_string(),
+            id: instance.service.id.to_string(),
+            address: instance.registered_address().to_owned(),
+            port: instance.service.port,
+            before,
+            after,
+            was_answered,
+            is_answered,
+            cause: Vec::from_iter(cause.into_iter().chain(effect)).join("; "),
+            origin: new.map_or_default(|new| origin_of(old.map_or(&[], |old| &old.checks), new)),
+        })
+    }
+}
+
+fn describe_verdict(instance: &ServiceInstance, verdict: &ServiceVerdict<'_>) -> String {
+    match verdict.judge(instance) {
+        Ok(()) if instance.status == HealthStatus::Critical => "DNS returns it: the service fails open".to_owned(),
+        Ok(()) if instance.service.draining => "DNS returns it: no other instance is ready".to_owned(),
+        Ok(()) => "DNS returns it".to_owned(),
+        Err(ExclusionReason::Unhealthy) if !instance.has_usable_address() => {
+            "DNS omits it: no client can use its address".to_owned()
+        }
+        Err(reason) => format!("DNS omits it: {}", reason.describe(instance)),
+    }
 }
 
 fn origin_of(before: &[Arc<Check>], instance: &ServiceInstance) -> ChangeOrigin {
@@ -226,6 +294,9 @@ mod tests {
     use usher_catalog::{
         ChangeSet,
         command::{Command, Deregistration, Registration},
+        fail_open::FailOpenRule,
+        service_rules::RuleChange,
+        traffic::{TrafficRule, TrafficShare},
     };
     use usher_model::service::Locality;
 
@@ -274,7 +345,9 @@ mod tests {
         fn after(&mut self, act: impl FnOnce(&mut Self)) -> Vec<String> {
             let before = self.state.clone();
             act(self);
-            let changes = diff_service(&before, &self.state, &ChangedServices::default(), "web", SystemTime::now());
+            let (changed, criteria, at) = (&ChangedServices::default(), DnsCriteria::default(), SystemTime::now());
+            let changes =
+                StateComparison { before: &before, after: &self.state, changed, criteria, at }.diff_service("web");
             let describe = |it: InstanceTransition| {
                 format!("{} {}: {}>{} {}", it.node, it.id, it.before.as_str(), it.after.as_str(), it.cause)
             };
@@ -304,7 +377,7 @@ mod tests {
         let changes = fixture.after(|fixture| fixture.remove("a", "", "_service_maintenance:w1"));
         assert_eq!(changes, ["a w1: critical>passing maintenance ended"]);
         let changes = fixture.after(|fixture| fixture.register("a", "w1", true, &[]));
-        assert_eq!(changes, ["a w1: passing>draining draining started"]);
+        assert_eq!(changes, ["a w1: passing>draining draining started; DNS returns it: no other instance is ready"]);
         let changes = fixture.after(|fixture| fixture.remove("a", "w1", ""));
         assert_eq!(changes, ["a w1: draining> deregistered"]);
         let changes = fixture.after(|fixture| fixture.remove("b", "", ""));
@@ -365,6 +438,42 @@ mod tests {
             ["a w1: passing>passing region changed from none to eu; zone changed from none to a"]
         );
         assert_eq!(register(2, "eu", "b"), ["a w1: passing>passing zone changed from a to b"]);
+    }
+
+    #[test]
+    fn an_instance_enters_and_leaves_the_answers_without_a_change_of_its_own() {
+        let mut fixture = Fixture::default();
+        fixture.register("a", "w1", false, &[("http", "passing", "")]);
+        fixture.register("b", "w2", true, &[]);
+        assert_eq!(
+            fixture.after(|fixture| fixture.register("a", "w1", false, &[("http", "critical", "")])),
+            [
+                "b w2: draining>draining DNS returns it: no other instance is ready",
+                "a w1: passing>critical check \"http\" is critical"
+            ]
+        );
+        fixture.remove("b", "", "");
+        let rule = FailOpenRule { pattern: "web".into(), below: 50, until: Some(1) };
+        assert_eq!(
+            fixture.after(|fixture| fixture.apply(Command::FailOpen(RuleChange::Set(rule)))),
+            ["a w1: critical>critical DNS returns it: the service fails open"]
+        );
+        assert_eq!(
+            fixture.after(|fixture| fixture.apply(Command::FailOpen(RuleChange::Expire(2)))),
+            ["a w1: critical>critical DNS omits it: it is not healthy"]
+        );
+    }
+
+    #[test]
+    fn a_traffic_rule_lists_some_of_its_instances_and_counts_the_others() {
+        let mut fixture = Fixture::default();
+        (0..25).for_each(|number| fixture.register(&format!("n{number:02}"), "w", false, &[]));
+        let shares = vec![TrafficShare { tag: "v2".into(), percent: 10 }];
+        let rule = TrafficRule { pattern: "w*".into(), shares, ..TrafficRule::default() };
+        let changes = fixture.after(|fixture| fixture.apply(Command::Traffic(RuleChange::Set(rule))));
+        assert_eq!(changes.len(), MAX_BYSTANDERS);
+        let last = "n19 w: passing>passing traffic rule changed from none to v2=10; this change affects 5 more";
+        assert_eq!(changes.last().unwrap(), last);
     }
 
     #[test]

@@ -85,6 +85,8 @@ impl IncidentFixture {
         let [node, id, address, cause] = [node, service, "", cause].map(str::to_owned);
         let [before, after] = [before, after].map(Into::into);
         self.changes.push(InstanceTransition {
+            was_answered: false,
+            is_answered: false,
             at: ago(seconds_ago),
             node,
             id,

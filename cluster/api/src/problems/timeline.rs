@@ -57,7 +57,7 @@ impl ServiceTimeline {
     fn current_change(&self, instance: &ServiceInstance) -> Option<&InstanceTransition> {
         let is_current = |change: &&InstanceTransition| {
             change.after == RecordedState::Health(instance.status.clone())
-                || change.after.is_answered() && instance.service.draining
+                || change.after.is_healthy() && instance.service.draining
         };
         self.changes_of(instance).first().filter(is_current)
     }
@@ -70,7 +70,7 @@ impl ServiceTimeline {
     /// The same, if a fault of its host was the cause.
     pub(super) fn since_by_host(&self, instance: &ServiceInstance) -> Option<SystemTime> {
         let is_worse =
-            |change: &InstanceTransition| !change.after.is_answered() || change.before == RecordedState::PASSING;
+            |change: &InstanceTransition| !change.after.is_healthy() || change.before == RecordedState::PASSING;
         let change = self.current_change(instance)?;
         (change.origin == ChangeOrigin::Host && is_worse(change)).then_some(change.at)
     }
@@ -78,7 +78,7 @@ impl ServiceTimeline {
     /// The time at which the service has lost its last healthy instance.
     pub(super) fn last_loss(&self) -> Option<SystemTime> {
         let losses =
-            self.changes.values().flatten().filter(|change| change.before.is_answered() && !change.after.is_answered());
+            self.changes.values().flatten().filter(|change| change.before.is_healthy() && !change.after.is_healthy());
         losses.map(|change| change.at).max()
     }
 

@@ -95,7 +95,7 @@ impl ChartWindow {
             time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() / (self.minutes * 60 / SLOTS)
         };
         let exists = |state: &RecordedState| usize::from(state.is_registered());
-        let is_healthy = |state: &RecordedState| usize::from(state.is_answered());
+        let is_healthy = |state: &RecordedState| usize::from(state.is_healthy());
         let mut share = present;
         let mut changes = changes.iter().peekable();
         let mut slots = Vec::new();
@@ -145,6 +145,8 @@ mod tests {
             let [node, id, address, cause] = [const { String::new() }; 4];
             let (before, after) = (before.into(), after.into());
             InstanceTransition {
+                was_answered: false,
+                is_answered: false,
                 at: at(minute),
                 node,
                 id,

@@ -11,7 +11,7 @@ use usher_model::api::{ChangeView, ServiceHistoryView, format_time};
 
 pub fn change_view(change: InstanceTransition) -> ChangeView {
     let time = format_time(change.at);
-    let answered = change.after.is_answered();
+    let answered = change.is_answered;
     let InstanceTransition { node, id: service_id, address, port, before, after, cause: why, .. } = change;
     ChangeView { time, node, service_id, address, port, before, after, answered, why }
 }

@@ -135,8 +135,8 @@ impl RecordedState {
         *self != Self::Absent
     }
 
-    /// Whether DNS may return the instance.
-    pub fn is_answered(&self) -> bool {
+    /// Whether it is registered and not critical.
+    pub fn is_healthy(&self) -> bool {
         !matches!(self, Self::Absent | Self::Health(HealthStatus::Critical))
     }
 }
