@@ -364,7 +364,7 @@ impl RunningAgent {
     async fn stop(self) {
         service_manager::notify(OwnState::Stopping);
         info!(target: "agent", "Requesting shutdown");
-        let Self { dns, forwards, agent, http, stop_http, mut signals, watches, .. } = self;
+        let Self { dns, forwards, agent, api, http, stop_http, mut signals, watches, .. } = self;
         drop(watches);
         let ending = async {
             // The last responses tell holders of locks what becomes of their sessions.
@@ -373,6 +373,10 @@ impl RunningAgent {
             if tokio::time::timeout(DRAIN_TIME, http).await.is_err() {
                 warn!(target: "agent", "requests in progress did not finish in time");
             }
+            if let Some(stats) = api.dns.as_ref().and_then(|dns| dns.query_stats()) {
+                agent.end_query_reports(stats).await;
+            }
+            drop(api);
             if let Some(dns) = dns {
                 socket_handover::leave_sockets(&dns);
                 dns.shutdown().await;

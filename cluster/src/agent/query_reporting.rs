@@ -6,9 +6,12 @@
 //!
 //! A client agent needs no further connection for them. A lost report is not repeated: the next one replaces it. Servers
 //! that do not know the request refuse it, and nothing else follows from that.
+//!
+//! A server that stops saves the reports that nobody would send again, so that no restart erases who has used a name.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
+    str::FromStr,
     sync::Arc,
     time::Duration,
 };
@@ -18,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use usher_catalog::proposal::ClusterError;
 use usher_model::api::{DnsInspector, QueryStats};
-use usher_platform::{clock, supervisor};
+use usher_platform::{clock, datadir::StateFile, supervisor};
 use usher_rpc::{
     message::{QueryReportRequest, RpcRequest},
     query_reports::{NodeReport, QueryReport, limits},
@@ -30,11 +33,31 @@ use crate::role::{AgentRole, ServerRole};
 
 /// Time limit for a server's response to a report.
 const CALL_TIME: Duration = Duration::from_secs(2);
+/// The same for the last report, which delays the agent's stop.
+const LAST_CALL_TIME: Duration = Duration::from_millis(250);
+const SAVED_FILE: &str = "query-reports.json";
 
 /// The state of an agent's reporting.
-#[derive(Default)]
 pub(super) struct QueryReporting {
+    process: u64,
     last_sent: Mutex<Option<SentReport>>,
+}
+
+impl Default for QueryReporting {
+    fn default() -> Self {
+        Self { process: rand::random(), last_sent: Mutex::default() }
+    }
+}
+
+/// The content of [`SAVED_FILE`].
+struct SavedReports(Vec<NodeReport>);
+
+impl FromStr for SavedReports {
+    type Err = serde_json::Error;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        serde_json::from_str(text).map(Self)
+    }
 }
 
 /// The last report that a server has accepted.
@@ -50,6 +73,13 @@ impl Agent {
     /// Reports the statistics of `dns` periodically, until the agent stops. Without statistics it reports nothing.
     /// An agent without DNS reports that it has no queries, so that the servers do not miss its report.
     pub fn start_query_reports(&self, dns: Option<Arc<dyn DnsInspector>>) {
+        if let Some(table) = self.server().and_then(ServerRole::query_reports) {
+            self.saved_reports()
+                .read_blocking()
+                .into_iter()
+                .flat_map(|SavedReports(all)| all)
+                .for_each(|it| table.insert(it));
+        }
         let state = (self.inner.clone(), dns);
         self.inner.node.spawn(supervisor::restarting("query-reports", state, |(inner, dns)| async move {
             // Agents that start together do not report together.
@@ -76,6 +106,34 @@ impl Agent {
     pub fn report_queries(&self, stats: QueryStats) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.inner.report_queries(stats).boxed()
     }
+
+    /// Reports the statistics for the last time, before the agent stops.
+    pub fn end_query_reports(&self, stats: QueryStats) -> BoxFuture<'_, ()> {
+        let report = async move { tokio::time::timeout(LAST_CALL_TIME, self.inner.report_queries(stats)).await };
+        Box::pin(async move {
+            if !matches!(report.await, Ok(Ok(()))) {
+                tracing::debug!(target: "agent", "cannot report this agent's last DNS queries to the servers");
+            }
+            let Some(table) = self.server().and_then(ServerRole::query_reports) else { return };
+            let save = async {
+                let reports = table.final_reports(&self.options().node_name, clock::now());
+                let text = (!reports.is_empty()).then(|| serde_json::to_string(&reports)).transpose()?;
+                tokio::time::timeout(CALL_TIME, self.saved_reports().set(text)).await?
+            };
+            if let Err(error) = save.await {
+                tracing::warn!(target: "agent.server", %error, "Cannot save the DNS queries of the last hour");
+            }
+        })
+    }
+
+    /// Whether this very process has sent a report.
+    pub fn has_sent(&self, report: &NodeReport) -> bool {
+        report.is_of_process(self.inner.query_reporting.process)
+    }
+
+    fn saved_reports(&self) -> StateFile {
+        StateFile::unsynced(self.options().data_dir.as_deref(), SAVED_FILE)
+    }
 }
 
 impl Inner {
@@ -88,7 +146,8 @@ impl Inner {
             return Ok(());
         }
         let node = &self.node;
-        let report = QueryReport::new(stats, clock::now()).limited_to(limits::report_bytes(node.servers.agent_count()));
+        let report = QueryReport::new(stats, clock::now()).of_process(self.query_reporting.process);
+        let report = report.limited_to(limits::report_bytes(node.servers.agent_count()));
         let sent = SentReport { fingerprint, bytes: report.bytes(), at: Instant::now() };
         let request = QueryReportRequest {
             node: node.options.node_name.as_str().into(),

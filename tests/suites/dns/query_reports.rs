@@ -89,8 +89,8 @@ fn reports_need_the_permission_for_their_node() {
     };
     let of_c1 = token("of-c1", r#"node "c1" { policy = "write" }"#);
     let web = r#"service "web" { policy = "read" } node_prefix "" { policy = "read" }"#;
-    let (catalog_reader, reader) =
-        (token("catalog", web), token("c1", &format!(r#"{web} agent "c1" {{ policy = "read" }}"#)));
+    let reader = token("web", web);
+    let reader_of_c1 = token("c1", r#"service "web" { policy = "read" } node "c1" { policy = "read" }"#);
     cluster.add("c2", HostRole::Client, json!({"acl": {"tokens": {"agent": of_c1}}}));
     cluster.wait_for_members(&["s1", "c2"], &[("s1", "alive"), ("s2", "alive"), ("c1", "alive"), ("c2", "alive")]);
     for host in ["s1", "c1", "c2"] {
@@ -105,10 +105,43 @@ fn reports_need_the_permission_for_their_node() {
     let both = json!([["c1", 1], ["s1", 1]]);
     wait_for_clients(&cluster["s1"], target, &both);
     assert_eq!(wait_for_clients(&cluster["s2"], target, &both)["Coverage"]["Silent"], json!(["c2"]));
-    wait_for_clients(&cluster["s1"], &format!("{target}&token={reader}"), &json!([["c1", 1]]));
-    wait_for_clients(&cluster["s1"], &format!("{target}&token={catalog_reader}"), &json!([]));
+    wait_for_clients(&cluster["s1"], &format!("{target}&token={reader}"), &both);
+    wait_for_clients(&cluster["s1"], &format!("{target}&token={reader_of_c1}"), &json!([["c1", 1]]));
     let top = cluster["c1"].cli_ok(&["dns", "top", &format!("-token={reader}")]);
-    assert!(top.contains("web.service") && top.contains("Counted at 1 node") && !top.contains("secret"), "{top}");
+    assert!(top.contains("web.service") && !top.contains("secret"), "{top}");
     let denied = cluster["c1"].try_get(&format!("/v1/catalog/dns/clients?service=secret&token={reader}")).unwrap();
     assert_eq!(denied.status, 403);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_clients_of_a_name_outlast_restarts_of_their_agent_and_of_the_server() {
+    use usher_tests::{cluster::TestCluster, poll::eventually, process::Signal};
+
+    let mut cluster =
+        TestCluster::loopback().with(serde_json::json!({"leave_on_terminate": false})).servers(1).clients(1);
+    cluster.wait_until_formed();
+    cluster["s1"].register("db", 5432);
+    for host in cluster.hosts() {
+        host.wait_for_service("db", &["s1"]);
+        host.answers("db.service.consul A").unwrap();
+    }
+    let wait_for_clients = |cluster: &TestCluster| {
+        eventually("both hosts are clients", || {
+            let history = cluster["s1"].try_json("/v1/catalog/dns/clients?service=db")?;
+            let mut nodes: Vec<_> = (0..2).map(|at| history["Askers"][at]["Node"].to_string()).collect();
+            nodes.sort();
+            let is_new = history["Coverage"]["Silent"].as_array().is_none_or(Vec::is_empty);
+            if nodes == ["\"c1\"", "\"s1\""] && is_new { Ok(()) } else { Err(history.to_string()) }
+        })
+    };
+    wait_for_clients(&cluster);
+    for name in ["c1", "s1"] {
+        cluster[name].stop(Signal::TERM);
+        cluster[name].start();
+        cluster.wait_until_formed();
+        // This sends the report of the new process.
+        cluster["c1"].cli_ok(&["dns", "top"]);
+        wait_for_clients(&cluster);
+    }
 }

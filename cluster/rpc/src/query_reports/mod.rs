@@ -4,7 +4,7 @@
 //!   an agent's statistics ─► QueryReport ─► one server ─► the other servers ─► QueryReportTable ─► summary
 //! ```
 //!
-//! A report has the whole hour of its node, and replaces the one before. So a lost or repeated report does no harm, a new
+//! A report has the whole hour of its process, and replaces the one before. So a lost or repeated report does no harm, a new
 //! server has everything after one round, and nothing depends on Raft or on a leader. `agent::query_reporting` sends them;
 //! all that is here is pure.
 

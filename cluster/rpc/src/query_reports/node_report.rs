@@ -2,15 +2,17 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use serde::{Deserialize, Serialize};
 use usher_model::{NodeName, api::QueryStats};
 use usher_platform::clock::since_1970;
 
 use super::{packed::PackedNames, report::QueryReport};
 
 /// A report with its origin.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct NodeReport {
     pub(super) node: NodeName,
+    pub(super) process: Option<u64>,
     /// The time that its ages refer to, by this host's clock, in seconds since 1970.
     pub(super) received: u64,
     pub(super) names: PackedNames,
@@ -21,12 +23,23 @@ pub struct NodeReport {
 impl NodeReport {
     pub fn new(node: String, report: &QueryReport, now: SystemTime) -> Self {
         let names = PackedNames::new(&report.names);
-        Self { node: node.into(), received: since_1970(now).as_secs(), names, is_partial: report.is_partial }
+        Self {
+            node: node.into(),
+            process: report.process,
+            received: since_1970(now).as_secs(),
+            names,
+            is_partial: report.is_partial,
+        }
     }
 
     /// All of this agent's own statistics, which were read at `now`.
     pub fn own(node: &str, stats: QueryStats, now: SystemTime) -> Self {
         Self::new(node.to_owned(), &QueryReport::new(stats, now), now)
+    }
+
+    /// Whether it is a report of this process.
+    pub fn is_of_process(&self, process: u64) -> bool {
+        self.process == Some(process)
     }
 
     pub fn node(&self) -> &str {

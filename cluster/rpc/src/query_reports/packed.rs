@@ -5,11 +5,12 @@
 
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
 use usher_model::api::{FailureStreak, QueryOutcome};
 
 use super::report::{ReportedClient, ReportedName};
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct PackedNames {
     names: Vec<PackedName>,
     clients: Vec<ReportedClient<Span>>,
@@ -18,10 +19,10 @@ pub(super) struct PackedNames {
 }
 
 /// A part of one of the lists of [`PackedNames`]. A report has at most a few MiB.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Span(u32, u32);
 
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 struct PackedName {
     name: Span,
     service: Span,

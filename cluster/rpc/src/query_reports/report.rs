@@ -14,6 +14,9 @@ pub struct QueryReport {
     pub(super) names: Vec<ReportedName>,
     /// Whether names were left out.
     pub(super) is_partial: bool,
+    /// A random number for the process that has counted the queries. Agents of 0.7.0 have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) process: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +51,12 @@ impl QueryReport {
     pub fn new(stats: QueryStats, now: SystemTime) -> Self {
         let mut names: Vec<NameStats> = stats.names.into_iter().chain(stats.missing).collect();
         names.sort_by_key(|name| Reverse(name.queries));
-        Self { names: names.into_iter().map(|name| ReportedName::new(name, now)).collect(), is_partial: false }
+        Self { names: names.into_iter().map(|name| ReportedName::new(name, now)).collect(), ..Self::default() }
+    }
+
+    /// The same as the report of a process, which replaces only that one's earlier reports.
+    pub fn of_process(self, process: u64) -> Self {
+        Self { process: Some(process), ..self }
     }
 
     /// The same with as many names as fit into `max_bytes`.

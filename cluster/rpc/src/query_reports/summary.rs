@@ -170,11 +170,15 @@ impl QuerySummary<'_> {
         QueryCoverage {
             cluster: self.expected_nodes.is_some(),
             error: String::new(),
-            nodes: self.reports.len(),
-            partial: self.reports.iter().filter(|report| report.is_partial).count(),
+            nodes: count_nodes(self.reports.iter()),
+            partial: count_nodes(self.reports.iter().filter(|report| report.is_partial)),
             silent: expected.filter(|node| !current.contains(&AnyCase(node))).cloned().collect(),
         }
     }
+}
+
+fn count_nodes<'r>(reports: impl Iterator<Item = &'r Arc<NodeReport>>) -> usize {
+    reports.map(|report| AnyCase(&report.node)).collect::<HashSet<_>>().len()
 }
 
 /// The queries for one name at one node.

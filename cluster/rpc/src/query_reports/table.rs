@@ -1,4 +1,4 @@
-//! The newest report of each node, in the memory of a server.
+//! The newest report of each process of each node, in the memory of a server.
 
 use std::{
     collections::BTreeMap,
@@ -16,22 +16,39 @@ const KEEP_TIME: Duration = Duration::from_secs(3600);
 
 /// Reports with their sizes.
 #[derive(Debug, Default)]
-pub struct QueryReportTable(Mutex<BTreeMap<NodeName, (Arc<NodeReport>, usize)>>);
+pub struct QueryReportTable(Mutex<BTreeMap<ReportKey, (Arc<NodeReport>, usize)>>);
+
+/// A node, and a process of its agent.
+type ReportKey = (NodeName, Option<u64>);
 
 impl QueryReportTable {
-    /// Replaces the report of a node with one that has just been received.
+    /// Replaces the report of a process with one that has just been received. Those of the node's earlier processes stay,
+    /// unless they have no queries.
     pub fn insert(&self, report: NodeReport) {
         let now = report.time_of(0);
         let bytes = size_of::<NodeReport>() + report.names.bytes();
         let mut reports = self.0.lock();
-        reports.insert(report.node.clone(), (Arc::new(report), bytes));
-        reports.retain(|_, (report, _)| report.age_at(now) < KEEP_TIME);
+        let is_useless = |other: &NodeReport| other.names.iter().next().is_none() && other.node == report.node;
+        reports.retain(|_, (other, _)| other.age_at(now) < KEEP_TIME && !is_useless(other));
+        reports.insert((report.node.clone(), report.process), (Arc::new(report), bytes));
         let mut total: usize = reports.values().map(|(_, bytes)| bytes).sum();
         while total > MAX_TABLE_BYTES {
-            let oldest = reports.iter().min_by_key(|(_, (report, _))| report.received).map(|(node, _)| node.clone());
-            let Some((_, bytes)) = oldest.and_then(|node| reports.remove(&node)) else { return };
+            let oldest = reports.iter().min_by_key(|(_, (report, _))| report.received).map(|(key, _)| key.clone());
+            let Some((_, bytes)) = oldest.and_then(|key| reports.remove(&key)) else { return };
             total -= bytes;
         }
+    }
+
+    /// The reports that nobody sends again once the server on `own_node` has stopped: its own, and those of earlier processes.
+    pub fn final_reports(&self, own_node: &str, now: SystemTime) -> Vec<Arc<NodeReport>> {
+        let mut reports = self.reports_at(now);
+        reports.sort_by(|one, other| (&one.node, one.received).cmp(&(&other.node, other.received)));
+        let by_node = reports.chunk_by(|one, next| one.node == next.node);
+        let ended = by_node.filter_map(|all| {
+            let (newest, earlier) = all.split_last()?;
+            Some(if newest.node == own_node { all } else { earlier })
+        });
+        ended.flatten().filter(|report| report.names.iter().next().is_some()).cloned().collect()
     }
 
     /// The reports of the hour before `now`, ordered by node.

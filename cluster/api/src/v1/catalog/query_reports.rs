@@ -81,7 +81,7 @@ fn cluster_summary<'a>(cx: &'a RequestContext, only_node: &str) -> Result<QueryS
     // The server's own statistics are newer than its last report, and complete.
     if let Some(stats) = cx.dns.as_ref().and_then(|dns| dns.query_stats()) {
         let own = &datacenter.agent().options().node_name;
-        reports.retain(|report| report.node() != own);
+        reports.retain(|report| !datacenter.agent().has_sent(report));
         reports.push(Arc::new(NodeReport::own(own, stats, now)));
     }
     let is_shown = |node: &str| {
