@@ -904,9 +904,10 @@ paths:
       tags: [status]
       operationId: explainQuery
       summary: Why DNS answers a query as it does
-      x-permission: agent:read
+      x-permission: service:read for the name of a service, or agent:read
       parameters:
-        - {name: name, in: query, required: true, schema: {type: string}, description: A DNS name.}
+        - {name: name, in: query, schema: {type: string}, description: A DNS name.}
+        - {name: service, in: query, schema: {type: string}, description: 'Or a service, which may follow a tag.'}
         - {name: type, in: query, schema: {type: string}, description: The type of the query; `A` by default.}
         - {name: tcp, in: query, schema: {$ref: '#/components/schemas/Switch'}, description: As over TCP.}
       responses:
@@ -1028,7 +1029,7 @@ paths:
       tags: [status]
       operationId: listQueriedNames
       summary: The names that were queried in the last hour, failing ones first
-      x-permission: agent:read, node:read, service:read
+      x-permission: service:read, node:read for clients, and agent:read for other names
       parameters:
         - {name: limit, in: query, schema: {type: integer}, description: Names in each list; 20 by default.}
         - {name: node, in: query, schema: {type: string}, description: Only the queries at this node.}
@@ -1045,7 +1046,7 @@ paths:
       tags: [status]
       operationId: listClients
       summary: The clients that queried a service or a name in the last hour
-      x-permission: agent:read, node:read, service:read
+      x-permission: service:read, node:read for clients, and agent:read for other names
       parameters:
         - {name: service, in: query, schema: {type: string}, description: All names of this service.}
         - {name: name, in: query, schema: {type: string}, description: Or one DNS name.}
@@ -1062,7 +1063,7 @@ paths:
       tags: [status]
       operationId: listAgentQueriedNames
       summary: The names that were queried at this agent in the last hour
-      x-permission: agent:read
+      x-permission: service:read, and agent:read for other names
       parameters:
         - {name: limit, in: query, schema: {type: integer}, description: Names in each list; 20 by default.}
         - name: cluster
@@ -1082,7 +1083,7 @@ paths:
       tags: [status]
       operationId: getNameHistory
       summary: The queries for a name at this agent, and the changes of its instances
-      x-permission: agent:read
+      x-permission: service:read, and agent:read for other names
       parameters:
         - {name: name, in: query, required: true, schema: {type: string}, description: A service or a DNS name.}
         - name: cluster

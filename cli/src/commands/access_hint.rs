@@ -14,7 +14,8 @@ pub async fn explain_list(is_empty: bool, client: &ApiClient, out: &mut Output) 
     if is_empty { explain_empty(client, out).await } else { explain_filtered(client, out) }
 }
 
-fn explain_filtered(client: &ApiClient, out: &mut Output) {
+/// Prints a hint if an agent has said that a result is shortened.
+pub fn explain_filtered(client: &ApiClient, out: &mut Output) {
     if client.has_filtered_results() {
         out.problem("The result omits what the token may not read.");
     }

@@ -31,7 +31,7 @@ const COMMANDS: [Sample; 34] = [
     ("catalog datacenters @", &[], "dc1"),
     ("catalog nodes @", &["node"], "n1"),
     ("catalog services @", &["service"], "web"),
-    ("dns explain @ web.service.consul", &["agent"], ""),
+    ("dns explain @ n1.node.consul", &["agent"], ""),
     ("event @ -name=go", &["event"], ""),
     ("force-leave @ nobody", &["operator"], "No node found"),
     ("info @", &["agent"], ""),

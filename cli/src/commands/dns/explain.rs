@@ -9,6 +9,7 @@ use usher_model::api::{Explanation, InstanceExplanation, NodeService, plain_head
 use super::names;
 use crate::{
     commands::{
+        access_hint,
         error::{CommandError, ErrorContext},
         format::FormatFlags,
     },
@@ -54,11 +55,14 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<ExitCode, CommandError> {
-    // Without the permission to ask, the default domain is the best guess.
-    let agent = client.agent_self().await.unwrap_or_default();
-    let domain = names::domain_of(&agent);
+    // Without the permission to ask, the default domain is the best guess, and the agent completes the name.
+    let agent = client.agent_self().await.ok();
+    let domain = agent.as_ref().map_or(names::DEFAULT_DOMAIN, names::domain_of);
     let name = names::complete(&args.name, domain, client).await;
     let mut request = client.agent_request("/v1/agent/dns/explain").with("name", &name).with("type", &args.qtype);
+    if agent.is_none() && name != args.name {
+        request = request.with("service", &args.name);
+    }
     if args.tcp {
         request = request.with_flag("tcp");
     }
@@ -68,6 +72,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     let code = if args.fail && !has_record { ExitCode::from(NO_RECORD) } else { ExitCode::SUCCESS };
     let Some(explanation) = args.format.print_or_parse::<Explanation>(out, response)? else { return Ok(code) };
     out.styled(&render_explanation(&explanation, has_record, out.width()))?;
+    access_hint::explain_filtered(client, out);
     if has_record && out.is_terminal() {
         out.styled(
             &TextStyle::Faint.paint(format!("\nIf applications cannot resolve it: usher dns check {}", args.name)),

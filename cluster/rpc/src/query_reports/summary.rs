@@ -42,9 +42,15 @@ pub struct QuerySummary<'a> {
     pub expected_nodes: Option<Vec<String>>,
     /// The number of agents in the datacenter, on which the interval of reports depends.
     pub agents: usize,
-    pub may_read_service: Box<dyn Fn(&str) -> bool + Send + 'a>,
+    pub may_read_service: NameTest<'a>,
+    /// The clients at other nodes are counted, but not listed.
+    pub may_read_node: NameTest<'a>,
+    /// Names of no service are visible only at these nodes.
+    pub may_read_agent: NameTest<'a>,
     pub now: SystemTime,
 }
+
+type NameTest<'a> = Box<dyn Fn(&str) -> bool + Send + 'a>;
 
 impl QuerySummary<'_> {
     /// Up to `limit` names that exist, and as many that do not.
@@ -108,12 +114,12 @@ impl QuerySummary<'_> {
             let minutes_ago = usize::try_from(minute.saturating_sub(report.received / 60)).unwrap_or(MINUTES);
             report.names.iter().map(move |name| NameAtNode { report, name, minutes_ago })
         });
-        let mut readable: HashMap<&str, bool> = HashMap::from([("", true)]);
-        all.filter(move |entry| {
-            let service = entry.name.service();
-            is_wanted(entry.name)
-                && entry.queries() > 0
-                && *readable.entry(service).or_insert_with(|| (self.may_read_service)(service))
+        let mut readable: HashMap<&str, bool> = HashMap::new();
+        all.filter(move |entry| is_wanted(entry.name) && entry.queries() > 0).filter(move |entry| {
+            match entry.name.service() {
+                "" => (self.may_read_agent)(&entry.report.node),
+                service => *readable.entry(service).or_insert_with(|| (self.may_read_service)(service)),
+            }
         })
     }
 
@@ -136,7 +142,7 @@ impl QuerySummary<'_> {
     fn clients(&self, entries: &[NameAtNode<'_>], limit: usize) -> (Vec<ClientStatsView>, usize) {
         let is_in_hour = |at: &SystemTime| self.now.duration_since(*at).unwrap_or_default() < HOUR;
         let mut totals: HashMap<(&str, &str), ClientTotal> = HashMap::new();
-        for entry in entries {
+        for entry in entries.iter().filter(|entry| (self.may_read_node)(&entry.report.node)) {
             for client in entry.name.clients() {
                 let Some(last) = Some(entry.report.time_of(client.age)).filter(is_in_hour) else { continue };
                 let total = totals.entry((&entry.report.node, client.address)).or_default();

@@ -59,6 +59,8 @@ fn summary(table: &QueryReportTable, now: SystemTime) -> QuerySummary<'static> {
         expected_nodes: Some(vec!["a".into(), "B".into(), "c".into()]),
         agents: 3,
         may_read_service: Box::new(|service| service != "secret"),
+        may_read_node: Box::new(|node| node != "hidden"),
+        may_read_agent: Box::new(|node| node == "a"),
         now,
     }
 }
@@ -107,6 +109,15 @@ fn the_processes_of_a_node_add_up_and_those_that_have_ended_are_final() {
     assert_eq!((web.questions, web.clients, web.coverage.nodes, table.reports_at(minute(3)).len()), (14, 2, 2, 3));
     let ended = table.final_reports("own", minute(3));
     assert_eq!(Vec::from_iter(ended.iter().map(|report| report.process)), [Some(7), Some(1)]);
+}
+
+#[test]
+fn a_service_needs_no_permission_for_agents_and_its_clients_need_that_for_their_node() {
+    let table = QueryReportTable::default();
+    for node in ["a", "b", "hidden"] {
+        insert(&table, node, &[("web", 1, Answered), ("n1.node.", 1, Answered)], minute(0));
+    }
+    assert_eq!(totals(&summary(&table, minute(0)).top_names(9).names), [("web", 3, 0, 2), ("n1.node.", 1, 0, 1)]);
 }
 
 #[test]

@@ -8,7 +8,10 @@ use usher_http::{
     context::{AgentContext, ItemPermission, render_report},
     reply::{ApiError, Reply},
 };
-use usher_model::api::{DnsInspector, Explanation};
+use usher_model::{
+    api::{DnsInspector, Explanation},
+    permission::{Permission, Resource},
+};
 
 /// `GET /v1/agent/dns/secondaries`.
 pub(crate) async fn secondaries(cx: AgentContext) -> Result<Reply, ApiError> {
@@ -24,9 +27,24 @@ pub(crate) fn own_dns(cx: &AgentContext) -> Result<&Arc<dyn DnsInspector>, ApiEr
         .ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "This agent does not answer DNS (ports.dns is -1)"))
 }
 
-/// `GET /v1/agent/dns/explain`.
+/// Passes if the caller may read the service of a name. A name without one belongs to this agent.
+pub(super) fn authorize_service(cx: &AgentContext, service: &str) -> Result<(), ApiError> {
+    match service {
+        "" => cx.authorize(&Permission::read(Resource::Agent, &cx.api.agent.options().node_name)),
+        service => cx.authorize(&Permission::read(Resource::Service, service)),
+    }
+}
+
+/// `GET /v1/agent/dns/explain`, with `?name=`, or with `?service=` for a name below `service` in this agent's domain.
 pub(crate) async fn explain(cx: AgentContext) -> Result<Reply, ApiError> {
-    let name = cx.params.value("name");
+    let name = &match cx.params.value("service") {
+        "" => cx.params.value("name").to_owned(),
+        service => format!("{service}.service.{}", cx.options.ui.domain),
+    };
+    let of_agent = Permission::read(Resource::Agent, &cx.api.agent.options().node_name);
+    if !cx.authorizer.explain(&of_agent).allowed {
+        authorize_service(&cx, &cx.api.dns.as_ref().and_then(|dns| dns.service_of(name)).unwrap_or_default())?;
+    }
     if name.is_empty() {
         return Err(ApiError::new(StatusCode::BAD_REQUEST, "Missing name: ?name=web.service.consul&type=SRV"));
     }

@@ -10,7 +10,7 @@ use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use strsim::osa_distance;
-use usher_catalog::proposal::ClusterError;
+use usher_catalog::{acl::AclToken, proposal::ClusterError};
 use usher_http::{
     context::{AgentContext, ItemPermission},
     reply::{ApiError, Reply},
@@ -23,7 +23,7 @@ use usher_model::{
 use usher_platform::clock;
 use usher_rpc::query_reports::{NodeReport, QuerySubject, QuerySummary};
 
-use super::dns::own_dns;
+use super::dns::{authorize_service, own_dns};
 use crate::v1::catalog::query_reports::{absolute_name, limit_param};
 
 /// Time limit for a server's response. These routes are needed most during an outage.
@@ -43,7 +43,12 @@ pub(crate) async fn top(cx: AgentContext) -> Result<Reply, ApiError> {
         "" => scope_param(&cx)?,
         node => QueryScope::Node(node),
     };
-    Reply::json(&top_names_in(&cx, scope, limit_param(&cx)?).await?)
+    let top = top_names_in(&cx, scope, limit_param(&cx)?).await?;
+    // An empty list would tell a caller without a token that nothing was queried.
+    if top.names.is_empty() && top.missing.is_empty() && cx.authorizer.accessor() == Some(AclToken::ANONYMOUS) {
+        authorize_service(&cx, "")?;
+    }
+    Reply::json(&top)
 }
 
 /// `GET /v1/agent/dns/history?name=NAME`, with `?cluster`.
@@ -114,9 +119,7 @@ async fn name_history_in(cx: &AgentContext, scope: QueryScope<'_>, given: &str) 
     } else {
         (absolute_name(given), own_dns(cx)?.service_of(given).unwrap_or_default())
     };
-    if !service.is_empty() {
-        cx.authorize(&Permission::read(Resource::Service, &service))?;
-    }
+    authorize_service(cx, &service)?;
     let subject = if is_service { QuerySubject::Service(&service) } else { QuerySubject::Name(&name) };
     let changes = async {
         match service.as_str() {
@@ -170,11 +173,14 @@ async fn clients_in(
 
 fn own_summary(cx: &AgentContext, stats: QueryStats) -> QuerySummary<'_> {
     let now = clock::now();
+    let may_read_agent = |node: &str| cx.may_see(&Permission::read(Resource::Agent, node));
     QuerySummary {
         reports: vec![Arc::new(NodeReport::own(&cx.api.agent.options().node_name, stats, now))],
         expected_nodes: None,
         agents: 1,
         may_read_service: Box::new(|service| cx.may_read_item(&ItemPermission::service(service))),
+        may_read_node: Box::new(move |node| may_read_agent(node) || cx.may_read_item(&ItemPermission::node(node))),
+        may_read_agent: Box::new(may_read_agent),
         now,
     }
 }
@@ -194,7 +200,7 @@ async fn ask_cluster<T: DeserializeOwned>(
     }
     let found = fetch(cx, uri).await?;
     if coverage(&found).nodes == 0 {
-        return Err("the servers have no report, or the token lacks agent:read or node:read".to_owned());
+        return Err("the servers have no report that the token may read".to_owned());
     }
     Ok(found)
 }

@@ -1,8 +1,8 @@
 //! DNS queries at all nodes of the datacenter in the last hour, from the reports that a server has: the names at
 //! `GET /v1/catalog/dns/top`, and the clients of one name or service at `GET /v1/catalog/dns/clients`. Consul has neither.
 //!
-//! A node's queries need `agent:read` on it, as they do at its own agent, and `node:read`. The names of a service need
-//! `service:read`.
+//! The names of a service need `service:read`, and other names `agent:read` on the node that was queried. Clients are listed only
+//! with `node:read`.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -27,7 +27,11 @@ const DEFAULT_LIMIT: usize = 20;
 /// `GET /v1/catalog/dns/top?limit=NUMBER&node=NAME`.
 pub(crate) fn top(cx: &RequestContext) -> Result<Reply, ApiError> {
     let limit = limit_param(cx)?;
-    let top = cluster_summary(cx, cx.params.value("node"))?.top_names(limit);
+    let node = cx.params.value("node");
+    if !node.is_empty() {
+        cx.authorize(&Permission::read(Resource::Node, node))?;
+    }
+    let top = cluster_summary(cx, node)?.top_names(limit);
     Reply::json(&top)
 }
 
@@ -84,19 +88,22 @@ fn cluster_summary<'a>(cx: &'a RequestContext, only_node: &str) -> Result<QueryS
         reports.retain(|report| !datacenter.agent().has_sent(report));
         reports.push(Arc::new(NodeReport::own(own, stats, now)));
     }
-    let is_shown = |node: &str| {
-        (only_node.is_empty() || AnyCase(node) == AnyCase(only_node))
-            && cx.may_read_item(&ItemPermission::node(node))
-            && cx.may_see(&Permission::read(Resource::Agent, node))
-    };
-    reports.retain(|report| is_shown(report.node()));
+    let is_wanted = |node: &str| only_node.is_empty() || AnyCase(node) == AnyCase(only_node);
+    let may_read_node = |node: &str| cx.may_read_item(&ItemPermission::node(node));
+    reports.retain(|report| is_wanted(report.node()));
     let members = datacenter.agent().pools().members_lan();
-    let expected = members.iter().filter(|member| member.status == MemberStatus::Alive && is_shown(&member.name));
+    let expected = members.iter().filter(|member| {
+        member.status == MemberStatus::Alive && is_wanted(&member.name) && may_read_node(&member.name)
+    });
     Ok(QuerySummary {
         reports,
         expected_nodes: Some(expected.map(|member| member.name.clone()).collect()),
         agents: members.len(),
         may_read_service: Box::new(|service| cx.may_read_item(&ItemPermission::service(service))),
+        may_read_node: Box::new(may_read_node),
+        may_read_agent: Box::new(move |node| {
+            may_read_node(node) && cx.may_see(&Permission::read(Resource::Agent, node))
+        }),
         now,
     })
 }
