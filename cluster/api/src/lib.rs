@@ -12,7 +12,7 @@ pub use self::{
     routes::routes,
     v1::{
         agent::metrics::export_metrics,
-        remote_action::{AgentlessNode, perform_remote_actions},
+        remote_action::{AgentlessNode, forward_action, perform_remote_actions},
         status::readiness::readiness,
     },
 };

@@ -8,6 +8,9 @@
 //! ```
 //!
 //! The request is a user event that only agents may send, because client agents accept no RPCs.
+//!
+//! `node:write` permits every action. `service:write` permits draining and maintenance of the service's instances. A server
+//! then takes the service from its catalog, and the instance's agent checks that it agrees.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -17,6 +20,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::error::RecvError;
 use usher_catalog::{
+    acl::Secret,
     authz::{Authorizer, EntryPoint},
     command::{Command, Deregistration},
 };
@@ -32,7 +36,7 @@ use usher_http::{
     warnings,
 };
 use usher_model::{
-    CONSUL_SERVICE, NodeName, SERF_HEALTH,
+    CONSUL_SERVICE, NodeName, SERF_HEALTH, ServiceId,
     api::{ActionKind, AgentCheck, HealthEntry, RemoteAction},
     permission::{Permission, Resource},
 };
@@ -55,14 +59,26 @@ type ActionHandler = for<'a> fn(&'a AgentContext, &'a RemoteAction) -> BoxFuture
 
 /// `PUT /v1/internal/ui/order`.
 pub(crate) async fn submit_action(cx: AgentContext, agentless: Option<AgentlessNode>) -> Result<Reply, ApiError> {
-    let action: RemoteAction = serde_json::from_slice(&cx.body).map_err(ApiError::decode_failed)?;
+    let mut action: RemoteAction = serde_json::from_slice(&cx.body).map_err(ApiError::decode_failed)?;
     if let Some(node) = agentless
         && (node.applies)(&action)
         && cx.datacenter.is_ok()
     {
         return (node.perform)(&cx, &action).await;
     }
-    cx.authorize(&Permission::write(Resource::Node, &action.node))?;
+    let agent = &cx.api.agent;
+    let is_own_node = action.node == agent.options().node_name;
+    let owner = match needs_service_permission(&cx, &action) {
+        false => None,
+        true if is_own_node => local_service_name(agent, &action.service_id),
+        true if agent.is_server() => catalog_service_name(&cx, &action),
+        true => return forward_action(&cx, &action).await,
+    };
+    match &owner {
+        Some(service) => cx.authorize(&Permission::write(Resource::Service, service))?,
+        None => cx.authorize(&Permission::write(Resource::Node, &action.node))?,
+    }
+    action.service = owner.unwrap_or_default();
     if action.kind == ActionKind::Remove && action.service_id.is_empty() {
         return Err(ApiError::bad_request("Missing ServiceID: use `usher force-leave` to remove a whole node"));
     }
@@ -77,14 +93,13 @@ pub(crate) async fn submit_action(cx: AgentContext, agentless: Option<AgentlessN
             "The leader keeps this service for each server: use `usher leave` to remove one",
         ));
     }
-    let agent = &cx.api.agent;
     // This datacenter may have a node of the same name.
     let datacenter = cx.params.datacenter();
     if !datacenter.is_empty() && !datacenter.eq_ignore_ascii_case(agent.own_datacenter()) {
         let text = format!("{} is in datacenter {datacenter}: use an agent there", action.node);
         return Err(ApiError::new(StatusCode::CONFLICT, text));
     }
-    if action.node == agent.options().node_name {
+    if is_own_node {
         perform(agent, &action, &cx.authorizer).await.map_err(ApiError::failed)?;
         return Ok(Reply::empty());
     }
@@ -106,6 +121,47 @@ pub(crate) async fn submit_action(cx: AgentContext, agentless: Option<AgentlessN
     let warning =
         format!("The agent of {} is not running. If it returns, it registers the service again.", action.node);
     Ok(warnings::report(Reply::empty(), (node_agent == NodeAgent::Stopped).then_some(warning).as_slice()))
+}
+
+/// Whether only the permission for its service can permit an action. The tokens of hosts are confined to their nodes.
+fn needs_service_permission(cx: &AgentContext, action: &RemoteAction) -> bool {
+    let (agent, secret) = (&cx.api.agent, Secret::from(cx.authorizer.secret()));
+    let is_of_host = || {
+        let stored = agent.is_server().then(|| agent.catalog().load().token_by_secret(&secret)).flatten();
+        agent.acl_resolver().is_agent_token(&secret)
+            || stored.is_some_and(|token| !token.nodes.is_empty() || token.is_shared_by_agents())
+    };
+    action.kind != ActionKind::Remove
+        && !action.service_id.is_empty()
+        && !agent.is_remote_datacenter(cx.params.datacenter())
+        && !cx.authorizer.explain(&Permission::write(Resource::Node, &action.node)).allowed
+        && !is_of_host()
+}
+
+/// `None` also if the caller may not read the service, so that a refusal does not name it.
+fn catalog_service_name(cx: &AgentContext, action: &RemoteAction) -> Option<String> {
+    let name = cx.api.agent.catalog().load().stored_node(&action.node)?.service(&action.service_id)?.name.to_string();
+    cx.authorizer.explain(&Permission::read(Resource::Service, &name)).allowed.then_some(name)
+}
+
+fn local_service_name(agent: &Agent, id: &str) -> Option<String> {
+    let (local, id) = (agent.local(), ServiceId::from(id));
+    let service = local.state().services.values().find(|service| service.id == id).cloned();
+    Some(service.or_else(|| local.reaped_service(&id))?.name.to_string())
+}
+
+/// Has a server decide on an action, and perform it.
+pub async fn forward_action(cx: &AgentContext, action: &RemoteAction) -> Result<Reply, ApiError> {
+    let request = ApiRequest {
+        method: "PUT".to_owned(),
+        uri: RemoteAction::PATH.to_owned(),
+        node: cx.source_node.clone(),
+        client: cx.client_ip.map_or_default(|client| client.to_string()),
+        token: cx.authorizer.secret().to_owned(),
+        body: serde_json::to_vec(action).map_err(ApiError::failed)?,
+        ..ApiRequest::default()
+    };
+    Ok(forward::reply_from_agent(cx.api.agent.role().forward(request, Destination::Any).await?))
 }
 
 /// Whether a node has an agent.
@@ -292,15 +348,22 @@ async fn handle_event(agent: &Agent, payload: &[u8]) {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error(transparent)]
 enum ActionError {
+    #[error(transparent)]
     Local(#[from] usher_local::LocalError),
+    #[error(transparent)]
     Cluster(#[from] usher_catalog::proposal::ClusterError),
+    #[error("this agent has no such instance of the service {0:?}")]
+    OtherService(String),
 }
 
 /// Performs an action on this agent.
 async fn perform(agent: &Agent, action: &RemoteAction, authorizer: &Authorizer) -> Result<(), ActionError> {
     let local = agent.local();
+    let has_other_service = || local_service_name(agent, &action.service_id).as_ref() != Some(&action.service);
+    if !action.service.is_empty() && has_other_service() {
+        return Err(ActionError::OtherService(action.service.clone()));
+    }
     let service = Some(action.service_id.as_str()).filter(|id| !id.is_empty());
     match action.kind {
         ActionKind::Remove => {

@@ -1,23 +1,20 @@
 //! Draining and maintenance mode for Eureka's instances. No agent has them, so a server changes the catalog.
 
 use http::StatusCode;
-use usher_api::AgentlessNode;
+use usher_api::{AgentlessNode, forward_action};
 use usher_catalog::{
     CatalogState,
     command::{Command, Deregistration, Registration},
     virtual_node::VirtualNode,
 };
-use usher_cluster::agent::Destination;
 use usher_http::{
     context::AgentContext,
-    forward,
     reply::{ApiError, Reply},
 };
 use usher_model::{
     Service,
     api::{ActionKind, RemoteAction},
 };
-use usher_rpc::message::ApiRequest;
 
 use super::{authorize_write, leased_instance::LeasedInstance};
 
@@ -34,7 +31,7 @@ fn applies(action: &RemoteAction) -> bool {
 /// Performs an action for which [`applies`] holds. A draining has no time limit.
 async fn perform(cx: &AgentContext, action: &RemoteAction) -> Result<Reply, ApiError> {
     if !cx.api.agent.is_server() {
-        return ask_server(cx, action).await;
+        return forward_action(cx, action).await;
     }
     let datacenter = cx.datacenter()?;
     let id = &action.service_id;
@@ -70,16 +67,4 @@ fn maintenance_command(action: &RemoteAction, service: &Service, state: &Catalog
         }
         _ => None,
     }
-}
-
-async fn ask_server(cx: &AgentContext, action: &RemoteAction) -> Result<Reply, ApiError> {
-    let request = ApiRequest {
-        method: "PUT".to_owned(),
-        uri: RemoteAction::PATH.to_owned(),
-        node: cx.source_node.clone(),
-        token: cx.authorizer.secret().to_owned(),
-        body: serde_json::to_vec(action).map_err(ApiError::failed)?,
-        ..ApiRequest::default()
-    };
-    Ok(forward::reply_from_agent(cx.api.agent.role().forward(request, Destination::Any).await?))
 }

@@ -51,10 +51,8 @@ impl<'a> Actions<'a> {
         let ServiceInstance { node, service, .. } = instance;
         let may_write_node = is_permitted(cx, &Permission::write(Resource::Node, &node.name));
         // Eureka's instances have no agent, and belong to their service alone.
-        let may_change = match node.name == VirtualNode::EUREKA.name() {
-            true => is_permitted(cx, &Permission::write(Resource::Service, &service.name)),
-            false => may_write_node,
-        };
+        let may_change = is_permitted(cx, &Permission::write(Resource::Service, &service.name))
+            || may_write_node && node.name != VirtualNode::EUREKA.name();
         Self {
             datacenter,
             node: &node.name,

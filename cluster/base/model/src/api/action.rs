@@ -13,6 +13,9 @@ pub struct RemoteAction {
     /// The instance; empty for the whole node.
     #[serde(rename = "ServiceID", default)]
     pub service_id: String,
+    /// The service whose permission the caller has used, or empty. Only an instance of that one may be changed.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub service: String,
     #[serde(rename = "Do")]
     pub kind: ActionKind,
     /// Reason, shown with the maintenance mode.
@@ -42,7 +45,8 @@ impl RemoteAction {
     pub const PATH: &str = "/v1/internal/ui/order";
 
     pub fn new(kind: ActionKind, node: &str, service_id: &str) -> Self {
-        Self { node: node.into(), service_id: service_id.to_owned(), kind, reason: String::new(), seconds: None }
+        let [service, reason] = Default::default();
+        Self { node: node.into(), service_id: service_id.to_owned(), service, kind, reason, seconds: None }
     }
 }
 
