@@ -51,6 +51,7 @@ pub mod snapshot;
 pub mod status;
 mod surplus;
 pub mod tls;
+mod token_sink;
 pub mod typo;
 pub mod usage;
 pub mod validate;

@@ -1,6 +1,6 @@
 //! `usher acl token`.
 
-use std::{process::ExitCode, time::Duration};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use serde_json::{Map, Value, json};
 use usher_model::api::TokenView;
@@ -14,7 +14,7 @@ use super::{
     render,
 };
 use crate::{
-    commands::{CommandError, block_on, error::ErrorContext},
+    commands::{CommandError, block_on, error::ErrorContext, token_sink::TokenSink},
     output::Output,
 };
 
@@ -56,7 +56,7 @@ pub struct TokenSelector {
 ///
 /// Examples:
 ///     usher acl token create -description="web servers" -policy-name=web -role-name=team
-///     usher acl token create -service-identity=web -expires-ttl=12h
+///     usher acl token create -service-identity=web -expires-ttl=12h -token-sink-file=web.token
 ///     usher acl token create -templated-policy=builtin/service -var=name:web
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
@@ -76,6 +76,9 @@ pub struct CreateToken {
     /// Make the token valid in this datacenter only.
     #[arg(long)]
     local: bool,
+    /// File for the secret, which is then not printed. Only its owner can read it.
+    #[arg(long, value_name = "file")]
+    token_sink_file: Option<PathBuf>,
     #[command(flatten)]
     links: LinkFlags,
     #[command(flatten)]
@@ -204,7 +207,13 @@ async fn create(args: &CreateToken, acl: &AclClient, out: &mut Output) -> Result
         token.insert("ExpirationTTL".into(), duration::format(time).into());
     }
     links.apply_to(&mut token, |_| true);
-    let created = acl.create(TOKEN, &Value::Object(token)).await?;
+    let sink = args.token_sink_file.as_deref().map(TokenSink::open).transpose()?;
+    let mut created = acl.create(TOKEN, &Value::Object(token)).await?;
+    if let Some(sink) = sink {
+        let secret = created.get_mut("SecretID").map(|secret| std::mem::replace(secret, "<hidden>".into()));
+        let missing = || CommandError::Other("Failed to create new token: the response has no SecretID".into());
+        sink.write(secret.as_ref().and_then(Value::as_str).ok_or_else(missing)?)?;
+    }
     args.common.print_entry::<TokenSelector>(out, created)
 }
 
