@@ -135,6 +135,7 @@ impl RunningAgent {
         let secrets_changed = agent.secrets().watch_secrets();
         agent.start_expiry_task(certificates.lister(), certificates.api_name_lister());
         keep_audit_gaps(&log, &agent);
+        agent.issue_diagnosis_token().await;
         // Written after the start, because if another agent holds the data directory, the file belongs to that one.
         let pid_file = match &config.process.pid_file {
             None => None,

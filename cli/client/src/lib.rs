@@ -33,6 +33,7 @@ mod token;
 pub mod watch;
 
 use std::{
+    path::PathBuf,
     sync::{
         Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -136,6 +137,11 @@ impl ApiClient {
     /// The token that the next request carries; empty for none.
     pub fn token(&self) -> String {
         self.token.current()
+    }
+
+    /// Takes the token of all further requests from a file.
+    pub fn follow_token_file(&mut self, file: PathBuf) -> Result<(), ClientError> {
+        TokenSource::open(String::new(), Some(file)).map(|token| self.token = token)
     }
 
     /// Whether a response has said that it omits what the token may not read.

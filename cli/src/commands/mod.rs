@@ -19,6 +19,7 @@ pub mod completion;
 pub mod data_arg;
 pub mod debug;
 pub mod demo;
+mod diagnosis;
 pub mod dns;
 pub mod error;
 pub mod event;
@@ -236,7 +237,10 @@ impl Command {
             Self::Secure(command) => command.run(out),
             Self::Services(command) => command.run(out),
             Self::Snapshot(command) => command.run(out),
-            Self::Status(args) => block_on(status::run(&args, &cluster_client(&args.cluster)?, out)),
+            Self::Status(args) if args.ready => block_on(status::run(&args, &cluster_client(&args.cluster)?, out)),
+            Self::Status(args) => {
+                diagnosis::run(cluster_client(&args.cluster)?, async |client| status::run(&args, client, out).await)
+            }
             Self::Tls(command) => command.run(out),
             Self::Validate(args) => validate::run(&args, out),
             Self::Version(args) => version::run(&args, out),

@@ -68,6 +68,7 @@ fn agent_routes(agentless: Option<AgentlessNode>) -> Vec<Route> {
         put("/v1/agent/check/fail/", Auth::InHandler, agent::reports::fail).namespaced(),
         put("/v1/agent/check/update/", Auth::InHandler, agent::reports::update).namespaced(),
         put("/v1/agent/token/", Auth::AgentWrite, agent::tokens::set).needs_acls(),
+        get(usher_model::api::DiagnosisTokenView::PATH, Auth::Public, agent::tokens::locate_diagnosis_token),
         get("/debug/pprof/", Auth::OperatorRead, agent::pprof::profile),
     ]
 }

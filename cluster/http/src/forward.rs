@@ -137,12 +137,13 @@ pub async fn forward_to_datacenter(
         );
         return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
     }
+    let token = cx.authorizer.secret_for_remote_datacenter().to_owned();
     let request = ApiRequest {
         method: forwarded.method.to_owned(),
         uri: forwarded.uri,
         node: cx.source_node.clone(),
         client: cx.client_ip.map_or_else(String::new, |client| client.to_string()),
-        token: cx.authorizer.secret_for_remote_datacenter().to_owned(),
+        token: if forwarded.method == "GET" { api.agent.acl_resolver().secret_for_reads(token) } else { token },
         cache_control: cx.cache_control.clone(),
         asks_for_chunks: true,
         body,

@@ -103,7 +103,9 @@ impl Inner {
         }
         match resolved {
             Ok(authorizer)
-                if acl_resolver.settings().down_policy == DownPolicy::Extend || self.is_fresh(&authorizer) =>
+                if acl_resolver.settings().down_policy == DownPolicy::Extend
+                    || authorizer.is_diagnosis_token()
+                    || self.is_fresh(&authorizer) =>
             {
                 authorizer
             }

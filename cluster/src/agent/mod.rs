@@ -20,6 +20,7 @@ mod cluster_id;
 mod coordinate_updates;
 mod crash_loop;
 mod datacenter;
+mod diagnosis_token;
 mod events;
 mod expiry;
 mod freshness;

@@ -14,7 +14,7 @@ mod uninstall;
 
 use std::process::ExitCode;
 
-use super::{CommandError, agent_client, block_on};
+use super::{CommandError, agent_client, block_on, diagnosis};
 use crate::output::Output;
 
 /// Inspect DNS queries, and configure this host's resolver
@@ -43,10 +43,18 @@ pub enum Command {
 impl Command {
     pub fn run(self, out: &mut Output) -> Result<ExitCode, CommandError> {
         match self {
-            Self::Check(args) => block_on(check::run(&args, &agent_client(&args.http)?, out)),
-            Self::Explain(args) => block_on(explain::run(&args, &agent_client(&args.http)?, out)),
-            Self::History(args) => block_on(history::run(&args, &agent_client(&args.http)?, out)),
-            Self::Install(args) => block_on(install::run(&args, &agent_client(&args.http)?, out)),
+            Self::Check(args) => {
+                diagnosis::run(agent_client(&args.http)?, async |client| check::run(&args, client, out).await)
+            }
+            Self::Explain(args) => {
+                diagnosis::run(agent_client(&args.http)?, async |client| explain::run(&args, client, out).await)
+            }
+            Self::History(args) => {
+                diagnosis::run(agent_client(&args.http)?, async |client| history::run(&args, client, out).await)
+            }
+            Self::Install(args) => {
+                diagnosis::run(agent_client(&args.http)?, async |client| install::run(&args, client, out).await)
+            }
             Self::Relay(args) => relay::run(args),
             Self::Secondaries(args) => block_on(secondaries::run(&args, &agent_client(&args.http)?, out)),
             Self::Tail(args) => block_on(tail::run(&args, &agent_client(&args.http)?, out)),

@@ -26,6 +26,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 ///
 /// Shows a summary of the leader, hosts and services, then the problems grouped by cause, each with a suggested
 /// command. It also works without a leader, and on an agent that reaches no server.
+/// On the agent's host, root needs no token.
 ///
 /// The exit code is 0 if the cluster is healthy, 2 if there are problems, and 1 if
 /// the agent is unreachable. Maintenance and draining are notices, which leave the
@@ -46,7 +47,7 @@ pub struct Args {
     /// Only test whether this agent can answer queries, for a health check: exit code 0, or 1 with the reason. Needs no
     /// token.
     #[arg(long)]
-    ready: bool,
+    pub(super) ready: bool,
     /// With -ready: also require that the agent is in contact with a leader.
     #[arg(long)]
     current: bool,
@@ -132,7 +133,7 @@ async fn fetch_report(client: &ApiClient) -> Result<StatusReport, CommandError> 
     if report.verdict == StatusVerdict::Unknown {
         return Err(CommandError::Other(
             "The status is not known: it needs node:read and service:read. Set a token that has them \
-             with -token or USHER_HTTP_TOKEN."
+             with -token or USHER_HTTP_TOKEN, or run this as root without a token."
                 .to_owned(),
         ));
     }

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     fmt,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -148,6 +148,8 @@ pub struct AclResolver {
     token_changes: watch::Sender<()>,
     denials: DenialLog,
     recovery_rules: Arc<CompiledRules>,
+    /// The token with which the host's administrator reads this agent, and its permissions.
+    diagnosis: OnceLock<(Secret, Arc<CompiledRules>)>,
     /// Permissions of unknown tokens while `enforce` is off.
     unknown_token_rules: Arc<CompiledRules>,
 }
@@ -173,11 +175,34 @@ impl AclResolver {
         ];
         Self {
             recovery_rules: compile_built_in(recovery, "the agent's recovery token"),
+            diagnosis: OnceLock::new(),
             unknown_token_rules: compile_built_in(Vec::new(), "an unknown token"),
             agent_tokens: ArcSwap::from_pointee(tokens),
             token_changes: watch::Sender::new(()),
             denials: DenialLog::default(),
             settings,
+        }
+    }
+
+    /// Lets a secret read this agent and the services that it knows, without a server. Only the first one counts.
+    pub fn accept_diagnosis_token(&self, secret: Secret) {
+        let own = AclRule::exact(Resource::Agent, &self.settings.node, AccessLevel::Read);
+        let known = [Resource::Node, Resource::Service, Resource::Query, Resource::Operator];
+        let rules = known.map(|resource| AclRule::all(resource, AccessLevel::Read)).into_iter().chain([own]);
+        self.diagnosis.get_or_init(|| (secret, compile_built_in(rules.collect(), "the agent's diagnosis token")));
+    }
+
+    pub fn diagnosis_token(&self) -> Option<&Secret> {
+        self.diagnosis.get().map(|(secret, _)| secret)
+    }
+
+    /// The token with which a caller reads data of the datacenter. The diagnosis token is unknown there, and reads what DNS does.
+    pub fn secret_for_reads(&self, secret: String) -> String {
+        match self.diagnosis_token() {
+            Some(own) if !secret.is_empty() && own.digest() == Secret::from(&*secret).digest() => {
+                self.agent_tokens.load().dns_token().reveal().to_owned()
+            }
+            _ => secret,
         }
     }
 
@@ -270,6 +295,12 @@ impl AclResolver {
             && tokens.recovery.digest() == secret.digest()
         {
             return Ok(TokenStatus::Known(self.recovery_rules.clone()));
+        }
+        if entry_point == EntryPoint::AgentHttp
+            && let Some((own, rules)) = self.diagnosis.get()
+            && own.digest() == secret.digest()
+        {
+            return Ok(TokenStatus::Known(rules.clone()));
         }
         match state.lookup_token(&secret, |token_rules| self.compile_rules(token_rules)) {
             TokenLookup::Rules(rules) if has_expired(&rules) => {
@@ -451,6 +482,16 @@ impl Authorizer {
     /// The effective secret, to be passed on with forwarded requests; empty if there is none.
     pub fn secret(&self) -> &str {
         self.0.secret.reveal()
+    }
+
+    /// The same for a request that only reads.
+    pub fn secret_for_reads(&self) -> String {
+        self.0.resolver.secret_for_reads(self.secret().to_owned())
+    }
+
+    /// Whether the token is one of this agent alone, whose permissions no server decides.
+    pub fn is_diagnosis_token(&self) -> bool {
+        self.0.entry_point == EntryPoint::AgentHttp && self.0.resolver.diagnosis_token() == Some(&self.0.secret)
     }
 
     /// The secret for requests to another datacenter; empty for a local token, which is not valid there.

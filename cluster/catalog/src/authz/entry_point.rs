@@ -5,7 +5,7 @@
 pub enum EntryPoint {
     /// The HTTP API, for data of the datacenter.
     Http,
-    /// The HTTP API, for this agent itself. The recovery token is valid only here.
+    /// The HTTP API, for this agent itself. The tokens for recovery and diagnosis are valid only here.
     AgentHttp,
     Dns,
     Rpc,

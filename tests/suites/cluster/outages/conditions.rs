@@ -121,7 +121,7 @@ fn an_agent_whose_token_is_unknown_is_reported_to_those_who_may_see_it() {
             [&report["Healthy"], &report["Verdict"], &report["Problems"]],
             [&json!(false), &json!("unknown"), &json!([])]
         );
-        wait_for_command(host, "status", 1, &["The status is not known"]);
+        wait_for_command(host, "status -token=anonymous", 1, &["The status is not known"]);
     }
 
     let conditions = cluster["c1"].conditions().with_token(RECOVERY);

@@ -1,12 +1,20 @@
-//! `PUT /v1/agent/token/:name`: sets the tokens that the agent itself uses.
+//! The tokens that the agent itself uses, and the one for diagnosing it.
+
+use std::net::IpAddr;
 
 use http::StatusCode;
+use usher_catalog::authz::EntryPoint;
 use usher_cluster::agent::acl::AgentTokenKind;
 use usher_http::{
     body::{self, BodyFields},
     context::AgentContext,
     reply::{ApiError, Reply},
 };
+use usher_model::{
+    api::DiagnosisTokenView,
+    permission::{Permission, Resource},
+};
+use usher_platform::net::interfaces;
 
 /// Maps the configuration's names of the tokens, and older names, to their kind.
 fn token_by_name(name: &str) -> Option<AgentTokenKind> {
@@ -35,4 +43,21 @@ pub(crate) async fn set(cx: AgentContext) -> Result<Reply, ApiError> {
     set.map_err(|error| ApiError::internal(error.to_string()))?;
     tracing::info!(target: "agent", token = %kind, "Updated agent's ACL token");
     Ok(Reply::empty())
+}
+
+/// `GET /v1/internal/diagnosis-token`: tells programs on this host where the token is, unless they can do without.
+pub(crate) async fn locate_diagnosis_token(cx: AgentContext) -> Result<Reply, ApiError> {
+    let agent = &cx.api.agent;
+    let is_needed = || {
+        let of_agent = Permission::read(Resource::Agent, &agent.options().node_name);
+        let without_token = agent.acl_resolver().resolve_token(&agent.catalog().load(), "", EntryPoint::AgentHttp);
+        !without_token.is_ok_and(|caller| caller.explain(&of_agent).allowed)
+    };
+    let is_own = |client: IpAddr| client.is_loopback() || interfaces().iter().any(|own| own.address.addr() == client);
+    match agent.diagnosis_token_file() {
+        Some((file, fingerprint)) if is_needed() && cx.client_ip.is_none_or(|client| is_own(client.to_canonical())) => {
+            Reply::json(&DiagnosisTokenView { file: file.display().to_string(), fingerprint })
+        }
+        _ => Err(ApiError::not_found()),
+    }
 }

@@ -135,7 +135,7 @@ async fn ask(cx: &AgentContext, uri: String, destination: Destination, limit: Du
         uri,
         node: cx.source_node.clone(),
         client: cx.client_ip.map_or_default(|client| client.to_string()),
-        token: cx.authorizer.secret().to_owned(),
+        token: cx.authorizer.secret_for_reads(),
         ..ApiRequest::default()
     };
     let agent = &cx.api.agent;

@@ -107,3 +107,17 @@ impl AgentMember {
         self.role() == Some(MemberRole::Server)
     }
 }
+
+api_types! {
+    /// The place of the token with which the host's administrator reads its agent.
+    pub struct DiagnosisTokenView {
+        file: String,
+        /// SHA-256 of the token, in hexadecimal.
+        fingerprint: String,
+    }
+}
+
+impl DiagnosisTokenView {
+    pub const PATH: &str = "/v1/internal/diagnosis-token";
+    pub const FILE_NAME: &str = "diagnosis-token";
+}

@@ -186,8 +186,9 @@ impl InternalGet for RoutedApi {
     ) -> BoxFuture<'a, Result<Reply, ApiError>> {
         async move {
             let mut request = Request::get(uri);
-            if !cx.authorizer.secret().is_empty() {
-                request = request.header(forward::TOKEN_HEADER, cx.authorizer.secret());
+            let secret = cx.authorizer.secret_for_reads();
+            if !secret.is_empty() {
+                request = request.header(forward::TOKEN_HEADER, secret);
             }
             let request = request.body(Bytes::new()).map_err(ApiError::bad_request)?;
             process_request(&self, &self.options.load_full(), peer, &cx.shutdown, request, &CallerSlot::new()).await
@@ -256,12 +257,15 @@ async fn prepare(
     if peer != RequestSource::Agent && params.has("token") {
         warn_about_token_param(&path);
     }
-    let (secret, login) = caller_secret(api, route, peer, &params, &head.headers);
+    let (mut secret, login) = caller_secret(api, route, peer, &params, &head.headers);
     let entry_point = match (peer, &route.handler) {
         (RequestSource::Agent, _) => EntryPoint::Rpc,
         (_, RouteHandler::Agent(_)) => EntryPoint::AgentHttp,
         (_, RouteHandler::Datacenter(_)) => EntryPoint::Http,
     };
+    if entry_point == EntryPoint::Http && route.method == "GET" {
+        secret = api.agent.acl_resolver().secret_for_reads(secret);
+    }
     // A request that another agent answers is authorized there.
     let authorizes_here = forward::is_authorized_here(route, &api.agent, &secret) && route.auth != Auth::Public;
     let authorizer = if authorizes_here {
