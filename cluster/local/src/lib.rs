@@ -35,7 +35,11 @@ mod store_journal;
 pub mod validate;
 mod writer;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
 use imbl::OrdMap;
@@ -536,6 +540,11 @@ impl LocalRegistry {
     /// Names of the services that were registered with such a token, or one of whose checks was, and those tokens.
     pub fn services_registered_with(&self, matches: impl Fn(&Secret) -> bool) -> (Vec<String>, Vec<Secret>) {
         self.sync.services_registered_with(matches)
+    }
+
+    /// The names of the services that have a token of their own, by that token.
+    pub fn services_by_token(&self) -> BTreeMap<Secret, BTreeSet<String>> {
+        self.registrations.load().services_by_token()
     }
 
     /// The present definition of the instance with this id.

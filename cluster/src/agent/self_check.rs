@@ -13,10 +13,13 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use usher_catalog::{
     acl::Secret,
-    authz::{AgentTokens, EntryPoint, NeedsSubscription},
+    authz::{AgentTokens, Authorizer, EntryPoint, NeedsSubscription},
 };
 use usher_gossip::membership::Member;
-use usher_model::{STALL_TIME, TagKey};
+use usher_model::{
+    STALL_TIME, TagKey,
+    permission::{Permission, Resource},
+};
 use usher_platform::{
     conditions::{ConditionKind, ConditionRegistry},
     datadir::DataDir,
@@ -25,6 +28,7 @@ use usher_platform::{
 use usher_raft::{Consensus, Leadership, RefusedCopy, StallCause};
 
 use super::{Inner, replacement};
+use crate::context::NodeContext;
 
 /// 1 while a condition of the kind in its label is active, else 0.
 const GAUGE: &str = "usher.condition";
@@ -45,6 +49,7 @@ pub(super) async fn run(agent: Arc<Inner>) {
         while agent.node.acl_resolver.settings().enabled {
             sleep_to_tick(INTERVAL).await;
             unknown = test_tokens(&agent, &unknown).await;
+            test_registration_tokens(&agent).await;
         }
     };
     tokio::join!(observe_and_publish(&agent), testing_tokens, replacement::report(&agent));
@@ -115,7 +120,10 @@ async fn test_tokens(agent: &Inner, unknown_before: &[Secret]) -> Vec<Secret> {
     let mut invalid = BTreeSet::new();
     let mut unknown = Vec::new();
     for (name, secret) in own_tokens(&tokens) {
-        let is_invalid = if is_stale { unknown_before.contains(secret) } else { is_unknown(agent, secret).await };
+        let is_invalid = match is_stale {
+            true => unknown_before.contains(secret),
+            false => resolve(agent, secret).await.is_some_and(|token| token.require_known_token().is_err()),
+        };
         if is_invalid {
             invalid.insert(name);
             unknown.push(secret.clone());
@@ -124,6 +132,24 @@ async fn test_tokens(agent: &Inner, unknown_before: &[Secret]) -> Vec<Secret> {
     let detail = (!invalid.is_empty()).then(|| format!("acl.tokens: {}", Vec::from_iter(invalid).join(", ")));
     agent.node.conditions.set(ConditionKind::TokenInvalid, "", detail);
     unknown
+}
+
+/// Finds the services that the servers would refuse if they had to be registered again, as after a reboot.
+async fn test_registration_tokens(agent: &Inner) {
+    let NodeContext { catalog, acl_resolver, conditions, .. } = &*agent.node;
+    if !catalog.freshness().is_current() || !acl_resolver.settings().enforce {
+        return;
+    }
+    let mut refused = BTreeSet::new();
+    for (secret, services) in agent.local.services_by_token() {
+        if !acl_resolver.agent_tokens().is_replaced(&secret)
+            && let Some(token) = resolve(agent, &secret).await
+        {
+            refused.extend(services.into_iter().filter(|name| !token.may(&Permission::write(Resource::Service, name))));
+        }
+    }
+    let detail = (!refused.is_empty()).then(|| format!("services: {}", Vec::from_iter(refused).join(", ")));
+    conditions.set(ConditionKind::ServiceTokenInvalid, "", detail);
 }
 
 /// The tokens that the agent uses in its datacenter, by their keys in `acl.tokens`.
@@ -138,16 +164,16 @@ pub(super) fn own_tokens(tokens: &AgentTokens) -> Vec<(&'static str, &Secret)> {
     own.into_iter().chain(of_clients).filter(|(_, secret)| !secret.is_empty()).collect()
 }
 
-/// Whether the servers are known not to have the token. One that is not held here is subscribed to for the next test.
-async fn is_unknown(agent: &Inner, secret: &Secret) -> bool {
+/// The permissions of a token, if they are held here. Otherwise they are subscribed to for the next test.
+async fn resolve(agent: &Inner, secret: &Secret) -> Option<Authorizer> {
     let resolved = agent.node.acl_resolver.resolve_token(&agent.node.catalog.load(), secret.reveal(), EntryPoint::Http);
     match (resolved, agent.role.subscription_source()) {
-        (Ok(authorizer), _) => authorizer.require_known_token().is_err(),
+        (Ok(authorizer), _) => Some(authorizer),
         (Err(NeedsSubscription(key)), Some(source)) => {
             let _without_servers = source.subscribe(key).await;
-            false
+            None
         }
-        (Err(_), None) => false,
+        (Err(_), None) => None,
     }
 }
 

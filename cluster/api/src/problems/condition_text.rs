@@ -89,6 +89,11 @@ pub(super) fn text_of(kind: ConditionKind) -> ConditionText {
             "A server does not vote under its new name",
             "Start the other servers. If the former ones are permanently gone, run usher operator raft accept-renamed.",
         ),
+        ServiceTokenInvalid => (
+            Warning,
+            "A service has lost its token or its permission",
+            "It leaves DNS at its next change, or when its host rejoins. Register it again with a valid token.",
+        ),
         SyncRefused => (Critical, "The servers refuse registrations", "Check their tokens, and the agent's own."),
         TaskEnded => (
             Critical,

@@ -72,6 +72,7 @@ condition_kinds! {
     ServerCopied = "server-copied", AT_ONCE;
     ServerLagging = "server-lagging", AT_ONCE;
     ServerRenamed = "server-renamed", LASTING;
+    ServiceTokenInvalid = "service-token-invalid", LASTING;
     SyncRefused = "sync-refused", LASTING;
     TaskEnded = "task-ended", AT_ONCE;
     TicketExpiring = "ticket-expiring", AT_ONCE;

@@ -20,11 +20,15 @@ mod results;
 mod shared_ids;
 mod undo;
 
-use std::{borrow::Cow, collections::HashSet, sync::Arc};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet, HashSet},
+    sync::Arc,
+};
 
 use imbl::{OrdMap, OrdSet, Vector};
 use tokio::time::Instant;
-use usher_catalog::host_label;
+use usher_catalog::{acl::Secret, host_label};
 use usher_model::{
     Check, CheckId, HealthStatus, INVALID_DEFINITIONS, Service, ServiceDefinition, ServiceId, ServiceName,
     ServiceOrigin, check::CheckSpec, service::meta::LABEL_META_KEY,
@@ -373,6 +377,15 @@ impl RegistrationTable {
     /// Ids of the node checks.
     pub(crate) fn node_check_keys(&self) -> impl Iterator<Item = &CheckId> {
         self.node_checks.iter()
+    }
+
+    /// The names of the services that have a token of their own, by that token.
+    pub(crate) fn services_by_token(&self) -> BTreeMap<Secret, BTreeSet<String>> {
+        let mut services = BTreeMap::<_, BTreeSet<_>>::new();
+        for entry in self.services.values().filter(|entry| !entry.token.is_empty()) {
+            services.entry(entry.token.as_str().into()).or_default().insert(entry.service.name.to_string());
+        }
+        services
     }
 
     /// The name of each service with its token, and with those of its checks.
