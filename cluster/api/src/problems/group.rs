@@ -212,6 +212,7 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::InvalidDefinition => format!("{hosts} left out an invalid definition"),
             ProblemKind::Maintenance => format!("{members} {} in maintenance", by_members("is", "are")),
             ProblemKind::Draining => format!("{instances} {} draining", by_members("is", "are")),
+            ProblemKind::UnrunChecks => format!("{members} {} a check that nothing runs", by_members("has", "have")),
             ProblemKind::UnevenTraffic => format!("The traffic of {services} is uneven"),
             ProblemKind::SharedLabel => format!("{instances} share a label"),
             ProblemKind::InvalidLabel => format!("{instances} {} an invalid label", by_members("has", "have")),
@@ -294,6 +295,11 @@ impl<'a> ProblemGroup<'a> {
             ProblemKind::UnusableAddress => {
                 ("Register an IP address or a host name, without a port.", vec![for_service("services list")])
             }
+            ProblemKind::UnrunChecks => (
+                "No agent runs the checks of an external node, so their status never changes. Register the service with \
+                 agents, or remove the check.",
+                vec![for_service("services list")],
+            ),
             ProblemKind::UnevenTraffic => {
                 ("Add instances, or change the rule with usher services traffic.", vec![for_service("services list")])
             }

@@ -2,7 +2,7 @@
 
 use usher_catalog::{ServiceInstance, fail_open::FailingOpen};
 use usher_model::{
-    HealthStatus,
+    Check, HealthStatus,
     api::{
         HealthCounts, ProblemKind,
         ProblemSeverity::{self, Critical, Notice, Warning},
@@ -40,6 +40,9 @@ pub(super) fn examine<'a>(
             has_failing_checks |= matches!(fault, InstanceFault::Check(_) | InstanceFault::Flapping(_));
             add_instance(name, severity, instance, &fault, hosts, &timeline, groups);
         }
+        if instance.host_health().is_none() && instance.checks.iter().any(|check| is_never_run(check)) {
+            groups.entry(Warning, ProblemKind::UnrunChecks, "", "").add_instance(name, instance);
+        }
         if instance.service.draining && *effective_status(instance) != HealthStatus::Critical {
             groups.entry(Notice, ProblemKind::Draining, "", "").add_instance(name, instance);
         }
@@ -68,6 +71,11 @@ pub(super) fn examine<'a>(
         // A service that was never healthy is down since its first registration.
         group.add_time(timeline.last_loss().or_else(|| instances.iter().map(|it| timeline.since(it)).min().flatten()));
     }
+}
+
+/// Whether a check says what to connect to, and has no result. A program such as consul-esm would write its output.
+fn is_never_run(check: &Check) -> bool {
+    check.definition.target.as_ref().is_some_and(|target| target.kind().is_some()) && check.output.is_empty()
 }
 
 fn count(counts: &mut HealthCounts, status: &HealthStatus) {

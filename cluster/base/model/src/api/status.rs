@@ -193,6 +193,8 @@ pub enum ProblemKind {
     FailingChecks,
     /// Instances have an address that is neither an IP address nor a host name.
     UnusableAddress,
+    /// Checks on nodes without an agent have a target, and have never had a result.
+    UnrunChecks,
     /// A traffic rule gives instances far more than their part.
     UnevenTraffic,
     Flapping,
