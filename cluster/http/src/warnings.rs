@@ -31,11 +31,12 @@ pub fn unsent(agent: &Agent) -> Option<String> {
     let unstored = agent.local().unstored_reason().map(|reason| {
         format!("The agent cannot store this yet, so a restart would undo it. It keeps trying: {reason}")
     });
+    let effect = "The catalog does not have this yet, so at most the hosts that this agent reaches by gossip follow it";
     match (unsent, unstored) {
-        (Some(reason), None) => Some(format!(
-            "This has no effect on other hosts yet. The agent has stored it, and sends it as soon as it can: {reason}"
-        )),
-        (Some(reason), Some(unstored)) => Some(format!("This has no effect on other hosts yet: {reason}. {unstored}")),
+        (Some(reason), None) => {
+            Some(format!("{effect}. The agent has stored it, and sends it as soon as it can: {reason}"))
+        }
+        (Some(reason), Some(unstored)) => Some(format!("{effect}: {reason}. {unstored}")),
         (None, unstored) => unstored,
     }
 }

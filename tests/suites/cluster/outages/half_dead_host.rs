@@ -32,7 +32,7 @@ fn the_servers_stop_vouching_for_what_it_cannot_report() {
     assert!(here.contains(&format!("cannot reach server {}:8300", cluster.address("s1"))), "{here}");
     assert!(there.contains("Host c1 gossips, but reaches no server"), "{there}");
     let deregistered = client.cli(&["services", "deregister", "-id=database"]).err();
-    assert!(deregistered.contains("This has no effect on other hosts yet"), "{deregistered}");
+    assert!(deregistered.contains("the hosts that this agent reaches by gossip follow it"), "{deregistered}");
     wait_for_reply(server, database, (NXDomain, 0), "");
     wait_for_reply(server, "c1.database.instance.consul A", (NXDomain, 0), "");
     wait_for_reply(server, "c1.single.instance.consul A", (NoError, 1), "");
