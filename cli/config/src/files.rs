@@ -131,8 +131,7 @@ impl ConfigFiles {
     }
 
     fn read_file(&mut self, path: &Path, format: ConfigFormat) -> Result<(), ConfigError> {
-        let file = File::open(path).map_err(|source| ConfigError::Io { path: path.to_owned(), source })?;
-        self.all.push(ConfigFile { name: path.display().to_string(), text: read_text(path, file)?, format });
+        self.all.push(ConfigFile { name: path.display().to_string(), text: read_text_file(path)?, format });
         Ok(())
     }
 
@@ -144,6 +143,11 @@ impl ConfigFiles {
         self.all.push(ConfigFile { name, text, format });
         Ok(())
     }
+}
+
+/// Reads a file however an editor has saved it.
+pub fn read_text_file(path: &Path) -> Result<String, ConfigError> {
+    read_text(path, File::open(path).map_err(|source| ConfigError::Io { path: path.to_owned(), source })?)
 }
 
 fn read_text(path: &Path, file: impl Read) -> Result<String, ConfigError> {

@@ -67,7 +67,7 @@ pub(crate) use self::keys::AGENT_TABLE;
 pub use self::{
     address::{AddressError, OwnAddresses},
     dns::EncryptedDns,
-    files::{ConfigFiles, config_files},
+    files::{ConfigFiles, config_files, read_text_file},
     flags::AgentFlags,
     forward::ForwardSettings,
     own_addresses::{AddressRole, AddressSettings, AddressTemplate, TemplateMatch},

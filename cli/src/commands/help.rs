@@ -28,7 +28,7 @@ dash or two. A switch is turned off with -switch=false.";
 /// Groups of the commands in the general help. A command that is in none is listed in the last.
 pub const COMMAND_GROUPS: [(&str, &[&str]); 6] = [
     ("EVERY DAY", &["agent", "demo", "status", "services", "dns", "members", "catalog"]),
-    ("SERVICES", &["maint", "forward", "registrar", "watch"]),
+    ("SERVICES", &["apply", "maint", "forward", "registrar", "watch"]),
     ("KEYS, LOCKS AND EVENTS", &["kv", "lock", "event"]),
     (
         "AGENTS AND THE CLUSTER",

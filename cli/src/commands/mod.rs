@@ -13,6 +13,7 @@
 
 pub mod access_hint;
 pub mod acl;
+pub mod apply;
 pub mod argv;
 pub mod catalog;
 pub mod completion;
@@ -98,6 +99,7 @@ enum Command {
     #[command(subcommand)]
     Acl(acl::Command),
     Agent(AgentArgs),
+    Apply(apply::Args),
     #[command(subcommand)]
     Catalog(catalog::Command),
     Completion(completion::Args),
@@ -208,6 +210,7 @@ impl Command {
         match self {
             Self::Acl(command) => command.run(out),
             Self::Agent(args) => Ok(usher_agent::run(args.flags)),
+            Self::Apply(args) => block_on(apply::run(&args, &cluster_client(&args.cluster)?, out)),
             Self::Catalog(command) => command.run(out),
             Self::Completion(args) => completion::run(&args, out),
             Self::Debug(args) => block_on(debug::run(&args, &agent_client(&args.http)?, out)),

@@ -75,10 +75,15 @@ impl Output {
 
     /// Reports a step of a command that makes changes. If the reader is gone, the command continues.
     pub fn step(&mut self, text: impl AsRef<str>) -> io::Result<()> {
+        self.styled_step(&style::TextStyle::Plain.paint(text.as_ref()))
+    }
+
+    /// Like [`Self::step`], with colours on a terminal.
+    pub fn styled_step(&mut self, text: &StyledText) -> io::Result<()> {
         if !self.has_steps {
             return Ok(());
         }
-        match self.line(text) {
+        match self.styled(text) {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
             written => written,
         }

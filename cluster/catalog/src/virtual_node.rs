@@ -25,6 +25,12 @@ impl VirtualNode {
     /// The node of instances that are registered by Eureka's protocol.
     pub const EUREKA: Self = Self { name: "_eureka", former_name: Some("eureka") };
 
+    /// Whether the node with this name and address is a virtual one.
+    pub fn is_one(name: &str, address: &str) -> bool {
+        let has_name = |node: &Self| node.name == name || (node.former_name == Some(name) && address == Self::ADDRESS);
+        [Self::DNS, Self::DNS_TXT, Self::EUREKA].iter().any(has_name)
+    }
+
     /// Its name, where new instances are registered.
     pub const fn name(self) -> &'static str {
         self.name

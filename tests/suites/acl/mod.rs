@@ -2,6 +2,7 @@
 
 mod agent_tokens;
 mod api_permissions;
+mod applied_files;
 #[cfg(unix)]
 mod audit_log;
 mod catalog_permissions;

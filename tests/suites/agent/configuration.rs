@@ -39,7 +39,7 @@ fn gossip_listens_where_it_is_told() {
 }
 
 /// A text in the encodings that editors and shells on Windows use.
-fn as_saved(text: &str) -> [(&'static str, Vec<u8>); 3] {
+pub(crate) fn as_saved(text: &str) -> [(&'static str, Vec<u8>); 3] {
     let lines = text.replace('\n', "\r\n");
     let marked = format!("\u{FEFF}{lines}");
     let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();

@@ -1,6 +1,6 @@
 //! One agent: its process, its configuration, its disk and its own registrations.
 
-mod configuration;
+pub(crate) mod configuration;
 mod definition_files;
 #[cfg(target_os = "linux")]
 mod disk;

@@ -1,5 +1,6 @@
 //! Commands, run against real agents.
 
+pub(crate) mod apply;
 #[cfg(unix)]
 mod completion;
 #[cfg(unix)]

@@ -329,7 +329,8 @@ fn a_check_of_an_external_service_is_a_problem_until_something_runs_it() {
     for (output, is_named) in [("", true), ("TCP connect 10.0.0.5:5432: Success", false)] {
         let definition = serde_json::json!({"TCP": "10.0.0.5:5432", "Interval": "10s"});
         let check = serde_json::json!({"Name": "tcp", "ServiceID": "db", "Status": "passing", "Output": output, "Definition": definition});
-        let node = serde_json::json!({"Node": "rds", "Address": "10.0.0.5", "Service": {"Service": "db"}, "Check": check});
+        let node =
+            serde_json::json!({"Node": "rds", "Address": "10.0.0.5", "Service": {"Service": "db"}, "Check": check});
         agent.put_ok("/v1/catalog/register", &node);
         let status = agent.cli(&["status"]);
         let is_shown = status.out().contains("1 instance of db has a check that nothing runs");

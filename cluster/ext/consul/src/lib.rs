@@ -12,6 +12,7 @@ pub mod fuzzing;
 mod jwt;
 pub mod kv;
 pub mod prepared;
+pub mod preview;
 mod session;
 mod snapshot;
 mod txn;

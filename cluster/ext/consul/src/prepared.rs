@@ -31,6 +31,8 @@ use usher_model::{
 use usher_syntax::duration;
 use uuid::Uuid;
 
+use crate::acl::HIDDEN;
+
 /// `GET /v1/query`.
 pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     let index_of = |state: &CatalogState| state.prepared_queries().index;
@@ -484,7 +486,7 @@ impl<'a> QueryView<'a> {
             id: query.id,
             name: &query.name,
             session: query.session.map_or_else(String::new, |session| session.to_string()),
-            token: if with_token || query.token.is_empty() { query.token.reveal() } else { "<hidden>" },
+            token: if with_token || query.token.is_empty() { query.token.reveal() } else { HIDDEN },
             template: QueryTemplateView {
                 r#type: &template.kind,
                 regexp: &template.regexp,

@@ -137,7 +137,7 @@ fn choose_port(service: &KubeService, text: &str) -> Option<PortChoice> {
 /// Leaves room for this number of pairs of an endpoint.
 fn metadata_of(service: &KubeService, endpoint_pairs: usize) -> Result<BTreeMap<String, String>, AnnotationError> {
     let mut meta = BTreeMap::from([
-        ("external-source".to_owned(), "kubernetes".to_owned()),
+        (usher_model::service::meta::SOURCE_META_KEY.to_owned(), "kubernetes".to_owned()),
         ("external-k8s-ns".to_owned(), service.metadata.namespace.clone()),
     ]);
     let annotated =

@@ -9,12 +9,9 @@ use usher_http::{
     list_read,
     reply::{ApiError, Reply},
 };
-use usher_model::{FoldedName, HealthStatus};
+use usher_model::{FoldedName, HealthStatus, service::meta::SOURCE_META_KEY};
 
 use super::views::{CheckView, NodeServiceView, map_or_null, node_meta};
-
-/// Service metadata key for the program that registered an instance.
-const SOURCE: &str = "external-source";
 
 /// `GET /v1/internal/ui/services`: each service with its number of checks per status.
 pub(crate) async fn services(cx: RequestContext) -> Result<Reply, ApiError> {
@@ -78,7 +75,7 @@ impl<'a> ServiceSummary<'a> {
         }
         let checks = || instances.iter().flat_map(|instance| instance.checks.iter());
         let count = |status: &HealthStatus| checks().filter(|check| check.status == *status).count();
-        let sources = instances.iter().filter_map(|it| it.service.meta.get(SOURCE).map(String::as_str));
+        let sources = instances.iter().filter_map(|it| it.service.meta.get(SOURCE_META_KEY).map(String::as_str));
         let (tags, sources): (Vec<_>, BTreeSet<_>) = (entry.tags().collect(), sources.collect());
         Some(Self {
             name: entry.name(),

@@ -13,6 +13,8 @@ const RESERVED_META_PREFIX: &str = "consul-";
 pub const PUBLISH_META_KEY: &str = "dns-publish";
 /// Metadata key with which an instance chooses the label of its stable name.
 pub const LABEL_META_KEY: &str = "dns-label";
+/// Metadata key with the name of the program that has registered an instance or a node.
+pub const SOURCE_META_KEY: &str = "external-source";
 /// Longest DNS label (RFC 1035 section 2.3.4).
 pub const MAX_LABEL_BYTES: usize = 63;
 

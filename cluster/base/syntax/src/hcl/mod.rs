@@ -8,12 +8,14 @@
 //! the keys, unwraps those that occur once. A repeated scalar replaces the previous one; repeated lists and blocks are
 //! appended. Text that begins with `{` is parsed as JSON. Pure. No input can cause a panic or unlimited recursion.
 
+mod blocks;
 mod lexer;
 
 use std::collections::HashMap;
 
 use serde_json::{Map, Number, Value};
 
+pub use self::blocks::{BlockGroup, NamedBlock, parse_blocks};
 use self::lexer::{HclLexer, HclToken, PositionedToken};
 use crate::key_path;
 
@@ -47,20 +49,22 @@ pub struct HclDocument {
 
 /// Parses HCL, or JSON if the text begins with `{`.
 pub fn parse(text: &str) -> Result<HclDocument, HclError> {
-    if text.trim_start().starts_with('{') {
-        return parse_json(text);
+    if is_json(text) {
+        let value = serde_json::from_str(text).map_err(|error| json_error(&error, text))?;
+        return Ok(HclDocument { value, positions: HashMap::new() });
     }
-    let mut parser = HclParser { lexer: HclLexer::new(text), lookahead: None, positions: HashMap::new() };
+    let mut parser = HclParser::new(text);
     let value = parser.object(&HclToken::End, "", 0)?;
     Ok(HclDocument { value, positions: parser.positions })
 }
 
-fn parse_json(text: &str) -> Result<HclDocument, HclError> {
-    let value = serde_json::from_str(text).map_err(|error| {
-        let (at, problem) = locate_json_error(&error, text);
-        HclError { at, problem }
-    })?;
-    Ok(HclDocument { value, positions: HashMap::new() })
+fn is_json(text: &str) -> bool {
+    text.trim_start().starts_with('{')
+}
+
+fn json_error(error: &serde_json::Error, text: &str) -> HclError {
+    let (at, problem) = locate_json_error(error, text);
+    HclError { at, problem }
 }
 
 /// Position and reason of a JSON error. The reason shows the character found, since typographic quotes are easily overlooked.
@@ -82,7 +86,11 @@ struct HclParser<'t> {
     positions: HashMap<String, TextPosition>,
 }
 
-impl HclParser<'_> {
+impl<'t> HclParser<'t> {
+    fn new(text: &'t str) -> Self {
+        Self { lexer: HclLexer::new(text), lookahead: None, positions: HashMap::new() }
+    }
+
     fn next(&mut self) -> Result<PositionedToken, HclError> {
         match self.lookahead.take() {
             Some(token) => Ok(token),

@@ -1,7 +1,7 @@
 //! `/v1/acl/auth-method…` and `/v1/acl/binding-rule…`: whose JSON web tokens a login accepts, and the permissions it
 //! gets for them. Both belong to their datacenter.
 
-use std::sync::Arc;
+use std::{fmt::Display, sync::Arc};
 
 use serde_json::{Map, Value};
 use usher_catalog::{
@@ -68,7 +68,6 @@ pub(crate) async fn put_method(cx: RequestContext) -> Result<Reply, ApiError> {
     }
     let datacenter = cx.datacenter()?;
     check_name(&method.name, "Auth Method")?;
-    let invalid = |problem: String| ApiError::internal(format!("Invalid Auth Method: {problem}"));
     let known = datacenter.catalog().load().auth_method(&method.name).value;
     if known.as_ref().is_some_and(|known| known.kind != method.kind) {
         return Err(ApiError::internal("the Type field of an Auth Method is immutable"));
@@ -77,8 +76,24 @@ pub(crate) async fn put_method(cx: RequestContext) -> Result<Reply, ApiError> {
         return Err(ApiError::internal(format!("cannot find auth method with name {:?}", method.name)));
     }
     if known.is_some() && cx.path_param.is_empty() {
-        return Err(invalid(format!("An Auth Method with Name {:?} already exists", method.name)));
+        return Err(invalid_method(format!("An Auth Method with Name {:?} already exists", method.name)));
     }
+    let config = configure(&mut method, &locality, ttl, datacenter.remote_primary().is_none())?;
+    if let Some(server) = config.key_server() {
+        let checked = Box::pin(issuer_keys::check_server(server)).await;
+        checked.map_err(|error| invalid_method(format!("error checking {}: {error}", server.setting())))?;
+    }
+    object::put::<AuthMethod>(&cx, method.name.clone(), AclChange::PutMethod(Box::new(method))).await
+}
+
+pub(crate) fn check_method(body: &[u8]) -> Result<(), ApiError> {
+    let (mut method, locality, ttl) = decode_method(body).map_err(object::decoding_failed::<AuthMethod>)?;
+    check_name(&method.name, "Auth Method")?;
+    configure(&mut method, &locality, ttl, true).map(drop)
+}
+
+/// Sets the `TokenLocality` and `MaxTokenTTL` of a method, and reads its `Config`.
+fn configure(method: &mut AuthMethod, locality: &str, ttl: i64, is_primary: bool) -> Result<JwtConfig, ApiError> {
     let ttl = duration::from_nanos(ttl);
     if ttl > MAX_TOKEN_TTL {
         let ttl = duration::format(ttl);
@@ -86,28 +101,23 @@ pub(crate) async fn put_method(cx: RequestContext) -> Result<Reply, ApiError> {
         return Err(ApiError::internal(format!("MaxTokenTTL {ttl} cannot be more than {limit}")));
     }
     method.max_ttl = milliseconds(ttl);
-    method.global = match locality.as_str() {
+    method.global = match locality {
         "" | "local" => false,
-        "global" if datacenter.remote_primary().is_none() => true,
-        "global" => {
-            return Err(invalid("TokenLocality \"global\" is only valid in the primary datacenter".to_owned()));
-        }
-        other => return Err(invalid(format!("TokenLocality {other:?} should be one of 'local' or 'global'"))),
+        "global" if is_primary => true,
+        "global" => return Err(invalid_method("TokenLocality \"global\" is only valid in the primary datacenter")),
+        other => return Err(invalid_method(format!("TokenLocality {other:?} should be one of 'local' or 'global'"))),
     };
     let config = parse_config(&method.config);
     match method.kind.as_str() {
-        "jwt" => {
-            let config = JwtConfig::read(&config).map_err(invalid)?;
-            if let Some(server) = config.key_server() {
-                let checked = Box::pin(issuer_keys::check_server(server)).await;
-                checked.map_err(|error| invalid(format!("error checking {}: {error}", server.setting())))?;
-            }
-        }
-        "kubernetes" if !config.contains_key("Host") => return Err(invalid("Config.Host is required".to_owned())),
-        "" => return Err(invalid("no Type is set: expected \"jwt\"".to_owned())),
-        other => return Err(invalid(format!("Type {other:?} is not supported: expected \"jwt\""))),
+        "jwt" => JwtConfig::read(&config).map_err(invalid_method),
+        "kubernetes" if !config.contains_key("Host") => Err(invalid_method("Config.Host is required")),
+        "" => Err(invalid_method("no Type is set: expected \"jwt\"")),
+        other => Err(invalid_method(format!("Type {other:?} is not supported: expected \"jwt\""))),
     }
-    object::put::<AuthMethod>(&cx, method.name.clone(), AclChange::PutMethod(Box::new(method))).await
+}
+
+fn invalid_method(problem: impl Display) -> ApiError {
+    ApiError::internal(format!("Invalid Auth Method: {problem}"))
 }
 
 /// Parses the configuration of a method.
@@ -172,7 +182,6 @@ pub(crate) async fn put_binding(cx: RequestContext) -> Result<Reply, ApiError> {
     let (given, kind, mut rule) = decode_binding(&cx.body).map_err(object::decoding_failed::<BindingRule>)?;
     let datacenter = cx.datacenter()?;
     let state = datacenter.catalog().state();
-    let invalid = |problem: String| ApiError::internal(format!("Invalid Binding Rule: {problem}"));
     let id = object::replaced_id::<BindingRule>(&cx, &given)?;
     rule.id = id.unwrap_or_else(Uuid::new_v4);
     if let Some(known) = object::replaced::<BindingRule>(&state, id)? {
@@ -184,22 +193,37 @@ pub(crate) async fn put_binding(cx: RequestContext) -> Result<Reply, ApiError> {
         }
     }
     if rule.method.is_empty() {
-        return Err(invalid("no AuthMethod is set".to_owned()));
+        return Err(invalid_binding("no AuthMethod is set"));
     }
     let method = state.auth_method(&rule.method).value;
     let method =
         method.ok_or_else(|| ApiError::internal(format!("cannot find auth method with name {:?}", rule.method)))?;
-    rule.kind = BindType::parse(&kind).ok_or_else(|| invalid(format!("unknown BindType {kind:?}")))?;
-    if rule.bind_name.is_empty() {
-        return Err(invalid("no BindName is set".to_owned()));
-    }
-    let example =
-        jwt::check_binding(&parse_config(&method.config), &rule.bind_name, &rule.selector).map_err(invalid)?;
-    bound_names::validate(rule.kind, &example).map_err(|error| invalid(format!("invalid BindName: {error}")))?;
-    if !rule.bind_vars_name.is_empty() {
-        jwt::check_binding(&parse_config(&method.config), &rule.bind_vars_name, "").map_err(invalid)?;
-    }
+    validate_binding(&mut rule, &kind, &parse_config(&method.config))?;
     object::put::<BindingRule>(&cx, rule.id, AclChange::PutBinding(Box::new(rule))).await
+}
+
+pub(crate) fn check_binding_rule(body: &[u8], config: &Map<String, Value>) -> Result<(), ApiError> {
+    let (_, kind, mut rule) = decode_binding(body).map_err(object::decoding_failed::<BindingRule>)?;
+    validate_binding(&mut rule, &kind, config)
+}
+
+/// Sets the `BindType` of a rule, and checks its names and selector by the `Config` of its method.
+fn validate_binding(rule: &mut BindingRule, kind: &str, config: &Map<String, Value>) -> Result<(), ApiError> {
+    rule.kind = BindType::parse(kind).ok_or_else(|| invalid_binding(format!("unknown BindType {kind:?}")))?;
+    if rule.bind_name.is_empty() {
+        return Err(invalid_binding("no BindName is set"));
+    }
+    let example = jwt::check_binding(config, &rule.bind_name, &rule.selector).map_err(invalid_binding)?;
+    bound_names::validate(rule.kind, &example)
+        .map_err(|error| invalid_binding(format!("invalid BindName: {error}")))?;
+    if !rule.bind_vars_name.is_empty() {
+        jwt::check_binding(config, &rule.bind_vars_name, "").map_err(invalid_binding)?;
+    }
+    Ok(())
+}
+
+fn invalid_binding(problem: impl Display) -> ApiError {
+    ApiError::internal(format!("Invalid Binding Rule: {problem}"))
 }
 
 /// Returns the ID, the `BindType` and the rule that a body has.

@@ -93,10 +93,15 @@ impl AclLinks {
             found.map(|role| role.id).ok_or_else(|| link.not_found("role"))
         });
         let (policies, roles) = (policies.collect::<Result<_, _>>()?, roles.collect::<Result<_, _>>()?);
+        self.validate(owner)?;
+        Ok(ResolvedLinks { policies, roles, services: self.services, nodes: self.nodes, templates: self.templates })
+    }
+
+    /// Validates the identities and templated policies.
+    pub(super) fn validate(&self, owner: &str) -> Result<(), ApiError> {
         self.services.iter().try_for_each(|it| validate_service_identity(it, owner))?;
         self.nodes.iter().try_for_each(|it| validate_node_identity(it, owner))?;
-        self.templates.iter().try_for_each(validate_templated_policy)?;
-        Ok(ResolvedLinks { policies, roles, services: self.services, nodes: self.nodes, templates: self.templates })
+        self.templates.iter().try_for_each(validate_templated_policy)
     }
 }
 

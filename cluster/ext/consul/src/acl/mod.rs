@@ -34,13 +34,14 @@ use usher_http::{
 use usher_platform::clock;
 use uuid::Uuid;
 
+pub use self::views::{HIDDEN, policy_hash};
 pub(crate) use self::{
-    auth_methods::{list_bindings, list_methods, put_binding, put_method},
+    auth_methods::{check_binding_rule, check_method, list_bindings, list_methods, put_binding, put_method},
     explain::{explain, list_denials},
     login::{login, logout},
     object::{delete as delete_object, read as read_object},
-    policies::{list as list_policies, put as put_policy},
-    roles::{list as list_roles, put as put_role},
+    policies::{check as check_policy, list as list_policies, put as put_policy},
+    roles::{check as check_role, list as list_roles, put as put_role},
     templates::{list as list_templates, preview as preview_template, read as read_template},
     tickets::{create as create_ticket, list as list_tickets},
     tokens::{

@@ -75,6 +75,17 @@ pub(crate) async fn put(cx: RequestContext) -> Result<Reply, ApiError> {
             return Err(fixed("Rules for the"));
         }
     }
+    validate(&mut policy)?;
+    policy.id = id.unwrap_or_else(Uuid::new_v4);
+    object::put::<AclPolicy>(&cx, policy.id, AclChange::PutPolicy(Box::new(policy))).await
+}
+
+pub(crate) fn check(body: &[u8]) -> Result<(), ApiError> {
+    validate(&mut decode(body).map_err(object::decoding_failed::<AclPolicy>)?.1)
+}
+
+/// Checks the name and the limits, and parses the rules.
+fn validate(policy: &mut AclPolicy) -> Result<(), ApiError> {
     match policy.name.split_once('/') {
         Some((BUILT_IN, _)) => {
             let text = format!("Invalid Policy: names that begin with {BUILT_IN}/ are reserved");
@@ -84,9 +95,7 @@ pub(crate) async fn put(cx: RequestContext) -> Result<Reply, ApiError> {
         None => check_name(&policy.name, "Policy")?,
     }
     policy.rules = acl_rules::parse(&policy.text).map_err(ApiError::internal)?;
-    limits::check_policy(&policy.name, policy.rules.len(), &policy.datacenters).map_err(ApiError::bad_request)?;
-    policy.id = id.unwrap_or_else(Uuid::new_v4);
-    object::put::<AclPolicy>(&cx, policy.id, AclChange::PutPolicy(Box::new(policy))).await
+    limits::check_policy(&policy.name, policy.rules.len(), &policy.datacenters).map_err(ApiError::bad_request)
 }
 
 /// Returns the ID that the body has, and the policy without its parsed rules.

@@ -65,6 +65,12 @@ pub(crate) async fn put(cx: RequestContext) -> Result<Reply, ApiError> {
     object::put::<AclRole>(&cx, role.id, AclChange::PutRole(Box::new(role))).await
 }
 
+pub(crate) fn check(body: &[u8]) -> Result<(), ApiError> {
+    let (_, role, links) = decode(body).map_err(object::decoding_failed::<AclRole>)?;
+    check_name(&role.name, "Role")?;
+    links.validate("role")
+}
+
 fn decode(bytes: &[u8]) -> Result<(String, AclRole, AclLinks), BodyError> {
     let mut fields = BodyFields::of(body::parse(bytes)?, "Role")?;
     let id = fields.string("ID")?;

@@ -20,7 +20,7 @@ use usher_syntax::duration;
 use uuid::Uuid;
 
 /// Replaces a secret that the caller may not read.
-const HIDDEN: &str = "<hidden>";
+pub const HIDDEN: &str = "<hidden>";
 
 fn links(
     state: &CatalogState,
@@ -114,10 +114,15 @@ pub(super) fn policy(policy: &AclPolicy) -> PolicyView {
         description: policy.description.clone(),
         rules: policy.text.clone(),
         datacenters: policy.datacenters.clone(),
-        hash: hash(&(&policy.name, &policy.description, &policy.text, &policy.datacenters)),
+        hash: policy_hash(&policy.name, &policy.description, &policy.text, &policy.datacenters),
         create_index: policy.create_index,
         modify_index: policy.modify_index,
     }
+}
+
+/// The `Hash` of a policy with these fields.
+pub fn policy_hash(name: &str, description: &str, rules: &str, datacenters: &[impl Serialize]) -> String {
+    hash(&(name, description, rules, datacenters))
 }
 
 pub(super) fn policy_summary(of: &AclPolicy) -> PolicySummaryView {

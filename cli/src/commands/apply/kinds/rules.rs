@@ -1,0 +1,118 @@
+//! Traffic and fail-open rules. What has an end is an operator's measure, and files neither see nor remove it.
+
+use serde_json::{Value, json};
+use usher_catalog::{fail_open::FailOpenRule, service_rules::ServiceRule, traffic::TrafficRule};
+use usher_model::{api::TrafficRuleView, permission::Resource};
+use usher_syntax::schema::key::{SettingKey, ValueType};
+
+use super::{
+    super::{
+        form,
+        object::{Deletion, Kind, Object, Request, StoredObject},
+    },
+    field, table,
+};
+
+const TRAFFIC_PATH: &str = "/v1/catalog/traffic";
+const FAIL_OPEN_PATH: &str = "/v1/catalog/fail-open";
+
+pub(super) static TRAFFIC: Kind = Kind {
+    keyword: "traffic_rule",
+    fields: || &const { table(TRAFFIC_FIELDS) },
+    list_path: TRAFFIC_PATH,
+    read: read_traffic_rule,
+    complete: |rule| {
+        let is_unlimited = rule.form.get("addresses") == Some(&json!(TrafficRuleView::ALL_ADDRESSES));
+        Ok(in_lower_case(if is_unlimited { rule.with("addresses", 0) } else { rule }))
+    },
+    write: |rule, objects| {
+        for share in form::items(rule.form.get("shares")) {
+            number_in(share.get("percent"), "the percent of each share", 0, 100)?;
+        }
+        let addresses = match rule.form.get("addresses") {
+            None => 0,
+            Some(limit) if limit == 0 => TrafficRuleView::ALL_ADDRESSES,
+            limit => number_in(limit, "addresses", 0, u16::MAX)?,
+        };
+        check::<TrafficRule>(rule.body([("pattern", json!(rule.name)), ("addresses", json!(addresses))]))?;
+        Ok(vec![put_traffic_rule(rule, objects.former(rule), addresses)])
+    },
+    deletion: |stored| {
+        let request = put_traffic_rule(&TRAFFIC.object(&stored.object.name, &Value::Null), Some(stored), 0);
+        Some(deletion(stored, request))
+    },
+    ..Kind::USUAL
+};
+
+const TRAFFIC_FIELDS: &[SettingKey] = &[
+    field(
+        "shares",
+        ValueType::ObjectList(&table(&[field("tag", ValueType::String), field("percent", ValueType::Int)])),
+    ),
+    field("addresses", ValueType::Int),
+];
+
+/// In a file, `addresses = 0` exempts a service from the limit of its prefix.
+fn read_traffic_rule(item: &Value) -> Vec<StoredObject> {
+    let rule = TRAFFIC.object(form::text(item, "Service"), item);
+    let rule = match rule.form.get("addresses") {
+        Some(limit) if limit == 0 => rule.with("addresses", Value::Null),
+        Some(limit) if limit == TrafficRuleView::ALL_ADDRESSES => rule.with("addresses", 0),
+        _ => rule,
+    };
+    let ending = if rule.form.contains_key("shares") { "shares" } else { "addresses" };
+    let lasting = if has_end(item) { rule.with(ending, Value::Null) } else { rule };
+    Vec::from_iter((!lasting.form.is_empty()).then(|| StoredObject::new(lasting, item)))
+}
+
+/// A request without `Shares` leaves those that have an end.
+fn put_traffic_rule(rule: &Object, former: Option<&StoredObject>, addresses: u16) -> Request {
+    let removal = former.is_some_and(|former| former.object.form.contains_key("shares")).then(|| json!([]));
+    let shares = rule.form.get("shares").cloned().or(removal);
+    Request::put(TRAFFIC_PATH, Some(&rule.name), json!({"Shares": shares, "Addresses": addresses}))
+}
+
+pub(super) static FAIL_OPEN: Kind = Kind {
+    keyword: "fail_open_rule",
+    fields: || &const { table(FAIL_OPEN_FIELDS) },
+    list_path: FAIL_OPEN_PATH,
+    read: |item| {
+        let rule = FAIL_OPEN.object(form::text(item, "Service"), item);
+        Vec::from_iter((!has_end(item)).then(|| StoredObject::new(rule, item)))
+    },
+    complete: |rule| Ok(in_lower_case(rule)),
+    write: |rule, _| {
+        number_in(rule.form.get("below"), "below", 1, 100)?;
+        check::<FailOpenRule>(rule.body([("pattern", json!(rule.name))]))?;
+        Ok(vec![Request::put(FAIL_OPEN_PATH, Some(&rule.name), rule.body([]))])
+    },
+    deletion: |stored| Some(deletion(stored, Request::delete(FAIL_OPEN_PATH, stored.id()))),
+    ..Kind::USUAL
+};
+
+const FAIL_OPEN_FIELDS: &[SettingKey] = &[field("below", ValueType::Int)];
+
+fn has_end(item: &Value) -> bool {
+    !form::text(item, "Until").is_empty()
+}
+
+fn in_lower_case(rule: Object) -> Object {
+    Object { name: rule.name.to_ascii_lowercase(), ..rule }
+}
+
+fn number_in(value: Option<&Value>, name: &str, min: u16, max: u16) -> Result<u16, String> {
+    let number = value.and_then(Value::as_u64).and_then(|number| u16::try_from(number).ok());
+    number
+        .filter(|number| (min..=max).contains(number))
+        .ok_or_else(|| format!("set {name} to a number from {min} to {max}"))
+}
+
+fn check<R: ServiceRule + serde::de::DeserializeOwned>(fields: Value) -> Result<(), String> {
+    let rule: R = serde_json::from_value(fields).map_err(|error| error.to_string())?;
+    rule.validation_error().map_or(Ok(()), Err)
+}
+
+/// The name of a pattern, with its `*`, is one that only the permissions for its prefix cover.
+fn deletion(stored: &StoredObject, request: Request) -> Deletion {
+    Deletion { request, resource: Resource::Service, name: stored.object.name.clone() }
+}
