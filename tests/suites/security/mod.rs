@@ -17,5 +17,7 @@ mod secrets_in_messages;
 #[cfg(target_os = "linux")]
 mod secure_check;
 mod secured_agents;
+#[cfg(unix)]
+mod teams;
 mod tickets;
 pub(crate) mod tls;
