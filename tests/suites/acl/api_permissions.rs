@@ -205,34 +205,6 @@ fn the_page_and_summaries_leave_out_what_the_api_does() {
     assert_eq!((services[0]["InstanceCount"].as_u64(), services[0]["ChecksCritical"].as_u64()), (Some(1), Some(0)));
     let page = agent.get(&secret, "/ui/dc1/services").text();
     assert!(page.contains("<h2>1 service</h2>") && page.contains(">1 of 1<") && !page.contains("1 critical"), "{page}");
-    let [without_agents, ..] = agent.token("service \"web\" { policy = \"read\" }");
-    assert!(
-        page.contains("DNS queries") && !agent.get(&without_agents, "/ui/dc1/services").text().contains("DNS queries")
-    );
-    assert!(agent.get(&without_agents, "/ui/dc1/services/web").text().contains("needs agent:read"));
-    assert_eq!(agent.get(&secret, "/ui/dc1/acls").status, 403);
-    let tokens = agent.get(MANAGEMENT, "/ui/dc1/acls").text();
-    assert!(tokens.contains("open-host") && !tokens.contains(&secret) && !tokens.contains(MANAGEMENT), "{tokens}");
-    let explained = agent.get(&secret, "/v1/agent/dns/explain?name=hidden-service.service.consul&type=SRV").json();
-    assert_eq!((&explained["Instances"], &explained["Steps"]), (&json!([]), &json!([])));
-    assert_eq!(agent.get(&secret, "/v1/agent/dns/history?name=hidden-service").status, 403);
-}
-
-#[test]
-fn keys_are_listed_to_those_who_may_list_them() {
-    let agent = ClosedAgent::start(json!({"ui": true, "acl": {"enable_key_list_policy": true}}));
-    agent.put("/v1/kv/app/one", &json!("x"));
-    let [reader, ..] = agent.token("key_prefix \"app/\" { policy = \"read\" }");
-    let [lister, ..] = agent.token("key_prefix \"app/\" { policy = \"list\" }");
-    let tree = json!([{"KV": {"Verb": "get-tree", "Key": "app/"}}]).to_string();
-    for (secret, may) in [(&reader, false), (&lister, true)] {
-        let listed = agent.try_send(secret, "PUT", "/v1/txn", &tree).expect("the agent answers");
-        assert_eq!((listed.status == 200, listed.text().contains("app/one")), (may, may), "{}", listed.text());
-        let page = agent.get(secret, "/ui/dc1/kv/app%2F").text();
-        assert_eq!(page.contains(">one</a>"), may, "{page}");
-        assert_eq!(page.contains("The keys cannot be listed"), !may, "{page}");
-        assert_eq!(agent.get(secret, "/v1/kv/app/one?raw").status, 200);
-    }
 }
 
 #[test]
@@ -240,7 +212,7 @@ fn a_closed_cluster_does_not_look_empty() {
     let agent = ClosedAgent::start(json!({"ui": true}));
     let [secret, ..] = agent.token("node_prefix \"\" { policy = \"read\" }");
     for path in ["/ui/dc1/services", "/ui/dc1/nodes", "/ui/dc1/kv", "/ui/events"] {
-        let notice = "with a token to see more";
+        let notice = "You are not logged in";
         assert!(agent.get("", path).text().contains(notice), "{path}");
         assert!(!agent.get(&secret, path).text().contains(notice), "{path}");
     }

@@ -4,17 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use usher_model::api::{LOCK_KEY, SEMAPHORE_FLAGS, SemaphoreValue};
 
 use super::store::{ReadTarget, StoreRequest};
 use crate::kv_pair::ApiKvPair;
 
 /// Flags of a lock's key.
 const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
-/// Flags of a semaphore's keys.
-const SEMAPHORE_FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
-/// Name of the key that all contenders compete for.
-const LOCK: &str = ".lock";
 
 /// A lock or a semaphore, as one session sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,15 +63,6 @@ pub enum LockKeyError {
     Decoding(String),
 }
 
-/// Value of a semaphore's key.
-#[derive(Deserialize, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct SemaphoreValue {
-    limit: u64,
-    #[serde(default)]
-    holders: Option<BTreeMap<String, bool>>,
-}
-
 impl LockKeys {
     /// The keys below `prefix`, for up to `limit` holders.
     pub fn new(prefix: &str, limit: u64, session: &str) -> Self {
@@ -84,7 +71,7 @@ impl LockKeys {
 
     /// Key that all contenders compete for.
     pub fn lock_key(&self) -> String {
-        self.below(LOCK)
+        self.below(LOCK_KEY)
     }
 
     fn below(&self, name: &str) -> String {

@@ -30,6 +30,11 @@ impl CatalogState {
         self.indexed_sessions(self.sessions.of_node(node))
     }
 
+    /// The keys that a session has locked, in their order.
+    pub fn keys_held_by(&self, session: &Uuid) -> Vec<Arc<str>> {
+        self.sessions.keys_held_by(session)
+    }
+
     /// The table of sessions, for comparison with a later version.
     pub fn session_table(&self) -> &OrdMap<Uuid, Arc<Session>> {
         self.sessions.all()

@@ -47,6 +47,11 @@ impl SessionTable {
         self.all.get(id)
     }
 
+    pub(crate) fn keys_held_by(&self, id: &Uuid) -> Vec<Arc<str>> {
+        let from = (Bound::Included((*id, Arc::from(""))), Bound::Unbounded);
+        self.held_keys.range(from).take_while(|(holder, _)| holder == id).map(|(_, key)| key.clone()).collect()
+    }
+
     /// The sessions of a node, ordered by id.
     pub(crate) fn of_node(&self, node: &str) -> impl Iterator<Item = &Arc<Session>> {
         let from = (Bound::Included((FoldedName::from(node), Uuid::nil())), Bound::Unbounded);
@@ -80,9 +85,7 @@ impl SessionTable {
         }
         self.by_node.remove(&(node, *id));
         self.last_end_index = index;
-        let from = (Bound::Included((*id, Arc::from(""))), Bound::Unbounded);
-        let held: Vec<_> =
-            self.held_keys.range(from).take_while(|(holder, _)| holder == id).map(|(_, key)| key.clone()).collect();
+        let held = self.keys_held_by(id);
         for key in &held {
             self.held_keys.remove(&(*id, key.clone()));
         }

@@ -1,22 +1,12 @@
 //! The clients of a service or name in the whole cluster: their queries of the last hour, and those that failed.
 
 use maud::{Html, html};
-use usher_cluster::agent::Datacenter;
-use usher_http::context::RequestContext;
-use usher_model::{
-    api::ClientsView,
-    permission::{Permission, Resource},
-};
+use usher_model::api::ClientsView;
 
 use super::{chart::ChartWindow, frame::Site, time, widgets};
 
 /// Clients that are shown.
 const MAX_CLIENTS: usize = 100;
-
-/// Whether the caller may read the queries at this server. Without that, a service in use would seem to have no client.
-pub(super) fn are_readable(cx: &RequestContext, datacenter: &Datacenter) -> bool {
-    cx.authorizer.may(&Permission::read(Resource::Agent, &datacenter.agent().options().node_name))
-}
 
 /// Renders a card. Clients whose queries failed come first.
 pub(super) fn card(site: &Site<'_>, window: ChartWindow, clients: &ClientsView) -> Html {

@@ -5,16 +5,22 @@ use usher_http::{
     context::AgentContext,
     reply::{ApiError, Reply},
 };
-use usher_model::api::ForwardReport;
+use usher_model::{
+    api::ForwardReport,
+    permission::{Permission, Resource},
+};
 
 use super::{
     frame::{Site, UiSection},
-    site_for, widgets,
+    refusal_page, site_for, widgets,
 };
 
 /// `GET /ui/forwards`.
 pub(crate) async fn forwards(cx: AgentContext) -> Result<Reply, ApiError> {
     let site = site_for(&cx, cx.api.agent.own_datacenter());
+    if let Err(denied) = cx.authorize(&Permission::read(Resource::Agent, &cx.api.agent.options().node_name)) {
+        return refusal_page(&cx, site, denied);
+    }
     let forwards = (cx.api.forwards)();
     let content = html! {
         @if forwards.is_empty() {

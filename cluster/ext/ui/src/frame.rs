@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use http::StatusCode;
 use maud::{DOCTYPE, Html, html};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use usher_gossip::membership::Member;
 use usher_http::reply::Reply;
-use usher_model::TagKey;
+use usher_model::{TagKey, permission::PermissionDenied};
 use usher_raft::Leadership;
 
-use super::time;
+use super::{page_paths::segment, time};
 
 /// Content security policy: only resources of this agent, no inline scripts, and no embedding in other sites.
 const POLICY: &str = "default-src 'none'; script-src 'self'; connect-src 'self'; style-src 'self'; img-src data:; \
@@ -125,17 +124,17 @@ impl<'a> Site<'a> {
 
     /// The path to an object of this datacenter. Each part is encoded, so it may contain slashes.
     pub(super) fn link(&self, parts: &[&str]) -> String {
-        let mut path = format!("{}{}", self.root_path, encoded(self.datacenter));
+        let mut path = format!("{}{}", self.root_path, segment(self.datacenter));
         for part in parts {
             path.push('/');
-            path.push_str(&encoded(part));
+            path.push_str(&segment(part));
         }
         path
     }
 
     /// The path to the explanation of a DNS name.
     pub(super) fn link_to_name(&self, name: &str, kind: &str) -> String {
-        format!("{}names?name={}&type={kind}", self.root_path, encoded(name))
+        format!("{}names?name={}&type={kind}", self.root_path, segment(name))
     }
 
     /// The DNS name of a service.
@@ -184,9 +183,9 @@ impl<'a> Site<'a> {
                         (self.warnings())
                         div.title { h1 { (title) } (beside_title) }
                         @if self.has_login_notice && section != UiSection::Login {
-                            p.notice role="note" {
-                                "ACLs are enabled, and this page shows only what the anonymous token may read. "
-                                a href={ (self.root_path) "login" } { "Log in" } " with a token to see more."
+                            div.notice.login {
+                                p { "You are not logged in, so this page shows only what the anonymous token may read." }
+                                (self.login_form())
                             }
                         }
                         (content)
@@ -198,8 +197,19 @@ impl<'a> Site<'a> {
         Reply::text("text/html; charset=utf-8", page.into_string())
             .with_header("content-security-policy", POLICY)
             .with_header("x-content-type-options", "nosniff")
+            // The Back button must not show what an ended login could read.
+            .with_header("cache-control", "no-store")
             // With `no-referrer`, a browser sends `Origin: null` for the page's own forms.
             .with_header("referrer-policy", "same-origin")
+    }
+
+    pub(super) fn login_form(&self) -> Html {
+        html! {
+            form method="post" action={ (self.root_path) "login" } {
+                label { "Secret of a token " input type="password" name="token" autocomplete="current-password" required; }
+                button.primary { "Log in" }
+            }
+        }
     }
 
     fn header(&self, section: UiSection) -> Html {
@@ -212,7 +222,7 @@ impl<'a> Site<'a> {
                 div.bar {
                     a.brand href=(self.root_path) { img src=(ICON) alt="" width="24" height="24"; "Usher" }
                     span.datacenter title="Datacenter" { (self.datacenter) }
-                    @for other in &self.others { a.datacenter href={ (own(&encoded(other))) "/services" } { (other) } }
+                    @for other in &self.others { a.datacenter href={ (own(&segment(other))) "/services" } { (other) } }
                     span.serving {
                         span #live hidden { "Live" }
                         @if let Some(agent) = self.serving_agent { span { "Agent " b { (agent) } } }
@@ -254,6 +264,17 @@ impl<'a> Site<'a> {
         }
     }
 
+    /// The text in place of an empty list, from which access control may have removed entries.
+    pub(super) fn none_readable(&self, things: &str) -> Html {
+        html! { p.empty { "There are no " (things) @if self.user.is_some() { " that this token may read" } "." } }
+    }
+
+    /// Renders a 403 page with the reason that the API gives.
+    pub(super) fn not_allowed(&self, reason: &str) -> Reply {
+        let content = html! { p.notice.warning { (PermissionDenied::for_people(reason.trim_end())) "." } };
+        self.page(UiSection::None, "Not allowed", &content).with_status(StatusCode::FORBIDDEN)
+    }
+
     /// Renders a 404 page with this text.
     pub(super) fn not_found(&self, text: &str) -> Reply {
         self.page(UiSection::None, "Not found", &html! { p.notice { (text) } }).with_status(StatusCode::NOT_FOUND)
@@ -263,14 +284,10 @@ impl<'a> Site<'a> {
 fn out_of_date(since: Option<Duration>) -> Html {
     let since = since.filter(|since| since.as_secs() > 0).map(|since| format!(" for {}", time::exact_words(since)));
     html! {
-        p.notice.critical role="status" {
+        p.notice.critical role="status" data-behind {
             "The servers have had no leader" (since.unwrap_or_default()) ": writes fail, and this page may be stale."
         }
     }
-}
-
-fn encoded(text: &str) -> String {
-    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
 /// An agent's version of Usher.

@@ -3,14 +3,18 @@
 use maud::{Html, html};
 use usher_catalog::CatalogState;
 use usher_consul::kv::authorize_listing;
-use usher_http::{context::RequestContext, reply::Reply};
+use usher_http::{
+    context::RequestContext,
+    reply::{ApiError, Reply},
+};
 use usher_model::permission::{Permission, PermissionDenied, Resource};
-use uuid::Uuid;
 
 use super::{
     actions::is_permitted,
     frame::{Site, UiSection},
+    kv_forms,
     listing::ListQuery,
+    locks::{LockRole, describe_session},
     widgets,
 };
 
@@ -21,30 +25,25 @@ const MAX_CHARACTERS: usize = 64 * 1024;
 /// Bytes shown of a binary value.
 const MAX_BYTES: usize = 256;
 
-/// Renders a folder, if the path is empty or ends in a slash, or a key. Consul's page has its editor at `KEY/edit`.
-/// `?filter=` has words to find in the keys in and below a folder.
-pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, path: &str) -> Reply {
+/// Renders a key. Its version is beside its value, for the script.
+pub(super) fn key(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, key: &str) -> Result<Reply, ApiError> {
+    cx.authorize(&Permission::read(Resource::Key, key))?;
+    let Some(pair) = state.key(key).value else { return Ok(site.not_found(&format!("There is no key {key}."))) };
+    let content = html! {
+        (breadcrumbs(site, key))
+        section.card #stored data-key="stored" data-index=(pair.modify_index) data-flags=(pair.flags) {
+            div.head { h2 { "Value" } span.quiet { "Flags " (pair.flags) ", last changed at index " (pair.modify_index) } }
+            @if let Some(role) = LockRole::of(cx, state, &pair) { p { (role.describe(cx, state)) } }
+            (value(&pair.value))
+        }
+        (kv_forms::editor(cx, site, &pair))
+    };
+    Ok(site.page_with(UiSection::Keys, key, &kv_forms::key_removal(cx, site, state, &pair), &content))
+}
+
+/// Renders a folder, whose path is empty or ends in a slash. `?filter=` has words to find in the keys in and below it.
+pub(super) fn folder(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, path: &str) -> Reply {
     let may = |key: &str| cx.may_see(&Permission::read(Resource::Key, key));
-    let may_write = |key: &str| is_permitted(cx, &Permission::write(Resource::Key, key));
-    // A key may have the name of a folder. Its value is at `FOLDER//edit`.
-    let names = [Some(path).filter(|path| !path.ends_with('/')), path.strip_suffix("/edit")];
-    let key = names.into_iter().flatten().find_map(|key| state.key(key).value);
-    if let Some(pair) = key.filter(|pair| may(&pair.key)) {
-        let content = html! {
-            (breadcrumbs(site, &pair.key))
-            (widgets::card("Value", &format!("Flags {}, last changed at index {}", pair.flags, pair.modify_index), &html! {
-                @if let Some(session) = pair.session { (holder(cx, site, state, &session)) }
-                (value(&pair.value))
-            }))
-            @if let Some((value, windows)) = editable(&pair.value).filter(|_| may_write(&pair.key)) {
-                (editor(site, &KvEdit { key: &pair.key, value, windows, index: pair.modify_index, flags: pair.flags }))
-            }
-        };
-        return site.page(UiSection::Keys, &pair.key, &content);
-    }
-    if !path.is_empty() && !path.ends_with('/') {
-        return site.not_found(&format!("There is no key {path}."));
-    }
     let permitted = authorize_listing(cx, path);
     let query = ListQuery::new(cx, site.link(&["kv", path]), MAX_KEYS);
     // A search goes through the folders below, too.
@@ -76,7 +75,10 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, p
                                 a href=(site.link(&["kv", name])) { (name.trim_prefix(path)) }
                             }
                             @if let Some(pair) = state.key(name).value {
-                                @if pair.session.is_some() { span.tag { "locked" } }
+                                @if let Some(role) = LockRole::of(cx, state, &pair) {
+                                    span.tag { (role.label()) }
+                                    @if let [holder] = role.holders() { span.quiet.extra { (describe_session(cx, state, holder)) } }
+                                }
                                 span.quiet { (widgets::counted(pair.value.len(), "byte")) }
                             }
                         }
@@ -85,63 +87,10 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, p
             }
             (query.pager(names.len()))
         }
-        @if may_write(path) || varies_in(path) {
-            (editor(site, &KvEdit { key: path, value: "", windows: false, index: 0, flags: 0 }))
-        }
+        (kv_forms::new_key(cx, site, path))
     };
-    site.page(UiSection::Keys, if path.is_empty() { "Keys" } else { path }, &content)
-}
-
-/// The session that holds a key; its ID alone if the caller may not read it.
-fn holder(cx: &RequestContext, site: &Site<'_>, state: &CatalogState, id: &Uuid) -> Html {
-    let session = state.session(id).value.filter(|it| cx.may_see(&Permission::read(Resource::Session, &it.node)));
-    html! {
-        p {
-            "Held by session "
-            @if let Some(session) = &session {
-                @if !session.name.is_empty() { b { (session.name) } " " }
-                "of node " a href=(site.link(&["nodes", &session.node])) { (session.node) } ", "
-            }
-            code { (id) } "."
-        }
-    }
-}
-
-/// The data of the edit form.
-struct KvEdit<'k> {
-    /// The key, or the folder of a new one.
-    key: &'k str,
-    value: &'k str,
-    /// Whether lines end in CRLF.
-    windows: bool,
-    /// The key's `ModifyIndex`; 0 for a new key.
-    index: u64,
-    flags: u64,
-}
-
-/// Returns the value if a browser's text field preserves it, and whether its lines end in CRLF. Such a field has a
-/// single kind of line end and no control characters.
-fn editable(bytes: &[u8]) -> Option<(&str, bool)> {
-    let text = std::str::from_utf8(bytes).ok()?;
-    let windows = text.contains("\r\n");
-    let holds = |character: char| !character.is_control() || character == '\t' || (character == '\n' && !windows);
-    text.split("\r\n").all(|part| part.chars().all(holds)).then_some((text, windows))
-}
-
-/// The edit form, which the script shows and sends. A change is saved only if the key still has this index.
-fn editor(site: &Site<'_>, edited: &KvEdit<'_>) -> Html {
-    let KvEdit { key, value, windows, index, flags } = edited;
-    let is_new = *index == 0;
-    html! {
-        form.card.edit hidden data-keep data-keys={ (site.link(&["kv"])) "/" } data-dc=(site.datacenter()) data-index=(index) data-flags=(flags)
-            data-windows[*windows] {
-            h2 { @if is_new { "New key" } @else { "Change" } }
-            label { "Key " input name="key" value=(key) size="40" required readonly[!is_new]; }
-            label { "Value " textarea name="value" rows="6" { "\n" (value) } }
-            p { button.primary { "Save" } @if !is_new { " " button.danger name="remove" { "Remove" } } }
-            p role="status" {}
-        }
-    }
+    let title = if path.is_empty() { "Keys" } else { path };
+    site.page_with(UiSection::Keys, title, &kv_forms::folder_removal(cx, site, state, path), &content)
 }
 
 /// Links to the folders of a key.
@@ -191,15 +140,6 @@ mod tests {
         assert!(value(&[0, 255]).into_string().contains("2 bytes of binary data"));
         assert!(value(b"a\0b").into_string().contains("61 00 62"));
         assert!(value(b"").into_string().contains("empty"));
-    }
-
-    #[test]
-    fn only_what_a_field_gives_back_unchanged_is_edited() {
-        assert_eq!(editable("a\tü\n".as_bytes()), Some(("a\tü\n", false)));
-        assert_eq!(editable(b"a\r\nb\r\n"), Some(("a\r\nb\r\n", true)));
-        for bytes in [&b"a\r\nb\n"[..], b"a\rb", b"a\0", b"\x1b[1m", &[255]] {
-            assert_eq!(editable(bytes), None, "{bytes:?}");
-        }
     }
 
     #[test]

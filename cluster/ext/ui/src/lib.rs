@@ -23,15 +23,18 @@ mod frame;
 mod health;
 mod hooks;
 mod kv;
+mod kv_forms;
 mod listing;
 mod live;
 pub(crate) mod live_pages;
+mod locks;
 mod login;
 pub(crate) mod logins;
 mod names;
 mod node_list;
 mod node_page;
 mod overview;
+mod page_paths;
 mod problems;
 mod queries;
 mod service_list;
@@ -43,8 +46,9 @@ mod time;
 mod traffic_form;
 mod widgets;
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, sync::Arc, time::Instant};
 
+use http::StatusCode;
 use usher_consul::EventBuffer;
 use usher_http::{
     context::{AgentContext, ItemPermission, RequestContext, render_in_queue},
@@ -74,6 +78,8 @@ const PATH: &str = "/ui/";
 const API: &str = "~/v1/";
 /// Query parameter of a forwarded request: the path of the page on the agent that forwards it.
 const ROOT_PARAM: &str = "at";
+/// Header of a page about a datacenter, with the microseconds that its server took to render it.
+const RENDER_TIME_HEADER: &str = "x-usher-render-time";
 
 /// The response to a browser at an agent whose page is off.
 const DISABLED_NOTICE: &str =
@@ -81,16 +87,18 @@ const DISABLED_NOTICE: &str =
 
 /// All routes. The server needs the same `logins` as its [`WebPages`](usher_http::web_pages::WebPages).
 pub fn routes(logins: Arc<Logins>, buffer: Arc<EventBuffer>) -> Vec<Route> {
-    let pages = Arc::<LivePages>::default();
+    let (pages, logins_of_streams) = (Arc::<LivePages>::default(), logins.clone());
     vec![
         get("/ui/", Auth::Filtered, view).by(Server).with_protocol(&PageProtocol),
-        get("/ui/live", Auth::Public, move |cx: AgentContext| stream_changes(cx, pages.clone())),
+        get("/ui/live", Auth::Public, move |cx: AgentContext| {
+            stream_changes(cx, pages.clone(), logins_of_streams.clone())
+        }),
         get("/ui/login", Auth::Public, login),
         post("/ui/login", Auth::Public, move |cx: AgentContext| submit_login(cx, logins.clone())),
-        get("/ui/names", Auth::AgentRead, names),
+        get("/ui/names", Auth::Filtered, names),
         get("/ui/agent", Auth::Public, this_agent),
         get("/ui/events", Auth::Filtered, move |cx: AgentContext| events(cx, buffer.clone())),
-        get("/ui/forwards", Auth::AgentRead, forwards),
+        get("/ui/forwards", Auth::InHandler, forwards),
         get("/ui/assets/", Auth::Public, asset),
     ]
 }
@@ -110,15 +118,20 @@ fn resolve_path<'p>(options: &Options, peer: RequestSource, path: &'p str) -> Ui
     let is_within = path.starts_with(PATH) || path == PATH.trim_end_matches('/');
     let Some(own) = options.ui.path.as_deref().filter(|_| peer != RequestSource::Agent) else {
         // The agent that received the request from the client has checked whether the page is enabled.
-        return if is_within && peer != RequestSource::Agent { UiRoute::Disabled } else { UiRoute::Path(path.into()) };
+        return match (is_within, peer) {
+            (false, _) => UiRoute::Path(path.into()),
+            (true, RequestSource::Agent) => UiRoute::Path(page_paths::of_page(path.into())),
+            (true, _) => UiRoute::Disabled,
+        };
     };
     if path == "/" || path == own.trim_end_matches('/') {
         return UiRoute::Redirect(own.to_owned());
     }
     match path.strip_prefix(own) {
-        Some(rest) if rest.starts_with(API) => UiRoute::Path(rest.trim_start_matches('~').into()),
-        Some(_) if own == PATH => UiRoute::Path(path.into()),
-        Some(rest) => UiRoute::Path(format!("{PATH}{rest}").into()),
+        Some(rest) if rest.starts_with(API) => {
+            UiRoute::Path(page_paths::without_dot_mark(rest.trim_start_matches('~').into()))
+        }
+        Some(rest) => UiRoute::Path(page_paths::of_page(format!("{PATH}{rest}").into())),
         None if is_within => UiRoute::NotFound,
         None => UiRoute::Path(path.into()),
     }
@@ -161,7 +174,21 @@ async fn view(cx: RequestContext) -> Result<Reply, ApiError> {
     if let Ok(datacenter) = cx.datacenter() {
         query::ensure_consistency(datacenter, Consistency::Stale).await.map_err(ApiError::with_read_headers)?;
     }
-    render_in_queue(cx, render_view).await
+    let render_timed = |cx: &RequestContext| {
+        let started = Instant::now();
+        Ok(render_view(cx)?.with_header(RENDER_TIME_HEADER, started.elapsed().as_micros().to_string()))
+    };
+    render_in_queue(cx, render_timed).await
+}
+
+/// Renders a refusal as a page, which offers a login only to those who have none.
+fn refusal_page(cx: &RequestContext, site: Site<'_>, error: ApiError) -> Result<Reply, ApiError> {
+    match error.status {
+        StatusCode::FORBIDDEN => {
+            Ok(site.with_login_notice(login::is_anonymous(&cx.authorizer)).not_allowed(&error.message))
+        }
+        _ => Err(error),
+    }
 }
 
 fn render_view(cx: &RequestContext) -> Result<Reply, ApiError> {
@@ -185,18 +212,20 @@ fn render_view(cx: &RequestContext) -> Result<Reply, ApiError> {
         .with_datacenters(datacenter.other_datacenters());
     let state = datacenter.catalog().last_known();
     let (section, rest) = rest.split_once('/').unwrap_or((rest, ""));
-    Ok(match (section, rest) {
-        ("" | "services", "") => service_list::view(cx, &site, &state, datacenter),
-        ("services", name) => service_page::view(cx, &site, &state, datacenter, name),
-        ("nodes", "") => node_list::view(cx, &site, &state, datacenter),
-        ("nodes", name) => node_page::view(cx, &site, &state, datacenter, name),
-        ("acls", _) => acls::view(cx, &site, &state)?,
-        ("queries", _) => queries::list(cx, &site, &state),
-        ("sessions", _) => sessions::list(cx, &site, &state),
-        ("kv", key) => kv::view(cx, &site, &state, key),
-        ("overview", _) => overview::view(cx, &site, &state, datacenter)?,
-        _ => site.not_found("There is no such page."),
-    })
+    let page = match (section, rest) {
+        ("" | "services", "") => Ok(service_list::view(cx, &site, &state, datacenter)),
+        ("services", name) => Ok(service_page::view(cx, &site, &state, datacenter, name)),
+        ("nodes", "") => Ok(node_list::view(cx, &site, &state, datacenter)),
+        ("nodes", name) => Ok(node_page::view(cx, &site, &state, datacenter, name)),
+        ("acls", _) => acls::view(cx, &site, &state),
+        ("queries", _) => Ok(queries::list(cx, &site, &state)),
+        ("sessions", _) => Ok(sessions::list(cx, &site, &state)),
+        ("kv", folder) if folder.is_empty() || folder.ends_with('/') => Ok(kv::folder(cx, &site, &state, folder)),
+        ("kv" | "key", key) => kv::key(cx, &site, &state, key),
+        ("overview", _) => overview::view(cx, &site, &state, datacenter),
+        _ => Ok(site.not_found("There is no such page.")),
+    };
+    page.or_else(|error| refusal_page(cx, site, error))
 }
 
 /// `GET /ui/assets/…`: the style sheet and the script.

@@ -20,6 +20,6 @@ pub(crate) type PageKey = (String, String);
 pub(crate) struct RenderedPage {
     /// Its content, in the parts that changes are sent in.
     pub(crate) pieces: Arc<Vec<Box<str>>>,
-    /// Error of the last attempt to render the page.
-    pub(crate) error: Option<String>,
+    /// The reason why it is not current.
+    pub(crate) behind: Option<String>,
 }

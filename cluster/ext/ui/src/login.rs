@@ -16,7 +16,6 @@ use usher_http::{
     params::QueryParams,
     reply::{ApiError, Reply, ReplyBody},
 };
-use usher_model::permission::PermissionDenied;
 use usher_telemetry::audit::AuditCaller;
 
 use super::{Logins, PATH, frame::UiSection, is_ui_view, link_root, site_for};
@@ -36,8 +35,11 @@ pub(super) fn user_label(authorizer: &Authorizer) -> Option<String> {
 /// Whether the caller sees only what everybody may see, in a cluster that hides the rest.
 pub(super) fn is_logged_out(authorizer: &Authorizer) -> bool {
     let settings = authorizer.settings();
-    let is_nobody = authorizer.accessor().is_none_or(|accessor| accessor == AclToken::ANONYMOUS);
-    settings.enabled && !settings.allow_by_default && is_nobody
+    settings.enabled && !settings.allow_by_default && is_anonymous(authorizer)
+}
+
+pub(super) fn is_anonymous(authorizer: &Authorizer) -> bool {
+    authorizer.accessor().is_none_or(|accessor| accessor == AclToken::ANONYMOUS)
 }
 
 /// `GET /ui/login`.
@@ -90,11 +92,9 @@ async fn page(cx: &AgentContext, error: Option<&str>) -> Reply {
             @if let Some(error) = error { p.notice.critical role="alert" { (error) "." } }
             section.card.narrow {
                 (token_notice(&authorizer))
-                form.edit method="post" action=(login_path) {
-                    label { "Secret of a token " input type="password" name="token" autocomplete="current-password" required; }
-                    p { button.primary { "Log in" } " " span.quiet { "You stay logged in until the browser is closed." } }
-                }
-                form method="post" action=(login_path) { button { "Log out" } }
+                (site.login_form())
+                p.quiet { "You stay logged in until the browser is closed." }
+                @if !cx.login.is_empty() { form method="post" action=(login_path) { button { "Log out" } } }
             }
         },
     };
@@ -113,7 +113,7 @@ fn token_notice(authorizer: &Authorizer) -> Html {
     }
 }
 
-/// Renders a 403 for a page as a page with a link to the login. Other outcomes stay as they are.
+/// Renders a 403 that no page has explained, as for an unknown token, as a page that asks for a login. Other outcomes stay as they are.
 pub(crate) fn explain_refusal(
     options: &Options,
     datacenter: &str,
@@ -135,9 +135,5 @@ pub(crate) fn explain_refusal(
     }
     let at = options.ui.path.as_deref().unwrap_or(PATH);
     let site = super::frame::Site::new(at, datacenter).with_user(Some("Log in".to_owned()));
-    let content = html! {
-        p.notice.warning { (PermissionDenied::for_people(reason.trim_end())) "." }
-        p { a href={ (at) "login" } { "Log in" } " with a token that has this permission." }
-    };
-    Ok(site.page(UiSection::None, "Not allowed", &content).with_status(StatusCode::FORBIDDEN))
+    Ok(site.with_login_notice(true).not_allowed(&reason))
 }

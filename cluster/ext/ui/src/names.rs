@@ -12,17 +12,21 @@ use usher_http::{
     context::{AgentContext, render_report},
     reply::{ApiError, Reply},
 };
-use usher_model::api::{
-    ChangeView, ClientsView, Explanation, NameHistoryView, NameStatsView, SecondaryStatus, parse_time, plain_head,
-    plain_reason, plain_step,
+use usher_model::{
+    api::{
+        ChangeView, ClientsView, Explanation, NameHistoryView, NameStatsView, SecondaryStatus, parse_time, plain_head,
+        plain_reason, plain_step,
+    },
+    permission::{Permission, Resource},
 };
 
 use super::{
+    actions::is_permitted,
     changes,
     chart::ChartWindow,
     clients,
     frame::{Site, UiSection},
-    site_for, time, widgets,
+    refusal_page, site_for, time, widgets,
 };
 
 /// Record types offered in the form.
@@ -39,10 +43,13 @@ pub(crate) async fn names(cx: AgentContext) -> Result<Reply, ApiError> {
     let found = match (cx.api.dns.as_deref(), name) {
         (None, _) => html! { p.notice { "This agent does not answer DNS." } },
         (Some(dns), "") => {
-            let secondaries = dns.secondaries();
+            let may_read_agent =
+                is_permitted(&cx, &Permission::read(Resource::Agent, &cx.api.agent.options().node_name));
+            let secondaries = if may_read_agent { dns.secondaries() } else { Vec::new() };
             html! { (top_names_tables(&cx, &site).await) (secondaries_table(&secondaries)) }
         }
         (Some(_), name) => match explain_to_caller(&cx, name, kind, false).await {
+            Err(denied) if denied.is_denial => return refusal_page(&cx, site, denied),
             Err(failure) => html! { p.notice.critical role="alert" { (failure.message) } },
             Ok(explanation) => {
                 let history = name_history(&cx, name).await;

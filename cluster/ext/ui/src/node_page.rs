@@ -23,17 +23,16 @@ use super::{
 /// Other nodes whose round-trip time is shown.
 const MAX_DISTANCES: usize = 10;
 
-/// Renders the page. The paths of Consul's page continue after the name.
+/// Renders the page.
 pub(super) fn view(
     cx: &RequestContext,
     site: &Site<'_>,
     state: &KnownCatalog,
     datacenter: &Datacenter,
-    path: &str,
+    name: &str,
 ) -> Reply {
-    let name = path.split('/').next().unwrap_or_default();
-    let named = [path, name].into_iter().find_map(|name| state.stored_node(name));
-    let Some(entry) = named.filter(|entry| cx.may_read_item(&ItemPermission::node(&entry.node.name))) else {
+    let Some(entry) = state.stored_node(name).filter(|entry| cx.may_read_item(&ItemPermission::node(&entry.node.name)))
+    else {
         return site.not_found(&format!("There is no node {name}."));
     };
     let node = &*entry.node;

@@ -23,7 +23,6 @@ use usher_model::{
 
 use super::{
     chart::ChartWindow,
-    clients,
     frame::{Site, UiSection},
     health::{InstanceCounts, ServiceState},
     listing::ListQuery,
@@ -88,7 +87,7 @@ fn sort(rows: &mut [ServiceRow<'_>], by: &str) {
 /// Renders the page. `?filter=` has words to find in names, tags and addresses.
 pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, datacenter: &Datacenter) -> Reply {
     let query = ListQuery::new(cx, site.link(&["services"]), ROWS_PER_PAGE);
-    let queries = clients::are_readable(cx, datacenter).then(|| minutes_by_service(cx)).flatten();
+    let queries = minutes_by_service(cx);
     let has_queries = queries.is_some();
     let queries = queries.unwrap_or_default();
     let report = status_report(cx, datacenter);

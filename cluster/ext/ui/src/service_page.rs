@@ -41,17 +41,6 @@ const INSTANCES_PER_PAGE: usize = 200;
 /// With fewer instances, the page has no form that selects among them.
 const MIN_FILTERED: usize = 8;
 
-/// Finds the service in a path. The paths of Consul's page continue after the name, which may itself contain slashes.
-fn find_service<'s>(state: &'s KnownCatalog, path: &str) -> Option<&'s ServiceEntry> {
-    let mut name = path.trim_end_matches('/');
-    loop {
-        if let Some(entry) = state.stored_service(name) {
-            return Some(entry);
-        }
-        name = name.rsplit_once('/')?.0;
-    }
-}
-
 /// The changes of a service on the nodes that the caller may read, the newest first.
 pub(super) fn readable_changes(cx: &RequestContext, history: &History, service: &str) -> Vec<InstanceTransition> {
     let mut changes = history.of(service);
@@ -67,7 +56,7 @@ pub(super) fn view(
     datacenter: &Datacenter,
     path: &str,
 ) -> Reply {
-    let entry = find_service(state, path);
+    let entry = state.stored_service(path).map(AsRef::as_ref);
     let name = entry.map_or(path, ServiceEntry::name);
     let absence = format!("There is no service {path}.");
     if !cx.may_read_item(&ItemPermission::service(name)) {
@@ -258,9 +247,6 @@ fn past(
     html! {
         div.columns.uneven {
             @match clients_of(cx, QuerySubject::Service(name)) {
-                Ok(found) if found.questions == 0 && !clients::are_readable(cx, datacenter) => {
-                    (widgets::card("Clients", "", &widgets::empty("A token needs agent:read to see the clients.")))
-                }
                 Ok(found) => (clients::card(site, window, &found)),
                 Err(failure) => (widgets::card("Clients", "", &widgets::empty(&failure.message))),
             }

@@ -171,7 +171,7 @@ pub(super) const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("GET /ui/live", "?path=/ui/dc1/services", "", Nothing),
     ("GET /ui/login", "", "", Nothing),
     ("POST /ui/login", "", "token=", Nothing),
-    ("GET /ui/names", "", "", All(&["agent"])),
+    ("GET /ui/names", "", "", Known),
     ("GET /ui/agent", "", "", Nothing),
     ("GET /ui/events", "", "", ToSee(&["event"])),
     ("GET /ui/forwards", "", "", All(&["agent"])),

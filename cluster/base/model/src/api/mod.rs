@@ -22,6 +22,7 @@ mod dns;
 mod explanation_words;
 mod operator;
 mod registration;
+mod semaphore;
 mod status;
 mod traffic;
 
@@ -30,8 +31,8 @@ use std::time::SystemTime;
 use serde::{Deserialize, Deserializer};
 
 pub use self::{
-    acl::*, action::*, agent::*, catalog::*, dns::*, explanation_words::*, operator::*, registration::*, status::*,
-    traffic::*,
+    acl::*, action::*, agent::*, catalog::*, dns::*, explanation_words::*, operator::*, registration::*, semaphore::*,
+    status::*, traffic::*,
 };
 
 /// Header of a response with its warnings.
