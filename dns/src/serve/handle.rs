@@ -102,6 +102,10 @@ impl DnsInspector for DnsHandle {
         service_of(name, &self.state.snapshot().context())
     }
 
+    fn is_missing_name(&self, address: &str) -> bool {
+        usher_dns_core::explain::is_missing_name(address, &self.state.snapshot().context())
+    }
+
     fn instances<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<InstanceList, InspectionError>> {
         Box::pin(async move {
             let query = self.instance_query(name).map_err(|error| InspectionError::Invalid(error.to_string()))?;

@@ -54,6 +54,11 @@ pub fn describe_unusable(address: &str) -> String {
     format!("its address {address:?} {}", address_mistake(address))
 }
 
+/// The same for an address that is a name of Usher's own, and has no records.
+pub fn describe_missing_name(address: &str) -> String {
+    format!("its address {address:?} is a name that DNS does not resolve")
+}
+
 /// Whether resolvers take these labels as the beginning of a host name. Underscores count as letters.
 pub fn are_host_labels(labels: &str) -> bool {
     labels.split('.').all(|label| is_host_label(label) && !label.starts_with('-') && !label.ends_with('-'))

@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use usher_model::{
     Check, CheckRole, HealthStatus, LAN_IPV4, LAN_IPV6, Node, Service,
-    discoverability::{is_unspecified, is_usable_address},
+    discoverability::{is_unspecified, is_usable_address, parse_address},
 };
 
 use super::{HostAddress, NodeEntry, Standing};
@@ -80,15 +80,27 @@ impl ServiceInstance {
     }
 
     /// The address that DNS prefers for a query of any family.
-    pub fn dns_address<'a>(&'a self) -> &'a str {
-        let of_service = |tag| self.service.tagged_addresses.get(tag).map(|tagged| &tagged.address);
-        let of_node = |tag| self.node.tagged_addresses.get(tag);
-        let tagged = |addresses: [Option<&'a String>; 2]| {
-            addresses.into_iter().flatten().find(|address| !address.is_empty() && !is_unspecified(address))
+    pub fn dns_address(&self) -> &str {
+        self.address_by_tags(&[LAN_IPV6, LAN_IPV4])
+    }
+
+    /// The addresses that DNS has for it: that for IPv4 first, or a single host name.
+    pub fn dns_addresses(&self) -> Vec<&str> {
+        let of_family = |(tag, is_ipv4)| {
+            let address = self.address_by_tags(&[tag]);
+            parse_address(address).is_some_and(|ip| ip.to_canonical().is_ipv4() == is_ipv4).then_some(address)
         };
-        let of_service = tagged([LAN_IPV6, LAN_IPV4].map(of_service));
+        let addresses: Vec<_> = [(LAN_IPV4, true), (LAN_IPV6, false)].into_iter().filter_map(of_family).collect();
+        if addresses.is_empty() { vec![self.dns_address()] } else { addresses }
+    }
+
+    fn address_by_tags<'a>(&'a self, tags: &[&str]) -> &'a str {
+        let of_service = |tag: &str| self.service.tagged_addresses.get(tag).map(|tagged| &tagged.address);
+        let of_node = |tag: &str| self.node.tagged_addresses.get(tag);
+        let is_set = |address: &&'a String| !address.is_empty() && !is_unspecified(address);
+        let of_service = tags.iter().copied().filter_map(of_service).find(is_set);
         let own = of_service.or(Some(&self.service.address).filter(|address| !address.is_empty()));
-        own.or_else(|| tagged([LAN_IPV6, LAN_IPV4].map(of_node))).unwrap_or(&self.node.address)
+        own.or_else(|| tags.iter().copied().filter_map(of_node).find(is_set)).unwrap_or(&self.node.address)
     }
 
     /// Whether a client can connect to that.

@@ -6,11 +6,11 @@ use usher_catalog::{
 use usher_model::{
     Check, HealthStatus,
     api::{Explanation, InstanceExplanation},
-    discoverability::{describe_unusable, has_valid_ports},
+    discoverability::{describe_missing_name, describe_unusable, has_valid_ports},
     permission::{Permission, Resource},
 };
 
-use super::stable_names;
+use super::{is_missing_name, stable_names};
 use crate::{
     answer::{
         AnswerContext, DatacenterResult, NodeHostName, RenderedInstance, SelectedService, SrvRank, StableInstances,
@@ -83,7 +83,7 @@ impl InstanceExplainer<'_> {
         };
         let answerable = verdicts.iter().filter(|verdict| verdict.is_ok()).count();
         let listed = entry.instances.iter().zip(verdicts).take(MAX_INSTANCES);
-        explanation.instances.extend(listed.map(|(instance, verdict)| explain_instance(instance, verdict)));
+        explanation.instances.extend(listed.map(|(instance, verdict)| explain_instance(instance, self.qtype, verdict)));
         steps.push(format!("{answerable} of {all} may be answered"));
         if entry.instances.len() > MAX_INSTANCES {
             steps.push(format!("the first {MAX_INSTANCES} are shown"));
@@ -117,6 +117,10 @@ impl InstanceExplainer<'_> {
                 format!("{}: nearer zones have enough healthy instances", describe_locality(instance))
             }
         })?;
+        let host = instance.dns_address();
+        if self.is_rfc_mode() && is_missing_name(host, &self.found.context) {
+            return Err(describe_missing_name(host));
+        }
         let has_metadata_records = matches!(self.conditions, NameConditions::Filter(_)) && self.is_rfc_mode();
         if let Some(key) = missing_metadata(instance, self.qtype).filter(|_| has_metadata_records) {
             return Err(format!("its metadata has no valid {key:?}"));
@@ -287,13 +291,15 @@ fn describe_checks(instance: &ServiceInstance, is_wanted: impl Fn(&Check) -> boo
     matching.map(|check| describe(check)).collect::<Vec<_>>().join("; ")
 }
 
-fn explain_instance(instance: &ServiceInstance, verdict: Result<String, String>) -> InstanceExplanation {
+fn explain_instance(instance: &ServiceInstance, qtype: u16, verdict: Result<String, String>) -> InstanceExplanation {
     let answerable = verdict.is_ok();
+    let addresses = instance.dns_addresses();
+    let address = if qtype == rtype::AAAA { addresses.last() } else { addresses.first() };
     let metadata_errors = describe_errors(&instance.service.meta).into_iter();
     InstanceExplanation {
         node: instance.node.name.to_string(),
         id: instance.service.id.to_string(),
-        address: instance.registered_address().to_owned(),
+        address: address.copied().unwrap_or_default().to_owned(),
         port: instance.service.port,
         status: instance.status.as_str().to_owned(),
         answerable,

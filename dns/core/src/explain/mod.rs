@@ -39,6 +39,7 @@ use crate::{
         HEADER, IN, flag,
         name::{InvalidName, display_name, encoded_name},
         qname::QName,
+        rcode,
         request::DnsRequest,
         rtype,
     },
@@ -216,6 +217,17 @@ impl ExplainQuery {
         };
         explainer.explain(explanation);
     }
+}
+
+/// Whether an address is a name in the agent's domains that is known not to exist.
+pub fn is_missing_name(address: &str, context: &AnswerContext<'_>) -> bool {
+    ExplainQuery::new(address, "A").is_ok_and(|query| {
+        query.is_in_domain(context.config) && {
+            let (request, mut out) = (query.request(context), Answer::default());
+            answer(&request, None, AnswerLimit::NONE, context, &mut InstancePicker::new(0), &mut out);
+            out.rcode == rcode::NXDOMAIN
+        }
+    })
 }
 
 /// Says which datacenter answers, unless the name is simply answered from the agent's own.

@@ -44,6 +44,10 @@ impl DnsInspector for BusyDns {
         None
     }
 
+    fn is_missing_name(&self, _: &str) -> bool {
+        false
+    }
+
     fn record_execution(&self, _: &str, _: bool) {}
 
     fn query_stats(&self) -> Option<QueryStats> {

@@ -24,6 +24,9 @@ pub trait DnsInspector: Send + Sync {
     /// The service that `name` refers to, if it is one in this datacenter.
     fn service_of(&self, name: &str) -> Option<String>;
 
+    /// Whether an address is a name in this agent's domains that is known not to exist.
+    fn is_missing_name(&self, address: &str) -> bool;
+
     /// Counts an execution of a prepared query as a query for its DNS name.
     fn record_execution(&self, query_name: &str, has_instances: bool);
 
@@ -75,7 +78,7 @@ api_types! {
         node: String,
         #[serde(rename = "ServiceID")]
         id: String,
-        /// The address of the service, else that of its node.
+        /// Its address for the type of the query.
         address: String,
         port: i64,
         status: String,
