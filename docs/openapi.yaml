@@ -3314,7 +3314,7 @@ components:
 
     Change:
       type: object
-      required: [Time, Node, ServiceID, Address, Port, Before, After, Answered, Why]
+      required: [Time, Node, ServiceID, Address, Port, Before, After, Answered, Maintenance, Why]
       properties:
         Time: {type: string}
         Node: {type: string}
@@ -3324,6 +3324,7 @@ components:
         Before: {type: string, description: 'A status, `draining`, or empty if the instance did not exist.'}
         After: {type: string, description: 'A status, `draining`, or empty if the instance did not exist.'}
         Answered: {type: boolean, description: Whether DNS may return it afterwards.}
+        Maintenance: {type: boolean, description: Whether maintenance is the reason why it is critical afterwards.}
         Why: {type: string}
 
     FailOpenRequest:

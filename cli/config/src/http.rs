@@ -38,6 +38,7 @@ pub(crate) fn http_options(
             dashboard: dashboard(settings, warnings),
             path: settings.ui_config.enabled.unwrap_or(settings.ui).then(|| page_path(settings)).transpose()?,
             dns_port: enabled_port(settings.ports.dns),
+            datacenter: settings.datacenter.to_ascii_lowercase(),
             domain: settings.domain.trim_matches('.').to_lowercase(),
         },
         ..parsed

@@ -108,13 +108,15 @@ pub struct UiOptions {
     /// The port of this agent's DNS, for the commands that pages show.
     pub dns_port: Option<u16>,
     pub domain: String,
+    /// That of this agent.
+    pub datacenter: String,
     /// URL template of a service's dashboard.
     pub dashboard: Option<String>,
 }
 
 impl Default for UiOptions {
     fn default() -> Self {
-        Self { path: None, dns_port: None, domain: "consul".to_owned(), dashboard: None }
+        Self { path: None, dns_port: None, domain: "consul".to_owned(), datacenter: "dc1".to_owned(), dashboard: None }
     }
 }
 

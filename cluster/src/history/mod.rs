@@ -16,7 +16,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
-use usher_catalog::{Catalog, service_verdict::DnsCriteria};
+use usher_catalog::{Catalog, CatalogState, ChangedServices, service_verdict::DnsCriteria};
 use usher_model::FoldedName;
 use usher_platform::clock;
 
@@ -34,11 +34,13 @@ pub struct History {
     since: SystemTime,
     log: Arc<Mutex<ChangeLog>>,
     criteria: Arc<Mutex<DnsCriteria>>,
+    /// The state that the log leads up to. It is locked before the log.
+    recorded: Arc<Mutex<Arc<CatalogState>>>,
 }
 
 impl History {
     pub(crate) fn new() -> Self {
-        Self { since: clock::now(), log: Arc::default(), criteria: Arc::default() }
+        Self { since: clock::now(), log: Arc::default(), criteria: Arc::default(), recorded: Arc::default() }
     }
 
     /// Sets the settings of this server's DNS, by which later changes are judged.
@@ -56,10 +58,17 @@ impl History {
         self.log.lock().of(service, clock::now())
     }
 
+    /// The same with the state after the newest of them. The catalog itself may be ahead.
+    pub fn with_state(&self, service: &str) -> (Vec<InstanceTransition>, Arc<CatalogState>) {
+        let recorded = self.recorded.lock();
+        (self.of(service), Arc::clone(&recorded))
+    }
+
     /// Records changes until the future is dropped.
     pub(crate) async fn record_changes(self, catalog: Arc<Catalog>) {
         let journal = catalog.service_changes();
         let mut before = catalog.state();
+        *self.recorded.lock() = Arc::clone(&before);
         let mut expiry = tokio::time::interval(EXPIRY_INTERVAL);
         expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -71,17 +80,23 @@ impl History {
                 }
                 batch = journal.next() => batch,
             };
-            // A state that was replaced as a whole does not tell when anything changed.
-            if !changed.everything {
-                let (at, criteria) = (clock::now(), *self.criteria.lock());
-                let comparison = StateComparison { before: &before, after: &after, changed: &changed, criteria, at };
-                for service in &changed.services {
-                    let changes = comparison.diff_service(service);
-                    self.log.lock().add(service, changes, at);
-                }
-            }
+            self.record(&before, &after, &changed);
             before = after;
             tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn record(&self, before: &CatalogState, after: &Arc<CatalogState>, changed: &ChangedServices) {
+        let (at, criteria) = (clock::now(), *self.criteria.lock());
+        let comparison = StateComparison { before, after, changed, criteria, at };
+        let mut recorded = self.recorded.lock();
+        *recorded = Arc::clone(after);
+        // A state that was replaced as a whole does not tell when anything changed.
+        if !changed.everything {
+            for service in &changed.services {
+                let changes = comparison.diff_service(service);
+                self.log.lock().add(service, changes, at);
+            }
         }
     }
 }

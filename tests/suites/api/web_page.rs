@@ -146,10 +146,9 @@ fn each_service_shows_its_last_hour() {
     eventually("the queries for all names of web", || {
         let page = page(&agent, "/ui/dc1/services");
         let (web, db) = (row(&page, "web"), row(&page, "db"));
-        has(&web, &["Healthy instances over time, at least 1"]);
         let queries = |row: &str| row.rsplit("\"number\">").next()?.split('<').next()?.parse::<u32>().ok();
         let is_counted = queries(&web) >= Some(3) && web.contains("Queries by minute") && queries(&db) == Some(0);
-        is_counted.ok_or(web + &db)
+        (is_counted && web.contains("Healthy instances over time, at least 1")).ok_or(web + &db)
     });
     // The history reads the catalog's changes ten times a second.
     eventually("the registration in the history", || match page(&agent, "/ui/dc1/services/web") {

@@ -17,7 +17,7 @@ use super::{
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum HostState {
+pub enum HostState {
     Alive,
     /// It has announced its stop, and its instances stay for its restart grace.
     Restarting,
@@ -27,7 +27,7 @@ pub(super) enum HostState {
 }
 
 /// The hosts with an agent that the caller may read, without those that have left.
-pub(super) struct HostTable<'a> {
+pub struct HostTable<'a> {
     hosts: BTreeMap<AnyCase<'a>, (&'a str, HostState)>,
     /// The causes of the failed hosts that have a known one.
     causes: BTreeMap<AnyCase<'a>, &'static str>,
@@ -37,7 +37,7 @@ pub(super) struct HostTable<'a> {
 }
 
 impl<'a> HostTable<'a> {
-    pub(super) fn of(facts: &'a ClusterFacts<'_>) -> Self {
+    pub fn of(facts: &'a ClusterFacts<'_>) -> Self {
         let (mut hosts, mut causes) = (BTreeMap::new(), BTreeMap::new());
         for entry in facts.state.agent_nodes() {
             let has_failed = entry.has_failed_host();
@@ -92,7 +92,7 @@ impl<'a> HostTable<'a> {
     }
 
     /// The state of a node; `None` if it has no agent.
-    pub(super) fn state(&self, node: &str) -> Option<HostState> {
+    pub fn state(&self, node: &str) -> Option<HostState> {
         self.hosts.get(&AnyCase(node)).map(|(_, state)| *state)
     }
 

@@ -39,6 +39,7 @@ pub use self::{
     conditions::own_conditions,
     diagnosis::effective_status,
     facts::ClusterFacts,
+    hosts::{HostState, HostTable},
     instances::{InstanceFilter, list_instances},
 };
 

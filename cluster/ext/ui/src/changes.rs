@@ -1,7 +1,9 @@
 //! The table of the changes of a service's instances.
 
+use std::collections::HashSet;
+
 use maud::{Html, html};
-use usher_model::api::ChangeView;
+use usher_model::api::{ChangeView, RecordedState};
 
 use super::{frame::Site, time, widgets};
 
@@ -10,6 +12,7 @@ const MAX_UNFOLDED: usize = 8;
 
 /// Renders changes, which have the newest first. `since` is the start of the records; empty if there are none.
 pub(super) fn table(site: &Site<'_>, since: &str, changes: &[ChangeView]) -> Html {
+    let changes = with_states(changes);
     let (newest, earlier) = changes.split_at(changes.len().min(MAX_UNFOLDED));
     html! {
         @if since.is_empty() {
@@ -28,9 +31,28 @@ pub(super) fn table(site: &Site<'_>, since: &str, changes: &[ChangeView]) -> Htm
     }
 }
 
-fn rows(site: &Site<'_>, label: &str, changes: &[ChangeView]) -> Html {
+/// Each change with the words for the states before and after it. The records have maintenance as critical.
+fn with_states(changes: &[ChangeView]) -> Vec<(&ChangeView, [&str; 2])> {
+    fn word<'s>(state: &'s RecordedState, is_in_maintenance: bool, absent: &'s str) -> &'s str {
+        if is_in_maintenance && state.as_str() == "critical" { "maintenance" } else { state.text_or(absent) }
+    }
+    let mut in_maintenance = HashSet::new();
+    let mut rows = Vec::new();
+    for it in changes.iter().rev() {
+        let instance = (&it.node, &it.service_id);
+        let was = in_maintenance.remove(&instance);
+        if it.maintenance {
+            in_maintenance.insert(instance);
+        }
+        rows.push((it, [word(&it.before, was, "new"), word(&it.after, it.maintenance, "gone")]));
+    }
+    rows.reverse();
+    rows
+}
+
+fn rows(site: &Site<'_>, label: &str, changes: &[(&ChangeView, [&str; 2])]) -> Html {
     let body = html! {
-        @for it in changes {
+        @for (it, [before, after]) in changes {
             tr data-key={ (it.time) " " (it.node) " " (it.service_id) } {
                 td.quiet { (time::ago(&it.time)) }
                 th scope="row" {
@@ -38,7 +60,7 @@ fn rows(site: &Site<'_>, label: &str, changes: &[ChangeView]) -> Html {
                     small { (widgets::endpoint(&it.address, it.port)) }
                 }
                 td.change {
-                    @if it.before == it.after { (widgets::status("changed")) } @else { (widgets::status(it.before.text_or("new"))) " → " (widgets::status(it.after.text_or("gone"))) }
+                    @if before == after { (widgets::status("changed")) } @else { (widgets::status(before)) " → " (widgets::status(after)) }
                 }
                 td.reason { (it.why) }
             }

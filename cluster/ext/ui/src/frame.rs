@@ -63,6 +63,8 @@ pub(super) struct Site<'a> {
     datacenter: &'a str,
     /// The other datacenters.
     others: Vec<String>,
+    /// Whether the agent that the browser talks to is in one of those.
+    pub(super) is_remote: bool,
     /// Set if there is no leader.
     leaderless: Option<Leadership>,
     /// Whether the leader suspects a network partition, and so does not mark unreachable hosts as failed.
@@ -83,6 +85,7 @@ impl<'a> Site<'a> {
             root_path,
             datacenter,
             others: Vec::new(),
+            is_remote: false,
             leaderless: None,
             is_held_back: false,
             user: None,
@@ -118,8 +121,8 @@ impl<'a> Site<'a> {
     }
 
     /// Adds links to other datacenters.
-    pub(super) fn with_datacenters(self, others: Vec<String>) -> Self {
-        Self { others, ..self }
+    pub(super) fn with_datacenters(self, others: Vec<String>, is_remote: bool) -> Self {
+        Self { others, is_remote, ..self }
     }
 
     /// The path to an object of this datacenter. Each part is encoded, so it may contain slashes.
@@ -137,11 +140,11 @@ impl<'a> Site<'a> {
         format!("{}names?name={}&type={kind}", self.root_path, segment(name))
     }
 
-    /// The DNS name of a service.
-    pub(super) fn dns_name(&self, service: &str, domain: &str) -> String {
+    /// The DNS name of a `service` or a `query`.
+    pub(super) fn dns_name(&self, name: &str, kind: &str, domain: &str) -> String {
         match self.datacenter_in_names() {
-            None => format!("{service}.service.{domain}"),
-            Some(datacenter) => format!("{service}.service.{datacenter}.{domain}"),
+            None => format!("{name}.{kind}.{domain}"),
+            Some(datacenter) => format!("{name}.{kind}.{datacenter}.{domain}"),
         }
     }
 

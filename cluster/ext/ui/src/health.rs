@@ -1,12 +1,15 @@
 //! The state of a service and that of a host, each in one word, and the numbers of instances behind them.
 
 use maud::{Html, html};
-use usher_api::{problems::effective_status, v1::catalog::views::aggregated_status};
+use usher_api::{
+    problems::{HostState, effective_status},
+    v1::catalog::views::aggregated_status,
+};
 use usher_catalog::{CatalogState, NodeEntry, ServiceEntry, ServiceInstance, service_verdict::ServiceVerdict};
 use usher_http::context::{ItemPermission, RequestContext};
-use usher_model::{Check, HealthStatus, NODE_MAINTENANCE_ID};
+use usher_model::{Check, CheckRole, HealthStatus};
 
-use super::widgets;
+use super::{dns_view, widgets};
 
 /// Marks in a row of instances. With more instances, each stands for a share.
 const MAX_MARKS: usize = 10;
@@ -24,12 +27,12 @@ impl InstanceCounts {
     /// Counts the instances of a service on the nodes that the caller may read.
     pub(super) fn of_service(cx: &RequestContext, entry: &ServiceEntry) -> Self {
         let readable = entry.instances.iter().filter(|it| cx.may_read_item(&ItemPermission::node(&it.node.name)));
-        Self::of_states(readable.map(|it| instance_state(it)))
+        Self::of_states(readable.map(|it| instance_state(cx, it)))
     }
 
     /// Counts the instances on a node of the services that the caller may read.
     pub(super) fn of_node(cx: &RequestContext, state: &CatalogState, entry: &NodeEntry) -> Self {
-        Self::of_states(instances_on(cx, state, entry).map(instance_state))
+        Self::of_states(instances_on(cx, state, entry).map(|it| instance_state(cx, it)))
     }
 
     fn of_states<'s>(states: impl Iterator<Item = &'s str>) -> Self {
@@ -90,9 +93,10 @@ impl InstanceCounts {
 }
 
 /// `maintenance`, or else the status that reports give an instance.
-pub(super) fn instance_state(instance: &ServiceInstance) -> &str {
+pub(super) fn instance_state<'i>(cx: &RequestContext, instance: &'i ServiceInstance) -> &'i str {
     match aggregated_status(instance) {
         "maintenance" => "maintenance",
+        _ if dns_view::alias_fault(cx, instance).is_some() => "critical",
         _ => effective_status(instance).as_str(),
     }
 }
@@ -125,6 +129,8 @@ pub(super) enum ServiceState {
     FailsOpen,
     /// Some instances do not pass, as `usher status` counts it.
     Degraded,
+    /// It would be healthy, but its DNS name does not lead to it.
+    NotInDns,
     /// All instances are in maintenance.
     Maintenance,
     Healthy,
@@ -133,8 +139,11 @@ pub(super) enum ServiceState {
 }
 
 impl ServiceState {
-    pub(super) fn of(counts: InstanceCounts, verdict: &ServiceVerdict<'_>) -> Self {
-        Self::new(counts, verdict.has_healthy_instance(), verdict.traffic.failing_open.is_some())
+    pub(super) fn of(cx: &RequestContext, name: &str, counts: InstanceCounts, verdict: &ServiceVerdict<'_>) -> Self {
+        match Self::new(counts, verdict.has_healthy_instance(), verdict.traffic.failing_open.is_some()) {
+            Self::Healthy if dns_view::name_fault(cx, name).is_some() => Self::NotInDns,
+            state => state,
+        }
     }
 
     pub(super) fn new(counts: InstanceCounts, has_healthy: bool, is_failing_open: bool) -> Self {
@@ -153,6 +162,7 @@ impl ServiceState {
             Self::Down => "down",
             Self::FailsOpen => "fails open",
             Self::Degraded => "degraded",
+            Self::NotInDns => "not in DNS",
             Self::Maintenance => "maintenance",
             Self::Healthy => "healthy",
             Self::Unknown => "unknown",
@@ -171,23 +181,29 @@ pub(super) enum NodeState {
     Critical,
     Warning,
     Maintenance,
+    /// Its agent has announced its stop.
+    Restarting,
     Alive,
     /// It was registered without an agent.
     External,
 }
 
 impl NodeState {
-    /// `cut_off` has the names of the agents that reach no server.
-    pub(super) fn new(entry: &NodeEntry, cut_off: &[String]) -> Self {
-        let gossip = entry.host_check().map(|check| &check.status);
-        match state_of(entry.checks_of("").map(AsRef::as_ref)) {
-            _ if gossip == Some(&HealthStatus::Critical) => Self::Failed,
-            _ if cut_off.iter().any(|name| entry.node.name == *name) => Self::CutOff,
-            _ if entry.check(NODE_MAINTENANCE_ID).is_some() => Self::Maintenance,
-            "critical" => Self::Critical,
-            "warning" => Self::Warning,
-            _ if gossip.is_none() => Self::External,
-            _ => Self::Alive,
+    /// `host` is its state in `usher status`.
+    pub(super) fn new(entry: &NodeEntry, host: Option<HostState>) -> Self {
+        let own_checks =
+            entry.checks_of("").map(AsRef::as_ref).filter(|check: &&Check| check.role() != CheckRole::Host);
+        match (host, state_of(own_checks)) {
+            (Some(HostState::Failed), _) => Self::Failed,
+            (Some(HostState::CutOff), _) => Self::CutOff,
+            (_, "maintenance") => Self::Maintenance,
+            (_, "critical") => Self::Critical,
+            (_, "warning") => Self::Warning,
+            (Some(HostState::Restarting), _) => Self::Restarting,
+            (Some(HostState::Alive), _) => Self::Alive,
+            // It has left, and the leader has not removed it yet.
+            (None, _) if entry.has_agent() => Self::Failed,
+            (None, _) => Self::External,
         }
     }
 
@@ -198,6 +214,7 @@ impl NodeState {
             Self::Critical => "critical",
             Self::Warning => "warning",
             Self::Maintenance => "maintenance",
+            Self::Restarting => "restarting",
             Self::Alive => "alive",
             Self::External => "no agent",
         }

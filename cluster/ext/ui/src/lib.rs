@@ -17,6 +17,7 @@ mod actions;
 mod changes;
 mod chart;
 mod clients;
+mod dns_view;
 mod events;
 mod forwards;
 mod frame;
@@ -78,6 +79,8 @@ const PATH: &str = "/ui/";
 const API: &str = "~/v1/";
 /// Query parameter of a forwarded request: the path of the page on the agent that forwards it.
 const ROOT_PARAM: &str = "at";
+/// Another one: the datacenter of that agent.
+const ORIGIN_PARAM: &str = "from";
 /// Header of a page about a datacenter, with the microseconds that its server took to render it.
 const RENDER_TIME_HEADER: &str = "x-usher-render-time";
 
@@ -166,7 +169,8 @@ fn is_ui_view(options: &Options, path: &str) -> bool {
 /// The URI of a forwarded request.
 fn forwarded_uri(options: &Options, path: &str, query: Option<&str>) -> String {
     let query = query.map_or_default(|query| format!("{query}&"));
-    format!("{path}?{query}{ROOT_PARAM}={}", options.ui.path.as_deref().unwrap_or(PATH))
+    let (root, origin) = (options.ui.path.as_deref().unwrap_or(PATH), &options.ui.datacenter);
+    format!("{path}?{query}{ROOT_PARAM}={root}&{ORIGIN_PARAM}={origin}")
 }
 
 /// `GET /ui/…`, for a page about a datacenter.
@@ -209,7 +213,7 @@ fn render_view(cx: &RequestContext) -> Result<Reply, ApiError> {
     let site = site_for(cx, datacenter.name())
         .with_leadership(datacenter.agent().leadership())
         .with_hold_back(datacenter.agent().pools().is_held_back())
-        .with_datacenters(datacenter.other_datacenters());
+        .with_datacenters(datacenter.other_datacenters(), !datacenter.matches_name(cx.params.value(ORIGIN_PARAM)));
     let state = datacenter.catalog().last_known();
     let (section, rest) = rest.split_once('/').unwrap_or((rest, ""));
     let page = match (section, rest) {
@@ -295,6 +299,6 @@ mod tests {
             "/ui/dc1/nodes",
             "another agent has the page"
         );
-        assert_eq!(forwarded_uri(&options(Some("/a/")), "/ui/dc1/kv/", Some("x=1")), "/ui/dc1/kv/?x=1&at=/a/");
+        assert_eq!(forwarded_uri(&options(Some("/a/")), "/ui/dc1/kv/", Some("x=1")), "/ui/dc1/kv/?x=1&at=/a/&from=dc1");
     }
 }

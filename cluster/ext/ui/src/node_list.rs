@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use maud::html;
+use usher_api::problems::{ClusterFacts, HostTable};
 use usher_catalog::{KnownCatalog, NodeEntry};
 use usher_cluster::agent::Datacenter;
 use usher_http::{
@@ -34,7 +35,7 @@ impl NodeRow<'_> {
             "critical" => matches!(self.state, NodeState::Failed | NodeState::Critical) || self.counts.critical > 0,
             "warning" => matches!(self.state, NodeState::CutOff | NodeState::Warning) || self.counts.warning > 0,
             "maintenance" => self.state == NodeState::Maintenance || self.counts.maintenance > 0,
-            "passing" => self.state >= NodeState::Alive && self.counts.passing == self.counts.total(),
+            "passing" => self.state >= NodeState::Restarting && self.counts.passing == self.counts.total(),
             _ => true,
         }
     }
@@ -51,10 +52,11 @@ pub(super) fn readable_nodes<'s>(cx: &RequestContext, state: &'s KnownCatalog) -
 /// and addresses.
 pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, datacenter: &Datacenter) -> Reply {
     let query = ListQuery::new(cx, site.link(&["nodes"]), ROWS_PER_PAGE);
-    let cut_off = datacenter.agent().pools().cut_off_agents();
+    let facts = ClusterFacts::gather(cx, datacenter);
+    let hosts = HostTable::of(&facts);
     let row = |entry| NodeRow {
         entry,
-        state: NodeState::new(entry, &cut_off),
+        state: NodeState::new(entry, hosts.state(&entry.node.name)),
         counts: InstanceCounts::of_node(cx, state, entry),
     };
     let mut rows: Vec<NodeRow<'_>> = readable_nodes(cx, state).into_iter().map(row).collect();

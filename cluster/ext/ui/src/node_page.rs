@@ -1,6 +1,7 @@
 //! Page of one node: its state, instances, checks and neighbours.
 
 use maud::{Html, html};
+use usher_api::problems::{ClusterFacts, HostTable};
 use usher_catalog::{KnownCatalog, NodeEntry};
 use usher_cluster::agent::Datacenter;
 use usher_http::{
@@ -15,6 +16,7 @@ use usher_model::{
 
 use super::{
     actions::Actions,
+    dns_view,
     frame::{self, Site, UiSection},
     health::{NodeState, instance_state, instances_on},
     widgets,
@@ -36,15 +38,14 @@ pub(super) fn view(
         return site.not_found(&format!("There is no node {name}."));
     };
     let node = &*entry.node;
-    let node_state = NodeState::new(entry, &datacenter.agent().pools().cut_off_agents());
+    let host = HostTable::of(&ClusterFacts::gather(cx, datacenter)).state(&node.name);
+    let node_state = NodeState::new(entry, host);
     let mut sessions = state.sessions_of_node(&node.name).value;
     sessions.retain(|session| cx.may_see(&Permission::read(Resource::Session, &session.node)));
     let in_maintenance = entry.check(NODE_MAINTENANCE_ID).is_some();
     let beside_title = html! {
         (widgets::status(node_state.as_str()))
-        @if !matches!(node_state, NodeState::Failed | NodeState::External) {
-            (Actions::on_node(cx, site.datacenter(), &node.name, in_maintenance).buttons())
-        }
+        (Actions::on_node(cx, site, &node.name, host, in_maintenance).buttons())
     };
     let facts = html! {
         dl {
@@ -84,20 +85,22 @@ pub(super) fn view(
 
 /// The instances that the caller may read, the worst first.
 fn instances(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, entry: &NodeEntry) -> Html {
-    let mut rows: Vec<_> = instances_on(cx, state, entry).map(|it| (instance_state(it), it)).collect();
+    let mut rows: Vec<_> = instances_on(cx, state, entry).map(|it| (instance_state(cx, it), it)).collect();
     rows.sort_by_key(|(state, _)| widgets::severity(state));
     let body = html! {
         @for (state, instance) in &rows {
             @let service = &instance.service;
             @let address = service.address_or(&entry.node.address);
             tr data-key=(service.id) {
-                td.state { (widgets::status(state)) }
+                td.state { (widgets::status(state)) @if service.draining { " " (widgets::status("draining")) } }
                 th scope="row" { a href=(site.link(&["services", &service.name])) { (service.name) } }
                 td { (widgets::instance_id(&service.id)) }
-                td { (widgets::endpoint(address, service.port)) }
+                td { (widgets::endpoints(&dns_view::endpoints(instance))) }
                 td { (widgets::first_tags(&service.tags)) }
                 td.reason {
-                    @if instance.has_usable_address() {
+                    @if let Some(fault) = dns_view::alias_fault(cx, instance) {
+                        (fault)
+                    } @else if instance.has_usable_address() {
                         (widgets::failure_reason(instance.checks.iter().map(AsRef::as_ref), &entry.node, address))
                     } @else {
                         (describe_unusable(instance.dns_address()))

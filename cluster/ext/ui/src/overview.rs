@@ -1,9 +1,10 @@
 //! Page about the cluster: its servers with their Raft roles, its agents, and the size of the catalog.
 
 use maud::{Html, html};
+use usher_api::problems::{ClusterFacts, HostState, HostTable};
 use usher_catalog::KnownCatalog;
 use usher_cluster::agent::{Datacenter, ServerRole};
-use usher_gossip::membership::{Member, MemberStatus};
+use usher_gossip::membership::Member;
 use usher_http::{
     context::{ItemPermission, RequestContext},
     reply::{ApiError, Reply},
@@ -32,6 +33,8 @@ pub(super) fn view(
     let health = datacenter.agent().server().and_then(ServerRole::cluster_health).filter(|_| has_leader);
     let server_health = |id: &str| health.as_ref().and_then(|all| all.servers.iter().find(|it| it.id == id));
     let members = datacenter.agent().pools().members_lan();
+    let facts = ClusterFacts::gather(cx, datacenter);
+    let hosts = HostTable::of(&facts);
     let head = html! {
         (widgets::columns(&["State", "Server", "Role", "Address"]))
         @if health.is_some() { (widgets::columns(&["Last contact", "Log index"])) }
@@ -42,10 +45,9 @@ pub(super) fn view(
             @let known = server_health(&peer.node_id);
             tr data-key=(peer.node_id) {
                 td.state {
-                    @match member.map(|it| it.status) {
-                        Some(MemberStatus::Alive) if known.is_some_and(|it| !it.healthy) => (widgets::status("not healthy")),
-                        Some(status) => (widgets::status(status.as_str())),
-                        None => (widgets::status("unknown")),
+                    @match member.map_or("unknown", |member| state_of(member, &hosts)) {
+                        "alive" if known.is_some_and(|it| !it.healthy) => (widgets::status("not healthy")),
+                        state => (widgets::status(state)),
                     }
                 }
                 th scope="row" { a href=(site.link(&["nodes", &peer.node_name])) { (peer.node_name) } }
@@ -65,7 +67,7 @@ pub(super) fn view(
     };
     let content = html! {
         (widgets::card("Servers", &tolerance, &widgets::table("Servers", &head, &body)))
-        (agents(cx, site, members, datacenter.agent().pools().gossip_keys()))
+        (agents(cx, site, members, &hosts, datacenter.agent().pools().gossip_keys()))
         p.quiet {
             "The catalog has " (widgets::counted(state.nodes().value.len(), "node")) ", "
             (widgets::counted(state.service_entries().count(), "service")) " and "
@@ -75,14 +77,31 @@ pub(super) fn view(
     Ok(site.page(UiSection::Overview, "Cluster", &content))
 }
 
+/// The state of a member in `usher status`, or else in gossip.
+fn state_of(member: &Member, hosts: &HostTable<'_>) -> &'static str {
+    match hosts.state(&member.name) {
+        Some(HostState::Alive) => "alive",
+        Some(HostState::Restarting) => "restarting",
+        Some(HostState::CutOff) => "no server",
+        Some(HostState::Failed) => "failed",
+        None => member.status.as_str(),
+    }
+}
+
 /// The gossip members; those that are not alive come first.
-fn agents(cx: &RequestContext, site: &Site<'_>, mut members: Vec<Member>, gossip_keys: usize) -> Html {
+fn agents(
+    cx: &RequestContext,
+    site: &Site<'_>,
+    mut members: Vec<Member>,
+    hosts: &HostTable<'_>,
+    gossip_keys: usize,
+) -> Html {
     members.retain(|member| cx.may_read_item(&ItemPermission::node(&member.name)));
-    members.sort_by_key(|member| member.status == MemberStatus::Alive);
+    members.sort_by_key(|member| state_of(member, hosts) == "alive");
     let body = html! {
         @for member in members.iter().take(MAX_AGENTS) {
-            tr data-key=(member.name) data-tone=(widgets::tone(member.status.as_str())) {
-                td.state { (widgets::status(member.status.as_str())) }
+            tr data-key=(member.name) data-tone=(widgets::tone(state_of(member, hosts))) {
+                td.state { (widgets::status(state_of(member, hosts))) }
                 th scope="row" { a href=(site.link(&["nodes", &member.name])) { (member.name) } }
                 td { (frame::version(member)) }
                 td { (widgets::endpoint(&member.address.to_string(), member.port)) }

@@ -23,11 +23,12 @@ use usher_model::{
 
 use super::{
     chart::ChartWindow,
+    dns_view,
     frame::{Site, UiSection},
     health::{InstanceCounts, ServiceState},
     listing::ListQuery,
     problems,
-    service_page::{endpoint_of, readable_changes},
+    service_page::readable_changes,
     summary, widgets,
 };
 
@@ -97,7 +98,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
     let rows = listed.map(|entry| {
         let name = entry.name();
         let counts = InstanceCounts::of_service(cx, entry);
-        let state = ServiceState::of(counts, &judge_service(&cx.options, state, entry));
+        let state = ServiceState::of(cx, name, counts, &judge_service(&cx.options, state, entry));
         let is_flapping = flapping.contains(&name);
         let queries = queries.get(&ServiceName::from(name));
         ServiceRow { name, tags: entry.tags().collect(), counts, state, is_flapping, queries }
@@ -133,7 +134,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
 fn matches_filter(cx: &RequestContext, state: &KnownCatalog, query: &ListQuery<'_>, row: &ServiceRow<'_>) -> bool {
     let instances = state.stored_service(row.name).into_iter().flat_map(|entry| &entry.instances);
     let readable = instances.filter(|it| cx.may_read_item(&ItemPermission::node(&it.node.name)));
-    let endpoints: Vec<String> = readable.map(|it| endpoint_of(it)).collect();
+    let endpoints: Vec<String> = readable.flat_map(|it| dns_view::endpoints(it)).collect();
     query.matches(&row.tags.iter().copied().chain([row.name]).chain(endpoints.iter().map(String::as_str)))
 }
 
@@ -167,7 +168,8 @@ fn table(
                 }
                 td { (row.counts.meter()) }
                 @if let Some(history) = history {
-                    td.extra { (window.health(row.counts, &readable_changes(cx, history, row.name), history.since())) }
+                    @let (changes, recorded) = readable_changes(cx, history, row.name);
+                    td.extra { (window.health(recorded, &changes, history.since())) }
                 }
                 @if has_queries {
                     td.extra {

@@ -6,7 +6,7 @@ use maud::{Html, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use regex::{Captures, Regex};
 use usher_api::{
-    problems::{ClusterFacts, InstanceFilter, list_instances},
+    problems::{ClusterFacts, HostTable, InstanceFilter, list_instances},
     v1::catalog::{history::change_view, query_reports::clients_of, service_rules::judge_service},
 };
 use usher_catalog::{
@@ -30,7 +30,7 @@ use super::{
     actions::{self, Actions, ServiceSupply},
     changes,
     chart::ChartWindow,
-    clients,
+    clients, dns_view,
     frame::{Site, UiSection},
     health::{InstanceCounts, ServiceState, instance_state},
     listing::ListQuery,
@@ -41,11 +41,15 @@ const INSTANCES_PER_PAGE: usize = 200;
 /// With fewer instances, the page has no form that selects among them.
 const MIN_FILTERED: usize = 8;
 
-/// The changes of a service on the nodes that the caller may read, the newest first.
-pub(super) fn readable_changes(cx: &RequestContext, history: &History, service: &str) -> Vec<InstanceTransition> {
-    let mut changes = history.of(service);
+/// The changes of a service on the nodes that the caller may read, the newest first, and its instances after them.
+pub(super) fn readable_changes(
+    cx: &RequestContext,
+    history: &History,
+    service: &str,
+) -> (Vec<InstanceTransition>, InstanceCounts) {
+    let (mut changes, state) = history.with_state(service);
     cx.retain_readable(&mut changes, |change| ItemPermission::node(&change.node));
-    changes
+    (changes, state.stored_service(service).map_or_default(|entry| InstanceCounts::of_service(cx, entry)))
 }
 
 /// Renders the page.
@@ -62,7 +66,7 @@ pub(super) fn view(
     if !cx.may_read_item(&ItemPermission::service(name)) {
         return site.not_found(&absence);
     }
-    let changes = datacenter
+    let (changes, recorded) = datacenter
         .agent()
         .server()
         .and_then(ServerRole::history)
@@ -72,29 +76,29 @@ pub(super) fn view(
             return site.not_found(&absence);
         }
         // Its past shows why it went, and who still asks for it.
-        let past = past(cx, site, datacenter, name, InstanceCounts::default(), changes);
+        let past = past(cx, site, datacenter, name, recorded, changes);
         let page = site.page(UiSection::Services, name, &html! { p.notice.warning { (absence) } (past) });
         return page.with_status(http::StatusCode::NOT_FOUND);
     };
     let counts = InstanceCounts::of_service(cx, entry);
     let verdict = judge_service(&cx.options, state, entry);
-    let dns_name = site.dns_name(name, &cx.options.ui.domain);
+    let dns_name = site.dns_name(name, "service", &cx.options.ui.domain);
+    let name_fault = dns_view::name_fault(cx, name);
     let beside_title = html! {
-        (widgets::status(ServiceState::of(counts, &verdict).as_str()))
+        (widgets::status(ServiceState::of(cx, name, counts, &verdict).as_str()))
         span.actions {
-            a.button href=(site.link_to_name(&dns_name, "SRV")) { "Explain the DNS answer" }
+            @if name_fault.is_none() { a.button href=(site.link_to_name(&dns_name, "SRV")) { "Explain the DNS answer" } }
             @if let Some(template) = &cx.options.ui.dashboard {
                 a.button href=(dashboard_link(template, site.datacenter(), name)) rel="noreferrer" { "Metrics" }
             }
         }
     };
     let content = html! {
-        p.lead {
+        @match (&name_fault, cx.options.ui.dns_port) {
+            (Some(fault), _) => p.notice.warning { (fault) },
             // Whoever registers chooses the name, which must not become a part of a shell's command.
-            @match cx.options.ui.dns_port.filter(|_| is_plain_name(name)) {
-                Some(port) => code.command { "dig @127.0.0.1 -p " (port) " " (dns_name) " SRV" },
-                None => code { (dns_name) },
-            }
+            (None, Some(port)) if is_plain_name(name) => p.lead { code.command { "dig @127.0.0.1 -p " (port) " " (dns_name) " SRV" } },
+            (None, _) => p.lead { code { (dns_name) } },
         }
         @if let Some(open) = verdict.traffic.failing_open {
             p.notice.warning {
@@ -109,7 +113,7 @@ pub(super) fn view(
         @if actions::is_permitted(cx, &Permission::write(Resource::Service, name)) {
             (traffic_form::card(site, name, state.traffic_rule_of_pattern(name), verdict.rule, SystemTime::now()))
         }
-        (past(cx, site, datacenter, name, counts, changes))
+        (past(cx, site, datacenter, name, recorded, changes))
     };
     site.page_with(UiSection::Services, name, &beside_title, &content)
 }
@@ -129,21 +133,21 @@ fn instances(
 ) -> Html {
     let query = ListQuery::new(cx, site.link(&["services", entry.name()]), INSTANCES_PER_PAGE);
     let is_shown = |it: &&ServiceInstance| {
-        let endpoint = endpoint_of(it);
-        let texts = [it.service.id.as_str(), &it.node.name, &endpoint].into_iter();
+        let endpoints = dns_view::endpoints(it);
+        let texts = [it.service.id.as_str(), &it.node.name].into_iter().chain(endpoints.iter().map(String::as_str));
         cx.may_read_item(&ItemPermission::node(&it.node.name))
-            && (query.status.is_empty() || instance_state(it) == query.status)
+            && (query.status.is_empty() || instance_state(cx, it) == query.status)
             && query.matches(&texts.chain(it.service.tags.iter().map(String::as_str)))
     };
     let mut instances: Vec<&ServiceInstance> = entry.instances.iter().map(AsRef::as_ref).filter(is_shown).collect();
-    instances.sort_by_key(|it| widgets::severity(instance_state(it)));
-    let report = list_instances(
-        &ClusterFacts::gather(cx, datacenter),
-        InstanceFilter { service: entry.name(), ..InstanceFilter::default() },
-    );
+    instances.sort_by_cached_key(|it| widgets::severity(instance_state(cx, it)));
+    let facts = ClusterFacts::gather(cx, datacenter);
+    let hosts = HostTable::of(&facts);
+    let report = list_instances(&facts, InstanceFilter { service: entry.name(), ..InstanceFilter::default() });
     let supply = ServiceSupply::of(cx, entry, verdict);
     let findings: HashMap<_, _> = report.instances.iter().map(|it| ((&*it.node, &*it.id), it)).collect();
-    let stable_domain = cx.options.stable_domain(site.datacenter_in_names());
+    let has_name = dns_view::name_fault(cx, entry.name()).is_none();
+    let stable_domain = has_name.then(|| cx.options.stable_domain(site.datacenter_in_names())).flatten();
     html! {
         @for traffic in &report.traffic { p.notice { "This service follows the " (traffic) "." } }
         section.card data-key="instances" {
@@ -158,21 +162,17 @@ fn instances(
             @for instance in query.page_of(&instances) {
                 @let finding = findings.get(&(&*instance.node.name, &*instance.service.id)).copied();
                 @let effect = supply.removal_effect(instance, verdict);
-                @let actions = Actions::on_instance(cx, site.datacenter(), instance, &effect);
-                (instance_row(site, instance, finding, verdict, stable_domain.as_deref(), &actions))
+                @let actions = Actions::on_instance(cx, site, instance, hosts.state(&instance.node.name), &effect);
+                (instance_row(cx, site, instance, finding, verdict, stable_domain.as_deref(), &actions))
             }
             (query.pager(instances.len()))
         }
     }
 }
 
-/// `ADDRESS:PORT`, as the page shows it.
-pub(super) fn endpoint_of(instance: &ServiceInstance) -> String {
-    widgets::endpoint_text(instance.registered_address(), instance.service.port)
-}
-
 /// An instance in one line, which unfolds to its checks and settings.
 fn instance_row(
+    cx: &RequestContext,
     site: &Site<'_>,
     instance: &ServiceInstance,
     finding: Option<&InstanceStatus>,
@@ -182,15 +182,20 @@ fn instance_row(
 ) -> Html {
     let service = &*instance.service;
     let node = &instance.node.name;
-    let state = instance_state(instance);
-    let reason = finding.map_or("", |it| &it.reason);
+    let state = instance_state(cx, instance);
+    let is_last_resort = service.draining && verdict.judge(instance).is_ok();
+    let reason = match (finding.map_or("", |it| &it.reason), dns_view::alias_fault(cx, instance)) {
+        ("", Some(fault)) => fault,
+        ("", None) if is_last_resort => "DNS still returns it, because no other instance is in service".to_owned(),
+        (reason, _) => reason.to_owned(),
+    };
     html! {
         div.row.with-action data-key={ (node) " " (service.id) } {
             details.instance {
                 summary {
                     (widgets::status(state)) " "
                     span { b { (node) } " " small { (widgets::instance_id(&service.id)) } } " "
-                    (widgets::endpoint(instance.registered_address(), service.port)) " "
+                    (widgets::endpoints(&dns_view::endpoints(instance))) " "
                     span.reason {
                         @if finding.is_some_and(|it| it.flapping) { (widgets::status("flapping")) " " }
                         @if service.draining { (widgets::status("draining")) " " }

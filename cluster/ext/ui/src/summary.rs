@@ -12,7 +12,7 @@ use super::{
 /// Renders a tile for each. `services` are those that the caller may read.
 pub(super) fn tiles(site: &Site<'_>, report: &StatusReport, services: &[(ServiceState, InstanceCounts)]) -> Html {
     let count = |state: ServiceState| (state.as_str(), services.iter().filter(|it| it.0 == state).count());
-    let sick = [ServiceState::Down, ServiceState::FailsOpen, ServiceState::Degraded].map(count);
+    let sick = [ServiceState::Down, ServiceState::FailsOpen, ServiceState::Degraded, ServiceState::NotInDns].map(count);
     let up = services.iter().filter(|(state, counts)| *state != ServiceState::Down && counts.healthy() > 0).count();
     let instances = services.iter().fold(InstanceCounts::default(), |sum, (_, counts)| sum.plus(*counts));
     let hosts = &report.hosts;

@@ -8,7 +8,7 @@ use usher_api::{
     problems::{ClusterFacts, own_conditions},
     v1::catalog::service_rules::judge_service,
 };
-use usher_catalog::{KnownCatalog, ServiceEntry, authz::EntryPoint};
+use usher_catalog::{KnownCatalog, authz::EntryPoint};
 use usher_http::{
     context::{AgentContext, ItemPermission, RequestContext, render_in_queue},
     reply::{ApiError, Reply},
@@ -17,12 +17,15 @@ use usher_http::{
 use usher_model::Check;
 
 use super::{
+    dns_view,
     frame::{Site, UiSection},
     health::{InstanceCounts, ServiceState, state_of},
-    link_root, site_for, time, widgets,
+    link_root,
+    listing::ListQuery,
+    site_for, time, widgets,
 };
 
-/// Services shown of each kind.
+/// Services shown of this host, and on a page of the cache.
 const MAX_SHOWN: usize = 500;
 
 /// The redirect to this page.
@@ -47,7 +50,7 @@ fn render(cx: &AgentContext) -> Result<Reply, ApiError> {
     let conditions = own_conditions(&ClusterFacts::gather(cx, &agent.datacenter("", &cx.authorizer)?));
     let content = html! {
         @if let Some(reason) = agent.role().server_outage() {
-            p.notice.critical role="status" {
+            p.notice.critical role="status" data-behind {
                 "This agent reaches no server" @if may_see_agent { " (" (reason) ")" } ". Its DNS answers from the cache, "
                 "and changes on this host are sent later."
             }
@@ -73,11 +76,11 @@ fn own_services(cx: &AgentContext, site: &Site<'_>, node: &str) -> Html {
     let checks = |id: &str| -> Vec<&Check> {
         local.checks.values().map(AsRef::as_ref).filter(|it: &&Check| ["", id].contains(&&*it.service_id)).collect()
     };
-    let mut services: Vec<_> = readable.take(MAX_SHOWN).map(|service| (service, checks(&service.id))).collect();
+    let mut services: Vec<_> = readable.map(|service| (service, checks(&service.id))).collect();
     services.sort_by_key(|(_, checks)| widgets::severity(state_of(checks.iter().copied())));
     html! {
         @if services.is_empty() { (widgets::empty("No service is registered at this agent.")) }
-        @for (service, checks) in services {
+        @for (service, checks) in services.iter().take(MAX_SHOWN) {
             details.row.instance data-key=(service.id) {
                 summary {
                     (widgets::status(state_of(checks.iter().copied()))) " " b { (widgets::instance_id(&service.id)) } " "
@@ -90,43 +93,47 @@ fn own_services(cx: &AgentContext, site: &Site<'_>, node: &str) -> Html {
                 }
             }
         }
+        (widgets::cut_notice(MAX_SHOWN, services.len()))
     }
 }
 
 fn known_services(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog) -> Html {
-    let readable = state.service_entries().filter(|entry| cx.may_read_item(&ItemPermission::service(entry.name())));
-    let row = |entry: &ServiceEntry| {
+    let query = ListQuery::new(cx, format!("{}agent", link_root(cx)), MAX_SHOWN);
+    let is_listed = |name| cx.may_read_item(&ItemPermission::service(name)) && query.matches(&std::iter::once(name));
+    let judged = state.service_entries().filter(|entry| is_listed(entry.name())).map(|entry| {
         let counts = InstanceCounts::of_service(cx, entry);
-        let service_state = ServiceState::of(counts, &judge_service(&cx.options, state, entry));
-        let row = html! {
-            tr data-key=(entry.name()) {
+        (ServiceState::of(cx, entry.name(), counts, &judge_service(&cx.options, state, entry)), entry.name(), counts)
+    });
+    let mut rows: Vec<_> = judged.collect();
+    rows.sort_by_key(|(service_state, ..)| *service_state);
+    let body = html! {
+        @for (service_state, name, counts) in query.page_of(&rows) {
+            tr data-key=(name) {
                 td.state { (widgets::status(service_state.as_str())) }
-                th scope="row" { (explain_link(cx, site, entry.name())) }
+                th scope="row" { (explain_link(cx, site, name)) }
                 td { (counts.meter()) }
                 td.reason {
-                    @if state.has_only_own_instances(entry.name()) {
+                    @if state.has_only_own_instances(name) {
                         "Instances on other hosts are not known."
-                    } @else if state.is_overruled(entry.name()) {
+                    } @else if state.is_overruled(name) {
                         "Corrected by this agent's checks and gossip."
                     }
                 }
             }
-        };
-        (service_state, row)
+        }
     };
-    let mut rows: Vec<_> = readable.take(MAX_SHOWN).map(row).collect();
-    rows.sort_by_key(|(service_state, _)| *service_state);
     let head = widgets::columns(&["State", "Service", "Healthy instances", "Note"]);
     html! {
-        @if rows.is_empty() {
-            (widgets::empty("It has no service."))
-        } @else {
-            div.stacks { (widgets::table("Services in the cache", &head, &html! { @for (_, row) in rows { (row) } })) }
+        div.head {
+            span { (widgets::counted(rows.len(), "service")) }
+            (widgets::filter_form(Some(("Name", query.filter)), "", &[]))
         }
+        @if !rows.is_empty() { div.stacks { (widgets::table("Services in the cache", &head, &body)) } }
+        (query.pager(rows.len()))
     }
 }
 
 fn explain_link(cx: &RequestContext, site: &Site<'_>, service: &str) -> Html {
     let name = format!("{service}.service.{}", cx.options.ui.domain);
-    html! { a href=(site.link_to_name(&name, "SRV")) { (name) } }
+    html! { @if dns_view::name_fault(cx, service).is_some() { (service) } @else { a href=(site.link_to_name(&name, "SRV")) { (name) } } }
 }

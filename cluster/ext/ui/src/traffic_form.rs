@@ -8,6 +8,10 @@ use usher_model::api::TrafficRuleView;
 
 use super::frame::Site;
 
+/// A duration above zero. To the API, zero means no end.
+const TIME_PATTERN: &str = r"\s*((?=.*[1-9])(\d+(\.\d+)?[hms])+)?\s*";
+const TIME_HINT: &str = "A time above zero in h, m or s, such as 90m or 24h. Leave it empty for no end.";
+
 /// Renders the form with the service's `own` rule. The settings in force may be those of a prefix.
 pub(super) fn card(
     site: &Site<'_>,
@@ -34,10 +38,10 @@ pub(super) fn card(
             h2 { "Traffic rule" }
             label { "Shares" input name="shares" value=(shares.join(" ")) placeholder="TAG=PERCENT"; }
             label { "Addresses in an answer" input name="addresses" type="number" min="1" max="65535" value=[addresses] placeholder=(inherited); }
-            label { "Expires after" input name="time" value=[remaining] placeholder="never"; }
+            label { "Expires after" input name="time" value=[remaining] placeholder="never" pattern=(TIME_PATTERN) title=(TIME_HINT); }
             button { "Set rule" }
             @if own.is_some_and(|rule| !rule.shares.is_empty()) {
-                button.danger name="remove" { "Remove shares" }
+                button.danger name="remove" formnovalidate { "Remove shares" }
             }
         }
     }

@@ -25,10 +25,10 @@ pub(super) fn counted<N: Display>(number: N, noun: &str) -> String {
 pub(super) fn tone(state: &str) -> &'static str {
     match state {
         "passing" | "alive" | "healthy" | "ready" => "passing",
-        "warning" | "degraded" | "flapping" | "fails open" | "no server" | "leaving" => "warning",
+        "warning" | "degraded" | "flapping" | "fails open" | "no server" | "leaving" | "not in DNS" => "warning",
         "critical" | "down" | "not healthy" | "refusing" => "critical",
         "failed" => "dead",
-        "maintenance" | "draining" | "no share" | "standby" => "paused",
+        "maintenance" | "draining" | "no share" | "standby" | "restarting" => "paused",
         _ => "other",
     }
 }
@@ -179,6 +179,10 @@ pub(super) fn pairs<'p>(pairs: impl Iterator<Item = (&'p String, &'p String)>) -
 /// An address with its port.
 pub(super) fn endpoint(address: &str, port: impl Display) -> Html {
     html! { code.endpoint { (endpoint_text(address, port)) } }
+}
+
+pub(super) fn endpoints(texts: &[String]) -> Html {
+    html! { span { @for text in texts { code.endpoint { (text) } " " } } }
 }
 
 pub(super) fn endpoint_text(address: &str, port: impl Display) -> String {

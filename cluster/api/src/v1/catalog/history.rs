@@ -12,8 +12,9 @@ use usher_model::api::{ChangeView, ServiceHistoryView, format_time};
 pub fn change_view(change: InstanceTransition) -> ChangeView {
     let time = format_time(change.at);
     let answered = change.is_answered;
+    let maintenance = change.origin == usher_cluster::history::ChangeOrigin::Maintenance && !change.after.is_healthy();
     let InstanceTransition { node, id: service_id, address, port, before, after, cause: why, .. } = change;
-    ChangeView { time, node, service_id, address, port, before, after, answered, why }
+    ChangeView { time, node, service_id, address, port, before, after, answered, maintenance, why }
 }
 
 /// `GET /v1/catalog/history/SERVICE`.

@@ -36,6 +36,8 @@ api_types! {
         before: RecordedState,
         after: RecordedState,
         answered: bool,
+        /// Whether maintenance is the reason why it is critical afterwards.
+        maintenance: bool,
         why: String,
     }
 
