@@ -94,6 +94,23 @@ pub struct ServiceQuery {
     pub connect: bool,
 }
 
+impl ServiceQuery {
+    /// Each of its conditions and its order, in words.
+    pub fn describe_rules(&self) -> Vec<String> {
+        let rules = [
+            self.only_passing.then(|| "only if passing".to_owned()),
+            (!self.ignore_checks.is_empty()).then(|| format!("ignoring the checks {:?}", self.ignore_checks)),
+            (!self.tags.is_empty()).then(|| format!("with the tags {:?}", self.tags)),
+            (!self.node_meta.is_empty()).then(|| format!("on nodes with {:?}", self.node_meta)),
+            (!self.service_meta.is_empty()).then(|| format!("with {:?}", self.service_meta)),
+            self.connect.then(|| "only in the service mesh, which is not supported".to_owned()),
+            (!self.near.is_empty()).then(|| format!("nearest to {:?} first", self.near)),
+            (self.limit > 0).then(|| format!("at most {}", self.limit)),
+        ];
+        rules.into_iter().flatten().collect()
+    }
+}
+
 /// Other datacenters to try.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]

@@ -88,7 +88,7 @@ fn visible_events(cx: &AgentContext, buffer: &EventBuffer) -> Vec<SharedEvent> {
         let own = &event.event.name;
         (name.is_empty() || own == name) && cx.may_see(&Permission::read(Resource::Event, own))
     };
-    buffer.snapshot().iter().filter(|event| is_shown(event)).cloned().collect()
+    buffer.snapshot().iter().map(|(event, _)| event).filter(|event| is_shown(event)).cloned().collect()
 }
 
 fn last_event_index(events: &[SharedEvent]) -> u64 {

@@ -1,6 +1,6 @@
 //! The newest user events that this agent received and that match it, in the order of their arrival.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::SystemTime};
 
 use tokio::sync::watch;
 use usher_gossip::event::{NewEvent, UserEvent};
@@ -15,20 +15,23 @@ const REMOTE_EXECUTION: &str = "_rexec";
 /// A received event.
 pub(crate) type SharedEvent = Arc<UserEvent>;
 
+/// An event with the time of its arrival.
+type ReceivedEvent = (SharedEvent, SystemTime);
+
 /// The events kept. Readers can wait for new ones.
 #[derive(Debug, Default)]
 pub struct EventBuffer {
-    events: watch::Sender<Arc<VecDeque<SharedEvent>>>,
+    events: watch::Sender<Arc<VecDeque<ReceivedEvent>>>,
 }
 
 impl EventBuffer {
     /// The current events.
-    pub fn snapshot(&self) -> Arc<VecDeque<SharedEvent>> {
+    pub fn snapshot(&self) -> Arc<VecDeque<ReceivedEvent>> {
         self.events.borrow().clone()
     }
 
     /// A receiver that is notified of new events.
-    pub fn subscribe(&self) -> watch::Receiver<Arc<VecDeque<SharedEvent>>> {
+    pub fn subscribe(&self) -> watch::Receiver<Arc<VecDeque<ReceivedEvent>>> {
         self.events.subscribe()
     }
 
@@ -53,7 +56,7 @@ impl EventBuffer {
             if events.len() >= MAX_EVENTS {
                 events.pop_front();
             }
-            events.push_back(event);
+            events.push_back((event, usher_platform::clock::now()));
         });
     }
 }
@@ -173,6 +176,6 @@ mod tests {
         assert!(changes.has_changed().unwrap());
         changes.mark_unchanged();
         let (first, last) = (events.snapshot().front().cloned().unwrap(), events.snapshot().back().cloned().unwrap());
-        assert_eq!((first.event.name.as_str(), last.event.name.as_str()), ("2", "257"));
+        assert_eq!((first.0.event.name.as_str(), last.0.event.name.as_str()), ("2", "257"));
     }
 }

@@ -53,12 +53,13 @@ pub(super) fn folder(cx: &RequestContext, site: &Site<'_>, state: &CatalogState,
     let mut names =
         if permitted.is_ok() { state.key_names(path, separator, is_listed, varies_in).value } else { Vec::new() };
     names.sort_by_key(|name| !name.ends_with('/'));
+    query.rank(&mut names, |name| name.trim_prefix(path));
     let reads_all = is_permitted(cx, &Permission::read(Resource::Key, path)) && !varies_in(path);
     let content = html! {
         @if !path.is_empty() { (breadcrumbs(site, path)) }
         section.card {
             div.head {
-                h2 { @if query.filter.is_empty() { "In this folder" } @else { "Matches under this prefix" } }
+                h2 { @if query.filter.is_empty() { "In this folder" } @else { (widgets::counted(names.len(), "matching key")) " in and below this folder" } }
                 (widgets::filter_form(Some(("Part of a key", query.filter)), "", &[]))
             }
             @match &permitted {
@@ -72,7 +73,7 @@ pub(super) fn folder(cx: &RequestContext, site: &Site<'_>, state: &CatalogState,
                             @if name == path {
                                 a href=(site.link(&["kv", name, "edit"])) { "Value of " (name) }
                             } @else {
-                                a href=(site.link(&["kv", name])) { (name.trim_prefix(path)) }
+                                a href=(site.link(&["kv", name])) autofocus[query.is_exact(name.trim_prefix(path))] { (name.trim_prefix(path)) }
                             }
                             @if let Some(pair) = state.key(name).value {
                                 @if let Some(role) = LockRole::of(cx, state, &pair) {

@@ -3,6 +3,8 @@
 use maud::{Html, html};
 use usher_http::context::RequestContext;
 
+use super::widgets;
+
 /// The part of a list that a request asks for.
 pub(super) struct ListQuery<'a> {
     /// The path of the list.
@@ -21,7 +23,7 @@ impl<'a> ListQuery<'a> {
     pub(super) fn new(cx: &'a RequestContext, path: String, rows_per_page: usize) -> Self {
         let [filter, status, sort] = ["filter", "status", "sort"].map(|name| cx.params.value(name));
         let page = cx.params.value("page").parse::<usize>().unwrap_or(1).max(1);
-        let words = filter.to_lowercase().split_whitespace().map(str::to_owned).collect();
+        let words = filter.split_whitespace().map(|word| searched_name(cx, word).to_lowercase()).collect();
         Self { path, filter, status, sort, page, rows_per_page, words }
     }
 
@@ -32,7 +34,34 @@ impl<'a> ListQuery<'a> {
 
     /// The rows of the requested page.
     pub(super) fn page_of<'r, T>(&self, rows: &'r [T]) -> &'r [T] {
-        rows.chunks(self.rows_per_page).nth(self.page - 1).unwrap_or_default()
+        rows.chunks(self.rows_per_page).nth(self.page_among(rows.len()) - 1).unwrap_or_default()
+    }
+
+    /// The requested page, or the last one.
+    fn page_among(&self, rows: usize) -> usize {
+        self.page.min(rows.div_ceil(self.rows_per_page)).max(1)
+    }
+
+    /// Whether a search is for exactly this name.
+    pub(super) fn is_exact(&self, name: &str) -> bool {
+        self.words.join(" ") == name.to_lowercase()
+    }
+
+    /// Moves the exact match of a search to the top, and the names that begin with it below that.
+    pub(super) fn rank<T>(&self, rows: &mut [T], name_of: impl Fn(&T) -> &str) {
+        let searched = self.words.join(" ");
+        if !searched.is_empty() && self.sort.is_empty() {
+            rows.sort_by_cached_key(|row| {
+                let name = name_of(row).to_lowercase();
+                (name != searched, !name.starts_with(&searched))
+            });
+        }
+    }
+
+    /// The number of all things, after that of the matches if the list is filtered.
+    pub(super) fn heading(&self, matches: usize, all: usize, noun: &str) -> String {
+        let all = widgets::counted(all, noun);
+        if self.words.is_empty() && self.status.is_empty() { all } else { format!("{matches} of {all}") }
     }
 
     /// The title of a column as a link that sorts by it, or reverses the order. `default` sorts without `?sort=`.
@@ -49,12 +78,12 @@ impl<'a> ListQuery<'a> {
 
     /// Links to the neighbouring pages of a list of `rows` rows; nothing if they fit on the first.
     pub(super) fn pager(&self, rows: usize) -> Html {
-        let page = self.page;
+        let page = self.page_among(rows);
         let pages = rows.div_ceil(self.rows_per_page).max(1);
         html! {
-            @if pages > 1 || page > 1 {
+            @if pages > 1 {
                 nav.pager aria-label="More rows" {
-                    @if page > 1 { a href=(self.link(self.sort, pages.min(page - 1))) { "Previous" } " " }
+                    @if page > 1 { a href=(self.link(self.sort, page - 1)) { "Previous" } " " }
                     span { "Page " (page) " of " (pages) }
                     @if page < pages { " " a href=(self.link(self.sort, page + 1)) { "Next" } }
                 }
@@ -69,4 +98,12 @@ impl<'a> ListQuery<'a> {
         query.extend_pairs(pairs.iter().filter(|(_, value)| !value.is_empty()));
         format!("{}?{}", self.path, query.finish())
     }
+}
+
+/// The service or the node that a DNS name stands for. Any other word stays as it is.
+fn searched_name(cx: &RequestContext, word: &str) -> String {
+    let word_in_lower_case = word.trim_suffix('.').to_lowercase();
+    let node = word_in_lower_case.strip_suffix(&*cx.options.ui.domain).and_then(|name| name.rsplit_once(".node."));
+    let service = || cx.dns.as_ref()?.service_of(word);
+    node.map(|(node, _)| node.to_owned()).or_else(service).unwrap_or_else(|| word.to_owned())
 }

@@ -66,6 +66,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
         row.has_status(query.status) && query.matches(&[node.name.as_str(), &node.address].into_iter())
     });
     rows.sort_by_key(|row| (row.state.min(NodeState::Alive), row.counts.critical == 0, row.counts.warning == 0));
+    query.rank(&mut rows, |row| &row.entry.node.name);
     let peers = datacenter.agent().status().peers;
     let members = datacenter.agent().pools().members_lan();
     let versions: HashMap<&str, &str> = members.iter().map(|it| (it.name.as_str(), frame::version(it))).collect();
@@ -80,7 +81,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
             tr data-key=(node.name) data-tone=(widgets::tone(state.as_str())) {
                 td.state { (widgets::status(state.as_str())) }
                 th scope="row" {
-                    a href=(site.link(&["nodes", &node.name])) { (node.name) }
+                    a href=(site.link(&["nodes", &node.name])) autofocus[query.is_exact(&node.name)] { (node.name) }
                     @if let Some(peer) = peers.iter().find(|peer| peer.node_id == node.id) {
                         " " span.tag { @if peer.leader && has_leader { "leader" } @else { "server" } }
                     }
@@ -101,7 +102,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
     let content = html! {
         section.card {
             div.head {
-                h2 { (widgets::counted(all, "node")) }
+                h2 { (query.heading(rows.len(), all, "node")) }
                 (widgets::filter_form(Some(("Name or address", query.filter)), query.status, &STATUSES))
             }
             @if rows.is_empty() { (widgets::empty("No node matches.")) } @else { (widgets::table("Nodes", &head, &body)) }

@@ -109,15 +109,16 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
         row.has_status(query.status) && (query.filter.is_empty() || matches_filter(cx, state, &query, row))
     });
     sort(&mut rows, query.sort);
+    query.rank(&mut rows, |row| row.name);
     let content = html! {
-        // A caller who may read nothing is not told that all is well.
-        @if !services.is_empty() || report.hosts.total() > 0 {
+        // A caller who may read nothing is not told that all is well. The result of a search is at the top.
+        @if query.filter.is_empty() && (!services.is_empty() || report.hosts.total() > 0) {
             (summary::tiles(site, &report, &services))
             (problems::card(site, &report))
         }
         section.card #services data-key="services" {
             div.head {
-                h2 { (widgets::counted(services.len(), "service")) }
+                h2 { (query.heading(rows.len(), services.len(), "service")) }
                 (widgets::filter_form(Some(("Name, tag or address", query.filter)), query.status, &STATUSES))
             }
             @if rows.is_empty() {
@@ -163,7 +164,7 @@ fn table(
             tr data-key=(row.name) data-tone=(widgets::tone(row.state.as_str())) {
                 td.state { (widgets::status(row.state.as_str())) }
                 th scope="row" {
-                    a href=(site.link(&["services", row.name])) { (row.name) }
+                    a href=(site.link(&["services", row.name])) autofocus[query.is_exact(row.name)] { (row.name) }
                     @if row.is_flapping { " " span.tag { "flapping" } }
                 }
                 td { (row.counts.meter()) }

@@ -106,6 +106,7 @@ fn known_services(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog) ->
     });
     let mut rows: Vec<_> = judged.collect();
     rows.sort_by_key(|(service_state, ..)| *service_state);
+    query.rank(&mut rows, |(_, name, _)| name);
     let body = html! {
         @for (service_state, name, counts) in query.page_of(&rows) {
             tr data-key=(name) {

@@ -92,7 +92,8 @@ pub(super) fn columns(titles: &[&str]) -> Html {
 /// are `statuses`.
 pub(super) fn filter_form(search: Option<(&str, &str)>, selected: &str, statuses: &[&str]) -> Html {
     html! {
-        form.filter role="search" data-keep {
+        // The action drops a fragment of the URL, with which a browser would not focus the exact match.
+        form.filter role="search" action="?" data-keep {
             @if let Some((label, text)) = search {
                 input type="search" name="filter" value=(text) aria-label=(label) placeholder=(label);
             }

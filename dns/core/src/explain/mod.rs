@@ -311,20 +311,7 @@ fn read_as(target: &QueryTarget<'_>, labels: &[u8], context: &AnswerContext<'_>)
 
 /// Describes the target of a prepared query.
 fn describe_service_query(query: &ServiceQuery) -> String {
-    let mut description = format!("instances of service {:?}", query.name);
-    let mut add = |is_set: bool, text: String| {
-        if is_set {
-            description.push_str(&text);
-        }
-    };
-    add(query.only_passing, ", only if passing".into());
-    add(!query.ignore_checks.is_empty(), format!(", ignoring the checks {:?}", query.ignore_checks));
-    add(!query.tags.is_empty(), format!(", with the tags {:?}", query.tags));
-    add(!query.node_meta.is_empty(), format!(", on nodes with {:?}", query.node_meta));
-    add(!query.service_meta.is_empty(), format!(", with {:?}", query.service_meta));
-    add(!query.near.is_empty(), format!(", nearest to {:?} first", query.near));
-    add(query.limit > 0, format!(", at most {}", query.limit));
-    description
+    [vec![format!("instances of service {:?}", query.name)], query.describe_rules()].concat().join(", ")
 }
 
 fn render_reply(message: &Message, explanation: &mut Explanation) {
