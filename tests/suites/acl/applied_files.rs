@@ -157,8 +157,17 @@ fn pruning_keeps_the_callers_rights_and_what_is_in_use() {
     );
     let direct = send(&cluster, "PUT", "/v1/acl/token", &json!({"Policies": [{"Name": "direct"}]}));
     let planned = apply_as(&cluster, direct["SecretID"].as_str().unwrap(), &["-prune", "-dry-run", "files"]);
-    expect(&planned, 2, &["Keep policy \"direct\": the token", "Delete auth_method \"ci\"", "6 to delete"]);
-    let kept = ["Keep policy \"used\": role \"kept\" refers to it", "Keep binding_rule", "3 deleted"];
+    expect(
+        &planned,
+        2,
+        &["Keep policy \"direct\": the token", "Delete auth_method \"ci\"", "Keep role \"web-team\"", "4 to delete"],
+    );
+    let kept = [
+        "Keep policy \"used\": role \"kept\" refers to it",
+        "Keep binding_rule",
+        "Keep policy \"direct\": the token ",
+        "2 deleted",
+    ];
     expect(&apply_as(&cluster, &login, &["-prune", "files"]), 0, &kept);
     expect(&apply_as(&cluster, &login, &["-prune", "-dry-run", "files"]), 0, &["No changes"]);
     assert_eq!(log_in(&cluster, &key)["Roles"][0]["Name"], "web-team");

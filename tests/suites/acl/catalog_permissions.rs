@@ -86,6 +86,24 @@ fn two_datacenters_may_have_the_same_management_token() {
     secondary.put_ok("/v1/kv/a", &json!(1));
 }
 
+#[test]
+fn only_the_primary_datacenter_prunes_policies() {
+    use crate::cli::apply::{expect, write};
+
+    let (primary, secondary) = two_datacenters();
+    primary.put_ok("/v1/acl/policy", &json!({"Name": "shared"}));
+    for (agent, code, line) in
+        [(&secondary, 0, "only the primary prunes it"), (&primary, 2, "Delete policy \"shared\"")]
+    {
+        write(agent, "files/a.hcl", "policy {} fail_open_rule \"a\" { below = 1 }");
+        eventually("the policy and a leader", || {
+            let applied = agent.cli(&["apply", "files"]);
+            (applied.code == 0 && agent.get("/v1/acl/policies").text().contains("shared")).ok_or(applied)
+        });
+        expect(&agent.cli(&["apply", "-prune", "-dry-run", "files"]), code, &[line]);
+    }
+}
+
 /// Starts a primary and a secondary datacenter.
 fn two_datacenters() -> (TestAgent, TestAgent) {
     let primary = builder("dc1").start();

@@ -53,7 +53,7 @@ prepared_query "" {
   dns { ttl = "10s" }
 }
 external_node "rack" { address = "10.0.5.9" }
-external_service "db" { node = "rack" }
+external_service "db" { node = "RACK" }
 external_service "db" {
   id       = "db-2"
   address  = "10.0.5.1"
@@ -168,17 +168,24 @@ fn only_pruning_deletes_and_only_what_belongs_in_the_files() {
     expect(&apply(&agent, &["-prune"]), 1, &["has no .hcl or .json file that declares an object"]);
     write(&agent, "files/all.hcl", "traffic_rule {} prepared_query {} external_service \"x\" { address = \"::1\" }");
     expect(&apply(&agent, &[]), 0, &["1 created, 0 updated, 0 deleted"]);
-    expect(&apply(&agent, &["-prune", "-dry-run"]), 2, &["Delete traffic_rule \"web\"", "6 to delete"]);
+    expect(&apply(&agent, &["-prune", "-dry-run"]), 2, &["Delete traffic_rule \"web\"", "5 to delete"]);
     assert_eq!(stored(&agent), before);
-    expect(&apply(&agent, &["-prune"]), 0, &["6 deleted"]);
+    expect(
+        &apply(&agent, &["-prune"]),
+        0,
+        &["5 deleted", "Keep traffic_rule \"canary\": a rule with -for is in force until"],
+    );
     let [traffic, fail_open, queries, db] = stored(&agent);
-    let canary = json!([{"Service": "canary", "Shares": before[0][0]["Shares"], "Addresses": 0, "Until": before[0][0]["Until"]}]);
+    let canary = json!([before[0][0]]);
     assert_eq!((traffic, &fail_open, db), (canary, &before[1], json!([])));
     assert_eq!((queries.as_array().unwrap().len(), &queries[0]["Name"]), (1, &json!("held")));
     assert_eq!(agent.cli(&["catalog", "services"]).out(), "consul\ncopied\nlocal\npod\nspring\nx\n");
     expect(&apply(&agent, &["-prune", "-dry-run"]), 0, &["No changes"]);
 
+    write(&agent, "rollback/a.hcl", "traffic_rule \"canary\" { shares = [{ tag = \"v2\", percent = 100 }] }");
+    expect(&agent.cli(&["apply", "rollback"]), 0, &["Keep traffic_rule", "No changes"]);
+
     expect(&apply(&agent, &["-export"]), 1, &["all.hcl exists"]);
     expect(&agent.cli(&["apply", "-export", "new"]), 0, &["Wrote 1 object to new"]);
-    expect(&agent.cli(&["apply", "-prune", "new"]), 0, &["matches 3 objects"]);
+    expect(&agent.cli(&["apply", "-prune", "new"]), 0, &["matches 4 objects"]);
 }

@@ -1,6 +1,6 @@
 //! The requests of `usher apply`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use hyper::Method;
 use serde_json::Value;
@@ -108,17 +108,21 @@ impl Cluster<'_> {
         }
     }
 
-    /// The objects that the token has its rights from, as far as the `surplus` could contain them.
-    pub(super) async fn own_rights(
+    /// The objects of access control that must not be deleted, with the reasons, if the `surplus` has any of these kinds.
+    pub(super) async fn protected(
         &self,
         surplus: &[&StoredObject],
         objects: &Objects,
-    ) -> Result<BTreeSet<ObjectKey>, CommandError> {
+    ) -> Result<BTreeMap<ObjectKey, String>, CommandError> {
         if !surplus.iter().any(|stored| access::KINDS.contains(&stored.object.kind)) {
-            return Ok(BTreeSet::new());
+            return Ok(BTreeMap::new());
         }
-        let token = self.client.get(self.client.leader_request("/v1/acl/token/self")).await;
-        Ok(access::rights_of(&token.context("Error reading the token")?, objects))
+        let get = async |path| {
+            self.client.get::<Value>(self.client.leader_request(path)).await.context("Error reading tokens")
+        };
+        let is_secondary = get("/v1/acl/replication").await?.get("Enabled") == Some(&Value::Bool(true));
+        let (own, all) = (get("/v1/acl/token/self").await?, get("/v1/acl/tokens").await?);
+        Ok(access::protected(objects, &own, form::items(Some(&all)), is_secondary))
     }
 
     /// Returns the server's warnings.

@@ -26,7 +26,7 @@ use usher_client::{ApiClient, flags::ClusterFlags};
 use self::{
     cluster::Cluster,
     object::{Kind, Objects},
-    plan::{Change, Step},
+    plan::{Change, Plan, Step},
 };
 use super::CommandError;
 use crate::output::{Output, style::counted};
@@ -81,25 +81,25 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
     let pruned: &[&Kind] = if args.prune { &files.kinds } else { &[] };
     let stored = cluster.read(&kinds::with_related(&files.kinds), pruned, &files.objects).await?;
     let objects = Objects { declared: files.objects, stored };
-    let (mut steps, errors) = plan::writes(&objects);
-    refuse_if_any(&errors, out)?;
-    let unchanged = objects.declared.len() - steps.len();
-
+    let mut plan = Plan::of_writes(&objects);
+    refuse_if_any(&plan.errors, out)?;
     let surplus = cluster.retain_deletable(objects.undeclared(pruned)).await?;
-    let own_rights = cluster.own_rights(&surplus, &objects).await?;
-    let (deletions, kept) = plan::deletions(&objects, &surplus, &own_rights);
-    steps.extend(deletions);
+    plan.add_deletions(&objects, &surplus, cluster.protected(&surplus, &objects).await?);
 
+    let steps = &plan.steps;
     for (done, step) in steps.iter().enumerate() {
         out.styled_step(&diff::of(&step.change))?;
         if !args.dry_run {
             make(step, &cluster, out).await.inspect_err(|_| {
-                out.problem(format!("Made {done} of {}. Another run makes the rest.", counted(steps.len(), "change")));
+                let all = counted(steps.len(), "change");
+                out.problem(format!(
+                    "Made {done} of {all}. Remove the cause of this error, and run the command again."
+                ));
             })?;
         }
     }
-    kept.iter().try_for_each(|line| out.step(line))?;
-    out.step(summary(&steps, unchanged, args.dry_run))?;
+    plan.kept.iter().try_for_each(|line| out.step(line))?;
+    out.step(summary(&plan, args.dry_run))?;
     Ok(if args.dry_run && !steps.is_empty() { ExitCode::from(DRIFT) } else { ExitCode::SUCCESS })
 }
 
@@ -119,12 +119,12 @@ async fn make(step: &Step<'_>, cluster: &Cluster<'_>, out: &mut Output) -> Resul
     Ok(())
 }
 
-fn summary(steps: &[Step<'_>], unchanged: usize, is_dry_run: bool) -> String {
+fn summary(Plan { steps, unchanged, .. }: &Plan<'_>, is_dry_run: bool) -> String {
     let count = |is_counted: fn(&Change<'_>) -> bool| steps.iter().filter(|step| is_counted(&step.change)).count();
     let created = count(|change| matches!(change, Change::Create(_)));
     let updated = count(|change| matches!(change, Change::Update(..)));
     let deleted = count(|change| matches!(change, Change::Delete(_)));
-    match (steps, is_dry_run) {
+    match (steps.as_slice(), is_dry_run) {
         ([], _) => format!("No changes: the cluster matches {}.", counted(unchanged, "object")),
         (_, true) => format!("{created} to create, {updated} to update, {deleted} to delete, {unchanged} unchanged."),
         (_, false) => format!("{created} created, {updated} updated, {deleted} deleted, {unchanged} unchanged."),

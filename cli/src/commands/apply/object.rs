@@ -144,11 +144,13 @@ pub(super) struct StoredObject {
     pub(super) item: Value,
     /// A part of it that files cannot have, such as `its token`.
     pub(super) omitted: Option<&'static str>,
+    /// The end of an operator's measure in it. Until then it is neither changed nor deleted.
+    pub(super) until: Option<String>,
 }
 
 impl StoredObject {
     pub(super) fn new(object: Object, item: &Value) -> Self {
-        Self { object, owner: Owner::Files, item: item.clone(), omitted: None }
+        Self { object, owner: Owner::Files, item: item.clone(), omitted: None, until: None }
     }
 
     /// Its segment in paths.

@@ -1,6 +1,6 @@
 //! Policies, roles, auth methods and binding rules.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use usher_catalog::acl::AclPolicy;
@@ -203,14 +203,33 @@ fn method_of(rule: &Object) -> ObjectKey {
     AUTH_METHOD.key(rule.text("auth_method"))
 }
 
-/// The policies and roles of a token, and the method and the rules of its login.
-pub(in super::super) fn rights_of(token: &Value, objects: &Objects) -> BTreeSet<ObjectKey> {
-    let method = AUTH_METHOD.key(form::text(token, "AuthMethod"));
-    let stored = objects.stored.values().map(|stored| &stored.object);
-    let rules = stored.filter(|object| object.kind == &BINDING_RULE && method_of(object) == method).map(Object::key);
-    let policies = linked_names(token, "Policies").into_iter().map(|name| POLICY.key(name));
-    let roles = linked_names(token, "Roles").into_iter().map(|name| ROLE.key(name));
-    rules.chain(policies).chain(roles).chain([method.clone()]).collect()
+/// The objects that must not be deleted, with the reasons. A token links to an ID, so a new object of the same name would not
+/// give it its rights back.
+pub(in super::super) fn protected(
+    objects: &Objects,
+    own_token: &Value,
+    tokens: &[Value],
+    is_secondary: bool,
+) -> BTreeMap<ObjectKey, String> {
+    let stored = || objects.stored.values().map(|stored| &stored.object);
+    let mut protected = BTreeMap::new();
+    for token in tokens {
+        let reason = || format!("the token {} has it", form::text(token, "AccessorID"));
+        protected.extend(links_of(token).map(|key| (key, reason())));
+    }
+    let method = AUTH_METHOD.key(form::text(own_token, "AuthMethod"));
+    let rules = stored().filter(|object| object.kind == &BINDING_RULE && method_of(object) == method).map(Object::key);
+    let own = rules.chain(links_of(own_token)).chain([method.clone()]);
+    protected.extend(own.map(|key| (key, "the token of this command has its rights from it".to_owned())));
+    let global = stored().filter(|object| is_secondary && [&POLICY, &ROLE].contains(&object.kind));
+    protected
+        .extend(global.map(|it| (it.key(), "all datacenters share it, and only the primary prunes it".to_owned())));
+    protected
+}
+
+fn links_of(token: &Value) -> impl Iterator<Item = ObjectKey> {
+    let keys = |(field, kind): (_, &'static Kind)| linked_names(token, field).into_iter().map(|name| kind.key(name));
+    [("Policies", &POLICY), ("Roles", &ROLE)].into_iter().flat_map(keys)
 }
 
 fn linked_names<'v>(item: &'v Value, field: &str) -> Vec<&'v str> {

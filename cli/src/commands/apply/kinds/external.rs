@@ -130,7 +130,7 @@ fn service_object(service: &Service, node: &str) -> Object {
     let fields = definition.fields().map(|(field, value)| (field.key.name, value));
     let object = SERVICE.object(&service.name, &fields.collect());
     let object = if object.text("id") == object.name { object.with("id", Value::Null) } else { object };
-    if node_name(&object).eq_ignore_ascii_case(node) { object } else { object.with("node", node) }
+    if node_name(&object).eq_ignore_ascii_case(node) { object } else { object.with("node", node.to_ascii_lowercase()) }
 }
 
 fn write_service(service: &Object, objects: &Objects) -> Result<Vec<Request>, String> {

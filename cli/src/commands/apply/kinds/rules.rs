@@ -1,4 +1,4 @@
-//! Traffic and fail-open rules. What has an end is an operator's measure, and files neither see nor remove it.
+//! Traffic and fail-open rules. A part that has an end is an operator's measure, and does not belong in files.
 
 use serde_json::{Value, json};
 use usher_catalog::{fail_open::FailOpenRule, service_rules::ServiceRule, traffic::TrafficRule};
@@ -8,7 +8,7 @@ use usher_syntax::schema::key::{SettingKey, ValueType};
 use super::{
     super::{
         form,
-        object::{Deletion, Kind, Object, Request, StoredObject},
+        object::{Deletion, Kind, Object, Owner, Request, StoredObject},
     },
     field, table,
 };
@@ -25,7 +25,7 @@ pub(super) static TRAFFIC: Kind = Kind {
         let is_unlimited = rule.form.get("addresses") == Some(&json!(TrafficRuleView::ALL_ADDRESSES));
         Ok(in_lower_case(if is_unlimited { rule.with("addresses", 0) } else { rule }))
     },
-    write: |rule, objects| {
+    write: |rule, _| {
         for share in form::items(rule.form.get("shares")) {
             number_in(share.get("percent"), "the percent of each share", 0, 100)?;
         }
@@ -35,12 +35,9 @@ pub(super) static TRAFFIC: Kind = Kind {
             limit => number_in(limit, "addresses", 0, u16::MAX)?,
         };
         check::<TrafficRule>(rule.body([("pattern", json!(rule.name)), ("addresses", json!(addresses))]))?;
-        Ok(vec![put_traffic_rule(rule, objects.former(rule), addresses)])
+        Ok(vec![put_traffic_rule(&rule.name, form::items(rule.form.get("shares")), addresses)])
     },
-    deletion: |stored| {
-        let request = put_traffic_rule(&TRAFFIC.object(&stored.object.name, &Value::Null), Some(stored), 0);
-        Some(deletion(stored, request))
-    },
+    deletion: |stored| Some(deletion(stored, put_traffic_rule(stored.id(), &[], 0))),
     ..Kind::USUAL
 };
 
@@ -61,25 +58,18 @@ fn read_traffic_rule(item: &Value) -> Vec<StoredObject> {
         _ => rule,
     };
     let ending = if rule.form.contains_key("shares") { "shares" } else { "addresses" };
-    let lasting = if has_end(item) { rule.with(ending, Value::Null) } else { rule };
-    Vec::from_iter((!lasting.form.is_empty()).then(|| StoredObject::new(lasting, item)))
+    vec![lasting_part(rule, ending, item)]
 }
 
-/// A request without `Shares` leaves those that have an end.
-fn put_traffic_rule(rule: &Object, former: Option<&StoredObject>, addresses: u16) -> Request {
-    let removal = former.is_some_and(|former| former.object.form.contains_key("shares")).then(|| json!([]));
-    let shares = rule.form.get("shares").cloned().or(removal);
-    Request::put(TRAFFIC_PATH, Some(&rule.name), json!({"Shares": shares, "Addresses": addresses}))
+fn put_traffic_rule(pattern: &str, shares: &[Value], addresses: u16) -> Request {
+    Request::put(TRAFFIC_PATH, Some(pattern), json!({"Shares": shares, "Addresses": addresses}))
 }
 
 pub(super) static FAIL_OPEN: Kind = Kind {
     keyword: "fail_open_rule",
     fields: || &const { table(FAIL_OPEN_FIELDS) },
     list_path: FAIL_OPEN_PATH,
-    read: |item| {
-        let rule = FAIL_OPEN.object(form::text(item, "Service"), item);
-        Vec::from_iter((!has_end(item)).then(|| StoredObject::new(rule, item)))
-    },
+    read: |item| vec![lasting_part(FAIL_OPEN.object(form::text(item, "Service"), item), "below", item)],
     complete: |rule| Ok(in_lower_case(rule)),
     write: |rule, _| {
         number_in(rule.form.get("below"), "below", 1, 100)?;
@@ -92,8 +82,12 @@ pub(super) static FAIL_OPEN: Kind = Kind {
 
 const FAIL_OPEN_FIELDS: &[SettingKey] = &[field("below", ValueType::Int)];
 
-fn has_end(item: &Value) -> bool {
-    !form::text(item, "Until").is_empty()
+/// A rule without the field that its end applies to, if it has one.
+fn lasting_part(rule: Object, ending: &str, item: &Value) -> StoredObject {
+    let until = item.get("Until").and_then(Value::as_str).map(str::to_owned);
+    let rule = if until.is_some() { rule.with(ending, Value::Null) } else { rule };
+    let owner = if rule.form.is_empty() { Owner::Program } else { Owner::Files };
+    StoredObject { owner, until, ..StoredObject::new(rule, item) }
 }
 
 fn in_lower_case(rule: Object) -> Object {
