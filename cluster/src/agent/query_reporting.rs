@@ -116,7 +116,7 @@ impl Agent {
             }
             let Some(table) = self.server().and_then(ServerRole::query_reports) else { return };
             let save = async {
-                let reports = table.final_reports(&self.options().node_name, clock::now());
+                let reports = table.reports_with_queries(clock::now());
                 let text = (!reports.is_empty()).then(|| serde_json::to_string(&reports)).transpose()?;
                 tokio::time::timeout(CALL_TIME, self.saved_reports().set(text)).await?
             };

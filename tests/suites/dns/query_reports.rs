@@ -144,4 +144,14 @@ fn the_clients_of_a_name_outlast_restarts_of_their_agent_and_of_the_server() {
         cluster["c1"].cli_ok(&["dns", "top"]);
         wait_for_clients(&cluster);
     }
+    cluster["c1"].wait_for_service("db", &["s1"]);
+    cluster["c1"].answers("last.service.consul A").unwrap();
+    for name in ["c1", "s1"] {
+        cluster[name].stop(Signal::TERM);
+    }
+    cluster["s1"].start();
+    eventually("the last queries of a stopped host", || {
+        let history = cluster["s1"].try_json("/v1/catalog/dns/clients?name=last.service.consul")?;
+        (history["Askers"][0]["Node"] == "c1").ok_or_else(|| history.to_string())
+    });
 }

@@ -39,16 +39,11 @@ impl QueryReportTable {
         }
     }
 
-    /// The reports that nobody sends again once the server on `own_node` has stopped: its own, and those of earlier processes.
-    pub fn final_reports(&self, own_node: &str, now: SystemTime) -> Vec<Arc<NodeReport>> {
+    /// The reports that have any queries.
+    pub fn reports_with_queries(&self, now: SystemTime) -> Vec<Arc<NodeReport>> {
         let mut reports = self.reports_at(now);
-        reports.sort_by(|one, other| (&one.node, one.received).cmp(&(&other.node, other.received)));
-        let by_node = reports.chunk_by(|one, next| one.node == next.node);
-        let ended = by_node.filter_map(|all| {
-            let (newest, earlier) = all.split_last()?;
-            Some(if newest.node == own_node { all } else { earlier })
-        });
-        ended.flatten().filter(|report| report.names.iter().next().is_some()).cloned().collect()
+        reports.retain(|report| report.names.iter().next().is_some());
+        reports
     }
 
     /// The reports of the hour before `now`, ordered by node.

@@ -97,7 +97,7 @@ fn the_newest_reports_add_up_and_failing_names_come_first() {
 }
 
 #[test]
-fn the_processes_of_a_node_add_up_and_those_that_have_ended_are_final() {
+fn the_processes_of_a_node_add_up() {
     let table = QueryReportTable::default();
     for (node, process, queries, at) in
         [("a", 7, 2, 0), ("a", 5, 0, 1), ("a", 3, 1, 2), ("a", 3, 4, 3), ("own", 1, 8, 3)]
@@ -107,8 +107,6 @@ fn the_processes_of_a_node_add_up_and_those_that_have_ended_are_final() {
     }
     let web = summary(&table, minute(3)).clients_of(QuerySubject::Name("web"));
     assert_eq!((web.questions, web.clients, web.coverage.nodes, table.reports_at(minute(3)).len()), (14, 2, 2, 3));
-    let ended = table.final_reports("own", minute(3));
-    assert_eq!(Vec::from_iter(ended.iter().map(|report| report.process)), [Some(7), Some(1)]);
 }
 
 #[test]
