@@ -111,6 +111,11 @@ pub(crate) fn requested_datacenter<'a>(route: &Route, params: &'a QueryParams, t
     }
 }
 
+/// Whether the token of DNS stands in for the diagnosis token in a request. The routes for ACLs would reveal its secret.
+pub(crate) fn reads_catalog(method: &str, path: &str) -> bool {
+    method == "GET" && !path.starts_with("/v1/acl/")
+}
+
 /// Forwards a request to another datacenter. Returns `None` if that is unreachable, and puts the reason into
 /// `cx.datacenter` for the handler.
 pub async fn forward_to_datacenter(
@@ -137,13 +142,16 @@ pub async fn forward_to_datacenter(
         );
         return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
     }
-    let token = cx.authorizer.secret_for_remote_datacenter().to_owned();
+    let mut token = cx.authorizer.secret_for_remote_datacenter().to_owned();
+    if reads_catalog(forwarded.method, &forwarded.uri) {
+        token = api.agent.acl_resolver().secret_for_reads(token);
+    }
     let request = ApiRequest {
         method: forwarded.method.to_owned(),
         uri: forwarded.uri,
         node: cx.source_node.clone(),
         client: cx.client_ip.map_or_else(String::new, |client| client.to_string()),
-        token: if forwarded.method == "GET" { api.agent.acl_resolver().secret_for_reads(token) } else { token },
+        token,
         cache_control: cx.cache_control.clone(),
         asks_for_chunks: true,
         body,

@@ -58,7 +58,9 @@ impl Command {
             Self::Relay(args) => relay::run(args),
             Self::Secondaries(args) => block_on(secondaries::run(&args, &agent_client(&args.http)?, out)),
             Self::Tail(args) => block_on(tail::run(&args, &agent_client(&args.http)?, out)),
-            Self::Top(args) => block_on(top::run(&args, &agent_client(&args.http)?, out)),
+            Self::Top(args) => {
+                diagnosis::run(agent_client(&args.http)?, async |client| top::run(&args, client, out).await)
+            }
             Self::Uninstall(args) => uninstall::run(&args, out),
         }
     }

@@ -263,7 +263,7 @@ async fn prepare(
         (_, RouteHandler::Agent(_)) => EntryPoint::AgentHttp,
         (_, RouteHandler::Datacenter(_)) => EntryPoint::Http,
     };
-    if entry_point == EntryPoint::Http && route.method == "GET" {
+    if entry_point == EntryPoint::Http && forward::reads_catalog(route.method, route.pattern) {
         secret = api.agent.acl_resolver().secret_for_reads(secret);
     }
     // A request that another agent answers is authorized there.
