@@ -217,6 +217,11 @@ impl Reply {
         self.headers.push((Cow::Borrowed(name), value.into()));
         self
     }
+
+    /// Whether it says that access control has left something out.
+    pub fn is_filtered(&self) -> bool {
+        self.headers.iter().any(|(name, _)| name == FILTERED_BY_ACLS)
+    }
 }
 
 fn json_write_error(error: serde_json::Error) -> ApiError {

@@ -119,6 +119,11 @@ fn a_team_drains_and_maintains_its_own_instances_on_any_host() {
 fn reading_a_service_permits_its_diagnosis_and_shows_no_other() {
     let teams = Teams::start();
     let [_, token] = teams.token("shop", r#"node_prefix "" { policy = "read" } service "shop" { policy = "read" }"#);
+    let [_, without_nodes] = teams.token("bare", r#"service "shop" { policy = "read" }"#);
+    eventually("a hint that changes are left out", || {
+        let history = run(&teams.host, &without_nodes, "dns history shop");
+        (history.code == 0 && history.err().contains("token")).ok_or(history)
+    });
     for agent in [&teams.host, &teams.cluster.server] {
         for name in ["shop.service.consul", "other.service.consul", "host1.node.consul"] {
             agent.dns(&format!("{name} A"));

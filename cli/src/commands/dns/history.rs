@@ -54,6 +54,7 @@ pub(super) async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Re
     if let Some(history) = args.format.print_or_parse::<NameHistoryView>(out, response)? {
         out.styled(&render_history(&history, args.limit, out.width()))?;
     }
+    crate::commands::access_hint::explain_filtered(client, out);
     Ok(ExitCode::SUCCESS)
 }
 

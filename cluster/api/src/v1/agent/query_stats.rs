@@ -209,6 +209,9 @@ async fn ask_cluster<T: DeserializeOwned>(
 async fn fetch<T: DeserializeOwned>(cx: &AgentContext, uri: &str) -> Result<T, String> {
     let read = async {
         let reply = cx.ask_servers(uri).await.map_err(|error| error.message)?;
+        if reply.is_filtered() {
+            cx.filtered_by_acls.store(true, std::sync::atomic::Ordering::Relaxed);
+        }
         let body = reply.body.collect().await.ok_or("the server's response is incomplete")?;
         if !reply.status.is_success() {
             return Err(format!(
