@@ -45,6 +45,7 @@ async fn change(cx: &RequestContext, body: RuleBody) -> Result<Reply, ApiError> 
     query::ensure_consistency(datacenter, Consistency::Leader).await?;
     let former = datacenter.catalog().state().traffic_rule_of_pattern(&pattern).cloned().unwrap_or_default();
     let is_removal = body.shares.as_ref().is_none_or(Vec::is_empty) && body.addresses.is_none_or(|limit| limit == 0);
+    let keeps_ending_limit = former.shares.is_empty() && former.until.is_some() && body.addresses.is_none();
     let rule = body.apply_to(TrafficRule { pattern, ..former })?;
     if rule.shares.is_empty() && rule.addresses == 0 {
         return service_rules::remove(cx, Command::Traffic).await;
@@ -53,6 +54,8 @@ async fn change(cx: &RequestContext, body: RuleBody) -> Result<Reply, ApiError> 
     if is_removal {
         return Reply::json(&true);
     }
+    let lasts = "The limit of addresses no longer expires, because the rule has shares. -addresses=0 removes it.";
+    warnings.extend(keeps_ending_limit.then(|| lasts.to_owned()));
     warnings.extend(old_agents_warning(cx, &datacenter.agent().pools().members_before(TrafficRule::SINCE)));
     warnings.extend(empty_group_warnings(cx, &rule, &datacenter.catalog().state()));
     Ok(warnings::report(Reply::json(&true)?, &warnings))
