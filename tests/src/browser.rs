@@ -23,7 +23,7 @@ const STEP: Duration = Duration::from_secs(60);
 /// The axe-core accessibility checker, by Deque Systems.
 const AXE: &str = "testdata/page/axe.min.js";
 
-/// A browser with one window.
+/// A browser. An error in the script of any page fails the test that has it.
 pub struct Browser {
     http: HttpClient,
     session: String,
@@ -53,7 +53,7 @@ impl Browser {
             "--ignore-certificate-errors".to_owned(),
             format!("--user-data-dir={}", profile.path().join("profile").display()),
         ];
-        let wanted = json!({"capabilities": {"alwaysMatch": {"goog:chromeOptions": {"args": flags}}}});
+        let wanted = json!({"capabilities": {"alwaysMatch": {"goog:chromeOptions": {"args": flags}, "goog:loggingPrefs": {"browser": "SEVERE"}}}});
         let mut browser = Self { http, session: String::new(), _driver: driver, _profile: profile };
         let session = browser.call("POST", "/session", &wanted).unwrap_or_else(|error| panic!("a browser: {error}"));
         browser.session = session["sessionId"].as_str().expect("a session has an id").to_owned();
@@ -63,6 +63,59 @@ impl Browser {
     /// Opens a URL.
     pub fn open(&self, url: &str) {
         self.step("url", &json!({"url": url}));
+    }
+
+    /// Opens another window, in which further steps take place, and returns the handle of the former one.
+    pub fn open_window(&self) -> Value {
+        let former = self.call("GET", &self.path("window"), &Value::Null).expect("there is a window");
+        self.switch_to(&self.step("window/new", &json!({"type": "window"}))["handle"]);
+        former
+    }
+
+    pub fn switch_to(&self, window: &Value) {
+        self.step("window", &json!({"handle": window}));
+    }
+
+    /// Presses the Back button.
+    pub fn back(&self) {
+        self.step("back", &json!({}));
+    }
+
+    /// The value of a JavaScript expression in the page.
+    pub fn value_of(&self, expression: &str) -> Value {
+        self.run_script(&format!("return {expression}"), &json!([]))
+    }
+
+    /// Waits until a JavaScript expression has this value.
+    pub fn wait_for_value(&self, expression: &str, expected: impl Into<Value>) {
+        let expected = expected.into();
+        eventually(expression, || match self.value_of(expression) {
+            found if found == expected => Ok(()),
+            found => Err(format!("{found}, not {expected}, in {}", self.text())),
+        });
+    }
+
+    /// Waits until the page says that it is live, or until it does not.
+    pub fn wait_until_live(&self, is_live: bool) {
+        self.wait_for_value("document.getElementById('live').hidden", !is_live);
+    }
+
+    /// The errors of scripts since the last call.
+    pub fn take_script_errors(&self) -> Vec<Value> {
+        let mut entries: Vec<Value> =
+            serde_json::from_value(self.step("se/log", &json!({"type": "browser"}))).expect("a list");
+        entries.retain(|entry| entry["source"] == "javascript");
+        entries
+    }
+
+    /// Clicks the button with this text twice, as a mouse does.
+    pub fn double_click(&self, text: &str) {
+        let query = json!({"using": "xpath", "value": format!("//button[normalize-space()='{text}']")});
+        let [down, up] = ["pointerDown", "pointerUp"].map(|kind| json!({"type": kind, "button": 0}));
+        let target = json!({"type": "pointerMove", "origin": self.step("element", &query), "x": 0, "y": 0});
+        let actions = json!([target, down, up, {"type": "pause", "duration": 150}, down, up]);
+        self.run_script("arguments[0].scrollIntoView()", &json!([target["origin"]]));
+        self.step("actions", &json!({"actions": [{"type": "pointer", "id": "mouse", "actions": actions}]}));
     }
 
     /// The URL of the current page.
@@ -192,7 +245,9 @@ impl Browser {
 
 impl Drop for Browser {
     fn drop(&mut self) {
+        let errors = if std::thread::panicking() { Vec::new() } else { self.take_script_errors() };
         // Ending the session closes the browser; killing only the driver would leave it running.
         let _ended = self.http.send(&Request::new("DELETE", &format!("/session/{}", self.session)).timeout(STEP));
+        assert!(errors.is_empty(), "a script has failed: {errors:?}");
     }
 }

@@ -11,3 +11,4 @@ mod limits;
 mod openapi;
 mod shared_responses;
 mod web_page;
+mod web_page_truth;

@@ -1,5 +1,11 @@
 //! The UI in a real browser, operated as by a user.
 
+mod finding;
+mod keys;
+mod logins;
+#[cfg(target_os = "linux")]
+mod outages;
+
 use serde_json::json;
 #[cfg(target_os = "linux")]
 use usher_tests::cluster::{HostRole, TestCluster};
@@ -136,10 +142,10 @@ fn a_key_that_somebody_else_changed_is_not_overwritten_unseen() {
     browser.fill("value", "mine");
     agent.http().send(&Request::new("PUT", key).body("theirs")).unwrap();
     browser.press("Save");
-    browser.wait_for_text("This key has been changed in the meantime");
-    browser.wait_for_text("theirs");
+    assert!(browser.answer_dialog("Cancel").contains("theirs"));
     assert_eq!(value(), "theirs");
     browser.press("Save");
+    browser.answer_dialog("Replace");
     browser.wait_for_text("Saved.");
     assert_eq!(value(), "mine");
     // A value with Windows line ends keeps them.
@@ -182,6 +188,8 @@ fn in_a_closed_cluster_a_person_logs_in() {
     browser.wait_for_text("ACL not found.");
     browser.fill("token", secret);
     browser.press("Log in");
+    browser.wait_for_text("Log index");
+    browser.follow("Services");
     browser.follow("web");
     browser.wait_for_text("1 instance");
     browser.follow("Tokens");
@@ -237,6 +245,7 @@ fn behind_nginx_with_its_defaults_a_person_logs_in_and_sees_changes() {
         browser.press("Log in");
         browser.click("//th/a[.='web']");
         browser.wait_for_text("1 instance");
+        browser.wait_until_live(true);
         for (number, status) in ["warn", "fail", "warn"].into_iter().enumerate() {
             let note = format!("{scheme}-{number}");
             agent.put_ok(&format!("/v1/agent/check/{status}/service:web?note={note}&token={secret}"), &json!(null));
@@ -270,7 +279,8 @@ fn a_site_that_was_pointed_here_can_neither_read_nor_change_anything() {
     // A page of another site: browsers send such a POST without a preflight request.
     let post = "fetch(arguments[0], {method: 'POST', mode: 'no-cors', body: '{\"Name\": \"q\", \"Service\": {\"Service\": \"web\"}}'})\
         .then(() => arguments[1](true), () => arguments[1](false))";
-    browser.open(&format!("http://good.example:{port}/ui/"));
+    // Unlike the UI, this page has no content security policy that would stop the request.
+    browser.open(&format!("http://good.example:{port}/v1/status/leader"));
     let script = post
         .replace("arguments[0]", &format!("'{}'", url(&agent, "/v1/query")))
         .replace("arguments[1]", "arguments[0]");
@@ -361,6 +371,11 @@ fn a_person_drains_an_instance_and_shifts_traffic() {
     browser.wait_for_text("w1 is back in DNS on one.");
     browser.press("Close");
 
+    for time in ["0s", "never", "1d", "10"] {
+        browser.fill("time", time);
+        assert_eq!(browser.value_of("document.querySelector('[name=time]').validity.valid"), false, "{time}");
+    }
+    browser.fill("time", "1h30m");
     browser.fill("shares", "half");
     browser.press("Set rule");
     browser.wait_for_text("Give tags with whole percentages");
@@ -373,8 +388,8 @@ fn a_person_drains_an_instance_and_shifts_traffic() {
     browser.press("Close");
     drain_w1();
     assert!(browser.answer_dialog("Cancel").contains("Its clients will go to instances that have a share of 0"));
-    browser.press("Remove rule");
+    browser.press("Remove shares");
     browser.answer_dialog("Remove");
-    browser.wait_until_gone("no share");
+    browser.wait_for_text("from v=2=0 to none");
     assert_eq!(answers(), 2);
 }
