@@ -74,7 +74,7 @@ pub(crate) async fn by_id(cx: AgentContext) -> Result<Reply, ApiError> {
         return Ok(reply.with_status(StatusCode::NOT_FOUND).with_header("x-consul-reason", reason));
     };
     cx.authorize(&Permission::read(Resource::Service, &service.name))?;
-    let checks = ChecksByService::of(&state);
+    let checks = ChecksByService::of(&state, |check| check.service_id == service.id);
     let (health, view) = aggregate_health(&checks, service, cx.api.agent.own_datacenter());
     health_reply(&cx, health.http_status(), health.as_str().to_owned(), &view)
 }
@@ -86,7 +86,7 @@ pub(crate) async fn by_name(cx: AgentContext) -> Result<Reply, ApiError> {
     }
     cx.authorize(&Permission::read(Resource::Service, &cx.path_param))?;
     let state = cx.api.agent.local().state();
-    let checks = ChecksByService::of(&state);
+    let checks = ChecksByService::of(&state, |check| check.service_name == cx.path_param);
     let found: Vec<_> = state
         .services
         .values()
@@ -122,12 +122,14 @@ struct ChecksByService<'a> {
 }
 
 impl<'a> ChecksByService<'a> {
-    fn of(state: &'a LocalState) -> Self {
+    /// The checks of the node, and those of services that are wanted.
+    fn of(state: &'a LocalState, is_wanted: impl Fn(&Check) -> bool) -> Self {
         let mut checks = Self { node_checks: Vec::new(), service_checks: HashMap::new() };
         for check in state.checks.values() {
             match check.service_id.as_str() {
                 "" => checks.node_checks.push(check),
-                service => checks.service_checks.entry(service).or_default().push(check),
+                service if is_wanted(check) => checks.service_checks.entry(service).or_default().push(check),
+                _ => {}
             }
         }
         checks
@@ -175,7 +177,7 @@ mod tests {
         });
         let services = [("w1".to_owned(), Arc::clone(&service))].into_iter().collect();
         let state = LocalState { services, checks: checks.collect() };
-        aggregate_health(&ChecksByService::of(&state), &service, "dc1").0
+        aggregate_health(&ChecksByService::of(&state, |_| true), &service, "dc1").0
     }
 
     #[test]
