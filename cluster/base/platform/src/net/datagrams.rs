@@ -27,8 +27,8 @@ pub async fn receive_whole_datagram(socket: &UdpSocket) -> io::Result<Vec<u8>> {
     // Not zeroed, so that thousands of waiting sockets do not occupy this much memory each.
     let mut datagram = Vec::with_capacity(u16::MAX.into());
     socket.recv_buf(&mut datagram).await.map_err(as_on_linux)?;
-    datagram.shrink_to_fit();
-    Ok(datagram)
+    // A copy frees the buffer in one piece. Shrinking it would leave holes that are too small for the next one.
+    Ok(datagram.as_slice().into())
 }
 
 fn as_on_linux(error: io::Error) -> io::Error {
