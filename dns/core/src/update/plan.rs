@@ -9,7 +9,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType, rdata::NULL};
 use usher_catalog::{
-    CatalogState, NodeEntry,
+    CatalogState, ServiceInstance,
     command::{Deregistration, Registration},
     lease,
     transaction::TxnOp,
@@ -394,13 +394,12 @@ impl UpdatePlanner<'_> {
             it.name.is_spelled(service) && rtype.is_none_or(|rtype| rtype == own_type)
         };
         // Instances of a host with the node's former name are none of ours.
-        let is_dynamic = |entry: &NodeEntry, id: &str| {
-            entry.checks_of(id).any(|check| check.kind == KIND || lease::duration(check).is_some())
+        let is_dynamic = |it: &ServiceInstance| {
+            VirtualNode::DNS.entries(self.state).any(|entry| entry.node.name == it.node.name)
+                && it.own_checks().any(|check| check.kind == KIND || lease::duration(check).is_some())
         };
-        let registered = VirtualNode::DNS
-            .entries(self.state)
-            .flat_map(|entry| entry.services.iter().filter(move |it| is_dynamic(entry, &it.id)))
-            .map(AsRef::as_ref);
+        let instances = self.state.stored_service(service).into_iter().flat_map(|entry| &entry.instances);
+        let registered = instances.filter(|it| is_dynamic(it)).map(|it| &*it.service);
         let added = self.instances.values().flatten();
         registered.chain(added).filter(|it| matches(it)).map(|it| it.id.to_string()).collect()
     }
@@ -409,7 +408,7 @@ impl UpdatePlanner<'_> {
         let entry = self.state.stored_node(VirtualNode::DNS.node_of(id, self.state));
         let Some(entry) = entry.filter(|entry| entry.service(id).is_some()) else { return Ok(()) };
         let is_owner =
-            entry.checks.iter().any(|check| check.service_id.is_spelled(id) && check.notes == self.client.owner);
+            entry.checks_of(id).any(|check| check.service_id.is_spelled(id) && check.notes == self.client.owner);
         if is_owner {
             return Ok(());
         }
