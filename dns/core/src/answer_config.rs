@@ -4,7 +4,10 @@
 
 use std::{
     collections::HashMap,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use usher_catalog::prepared_query::QueryFailover;
@@ -15,9 +18,10 @@ use crate::{
     transferable_zones::TransferableZones,
     tsig::{TsigKeyError, TsigKeys},
     wire::{
-        name::{InvalidName, RecordName, encoded_name, is_at_or_below},
+        name::{InvalidName, RecordName, encoded_name, is_at_or_below, split_label},
         qname::QName,
     },
+    zone_file::{Zone, ZoneFile},
 };
 
 /// A parent domain or zone cut, to match names against.
@@ -100,6 +104,8 @@ pub struct AnswerConfig {
     /// Zones that secondaries may transfer.
     pub transferable_zones: TransferableZones,
     recursor_domains: RecursorDomains,
+    /// The zones from files, by their origins in lower case.
+    file_zones: HashMap<Vec<u8>, Arc<Zone>>,
 }
 
 /// The domains with recursors of their own, in wire format, the longest first; each with whether it has any.
@@ -228,6 +234,8 @@ impl AnswerConfig {
         let node_ttl = seconds(policy.node_ttl);
         let zones = TransferableZones::default();
         let recursor_domains = RecursorDomains::new(&policy)?;
+        let by_origin = |file: &ZoneFile| (file.zone.origin().to_ascii_lowercase(), Arc::clone(&file.zone));
+        let file_zones = policy.zones.iter().map(by_origin).collect();
         let mut config = Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             policy,
@@ -242,6 +250,7 @@ impl AnswerConfig {
             tsig_keys: keys,
             transferable_zones: zones,
             recursor_domains,
+            file_zones,
         };
         config.transferable_zones = config.find_transferable_zones()?;
         let own = [Some(&config.domain), config.alt_domain.as_ref()].into_iter().flatten();
@@ -361,12 +370,16 @@ impl AnswerConfig {
         &self.name_servers
     }
 
+    /// The zones from files that `labels` is in, the deepest first.
+    pub(crate) fn file_zones_of<'c>(&'c self, labels: &[u8]) -> impl Iterator<Item = &'c Zone> {
+        let name = (!self.file_zones.is_empty()).then_some(labels);
+        let ancestors = std::iter::successors(name, |name| (!name.is_empty()).then(|| split_label(name).1));
+        ancestors.filter_map(|origin| self.file_zones.get(&origin.to_ascii_lowercase())).map(AsRef::as_ref)
+    }
+
     /// Whether `labels` is at or below the origin of a zone file, and in no longer domain with recursors of its own.
     pub fn is_in_zone_file(&self, labels: &[u8]) -> bool {
-        let origins = self.policy.zones.iter().map(|file| file.zone.origin());
-        let Some(longest) = origins.filter(|origin| is_at_or_below(labels, origin)).map(<[u8]>::len).max() else {
-            return false;
-        };
+        let Some(longest) = self.file_zones_of(labels).next().map(|zone| zone.origin().len()) else { return false };
         let domain = self.recursor_domains.0.iter().find(|(domain, _)| is_at_or_below(labels, domain));
         !domain.is_some_and(|(domain, has_recursors)| *has_recursors && domain.len() > longest)
     }

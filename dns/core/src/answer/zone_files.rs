@@ -168,14 +168,12 @@ impl<'a> ZoneSearch<'_, 'a> {
         if !self.config.is_in_zone_file(name) {
             return None;
         }
-        let zones = self.config.policy.zones.iter().map(|file| &*file.zone);
-        let mut found: Vec<_> = zones.filter_map(|zone| Some((zone, labels_below(name, zone.origin())?))).collect();
-        found.sort_unstable_by_key(|(zone, _)| zone.origin().len());
+        let mut found =
+            self.config.file_zones_of(name).filter_map(|zone| Some((zone, labels_below(name, zone.origin())?)));
+        let (zone, labels) = found.next()?;
         // The DS record of a zone's own name is in the zone above (RFC 4035 section 3.1.4.1).
-        if qtype == rtype::DS && found.len() > 1 {
-            found.pop_if(|(_, labels)| labels.is_empty());
-        }
-        found.pop()
+        let above = (qtype == rtype::DS && labels.is_empty()).then(|| found.next()).flatten();
+        above.or(Some((zone, labels)))
     }
 
     /// Adds the zone's SOA record, whose TTL says how long the denial may be cached (RFC 2308 section 3).
