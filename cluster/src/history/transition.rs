@@ -139,7 +139,7 @@ impl StateComparison<'_> {
             at: self.at,
             node: instance.node.name.to_string(),
             id: instance.service.id.to_string(),
-            address: instance.registered_address().to_owned(),
+            address: instance.dns_addresses().first().copied().unwrap_or_default().to_owned(),
             port: instance.service.port,
             before,
             after,

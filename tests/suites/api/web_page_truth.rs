@@ -42,6 +42,7 @@ fn addresses_and_names_are_those_of_dns() {
     }
     expect(&agent, "names?name=web.service.consul&type=AAAA", &["[fd00::2]:80"], &["10.0.0."]);
     expect(&agent, "dc1/services/alias", &[">down<", "is a name that DNS does not resolve"], &[]);
+    expect(&agent, "dc1/services", &["1 problem", "is a name that DNS does not resolve"], &[]);
     expect(&agent, "names?name=alias.service.consul&type=A", &["left out"], &[">returned<"]);
     for name in ["v1.web", "a%20b"] {
         expect(&agent, &format!("dc1/services/{name}"), &[">not in DNS<"], &["dig @", ">healthy<", ".instance.consul"]);
@@ -181,4 +182,17 @@ fn without_a_leader_the_nodes_have_the_states_of_the_status_report() {
     });
     let page = cluster["s1"].try_get("/ui/dc1/services/web").unwrap().text();
     assert!(page.contains("its agent, which is down") && !page.contains("value=\"drain\""), "{page}");
+}
+
+#[test]
+fn an_alias_is_not_judged_by_the_dns_token_of_the_server_that_renders_the_page() {
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": "root"}});
+    let agent = AgentBuilder::dev().config(json!({"acl": acl})).spawn();
+    for service in [json!({"Name": "db"}), json!({"Name": "alias", "Address": "db.service.consul"})] {
+        eventually("the first token", || match agent.http().put("/v1/agent/service/register?token=root", &service) {
+            Ok(done) if done.status == 200 => Ok(()),
+            other => Err(other),
+        });
+    }
+    expect(&agent, "dc1/services/alias?token=root", &[">healthy<"], &[]);
 }

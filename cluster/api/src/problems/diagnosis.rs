@@ -3,7 +3,12 @@
 use std::{sync::Arc, time::SystemTime};
 
 use usher_catalog::ServiceInstance;
-use usher_model::{Check, CheckRole, HealthStatus, cause::CheckCause, discoverability::describe_unusable};
+use usher_model::{
+    Check, CheckRole, HealthStatus,
+    api::DnsInspector,
+    cause::CheckCause,
+    discoverability::{describe_missing_name, describe_unusable, parse_address},
+};
 use usher_syntax::shortened;
 
 use super::{
@@ -73,6 +78,12 @@ impl InstanceFault {
             Self::Check(cause) => cause.text.clone(),
         }
     }
+}
+
+/// The reason why DNS omits an instance whose address is one of its own names.
+pub fn alias_fault(dns: Option<&dyn DnsInspector>, instance: &ServiceInstance) -> Option<String> {
+    let address = instance.dns_address();
+    (parse_address(address).is_none() && dns?.is_missing_name(address)).then(|| describe_missing_name(address))
 }
 
 /// The status of an instance's checks, or critical if no client of DNS can use its address.

@@ -18,7 +18,7 @@ use usher_cluster::{
 use usher_gossip::membership::Member;
 use usher_http::context::{ItemPermission, RequestContext};
 use usher_model::{
-    api::{StatusSource, format_time},
+    api::{DnsInspector, StatusSource, format_time},
     permission::{Permission, Resource},
 };
 use usher_platform::{clock, conditions::AgentCondition};
@@ -66,6 +66,7 @@ pub struct ClusterFacts<'a> {
     /// The DNS names for which clients have recently had no answer.
     pub(super) failed_names: LazyNames<'a>,
     pub(super) caller: Box<dyn CallerView + 'a>,
+    pub(super) dns: Option<&'a dyn DnsInspector>,
 }
 
 /// The instances of a service, with the verdict of DNS on its plain name.
@@ -207,6 +208,7 @@ impl<'a> ClusterFacts<'a> {
                 failed_names(&reports, now.checked_sub(USAGE_SPAN).unwrap_or(now))
             })),
             caller: Box::new(cx),
+            dns: cx.dns.as_deref(),
         }
     }
 

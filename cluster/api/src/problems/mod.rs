@@ -37,7 +37,7 @@ pub(crate) use self::{
 };
 pub use self::{
     conditions::own_conditions,
-    diagnosis::effective_status,
+    diagnosis::{alias_fault, effective_status},
     facts::ClusterFacts,
     hosts::{HostState, HostTable},
     instances::{InstanceFilter, list_instances},

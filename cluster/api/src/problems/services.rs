@@ -11,7 +11,7 @@ use usher_model::{
 };
 
 use super::{
-    diagnosis::{InstanceFault, effective_status},
+    diagnosis::{InstanceFault, alias_fault, effective_status},
     facts::{ClusterFacts, JudgedService},
     group::ProblemGroups,
     hosts::HostTable,
@@ -35,7 +35,8 @@ pub(super) fn examine<'a>(
     for instance in instances {
         count(&mut counts, effective_status(instance));
         count(&mut report.instances, effective_status(instance));
-        if let Some(fault) = InstanceFault::of(instance, hosts, &timeline, facts.now) {
+        let of_alias = || alias_fault(facts.dns, instance).map(InstanceFault::UnusableAddress);
+        if let Some(fault) = InstanceFault::of(instance, hosts, &timeline, facts.now).or_else(of_alias) {
             is_flapping |= matches!(fault, InstanceFault::Flapping(_));
             has_failing_checks |= matches!(fault, InstanceFault::Check(_) | InstanceFault::Flapping(_));
             add_instance(name, severity, instance, &fault, hosts, &timeline, groups);

@@ -118,6 +118,7 @@ impl IncidentFixture {
             history: Some(HistoryFacts { start: ago(3600), changes_of: Box::new(changes_of) }),
             failed_names: std::cell::LazyCell::new(Box::new(Default::default)),
             caller: Box::new(CallerWithout(hidden)),
+            dns: None,
         }
     }
 

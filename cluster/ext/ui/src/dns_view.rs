@@ -2,7 +2,7 @@
 
 use usher_catalog::ServiceInstance;
 use usher_http::context::RequestContext;
-use usher_model::discoverability::{describe_missing_name, name_problem, parse_address};
+use usher_model::discoverability::name_problem;
 
 use super::widgets;
 
@@ -22,9 +22,7 @@ pub(super) fn name_fault(cx: &RequestContext, service: &str) -> Option<String> {
 
 /// The reason why DNS omits an instance whose address is one of its own names.
 pub(super) fn alias_fault(cx: &RequestContext, instance: &ServiceInstance) -> Option<String> {
-    let address = instance.dns_address();
-    let is_missing = parse_address(address).is_none() && cx.dns.as_ref()?.is_missing_name(address);
-    is_missing.then(|| describe_missing_name(address))
+    usher_api::problems::alias_fault(cx.dns.as_deref(), instance)
 }
 
 /// `ADDRESS:PORT` for each address that DNS has for an instance.

@@ -118,8 +118,13 @@ impl InstanceExplainer<'_> {
             }
         })?;
         let host = instance.dns_address();
-        if self.is_rfc_mode() && is_missing_name(host, &self.found.context) {
-            return Err(describe_missing_name(host));
+        if is_missing_name(host, &self.found.context) {
+            // An SRV record has the name, whether it resolves or not.
+            return if self.qtype == rtype::SRV {
+                Ok(describe_missing_name(host))
+            } else {
+                Err(describe_missing_name(host))
+            };
         }
         let has_metadata_records = matches!(self.conditions, NameConditions::Filter(_)) && self.is_rfc_mode();
         if let Some(key) = missing_metadata(instance, self.qtype).filter(|_| has_metadata_records) {

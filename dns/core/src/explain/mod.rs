@@ -28,8 +28,10 @@ use usher_model::api::{Explanation, InstanceExplanation};
 use self::instances::{InstanceExplainer, NameConditions};
 use crate::{
     answer::{
-        Answer, AnswerContext, AnswerLimit, InstancePicker, NameResolution, answer, dotted_services::resolve_target,
-        metadata::describe_errors, read_scope::DnsAuthorizer,
+        Answer, AnswerContext, AnswerLimit, InstancePicker, NameResolution, answer,
+        dotted_services::resolve_target,
+        metadata::describe_errors,
+        read_scope::{DnsAuthorizer, ReadScope},
     },
     answer_config::AnswerConfig,
     client::DnsClient,
@@ -219,15 +221,16 @@ impl ExplainQuery {
     }
 }
 
-/// Whether an address is a name in the agent's domains that is known not to exist.
+/// Whether an address is a name in the agent's domains that exists for no token, so that DNS omits an instance at it.
 pub fn is_missing_name(address: &str, context: &AnswerContext<'_>) -> bool {
-    ExplainQuery::new(address, "A").is_ok_and(|query| {
-        query.is_in_domain(context.config) && {
-            let (request, mut out) = (query.request(context), Answer::default());
-            answer(&request, None, AnswerLimit::NONE, context, &mut InstancePicker::new(0), &mut out);
-            out.rcode == rcode::NXDOMAIN
-        }
-    })
+    let Ok(query) = ExplainQuery::new(address, "A") else { return false };
+    if !context.config.policy.is_rfc_mode() || !query.is_in_domain(context.config) {
+        return false;
+    }
+    let context = &AnswerContext { read_scope: ReadScope::All, ..*context };
+    let (request, mut out) = (query.request(context), Answer::default());
+    answer(&request, None, AnswerLimit::NONE, context, &mut InstancePicker::new(0), &mut out);
+    out.rcode == rcode::NXDOMAIN
 }
 
 /// Says which datacenter answers, unless the name is simply answered from the agent's own.
