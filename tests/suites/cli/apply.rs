@@ -187,5 +187,5 @@ fn only_pruning_deletes_and_only_what_belongs_in_the_files() {
 
     expect(&apply(&agent, &["-export"]), 1, &["all.hcl exists"]);
     expect(&agent.cli(&["apply", "-export", "new"]), 0, &["Wrote 1 object to new"]);
-    expect(&agent.cli(&["apply", "-prune", "new"]), 0, &["matches 4 objects"]);
+    expect(&agent.cli(&["apply", "-prune", "new"]), 0, &["No changes: the cluster matches 4 objects"]);
 }

@@ -119,12 +119,13 @@ async fn make(step: &Step<'_>, cluster: &Cluster<'_>, out: &mut Output) -> Resul
     Ok(())
 }
 
-fn summary(Plan { steps, unchanged, .. }: &Plan<'_>, is_dry_run: bool) -> String {
+fn summary(Plan { steps, unchanged, kept, .. }: &Plan<'_>, is_dry_run: bool) -> String {
     let count = |is_counted: fn(&Change<'_>) -> bool| steps.iter().filter(|step| is_counted(&step.change)).count();
     let created = count(|change| matches!(change, Change::Create(_)));
     let updated = count(|change| matches!(change, Change::Update(..)));
     let deleted = count(|change| matches!(change, Change::Delete(_)));
     match (steps.as_slice(), is_dry_run) {
+        ([], _) if !kept.is_empty() => format!("No changes: {} kept, {unchanged} unchanged.", kept.len()),
         ([], _) => format!("No changes: the cluster matches {}.", counted(unchanged, "object")),
         (_, true) => format!("{created} to create, {updated} to update, {deleted} to delete, {unchanged} unchanged."),
         (_, false) => format!("{created} created, {updated} updated, {deleted} deleted, {unchanged} unchanged."),
