@@ -111,9 +111,9 @@ pub(crate) fn requested_datacenter<'a>(route: &Route, params: &'a QueryParams, t
     }
 }
 
-/// Whether the token of DNS stands in for the diagnosis token in a request. The routes for ACLs would reveal its secret.
+/// Whether the token of DNS stands in for the diagnosis token in a request. Other routes could reveal secrets.
 pub(crate) fn reads_catalog(method: &str, path: &str) -> bool {
-    method == "GET" && !path.starts_with("/v1/acl/")
+    method == "GET" && ["/v1/catalog/", "/v1/health/", "/v1/status/"].iter().any(|routes| path.starts_with(routes))
 }
 
 /// Forwards a request to another datacenter. Returns `None` if that is unreachable, and puts the reason into

@@ -154,7 +154,7 @@ fn the_administrator_of_a_host_diagnoses_it_without_a_token_or_a_server() {
     for path in ["agent/reload", "agent/leave", "agent/service/deregister/shop-1", "kv/key", "catalog/traffic/shop"] {
         assert_eq!(host.put(&with_token(&format!("/v1/{path}")), &json!({"Addresses": 1})).status, 403, "{path}");
     }
-    for path in ["/v1/kv/key", "/v1/acl/token/self", "/v1/%61cl/token/self"] {
+    for path in ["/v1/kv/key", "/v1/snapshot", "/v1/acl/token/self", "/v1/%61cl/token/self"] {
         assert_ne!(host.get(&with_token(path)).status, 200, "{path}");
     }
     expect(&host.cli(&["dns", "top"]), 0, &["other.service"]);
