@@ -40,7 +40,7 @@ fn addresses_and_names_are_those_of_dns() {
     for page in ["dc1/services/web", "dc1/nodes/one"] {
         expect(&agent, page, &["10.0.0.2:80", "[fd00::2]:80"], &["10.0.0.1:80"]);
     }
-    expect(&agent, "names?name=web.service.consul&type=AAAA", &["[fd00::2]:80"], &["10.0.0."]);
+    expect(&agent, "names?name=web.service.consul&type=AAAA", &["[fd00::2]:80"], &["10.0.0.1"]);
     expect(&agent, "dc1/services/alias", &[">down<", "is a name that DNS does not resolve"], &[]);
     expect(&agent, "dc1/services", &["1 problem", "is a name that DNS does not resolve"], &[]);
     expect(&agent, "names?name=alias.service.consul&type=A", &["left out"], &[">returned<"]);
@@ -92,7 +92,7 @@ fn the_cache_is_sorted_before_it_is_cut_and_a_search_begins_with_the_exact_match
         agent.put_ok("/v1/txn", &(0..101).map(set).collect());
     }
     expect(&agent, "agent", &["<tbody><tr data-key=\"zz\"", "508 services", "Page 1 of 2"], &[]);
-    for search in ["db", "db.service.consul"] {
+    for search in ["db", "DB", "db.service.consul"] {
         expect(
             &agent,
             &format!("dc1/services?filter={search}"),
@@ -100,6 +100,8 @@ fn the_cache_is_sorted_before_it_is_cut_and_a_search_begins_with_the_exact_match
             &[],
         );
     }
+    ["db", "db.service.consul"].into_iter().for_each(|key| agent.put_ok(&format!("/v1/kv/{key}"), &Value::Null));
+    expect(&agent, "dc1/kv?filter=db.service.consul", &["1 matching key"], &[]);
     expect(&agent, "dc1/nodes?filter=rack.node.consul", &["1 of 2 nodes"], &[]);
 }
 
@@ -145,6 +147,19 @@ fn a_login_shows_what_its_token_may_read_and_its_stream_ends_with_it() {
     expect(&agent, &format!("dc1/sessions?token={team}"), &["no sessions that this token may read"], &[]);
     expect(&agent, &format!("dc1/kv/secret?token={team}"), &["Not allowed"], &["Log in", "hunter"]);
     expect(&agent, &format!("names?name=web.service.consul&token={team}"), &["Answer of this agent"], &[]);
+    let rules = r#"session_prefix "" { policy = "read" } key "a/hidden" { policy = "deny" } key_prefix "a/" { policy = "write" }"#;
+    agent.put_ok("/v1/acl/policy?token=root", &json!({"Name": "a", "Rules": rules}));
+    let writer = agent.put("/v1/acl/token?token=root", &json!({"Policies": [{"Name": "a"}]})).json();
+    let writer = writer["SecretID"].as_str().unwrap();
+    let session = eventually("a session", || {
+        let created = agent.put("/v1/session/create?token=root", &json!({"NodeChecks": [], "Checks": []}));
+        if created.status == 200 { Ok(created.json()["ID"].as_str().unwrap().to_owned()) } else { Err(created.text()) }
+    });
+    for key in ["hidden", "shown"] {
+        agent.put_ok(&format!("/v1/kv/a/{key}?acquire={session}&token=root"), &Value::Null);
+    }
+    expect(&agent, &format!("dc1/sessions?token={writer}"), &["a/shown"], &["a/hidden"]);
+    expect(&agent, &format!("dc1/kv/a%2F?token={writer}"), &["New key"], &["Remove folder"]);
     expect(&agent, "dc1/kv/secret", &["Not allowed", "name=\"token\""], &["hunter"]);
     assert_eq!(agent.get("/ui/dc1/kv/secret?token=root").header("cache-control"), Some("no-store"));
 

@@ -278,6 +278,12 @@ impl<'a> Site<'a> {
         self.page(UiSection::None, "Not allowed", &content).with_status(StatusCode::FORBIDDEN)
     }
 
+    /// Renders the 404 page of a datacenter that is unknown or does not respond.
+    pub(super) fn unreachable(&self, text: &str) -> Reply {
+        let content = html! { p.notice.critical data-behind { (text) } };
+        self.page(UiSection::None, "Datacenter not reachable", &content).with_status(StatusCode::NOT_FOUND)
+    }
+
     /// Renders a 404 page with this text.
     pub(super) fn not_found(&self, text: &str) -> Reply {
         self.page(UiSection::None, "Not found", &html! { p.notice { (text) } }).with_status(StatusCode::NOT_FOUND)

@@ -78,7 +78,7 @@ pub(super) fn folder(cx: &RequestContext, site: &Site<'_>, state: &CatalogState,
                             @if let Some(pair) = state.key(name).value {
                                 @if let Some(role) = LockRole::of(cx, state, &pair) {
                                     span.tag { (role.label()) }
-                                    @if let [holder] = role.holders() { span.quiet.extra { (describe_session(cx, state, holder)) } }
+                                    @if let [holder] = role.holders() { span.quiet { (describe_session(cx, state, holder)) } }
                                 }
                                 span.quiet { (widgets::counted(pair.value.len(), "byte")) }
                             }

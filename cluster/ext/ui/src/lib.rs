@@ -200,7 +200,7 @@ fn render_view(cx: &RequestContext) -> Result<Reply, ApiError> {
     let datacenter = match cx.datacenter() {
         Ok(datacenter) => datacenter,
         // The datacenter is another one, and unreachable.
-        Err(no_path) => return Ok(site_for(cx, name).not_found(&format!("{no_path}."))),
+        Err(no_path) => return Ok(site_for(cx, name).unreachable(&format!("{no_path}."))),
     };
     if name.is_empty() {
         let site = site_for(cx, datacenter.name());

@@ -23,8 +23,13 @@ impl<'a> ListQuery<'a> {
     pub(super) fn new(cx: &'a RequestContext, path: String, rows_per_page: usize) -> Self {
         let [filter, status, sort] = ["filter", "status", "sort"].map(|name| cx.params.value(name));
         let page = cx.params.value("page").parse::<usize>().unwrap_or(1).max(1);
-        let words = filter.split_whitespace().map(|word| searched_name(cx, word).to_lowercase()).collect();
+        let words = filter.split_whitespace().map(str::to_lowercase).collect();
         Self { path, filter, status, sort, page, rows_per_page, words }
+    }
+
+    /// For a list of services or nodes, in which a DNS name finds what it stands for.
+    pub(super) fn with_dns_names(self, cx: &RequestContext) -> Self {
+        Self { words: self.words.iter().map(|word| searched_name(cx, word)).collect(), ..self }
     }
 
     /// Whether each word of the filter is part of one of the texts.
@@ -102,8 +107,7 @@ impl<'a> ListQuery<'a> {
 
 /// The service or the node that a DNS name stands for. Any other word stays as it is.
 fn searched_name(cx: &RequestContext, word: &str) -> String {
-    let word_in_lower_case = word.trim_suffix('.').to_lowercase();
-    let node = word_in_lower_case.strip_suffix(&*cx.options.ui.domain).and_then(|name| name.rsplit_once(".node."));
+    let node = word.trim_suffix('.').strip_suffix(&*cx.options.ui.domain).and_then(|name| name.rsplit_once(".node."));
     let service = || cx.dns.as_ref()?.service_of(word);
     node.map(|(node, _)| node.to_owned()).or_else(service).unwrap_or_else(|| word.to_owned())
 }

@@ -51,7 +51,7 @@ pub(super) fn readable_nodes<'s>(cx: &RequestContext, state: &'s KnownCatalog) -
 /// Renders the page: unhealthy hosts first, then those with failing instances. `?filter=` has words to find in names
 /// and addresses.
 pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, datacenter: &Datacenter) -> Reply {
-    let query = ListQuery::new(cx, site.link(&["nodes"]), ROWS_PER_PAGE);
+    let query = ListQuery::new(cx, site.link(&["nodes"]), ROWS_PER_PAGE).with_dns_names(cx);
     let facts = ClusterFacts::gather(cx, datacenter);
     let hosts = HostTable::of(&facts);
     let row = |entry| NodeRow {

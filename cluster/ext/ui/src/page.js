@@ -61,6 +61,9 @@ for (const kind of ["error", "unhandledrejection"]) {
 const parse = (html) => new DOMParser().parseFromString(html, "text/html");
 
 function show(page) {
+  // A dialog may show what only the ended login could read.
+  const hasLoginEnded = !page.querySelector("main") || (page.querySelector(".login") && !main.querySelector(".login"));
+  if (hasLoginEnded) document.querySelector("dialog")?.close();
   const focused = document.activeElement;
   for (const form of page.querySelectorAll(SCRIPTED)) form.hidden = false;
   if (page.querySelector("header")) update(header, page.querySelector("header"));
@@ -191,6 +194,7 @@ function onSubmit(selector, handle) {
   document.addEventListener("submit", async (event) => {
     if (!event.target.matches(selector)) return;
     event.preventDefault();
+    done.hidden = true;
     try {
       await handle(event.target, event.submitter);
     } catch (error) {
@@ -207,8 +211,8 @@ const logins = new BroadcastChannel("logins");
 // Removes all but typed text, and gets the page again.
 function startOver() {
   if (isStill) return;
-  document.querySelector("dialog")?.close();
   done.hidden = true;
+  pieces = [];
   show(parse(""));
   follow();
 }
@@ -288,7 +292,12 @@ onSubmit("form[data-edits]", async (editor) => {
   await saveKey(editor).finally(() => (isSaving = false));
 });
 
-document.addEventListener("input", ({ target: { form } }) => form?.matches("[data-edits]") && say(form, ""));
+document.addEventListener("input", ({ target: { form } }) => {
+  if (!form?.matches("[data-edits]")) return;
+  say(form, "");
+  // It may have missed an update while it had typed text.
+  if (pieces.length && !hasTypedText(form)) show(parse(pieces.join("")));
+});
 addEventListener("beforeunload", (event) => {
   if ([...main.querySelectorAll("form[data-edits]")].some(hasTypedText)) event.preventDefault();
 });

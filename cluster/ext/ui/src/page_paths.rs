@@ -46,7 +46,7 @@ pub(super) fn of_page(path: Cow<'_, str>) -> Cow<'_, str> {
             Some(format!("/{root}/{datacenter}/key/{}", key.join("/")))
         }
         ["", _, _, "services" | "nodes", _, rest @ ..] => {
-            let tab = rest.iter().position(|segment| TABS.contains(segment));
+            let tab = rest.iter().position(|segment| segment.is_empty() || TABS.contains(segment));
             tab.and_then(|tab| segments.get(..segments.len() - rest.len() + tab)).map(|kept| kept.join("/"))
         }
         _ => None,
@@ -63,6 +63,7 @@ mod tests {
         for (path, expected) in [
             ("services/web/instances/one/web/health-checks", "services/web"),
             ("services/web/admin/tags", "services/web/admin"),
+            ("services/web/", "services/web"),
             ("services/instances", "services/instances"),
             ("services/web%2Finstances", "services/web%2Finstances"),
             ("nodes/one/service-instances", "nodes/one"),

@@ -87,7 +87,7 @@ fn sort(rows: &mut [ServiceRow<'_>], by: &str) {
 
 /// Renders the page. `?filter=` has words to find in names, tags and addresses.
 pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, datacenter: &Datacenter) -> Reply {
-    let query = ListQuery::new(cx, site.link(&["services"]), ROWS_PER_PAGE);
+    let query = ListQuery::new(cx, site.link(&["services"]), ROWS_PER_PAGE).with_dns_names(cx);
     let queries = minutes_by_service(cx);
     let has_queries = queries.is_some();
     let queries = queries.unwrap_or_default();

@@ -42,7 +42,7 @@ pub(super) fn list(cx: &RequestContext, site: &Site<'_>, state: &CatalogState) -
     let content = html! {
         p.lead { "Sessions hold the locks on keys." }
         section.card {
-            @if sessions.is_empty() { (site.none_readable("sessions")) } @else { (widgets::table("Sessions", &head, &body)) }
+            @if sessions.is_empty() { (site.none_readable("sessions")) } @else { div.stacks { (widgets::table("Sessions", &head, &body)) } }
             (widgets::cut_notice(MAX_ROWS, sessions.len()))
         }
     };

@@ -98,7 +98,7 @@ fn own_services(cx: &AgentContext, site: &Site<'_>, node: &str) -> Html {
 }
 
 fn known_services(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog) -> Html {
-    let query = ListQuery::new(cx, format!("{}agent", link_root(cx)), MAX_SHOWN);
+    let query = ListQuery::new(cx, format!("{}agent", link_root(cx)), MAX_SHOWN).with_dns_names(cx);
     let is_listed = |name| cx.may_read_item(&ItemPermission::service(name)) && query.matches(&std::iter::once(name));
     let judged = state.service_entries().filter(|entry| is_listed(entry.name())).map(|entry| {
         let counts = InstanceCounts::of_service(cx, entry);

@@ -51,6 +51,13 @@ fn a_conflict_needs_a_deliberate_second_step_and_keeps_the_flags() {
 #[ignore = "needs chromium and chromedriver"]
 fn an_update_that_removes_the_editor_keeps_typed_text() {
     let (browser, agent) = start();
+    browser.fill("value", "first!");
+    put(&agent, "a", "second");
+    browser.wait_for_value("document.querySelector('pre').textContent", "second");
+    let undo = "{ const field = document.querySelector('textarea'); field.value = 'first'; \
+                field.dispatchEvent(new Event('input', {bubbles: true})) }";
+    browser.run_script(undo, &json!([]));
+    browser.wait_for_value(TYPED, "second");
     browser.fill("value", "mine");
     put(&agent, "a", [0, 255]);
     browser.wait_for_text("2 bytes of binary data");

@@ -60,6 +60,14 @@ fn a_logout_ends_the_access_of_other_windows_and_behind_the_back_button() {
     browser.follow("Log in");
     log_in(&browser, ROOT);
     browser.wait_for_text("hunter2");
+
+    browser.fill("value", "mine");
+    put_secret(&agent, "hunter3");
+    browser.press("Save");
+    browser.wait_for_text("Replace the newer value?");
+    browser.run_script("fetch('/ui/login', {method: 'POST', body: 'token='})", &json!([]));
+    browser.wait_for_text("Not allowed");
+    browser.wait_until_gone("hunter3");
 }
 
 #[test]
