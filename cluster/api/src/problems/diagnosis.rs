@@ -7,7 +7,7 @@ use usher_model::{
     Check, CheckRole, HealthStatus,
     api::DnsInspector,
     cause::CheckCause,
-    discoverability::{describe_missing_name, describe_unusable, parse_address},
+    discoverability::{describe_missing_name, describe_unusable},
 };
 use usher_syntax::shortened;
 
@@ -83,7 +83,8 @@ impl InstanceFault {
 /// The reason why DNS omits an instance whose address is one of its own names.
 pub fn alias_fault(dns: Option<&dyn DnsInspector>, instance: &ServiceInstance) -> Option<String> {
     let address = instance.dns_address();
-    (parse_address(address).is_none() && dns?.is_missing_name(address)).then(|| describe_missing_name(address))
+    let is_name = address.bytes().any(|byte| byte.is_ascii_alphabetic()) && !address.contains(':');
+    (is_name && dns?.is_missing_name(address)).then(|| describe_missing_name(address))
 }
 
 /// The status of an instance's checks, or critical if no client of DNS can use its address.

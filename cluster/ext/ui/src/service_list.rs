@@ -7,7 +7,7 @@ use usher_api::{
     problems::status_report,
     v1::catalog::{query_reports::minutes_by_service, service_rules::judge_service},
 };
-use usher_catalog::KnownCatalog;
+use usher_catalog::{KnownCatalog, ServiceEntry};
 use usher_cluster::{
     agent::{Datacenter, ServerRole},
     history::History,
@@ -95,7 +95,8 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
     let flapping = report.problems.iter().filter(|it| it.kind == ProblemKind::Flapping);
     let flapping: Vec<&str> = flapping.flat_map(|it| &it.services).map(String::as_str).collect();
     let listed = state.service_entries().filter(|entry| cx.may_read_item(&ItemPermission::service(entry.name())));
-    let rows = listed.map(|entry| {
+    let listed: Vec<_> = listed.collect();
+    let rows = listed.iter().filter(|entry| matches_filter(cx, &query, entry)).map(|entry| {
         let name = entry.name();
         let counts = InstanceCounts::of_service(cx, entry);
         let state = ServiceState::of(cx, name, counts, &judge_service(&cx.options, state, entry));
@@ -105,9 +106,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
     });
     let mut rows: Vec<ServiceRow<'_>> = rows.collect();
     let services: Vec<_> = rows.iter().map(|row| (row.state, row.counts)).collect();
-    rows.retain(|row| {
-        row.has_status(query.status) && (query.filter.is_empty() || matches_filter(cx, state, &query, row))
-    });
+    rows.retain(|row| row.has_status(query.status));
     sort(&mut rows, query.sort);
     query.rank(&mut rows, |row| row.name);
     let content = html! {
@@ -118,7 +117,7 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
         }
         section.card #services data-key="services" {
             div.head {
-                h2 { (query.heading(rows.len(), services.len(), "service")) }
+                h2 { (query.heading(rows.len(), listed.len(), "service")) }
                 (widgets::filter_form(Some(("Name, tag or address", query.filter)), query.status, &STATUSES))
             }
             @if rows.is_empty() {
@@ -132,11 +131,14 @@ pub(super) fn view(cx: &RequestContext, site: &Site<'_>, state: &KnownCatalog, d
     site.page(UiSection::Services, "Services", &content)
 }
 
-fn matches_filter(cx: &RequestContext, state: &KnownCatalog, query: &ListQuery<'_>, row: &ServiceRow<'_>) -> bool {
-    let instances = state.stored_service(row.name).into_iter().flat_map(|entry| &entry.instances);
-    let readable = instances.filter(|it| cx.may_read_item(&ItemPermission::node(&it.node.name)));
+fn matches_filter(cx: &RequestContext, query: &ListQuery<'_>, entry: &ServiceEntry) -> bool {
+    if query.filter.is_empty() {
+        return true;
+    }
+    let readable = entry.instances.iter().filter(|it| cx.may_read_item(&ItemPermission::node(&it.node.name)));
     let endpoints: Vec<String> = readable.flat_map(|it| dns_view::endpoints(it)).collect();
-    query.matches(&row.tags.iter().copied().chain([row.name]).chain(endpoints.iter().map(String::as_str)))
+    let texts: Vec<&str> = entry.tags().chain([entry.name()]).chain(endpoints.iter().map(String::as_str)).collect();
+    query.matches(&texts.into_iter())
 }
 
 fn table(
