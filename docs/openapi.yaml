@@ -3348,7 +3348,7 @@ components:
       properties:
         Shares: {type: array, items: {$ref: '#/components/schemas/TrafficShare'}}
         Addresses: {type: integer, description: The maximum in an answer; 0 for no limit.}
-        For: {type: string, description: Such as `1h`.}
+        For: {type: string, description: 'The time after which the shares expire, such as `1h`.'}
 
     TrafficShare:
       type: object

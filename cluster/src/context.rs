@@ -44,6 +44,8 @@ pub(crate) struct NodeContext {
     pub(crate) secrets_problem: Arc<Mutex<String>>,
     /// Signals that the files in `secure/` have changed.
     pub(crate) secrets_changed: watch::Sender<()>,
+    /// Held on the leader from the reading of a traffic rule to its replacement, because the log has only whole rules.
+    pub(crate) traffic_rule_lock: tokio::sync::Mutex<()>,
     pub(crate) tasks: TaskSet,
     pub(crate) stop: CancellationToken,
 }
@@ -88,6 +90,7 @@ impl NodeContext {
             conditions: ConditionRegistry::default(),
             failure,
             secrets_problem: Arc::default(),
+            traffic_rule_lock: tokio::sync::Mutex::default(),
             secrets_changed: watch::Sender::default(),
             tasks,
             stop,

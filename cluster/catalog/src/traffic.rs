@@ -33,7 +33,7 @@ pub struct TrafficRule {
     pub shares: Vec<TrafficShare>,
     /// Maximum number of addresses in an answer; 0 for no limit.
     pub addresses: u16,
-    /// The end of its shares, or of the limit in a rule without any.
+    /// The end of its shares. In a rule without any, which only 0.7.0 gives an end, that of the limit.
     pub until: Option<u64>,
 }
 
@@ -152,8 +152,7 @@ impl TrafficRule {
 
     /// The part that outlasts its shares.
     pub fn without_shares(&self) -> Option<Self> {
-        let until = if self.shares.is_empty() { self.until } else { None };
-        (self.addresses > 0).then(|| Self { shares: Vec::new(), until, ..self.clone() })
+        (self.addresses > 0).then(|| Self { shares: Vec::new(), until: None, ..self.clone() })
     }
 
     pub fn view(&self) -> TrafficRuleView {

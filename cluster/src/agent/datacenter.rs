@@ -4,7 +4,10 @@
 use std::{fs::File, sync::Arc};
 
 use futures_util::{FutureExt, future::BoxFuture};
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    sync::MutexGuard,
+    time::{Instant, timeout_at},
+};
 use usher_catalog::{
     Catalog, CatalogState, CoordinateEntry, PinnedState, RemoteDatacenters as _, SubscriptionKey,
     authz::Authorizer,
@@ -160,6 +163,12 @@ impl Datacenter {
                 tokio::time::timeout(self.agent.options().rpc_hold, self.catalog().wait_for_index(applied.index));
             visible.await.map(|()| applied).map_err(|_| ClusterError::OutcomeUnknown)
         })
+    }
+
+    /// Keeps other changes of traffic rules waiting, so that the caller can change a part of one. Only the leader can.
+    pub async fn lock_traffic_rules(&self) -> Result<MutexGuard<'_, ()>, ClusterError> {
+        let lock = self.agent.inner.node.traffic_rule_lock.lock();
+        tokio::time::timeout(self.agent.options().rpc_hold, lock).await.map_err(|_| ClusterError::NoLeader)
     }
 
     fn server(&self) -> Result<&ServerRole, ClusterError> {

@@ -73,8 +73,10 @@ const MAX_SLEEP: Duration = Duration::from_secs(10);
 async fn remove_ended_rules(context: &LeaderContext) {
     let mut rules = context.node.catalog.watch(Topic::ServiceRules);
     loop {
+        let lock = context.node.traffic_rule_lock.lock().await;
         let now = clock::unix_time();
         let Some((end, removal)) = first_rule_end(&context.node.catalog.state(), now.as_secs()) else {
+            drop(lock);
             rules.changed().await;
             continue;
         };
@@ -84,6 +86,7 @@ async fn remove_ended_rules(context: &LeaderContext) {
         {
             tracing::warn!(target: "agent.server", %error, "cannot remove expired rules yet, retrying");
         }
+        drop(lock);
         let pause = if left.is_zero() { MAX_SLEEP } else { left.min(MAX_SLEEP) };
         let _unchanged = tokio::time::timeout(pause, rules.changed()).await;
     }

@@ -96,6 +96,26 @@ fn a_limit_of_addresses_outlasts_deploys_until_it_is_set_to_zero() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn simultaneous_changes_of_the_shares_and_of_the_limit_both_last() {
+    let cluster = TestCluster::loopback().servers(3);
+    cluster.wait_until_formed();
+    let changes = [("s1", json!({"Shares": [{"Tag": "v2", "Percent": 10}]})), ("s2", json!({"Addresses": 1}))];
+    for service in 0..20 {
+        let target = format!("/v1/catalog/traffic/web{service}");
+        std::thread::scope(|scope| {
+            for (server, change) in &changes {
+                let (client, target) = (cluster[server].http(), &target);
+                scope.spawn(move || assert_eq!(client.put(target, change).unwrap().status, 200));
+            }
+        });
+    }
+    for rule in cluster["s3"].json("/v1/catalog/traffic").as_array().unwrap() {
+        assert!(rule["Addresses"] == 1 && rule["Shares"][0]["Percent"] == 10, "{rule}");
+    }
+}
+
+#[test]
 fn mistakes_are_refused_or_get_a_warning() {
     let agent = AgentBuilder::dev().start();
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "web", "Tags": ["a=b"]}));
@@ -105,6 +125,7 @@ fn mistakes_are_refused_or_get_a_warning() {
         ("web v2=0", true, "No instance with the tag \"v2\""),
         ("wbe v2=10", true, "no service \"wbe\""),
         ("web -for=1h", false, "TAG=PERCENT"),
+        ("web -addresses=1 -for=1h", false, "only shares can expire"),
         ("v2=0", false, "TAG=PERCENT"),
         ("", false, "TAG=PERCENT"),
         ("web v2=10 -off", false, "TAG=PERCENT"),

@@ -359,8 +359,7 @@ function readRule({ shares, addresses, time }) {
 
 function describeRule({ Shares, For }) {
   const shares = Shares.map(({ Tag, Percent }) => `${Tag} gets ${Percent} %. `).join("");
-  const expiry = shares ? `The shares expire after ${For}, and then every version gets traffic again.` : `The rule expires after ${For}.`;
-  const end = For ? expiry : "The rule does not expire.";
+  const end = For ? `The shares expire after ${For}, and then every version gets traffic again.` : "The rule does not expire.";
   return `${shares}${end} Clients of the HTTP API follow only shares of 0 and 100 %.`;
 }
 

@@ -32,13 +32,16 @@ pub(super) fn card(
         _ if addresses.is_some() => "any".to_owned(),
         limit => limit.to_string(),
     };
-    let remaining = in_force.and_then(|rule| rule.until).map(|until| remaining_time(until, now));
+    let remaining = in_force
+        .filter(|rule| !rule.shares.is_empty())
+        .and_then(|rule| rule.until)
+        .map(|until| remaining_time(until, now));
     html! {
         form.card.traffic hidden data-dc=(site.datacenter()) data-traffic=(service) {
             h2 { "Traffic rule" }
             label { "Shares" input name="shares" value=(shares.join(" ")) placeholder="TAG=PERCENT"; }
             label { "Addresses in an answer" input name="addresses" type="number" min="1" max="65535" value=[addresses] placeholder=(inherited); }
-            label { "Expires after" input name="time" value=[remaining] placeholder="never" pattern=(TIME_PATTERN) title=(TIME_HINT); }
+            label { "Shares expire after" input name="time" value=[remaining] placeholder="never" pattern=(TIME_PATTERN) title=(TIME_HINT); }
             button { "Set rule" }
             @if own.is_some_and(|rule| !rule.shares.is_empty()) {
                 button.danger name="remove" formnovalidate { "Remove shares" }

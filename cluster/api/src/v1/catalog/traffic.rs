@@ -25,7 +25,7 @@ pub(crate) async fn list(cx: RequestContext) -> Result<Reply, ApiError> {
     Reply::json(&views)
 }
 
-/// `PUT /v1/catalog/traffic/:service`, with `Shares` or `Addresses`, and perhaps `For`. The one that is absent stays as it is.
+/// `PUT /v1/catalog/traffic/:service`, with `Shares` or `Addresses`. The one that is absent stays as it is. `For` ends the shares.
 pub(crate) async fn set(cx: RequestContext) -> Result<Reply, ApiError> {
     let body = RuleBody::decode(&cx.body).map_err(ApiError::decode_failed)?;
     if body.shares.is_none() && body.addresses.is_none() {
@@ -42,10 +42,10 @@ pub(crate) async fn remove(cx: RequestContext) -> Result<Reply, ApiError> {
 async fn change(cx: &RequestContext, body: RuleBody) -> Result<Reply, ApiError> {
     let pattern = service_rules::pattern(cx)?;
     let datacenter = cx.datacenter()?;
+    let _lock = datacenter.lock_traffic_rules().await?;
     query::ensure_consistency(datacenter, Consistency::Leader).await?;
     let former = datacenter.catalog().state().traffic_rule_of_pattern(&pattern).cloned().unwrap_or_default();
     let is_removal = body.shares.as_ref().is_none_or(Vec::is_empty) && body.addresses.is_none_or(|limit| limit == 0);
-    let keeps_ending_limit = former.shares.is_empty() && former.until.is_some() && body.addresses.is_none();
     let rule = body.apply_to(TrafficRule { pattern, ..former })?;
     if rule.shares.is_empty() && rule.addresses == 0 {
         return service_rules::remove(cx, Command::Traffic).await;
@@ -54,8 +54,6 @@ async fn change(cx: &RequestContext, body: RuleBody) -> Result<Reply, ApiError> 
     if is_removal {
         return Reply::json(&true);
     }
-    let lasts = "The limit of addresses no longer expires, because the rule has shares. -addresses=0 removes it.";
-    warnings.extend(keeps_ending_limit.then(|| lasts.to_owned()));
     warnings.extend(old_agents_warning(cx, &datacenter.agent().pools().members_before(TrafficRule::SINCE)));
     warnings.extend(empty_group_warnings(cx, &rule, &datacenter.catalog().state()));
     Ok(warnings::report(Reply::json(&true)?, &warnings))
@@ -114,15 +112,15 @@ impl RuleBody {
             Err(_) => Err(invalid(format!("a percentage must be 0 to 100, not {percent}"))),
         };
         let until = service_rules::end_after::<TrafficRule>(time)?;
-        match shares {
-            // A rule without shares has none to remove, and its limit keeps its end.
-            Some(shares) if shares.is_empty() && rule.shares.is_empty() && addresses.is_none() => {}
-            Some(shares) => {
-                (rule.shares, rule.until) = (shares.into_iter().map(share).collect::<Result<_, _>>()?, until)
-            }
-            None if rule.shares.is_empty() => rule.until = until,
-            None if until.is_some() => return Err(invalid("For would end its shares: give them, too".to_owned())),
-            None => {}
+        if until.is_some() && shares.as_ref().is_none_or(Vec::is_empty) {
+            return Err(invalid("only shares can expire: a limit of addresses lasts until it is set to 0".to_owned()));
+        }
+        // Without shares, the end is that of a limit that 0.7.0 has stored.
+        if shares.is_some() || rule.shares.is_empty() {
+            rule.until = until;
+        }
+        if let Some(shares) = shares {
+            rule.shares = shares.into_iter().map(share).collect::<Result<_, _>>()?;
         }
         if let Some(limit) = addresses {
             let out_of_range = |_| invalid(format!("Addresses must be 0 to 65535, not {limit}"));
