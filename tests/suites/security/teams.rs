@@ -1,4 +1,4 @@
-//! What the token of a team, and the administrator of a host, can do in a secured cluster.
+//! The rights of a team's token, and of a host's administrator, in a secured cluster.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
@@ -80,7 +80,8 @@ fn a_team_drains_and_maintains_its_own_instances_on_any_host() {
     let teams = Teams::start();
     let Teams { cluster, host } = &teams;
     let pipeline = cluster.join("host2", &cluster.ticket(&["-node=host2", "-service=shop"]));
-    let [_, token] = teams.token("shop", &format!(r#"{READ_ALL} service "shop" {{ policy = "write" }}"#));
+    let rules = format!(r#"{READ_ALL} service "shop" {{ policy = "write" }} node "shop-db" {{ policy = "write" }}"#);
+    let [_, token] = teams.token("shop", &rules);
     let [_, reader] = teams.token("reader", READ_ALL);
     for agent in [&cluster.server, &pipeline, host] {
         expect(&run(agent, &token, "services drain -node=host1 -id=shop-1"), 0, &[]);
@@ -99,9 +100,16 @@ fn a_team_drains_and_maintains_its_own_instances_on_any_host() {
             assert_eq!(order(agent, other, &action("shop-1", "drain")), 403);
         }
     }
+    let by_policy = ["node", "node_prefix"].map(|kind| {
+        let rules =
+            format!(r#"{READ_ALL} service "shop" {{ policy = "write" }} {kind} "host2" {{ policy = "write" }}"#);
+        let [_, token] = teams.token(kind, &rules);
+        token
+    });
     for agent in [&cluster.server, &pipeline] {
         let action = json!({"Node": "host1", "ServiceID": "shop-1", "Do": "drain"});
         assert_eq!(order(agent, &cluster.host_token("host2"), &action), 403);
+        assert_eq!(by_policy.each_ref().map(|token| order(agent, token, &action)), [403, 403]);
     }
     assert!(!teams.is_draining("shop-1") && !teams.is_draining("other-1"));
 

@@ -12,7 +12,7 @@
 //! `node:write` permits every action. `service:write` permits draining and maintenance of the service's instances. A server
 //! then takes the service from its catalog, and the instance's agent checks that it agrees.
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use http::StatusCode;
@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::error::RecvError;
 use usher_catalog::{
     acl::Secret,
+    authz::CompiledRules,
     authz::{Authorizer, EntryPoint},
     command::{Command, Deregistration},
 };
@@ -125,17 +126,23 @@ pub(crate) async fn submit_action(cx: AgentContext, agentless: Option<AgentlessN
 
 /// Whether only the permission for its service can permit an action. The tokens of hosts are confined to their nodes.
 fn needs_service_permission(cx: &AgentContext, action: &RemoteAction) -> bool {
-    let (agent, secret) = (&cx.api.agent, Secret::from(cx.authorizer.secret()));
-    let is_of_host = || {
-        let stored = agent.is_server().then(|| agent.catalog().load().token_by_secret(&secret)).flatten();
-        agent.acl_resolver().is_agent_token(&secret)
-            || stored.is_some_and(|token| !token.nodes.is_empty() || token.is_shared_by_agents())
-    };
     action.kind != ActionKind::Remove
         && !action.service_id.is_empty()
-        && !agent.is_remote_datacenter(cx.params.datacenter())
+        && !cx.api.agent.is_remote_datacenter(cx.params.datacenter())
         && !cx.authorizer.explain(&Permission::write(Resource::Node, &action.node)).allowed
-        && !is_of_host()
+        && !has_token_of_host(cx)
+}
+
+/// Whether the caller's token is one of this agent, or was made for hosts: it has a node identity, or may write a member.
+fn has_token_of_host(cx: &AgentContext) -> bool {
+    let (agent, secret) = (&cx.api.agent, Secret::from(cx.authorizer.secret()));
+    let stored = agent.is_server().then(|| agent.catalog().load().token_by_secret(&secret)).flatten();
+    let writes_member = |rules: Arc<CompiledRules>| {
+        agent.pools().members_lan().iter().any(|member| rules.allows(&Permission::write(Resource::Node, &member.name)))
+    };
+    agent.acl_resolver().is_agent_token(&secret)
+        || stored.is_some_and(|token| !token.nodes.is_empty() || token.is_shared_by_agents())
+        || cx.authorizer.compiled_rules().is_some_and(writes_member)
 }
 
 /// `None` also if the caller may not read the service, so that a refusal does not name it.
