@@ -171,7 +171,12 @@ impl ApiClient {
 
     /// A request that only the leader answers: with the datacenter, but without `-stale`.
     pub fn leader_request(&self, path: impl Into<String>) -> RequestTarget {
-        RequestTarget::new(path).with_nonempty("dc", &self.datacenter)
+        self.request_in(&self.datacenter, path)
+    }
+
+    /// The same for this datacenter, whichever the flags name.
+    pub fn request_in(&self, datacenter: &str, path: impl Into<String>) -> RequestTarget {
+        RequestTarget::new(path).with_nonempty("dc", datacenter)
     }
 
     fn scoped(&self, request: RequestTarget) -> RequestTarget {

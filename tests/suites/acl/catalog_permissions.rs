@@ -102,6 +102,8 @@ fn only_the_primary_datacenter_prunes_policies() {
         });
         expect(&agent.cli(&["apply", "-prune", "-dry-run", "files"]), code, &[line]);
     }
+    secondary.put_ok("/v1/acl/token", &json!({"Local": true, "Policies": [{"Name": "shared"}]}));
+    expect(&primary.cli(&["apply", "-prune", "files"]), 0, &["Keep policy \"shared\": the token"]);
 }
 
 /// Starts a primary and a secondary datacenter.

@@ -17,6 +17,8 @@ use crate::commands::{CommandError, error::ErrorContext as _};
 /// Status of the ACL routes in a cluster without access control.
 pub(super) const ACLS_DISABLED: u16 = 401;
 
+const TOKENS_PATH: &str = "/v1/acl/tokens";
+
 pub(super) struct Cluster<'c> {
     pub(super) client: &'c ApiClient,
 }
@@ -120,9 +122,20 @@ impl Cluster<'_> {
         let get = async |path| {
             self.client.get::<Value>(self.client.leader_request(path)).await.context("Error reading tokens")
         };
-        let is_secondary = get("/v1/acl/replication").await?.get("Enabled") == Some(&Value::Bool(true));
-        let (own, all) = (get("/v1/acl/token/self").await?, get("/v1/acl/tokens").await?);
-        Ok(access::protected(objects, &own, form::items(Some(&all)), is_secondary))
+        let own = get("/v1/acl/token/self").await?;
+        if get("/v1/acl/replication").await?.get("Enabled") == Some(&Value::Bool(true)) {
+            let reason = "all datacenters share it, and only the primary prunes it";
+            let tokens = get(TOKENS_PATH).await?;
+            return Ok(access::protected(objects, &own, form::items(Some(&tokens)), Some(reason)));
+        }
+        let (mut tokens, mut unknown_use) = (Vec::new(), None);
+        for datacenter in form::items(Some(&get("/v1/catalog/datacenters").await?)).iter().filter_map(Value::as_str) {
+            match self.client.get::<Vec<Value>>(self.client.request_in(datacenter, TOKENS_PATH)).await {
+                Ok(listed) => tokens.extend(listed),
+                Err(error) => unknown_use = Some(format!("the tokens of {datacenter} cannot be listed: {error}")),
+            }
+        }
+        Ok(access::protected(objects, &own, &tokens, unknown_use.as_deref()))
     }
 
     /// Returns the server's warnings.

@@ -204,12 +204,12 @@ fn method_of(rule: &Object) -> ObjectKey {
 }
 
 /// The objects that must not be deleted, with the reasons. A token links to an ID, so a new object of the same name would not
-/// give it its rights back.
+/// give it its rights back. `unknown_use` is the reason why `tokens` may lack some that have a policy or a role.
 pub(in super::super) fn protected(
     objects: &Objects,
     own_token: &Value,
     tokens: &[Value],
-    is_secondary: bool,
+    unknown_use: Option<&str>,
 ) -> BTreeMap<ObjectKey, String> {
     let stored = || objects.stored.values().map(|stored| &stored.object);
     let mut protected = BTreeMap::new();
@@ -221,9 +221,10 @@ pub(in super::super) fn protected(
     let rules = stored().filter(|object| object.kind == &BINDING_RULE && method_of(object) == method).map(Object::key);
     let own = rules.chain(links_of(own_token)).chain([method.clone()]);
     protected.extend(own.map(|key| (key, "the token of this command has its rights from it".to_owned())));
-    let global = stored().filter(|object| is_secondary && [&POLICY, &ROLE].contains(&object.kind));
-    protected
-        .extend(global.map(|it| (it.key(), "all datacenters share it, and only the primary prunes it".to_owned())));
+    if let Some(reason) = unknown_use {
+        let shared = stored().filter(|object| [&POLICY, &ROLE].contains(&object.kind));
+        protected.extend(shared.map(|object| (object.key(), reason.to_owned())));
+    }
     protected
 }
 
