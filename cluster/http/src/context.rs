@@ -71,7 +71,7 @@ pub struct RequestContext {
     pub wants_text: bool,
     /// Whether `Accept` names JSON.
     pub wants_json: bool,
-    /// The ID of the login at the UI; empty without one.
+    /// The ID of the login at the UI; empty without one, or if it has ended.
     pub login: String,
     /// Whether `Origin` is an HTTPS page, of this agent or of a proxy before it.
     pub has_https_origin: bool,

@@ -170,6 +170,8 @@ fn a_login_shows_what_its_token_may_read_and_its_stream_ends_with_it() {
             .extend([("Cookie", cookie), ("X-Usher", "page")].map(|(name, value)| (name.into(), value.into())));
         agent.http().send(&request).unwrap().header("set-cookie").unwrap().split(';').next().unwrap().to_owned()
     };
+    // The stream also ends if the login has the agent's default token.
+    agent.put_ok("/v1/agent/token/default?token=root", &json!({"Token": "root"}));
     let cookie = submit("root", "");
     let mut stream = TcpStream::connect(("127.0.0.1", agent.ports.http)).unwrap();
     stream.set_read_timeout(Some(MAX_WAIT)).unwrap();

@@ -58,10 +58,8 @@ pub(crate) async fn stream_changes(
     if !is_ui_view(&cx.options, &path) {
         return Err(ApiError::bad_request("path is not that of a page"));
     }
-    // With the cookie of a login that has ended, a request has no token of its own.
     let login = cx.login.clone();
-    let is_by_login = !login.is_empty() && !cx.registration_token().is_empty();
-    let has_access = move || !is_by_login || !logins.token(&login).is_empty();
+    let has_access = move || login.is_empty() || !logins.token(&login).is_empty();
     let page = subscribe(cx, live, path)?;
     let (sender, content) = mpsc::channel(EVENT_QUEUE_SIZE);
     tasks::spawn(send_changes(page, sender, has_access));

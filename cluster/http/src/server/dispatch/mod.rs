@@ -321,7 +321,7 @@ async fn prepare(
     Ok(PreparedRequest::Handler(route.clone(), forwarded, cx))
 }
 
-/// The caller's token, and the ID of its login on the UI. Both may be empty.
+/// The caller's token, and the ID of its login on the UI unless that has ended. Both may be empty.
 fn caller_secret(
     api: &RoutedApi,
     route: &Route,
@@ -332,8 +332,10 @@ fn caller_secret(
     let is_page = peer != RequestSource::Agent && origin_check::is_same_origin(headers);
     let pages = if is_page { api.web_pages.as_deref() } else { None };
     let login = pages.map_or_default(|pages| pages.login(headers));
+    let of_login = pages.map_or_default(|pages| pages.token(&login));
+    let login = if of_login.is_empty() { String::new() } else { login };
     let secret = match request_token(params, headers) {
-        "" => route.protocol.token(headers).or_else(|| Some(pages?.token(&login))).unwrap_or_default(),
+        "" => route.protocol.token(headers).unwrap_or(of_login),
         secret => secret.to_owned(),
     };
     (secret, login)
