@@ -7,17 +7,19 @@
 //! A client agent needs no further connection for them. A lost report is not repeated: the next one replaces it. Servers
 //! that do not know the request refuse it, and nothing else follows from that.
 //!
-//! A server that stops saves the reports that nobody would send again, so that no restart erases who has used a name.
+//! No restart erases who has used a name. A server that stops saves the reports that nobody would send again, and a client
+//! agent those of its own that no server has taken.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
     str::FromStr,
     sync::Arc,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 use usher_catalog::proposal::ClusterError;
 use usher_model::api::{DnsInspector, QueryStats};
@@ -36,23 +38,26 @@ const CALL_TIME: Duration = Duration::from_secs(2);
 /// The same for the last report, which delays the agent's stop.
 const LAST_CALL_TIME: Duration = Duration::from_millis(250);
 const SAVED_FILE: &str = "query-reports.json";
+const UNSENT_FILE: &str = "unsent-query-reports.json";
 
 /// The state of an agent's reporting.
 pub(super) struct QueryReporting {
     process: u64,
     last_sent: Mutex<Option<SentReport>>,
+    /// The last reports of earlier processes that no server has taken, with their times.
+    unsent: Mutex<Vec<(SystemTime, QueryReport)>>,
 }
 
 impl Default for QueryReporting {
     fn default() -> Self {
-        Self { process: rand::random(), last_sent: Mutex::default() }
+        Self { process: rand::random(), last_sent: Mutex::default(), unsent: Mutex::default() }
     }
 }
 
-/// The content of [`SAVED_FILE`].
-struct SavedReports(Vec<NodeReport>);
+/// The content of a file of reports.
+struct SavedReports<R>(Vec<R>);
 
-impl FromStr for SavedReports {
+impl<R: DeserializeOwned> FromStr for SavedReports<R> {
     type Err = serde_json::Error;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -74,12 +79,9 @@ impl Agent {
     /// An agent without DNS reports that it has no queries, so that the servers do not miss its report.
     pub fn start_query_reports(&self, dns: Option<Arc<dyn DnsInspector>>) {
         if let Some(table) = self.server().and_then(ServerRole::query_reports) {
-            self.saved_reports()
-                .read_blocking()
-                .into_iter()
-                .flat_map(|SavedReports(all)| all)
-                .for_each(|it| table.insert(it));
+            self.saved_reports(SAVED_FILE).into_iter().for_each(|report| table.insert(report));
         }
+        *self.inner.query_reporting.unsent.lock() = self.saved_reports(UNSENT_FILE);
         let state = (self.inner.clone(), dns);
         self.inner.node.spawn(supervisor::restarting("query-reports", state, |(inner, dns)| async move {
             // Agents that start together do not report together.
@@ -109,19 +111,17 @@ impl Agent {
 
     /// Reports the statistics for the last time, before the agent stops.
     pub fn end_query_reports(&self, stats: QueryStats) -> BoxFuture<'_, ()> {
-        let report = async move { tokio::time::timeout(LAST_CALL_TIME, self.inner.report_queries(stats)).await };
         Box::pin(async move {
-            if !matches!(report.await, Ok(Ok(()))) {
-                tracing::debug!(target: "agent", "cannot report this agent's last DNS queries to the servers");
+            let (now, report) = (clock::now(), self.inner.query_report(stats.clone()));
+            let sent = tokio::time::timeout(LAST_CALL_TIME, self.inner.report_queries(stats)).await;
+            let mut unsent = std::mem::take(&mut *self.inner.query_reporting.unsent.lock());
+            if !matches!(sent, Ok(Ok(()))) && report.has_queries() {
+                unsent.push((now, report));
             }
-            let Some(table) = self.server().and_then(ServerRole::query_reports) else { return };
-            let save = async {
-                let reports = table.reports_with_queries(clock::now());
-                let text = (!reports.is_empty()).then(|| serde_json::to_string(&reports)).transpose()?;
-                tokio::time::timeout(CALL_TIME, self.saved_reports().set(text)).await?
-            };
-            if let Err(error) = save.await {
-                tracing::warn!(target: "agent.server", %error, "Cannot save the DNS queries of the last hour");
+            unsent.retain(|(time, _)| *time + limits::KEEP_TIME > now);
+            match self.server().and_then(ServerRole::query_reports) {
+                Some(table) => self.save_reports(SAVED_FILE, table.reports_with_queries(clock::now())).await,
+                None => self.save_reports(UNSENT_FILE, unsent).await,
             }
         })
     }
@@ -131,8 +131,18 @@ impl Agent {
         report.is_of_process(self.inner.query_reporting.process)
     }
 
-    fn saved_reports(&self) -> StateFile {
-        StateFile::unsynced(self.options().data_dir.as_deref(), SAVED_FILE)
+    fn saved_reports<R: DeserializeOwned>(&self, name: &str) -> Vec<R> {
+        let file = StateFile::unsynced(self.options().data_dir.as_deref(), name);
+        file.read_blocking().map_or_default(|SavedReports(reports)| reports)
+    }
+
+    async fn save_reports(&self, name: &str, reports: Vec<impl Serialize>) {
+        let file = StateFile::unsynced(self.options().data_dir.as_deref(), name);
+        let text = (!reports.is_empty()).then(|| serde_json::to_string(&reports)).transpose();
+        let save = async { tokio::time::timeout(CALL_TIME, file.set(text?)).await? };
+        if let Err(error) = save.await {
+            tracing::warn!(target: "agent", %error, "Cannot save the DNS queries of the last hour");
+        }
     }
 }
 
@@ -145,10 +155,30 @@ impl Inner {
         if last_sent.is_some_and(|sent| sent.fingerprint == fingerprint && sent.at.elapsed() < limits::REPEAT_AFTER) {
             return Ok(());
         }
-        let node = &self.node;
-        let report = QueryReport::new(stats, clock::now()).of_process(self.query_reporting.process);
-        let report = report.limited_to(limits::report_bytes(node.servers.agent_count()));
+        self.send_unsent_reports().await?;
+        let report = self.query_report(stats);
         let sent = SentReport { fingerprint, bytes: report.bytes(), at: Instant::now() };
+        self.send_report(report).await?;
+        *self.query_reporting.last_sent.lock() = Some(sent);
+        Ok(())
+    }
+
+    fn query_report(&self, stats: QueryStats) -> QueryReport {
+        let report = QueryReport::new(stats, clock::now()).of_process(self.query_reporting.process);
+        report.limited_to(limits::report_bytes(self.node.servers.agent_count()))
+    }
+
+    async fn send_unsent_reports(&self) -> Result<(), ClusterError> {
+        let unsent = self.query_reporting.unsent.lock().clone();
+        for (time, report) in unsent {
+            self.send_report(report.delayed_by(clock::now().duration_since(time).unwrap_or_default())).await?;
+        }
+        self.query_reporting.unsent.lock().clear();
+        Ok(())
+    }
+
+    async fn send_report(&self, report: QueryReport) -> Result<(), ClusterError> {
+        let node = &self.node;
         let request = QueryReportRequest {
             node: node.options.node_name.as_str().into(),
             node_id: node.node_id.clone(),
@@ -163,7 +193,6 @@ impl Inner {
             let server = node.servers.pick().ok_or_else(no_server)?;
             node.connections.call_aside(server, &RpcRequest::ReportQueries(request), CALL_TIME).await?;
         }
-        *self.query_reporting.last_sent.lock() = Some(sent);
         Ok(())
     }
 }

@@ -154,4 +154,18 @@ fn the_clients_of_a_name_outlast_restarts_of_their_agent_and_of_the_server() {
         let history = cluster["s1"].try_json("/v1/catalog/dns/clients?name=last.service.consul")?;
         (history["Askers"][0]["Node"] == "c1").ok_or_else(|| history.to_string())
     });
+
+    cluster["c1"].start();
+    cluster["c1"].wait_for_service("db", &["s1"]);
+    cluster["s1"].stop(Signal::TERM);
+    cluster["c1"].try_dns("any.db.service.consul A").unwrap();
+    for _restart in 0..2 {
+        cluster["c1"].stop(Signal::TERM);
+        cluster["c1"].start();
+    }
+    cluster["s1"].start();
+    eventually("the queries of a host that has restarted without a server", || {
+        let history = cluster["s1"].try_json("/v1/catalog/dns/clients?name=any.db.service.consul")?;
+        (history["Askers"][0]["Node"] == "c1").ok_or_else(|| history.to_string())
+    });
 }

@@ -7,6 +7,8 @@ const SHARED_BYTES: usize = 48 * 1024 * 1024;
 const MAX_REPORT_BYTES: usize = 1024 * 1024;
 /// Memory for all reports on a server, with those of agents that are gone. Above it the oldest are dropped.
 pub(super) const MAX_TABLE_BYTES: usize = 64 * 1024 * 1024;
+/// Time for which a report is kept. That of a host that has left or failed still shows who was hit.
+pub const KEEP_TIME: Duration = Duration::from_secs(3600);
 
 /// Reports of all agents together, per second: their number and their size.
 const REPORTS_PER_SECOND: usize = 50;

@@ -26,7 +26,7 @@ impl NodeReport {
         Self {
             node: node.into(),
             process: report.process,
-            received: since_1970(now).as_secs(),
+            received: since_1970(now).as_secs().saturating_sub(report.delay.unwrap_or(0)),
             names,
             is_partial: report.is_partial,
         }

@@ -1,6 +1,9 @@
 //! One node's queries of the last hour, as they are sent. Times are ages, so the clocks of hosts need not agree.
 
-use std::{cmp::Reverse, time::SystemTime};
+use std::{
+    cmp::Reverse,
+    time::{Duration, SystemTime},
+};
 
 use serde::{Deserialize, Serialize};
 use usher_model::api::{ClientStats, FailureStreak, NameStats, QueryOutcome, QueryStats};
@@ -17,6 +20,9 @@ pub struct QueryReport {
     /// A random number for the process that has counted the queries. Agents of 0.7.0 have none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) process: Option<u64>,
+    /// Seconds between the time that its ages refer to and its sending, if it has waited for a server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) delay: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +63,15 @@ impl QueryReport {
     /// The same as the report of a process, which replaces only that one's earlier reports.
     pub fn of_process(self, process: u64) -> Self {
         Self { process: Some(process), ..self }
+    }
+
+    /// The same for sending at a later time.
+    pub fn delayed_by(self, delay: Duration) -> Self {
+        Self { delay: Some(delay.as_secs()), ..self }
+    }
+
+    pub fn has_queries(&self) -> bool {
+        !self.names.is_empty()
     }
 
     /// The same with as many names as fit into `max_bytes`.

@@ -1,18 +1,14 @@
 //! The newest report of each process of each node, in the memory of a server.
 
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
 use parking_lot::Mutex;
 use usher_model::NodeName;
 
-use super::{limits::MAX_TABLE_BYTES, node_report::NodeReport};
-
-/// Time for which a report is kept. That of a host that has left or failed still shows who was hit.
-const KEEP_TIME: Duration = Duration::from_secs(3600);
+use super::{
+    limits::{KEEP_TIME, MAX_TABLE_BYTES},
+    node_report::NodeReport,
+};
 
 /// Reports with their sizes.
 #[derive(Debug, Default)]
