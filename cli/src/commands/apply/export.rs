@@ -3,6 +3,7 @@
 use std::{fs, io, path::Path, process::ExitCode};
 
 use usher_client::ClientError;
+use usher_model::permission::PermissionDenied;
 
 use super::{
     cluster::{ACLS_DISABLED, Cluster},
@@ -48,7 +49,7 @@ async fn read_permitted(cluster: &Cluster<'_>, out: &mut Output) -> Result<Store
         match cluster.read(&[kind], &[kind], &DeclaredObjects::new()).await {
             Err(CommandError::Request { source: ClientError::Status { code: ACLS_DISABLED, .. }, .. }) => {}
             Err(CommandError::Request { source: ClientError::Status { code: 403, text }, .. })
-                if text.starts_with("Permission denied") =>
+                if PermissionDenied::is_for_known_token(&text) =>
             {
                 out.problem(format!("Skipping the objects of kind {}: the token may not read them", kind.keyword));
             }

@@ -203,6 +203,11 @@ impl PermissionDenied {
         text.replace(Self::ANONYMOUS_CALLER, "no token was sent, and the anonymous token")
     }
 
+    /// Whether the text of a response with status 403 says that its token exists, and lacks a permission.
+    pub fn is_for_known_token(text: &str) -> bool {
+        text.starts_with(Self::PERMISSION_DENIED)
+    }
+
     /// No token has the secret.
     pub fn token_not_found() -> Self {
         Self(Self::ACL_NOT_FOUND.to_owned())
