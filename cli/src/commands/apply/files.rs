@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{commands::CommandError, output::Output};
 
-/// What the files declare.
+/// The contents of the files.
 #[derive(Default)]
 pub(super) struct Declarations {
     /// The kinds that occur, if only as an empty block.

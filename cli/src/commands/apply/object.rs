@@ -41,7 +41,7 @@ pub(super) struct Kind {
 }
 
 impl Kind {
-    /// What most kinds have in common.
+    /// The properties that most kinds share.
     pub(super) const USUAL: Self = Self {
         keyword: "",
         fields: || &KeyTable::NONE,

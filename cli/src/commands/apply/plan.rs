@@ -29,7 +29,7 @@ pub(super) struct Step<'o> {
     pub(super) requests: Vec<Request>,
 }
 
-/// What makes the cluster match the files.
+/// The changes that make the cluster match the files.
 #[derive(Default)]
 pub(super) struct Plan<'o> {
     pub(super) steps: Vec<Step<'o>>,

@@ -1,4 +1,4 @@
-//! What DNS makes of a service's name and of an instance's address. The agent's own DNS decides.
+//! The verdict of the agent's own DNS on a service's name and on an instance's address.
 
 use usher_catalog::ServiceInstance;
 use usher_http::context::RequestContext;

@@ -1,4 +1,4 @@
-//! Who holds a lock or a semaphore, as far as the caller may read that.
+//! The holders of locks and semaphores, as far as the caller may read them.
 
 use usher_catalog::{CatalogState, kv::KvPair};
 use usher_http::context::RequestContext;

@@ -12,7 +12,8 @@ use super::{
 /// Renders a tile for each. `services` are those that the caller may read.
 pub(super) fn tiles(site: &Site<'_>, report: &StatusReport, services: &[(ServiceState, InstanceCounts)]) -> Html {
     let count = |state: ServiceState| (state.as_str(), services.iter().filter(|it| it.0 == state).count());
-    let sick = [ServiceState::Down, ServiceState::FailsOpen, ServiceState::Degraded, ServiceState::NotInDns].map(count);
+    let faults =
+        [ServiceState::Down, ServiceState::FailsOpen, ServiceState::Degraded, ServiceState::NotInDns].map(count);
     let up = services.iter().filter(|(state, counts)| *state != ServiceState::Down && counts.healthy() > 0).count();
     let instances = services.iter().fold(InstanceCounts::default(), |sum, (_, counts)| sum.plus(*counts));
     let hosts = &report.hosts;
@@ -22,7 +23,7 @@ pub(super) fn tiles(site: &Site<'_>, report: &StatusReport, services: &[(Service
         div.tiles {
             // Without its nodes a service has no state.
             @if instances.total() > 0 {
-                (tile(&format!("{list}#services"), "Services up", Some(up), services.len(), &remarks(sick)))
+                (tile(&format!("{list}#services"), "Services up", Some(up), services.len(), &remarks(faults)))
                 (tile(&format!("{list}?sort=critical#services"), "Healthy instances", Some(instances.healthy()), instances.total(), &remarks(instances.exceptions())))
             }
             @if hosts.total() > 0 {

@@ -1,4 +1,4 @@
-//! How often a page is rendered. Pure.
+//! The pace at which a page is rendered. Pure.
 
 use std::time::Duration;
 
