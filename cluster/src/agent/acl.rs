@@ -43,9 +43,9 @@ impl Agent {
     /// query its servers.
     pub async fn resolve_token(&self, token: &str, entry_point: EntryPoint) -> Authorizer {
         let histogram = &*RESOLVING;
-        let start = Instant::now();
+        let start = self.inner.node.acl_resolver.settings().enabled.then(Instant::now);
         let authorizer = self.inner.resolve_token(token, entry_point).await;
-        if self.inner.node.acl_resolver.settings().enabled {
+        if let Some(start) = start {
             histogram.record(start.elapsed().as_secs_f64() * 1e3);
         }
         authorizer
@@ -91,11 +91,8 @@ impl Inner {
         // Twice: the subscription may expire before its state is read.
         for _ in 0..2 {
             let Err(NeedsSubscription(key)) = resolved else { break };
-            let is_subscribed = match self.role.subscription_source() {
-                Some(source) => source.subscribe(key).await.is_ok(),
-                // A server whose catalog is not ready yet.
-                None => tokio::time::timeout(self.node.options.rpc_hold, catalog.wait_for_index(0)).await.is_ok(),
-            };
+            // Boxed: most requests do not wait here.
+            let is_subscribed = Box::pin(self.wait_for_rights(key)).await;
             resolved = resolve();
             if !is_subscribed {
                 break;
@@ -113,6 +110,15 @@ impl Inner {
                 Some(initial) => acl_resolver.resolve_token_before_first_leader(token, entry_point, initial),
                 None => acl_resolver.resolve_token_offline(token, entry_point),
             },
+        }
+    }
+
+    /// Waits until the catalog has the permissions of a token. Returns `false` if they do not arrive.
+    async fn wait_for_rights(&self, key: SubscriptionKey) -> bool {
+        match self.role.subscription_source() {
+            Some(source) => source.subscribe(key).await.is_ok(),
+            // A server whose catalog is not ready yet.
+            None => tokio::time::timeout(self.node.options.rpc_hold, self.node.catalog.wait_for_index(0)).await.is_ok(),
         }
     }
 

@@ -344,7 +344,7 @@ impl AclResolver {
     ) -> Result<Authorizer, NeedsSubscription> {
         let secret = self.effective_secret(secret, entry_point);
         let status = self.token_status(state, &secret, entry_point)?;
-        Ok(Authorizer::new(self, &self.settings.datacenter, secret, entry_point, status))
+        Ok(Authorizer::new(self, None, secret, entry_point, status))
     }
 
     /// Resolves a secret while no server can be reached, by the down policy.
@@ -356,7 +356,7 @@ impl AclResolver {
             }
         };
         let secret = self.effective_secret(secret, entry_point);
-        Authorizer::new(self, &self.settings.datacenter, secret, entry_point, status)
+        Authorizer::new(self, None, secret, entry_point, status)
     }
 
     /// Resolves a secret on a server that waits for its first leader, which will create the token `initial`. Until then
@@ -378,7 +378,7 @@ impl AclResolver {
         ];
         let status =
             TokenStatus::Known(compile_built_in(rules, "the initial token, until the cluster has its first leader,"));
-        Authorizer::new(self, &self.settings.datacenter, given, entry_point, status)
+        Authorizer::new(self, None, given, entry_point, status)
     }
 }
 
@@ -410,17 +410,30 @@ enum TokenStatus {
     Unknown(PermissionDenied),
 }
 
+impl TokenStatus {
+    fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Unrestricted, Self::Unrestricted) => true,
+            (Self::Known(one), Self::Known(other)) => Arc::ptr_eq(one, other),
+            (Self::Unknown(one), Self::Unknown(other)) => one == other,
+            _ => false,
+        }
+    }
+}
+
 /// Authorizes requests with one token. Clones share the token and its permissions.
 #[derive(Clone)]
 pub struct Authorizer(Arc<Inner>);
 
 struct Inner {
     resolver: Arc<AclResolver>,
-    /// The datacenter whose data is read or written.
-    datacenter: Box<str>,
+    /// The datacenter whose data is read or written; `None` for that of the agent.
+    remote_datacenter: Option<Box<str>>,
     secret: Secret,
     entry_point: EntryPoint,
-    status: ArcSwap<TokenStatus>,
+    first_status: TokenStatus,
+    /// Replaces the first one once that has changed, which few requests see. An `ArcSwap` is slow to drop.
+    later_status: OnceLock<ArcSwap<TokenStatus>>,
 }
 
 impl fmt::Debug for Authorizer {
@@ -436,19 +449,30 @@ impl fmt::Debug for Authorizer {
 impl Authorizer {
     fn new(
         resolver: &Arc<AclResolver>,
-        datacenter: &str,
+        remote_datacenter: Option<&str>,
         secret: Secret,
         entry_point: EntryPoint,
-        status: TokenStatus,
+        first_status: TokenStatus,
     ) -> Self {
-        let resolver = resolver.clone();
-        let status = ArcSwap::from_pointee(status);
-        Self(Arc::new(Inner { resolver, datacenter: datacenter.into(), secret, entry_point, status }))
+        let (resolver, remote_datacenter) = (resolver.clone(), remote_datacenter.map(Box::from));
+        let later_status = OnceLock::new();
+        Self(Arc::new(Inner { resolver, remote_datacenter, secret, entry_point, first_status, later_status }))
+    }
+
+    fn with_status<T>(&self, read: impl FnOnce(&TokenStatus) -> T) -> T {
+        match self.0.later_status.get() {
+            Some(later) => read(&later.load()),
+            None => read(&self.0.first_status),
+        }
+    }
+
+    fn datacenter(&self) -> &str {
+        self.0.remote_datacenter.as_deref().unwrap_or(&self.0.resolver.settings.datacenter)
     }
 
     /// Allows everything, for operations of the agent itself.
     pub fn allow_all() -> Self {
-        Self::new(&Arc::default(), "", Secret::default(), EntryPoint::Rpc, TokenStatus::Unrestricted)
+        Self::new(&Arc::default(), None, Secret::default(), EntryPoint::Rpc, TokenStatus::Unrestricted)
     }
 
     /// Authorizes the same request for data of another datacenter that is held here. Rules may be for certain datacenters
@@ -457,16 +481,16 @@ impl Authorizer {
     /// `state` is the catalog of this datacenter, which has the tokens. The error is the subscription that is needed to know
     /// the permissions. Rules are compiled once for each datacenter.
     pub fn in_datacenter(&self, datacenter: &str, state: &CatalogState) -> Result<Self, NeedsSubscription> {
-        let Inner { resolver, datacenter: current, entry_point, status, .. } = &*self.0;
-        if current.eq_ignore_ascii_case(datacenter) {
+        let Inner { resolver, entry_point, .. } = &*self.0;
+        if self.datacenter().eq_ignore_ascii_case(datacenter) {
             return Ok(self.clone());
         }
         let secret = Secret::from(self.secret_for_remote_datacenter());
-        let status = match &**status.load() {
+        let status = match self.with_status(TokenStatus::clone) {
             TokenStatus::Known(_) => resolver.token_status_in(datacenter, state, &secret, *entry_point)?,
-            other => other.clone(),
+            other => other,
         };
-        Ok(Self::new(resolver, datacenter, secret, *entry_point, status))
+        Ok(Self::new(resolver, Some(datacenter), secret, *entry_point, status))
     }
 
     /// Access control settings of the agent that resolved the token.
@@ -502,9 +526,11 @@ impl Authorizer {
 
     /// Resolves the token again, for requests that waited long. Keeps the old result if the permissions are not held here.
     pub fn refresh(&self, state: &CatalogState) {
-        let Inner { resolver, datacenter, secret, entry_point, status } = &*self.0;
-        if let Ok(current) = resolver.token_status_in(datacenter, state, secret, *entry_point) {
-            status.store(Arc::new(current));
+        let Inner { resolver, secret, entry_point, first_status, later_status, .. } = &*self.0;
+        if let Ok(current) = resolver.token_status_in(self.datacenter(), state, secret, *entry_point)
+            && !self.with_status(|status| status.is_same(&current))
+        {
+            later_status.get_or_init(|| ArcSwap::from_pointee(first_status.clone())).store(Arc::new(current));
         }
     }
 
@@ -515,18 +541,18 @@ impl Authorizer {
 
     /// Passes if the token exists, or if `enforce` is off.
     pub fn require_known_token(&self) -> Result<(), PermissionDenied> {
-        match &**self.0.status.load() {
+        self.with_status(|status| match status {
             TokenStatus::Unknown(denied) if self.0.resolver.settings.enforce => Err(denied.clone()),
             _ => Ok(()),
-        }
+        })
     }
 
     /// The token's permissions; `None` without access control or for an unknown token.
     pub fn compiled_rules(&self) -> Option<Arc<CompiledRules>> {
-        match &**self.0.status.load() {
+        self.with_status(|status| match status {
             TokenStatus::Known(rules) => Some(rules.clone()),
             _ => None,
-        }
+        })
     }
 
     /// Whether the token reads every instance that the service may have, on whichever node.
@@ -539,11 +565,11 @@ impl Authorizer {
 
     /// The class of the callers that read the same nodes and services.
     pub fn read_class(&self) -> ReadClass {
-        match &**self.0.status.load() {
+        self.with_status(|status| match status {
             TokenStatus::Unrestricted => ReadClass::Everything,
             TokenStatus::Known(rules) => rules.read_class(),
             TokenStatus::Unknown(_) => ReadClass::UnknownToken,
-        }
+        })
     }
 
     /// The class of the callers that have the same permissions for these resources.
@@ -563,17 +589,16 @@ impl Authorizer {
 
     /// Whether the permission is given.
     pub fn may(&self, permission: &Permission<'_>) -> bool {
-        self.is_allowed(&self.0.status.load(), permission)
+        self.with_status(|status| self.is_allowed(status, permission))
     }
 
     /// Passes if the permission is given.
     pub fn require(&self, permission: &Permission<'_>) -> Result<(), PermissionDenied> {
-        let status = self.0.status.load();
-        match (&**status, self.is_allowed(&status, permission)) {
+        self.with_status(|status| match (status, self.is_allowed(status, permission)) {
             (TokenStatus::Unrestricted, _) | (_, true) => Ok(()),
             (TokenStatus::Known(rules), false) => Err(missing_permission(rules.token_rules(), permission)),
             (TokenStatus::Unknown(denied), false) => Err(denied.clone()),
-        }
+        })
     }
 
     fn is_allowed(&self, status: &TokenStatus, permission: &Permission<'_>) -> bool {
