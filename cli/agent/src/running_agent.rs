@@ -17,7 +17,7 @@ use usher_dns::serve::{
 };
 use usher_forward::PreparedForwards;
 use usher_gossip::membership::MemberStatus;
-use usher_http::{ApiState, Control, RequestLimiter, SharedReplies};
+use usher_http::{ApiState, Control, RequestLimiter};
 use usher_model::api::ReloadReport;
 use usher_platform::{
     conditions::ConditionKind,
@@ -157,7 +157,7 @@ impl RunningAgent {
             forwards: forwards.reporter(),
             log: log.clone(),
             options: ArcSwap::from_pointee(config.http.options.clone()),
-            shared_replies: SharedReplies::default(),
+            shared_replies: Arc::default(),
             request_limiter: RequestLimiter::default(),
             metrics,
             control: control_sender.clone(),

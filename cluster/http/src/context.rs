@@ -2,11 +2,11 @@
 //! datacenters.
 //!
 //! Handlers never read headers or resolve tokens. The permission that the route requires is checked before the handler
-//! runs. Handlers check permissions on names with [`RequestContext::authorize`], and filter lists with
-//! [`RequestContext::retain_readable`].
+//! runs. Handlers check permissions on names with [`RequestState::authorize`], and filter lists with
+//! [`RequestState::retain_readable`].
 //!
 //! The datacenter is chosen before the handler runs. A handler for data of a datacenter gets its catalog and its
-//! agent from [`RequestContext::datacenter`]. Handlers for the agent's own state get an [`AgentContext`].
+//! agent from [`RequestState::datacenter`]. Handlers for the agent's own state get an [`AgentContext`].
 
 use std::{
     fs::File,
@@ -43,8 +43,11 @@ use super::{
     state::ApiState,
 };
 
-/// A request being handled.
-pub struct RequestContext {
+/// A request being handled. It is boxed because it passes through several futures, each of which would have a copy.
+pub type RequestContext = Box<RequestState>;
+
+/// The contents of a [`RequestContext`].
+pub struct RequestState {
     /// The API's options when the request arrived.
     pub options: Arc<Options>,
     /// Whether `?cached` allows a stale result on this route.
@@ -83,7 +86,7 @@ pub struct RequestContext {
     pub body_file: Option<File>,
     /// The subscription that a client agent answers from.
     pub subscription: Option<Arc<PinnedSubscription>>,
-    pub(crate) shared_replies: SharedReplies,
+    pub(crate) shared_replies: Arc<SharedReplies>,
     /// Ends blocking queries when the agent stops.
     pub shutdown: CancellationToken,
 }
@@ -145,7 +148,7 @@ pub async fn render_report<C: AsRef<RequestContext> + Send + 'static>(
     queue.run(key, Instant::now() + MAX_WAIT, move || render(&cx)).await
 }
 
-impl RequestContext {
+impl RequestState {
     /// Runs a part of the handler as [`render_report`] does.
     pub async fn run_report<T: Send + 'static>(
         &self,
@@ -184,7 +187,7 @@ impl AgentContext {
     }
 }
 
-impl RequestContext {
+impl RequestState {
     /// Returns 403 unless the caller has the permission.
     pub fn authorize(&self, permission: &Permission<'_>) -> Result<(), ApiError> {
         Ok(self.access.require(permission)?)

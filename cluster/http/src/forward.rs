@@ -15,7 +15,7 @@
 //! The agent that received the request from the client applies its own limits, restrictions, response format and
 //! configured headers. ACL permissions are checked where the data is read.
 
-use std::{borrow::Cow, io::Read as _, sync::Arc};
+use std::{borrow::Cow, io::Read as _, net::IpAddr, sync::Arc};
 
 use bytes::Bytes;
 use http::{StatusCode, header::HeaderName};
@@ -23,7 +23,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio_util::sync::CancellationToken;
 use usher_catalog::{
     SubscriptionKey, SubscriptionSource as _,
-    authz::{EntryPoint, NeedsSubscription},
+    authz::{Authorizer, EntryPoint, NeedsSubscription},
     proposal::ClusterError,
 };
 use usher_cluster::agent::{Agent, Datacenter, Destination};
@@ -277,38 +277,50 @@ async fn subscribe_for_current_read(
 
 /// A request as another agent of this datacenter gets it. It outlives the context, which a local handler consumes.
 pub(crate) struct OutgoingRequest {
-    head: ApiRequest,
+    forwarded: ForwardedRequest,
+    source_node: String,
+    client_ip: Option<IpAddr>,
+    caller: Authorizer,
+    cache_control: String,
     body: Bytes,
     shutdown: CancellationToken,
-    shared: Option<(SharedReplies, ReplyKey)>,
+    shared: Option<(Arc<SharedReplies>, ReplyKey)>,
 }
 
 impl OutgoingRequest {
-    pub(crate) fn new(cx: &RequestContext, forwarded: ForwardedRequest) -> Self {
-        let has_consistency = cx.params.has("stale") || cx.params.has("leader") || cx.params.has("consistent");
-        let mut uri = forwarded.uri;
+    pub(crate) fn new(cx: &RequestContext, mut forwarded: ForwardedRequest) -> Self {
+        let has_consistency = || ["stale", "leader", "consistent", "max_stale"].iter().any(|name| cx.params.has(name));
         // `discovery_max_stale` applies if the request does not choose a consistency.
-        if !has_consistency && !cx.params.has("max_stale") && !cx.options.discovery_max_stale.is_zero() {
+        if !cx.options.discovery_max_stale.is_zero() && !has_consistency() {
             let milliseconds = cx.options.discovery_max_stale.as_millis();
+            let uri = &mut forwarded.uri;
             uri.push_str(if uri.contains('?') { "&" } else { "?" });
             uri.push_str(&format!("max_stale={milliseconds}ms"));
         }
-        let head = ApiRequest {
-            method: forwarded.method.to_owned(),
-            uri,
-            node: cx.source_node.clone(),
-            client: cx.client_ip.map_or_else(String::new, |client| client.to_string()),
-            token: cx.authorizer.secret().to_owned(),
+        Self {
+            forwarded,
+            source_node: cx.source_node.clone(),
+            client_ip: cx.client_ip,
+            caller: cx.authorizer.clone(),
             cache_control: cx.cache_control.clone(),
-            asks_for_chunks: true,
-            body: Vec::new(),
-        };
-        Self { head, body: cx.body.clone(), shutdown: cx.shutdown.clone(), shared: None }
+            body: cx.body.clone(),
+            shutdown: cx.shutdown.clone(),
+            shared: None,
+        }
     }
 
     /// Returns the other agent's reply. Dropping the future cancels the request there, too.
     pub(crate) async fn send(self, api: &ApiState, destination: Destination) -> Result<Reply, ApiError> {
-        let request = ApiRequest { body: self.body.into(), ..self.head };
+        let request = ApiRequest {
+            method: self.forwarded.method.to_owned(),
+            uri: self.forwarded.uri,
+            node: self.source_node,
+            client: self.client_ip.map_or_default(|client| client.to_string()),
+            token: self.caller.secret().to_owned(),
+            cache_control: self.cache_control,
+            asks_for_chunks: true,
+            body: self.body.into(),
+        };
         let forward = async {
             let response = api.agent.role().forward(request, destination).await?;
             match self.shared {
@@ -325,7 +337,7 @@ impl OutgoingRequest {
 
     /// Makes a blocking query return at once, since it has waited here. The first of several values counts.
     pub(crate) fn without_waiting(mut self) -> Self {
-        self.head.uri = self.head.uri.replacen('?', "?index=0&", 1);
+        self.forwarded.uri = self.forwarded.uri.replacen('?', "?index=0&", 1);
         self
     }
 
@@ -408,7 +420,7 @@ mod tests {
         let headers = [("content-type", "application/json"), ("content-length", "2")];
         let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let response = ApiResponse { status: 200, headers, rest: Some(chunks), ..ApiResponse::default() };
-        let key = ReplyKey { route: "test", request: String::new(), read_class: ReadClass::UnknownToken };
+        let key = ReplyKey { route: "test", request: Vec::new(), read_class: ReadClass::UnknownToken };
         Ok(share(replies, key, response).await?.body)
     }
 

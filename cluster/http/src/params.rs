@@ -107,19 +107,18 @@ pub(crate) fn decode_path(text: &str) -> Option<Cow<'_, str>> {
     if !text.contains('%') {
         return Some(Cow::Borrowed(text));
     }
-    String::from_utf8(decode_bytes(text)?).ok().map(Cow::Owned)
+    String::from_utf8(decode_bytes(text.bytes())?).ok().map(Cow::Owned)
 }
 
 /// Like [`decode_path`], with `+` for a space. Invalid UTF-8 becomes U+FFFD, as in Go's JSON: applications truncate the
 /// output they report at any byte.
 fn decode_query(text: &str) -> Option<String> {
-    let bytes = decode_bytes(&text.replace('+', " "))?;
+    let bytes = decode_bytes(text.bytes().map(|byte| if byte == b'+' { b' ' } else { byte }))?;
     Some(String::from_utf8_lossy_owned(bytes))
 }
 
-fn decode_bytes(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
+fn decode_bytes(mut rest: impl ExactSizeIterator<Item = u8>) -> Option<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(rest.len());
     while let Some(byte) = rest.next() {
         if byte != b'%' {
             bytes.push(byte);

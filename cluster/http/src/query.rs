@@ -10,11 +10,11 @@
 //! no version of the state. For a blocking query, the version that is read also decides what the caller may read.
 //! [`QueryOptions::parse`] is pure.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use rand::RngExt;
 use tokio::time::Instant;
-use usher_catalog::{CatalogState, Freshness, Indexed, Topic, proposal::ClusterError};
+use usher_catalog::{Catalog, CatalogState, Freshness, Indexed, Topic, proposal::ClusterError};
 use usher_cluster::agent::Datacenter;
 use usher_raft::LeaderProof;
 use usher_syntax::duration;
@@ -134,6 +134,15 @@ pub async fn read<T>(
     topic: Topic,
     read: impl Fn(&CatalogState) -> Indexed<T>,
 ) -> Result<(T, QueryMeta), ApiError> {
+    read_shared(cx, &topic, |state| read(state)).await
+}
+
+/// The same for a reader that keeps the state.
+pub(crate) async fn read_shared<T>(
+    cx: &RequestContext,
+    topic: &Topic,
+    read: impl Fn(&Arc<CatalogState>) -> Indexed<T>,
+) -> Result<(T, QueryMeta), ApiError> {
     let query = QueryOptions::of(cx)?;
     let datacenter = cx.datacenter().map_err(|error| ApiError::from(error).with_read_headers())?;
     if cx.subscription.is_none() {
@@ -141,45 +150,56 @@ pub async fn read<T>(
         ensure_consistency_within(datacenter, query.consistency, max_lag).await.map_err(ApiError::with_read_headers)?;
     }
 
-    let read = |state: &CatalogState| after_restore(state, read(state));
-    let has_backlog = query.index > 0 && datacenter.catalog().freshness().is_behind();
+    let read = |state: &Arc<CatalogState>| after_restore(state, read(state));
+    let found = match query.index {
+        0 => read(&datacenter.catalog().load()),
+        // Boxed: a read that does not block must not pay for the size of this future.
+        _ => Box::pin(read_after_change(cx, datacenter.catalog(), query, topic, read)).await?,
+    };
+    let found = match &cx.subscription {
+        Some(subscription) if !query.consistency.allows_stale() => {
+            drop(found);
+            // After the wait, so that the readers that one change wakes share a confirmation.
+            Box::pin(subscription.confirm(cx.authorizer.secret())).await.ok_or_else(needs_leader)?;
+            read(&datacenter.catalog().load())
+        }
+        _ => as_dns_knows_it(datacenter, query.consistency, topic, found, read),
+    };
+    refresh_if_too_old(cx, datacenter, query, found, read).await
+}
+
+/// Reads the catalog once the index of the result exceeds that of a blocking query, or its time is over.
+async fn read_after_change<T>(
+    cx: &RequestContext,
+    catalog: &Catalog,
+    query: QueryOptions,
+    topic: &Topic,
+    read: impl Fn(&Arc<CatalogState>) -> Indexed<T>,
+) -> Result<Indexed<T>, ApiError> {
+    let has_backlog = catalog.freshness().is_behind();
     let began = Instant::now();
     let wait = with_jitter(query.wait);
+    let mut watch = catalog.watch(topic.clone());
     let mut is_over = false;
     loop {
-        let mut watch = (query.index > 0 && !is_over).then(|| datacenter.catalog().watch(topic.clone()));
-        let found = {
-            let state = datacenter.catalog().load();
-            if query.index > 0 {
-                cx.access.verify_in(&state)?;
+        let index = {
+            let state = catalog.load();
+            cx.access.verify_in(&state)?;
+            let found = read(&state);
+            let index = found.index.max(1);
+            if index > query.index || is_over {
+                return Ok(found);
             }
-            read(&state)
+            index
         };
-        let index = found.index.max(1);
-        if let Some(watch) = watch.as_mut()
-            && index <= query.index
-        {
-            drop(found);
-            // Unless this agent catches up soon, a higher index is from another history, and its client must start over.
-            let is_behind = has_backlog || index < query.index;
-            let deadline = began + if is_behind { wait.min(usher_model::STALL_TIME) } else { wait };
-            is_over = tokio::select! {
-                has_changed = cx.wait(deadline, watch.changed()) => !has_changed?,
-                // The change would arrive late, if at all. The next request may go to another server.
-                () = datacenter.catalog().wait_until(Freshness::is_behind), if !has_backlog => true,
-            };
-            continue;
-        }
-        let found = match &cx.subscription {
-            Some(subscription) if !query.consistency.allows_stale() => {
-                drop(found);
-                // After the wait, so that the readers that one change wakes share a confirmation.
-                Box::pin(subscription.confirm(cx.authorizer.secret())).await.ok_or_else(needs_leader)?;
-                read(&datacenter.catalog().load())
-            }
-            _ => as_dns_knows_it(datacenter, query.consistency, &topic, found, read),
+        // Unless this agent catches up soon, a higher index is from another history, and its client must start over.
+        let is_behind = has_backlog || index < query.index;
+        let deadline = began + if is_behind { wait.min(usher_model::STALL_TIME) } else { wait };
+        is_over = tokio::select! {
+            has_changed = cx.wait(deadline, watch.changed()) => !has_changed?,
+            // The change would arrive late, if at all. The next request may go to another server.
+            () = catalog.wait_until(Freshness::is_behind), if !has_backlog => true,
         };
-        return refresh_if_too_old(cx, datacenter, query, found, &read).await;
     }
 }
 
@@ -188,7 +208,7 @@ pub(crate) fn read_current<T>(
     datacenter: &Datacenter,
     consistency: Consistency,
     topic: &Topic,
-    read: impl Fn(&CatalogState) -> Indexed<T>,
+    read: impl Fn(&Arc<CatalogState>) -> Indexed<T>,
 ) -> Indexed<T> {
     let state = datacenter.catalog().state();
     as_dns_knows_it(datacenter, consistency, topic, after_restore(&state, read(&state)), read)
@@ -206,11 +226,11 @@ fn as_dns_knows_it<T>(
     consistency: Consistency,
     topic: &Topic,
     found: Indexed<T>,
-    read: impl Fn(&CatalogState) -> Indexed<T>,
+    read: impl Fn(&Arc<CatalogState>) -> Indexed<T>,
 ) -> Indexed<T> {
     let catalog = datacenter.catalog();
     if consistency.allows_stale() && matches!(topic, Topic::Service(_)) && catalog.staleness().is_some() {
-        return Indexed { value: read(&catalog.last_known()).value, ..found };
+        return Indexed { value: read(catalog.last_known().shared_state()).value, ..found };
     }
     found
 }
@@ -223,9 +243,13 @@ pub async fn read_nonblocking<T>(
     let query = QueryOptions::of(cx)?;
     let datacenter = cx.datacenter().map_err(|error| ApiError::from(error).with_read_headers())?;
     ensure_consistency(datacenter, query.consistency).await.map_err(ApiError::with_read_headers)?;
-    let read = |state: &CatalogState| Indexed { index: 1, value: read(state) };
+    let read = |state: &Arc<CatalogState>| Indexed { index: 1, value: read(state) };
     let catalog = datacenter.catalog();
-    let found = if query.consistency.allows_stale() { read(&catalog.last_known()) } else { read(&catalog.load()) };
+    let found = if query.consistency.allows_stale() {
+        read(catalog.last_known().shared_state())
+    } else {
+        read(&catalog.load())
+    };
     refresh_if_too_old(cx, datacenter, query, found, read).await
 }
 
@@ -276,7 +300,7 @@ async fn refresh_if_too_old<T>(
     datacenter: &Datacenter,
     query: QueryOptions,
     found: Indexed<T>,
-    read: impl Fn(&CatalogState) -> Indexed<T>,
+    read: impl Fn(&Arc<CatalogState>) -> Indexed<T>,
 ) -> Result<(T, QueryMeta), ApiError> {
     let freshness = ReadFreshness::of(cx, datacenter, query.consistency);
     let too_old = query.max_stale.is_some_and(|max| freshness.is_older_than(max));

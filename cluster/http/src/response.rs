@@ -30,6 +30,7 @@ use super::{
 /// The body of every response.
 pub(crate) type ResponseBody = UnsyncBoxBody<Bytes, io::Error>;
 
+const JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
 const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
 /// Header that names the kind of read; newer clients look for it.
@@ -65,7 +66,7 @@ pub(crate) async fn build(
     outcome: Result<Reply, ApiError>,
     format: ResponseFormat,
     options: &Options,
-    shutdown: CancellationToken,
+    shutdown: &CancellationToken,
 ) -> Response<ResponseBody> {
     let mut reply = outcome.unwrap_or_else(error_reply);
     // Enough for those of a read.
@@ -83,34 +84,34 @@ pub(crate) async fn build(
     let body = match reply.body {
         ReplyBody::Empty => whole(Vec::new()),
         ReplyBody::Json(json) => {
-            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+            set_content_type(&mut headers, JSON);
             compressed_body(if format.pretty { pretty_print(&json) } else { json }, format.gzip, &mut headers).await
         }
         ReplyBody::Text(content_type, text) => {
-            insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
+            set_content_type(&mut headers, &content_type);
             compressed_body(text, format.gzip, &mut headers).await
         }
         ReplyBody::Shared(body, charge) => {
-            insert(&mut headers, CONTENT_TYPE.as_str(), &body.content_type);
+            set_content_type(&mut headers, &body.content_type);
             let encoded = body.encoded(format.pretty, format.gzip).await;
-            full(charged_bytes(encoded_or_plain(encoded, format.gzip, body.plain.clone(), &mut headers), charge))
+            full(charged_bytes(encoded_or_plain(encoded, format.gzip, &body.plain, &mut headers), charge))
         }
         ReplyBody::Pieces(content_type, content) => {
-            insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
+            set_content_type(&mut headers, &content_type);
             if format.gzip {
                 headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
             }
-            let encoder = BodyEncoder::new(format.pretty && content_type == "application/json", format.gzip);
+            let encoder = BodyEncoder::new(format.pretty && content_type == JSON, format.gzip);
             StreamBody::new(body_encoding::encode_chunks(content, encoder)).boxed_unsync()
         }
         ReplyBody::Stream(content_type, content) => {
-            insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
+            set_content_type(&mut headers, &content_type);
             disable_proxy_buffering(&mut headers);
             streamed(content)
         }
         ReplyBody::Endless(content) => {
             disable_proxy_buffering(&mut headers);
-            endless(content, shutdown)
+            endless(content, shutdown.clone())
         }
     };
     for (name, value) in &options.response_headers {
@@ -125,6 +126,14 @@ pub(crate) async fn build(
 /// By default nginx holds a response back until its buffer is full.
 fn disable_proxy_buffering(headers: &mut HeaderMap) {
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+}
+
+/// Sets `Content-Type`, unless the value is invalid.
+fn set_content_type(headers: &mut HeaderMap, content_type: &str) {
+    let value = if content_type == JSON { Ok(HeaderValue::from_static(JSON)) } else { content_type.parse() };
+    if let Ok(value) = value {
+        headers.insert(CONTENT_TYPE, value);
+    }
 }
 
 /// Sets a header, unless its name or value is invalid.
@@ -159,7 +168,8 @@ pub(crate) fn error_reply(failure: ApiError) -> Reply {
 fn insert_query_meta(headers: &mut HeaderMap, meta: &QueryMeta) {
     headers.insert(INDEX, HeaderValue::from(meta.index));
     headers.insert(KNOWN_LEADER, HeaderValue::from_static(if meta.known_leader { "true" } else { "false" }));
-    headers.insert(LAST_CONTACT, HeaderValue::from(milliseconds(meta.last_contact)));
+    let last_contact = milliseconds(meta.last_contact);
+    headers.insert(LAST_CONTACT, if last_contact == 0 { HeaderValue::from_static("0") } else { last_contact.into() });
     headers.insert(CONSISTENCY, HeaderValue::from_static(meta.consistency.as_str()));
     headers.insert(BACKEND, HeaderValue::from_static("blocking-query"));
     if let Some(cached) = meta.cache {
@@ -189,15 +199,15 @@ pub(crate) fn to_api_response(outcome: Result<Reply, ApiError>) -> ApiResponse {
         // Routes with endless replies are never forwarded.
         ReplyBody::Empty | ReplyBody::Endless(_) => Vec::new(),
         ReplyBody::Json(json) => {
-            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+            set_content_type(&mut headers, JSON);
             json
         }
         ReplyBody::Text(content_type, text) => {
-            insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
+            set_content_type(&mut headers, &content_type);
             text
         }
         ReplyBody::Shared(body, charge) => {
-            insert(&mut headers, CONTENT_TYPE.as_str(), &body.content_type);
+            set_content_type(&mut headers, &body.content_type);
             if body.plain.len() < MIN_LARGE_BYTES {
                 body.plain.to_vec()
             } else {
@@ -207,7 +217,7 @@ pub(crate) fn to_api_response(outcome: Result<Reply, ApiError>) -> ApiResponse {
             }
         }
         ReplyBody::Pieces(content_type, content) | ReplyBody::Stream(content_type, content) => {
-            insert(&mut headers, CONTENT_TYPE.as_str(), &content_type);
+            set_content_type(&mut headers, &content_type);
             rest = Some(content);
             Vec::new()
         }
@@ -230,11 +240,11 @@ async fn compressed_body(bytes: Vec<u8>, gzip: bool, headers: &mut HeaderMap) ->
     } else {
         blocking::run(move || compress(&source)).await.flatten()
     };
-    full(encoded_or_plain(compressed.map(Bytes::from), true, plain, headers))
+    full(encoded_or_plain(compressed.map(Bytes::from), true, &plain, headers))
 }
 
 /// The encoded body, or the plain one if encoding has failed.
-fn encoded_or_plain(encoded: io::Result<Bytes>, gzip: bool, plain: Bytes, headers: &mut HeaderMap) -> Bytes {
+fn encoded_or_plain(encoded: io::Result<Bytes>, gzip: bool, plain: &Bytes, headers: &mut HeaderMap) -> Bytes {
     match encoded {
         Ok(encoded) => {
             if gzip {
@@ -244,7 +254,7 @@ fn encoded_or_plain(encoded: io::Result<Bytes>, gzip: bool, plain: Bytes, header
         }
         Err(error) => {
             tracing::warn!(%error, "cannot encode a response, sending it as it is");
-            plain
+            plain.clone()
         }
     }
 }
@@ -340,7 +350,7 @@ mod tests {
         options: &Options,
     ) -> (u16, HeaderMap, Vec<u8>) {
         let format = ResponseFormat { pretty: false, gzip };
-        let response = build(outcome, format, options, CancellationToken::new()).await;
+        let response = build(outcome, format, options, &CancellationToken::new()).await;
         let (head, body) = response.into_parts();
         (head.status.as_u16(), head.headers, body.collect().await.unwrap().to_bytes().to_vec())
     }
@@ -404,7 +414,7 @@ mod tests {
             drop(sender);
             let reply = Reply { body: ReplyBody::Stream("application/x-gzip".into(), content), ..Reply::empty() };
             let format = ResponseFormat { pretty: true, gzip: true };
-            let response = build(Ok(reply), format, &Options::default(), CancellationToken::new()).await;
+            let response = build(Ok(reply), format, &Options::default(), &CancellationToken::new()).await;
             assert_eq!(response.headers()["content-type"], "application/x-gzip");
             assert_eq!(response.headers().get("content-encoding"), None);
             assert_eq!(response.into_body().collect().await.is_ok(), is_whole);

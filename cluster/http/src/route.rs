@@ -244,7 +244,7 @@ pub trait RouteProtocol: Sync {
 
     /// Path and query for the agent that a request is forwarded to. Headers are not forwarded.
     fn forwarded_uri(&self, _options: &Options, path: &str, head: &Parts) -> String {
-        head.uri.query().map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"))
+        head.uri.query().map_or_else(|| path.to_owned(), |query| [path, "?", query].concat())
     }
 
     /// The reply that replaces the error if no server responds.

@@ -44,6 +44,9 @@ impl SharedBody {
             (true, false) => &self.indented,
             (true, true) => &self.indented_and_compressed,
         };
+        if let Some(encoded) = form.get() {
+            return Ok(encoded.clone());
+        }
         let plain = self.plain.clone();
         let encode = move || match (pretty, gzip) {
             (true, true) => compress(&pretty_print(&plain)),
@@ -54,7 +57,7 @@ impl SharedBody {
             let encoded = if self.plain.len() <= COMPRESS_INLINE { encode()? } else { blocking::run(encode).await?? };
             Ok(encoded.into_boxed_slice().into())
         };
-        form.get_or_try_init(init).await.cloned()
+        Box::pin(form.get_or_try_init(init)).await.cloned()
     }
 
     /// Bytes of all its forms.

@@ -52,7 +52,7 @@ const JSON: &str = "application/json";
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ReplyKey {
     pub route: &'static str,
-    pub(crate) request: String,
+    pub(crate) request: Vec<u8>,
     pub read_class: ReadClass,
 }
 
@@ -118,14 +118,13 @@ impl Drop for CountedBytes {
 
 type SlotLock = Arc<tokio::sync::Mutex<RenderSlot>>;
 
-/// The last rendering of each key. Clones share them.
-#[derive(Clone)]
+/// The last rendering of each key.
 pub struct SharedReplies {
     /// Each slot with the arrival of its last reader.
-    slots: Arc<Mutex<HashMap<ReplyKey, (SlotLock, Instant)>>>,
+    slots: Mutex<HashMap<ReplyKey, (SlotLock, Instant)>>,
     small_bytes: Arc<AtomicUsize>,
     /// A permit for each of [`MAX_RECEIVING_BYTES`].
-    receiving: Arc<Semaphore>,
+    receiving: Semaphore,
     pub queue: Arc<RenderQueue>,
     /// For what an operator needs in an overload, when `queue` is full.
     pub report_queue: Arc<RenderQueue>,
@@ -135,9 +134,9 @@ pub struct SharedReplies {
 impl Default for SharedReplies {
     fn default() -> Self {
         Self {
-            slots: Arc::default(),
+            slots: Mutex::default(),
             small_bytes: Arc::default(),
-            receiving: Arc::new(Semaphore::new(MAX_RECEIVING_BYTES)),
+            receiving: Semaphore::new(MAX_RECEIVING_BYTES),
             queue: Arc::default(),
             report_queue: Arc::default(),
             sending: ResponseMemory::default(),
@@ -146,10 +145,18 @@ impl Default for SharedReplies {
 }
 
 impl SharedReplies {
+    /// The reply for `key` with the data of version `seen`, if it is rendered already.
+    pub(crate) fn rendered(&self, key: &ReplyKey, seen: &DataVersion) -> Option<(Reply, RenderedData)> {
+        let mut slots = self.slots.lock();
+        let (slot, used) = slots.get_mut(key)?;
+        *used = Instant::now();
+        slot.try_lock().ok()?.last.as_ref().filter(|last| last.data.version.is_same(seen)).map(SharedRendering::share)
+    }
+
     /// A reply for `key` with the data of version `seen` or newer. `render` renders the data that is current when it runs.
     /// Only its status and its body count. It waits for its `turn` in the queue, or runs at once without one.
     pub(crate) async fn get(
-        &self,
+        self: &Arc<Self>,
         turn: impl FnOnce() -> Option<TurnKey>,
         key: ReplyKey,
         seen: &DataVersion,
@@ -164,7 +171,7 @@ impl SharedReplies {
             return Ok(last.share());
         }
         *slot = RenderSlot::default();
-        let replies = self.clone();
+        let replies = Arc::clone(self);
         // The slot goes along, so that the result is kept even if this reader disconnects.
         let render_and_keep = move || {
             let began = Instant::now();
@@ -322,7 +329,7 @@ mod tests {
 
     /// Reads version `seen`. Each rendering gets the next number as its version.
     async fn read(
-        replies: &SharedReplies,
+        replies: &Arc<SharedReplies>,
         renderings: &Arc<AtomicU64>,
         (request, read_class): (&str, ReadClass),
         seen: u64,
@@ -334,14 +341,14 @@ mod tests {
             let data = RenderedData { version: DataVersion::Catalog(index), index, is_filtered: false, may_age: false };
             Ok((Reply::bytes("text/plain", vec![0; bytes]), data))
         });
-        let key = ReplyKey { route: "test", request: request.to_owned(), read_class };
+        let key = ReplyKey { route: "test", request: request.into(), read_class };
         let found = replies.get(|| Some(TurnKey::default()), key, &DataVersion::Catalog(seen), render).await;
         found.map(|(reply, data)| (reply.body, data.index)).map_err(|error| error.status)
     }
 
     #[tokio::test]
     async fn readers_share_a_rendering_only_with_equal_requests_permissions_and_data() {
-        let replies = SharedReplies::default();
+        let replies = Arc::new(SharedReplies::default());
         let renderings = Arc::default();
         let index_of = async |key, seen| read(&replies, &renderings, key, seen, 10).await.unwrap().1;
         let web = ("web", ReadClass::Everything);
@@ -354,7 +361,7 @@ mod tests {
 
     #[tokio::test]
     async fn readers_of_different_versions_are_served_by_a_rendering_that_began_after_them() {
-        let replies = SharedReplies::default();
+        let replies = Arc::new(SharedReplies::default());
         let renderings = Arc::default();
         let free = &replies.queue.permits;
         let permits = free.acquire_many(free.available_permits().try_into().unwrap()).await;
@@ -370,7 +377,7 @@ mod tests {
 
     #[tokio::test]
     async fn idle_renderings_make_room_at_the_limit() {
-        let replies = SharedReplies::default();
+        let replies = Arc::new(SharedReplies::default());
         let renderings = Arc::default();
         let index_of = async |request, seen| {
             read(&replies, &renderings, (request, ReadClass::Everything), seen, MAX_BYTES / 2).await.unwrap().1
@@ -383,7 +390,7 @@ mod tests {
 
     #[tokio::test]
     async fn small_renderings_have_a_limit_of_their_own() {
-        let replies = SharedReplies::default();
+        let replies = Arc::new(SharedReplies::default());
         let renderings = Arc::default();
         let bytes = MIN_LARGE_BYTES - 1;
         for request in 0..2 * MAX_SMALL_BYTES / bytes {
@@ -397,9 +404,9 @@ mod tests {
 
     #[tokio::test]
     async fn forwarded_bodies_are_shared_only_if_they_are_equal() {
-        let replies = SharedReplies::default();
+        let replies = Arc::new(SharedReplies::default());
         let share = async |text: &str| {
-            let key = ReplyKey { route: "test", request: String::new(), read_class: ReadClass::UnknownToken };
+            let key = ReplyKey { route: "test", request: Vec::new(), read_class: ReadClass::UnknownToken };
             match replies.share_equal(key, Reply::json(&text).unwrap()).await.body {
                 ReplyBody::Shared(body, None) => body,
                 _ => panic!("it is not shared"),
@@ -411,9 +418,9 @@ mod tests {
 
     #[tokio::test]
     async fn forwarded_bodies_of_any_size_stay_within_the_limit_of_small_ones() {
-        let replies = SharedReplies::default();
+        let replies = Arc::new(SharedReplies::default());
         for request in 0..40 {
-            let key = ReplyKey { route: "test", request: request.to_string(), read_class: ReadClass::UnknownToken };
+            let key = ReplyKey { route: "test", request: vec![request], read_class: ReadClass::UnknownToken };
             replies.share_equal(key, Reply { body: ReplyBody::Json(vec![0; 1 << 20]), ..Reply::empty() }).await;
             assert!((1..=MAX_SMALL_BYTES).contains(&replies.used_bytes()));
         }
@@ -421,7 +428,7 @@ mod tests {
 
     #[tokio::test]
     async fn large_responses_are_refused_while_slow_readers_hold_too_much_memory() {
-        let replies = SharedReplies::default();
+        let replies = Arc::new(SharedReplies::default());
         let renderings = Arc::default();
         let admit =
             |body| replies.admit(Reply { body, ..Reply::empty() }, Vec::new, true).map_err(|error| error.status);

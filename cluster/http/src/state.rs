@@ -17,7 +17,7 @@ pub struct ApiState {
     pub forwards: Box<dyn Fn() -> Vec<ForwardReport> + Send + Sync>,
     pub log: LogHub,
     pub options: ArcSwap<Options>,
-    pub shared_replies: SharedReplies,
+    pub shared_replies: Arc<SharedReplies>,
     pub request_limiter: RequestLimiter,
     pub metrics: AgentMetrics,
     /// Sends commands to the agent's process.

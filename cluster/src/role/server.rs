@@ -297,12 +297,17 @@ impl ServerRole {
         if catalog.is_ready() && catalog.load().applied_index() >= index {
             return Ok(true);
         }
+        // Boxed, like all waits on this path: a read on the leader has none.
+        Box::pin(self.wait_unless_lagging(index, max_lag)).await
+    }
+
+    async fn wait_unless_lagging(&self, index: u64, max_lag: Duration) -> Result<bool, ClusterError> {
         let leadership = self.consensus.leadership();
         if leadership.is_leader {
             return self.wait_until_applied(index).await.map(|()| true);
         }
         let time_left = max_lag.saturating_sub(leadership.last_contact.unwrap_or_default());
-        Ok(tokio::time::timeout(time_left, catalog.wait_for_index(index)).await.is_ok())
+        Ok(tokio::time::timeout(time_left, self.node.catalog.wait_for_index(index)).await.is_ok())
     }
 
     /// An index that covers all acknowledged writes. Waits up to `rpc_hold` for a leader.
@@ -310,13 +315,12 @@ impl ServerRole {
         let mut attempts = RequestAttempts::within(self.node.options.rpc_hold, RepetitionSafety::Harmless);
         loop {
             let result = match self.consensus.read_index(proof).await {
-                // Boxed, because it would enlarge the future of each read on the leader.
                 Err(ClusterError::NotLeader(Some(leader))) => Box::pin(self.request_read_index(leader, proof)).await,
                 result => result,
             };
             match result {
                 Ok(index) => return Ok(index),
-                Err(error) => attempts.after(error, self).await?,
+                Err(error) => Box::pin(attempts.after(error, self)).await?,
             }
         }
     }

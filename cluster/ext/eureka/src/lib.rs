@@ -177,7 +177,7 @@ async fn read_app(cx: RequestContext, format: EurekaFormat, app: String) -> Resu
         let data = RenderedData { version: DataVersion::Catalog(index), index, is_filtered: false, may_age: false };
         Ok((Reply::bytes(format.content_type(), format.write_element("application", &application)), data))
     };
-    let (reply, _) = list_read::share(cx, &Topic::Catalog, request, &seen, Arc::new(render)).await?;
+    let (reply, _) = list_read::share(cx, &Topic::Catalog, request.into_bytes(), &seen, render).await?;
     Ok(reply)
 }
 
@@ -256,7 +256,7 @@ async fn read_list(
         let data = RenderedData { version: DataVersion::Catalog(index), index, is_filtered: false, may_age };
         Ok((Reply::bytes(format.content_type(), text), data))
     };
-    let (reply, _) = list_read::share(cx, &Topic::Catalog, request, &seen, Arc::new(render)).await?;
+    let (reply, _) = list_read::share(cx, &Topic::Catalog, request.into_bytes(), &seen, render).await?;
     Ok(reply)
 }
 

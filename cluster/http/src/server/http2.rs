@@ -14,7 +14,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
-    HttpServer, NoHalfClose, RequestSource, TCP_KEEPALIVE, idle_tracker::IdleTracker, respond,
+    HttpServer, NoHalfClose, RequestSource, TCP_KEEPALIVE, connection::ClientConnection, idle_tracker::IdleTracker,
     unread_body::drop_if_unread,
 };
 use crate::{reply::ClientCertificate, response::ResponseBody};
@@ -38,16 +38,16 @@ pub(super) async fn serve_connection<S>(
         (options.max_header_bytes, options.idle_timeout)
     };
     let idle_tracker = Arc::new(IdleTracker::default());
-    let own = Arc::clone(&server);
+    let connection = ClientConnection::new(&server, peer, NoHalfClose);
     let tracker = Arc::clone(&idle_tracker);
     let service = service_fn(move |request| {
-        let server = Arc::clone(&own);
+        let connection = Arc::clone(&connection);
         let work = tracker.start_work();
         let request = ClientCertificate::attach(certificate.as_ref(), to_http1_request(request));
         async move {
-            let write_timeout = server.api.options.load().write_timeout;
+            let write_timeout = connection.server.api.options.load().write_timeout;
             let is_head = request.method() == Method::HEAD;
-            let response = respond(server, peer, NoHalfClose, request).await?;
+            let response = connection.respond(request).await?;
             let response = if is_head { remove_body(response) } else { drop_if_unread(response, write_timeout) };
             Ok::<_, !>(response.map(|body| work.track_body(body)))
         }

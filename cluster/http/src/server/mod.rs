@@ -5,6 +5,7 @@
 //! read its response, is closed. `tls` does the handshake before HTTP. `http2` and `idle_tracker` serve connections with
 //! concurrent requests.
 
+mod connection;
 pub mod dispatch;
 mod http2;
 mod idle_tracker;
@@ -23,17 +24,8 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt as _, future::BoxFuture};
-use http::{
-    HeaderValue, Request, Response, StatusCode,
-    header::{CONNECTION, CONTENT_TYPE},
-};
-use http_body_util::{BodyExt as _, BodyStream, StreamBody};
-use hyper::{
-    body::{Body as _, Incoming},
-    server::conn::http1,
-    service::service_fn,
-};
+use futures_util::future::BoxFuture;
+use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
     server::graceful::GracefulConnection,
@@ -51,20 +43,19 @@ use usher_platform::{
     supervisor,
     tasks::TaskSet,
 };
-use usher_rpc::message::is_blocking_query;
 use usher_telemetry::{audit::AuditEvent, metrics::UPKEEP_INTERVAL};
 
 pub use self::tls::PROTOCOLS as TLS_PROTOCOLS;
 use self::{
+    connection::ClientConnection,
     dispatch::{CacheMissTracker, ForwardedRequestHandler},
     request_line_repair::RequestLineRepair,
-    socket::{ClientSocket, HalfCloseSignal, NoHalfClose, SharedSocket},
+    socket::{ClientSocket, NoHalfClose, SharedSocket},
     write_timeout::WriteTimeoutStream,
 };
 use crate::{
     limits::{GRACE, MAX_CONNECTIONS_PER_CLIENT, MAX_FIELDS, MAX_LOCAL_CONNECTIONS, TCP_KEEPALIVE},
-    reply::{ApiError, RequestSource},
-    response::{self, ResponseBody, ResponseFormat},
+    reply::RequestSource,
     routed_api::RoutedApi,
 };
 
@@ -94,10 +85,6 @@ impl From<ListenSocket> for HttpListener {
 /// Response to a client with too many connections. Clients match Consul's text.
 const TOO_MANY: &[u8] = b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nConnection: close\r\n\
     Content-Length: 81\r\n\r\nYour IP is issuing too many concurrent connections, please rate limit your calls\n";
-
-/// Time a blocking query continues after the client has closed its sending side. The client may be gone, so it gets the
-/// current result then.
-const SILENT_CLIENT_WAIT: Duration = Duration::from_secs(10);
 
 /// Pause before accepting again after an error, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -133,7 +120,8 @@ pub fn serve(
 #[cfg(feature = "simulation")]
 pub async fn serve_stream(api: Arc<RoutedApi>, stream: tokio::io::DuplexStream) {
     let server = HttpServer::new(Arc::clone(&api), api.stopping.clone());
-    let service = service_fn(|request| respond(Arc::clone(&server), RequestSource::Unix, NoHalfClose, request));
+    let connection = ClientConnection::new(&server, RequestSource::Unix, NoHalfClose);
+    let service = service_fn(|request| Arc::clone(&connection).respond(request));
     server.drive(server.http1().serve_connection(TokioIo::new(stream), service)).await;
 }
 
@@ -254,39 +242,12 @@ fn refuse_connection(stream: &ClientStream) {
 /// Serves a connection until either side closes it.
 async fn serve_connection(server: Arc<HttpServer>, stream: impl ClientSocket, peer: RequestSource, slot: ClientSlot) {
     let stream = SharedSocket::new(stream);
-    let client = stream.clone();
-    let own = Arc::clone(&server);
+    let connection = ClientConnection::new(&server, peer, stream.clone());
     let limit = slot.limit;
-    let service = service_fn(move |request| respond_within(limit, Arc::clone(&own), peer, client.clone(), request));
+    let service = service_fn(move |request| Arc::clone(&connection).respond_within(limit, request));
     let stream =
         TokioIo::new(RequestLineRepair::new(WriteTimeoutStream::new(stream, server.api.options.load().write_timeout)));
     server.drive(server.http1().half_close(true).serve_connection(stream, service)).await;
-}
-
-/// Responds to a request over HTTP/1, where a blocking query occupies its connection. An eighth of the client's
-/// `connection_limit` stays free for other requests, such as the reports of its checks.
-async fn respond_within(
-    connection_limit: usize,
-    server: Arc<HttpServer>,
-    peer: RequestSource,
-    client: impl HalfCloseSignal,
-    request: Request<Incoming>,
-) -> Result<Response<ResponseBody>, !> {
-    let uri = request.uri().path_and_query().map_or("", |uri| uri.as_str());
-    let limit = connection_limit - connection_limit / 8;
-    let slot =
-        is_blocking_query(request.method().as_str(), uri).then(|| server.watches.acquire(client_key(peer), limit));
-    if let Some(None) = slot {
-        let text = format!("too many blocking queries: this client may have {limit} open at a time, try again later");
-        server.record_refusal(peer, "429", &text);
-        let refusal = ApiError::new(StatusCode::TOO_MANY_REQUESTS, text);
-        let options = server.api.options.load_full();
-        let format = ResponseFormat { pretty: false, gzip: false };
-        let mut response = Box::pin(response::build(Err(refusal), format, &options, server.shutdown.clone())).await;
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-        return Ok(response);
-    }
-    respond(server, peer, client, request).await
 }
 
 /// The client as limits tell it from others. All Unix sockets count as one.
@@ -295,28 +256,6 @@ fn client_key(peer: RequestSource) -> Option<IpAddr> {
         RequestSource::Tcp(address) => Some(address.ip().to_canonical()),
         RequestSource::Unix | RequestSource::Agent => None,
     }
-}
-
-/// Responds to a request. If the client has closed its sending side, and may be gone, a blocking query ends early.
-async fn respond(
-    server: Arc<HttpServer>,
-    peer: RequestSource,
-    client: impl HalfCloseSignal,
-    request: Request<Incoming>,
-) -> Result<Response<ResponseBody>, !> {
-    let api = Arc::clone(&server.api);
-    let end_wait = server.shutdown.child_token();
-    let mut answer = pin!(dispatch::answer_client(api, &server.cache_misses, peer, end_wait.clone(), request));
-    let response = tokio::select! {
-        // Most responses are ready at once, and need no look at the socket.
-        biased;
-        response = answer.as_mut() => response,
-        () = wait_until_silent(&client) => {
-            end_wait.cancel();
-            answer.await
-        }
-    };
-    Ok(if is_endless(&response) { end_when_silent(response, client) } else { response })
 }
 
 impl HttpServer {
@@ -368,23 +307,6 @@ impl HttpServer {
             tracing::trace!(error = %error, "connection ended");
         }
     }
-}
-
-/// Whether the response ends only when the client disconnects, as the log does.
-fn is_endless(response: &Response<ResponseBody>) -> bool {
-    response.body().size_hint().exact().is_none() && !response.headers().contains_key(CONTENT_TYPE)
-}
-
-/// Ends an endless response when the client is gone. Rare writes alone would notice that late.
-fn end_when_silent(response: Response<ResponseBody>, client: impl HalfCloseSignal) -> Response<ResponseBody> {
-    let silent = Box::pin(async move { wait_until_silent(&client).await });
-    response.map(|body| StreamBody::new(BodyStream::new(body).take_until(silent)).boxed_unsync())
-}
-
-/// Waits until the client has closed its sending side and [`SILENT_CLIENT_WAIT`] has passed.
-async fn wait_until_silent(client: &impl HalfCloseSignal) {
-    client.half_closed().await;
-    tokio::time::sleep(SILENT_CLIENT_WAIT).await;
 }
 
 /// The smallest buffer that hyper permits, in bytes.

@@ -17,7 +17,7 @@ use usher_net::tls::{FIRST_BYTE, TlsConfigurator, certificate};
 
 use super::{
     ClientSlot, ClientSocket, HttpServer, NoHalfClose, RequestLineRepair, RequestSource, SharedSocket,
-    WriteTimeoutStream, http2, respond_within,
+    WriteTimeoutStream, connection::ClientConnection, http2,
 };
 use crate::reply::ClientCertificate;
 
@@ -60,15 +60,9 @@ pub(super) async fn serve_connection(
     if stream.get_ref().1.alpn_protocol() == Some(HTTP2) {
         return http2::serve_connection(server, stream, peer, certificate).await;
     }
-    let own = Arc::clone(&server);
+    let connection = ClientConnection::new(&server, peer, NoHalfClose);
     let service = service_fn(move |request| {
-        respond_within(
-            limit,
-            Arc::clone(&own),
-            peer,
-            NoHalfClose,
-            ClientCertificate::attach(certificate.as_ref(), request),
-        )
+        Arc::clone(&connection).respond_within(limit, ClientCertificate::attach(certificate.as_ref(), request))
     });
     server.drive(server.http1().serve_connection(TokioIo::new(RequestLineRepair::new(stream)), service)).await;
 }

@@ -61,6 +61,23 @@ impl ServerAndClient {
     }
 }
 
+#[tokio::test]
+async fn a_request_behind_the_blocking_query_of_a_half_closed_connection_is_forwarded() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let pair = ServerAndClient::start(Options::default()).await;
+    let index = pair.get("/v1/kv/a").await.header("X-Consul-Index").to_owned();
+    let mut stream = pair.client.connect().await;
+    let targets = [&format!("/v1/kv/a?index={index}"), "/v1/catalog/nodes"];
+    let requests = targets.map(|target| format!("GET {target} HTTP/1.1\r\nHost: x\r\n\r\n")).concat();
+    stream.write_all(requests.as_bytes()).await.unwrap();
+    stream.shutdown().await.unwrap();
+    let mut responses = String::new();
+    tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut responses)).await.unwrap().unwrap();
+    assert!(responses.rsplit("HTTP/1.1 ").next().unwrap().starts_with("200"), "{responses}");
+    pair.end().await;
+}
+
 fn instances(response: &TestResponse) -> usize {
     response.json().as_array().unwrap().len()
 }

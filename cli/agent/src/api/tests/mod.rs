@@ -21,7 +21,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use usher_cluster::agent::{Agent, ServerPort};
-use usher_http::{ApiState, Control, ListenSocket, Options, RequestLimiter, RoutedApi, Router, SharedReplies};
+use usher_http::{ApiState, Control, ListenSocket, Options, RequestLimiter, RoutedApi, Router};
 use usher_model::api::DnsInspector;
 use usher_platform::net::{ClientTcpStream, connect_tcp, local};
 use usher_telemetry::{
@@ -69,7 +69,7 @@ async fn serve_routes(
         log: LogHub::open(logging::Options { level: tracing::Level::ERROR, json: false, file: None, syslog: None })
             .unwrap(),
         options: ArcSwap::from_pointee(options),
-        shared_replies: SharedReplies::default(),
+        shared_replies: Arc::default(),
         request_limiter: RequestLimiter::default(),
         metrics: AgentMetrics::default(),
         control,

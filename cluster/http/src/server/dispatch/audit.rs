@@ -46,7 +46,7 @@ pub(super) struct RemoteReport {
 
 impl AuditedRequest {
     /// Notes what the head says. `None` without an audit log.
-    pub(super) fn of<B>(hub: &LogHub, request: &Request<B>, peer: RequestSource) -> Option<Self> {
+    pub(super) fn of<B>(hub: &LogHub, request: &Request<B>, peer: RequestSource) -> Option<Box<Self>> {
         let log = hub.audit_log()?;
         let text = |name| header(request.headers(), name).to_owned();
         let event = AuditEvent {
@@ -59,7 +59,7 @@ impl AuditedRequest {
             ..AuditEvent::default()
         };
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
-        Some(Self { change: (!is_read).then(|| log.begin_change()), log, event })
+        Some(Box::new(Self { change: (!is_read).then(|| log.begin_change()), log, event }))
     }
 
     pub(super) fn is_change(&self) -> bool {

@@ -25,7 +25,7 @@ pub(crate) struct CacheMissTracker(Mutex<HashSet<u64>>);
 impl CacheMissTracker {
     /// Marks the reply to a query seen for the first time as a cache miss, if it has cache headers.
     pub(super) fn report_first_miss(&self, url: &str, reply: Reply) -> Reply {
-        let Some(hash) = cached_query_hash(url).filter(|_| has_cache_status(&reply)) else { return reply };
+        let Some(hash) = has_cache_status(&reply).then(|| cached_query_hash(url)).flatten() else { return reply };
         let mut known = self.0.lock();
         if known.contains(&hash) {
             return reply;

@@ -21,12 +21,16 @@ use std::{
     fmt,
     net::IpAddr,
     panic::AssertUnwindSafe,
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Instant,
 };
 
 use bytes::Bytes;
-use futures_util::{FutureExt, StreamExt as _, future::BoxFuture};
+use futures_util::{
+    FutureExt, StreamExt as _,
+    future::{BoxFuture, poll_immediate},
+};
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode,
     header::{ACCEPT, CACHE_CONTROL, ORIGIN},
@@ -52,7 +56,7 @@ use super::origin_check;
 use crate::{
     access::GrantedAccess,
     body_limit::BodyLimit,
-    context::{AgentContext, InternalGet, RequestContext},
+    context::{AgentContext, InternalGet, RequestContext, RequestState},
     forward::{self, ForwardDecision, ForwardedRequest, OutgoingRequest},
     last_service_list,
     options::Options,
@@ -73,10 +77,10 @@ const RESTART_GRACE: HeaderName = HeaderName::from_static("x-usher-restart-grace
 /// Handles a client's request. The head is dropped before the handler runs: a blocking query may take minutes, and a
 /// single header keeps the connection's whole read buffer alive.
 pub(crate) async fn answer_client(
-    api: Arc<RoutedApi>,
+    api: &Arc<RoutedApi>,
     cache_misses: &CacheMissTracker,
     peer: RequestSource,
-    shutdown: CancellationToken,
+    shutdown: &CancellationToken,
     request: Request<Incoming>,
 ) -> Response<ResponseBody> {
     let started = Instant::now();
@@ -90,7 +94,7 @@ pub(crate) async fn answer_client(
     let (head, body) = request.into_parts();
     let body = IncomingBody::new(body, &head.headers);
     let request = Request::from_parts(head, body);
-    let outlasts_client = audited.as_ref().is_some_and(AuditedRequest::is_change);
+    let outlasts_client = audited.as_deref().is_some_and(AuditedRequest::is_change);
     let outcome = if outlasts_client {
         // A change may take effect although its client is gone, so it runs to its end and is recorded then.
         let api = api.clone();
@@ -98,10 +102,10 @@ pub(crate) async fn answer_client(
         let change = async move { process_and_record(&api, &options, peer, &api.stopping, request, audited).await };
         tasks::spawn(change).await.unwrap_or_else(|error| Err(ApiError::internal(error.to_string())))
     } else {
-        process_and_record(&api, &options, peer, &shutdown, request, audited).await
+        process_and_record(api, &options, peer, shutdown, request, audited).await
     };
     let outcome = outcome.map(|reply| cache_misses.report_first_miss(&log.url, reply));
-    log.log(peer, None, &outcome, started.elapsed());
+    log.log(peer, None, &outcome, started);
     let outcome = match &api.web_pages {
         Some(pages) => pages.explain_refusal(&options, api.agent.own_datacenter(), log.path(), outcome),
         None => outcome,
@@ -124,7 +128,7 @@ async fn process_and_record(
     peer: RequestSource,
     shutdown: &CancellationToken,
     request: Request<IncomingBody>,
-    audited: Option<AuditedRequest>,
+    audited: Option<Box<AuditedRequest>>,
 ) -> Result<Reply, ApiError> {
     let caller = CallerSlot::new();
     let is_read = request.method() == Method::GET;
@@ -173,7 +177,7 @@ pub(crate) async fn answer_agent(
     let holders = || vec![MemoryHolder::Agent(node.clone())];
     let outcome = admit(&api, outcome, holders, is_read).await;
     let accessor = caller.get().and_then(|access| access.accessor());
-    log.log(client_name(&node, address), accessor, &outcome, started.elapsed());
+    log.log(client_name(&node, address), accessor, &outcome, started);
     add_report(&caller, outcome)
 }
 
@@ -212,9 +216,13 @@ async fn process_request<B: RequestBody>(
         PreparedRequest::Reply(reply) => return Ok(reply),
     };
     let body = (route.method != "GET").then_some(body);
-    if !plain_read::is_plain_discovery(&route, &cx) {
-        drop(head);
-        return handle(api, &route, forwarded, cx, body).await;
+    let head = plain_read::is_plain_discovery(&route, &cx).then_some(head);
+    let mut strict = pin!(handle(api, &route, forwarded, cx, body));
+    let Some(head) = head else { return strict.await };
+    if !api.agent.catalog().freshness().is_leaderless()
+        && let Some(result) = poll_immediate(strict.as_mut()).await
+    {
+        return result;
     }
     let stale = || async move {
         match prepare(api, options, peer, shutdown, &plain_read::with_stale(head)?, caller).await? {
@@ -223,11 +231,10 @@ async fn process_request<B: RequestBody>(
         }
     };
     // Boxed: it must not enlarge the future of every blocking query.
-    Box::pin(plain_read::answer(&api.agent, handle(api, &route, forwarded, cx, body), stale)).await
+    Box::pin(plain_read::answer(&api.agent, strict, stale)).await
 }
 
 /// Result of the steps before the body is read.
-#[allow(clippy::large_enum_variant, reason = "it is taken apart at once")]
 enum PreparedRequest {
     /// A handler to run, here or on another agent.
     Handler(Arc<Route>, Option<ForwardedRequest>, RequestContext),
@@ -247,17 +254,16 @@ async fn prepare(
         RouteLookup::Route(requested) => requested,
         RouteLookup::Reply(reply) => return Ok(PreparedRequest::Reply(reply)),
     };
-    let route = &route;
     let params = QueryParams::parse(head.uri.query().unwrap_or_default()).map_err(ApiError::bad_request)?;
-    reject_enterprise_params(route, &params, &head.headers)?;
-    reject_other_datacenter(route, &params, &api.agent.options().datacenter)?;
+    reject_enterprise_params(&route, &params, &head.headers)?;
+    reject_other_datacenter(&route, &params, &api.agent.options().datacenter)?;
     if !api.agent.acl_resolver().settings().enabled && route.is_acl_route {
         return Err(ApiError::new(StatusCode::UNAUTHORIZED, "ACL support disabled"));
     }
     if peer != RequestSource::Agent && params.has("token") {
         warn_about_token_param(&path);
     }
-    let (mut secret, login) = caller_secret(api, route, peer, &params, &head.headers);
+    let (mut secret, login) = caller_secret(api, &route, peer, &params, &head.headers);
     let entry_point = match (peer, &route.handler) {
         (RequestSource::Agent, _) => EntryPoint::Rpc,
         (_, RouteHandler::Agent(_)) => EntryPoint::AgentHttp,
@@ -267,7 +273,7 @@ async fn prepare(
         secret = api.agent.acl_resolver().secret_for_reads(secret);
     }
     // A request that another agent answers is authorized there.
-    let authorizes_here = forward::is_authorized_here(route, &api.agent, &secret) && route.auth != Auth::Public;
+    let authorizes_here = forward::is_authorized_here(&route, &api.agent, &secret) && route.auth != Auth::Public;
     let authorizer = if authorizes_here {
         api.agent.resolve_token(&secret, entry_point).await
     } else {
@@ -283,7 +289,7 @@ async fn prepare(
         let name_objects = move |command: &Command| command.objects().iter().for_each(|it| access.name_object(it));
         datacenter = datacenter.map(|datacenter| datacenter.observed_by(Arc::new(name_objects)));
     }
-    let cx = RequestContext {
+    let cx = Box::new(RequestState {
         options: Arc::clone(options),
         is_cacheable: route.is_cacheable,
         source_node: match peer {
@@ -309,16 +315,16 @@ async fn prepare(
         subscription: None,
         shared_replies: api.shared_replies.clone(),
         shutdown: shutdown.clone(),
-    };
+    });
     // If the datacenter cannot be reached, the handler reports that rather than a missing permission.
     if authorizes_here && (cx.datacenter.is_ok() || matches!(route.handler, RouteHandler::Agent(_))) {
         authorize_route(&cx, route.auth, &api.agent.options().node_name)?;
     }
-    let is_remote = api.agent.is_remote_datacenter(forward::requested_datacenter(route, &cx.params, &cx.path_param));
-    let may_forward = is_remote || forward::may_need_forwarding(route);
+    let is_remote = api.agent.is_remote_datacenter(forward::requested_datacenter(&route, &cx.params, &cx.path_param));
+    let may_forward = is_remote || forward::may_need_forwarding(&route);
     let forwarded = may_forward
         .then(|| ForwardedRequest { method: route.method, uri: route.protocol.forwarded_uri(options, &path, head) });
-    Ok(PreparedRequest::Handler(route.clone(), forwarded, cx))
+    Ok(PreparedRequest::Handler(route, forwarded, cx))
 }
 
 /// The caller's token, and the ID of its login on the UI unless that has ended. Both may be empty.
@@ -360,7 +366,6 @@ async fn handle<B: RequestBody>(
     } else if let Some(body) = body {
         cx.body = Box::pin(body.collect(route.body, max_bytes, cx.options.read_timeout)).await?;
     }
-    let metrics = api.metrics.clone();
     let started = Instant::now();
     // Boxed: the rare paths must not enlarge the future of every blocking query.
     let result = match forwarded {
@@ -377,7 +382,7 @@ async fn handle<B: RequestBody>(
         Some(forwarded) => Box::pin(forward_or_run(api, route, forwarded, cx)).await,
         None => run_handler(api, route, cx).await,
     };
-    metrics.record_request(route.method, route.pattern, started.elapsed());
+    api.metrics.record_request(route.method, route.pattern, started.elapsed());
     result
 }
 
@@ -529,7 +534,6 @@ async fn run_handler(api: &Arc<RoutedApi>, route: &Route, mut cx: RequestContext
         cx.datacenter = cx.datacenter.map(|datacenter| datacenter.for_client(&client));
     }
     let filtered = cx.filtered_by_acls.clone();
-    let authorizer = cx.authorizer.clone();
     let access = cx.access.clone();
     let handler = match &route.handler {
         RouteHandler::Agent(handler) => handler(AgentContext { cx, api: api.state.clone(), dispatcher: api.clone() }),
@@ -542,7 +546,7 @@ async fn run_handler(api: &Arc<RoutedApi>, route: &Route, mut cx: RequestContext
     });
     // Callers without a token do not learn that there is more.
     let reports_filtering =
-        filtered.load(Ordering::Relaxed) && authorizer.accessor().is_some_and(|it| it != AclToken::ANONYMOUS);
+        filtered.load(Ordering::Relaxed) && access.accessor().is_some_and(|it| it != AclToken::ANONYMOUS);
     let reply = end_when_revoked(result?, access);
     Ok(if reports_filtering { reply.with_header(FILTERED_BY_ACLS, "true") } else { reply })
 }
@@ -613,7 +617,7 @@ const NO_NAMESPACES: &str = "Namespaces are a Consul Enterprise feature";
 /// Refuses requests for another namespace, partition, sameness group or peer, whose data a client would otherwise take
 /// local data for. `default` is accepted.
 fn reject_enterprise_params(route: &Route, params: &QueryParams, headers: &HeaderMap) -> Result<(), ApiError> {
-    const HEADER: &str = "X-Consul-Namespace";
+    const HEADER: HeaderName = HeaderName::from_static("x-consul-namespace");
     for (names, reason) in ENTERPRISE_PARAMS {
         let is_divided = if names.contains(&"ns") { route.is_namespaced } else { route.is_partitioned };
         if !is_divided {
@@ -624,7 +628,7 @@ fn reject_enterprise_params(route: &Route, params: &QueryParams, headers: &Heade
         }
     }
     if route.is_namespaced && !matches!(header(headers, HEADER), "" | "default") && params.value("ns").is_empty() {
-        return Err(ApiError::bad_request(format!("Invalid header: {HEADER:?} - {NO_NAMESPACES}")));
+        return Err(ApiError::bad_request(format!("Invalid header: \"X-Consul-Namespace\" - {NO_NAMESPACES}")));
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! The log lines of a request, without secrets.
 
-use std::{fmt::Display, sync::Once, time::Duration};
+use std::{fmt::Display, sync::Once, time::Instant};
 
 use http::{Method, Request, uri::PathAndQuery};
 use usher_syntax::duration;
@@ -33,7 +33,7 @@ impl RequestLog {
         from: impl Display,
         accessor: Option<Uuid>,
         outcome: &Result<Reply, ApiError>,
-        latency: Duration,
+        started: Instant,
     ) {
         let failure = outcome.as_ref().err();
         let is_refused = failure.is_some() || outcome.as_ref().is_ok_and(|reply| !reply.status.is_success());
@@ -56,7 +56,7 @@ impl RequestLog {
             url = url(),
             from = %from,
             accessor_id,
-            latency = duration::format(latency),
+            latency = duration::format(started.elapsed()),
             "Request finished"
         );
     }
