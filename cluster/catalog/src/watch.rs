@@ -52,6 +52,8 @@ pub enum Topic {
     Services,
     /// Any instance, or the node of one, but not their checks.
     Instances,
+    /// The same for the instances whose address is the name of their node.
+    InstancesAtNodeNames,
     /// The instances of one service, with their nodes and health.
     Service(FoldedName),
     /// The checks of one service's instances, without those of their nodes, and which instances it has.

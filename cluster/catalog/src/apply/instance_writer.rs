@@ -37,6 +37,7 @@ impl NodeWriter<'_> {
         let old = change.old.as_deref();
         if old.is_none_or(|old| old.service != *service || old.node != node.node) {
             self.touch_instances();
+            old.into_iter().chain([&*instance]).for_each(|instance| self.touch_node_name(instance));
         }
         if old.is_some_and(|old| may_change_reverse_name(old, &instance))
             && let Some(ip) = instance.own_ip()
@@ -68,12 +69,19 @@ impl NodeWriter<'_> {
             self.touch_service_list(&name);
         }
         self.touch_instances();
+        self.touch_node_name(&old);
         self.changes.add(Topic::ServiceChecks(name.clone()));
         if let Some(ip) = old.own_ip() {
             self.state.instance_addresses.remove(&(ip, name.clone(), node.clone(), service.id.folded()));
             self.changes.add(Topic::Address(ip));
         }
         self.changes.add(Topic::Service(name));
+    }
+
+    fn touch_node_name(&mut self, instance: &ServiceInstance) {
+        if instance.node.name_form_of(&instance.service.address).is_some() {
+            self.changes.add(Topic::InstancesAtNodeNames);
+        }
     }
 
     fn move_address(&mut self, name: &FoldedName, service: &Service, old: Option<IpAddr>, new: Option<IpAddr>) {

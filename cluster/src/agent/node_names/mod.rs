@@ -120,7 +120,7 @@ impl NodeNameLookups {
     /// Runs until it is dropped, for `only` one node, or else for all but this agent's.
     async fn run(&self, only: Option<&str>) {
         let catalog = &self.agent.node.catalog;
-        let topic = only.map_or(Topic::Instances, |node| Topic::NodeServices(node.into()));
+        let topic = only.map_or(Topic::InstancesAtNodeNames, |node| Topic::NodeServices(node.into()));
         let mut changes = catalog.watch(topic);
         let mut schedule = LookupSchedule::default();
         let mut lookups = FuturesUnordered::new();
