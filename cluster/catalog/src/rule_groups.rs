@@ -44,6 +44,16 @@ impl RuleGroups {
         }
     }
 
+    /// Replaces each group by an equal one among `known`, so that the tokens of a policy share its rules and their index.
+    pub(crate) fn share_with(&mut self, known: &[&Self]) {
+        for group in &mut self.0 {
+            let mut others = known.iter().flat_map(|groups| groups.all());
+            if let Some(equal) = others.find(|other| other.source == group.source && *other == group) {
+                group.set = Arc::clone(&equal.set);
+            }
+        }
+    }
+
     /// All groups. A policy that several roles link has one for each.
     pub(crate) fn all(&self) -> &[RuleGroup] {
         &self.0

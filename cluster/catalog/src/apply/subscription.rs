@@ -199,8 +199,12 @@ impl CatalogState {
         // Equal rules keep what was compiled from them.
         let known = match (old, token_rules) {
             (Some(old), Some(token_rules)) if old.token_rules == token_rules => Some(old),
-            (_, token_rules) => {
-                token_rules.map(|token_rules| Arc::new(CachedTokenRules { token_rules, compiled: OnceLock::new() }))
+            (_, None) => None,
+            (_, Some(mut token_rules)) => {
+                let others = self.subscribed_mut().tokens.values().filter_map(|(_, known)| known.as_ref());
+                let others: Vec<_> = others.map(|known| &known.token_rules.rules).collect();
+                Arc::make_mut(&mut token_rules).rules.share_with(&others);
+                Some(Arc::new(CachedTokenRules { token_rules, compiled: OnceLock::new() }))
             }
         };
         self.subscribed_mut().tokens.insert(secret.clone(), (meta, known));
