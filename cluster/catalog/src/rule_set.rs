@@ -100,6 +100,20 @@ impl ResourceRules {
         *known = merge(*known, access);
     }
 
+    /// The number of its rules.
+    pub(crate) fn len(&self) -> usize {
+        self.exact.len() + self.prefixes.iter().map(|(_, rules)| rules.len()).sum::<usize>()
+    }
+
+    /// The rules of several sets together.
+    pub(crate) fn merged(sets: &[Arc<Self>]) -> Self {
+        let mut merged = Self::default();
+        for rule in sets.iter().flat_map(|rules| rules.rules_within("")) {
+            merged.add(rule.name.into(), rule.prefix, rule.access);
+        }
+        merged
+    }
+
     /// The most specific rule for a name.
     pub(crate) fn best_match(&self, name: &str) -> Option<MatchingRule<'_>> {
         match self.exact.get_key_value(name) {

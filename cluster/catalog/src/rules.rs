@@ -76,7 +76,10 @@ pub struct CompiledRules {
     may_read_all_services: bool,
 }
 
-/// The rules for one kind of resource, with a layer for each policy or identity that has any.
+/// The most rules of a policy or an identity that a token copies into one layer with others. It shares larger layers.
+const MAX_MERGED_RULES: usize = 16;
+
+/// The rules for one kind of resource, in layers that each lookup consults.
 #[derive(Debug, Default)]
 struct RuleLayers(Vec<Arc<ResourceRules>>);
 
@@ -90,6 +93,14 @@ pub struct AccessDecision {
 }
 
 impl RuleLayers {
+    fn merge_small_layers(&mut self) {
+        let is_small = |rules: &Arc<ResourceRules>| rules.len() <= MAX_MERGED_RULES;
+        if self.0.iter().filter(|rules| is_small(rules)).count() > 1 {
+            let small: Vec<_> = self.0.extract_if(.., |rules| is_small(rules)).collect();
+            self.0.push(Arc::new(ResourceRules::merged(&small)));
+        }
+    }
+
     fn deciding_rule(&self, name: &str) -> Option<MatchingRule<'_>> {
         self.0.iter().filter_map(|rules| rules.best_match(name)).reduce(MatchingRule::or_more_specific)
     }
@@ -123,6 +134,7 @@ impl CompiledRules {
                 by_resource.entry(*resource).or_default().0.push(rules.clone());
             }
         }
+        by_resource.values_mut().for_each(RuleLayers::merge_small_layers);
         let reads_all = |resource: Resource| {
             let Some(rules) = by_resource.get(&resource) else { return default >= AccessLevel::Read };
             let all = rules.deciding_prefix_rule("").map_or(default, |rule| rule.access);
