@@ -455,6 +455,15 @@ impl LocalRegistry {
         versions.borrow().clone()
     }
 
+    /// Waits until the service `id` differs from the one in the snapshot `seen`. The results of checks do not wake it.
+    pub async fn wait_for_definition(&self, id: &str, seen: Arc<LocalState>) {
+        let known = seen.services.get(id).cloned();
+        drop(seen);
+        let mut versions = self.registrations.published.services.subscribe();
+        // The sender lives in `self`, so the wait cannot fail.
+        let _ = versions.wait_for(|services| services.get(id) != known.as_ref()).await;
+    }
+
     /// Replaces the definitions of configuration files; on an error nothing changes.
     pub async fn reload(
         &self,

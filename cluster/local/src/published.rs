@@ -10,9 +10,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
+use imbl::OrdMap;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
-use usher_model::CheckId;
+use usher_model::{CheckId, Service};
 
 use super::{
     CheckSpecs, LocalError, LocalState,
@@ -28,6 +29,7 @@ pub(crate) struct PublishedTable {
     pub(crate) states: watch::Sender<Arc<LocalState>>,
     /// Results do not change these.
     pub(crate) specs: watch::Sender<CheckSpecs>,
+    pub(crate) services: watch::Sender<OrdMap<String, Arc<Service>>>,
 }
 
 /// The changes of files that several operations make, in their order.
@@ -52,6 +54,7 @@ impl PublishedTable {
         Self {
             states: watch::Sender::new(table.state().clone()),
             specs: watch::Sender::new(table.specs().clone()),
+            services: watch::Sender::new(table.state().services.clone()),
             table: ArcSwap::from_pointee(table),
             pending: Mutex::default(),
             declared_tags: Arc::default(),
@@ -135,9 +138,11 @@ impl PublishedTable {
 
     fn store(&self, next: RegistrationTable) {
         let (state, specs) = (next.state().clone(), next.specs().clone());
+        let services = state.services.clone();
         self.table.store(Arc::new(next));
         self.states.send_if_modified(|before| !Arc::ptr_eq(&std::mem::replace(before, state), before));
         self.specs.send_if_modified(|before| !std::mem::replace(before, specs).ptr_eq(before));
+        self.services.send_if_modified(|before| !std::mem::replace(before, services).ptr_eq(before));
     }
 }
 

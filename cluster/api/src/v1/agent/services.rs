@@ -56,18 +56,11 @@ pub(crate) async fn service(cx: AgentContext) -> Result<Reply, ApiError> {
         if known.is_empty() || hash != known {
             return Ok(reply);
         }
-        if !cx.wait(deadline, wait_for_definition(&cx, state)).await? {
+        let change = cx.api.agent.local().wait_for_definition(&cx.path_param, state);
+        if !cx.wait(deadline, change).await? {
             // Timeout: read once more, for a change at the last moment.
             return Ok(service_reply(&cx, &cx.api.agent.local().state())?.0);
         }
-    }
-}
-
-/// Waits until the service that the path names differs from the one in `seen`.
-async fn wait_for_definition(cx: &AgentContext, mut seen: Arc<LocalState>) {
-    let known = seen.services.get(&cx.path_param).cloned();
-    while seen.services.get(&cx.path_param) == known.as_ref() {
-        seen = cx.api.agent.local().wait_for_change(&seen).await;
     }
 }
 
