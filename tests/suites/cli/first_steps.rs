@@ -37,6 +37,7 @@ fn near_misses_work_or_say_what_to_type() {
 
     for (name, text) in [
         ("bare.json", r#"{"Name": "web", "Port": 80}"#),
+        ("two.json", r#"{"services": [{"name": "shop"}, {"name": "gone"}]}"#),
         ("check.json", r#"{"service": {"name": "web", "check": {"tcp": "127.0.0.1:80"}}}"#),
         ("good.json", r#"{"service": {"name": "web", "check": {"args": ["true"], "interval": "9s"}}}"#),
         ("s.yaml", ""),
@@ -51,6 +52,7 @@ fn near_misses_work_or_say_what_to_type() {
         ("services register s.yaml", 1, "must end in .hcl or .json\n"),
         ("services deregister web", 1, "write -id=web"),
         ("services deregister -id=shop", 0, "its IDs here are: s1"),
+        ("services deregister two.json", 0, "its IDs here are: s1"),
         ("validate check.json", 1, "Give the check an interval"),
         ("validate good.json", 0, "only services and checks"),
         ("agent", 1, "usher agent -dev"),

@@ -1,6 +1,6 @@
 //! `usher services deregister`.
 
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::{cell::Cell, path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Map, Value};
@@ -88,12 +88,22 @@ pub async fn run(args: &Args, client: &ApiClient, out: &mut Output) -> Result<Ex
             waiting_for("the end of the draining", sleep(time)).await;
         }
     }
+    let has_hinted = Cell::new(false);
     batch
         .for_each(out, async |id, outcome, out| {
             outcome.changed = match &args.node {
                 Some(node) => Some(deregister_at_node(id, node, client, out).await?),
                 None => deregister(id, &args.namespace, client, out).await?,
             };
+            if outcome.changed == Some(false) {
+                // A hint reads all services, so only the first unknown ID gets one.
+                let hints = match has_hinted.replace(true) {
+                    false => hints_for_missing(id, args, client).await,
+                    true => Vec::new(),
+                };
+                let owner = args.node.as_ref().map_or("This agent".to_owned(), |node| format!("Node {node:?}"));
+                out.problem(format!("{owner} has no service {id:?}. {}", hints.join(" ")).trim_end());
+            }
             // Scripts get this line from Consul even for an unknown ID. A person would be misled by it.
             if outcome.changed != Some(false) || !out.is_terminal() {
                 out.step(format!("Deregistered service: {id}"))?;
@@ -140,8 +150,6 @@ async fn find_at_node(id: &str, node: &str, client: &ApiClient) -> Result<Option
 /// Returns whether the node had the instance.
 async fn deregister_at_node(id: &str, node: &str, client: &ApiClient, out: &mut Output) -> Result<bool, CommandError> {
     let Some(service) = find_at_node(id, node, client).await? else {
-        let hint = remote_action::locate(id, client).await.unwrap_or_default();
-        out.problem(format!("Node {node:?} has no service {id:?}. {hint}").trim_end());
         return Ok(false);
     };
     let advice = advice_for_node(&service, node, client).await?;
@@ -167,16 +175,22 @@ async fn deregister(
             result => result.context(format!("Error deregistering service \"{id}\""))?,
         };
     warnings.into_iter().for_each(|warning| out.problem(warning));
-    if changed == Some(false) {
-        let here = match client.get(client.agent_request("/v1/agent/services")).await {
+    Ok(changed)
+}
+
+/// Sentences about where an ID is registered instead, and about what may be meant by it.
+async fn hints_for_missing(id: &str, args: &Args, client: &ApiClient) -> Vec<String> {
+    let mut hints = Vec::from_iter(remote_action::locate(id, client).await);
+    if args.node.is_none() {
+        hints.extend(match client.get(client.agent_request("/v1/agent/services")).await {
             Ok(known) => advice_for_missing(id, &known),
             Err(error) => Some(format!("Cannot list its services: {error}")),
-        };
-        let hints: Vec<String> = remote_action::locate(id, client).await.into_iter().chain(here).collect();
-        let advice = if hints.is_empty() { "Deregister a service at the agent that has it." } else { &hints.join(" ") };
-        out.problem(format!("This agent has no service \"{id}\". {advice}"));
+        });
+        if hints.is_empty() {
+            hints.push("Deregister a service at the agent that has it.".to_owned());
+        }
     }
-    Ok(changed)
+    hints
 }
 
 /// Says what may undo the removal of an instance on another node, whose agent alone knows its source.
