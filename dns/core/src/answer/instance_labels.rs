@@ -92,10 +92,11 @@ impl InstanceLabels {
     }
 
     /// The indexes of the instances that have the label `name`, in order.
-    pub(super) fn instances_with<'s>(&'s self, name: &'s [u8]) -> impl Iterator<Item = u32> + 's {
+    pub(super) fn instances_with<'s>(&'s self, name: &'s [u8]) -> impl Iterator<Item = u32> + Clone + 's {
         let first = self.sorted.partition_point(|it| folded(text_of(&self.by_index, *it)).lt(folded(name)));
-        let is_same = move |it: &&(u32, LabelForm)| text_of(&self.by_index, **it).eq_ignore_ascii_case(name);
-        self.sorted.iter().skip(first).take_while(is_same).map(|(index, _)| *index)
+        let is_same = |it: &&(u32, LabelForm)| text_of(&self.by_index, **it).eq_ignore_ascii_case(name);
+        let count = self.sorted.iter().skip(first).take_while(is_same).count();
+        self.sorted.iter().skip(first).take(count).map(|(index, _)| *index)
     }
 
     /// The label in answers of the instance at `index`.

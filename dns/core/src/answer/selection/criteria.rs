@@ -87,7 +87,13 @@ pub(super) fn match_chunks<'s>(
     inputs: &'s SelectionInputs<'_>,
     mut former: &'s [ChunkMatch],
 ) -> impl Iterator<Item = ChunkMatch> {
+    let labelled = labelled_instances(service, inputs);
     service.chunks().map(move |chunk| {
+        let candidates =
+            labelled.clone().map_or(chunk.all(), |indexes| indexes.fold(0, |set, it| set | chunk.bit_of(it)));
+        if candidates == 0 {
+            return ChunkMatch { chunk_id: chunk.id, ..ChunkMatch::default() };
+        }
         // Both versions have the same order.
         let known = former.iter().position(|found| found.chunk_id == chunk.id);
         match known.and_then(|at| former.get(at..)?.split_first()) {
@@ -95,12 +101,26 @@ pub(super) fn match_chunks<'s>(
                 former = rest;
                 *found
             }
-            None => match_chunk(chunk, service, inputs),
+            None => match_chunk(chunk, candidates, service, inputs),
         }
     })
 }
 
-fn match_chunk(chunk: RenderedChunkRef<'_>, service: &RenderedService, inputs: &SelectionInputs<'_>) -> ChunkMatch {
+/// The indexes of the instances with the label in a stable name; `None` for a name without one.
+fn labelled_instances<'s>(
+    service: &'s RenderedService,
+    inputs: &'s SelectionInputs<'_>,
+) -> Option<impl Iterator<Item = u32> + Clone> {
+    let InstanceCriteria::Filter(InstanceFilter { label: Some(label), .. }) = inputs.criteria else { return None };
+    Some(service.labels().map(|labels| labels.instances_with(label)).into_iter().flatten())
+}
+
+fn match_chunk(
+    chunk: RenderedChunkRef<'_>,
+    candidates: u64,
+    service: &RenderedService,
+    inputs: &SelectionInputs<'_>,
+) -> ChunkMatch {
     let policy = &inputs.config.policy;
     let usable = match inputs.purpose {
         // Consul mode returns any text as an address, and the low bits of any port.
@@ -109,7 +129,7 @@ fn match_chunk(chunk: RenderedChunkRef<'_>, service: &RenderedService, inputs: &
         SelectionPurpose::Addresses(_) | SelectionPurpose::Metadata => chunk.usable,
     };
     let mut registered = match inputs.criteria {
-        InstanceCriteria::Filter(filter) => match_filter(chunk, usable, filter, service),
+        InstanceCriteria::Filter(filter) => match_filter(chunk, usable & candidates, filter),
         InstanceCriteria::Prefix(prefix) => {
             let cache = service.metadata_records().filter(|cache| !cache.is_empty());
             chunk.filter(if cache.is_some() { chunk.all() } else { 0 }, |rendered| {
@@ -148,17 +168,8 @@ fn match_host(chunk: RenderedChunkRef<'_>, candidates: u64, host: &[u8]) -> u64 
     })
 }
 
-/// Those of `candidates` that pass the filter. It reads an instance only for a named port.
-fn match_filter(
-    chunk: RenderedChunkRef<'_>,
-    mut candidates: u64,
-    filter: InstanceFilter<'_>,
-    service: &RenderedService,
-) -> u64 {
-    if let Some(label) = filter.label {
-        let labelled = service.labels().into_iter().flat_map(|labels| labels.instances_with(label));
-        candidates &= labelled.fold(0, |set, index| set | chunk.bit_of(index));
-    }
+/// Those of `candidates` that have the tags and the port of the filter. It reads an instance only for a named port.
+fn match_filter(chunk: RenderedChunkRef<'_>, mut candidates: u64, filter: InstanceFilter<'_>) -> u64 {
     candidates &= chunk.tagged(filter.tags);
     match filter.port_name {
         Some(name) => chunk.filter(candidates, |rendered| rendered.instance.service.port_named(name).is_some()),
