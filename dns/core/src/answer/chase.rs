@@ -243,6 +243,7 @@ fn resolve_own_name<'a>(
     out: &mut Answer<'a>,
 ) -> ChaseResult<'a> {
     let mut chased = ChaseResult { is_own_name: true, ..ChaseResult::default() };
+    out.has_followed_own_name = true;
     let Some(depth) = query.chases_left.checked_sub(1) else { return chased };
     // Both families use the same random numbers, so that they select the same instances.
     let rng = picker.rng.clone();

@@ -94,6 +94,8 @@ pub struct Answer<'a> {
     pub(crate) is_nearest_first: bool,
     /// The number of names followed.
     pub chased_names: usize,
+    /// Whether one of them is a name of our own, so that the records depend on other entries of the catalog.
+    pub(crate) has_followed_own_name: bool,
     pub(super) dead_hosts: Vec<DeadHost<'a>>,
     /// Parts of the catalog that the answer needs and that are not held here. Until they are, the answer is not valid.
     pub(super) missing_data: Vec<MissingData>,
@@ -111,11 +113,6 @@ impl<'a> Answer<'a> {
             let end = self.additional_ends.get(index).copied().unwrap_or(start);
             (record, self.additional.get(std::mem::replace(&mut start, end)..end).debug_unwrap())
         })
-    }
-
-    /// Whether the records depend on the names that instances have as their addresses.
-    pub(crate) fn depends_on_hosts(&self) -> bool {
-        self.chased_names > 0 || !self.dead_hosts.is_empty()
     }
 
     /// Discards the records and the response code, for another selection.

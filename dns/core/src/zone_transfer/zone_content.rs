@@ -350,7 +350,7 @@ impl<'v> ZoneContent<'v> {
         if found.service.as_deref().is_some_and(is_of_another) {
             return Vec::new();
         }
-        found.depends_on_others |= response.depends_on_hosts();
+        found.depends_on_others |= response.has_followed_own_name;
         let mut encoded = Vec::with_capacity(response.answers.len() + response.additional.len());
         for record in response.answers.iter().chain(&response.additional) {
             let (head, tail) = record.owner.pieces(labels, &response.buffer);
