@@ -2,8 +2,12 @@
 //!
 //! Gossip goes first: without a leader, or while it holds back, the catalog does not learn of failures.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
+use usher_catalog::NodeEntry;
 use usher_cluster::liveness::{HostEvidence, OutReason, UnknownReason, Verdict};
 use usher_gossip::membership::MemberPhase;
 use usher_model::{
@@ -38,13 +42,28 @@ pub struct HostTable<'a> {
 
 impl<'a> HostTable<'a> {
     pub fn of(facts: &'a ClusterFacts<'_>) -> Self {
+        Self::new(facts, facts.state.agent_nodes(), |_| true)
+    }
+
+    /// A table that has only these nodes.
+    pub fn of_nodes<'n>(facts: &'a ClusterFacts<'_>, nodes: impl IntoIterator<Item = &'n str>) -> Self {
+        let names: BTreeSet<_> = nodes.into_iter().map(AnyCase).collect();
+        let entries = names.iter().filter_map(|name| facts.state.stored_node(name.0)).filter(|entry| entry.has_agent());
+        Self::new(facts, entries, |name| names.contains(&AnyCase(name)))
+    }
+
+    fn new(
+        facts: &'a ClusterFacts<'_>,
+        agent_nodes: impl Iterator<Item = &'a Arc<NodeEntry>>,
+        is_listed: impl Fn(&str) -> bool,
+    ) -> Self {
         let (mut hosts, mut causes) = (BTreeMap::new(), BTreeMap::new());
-        for entry in facts.state.agent_nodes() {
+        for entry in agent_nodes {
             let has_failed = entry.has_failed_host();
             let state = if has_failed { HostState::Failed } else { HostState::Alive };
             hosts.insert(AnyCase(&entry.node.name), (entry.node.name.as_str(), state));
         }
-        for member in &facts.members {
+        for member in facts.members.iter().filter(|member| is_listed(&member.name)) {
             let key = AnyCase(&member.name);
             let name = member.name.as_str();
             let is_marked = hosts.get(&key).is_some_and(|(_, state)| *state == HostState::Failed);
@@ -64,7 +83,7 @@ impl<'a> HostTable<'a> {
                 _ => hosts.insert(key, (name, HostState::Alive)),
             };
         }
-        for name in &facts.cut_off {
+        for name in facts.cut_off.iter().filter(|name| is_listed(name)) {
             hosts.insert(AnyCase(name), (name.as_str(), HostState::CutOff));
         }
         hosts.retain(|_, (name, _)| facts.may_read_node(name));

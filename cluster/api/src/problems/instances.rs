@@ -36,7 +36,10 @@ pub fn list_instances(facts: &ClusterFacts<'_>, filter: InstanceFilter<'_>) -> I
             Lookup::Absent | Lookup::NotLoaded(_) => Vec::new(),
         },
     };
-    let hosts = HostTable::of(facts);
+    let hosts = match entries.as_slice() {
+        [only] => HostTable::of_nodes(facts, only.instances.iter().map(|instance| instance.node.name.as_str())),
+        _ => HostTable::of(facts),
+    };
     let mut report = InstanceReport::default();
     for JudgedService { name, instances, verdict, .. } in entries.into_iter().filter_map(|entry| facts.judge(entry)) {
         let listed_before = report.instances.len();

@@ -36,7 +36,12 @@ pub fn parse_address(address: &str) -> Option<IpAddr> {
 
 /// Whether a client can connect to the address of a node or instance: it is a host's IP address or name.
 pub fn is_usable_address(address: &str) -> bool {
-    parse_address(address).map_or_else(|| is_host_name(address), |ip| !ip.to_canonical().is_unspecified())
+    parse_address(address).map_or_else(|| is_host_name(address), is_usable_ip)
+}
+
+/// The same for an address that is parsed already.
+pub fn is_usable_ip(ip: IpAddr) -> bool {
+    !ip.to_canonical().is_unspecified()
 }
 
 /// `0.0.0.0` and `::` are addresses to listen on. A client that gets one connects to its own host.

@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use usher_model::{
     Check, CheckRole, HealthStatus, LAN_IPV4, LAN_IPV6, Node, Service,
-    discoverability::{is_unspecified, is_usable_address, parse_address},
+    discoverability::{is_unspecified, is_usable_address, is_usable_ip, parse_address},
 };
 
 use super::{HostAddress, NodeEntry, Standing};
@@ -86,11 +86,14 @@ impl ServiceInstance {
 
     /// The addresses that DNS has for it: that for IPv4 first, or a single host name.
     pub fn dns_addresses(&self) -> Vec<&str> {
-        let of_family = |(tag, is_ipv4)| {
-            let address = self.address_by_tags(&[tag]);
+        let [for_ipv4, for_ipv6] = [LAN_IPV4, LAN_IPV6].map(|tag| self.address_by_tags(&[tag]));
+        if for_ipv4 == for_ipv6 {
+            return vec![for_ipv4];
+        }
+        let of_family = |(address, is_ipv4)| {
             parse_address(address).is_some_and(|ip| ip.to_canonical().is_ipv4() == is_ipv4).then_some(address)
         };
-        let addresses: Vec<_> = [(LAN_IPV4, true), (LAN_IPV6, false)].into_iter().filter_map(of_family).collect();
+        let addresses: Vec<_> = [(for_ipv4, true), (for_ipv6, false)].into_iter().filter_map(of_family).collect();
         if addresses.is_empty() { vec![self.dns_address()] } else { addresses }
     }
 
@@ -105,7 +108,11 @@ impl ServiceInstance {
 
     /// Whether a client can connect to that.
     pub fn has_usable_address(&self) -> bool {
-        is_usable_address(self.dns_address())
+        match (self.dns_address(), self.address.ip()) {
+            // Reports ask this for every instance, and parsing would take a fifth of their time.
+            (address, Some(ip)) if address == self.service.address_or(&self.node.address) => is_usable_ip(ip),
+            (address, _) => is_usable_address(address),
+        }
     }
 
     /// The address it registered itself, if that is an IP address.

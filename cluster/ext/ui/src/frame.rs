@@ -9,7 +9,10 @@ use usher_http::reply::Reply;
 use usher_model::{TagKey, permission::PermissionDenied};
 use usher_raft::Leadership;
 
-use super::{page_paths::segment, time};
+use super::{
+    page_paths::{segment, segment_parts},
+    time,
+};
 
 /// Content security policy: only resources of this agent, no inline scripts, and no embedding in other sites.
 const POLICY: &str = "default-src 'none'; script-src 'self'; connect-src 'self'; style-src 'self'; img-src data:; \
@@ -127,10 +130,12 @@ impl<'a> Site<'a> {
 
     /// The path to an object of this datacenter. Each part is encoded, so it may contain slashes.
     pub(super) fn link(&self, parts: &[&str]) -> String {
-        let mut path = format!("{}{}", self.root_path, segment(self.datacenter));
+        let mut path = String::with_capacity(64);
+        path.push_str(self.root_path);
+        path.extend(segment_parts(self.datacenter));
         for part in parts {
             path.push('/');
-            path.push_str(&segment(part));
+            path.extend(segment_parts(part));
         }
         path
     }

@@ -38,7 +38,7 @@ pub(super) fn view(
         return site.not_found(&format!("There is no node {name}."));
     };
     let node = &*entry.node;
-    let host = HostTable::of(&ClusterFacts::gather(cx, datacenter)).state(&node.name);
+    let host = HostTable::of_nodes(&ClusterFacts::gather(cx, datacenter), [node.name.as_str()]).state(&node.name);
     let node_state = NodeState::new(entry, host);
     let mut sessions = state.sessions_of_node(&node.name).value;
     sessions.retain(|session| cx.may_see(&Permission::read(Resource::Session, &session.node)));

@@ -34,7 +34,7 @@ pub(super) fn view(
     let server_health = |id: &str| health.as_ref().and_then(|all| all.servers.iter().find(|it| it.id == id));
     let members = datacenter.agent().pools().members_lan();
     let facts = ClusterFacts::gather(cx, datacenter);
-    let hosts = HostTable::of(&facts);
+    let hosts = HostTable::of_nodes(&facts, members.iter().map(|member| member.name.as_str()));
     let head = html! {
         (widgets::columns(&["State", "Server", "Role", "Address"]))
         @if health.is_some() { (widgets::columns(&["Last contact", "Log index"])) }
@@ -69,8 +69,8 @@ pub(super) fn view(
         (widgets::card("Servers", &tolerance, &widgets::table("Servers", &head, &body)))
         (agents(cx, site, members, &hosts, datacenter.agent().pools().gossip_keys()))
         p.quiet {
-            "The catalog has " (widgets::counted(state.nodes().value.len(), "node")) ", "
-            (widgets::counted(state.service_entries().count(), "service")) " and "
+            "The catalog has " (widgets::counted(state.node_entries().count(), "node")) ", "
+            (widgets::counted(state.service_count(), "service")) " and "
             (widgets::counted(state.key_count(), "key")) ", at log index " (state.applied_index()) "."
         }
     };

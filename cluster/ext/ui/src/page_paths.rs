@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Precedes the names `.` and `..`, which browsers remove from a path even if they are encoded.
-const DOT_MARK: char = '=';
+const DOT_MARK: &str = "=";
 /// The tabs of Consul's pages for a service and for a node.
 const TABS: [&str; 13] = [
     "instances",
@@ -27,8 +27,12 @@ const TABS: [&str; 13] = [
 
 /// A name as one segment of a path. The script has the same function.
 pub(super) fn segment(name: &str) -> String {
-    let encoded = utf8_percent_encode(name, NON_ALPHANUMERIC);
-    if matches!(name, "." | "..") { format!("{DOT_MARK}{encoded}") } else { encoded.to_string() }
+    segment_parts(name).collect()
+}
+
+/// The same in pieces, for a longer text.
+pub(super) fn segment_parts(name: &str) -> impl Iterator<Item = &str> {
+    matches!(name, "." | "..").then_some(DOT_MARK).into_iter().chain(utf8_percent_encode(name, NON_ALPHANUMERIC))
 }
 
 pub(super) fn without_dot_mark(path: Cow<'_, str>) -> Cow<'_, str> {

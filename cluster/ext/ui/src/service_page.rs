@@ -142,7 +142,7 @@ fn instances(
     let mut instances: Vec<&ServiceInstance> = entry.instances.iter().map(AsRef::as_ref).filter(is_shown).collect();
     instances.sort_by_cached_key(|it| widgets::severity(instance_state(cx, it)));
     let facts = ClusterFacts::gather(cx, datacenter);
-    let hosts = HostTable::of(&facts);
+    let hosts = HostTable::of_nodes(&facts, query.page_of(&instances).iter().map(|it| it.node.name.as_str()));
     let report = list_instances(&facts, InstanceFilter { service: entry.name(), ..InstanceFilter::default() });
     let supply = ServiceSupply::of(cx, entry, verdict);
     let findings: HashMap<_, _> = report.instances.iter().map(|it| ((&*it.node, &*it.id), it)).collect();
