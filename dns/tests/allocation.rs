@@ -1,14 +1,9 @@
 //! In the steady state queries allocate no memory. Exceptions are reverse names, and prepared queries sorted by
 //! distance from the client's address, because the catalog's search by address allocates.
 
-#![allow(clippy::unwrap_used, unsafe_code, reason = "for tests alone; an allocator that counts")]
+#![allow(clippy::unwrap_used, reason = "for tests alone")]
 
 mod common;
-
-use std::{
-    alloc::{GlobalAlloc, Layout, System},
-    cell::Cell,
-};
 
 use common::{DnsFixture, instance, query, service, tagged, weighted, with_meta};
 use usher_catalog::command::Registration;
@@ -17,26 +12,7 @@ use usher_dns_core::{
     policy::DnsPolicy,
     responder::{Responder, ResponderOutcome},
 };
-
-struct AllocationCounter;
-
-thread_local! {
-    static ALLOCATIONS: Cell<usize> = const { Cell::new(0) };
-}
-
-// SAFETY: everything is left to the system's allocator.
-unsafe impl GlobalAlloc for AllocationCounter {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-        // SAFETY: the caller's promises are passed on.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
-        // SAFETY: the caller's promises are passed on.
-        unsafe { System.dealloc(memory, layout) }
-    }
-}
+use usher_tests::allocations::{self, AllocationCounter};
 
 #[global_allocator]
 static ALLOCATOR: AllocationCounter = AllocationCounter;
@@ -117,8 +93,8 @@ fn check_allocations(policy: DnsPolicy) {
         packets.iter().for_each(|(_, (packet, transport))| respond(packet, *transport));
     }
     for (query_text, (packet, transport)) in &packets {
-        let before = ALLOCATIONS.get();
+        let before = allocations::count();
         (0..20).for_each(|_| respond(packet, *transport));
-        assert_eq!(ALLOCATIONS.get() - before, 0, "{query_text}");
+        assert_eq!(allocations::count() - before, 0, "{query_text}");
     }
 }

@@ -14,6 +14,7 @@
 
 pub mod agent;
 pub mod agent_launcher;
+pub mod allocations;
 pub mod backends;
 pub mod binary;
 pub mod browser;

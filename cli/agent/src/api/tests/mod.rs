@@ -1,5 +1,6 @@
 //! Tests the API over a socket, with a whole agent in this process.
 
+mod allocations;
 mod audit;
 mod client_agent;
 mod forwarded;
