@@ -858,9 +858,10 @@ paths:
     delete:
       tags: [discovery]
       operationId: removeTrafficRule
-      summary: Remove the shares of such a rule, and keep its limit of addresses
+      summary: Remove the shares of such a rule
       x-permission: service:write
       parameters:
+        - {name: all, in: query, schema: {$ref: '#/components/schemas/Switch'}, description: Also remove its limit of addresses.}
         - {$ref: '#/components/parameters/dc'}
       responses:
         '200':

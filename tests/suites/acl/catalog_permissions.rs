@@ -102,8 +102,12 @@ fn only_the_primary_datacenter_prunes_policies() {
         });
         expect(&agent.cli(&["apply", "-prune", "-dry-run", "files"]), code, &[line]);
     }
-    secondary.put_ok("/v1/acl/token", &json!({"Local": true, "Policies": [{"Name": "shared"}]}));
-    expect(&primary.cli(&["apply", "-prune", "files"]), 0, &["Keep policy \"shared\": the token"]);
+    primary.put_ok("/v1/acl/policy", &json!({"Name": "other"}));
+    for (agent, policy) in [(&primary, "other"), (&secondary, "shared")] {
+        agent.put_ok("/v1/acl/token", &json!({"Local": true, "Policies": [{"Name": policy}]}));
+    }
+    let kept = ["Keep policy \"other\": the token", "Keep policy \"shared\": the token"];
+    expect(&primary.cli(&["apply", "-prune", "files"]), 0, &kept);
 }
 
 /// Starts a primary and a secondary datacenter.

@@ -85,6 +85,9 @@ fn a_limit_of_addresses_outlasts_deploys_until_it_is_set_to_zero() {
         traffic(words);
         assert_eq!(agent.dns_answers(WEB).len(), addresses, "{words}");
     }
+    traffic("web v2=100 -for=1h");
+    traffic("web -addresses=2");
+    assert!(agent.get("/v1/catalog/traffic").json()[0]["Until"].is_string(), "the shares keep their end");
     traffic("web v2=100 -addresses=1 -for=1s");
     eventually("the limit alone remains", || {
         let rules = agent.get("/v1/catalog/traffic").json();

@@ -139,8 +139,10 @@ impl Cluster<'_> {
     }
 
     /// Returns the server's warnings.
-    pub(super) async fn send(&self, Request { method, path, id, body }: &Request) -> Result<Vec<String>, ClientError> {
+    pub(super) async fn send(&self, request: &Request) -> Result<Vec<String>, ClientError> {
+        let Request { method, path, id, flag, body } = request;
         let target = id.iter().fold(self.client.leader_request(*path), |target, id| target.segment(id));
+        let target = flag.iter().fold(target, |target, flag| target.with_flag(flag));
         match method {
             &Method::PUT => self.client.put_for_warnings(target, body.as_ref()).await,
             other => self.client.send_json(other.clone(), target, body.as_ref()).await.map(|()| Vec::new()),

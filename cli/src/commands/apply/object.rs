@@ -205,16 +205,18 @@ pub(super) struct Request {
     pub(super) path: &'static str,
     /// The last segment of the path.
     pub(super) id: Option<String>,
+    /// A parameter without a value.
+    pub(super) flag: Option<&'static str>,
     pub(super) body: Option<Value>,
 }
 
 impl Request {
     pub(super) fn put(path: &'static str, id: Option<&str>, body: Value) -> Self {
-        Self { method: Method::PUT, path, id: id.map(str::to_owned), body: Some(body) }
+        Self { method: Method::PUT, path, id: id.map(str::to_owned), flag: None, body: Some(body) }
     }
 
     pub(super) fn delete(path: &'static str, id: &str) -> Self {
-        Self { method: Method::DELETE, path, id: Some(id.to_owned()), body: None }
+        Self { method: Method::DELETE, path, id: Some(id.to_owned()), flag: None, body: None }
     }
 }
 

@@ -35,9 +35,12 @@ pub(super) static TRAFFIC: Kind = Kind {
             limit => number_in(limit, "addresses", 0, u16::MAX)?,
         };
         check::<TrafficRule>(rule.body([("pattern", json!(rule.name)), ("addresses", json!(addresses))]))?;
-        Ok(vec![put_traffic_rule(&rule.name, form::items(rule.form.get("shares")), addresses)])
+        let body = json!({"Shares": form::items(rule.form.get("shares")), "Addresses": addresses});
+        Ok(vec![Request::put(TRAFFIC_PATH, Some(&rule.name), body)])
     },
-    deletion: |stored| Some(deletion(stored, put_traffic_rule(stored.id(), &[], 0))),
+    deletion: |stored| {
+        Some(deletion(stored, Request { flag: Some("all"), ..Request::delete(TRAFFIC_PATH, stored.id()) }))
+    },
     ..Kind::USUAL
 };
 
@@ -59,10 +62,6 @@ fn read_traffic_rule(item: &Value) -> Vec<StoredObject> {
     };
     let ending = if rule.form.contains_key("shares") { "shares" } else { "addresses" };
     vec![lasting_part(rule, ending, item)]
-}
-
-fn put_traffic_rule(pattern: &str, shares: &[Value], addresses: u16) -> Request {
-    Request::put(TRAFFIC_PATH, Some(pattern), json!({"Shares": shares, "Addresses": addresses}))
 }
 
 pub(super) static FAIL_OPEN: Kind = Kind {

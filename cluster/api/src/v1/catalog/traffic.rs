@@ -34,9 +34,11 @@ pub(crate) async fn set(cx: RequestContext) -> Result<Reply, ApiError> {
     change(&cx, body).await
 }
 
-/// `DELETE /v1/catalog/traffic/:service` removes the shares.
+/// `DELETE /v1/catalog/traffic/:service` removes the shares, and with `?all` the limit, too.
 pub(crate) async fn remove(cx: RequestContext) -> Result<Reply, ApiError> {
-    change(&cx, RuleBody { shares: Some(Vec::new()), addresses: None, time: 0 }).await
+    let removes_all = cx.params.flag("all").ok_or_else(|| ApiError::plain_bad_request("Invalid value for ?all"))?;
+    let addresses = removes_all.then_some(0);
+    change(&cx, RuleBody { shares: Some(Vec::new()), addresses, time: 0 }).await
 }
 
 async fn change(cx: &RequestContext, body: RuleBody) -> Result<Reply, ApiError> {
@@ -115,8 +117,9 @@ impl RuleBody {
         if until.is_some() && shares.as_ref().is_none_or(Vec::is_empty) {
             return Err(invalid("only shares can expire: a limit of addresses lasts until it is set to 0".to_owned()));
         }
+        let changes_shares = shares.as_ref().is_some_and(|shares| !shares.is_empty() || !rule.shares.is_empty());
         // Without shares, the end is that of a limit that 0.7.0 has stored.
-        if shares.is_some() || rule.shares.is_empty() {
+        if changes_shares || rule.shares.is_empty() && addresses.is_some() {
             rule.until = until;
         }
         if let Some(shares) = shares {
