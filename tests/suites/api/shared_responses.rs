@@ -67,6 +67,19 @@ fn each_reader_gets_the_current_instances_that_it_may_read() {
 }
 
 #[test]
+fn each_reader_of_a_shared_response_learns_that_it_is_filtered() {
+    let acl =
+        json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": ROOT, "default": ROOT}});
+    let agent = AgentBuilder::dev().config(json!({"acl": acl})).start();
+    agent.put_ok(&format!("/v1/catalog/register?token={ROOT}"), &instance("n1", "v1", 0));
+    let token = agent.put(&format!("/v1/acl/token?token={ROOT}"), &json!({})).json();
+    for _reader in 0..2 {
+        let response = agent.get(&format!("/v1/health/service/web?token={}", token["SecretID"].as_str().unwrap()));
+        assert_eq!(response.header("X-Consul-Results-Filtered-By-ACLs"), Some("true"));
+    }
+}
+
+#[test]
 fn without_enforcement_the_denials_of_each_reader_are_recorded() {
     let acl =
         json!({"enabled": true, "default_policy": "deny", "enforce": false, "tokens": {"initial_management": ROOT}});

@@ -50,6 +50,8 @@ fn addresses_and_names_are_those_of_dns() {
     expect(&agent, "dc1/services/v2.web", &["dig @", ">healthy<"], &[]);
     agent.put_ok("/v1/agent/service/register", &json!({"Name": "gone"}));
     expect(&agent, "dc1/services/alias", &[">healthy<"], &[]);
+    agent.put_ok("/v1/catalog/register", &json!({"Node": "printer", "Address": "10.0.0.9"}));
+    expect(&agent, "dc1/nodes/printer", &[">no agent<"], &[]);
 }
 
 #[test]

@@ -303,6 +303,16 @@ fn a_missing_services_index_is_its_own() {
 }
 
 #[test]
+fn only_an_instance_at_the_name_of_its_node_wakes_the_search_for_such_names() {
+    let mut log = TestLog::default();
+    for (address, wakes) in [("10.0.0.7", false), ("n1", true), ("10.0.0.8", true), ("10.0.0.9", false)] {
+        let mut registration = node("n1", "10.0.0.1").service("w", "web", &[]);
+        address.clone_into(&mut registration.service.as_mut().unwrap().address);
+        assert_eq!(log.register(registration).contains(&Topic::InstancesAtNodeNames), wakes, "{address}");
+    }
+}
+
+#[test]
 fn health_wakes_the_service_and_no_list_of_services() {
     let mut log = TestLog::default();
     log.register(

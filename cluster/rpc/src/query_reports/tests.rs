@@ -137,6 +137,14 @@ fn the_clock_of_the_reporting_host_does_not_matter() {
 }
 
 #[test]
+fn a_delayed_report_keeps_its_times() {
+    let table = QueryReportTable::default();
+    let report = report_of(&[("web", 2, Answered)], minute(0)).delayed_by(Duration::from_mins(10));
+    table.insert(NodeReport::new("a".into(), &report, minute(10)));
+    assert_eq!(summary(&table, minute(10)).top_names(1).names[0].last, usher_model::api::format_time(minute(0)));
+}
+
+#[test]
 fn a_large_cluster_reports_its_frequent_names_less_often() {
     let names: Vec<String> = (0..1_000).map(|number| format!("service-{number}")).collect();
     let names: Vec<_> = names.iter().zip(1..).map(|(name, queries)| (name.as_str(), queries, Answered)).collect();

@@ -357,6 +357,18 @@ fn a_transferred_zone_has_the_answered_records() {
 }
 
 #[test]
+fn a_service_at_a_name_of_ours_follows_the_address_of_that() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    fixture.register("n1", "10.0.0.1", Some(service("alias", "alias", "db.service.consul")));
+    for address in ["10.1.0.1", "10.1.0.2"] {
+        fixture.register("n2", "10.0.0.2", Some(service("db", "db", address)));
+        fixture.publish();
+    }
+    let former = |(_, record): &(String, Vec<u8>)| record.ends_with(&[10, 1, 0, 1]);
+    assert_eq!(records_of_type(&fixture, rtype::A).into_iter().find(former), None);
+}
+
+#[test]
 fn a_zone_without_name_servers_has_no_version() {
     let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
     fixture.apply(Command::Deregister(Deregistration { node: "n1".into(), ..Deregistration::default() }));

@@ -3,6 +3,7 @@
 use usher_model::msgpack;
 
 use super::*;
+use crate::rule_groups::RuleGroups;
 
 #[test]
 fn tokens_have_one_class_exactly_if_they_read_the_same() {
@@ -58,6 +59,20 @@ fn rules_reach_another_agent_with_their_sources_and_datacenters() {
     msgpack::encode(&mut whole, &sent).unwrap();
     assert_eq!(msgpack::decode::<Vec<SourcedRule>>(&list).unwrap(), rules);
     assert_eq!(msgpack::decode::<TokenRules>(&whole).unwrap(), sent);
+}
+
+#[test]
+fn tokens_share_only_equal_rules() {
+    let groups = |rule| {
+        RuleGroups::from_iter([SourcedRule { rule: parse_rule(rule), source: "p".to_owned(), datacenters: Vec::new() }])
+    };
+    let known = groups("key a read");
+    for (rule, is_shared) in [("key a read", true), ("key a deny", false)] {
+        let mut received = groups(rule);
+        received.share_with(&[&known]);
+        assert_eq!(received, groups(rule));
+        assert_eq!(Arc::ptr_eq(&received.all()[0].set, &known.all()[0].set), is_shared);
+    }
 }
 
 #[test]
