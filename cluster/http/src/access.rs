@@ -67,6 +67,9 @@ impl GrantedAccess {
     /// Resolves the token again, and passes if it still has every permission granted so far. Afterwards results are
     /// filtered by the new permissions.
     pub async fn verify(&self) -> Result<(), PermissionDenied> {
+        if !self.authorizer.settings().enabled {
+            return Ok(());
+        }
         // A client agent may have dropped the token's permissions meanwhile; this subscribes to them again.
         let current = self.agent.resolve_token(self.authorizer.secret(), self.entry_point).await;
         self.authorizer.refresh(&self.agent.catalog().load());

@@ -201,8 +201,7 @@ impl RequestState {
             () = tokio::time::sleep_until(deadline) => false,
             () = self.shutdown.cancelled() => false,
         };
-        // Boxed: the future of a waiting query must stay small.
-        Box::pin(self.access.verify()).await?;
+        self.access.verify().await?;
         Ok(has_changed)
     }
 

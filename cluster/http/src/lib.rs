@@ -31,6 +31,7 @@ mod pinned_subscription;
 pub mod query;
 mod render_queue;
 pub mod reply;
+mod request_headers;
 mod request_limiter;
 pub mod response;
 pub mod response_memory;

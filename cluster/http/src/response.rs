@@ -23,6 +23,7 @@ use super::{
     limits::COMPRESS_INLINE,
     options::Options,
     reply::{ApiError, INDEX, KNOWN_LEADER, LAST_CONTACT, QueryMeta, Reply, ReplyBody},
+    request_headers,
     response_memory::{MIN_LARGE_BYTES, MemoryCharge},
     shared_body::pieces_of,
 };
@@ -307,7 +308,7 @@ pub(crate) fn options_reply(methods: &str) -> Reply {
 
 /// Whether the client accepts JSON.
 pub fn accepts_json(headers: &HeaderMap) -> bool {
-    headers.get(ACCEPT).and_then(|value| value.to_str().ok()).is_some_and(|accepted| accepted.contains("json"))
+    request_headers::text(headers, &ACCEPT).contains("json")
 }
 
 #[cfg(test)]

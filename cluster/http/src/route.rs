@@ -1,9 +1,10 @@
 //! Definition of a route: a path and method, the permission it needs, the agents that can answer, and the handler's type.
 
-use std::pin::Pin;
+use std::{pin::Pin, sync::OnceLock};
 
 use http::{HeaderMap, request::Parts};
 use usher_catalog::SubscriptionKey;
+use usher_telemetry::metrics::RequestDurations;
 
 use super::{
     body_limit::BodyLimit,
@@ -124,6 +125,8 @@ pub struct Route {
     pub(crate) is_partitioned: bool,
     pub(crate) is_namespaced: bool,
     pub(crate) lists_options: bool,
+    /// Set by its first request, so that an unused route has no series.
+    pub(crate) durations: OnceLock<RequestDurations>,
 }
 
 impl Route {
@@ -145,6 +148,7 @@ impl Route {
             is_partitioned: false,
             is_namespaced: false,
             lists_options: true,
+            durations: OnceLock::new(),
         }
     }
 

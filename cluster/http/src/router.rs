@@ -4,30 +4,31 @@
 //! the longest match wins, and paths are cleaned first (`//` and `..` cause a redirect). Percent-encoded characters are
 //! not cleaned: they belong to the names between the slashes, so that any name can be requested.
 
-use std::{borrow::Cow, collections::HashMap, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use crate::{params, route::Route};
 
 /// The routes of an agent.
 #[derive(Default)]
 pub struct Router {
-    by_pattern: HashMap<&'static str, Vec<Arc<Route>>>,
-    /// Its length bounds the look-up in a path with many slashes.
-    longest_pattern: usize,
+    /// The routes of each pattern, by the length of that. Few patterns have the same, and comparing is faster than hashing.
+    by_length: Vec<Vec<Vec<Arc<Route>>>>,
 }
 
 impl Router {
     pub fn new(routes: impl IntoIterator<Item = Route>) -> Self {
-        let mut router = Self::default();
+        let mut by_pattern: BTreeMap<&str, Vec<Arc<Route>>> = BTreeMap::new();
         for route in routes {
-            router.longest_pattern = router.longest_pattern.max(route.pattern.len());
-            router.by_pattern.entry(route.pattern).or_default().push(Arc::new(route));
+            by_pattern.entry(route.pattern).or_default().push(Arc::new(route));
         }
-        router
+        let longest = by_pattern.keys().map(|pattern| pattern.len()).max().unwrap_or(0);
+        let of_length = |length| by_pattern.iter().filter(move |(pattern, _)| pattern.len() == length);
+        let by_length = (0..=longest).map(|length| of_length(length).map(|(_, routes)| routes.clone()).collect());
+        Self { by_length: by_length.collect() }
     }
 
     pub fn routes(&self) -> impl Iterator<Item = &Route> {
-        self.by_pattern.values().flatten().map(AsRef::as_ref)
+        self.by_length.iter().flatten().flatten().map(AsRef::as_ref)
     }
 
     /// The route with the same path as `route` and this method.
@@ -41,7 +42,8 @@ impl Router {
     }
 
     fn with_pattern(&self, pattern: &str) -> &[Arc<Route>] {
-        self.by_pattern.get(pattern).map_or(&[], Vec::as_slice)
+        let mut candidates = self.by_length.get(pattern.len()).into_iter().flatten();
+        candidates.find(|routes| routes.first().is_some_and(|it| it.pattern == pattern)).map_or(&[], Vec::as_slice)
     }
 
     /// Looks up an encoded path for a request with this method.
@@ -82,8 +84,9 @@ impl Router {
 
     /// Returns the route with the longest pattern that is the whole path or its start up to a slash, and the rest.
     fn match_text<'a>(&self, path: &'a str) -> Option<(&Route, &'a str)> {
+        // The longest pattern bounds the look-up in a path with many slashes.
         let starts =
-            path.get(..path.floor_char_boundary(self.longest_pattern))?.rmatch_indices('/').map(|(at, _)| at + 1);
+            path.get(..path.floor_char_boundary(self.by_length.len()))?.rmatch_indices('/').map(|(at, _)| at + 1);
         std::iter::once(path.len()).chain(starts).find_map(|length| {
             let (pattern, rest) = path.split_at_checked(length)?;
             Some((&**self.with_pattern(pattern).last()?, rest))

@@ -14,7 +14,7 @@ use http::{
 };
 use percent_encoding::percent_decode_str;
 
-use crate::{options::Options, reply::ApiError};
+use crate::{options::Options, reply::ApiError, request_headers};
 
 /// Header set by Usher's web page. Other sites cannot set it without permission (CORS).
 const UI_HEADER: HeaderName = HeaderName::from_static("x-usher");
@@ -38,7 +38,7 @@ const PRIVATE_SUFFIXES: [&str; 12] = [
 
 /// Refuses a browser's request on behalf of a foreign site.
 pub(crate) fn reject_cross_site(method: &Method, headers: &HeaderMap, options: &Options) -> Result<(), ApiError> {
-    let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let text = |name: &HeaderName| request_headers::text(headers, name);
     let host = text(&HOST);
     if is_browser(headers) && !is_allowed_host(host_name(host), options) {
         return Err(forbidden(format!(
@@ -49,11 +49,12 @@ pub(crate) fn reject_cross_site(method: &Method, headers: &HeaderMap, options: &
     }
     let changes = !matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
     let origin = text(&ORIGIN);
-    if !changes || origin.is_empty() || headers.contains_key(UI_HEADER) {
+    if !changes || origin.is_empty() || request_headers::has(headers, &UI_HEADER) {
         return Ok(());
     }
     // Only the browser can set this header.
-    let same = is_same(origin, host) || headers.get(FETCH_SITE).is_some_and(|site| site == "same-origin");
+    let same =
+        is_same(origin, host) || request_headers::value(headers, &FETCH_SITE).is_some_and(|site| site == "same-origin");
     if same || is_allowed_origin(origin, options) {
         return Ok(());
     }
@@ -63,11 +64,11 @@ pub(crate) fn reject_cross_site(method: &Method, headers: &HeaderMap, options: &
 /// Whether a request comes from a page of this agent, or from the browser's user (`Sec-Fetch-Site: none`). Only then
 /// does the agent accept its own cookie. A page of another program on the same host does not qualify.
 pub(crate) fn is_same_origin(headers: &HeaderMap) -> bool {
-    let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
-    match headers.get(FETCH_SITE) {
+    let text = |name: &HeaderName| request_headers::value(headers, name).and_then(|value| value.to_str().ok());
+    match request_headers::value(headers, &FETCH_SITE) {
         Some(site) => site == "same-origin" || site == "none",
         // Over plain HTTP behind a proxy that replaces `Host`, nothing else identifies the page.
-        None if headers.contains_key(UI_HEADER) => true,
+        None if request_headers::has(headers, &UI_HEADER) => true,
         None => text(&ORIGIN).is_none_or(|origin| is_same(origin, text(&HOST).unwrap_or_default())),
     }
 }
@@ -82,19 +83,20 @@ fn forbidden(text: String) -> ApiError {
 
 /// Whether a web page may have sent the request. A page can set some of these headers, but not omit all.
 fn is_browser(headers: &HeaderMap) -> bool {
-    let has =
-        |name: &HeaderName, test: fn(&[u8]) -> bool| headers.get(name).is_some_and(|value| test(value.as_bytes()));
+    let has = |name: &HeaderName, test: fn(&[u8]) -> bool| {
+        request_headers::value(headers, name).is_some_and(|value| test(value.as_bytes()))
+    };
     // The `fetch` of Node and of Deno accepts any language, as a page may say, too. But Node sends `Sec-Fetch-Mode` without
     // HTTPS and Deno neither `Connection` nor `Priority`, and a page can imitate neither.
     let is_runtime = || {
-        headers.contains_key("sec-fetch-mode") && !headers.contains_key(FETCH_SITE)
-            || !headers.contains_key(CONNECTION) && !headers.contains_key("priority")
+        headers.contains_key("sec-fetch-mode") && !request_headers::has(headers, &FETCH_SITE)
+            || !request_headers::has(headers, &CONNECTION) && !headers.contains_key("priority")
     };
     has(&USER_AGENT, |agent| agent.starts_with(b"Mozilla/"))
         || has(&ACCEPT_LANGUAGE, |languages| languages != b"*")
-        || headers.contains_key(ACCEPT_LANGUAGE) && !is_runtime()
-        || headers.contains_key(ORIGIN)
-        || headers.contains_key(REFERER)
+        || request_headers::has(headers, &ACCEPT_LANGUAGE) && !is_runtime()
+        || request_headers::has(headers, &ORIGIN)
+        || request_headers::has(headers, &REFERER)
 }
 
 /// The name in `Host`, without the port and a trailing dot.

@@ -17,14 +17,12 @@ mod statsd;
 mod summaries;
 
 use std::{
-    collections::HashMap,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use jiff::Timestamp;
 use metrics::{Histogram, Key, Label, Level, Metadata, Recorder as _};
-use parking_lot::Mutex;
 use serde::Serialize;
 
 pub use self::{
@@ -45,13 +43,16 @@ const METADATA: Metadata<'static> = Metadata::new("usher", Level::INFO, None);
 /// The metrics of this process. Clones share them.
 #[derive(Clone)]
 pub struct AgentMetrics {
-    inner: Arc<Inner>,
+    recorder: Arc<MetricsRecorder>,
 }
 
-struct Inner {
-    recorder: Arc<MetricsRecorder>,
-    /// Durations of requests by method and path.
-    requests: Mutex<HashMap<(&'static str, &'static str), [Histogram; 2]>>,
+/// The durations of the requests to one route.
+pub struct RequestDurations([Histogram; 2]);
+
+impl RequestDurations {
+    pub fn record(&self, duration: Duration) {
+        self.0.iter().for_each(|histogram| histogram.record(duration.as_secs_f64() * 1e3));
+    }
 }
 
 /// The process has a metrics recorder already.
@@ -68,36 +69,31 @@ impl Default for AgentMetrics {
 impl AgentMetrics {
     /// Creates separate metrics. Other code records to them only after [`AgentMetrics::install`].
     pub fn new(filter: MetricsFilter) -> Self {
-        let recorder = Arc::new(MetricsRecorder::new(filter));
-        Self { inner: Arc::new(Inner { recorder, requests: Mutex::default() }) }
+        Self { recorder: Arc::new(MetricsRecorder::new(filter)) }
     }
 
     /// Installs these as the metrics of the whole process.
     pub fn install(&self) -> Result<(), RecorderInstalled> {
-        metrics::set_global_recorder(self.inner.recorder.clone()).map_err(|_| RecorderInstalled)
+        metrics::set_global_recorder(self.recorder.clone()).map_err(|_| RecorderInstalled)
     }
 
     /// Drops old values from the quantiles, and ends the series of services and forwards that are gone.
     pub fn upkeep(&self) {
-        self.inner.recorder.summaries.end_round();
-        self.inner.recorder.series.remove_unused();
+        self.recorder.summaries.end_round();
+        self.recorder.series.remove_unused();
     }
 
-    /// Records the duration of a request. `pattern` is its route, which keeps the number of series small.
-    pub fn record_request(&self, method: &'static str, pattern: &'static str, duration: Duration) {
-        let mut requests = self.inner.requests.lock();
-        let histograms = requests.entry((method, pattern)).or_insert_with(|| {
-            let name = format!("http.{method}{}", dotted(pattern));
-            let labels = vec![Label::new("method", method), Label::new("path", labelled(pattern))];
-            // The first name is that of Consul up to 1.12, the second that of Consul since 1.9.
-            [Key::from_name(name), Key::from_parts("api.http", labels)]
-                .map(|key| self.inner.recorder.register_histogram(&key, &METADATA))
-        });
-        histograms.iter().for_each(|histogram| histogram.record(duration.as_secs_f64() * 1e3));
+    /// Starts the series of a route's requests. Its `pattern` stands for all its paths, which keeps the number of series small.
+    pub fn request_durations(&self, method: &'static str, pattern: &'static str) -> RequestDurations {
+        let name = format!("http.{method}{}", dotted(pattern));
+        let labels = vec![Label::new("method", method), Label::new("path", labelled(pattern))];
+        // The first name is that of Consul up to 1.12, the second that of Consul since 1.9.
+        let keys = [Key::from_name(name), Key::from_parts("api.http", labels)];
+        RequestDurations(keys.map(|key| self.recorder.register_histogram(&key, &METADATA)))
     }
 
     pub fn set_gauge(&self, name: &'static str, labels: Vec<Label>, value: f64) {
-        self.inner.recorder.register_gauge(&Key::from_parts(name, labels), &METADATA).set(value);
+        self.recorder.register_gauge(&Key::from_parts(name, labels), &METADATA).set(value);
     }
 
     fn update_process_gauges(&self) {
@@ -112,7 +108,7 @@ impl AgentMetrics {
     pub fn summary(&self) -> MetricsSummary {
         self.update_process_gauges();
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let (interval, gauges, counters, samples) = self.inner.recorder.series.snapshot(series::interval_at(now));
+        let (interval, gauges, counters, samples) = self.recorder.series.snapshot(series::interval_at(now));
         MetricsSummary { timestamp: timestamp(interval), gauges, points: Vec::new(), counters, samples }
     }
 
@@ -120,8 +116,8 @@ impl AgentMetrics {
     pub fn render_prometheus(&self) -> String {
         self.update_process_gauges();
         let mut text = PrometheusText::default();
-        self.inner.recorder.series.render(&mut text);
-        self.inner.recorder.summaries.render(&mut text);
+        self.recorder.series.render(&mut text);
+        self.recorder.summaries.render(&mut text);
         text.finish() + &process::render_process_metrics()
     }
 
@@ -132,7 +128,7 @@ impl AgentMetrics {
         labels: [&'static str; N],
         series: impl Iterator<Item = [&'v str; N]>,
     ) -> String {
-        let Some(name) = self.inner.recorder.filter.full_name(name) else { return String::new() };
+        let Some(name) = self.recorder.filter.full_name(name) else { return String::new() };
         let mut text = PrometheusText::default();
         for values in series {
             let labels: Vec<_> =
@@ -192,8 +188,9 @@ mod tests {
     #[tokio::test]
     async fn requests_are_exported_to_prometheus() {
         let metrics = AgentMetrics::default();
-        metrics.record_request("GET", "/v1/agent/self", Duration::from_millis(2));
-        metrics.record_request("GET", "/v1/agent/self", Duration::from_millis(4));
+        let durations = metrics.request_durations("GET", "/v1/agent/self");
+        durations.record(Duration::from_millis(2));
+        durations.record(Duration::from_millis(4));
         metrics.upkeep();
         let text = metrics.render_prometheus();
         assert!(text.contains("consul_http_GET_v1_agent_self_count 2"), "{text}");
@@ -206,7 +203,7 @@ mod tests {
         let metrics = AgentMetrics::default();
         let count = |service: &'static str, number| {
             let counter = || metrics::counter!("queries", "service" => service).increment(number);
-            metrics::with_local_recorder(&metrics.inner.recorder, counter);
+            metrics::with_local_recorder(&metrics.recorder, counter);
         };
         count("gone", 1);
         count("a \"b\"", 2);
@@ -225,7 +222,7 @@ mod tests {
         let forward = |name: &'static str| {
             let handles =
                 || (metrics::gauge!("open", "forward" => name), metrics::counter!("bytes", "forward" => name));
-            metrics::with_local_recorder(&metrics.inner.recorder, handles)
+            metrics::with_local_recorder(&metrics.recorder, handles)
         };
         let (open, _bytes) = forward("stays");
         drop(forward("gone"));

@@ -15,12 +15,12 @@ use usher_telemetry::{
     logging::LogHub,
 };
 
-use super::{request_head::header, request_log::redact};
+use super::request_log::redact;
 use crate::{
     access::GrantedAccess,
     forward::{AUDIT_HEADER, CALLER_HEADER},
     reply::{ApiError, ClientCertificate, Reply, ReplyBody, RequestSource},
-    response,
+    request_headers, response,
 };
 
 /// Characters of an error that are recorded.
@@ -48,13 +48,13 @@ impl AuditedRequest {
     /// Notes what the head says. `None` without an audit log.
     pub(super) fn of<B>(hub: &LogHub, request: &Request<B>, peer: RequestSource) -> Option<Box<Self>> {
         let log = hub.audit_log()?;
-        let text = |name| header(request.headers(), name).to_owned();
+        let text = |name| request_headers::text(request.headers(), &name).to_owned();
         let event = AuditEvent {
             operation: request.method().to_string(),
             endpoint: request.uri().to_string(),
             remote_addr: peer.to_string(),
-            user_agent: text(USER_AGENT.as_str()),
-            host: text(HOST.as_str()),
+            user_agent: text(USER_AGENT),
+            host: text(HOST),
             certificate: request.extensions().get::<ClientCertificate>().map(|it| it.0.to_string()),
             ..AuditEvent::default()
         };

@@ -48,7 +48,7 @@ pub use self::forwarded::ForwardedRequestHandler;
 use self::{
     audit::{AuditedRequest, CallerSlot, add_report, take_report},
     request_body::{IncomingBody, RequestBody},
-    request_head::{client_ip, header, request_token, wants_pretty, wants_text},
+    request_head::{client_ip, request_token, wants_pretty, wants_text},
     request_log::{RequestLog, warn_about_token_param},
     route_lookup::{RequestedRoute, RouteLookup},
 };
@@ -63,6 +63,7 @@ use crate::{
     params::QueryParams,
     pinned_subscription::PinnedSubscription,
     reply::{ApiError, FILTERED_BY_ACLS, Reply, ReplyBody, RequestSource},
+    request_headers,
     response::{self, ResponseBody, ResponseFormat, accepts_json},
     response_memory::MemoryHolder,
     route::{AnsweredBy, Auth, Route, RouteHandler, WithoutServer},
@@ -171,7 +172,7 @@ pub(crate) async fn answer_agent(
     let log = RequestLog::of(&request);
     let caller = CallerSlot::new();
     let is_read = request.method() == Method::GET;
-    let node = header(request.headers(), forward::SOURCE_NODE_HEADER).to_owned();
+    let node = request_headers::text(request.headers(), &forward::SOURCE_NODE_HEADER).to_owned();
     let address = client_ip(RequestSource::Agent, request.headers());
     let outcome = process_request(&api, &options, RequestSource::Agent, &shutdown, request, &caller).await;
     let holders = || vec![MemoryHolder::Agent(node.clone())];
@@ -293,7 +294,7 @@ async fn prepare(
         options: Arc::clone(options),
         is_cacheable: route.is_cacheable,
         source_node: match peer {
-            RequestSource::Agent => header(&head.headers, forward::SOURCE_NODE_HEADER).to_owned(),
+            RequestSource::Agent => request_headers::text(&head.headers, &forward::SOURCE_NODE_HEADER).to_owned(),
             RequestSource::Tcp(_) | RequestSource::Unix => api.agent.options().node_name.clone(),
         },
         client_ip: client_ip(peer, &head.headers),
@@ -302,11 +303,11 @@ async fn prepare(
         access,
         authorizer,
         filtered_by_acls: Arc::default(),
-        wants_text: wants_text(header(&head.headers, ACCEPT)),
+        wants_text: wants_text(request_headers::text(&head.headers, &ACCEPT)),
         wants_json: accepts_json(&head.headers),
         login,
-        has_https_origin: header(&head.headers, ORIGIN).starts_with("https://"),
-        cache_control: header(&head.headers, CACHE_CONTROL).to_owned(),
+        has_https_origin: request_headers::text(&head.headers, &ORIGIN).starts_with("https://"),
+        cache_control: request_headers::text(&head.headers, &CACHE_CONTROL).to_owned(),
         route: route.pattern,
         params,
         path_param: tail,
@@ -382,7 +383,10 @@ async fn handle<B: RequestBody>(
         Some(forwarded) => Box::pin(forward_or_run(api, route, forwarded, cx)).await,
         None => run_handler(api, route, cx).await,
     };
-    api.metrics.record_request(route.method, route.pattern, started.elapsed());
+    route
+        .durations
+        .get_or_init(|| api.metrics.request_durations(route.method, route.pattern))
+        .record(started.elapsed());
     result
 }
 
@@ -627,7 +631,10 @@ fn reject_enterprise_params(route: &Route, params: &QueryParams, headers: &Heade
             return Err(ApiError::bad_request(format!("Invalid query parameter: {name:?} - {reason}")));
         }
     }
-    if route.is_namespaced && !matches!(header(headers, HEADER), "" | "default") && params.value("ns").is_empty() {
+    if route.is_namespaced
+        && !matches!(request_headers::text(headers, &HEADER), "" | "default")
+        && params.value("ns").is_empty()
+    {
         return Err(ApiError::bad_request(format!("Invalid header: \"X-Consul-Namespace\" - {NO_NAMESPACES}")));
     }
     Ok(())

@@ -2,12 +2,9 @@
 
 use std::net::IpAddr;
 
-use http::{
-    HeaderMap, HeaderName,
-    header::{AUTHORIZATION, AsHeaderName},
-};
+use http::{HeaderMap, HeaderName, header::AUTHORIZATION};
 
-use crate::{forward, params::QueryParams, reply::RequestSource};
+use crate::{forward, params::QueryParams, reply::RequestSource, request_headers};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
@@ -18,7 +15,9 @@ pub(super) fn wants_pretty(query: &str) -> bool {
 
 /// The client's address: as reported by a proxy or the forwarding agent, else the peer of the connection.
 pub(super) fn client_ip(peer: RequestSource, headers: &HeaderMap) -> Option<IpAddr> {
-    let first = |name: HeaderName| header(headers, name).split(',').next().unwrap_or_default().trim().parse().ok();
+    let first = |name: HeaderName| {
+        request_headers::text(headers, &name).split(',').next().unwrap_or_default().trim().parse().ok()
+    };
     match peer {
         RequestSource::Agent => first(forward::CLIENT_IP_HEADER),
         RequestSource::Tcp(address) => Some(first(FORWARDED_FOR).unwrap_or_else(|| address.ip().to_canonical())),
@@ -29,15 +28,12 @@ pub(super) fn client_ip(peer: RequestSource, headers: &HeaderMap) -> Option<IpAd
 /// The request's token: `?token=`, `X-Consul-Token`, or a bearer token.
 pub(super) fn request_token<'a>(params: &'a QueryParams, headers: &'a HeaderMap) -> &'a str {
     let bearer = || {
-        let (scheme, token) = header(headers, AUTHORIZATION).trim().split_once(' ')?;
+        let (scheme, token) = request_headers::text(headers, &AUTHORIZATION).trim().split_once(' ')?;
         scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
     };
-    let candidates = [params.value("token"), header(headers, forward::TOKEN_HEADER), bearer().unwrap_or_default()];
+    let candidates =
+        [params.value("token"), request_headers::text(headers, &forward::TOKEN_HEADER), bearer().unwrap_or_default()];
     candidates.into_iter().find(|token| !token.is_empty()).unwrap_or_default()
-}
-
-pub(super) fn header(headers: &HeaderMap, name: impl AsHeaderName) -> &str {
-    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 /// Whether `Accept` prefers text to JSON. A client that takes both gets JSON.
