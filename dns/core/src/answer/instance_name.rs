@@ -170,6 +170,7 @@ impl<'q> ServiceRequest<'q, '_> {
             has_weights: config.policy.is_rfc_mode() || traffic_rule.is_some(),
             zone: config.preferred_zone(name).filter(|_| context.is_for_client && !is_one_instance),
             near,
+            omits_distant: near.is_some() && !out.needs_distant_instances,
             dead_hosts: &out.dead_hosts,
         };
         let selection = picker.selections.select(name, rendered, &inputs);

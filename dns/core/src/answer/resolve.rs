@@ -151,7 +151,8 @@ fn resolve_target<'a>(
     NameResolution::in_context(context)
 }
 
-/// Adds the records of a name's instances. If their host names turn out not to resolve, it selects again with that knowledge.
+/// Adds the records of a name's instances. If their host names turn out not to resolve, or the nearest ones are too few, it
+/// selects again with that knowledge.
 fn resolve_instances<'a>(
     name: &impl InstanceName<'a>,
     query: &RecordQuery<'a>,
@@ -164,10 +165,12 @@ fn resolve_instances<'a>(
     loop {
         let known_dead = out.dead_hosts.len();
         let resolution = select_and_add_records(name, query, context, picker, out);
-        if out.dead_hosts.len() == known_dead || out.is_unresolved() || repeats_left == 0 {
+        let has_learned = std::mem::take(&mut picker.draw.lacks_distant_instances) || out.dead_hosts.len() > known_dead;
+        if !has_learned || out.is_unresolved() || repeats_left == 0 {
             return resolution;
         }
         repeats_left -= 1;
+        out.needs_distant_instances = true;
         out.discard_records();
     }
 }

@@ -97,6 +97,8 @@ pub struct Answer<'a> {
     /// Whether one of them is a name of our own, so that the records depend on other entries of the catalog.
     pub(crate) has_followed_own_name: bool,
     pub(super) dead_hosts: Vec<DeadHost<'a>>,
+    /// Whether the nearest instances have not been enough for it.
+    pub(super) needs_distant_instances: bool,
     /// Parts of the catalog that the answer needs and that are not held here. Until they are, the answer is not valid.
     pub(super) missing_data: Vec<MissingData>,
     /// Whether it needs the list of datacenters.

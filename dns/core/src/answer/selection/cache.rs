@@ -83,11 +83,13 @@ impl SelectionCache {
             has_weights,
             zone,
             near,
+            omits_distant,
             dead_hosts: _,
         } = inputs;
         self.key.0.clear();
         (name, criteria, purpose, read_scope.nodes_id(), config.id()).hash(&mut self.key);
-        (fail_open.map(|rule| rule.below), shares, draws_group, has_weights, zone, near).hash(&mut self.key);
+        (fail_open.map(|rule| rule.below), shares, draws_group, has_weights, zone).hash(&mut self.key);
+        (near, omits_distant).hash(&mut self.key);
         let key = self.key.0.as_slice();
         let hash = self.hasher.hash_one(key);
         let has_key = |cached: &CachedSelection| *cached.key == *key;

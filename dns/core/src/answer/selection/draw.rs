@@ -19,6 +19,10 @@ pub(in crate::answer) struct InstanceDraw {
     drawn: Vec<SelectedInstance>,
     /// The tiers that follow the current one.
     tiers: Range<usize>,
+    /// Whether the selection omits the tiers after them.
+    is_cut: bool,
+    /// Whether the answer has asked for an instance of such a tier.
+    pub(in crate::answer) lacks_distant_instances: bool,
     /// The classes of the current tier, with the positions that are left.
     classes: Vec<WeightClass>,
     /// The sum of `max_weight` over these positions.
@@ -49,6 +53,7 @@ impl InstanceDraw {
         });
         let pool = chosen.or(selection.pools.last());
         self.tiers = pool.map_or(0..0, |pool| pool.tiers.clone());
+        self.is_cut = pool.is_some_and(|pool| pool.is_cut);
         pool.map_or(0, |pool| pool.len)
     }
 
@@ -72,6 +77,7 @@ impl InstanceDraw {
     }
 
     fn start_tier(&mut self, selection: &InstanceSelection) -> Option<()> {
+        self.lacks_distant_instances |= self.is_cut && self.tiers.is_empty();
         let tier = selection.tiers.get(self.tiers.next()?)?;
         self.classes.clear();
         self.classes.extend_from_slice(selection.classes.get(tier.clone())?);

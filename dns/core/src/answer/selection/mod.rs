@@ -46,6 +46,10 @@ use super::{
 };
 use crate::{answer_config::AnswerConfig, locality::LocalityId};
 
+/// The number of instances of a pool after which a selection by distance may end. Each client has a selection of its own,
+/// and few answers have more instances.
+const NEAREST_INSTANCES: usize = 128;
+
 /// Everything that a selection depends on, besides the version of the service.
 #[derive(Clone, Copy)]
 pub(super) struct SelectionInputs<'q> {
@@ -64,6 +68,8 @@ pub(super) struct SelectionInputs<'q> {
     pub(super) zone: Option<LocalityId>,
     /// The distances by which instances are sorted.
     pub(super) near: Option<NodeDistances<'q>>,
+    /// Whether the tiers after the [`NEAREST_INSTANCES`] are left out.
+    pub(super) omits_distant: bool,
     pub(super) dead_hosts: &'q [DeadHost<'q>],
 }
 
@@ -131,7 +137,10 @@ struct InstancePool {
     tiers: Range<usize>,
     /// The share of the answers that come from it.
     share: f64,
+    /// The number of its instances, with those that are left out.
     len: usize,
+    /// Whether distant instances are left out.
+    is_cut: bool,
 }
 
 /// Instances of one chunk that are equal for a selection.
@@ -196,7 +205,7 @@ impl InstanceSelection {
 
     /// Whether every answer has the same instances, and every order has the same chance.
     pub(super) fn is_uniform(&self) -> bool {
-        matches!(&*self.classes, [only] if only.is_even)
+        matches!(&*self.classes, [only] if only.is_even) && !self.pools.iter().any(|pool| pool.is_cut)
     }
 
     /// Whether instances of one tier differ in their weights.
@@ -238,7 +247,7 @@ impl InstanceSelection {
         placed.sort_unstable_by_key(|group| (group.pool, group.tier, group.class, group.chunk));
         former_list.instances.clone_from(&self.instances);
         former_list.runs.clone_from(&self.runs);
-        self.list_instances(placed, former_list, inputs.has_weights);
+        self.list_instances(placed, former_list, inputs);
     }
 
     /// Adds the group, unless it is left out. Consul mode ignores priorities, except that of the nearest.
@@ -268,7 +277,7 @@ impl InstanceSelection {
     }
 
     /// Lists the instances of sorted groups.
-    fn list_instances(&mut self, placed: &[PlacedGroup], former: &FormerList, has_weights: bool) {
+    fn list_instances(&mut self, placed: &[PlacedGroup], former: &FormerList, inputs: &SelectionInputs<'_>) {
         self.instances.clear();
         self.runs.clear();
         self.classes.clear();
@@ -278,16 +287,21 @@ impl InstanceSelection {
             let first_tier = self.tiers.len();
             let first_instance = self.instances.len();
             for tier in pool.chunk_by(|one, next| one.tier == next.tier) {
+                if inputs.omits_distant && self.instances.len() - first_instance >= NEAREST_INSTANCES {
+                    break;
+                }
                 let first_class = self.classes.len();
                 for class in tier.chunk_by(|one, next| one.class == next.class) {
-                    self.add_class(class, former, has_weights);
+                    self.add_class(class, former, inputs.has_weights);
                 }
                 self.tiers.push(first_class..self.classes.len());
             }
+            let len = pool.iter().map(|group| group.members.count_ones() as usize).sum();
             self.pools.push(InstancePool {
                 tiers: first_tier..self.tiers.len(),
                 share: pool.first().map_or(1.0, |group| self.rules.share_of(group.pool)),
-                len: self.instances.len() - first_instance,
+                len,
+                is_cut: self.instances.len() - first_instance < len,
             });
         }
         self.runs.sort_unstable_by_key(|run| (run.chunk, run.members));
