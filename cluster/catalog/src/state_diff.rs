@@ -5,7 +5,10 @@ use std::{net::IpAddr, sync::Arc};
 use imbl::HashMap;
 use usher_model::FoldedName;
 
-use super::{entry::NodeEntry, state::CatalogState};
+use super::{
+    entry::{InstanceList, NodeEntry},
+    state::CatalogState,
+};
 
 /// Folded names of entries that differ between two states: added, changed or removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +24,20 @@ impl CatalogState {
             services: changed_names(&self.services, &earlier.services),
             nodes: changed_names(&self.nodes, &earlier.nodes),
         }
+    }
+
+    /// The addresses of the nodes and instances that differ from those of an earlier state, possibly with duplicates.
+    pub fn changed_addresses(&self, earlier: &Self) -> impl Iterator<Item = IpAddr> {
+        let StateDiff { services, nodes } = self.diff_since(earlier);
+        let nodes = nodes.iter().flat_map(|name| [self, earlier].map(|state| state.nodes.get(name))).flatten();
+        let mut addresses: Vec<_> = nodes.filter_map(|entry| entry.address.ip()).collect();
+        let none = InstanceList::default();
+        for name in services {
+            let [new, old] = [self, earlier].map(|state| state.services.get(&name).map_or(&none, |it| &it.instances));
+            let changed = new.changes_since(old).flat_map(|change| change.before().into_iter().chain(change.after()));
+            addresses.extend(changed.filter_map(|instance| instance.own_ip()));
+        }
+        addresses.into_iter()
     }
 }
 

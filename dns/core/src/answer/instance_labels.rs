@@ -60,6 +60,12 @@ pub(crate) fn matches_label(instance: &ServiceInstance, name: &[u8]) -> bool {
     InstanceLabel::new(instance).matches(name)
 }
 
+/// Both labels of an instance, without their length bytes.
+pub(super) fn labels_of(instance: &ServiceInstance) -> [Vec<u8>; 2] {
+    let InstanceLabel { id, full, .. } = InstanceLabel::new(instance);
+    [id, full].map(|label| label.get(1..).debug_unwrap().to_vec())
+}
+
 #[derive(Clone, Copy, Debug)]
 enum LabelForm {
     Id,
@@ -93,10 +99,25 @@ impl InstanceLabels {
 
     /// The indexes of the instances that have the label `name`, in order.
     pub(super) fn instances_with<'s>(&'s self, name: &'s [u8]) -> impl Iterator<Item = u32> + Clone + 's {
-        let first = self.sorted.partition_point(|it| folded(text_of(&self.by_index, *it)).lt(folded(name)));
-        let is_same = |it: &&(u32, LabelForm)| text_of(&self.by_index, **it).eq_ignore_ascii_case(name);
-        let count = self.sorted.iter().skip(first).take_while(is_same).count();
-        self.sorted.iter().skip(first).take(count).map(|(index, _)| *index)
+        self.entries_with(name).map(|(index, _)| *index)
+    }
+
+    fn entries_with(&self, name: &[u8]) -> std::slice::Iter<'_, (u32, LabelForm)> {
+        let order = |entry: &(u32, LabelForm)| folded(text_of(&self.by_index, *entry)).cmp(folded(name));
+        let first = self.sorted.partition_point(|entry| order(entry).is_lt());
+        let end = self.sorted.partition_point(|entry| order(entry).is_le());
+        self.sorted.get(first..end).debug_unwrap().iter()
+    }
+
+    /// The label with its node of the first instance that has the label `name`, without its length byte.
+    pub(super) fn full_label_of_first(&self, name: &[u8]) -> Option<&[u8]> {
+        Some(text_of(&self.by_index, (self.entries_with(name).next()?.0, LabelForm::IdWithNode)))
+    }
+
+    /// The label `name` as answers spell it, after its length byte; `None` if they have it for no instance.
+    pub(super) fn shown_spelling(&self, name: &[u8]) -> Option<&[u8]> {
+        let mut shown = self.entries_with(name).filter_map(|(index, _)| self.shown(*index));
+        shown.find(|label| label.get(1..).is_some_and(|text| text.eq_ignore_ascii_case(name)))
     }
 
     /// The label in answers of the instance at `index`.

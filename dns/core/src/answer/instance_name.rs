@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Maximum TTL in seconds of a service whose traffic is shifting: an instance drains, or shares divide it.
-const SHIFTING_TTL: u32 = 1;
+pub(super) const SHIFTING_TTL: u32 = 1;
 
 /// A name that stands for instances.
 pub(super) trait InstanceName<'a> {

@@ -70,6 +70,7 @@ mod reverse;
 pub(crate) mod selection;
 mod service;
 mod service_type;
+pub(crate) mod single_instances;
 mod spelled_address;
 pub(crate) mod stable_instances;
 mod stable_labels;

@@ -10,6 +10,7 @@
 //! on more than the name: sorting by the client's location, prepared queries, and combinations of tags. Revisions are
 //! the same on all servers, so versions and serials are too: a secondary may transfer from any of them.
 
+mod encoded_records;
 mod messages;
 mod records;
 mod request;

@@ -15,6 +15,7 @@ use usher_catalog::{
     CatalogState, ChangeSet, KnownCatalog,
     acl::Secret,
     command::{Command, Deregistration, Registration},
+    fail_open::FailOpenRule,
     service_rules::RuleChange,
     signing_keys::{SigningChange, SigningKey},
     traffic::{TrafficRule, TrafficShare},
@@ -36,6 +37,7 @@ use crate::{
 };
 
 const ORIGIN: &[u8] = b"\x06consul";
+const REVERSE_ORIGIN: &[u8] = b"\x0210\x07in-addr\x04arpa";
 
 /// The keys of signed zones.
 static SIGNING_KEYS: LazyLock<Vec<SigningKey>> = LazyLock::new(|| {
@@ -195,6 +197,11 @@ fn apply_random(fixture: &mut ZoneFixture, change: (u8, u8, u8)) {
             };
             fixture.apply(Command::Register(registration));
         }
+        3 if one % 4 == 0 => {
+            let rule =
+                FailOpenRule { pattern: ["a", "*"][usize::from(other % 2)].into(), below: 1 + one % 99, until: None };
+            fixture.apply(Command::FailOpen(RuleChange::Set(rule)));
+        }
         _ => {
             let address = match other % 4 {
                 0 => String::new(),
@@ -206,7 +213,14 @@ fn apply_random(fixture: &mut ZoneFixture, change: (u8, u8, u8)) {
             let mut service = service(&id, ["a", "b", "c", "t1.b"][usize::from(other % 4)], &address);
             service.tags = vec![format!("t{}", one % 3), "_odd.Tag".to_owned()];
             service.port = i64::from(action % 9);
-            service.meta = BTreeMap::from([("v".to_owned(), (action % 2).to_string())]);
+            service.draining = action % 11 == 0;
+            service.tags.extend((one % 13 == 0).then(|| "mongodb".to_owned()));
+            let (key, value) = match other % 3 {
+                0 => ("v", (action % 2).to_string()),
+                1 => ("dns-label", format!("s{}", action % 7)),
+                _ => ("dns-tlsa", format!("3 1 0 0{}", one % 2)),
+            };
+            service.meta = BTreeMap::from([(key.to_owned(), value)]);
             let address = format!("10.0.0.{}", one % 5);
             fixture.register(&node, &address, Some(service));
         }
@@ -214,16 +228,23 @@ fn apply_random(fixture: &mut ZoneFixture, change: (u8, u8, u8)) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
 
     #[test]
     #[ignore = "needs time"]
     fn incremental_transfers_match_a_full_one(
         is_signed in any::<bool>(),
+        origin in prop::sample::select(&[ORIGIN, ORIGIN, REVERSE_ORIGIN]),
         steps in prop::collection::vec((any::<(u8, u8, u8)>(), 0..4_u8), 1..80),
     ) {
-        let policy = DnsPolicy { dnssec: is_signed, sign_transfers: is_signed, ..DnsPolicy::default() };
-        let mut fixture = ZoneFixture::new(policy, ORIGIN);
+        let policy = DnsPolicy {
+            dnssec: is_signed,
+            sign_transfers: is_signed,
+            service_ttl: vec![("*".to_owned(), Duration::from_secs(30))],
+            zone_cuts: vec!["10.in-addr.arpa".to_owned()],
+            ..DnsPolicy::default()
+        };
+        let mut fixture = ZoneFixture::new(policy, origin);
         let mut day = 20_000;
         if is_signed {
             fixture.publish();
@@ -261,10 +282,14 @@ proptest! {
             *serial = newest.serial();
             prop_assert_eq!(&*held, &records(newest));
             let mut rebuilt = ZoneBuilder::default();
-            ZoneVersion::next(None, &mut rebuilt, &fixture.source(), ORIGIN, (fixture.index, false), fixture.now);
+            ZoneVersion::next(None, &mut rebuilt, &fixture.source(), origin, (fixture.index, false), fixture.now);
             // Another server, which starts now, has the same records. Its serial is new, and so is the SOA's signature.
-            let [here, there] = [&fixture.builder, &rebuilt].map(|it| it.parts.without(&ZonePart::SoaSignature));
-            prop_assert_eq!(here, there);
+            let [here, there] = [&fixture.builder, &rebuilt].map(|builder| {
+                let parts = builder.parts.without(&ZonePart::SoaSignature);
+                parts.values().flat_map(|part| part.records.iter().map(<[u8]>::to_vec)).collect::<BTreeSet<_>>()
+            });
+            let differing = here.symmetric_difference(&there).map(|record| name_at_start(record));
+            prop_assert_eq!(Vec::from_iter(differing), [""; 0]);
         }
     }
 }
@@ -369,6 +394,19 @@ fn a_service_at_a_name_of_ours_follows_the_address_of_that() {
 }
 
 #[test]
+fn the_tlsa_records_of_a_target_follow_its_instance() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    for value in ["3 1 0 45", "3 1 0 67"] {
+        let meta = [("dns-tlsa".to_owned(), value.to_owned())].into();
+        fixture.register("n1", "10.0.0.1", Some(Service { meta, ..service("m1", "mail", "") }));
+        fixture.publish();
+        let text = fixture.text();
+        let held = text.iter().filter_map(|it| it.strip_prefix("_80._tcp.n1.node.dc1.consul. 0 IN TLSA "));
+        assert_eq!(Vec::from_iter(held), [value]);
+    }
+}
+
+#[test]
 fn a_zone_without_name_servers_has_no_version() {
     let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
     fixture.apply(Command::Deregister(Deregistration { node: "n1".into(), ..Deregistration::default() }));
@@ -393,7 +431,7 @@ fn delegated_zones_are_not_transferred() {
         "the server's address comes along: {transferred:#?}"
     );
     assert!(!transferred.contains("consul.service.dc1.consul. 0 IN A 10.0.0.1"), "{transferred:#?}");
-    let mut reverse = ZoneFixture::new(policy, b"\x0210\x07in-addr\x04arpa");
+    let mut reverse = ZoneFixture::new(policy, REVERSE_ORIGIN);
     reverse.publish();
     let transferred = reverse.text();
     assert!(transferred.contains("1.0.0.10.in-addr.arpa. 0 IN PTR n1.node.dc1.consul."), "{transferred:#?}");

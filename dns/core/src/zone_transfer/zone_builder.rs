@@ -13,10 +13,10 @@ use usher_model::FoldedName;
 use super::{
     signed_names::SignedNames,
     transfer_signer::TransferSigner,
-    zone_content::{PartRecords, ZoneContent, ZonePart},
+    zone_content::{PartRecords, ZoneContent, ZonePart, is_spelled_address},
     zone_diff::{RecordDiff, ZoneDiff},
 };
-use crate::answer::AnswerContext;
+use crate::answer::{AnswerContext, single_instances::InstanceNames};
 
 /// The zone as of its last update.
 #[derive(Default)]
@@ -84,16 +84,23 @@ impl ZoneBuilder {
         self.diff.is_recorded = record_changes;
         let is_reverse = source.context.config.domain_of(origin).is_none();
         let previous = self.state.replace(source.state.clone()).filter(|_| source.same_settings);
-        let parts = match previous {
-            _ if is_reverse => self.with_existing(source.state.addresses().map(ZonePart::Address)),
-            Some(previous) => self.changed_parts(&source.state, &previous),
-            None => {
+        let mut parts = match (previous.as_deref(), is_reverse) {
+            (Some(previous), true) => source.state.changed_addresses(previous).map(ZonePart::Address).collect(),
+            (Some(previous), false) => self.changed_parts(&source.state, previous),
+            (None, true) => self.with_existing(source.state.addresses().map(ZonePart::Address)),
+            (None, false) => {
                 let services = source.state.folded_service_names().map(ZonePart::Service);
                 self.with_existing(services.chain(source.state.folded_node_names().map(ZonePart::Node)))
             }
         };
-        for part in parts.into_iter().chain([ZonePart::Texts, ZonePart::Apex]) {
+        parts.extend([ZonePart::Texts, ZonePart::Apex]);
+        while let Some(part) = parts.pop_first() {
             let records = zone.records_of(&part);
+            if let ZonePart::Service(name) = &part {
+                let has_same_inputs = self.parts.get(&part).is_some_and(|it| it.shared_inputs == records.shared_inputs);
+                let earlier = if has_same_inputs { previous.as_deref() } else { None };
+                parts.extend(self.instance_parts(name, &source.state, earlier, &zone));
+            }
             self.put(part, records, &mut zone);
         }
         self.update_signatures(&source.context, origin);
@@ -178,6 +185,24 @@ impl ZoneBuilder {
             .collect()
     }
 
+    /// The parts of a service's instances that may differ from those of an `earlier` state, or else all of them.
+    fn instance_parts(
+        &self,
+        service: &FoldedName,
+        state: &CatalogState,
+        earlier: Option<&CatalogState>,
+        zone: &ZoneContent<'_>,
+    ) -> Vec<ZonePart> {
+        let part = |label| ZonePart::Instance(service.clone(), label);
+        let [names, earlier] = [Some(state), earlier].map(|state| zone.instance_names(state?.stored_service(service)?));
+        if let (Some(names), Some(earlier)) = (names, earlier) {
+            return names.labels_changed_since(earlier).into_iter().map(part).collect();
+        }
+        let following = self.parts.range(part(Box::default())..).map(|(part, _)| part);
+        let existing = following.take_while(|part| matches!(part, ZonePart::Instance(own, _) if own == service));
+        existing.cloned().chain(names.into_iter().flat_map(InstanceNames::labels).map(part)).collect()
+    }
+
     /// `parts`, and all parts the zone has but for those of signatures.
     fn with_existing(&self, parts: impl Iterator<Item = ZonePart>) -> BTreeSet<ZonePart> {
         parts.chain(self.parts.keys().filter(|part| !part.is_signature()).cloned()).collect()
@@ -189,27 +214,24 @@ impl ZoneBuilder {
             return;
         }
         let before = self.parts.get(&part).cloned().unwrap_or_default();
-        if before == records {
-            return;
-        }
         let target_set = |records: &PartRecords| records.targets.iter().cloned().collect::<BTreeSet<_>>();
         let (old, new) = (target_set(&before), target_set(&records));
-        self.replace(part, records);
-        for target in new.difference(&old) {
-            let uses = self.uses.entry(target.clone()).or_default();
-            *uses += 1;
-            if *uses == 1 {
-                let part = ZonePart::Target(target.clone());
+        if before != records {
+            self.replace(part, records);
+        }
+        for target in old.union(&new) {
+            let former_uses = self.uses.remove(target).unwrap_or(0);
+            let uses = former_uses + usize::from(new.contains(target)) - usize::from(old.contains(target));
+            let part = ZonePart::Target(target.clone());
+            if uses == 0 {
+                self.replace(part, PartRecords::default());
+                continue;
+            }
+            self.uses.insert(target.clone(), uses);
+            // TLSA records change with the instances that refer to them.
+            if former_uses == 0 || !is_spelled_address(target) {
                 let records = zone.records_of(&part);
                 self.replace(part, records);
-            }
-        }
-        for target in old.difference(&new) {
-            let Some(uses) = self.uses.get_mut(target) else { continue };
-            *uses -= 1;
-            if *uses == 0 {
-                self.uses.remove(target);
-                self.replace(ZonePart::Target(target.clone()), PartRecords::default());
             }
         }
     }

@@ -2,10 +2,11 @@
 //!
 //! | entry | names |
 //! |---|---|
-//! | service | `S.service`, `TAG.S.service`, `S.service.PORT.port`; `_S._tcp.service`, `_S._TAG.service`; its DNS-SD instances; TLSA names of its ports |
-//! | its stable names | `S.instance`, `LABEL.S.instance`; `_NAME._tcp.S.instance` and `_udp`, for ports and tags |
+//! | service | `S.service`, `TAG.S.service`, `S.service.PORT.port`; `_S._tcp.service`, `_S._TAG.service` |
+//! | its stable names | `S.instance`; `_NAME._tcp.S.instance` and `_udp`, for ports and tags |
+//! | a label of its instances | `LABEL.S.instance`, `LABEL._S._tcp.service` |
 //! | node | `N.node` |
-//! | SRV target | `HEX.addr.DATACENTER`; TLSA names of its ports |
+//! | a target, which these refer to | `HEX.addr.DATACENTER`; the TLSA name of a port, at a service, a node or an SRV target |
 //! | address | its reverse name |
 //! | TXT records from updates | the name of each |
 //! | zone | SOA, NS, `ns`, the DNS-SD browsing names, and the NS records of delegated zones |
@@ -16,38 +17,38 @@
 //! the part of the service that answers for it.
 //!
 //! Left out are names with a label `*`: in a zone they would be wildcards (RFC 4592), which the server does not have.
-//! Of more than [`DnsPolicy::rrset_max`] records of one type at a name, a part is kept: BIND refuses a zone with more.
-//! The choice depends on the records alone, so that it is the same on every server and rarely changes.
-//!
-//! [`DnsPolicy::rrset_max`]: crate::policy::DnsPolicy::rrset_max
 //!
 //! A CNAME record is the only one at its name (RFC 1034 3.6.2). So a service whose address is a host name has CNAME
 //! records at its plain names, and SRV records at those that begin with `_`.
 
 use std::{
     collections::BTreeSet,
-    hash::Hasher as _,
     net::IpAddr,
     sync::{Arc, LazyLock},
 };
 
-use siphasher::sip::SipHasher13;
 use usher_catalog::ServiceEntry;
 use usher_invariant::DebugUnwrap as _;
 use usher_model::FoldedName;
 
-use super::{records::SortedRecords, signed_names::NameKey};
+use super::{
+    encoded_records::{EncodedRecord, RecordEncoder, limit_rrsets},
+    records::SortedRecords,
+    signed_names::NameKey,
+};
 use crate::{
-    answer::{Answer, AnswerContext, AnswerLimit, InstancePicker, answer},
-    record_types::TYPES,
+    answer::{
+        Answer, AnswerContext, AnswerLimit, InstancePicker, answer,
+        single_instances::{FirstLabel, InstanceNames, SharedInputs},
+    },
+    record_types::{TYPES, TypeEntry, by_code},
     update::texts::{TEXTS_NODE, name_of_id},
     wire::{
-        HEADER, IN,
+        IN,
         name::{RecordName, encode_name, split_label},
-        record::{RecordData, ResourceRecord},
+        record::RecordData,
         request::DnsRequest,
         rtype,
-        writer::{CompressionState, MessageSection, MessageWriter, NameStyle},
     },
 };
 
@@ -67,8 +68,10 @@ const ADDR: &[u8] = b"\x04addr";
 pub(super) enum ZonePart {
     Apex,
     Service(FoldedName),
+    /// The names of a service's single instances that begin with one label.
+    Instance(FoldedName, FirstLabel),
     Node(FoldedName),
-    /// The target of SRV records, by its labels.
+    /// A name that several parts may refer to, by its labels.
     Target(Arc<[u8]>),
     Address(IpAddr),
     /// The TXT records that clients have registered, at any names.
@@ -92,10 +95,12 @@ impl ZonePart {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PartRecords {
     pub(super) records: SortedRecords,
-    /// Names that SRV records here refer to and that no other part has.
+    /// The [targets](ZonePart::Target) that this part refers to.
     pub(super) targets: Vec<Arc<[u8]>>,
     /// Whether the records depend on other parts, because aliases to names of ours were followed.
     pub(super) depends_on_others: bool,
+    /// In the part of a service: the inputs with which the parts of its instances are built.
+    pub(super) shared_inputs: Option<SharedInputs>,
 }
 
 /// Builds the parts of one zone for one revision.
@@ -103,7 +108,7 @@ pub(super) struct ZoneContent<'v> {
     context: AnswerContext<'v>,
     /// The zone's labels, lower case.
     origin: &'v [u8],
-    compression: CompressionState,
+    encoder: RecordEncoder,
 }
 
 /// Records and names collected for one part.
@@ -113,21 +118,9 @@ struct FoundRecords {
     service: Option<String>,
     records: Vec<Vec<u8>>,
     targets: BTreeSet<Vec<u8>>,
-    instances: BTreeSet<Vec<u8>>,
-    /// Names at which the ports of SRV targets may have TLSA records.
+    /// Names at which the ports of a service, a node or SRV targets may have TLSA records.
     ports: BTreeSet<Vec<u8>>,
     depends_on_others: bool,
-}
-
-/// A record of an answer in wire format.
-struct EncodedRecord {
-    owner: Vec<u8>,
-    rtype: u16,
-    /// That of an SRV record, otherwise 0.
-    priority: u16,
-    /// Whether it is a TXT record from an update.
-    is_update: bool,
-    bytes: Vec<u8>,
 }
 
 impl From<SortedRecords> for PartRecords {
@@ -138,7 +131,7 @@ impl From<SortedRecords> for PartRecords {
 
 impl<'v> ZoneContent<'v> {
     pub(super) fn new(context: AnswerContext<'v>, origin: &'v [u8]) -> Self {
-        Self { context: context.for_zone_content(), origin, compression: CompressionState::default() }
+        Self { context: context.for_zone_content(), origin, encoder: RecordEncoder::default() }
     }
 
     /// The records of a part; none if it is not in this zone.
@@ -146,18 +139,17 @@ impl<'v> ZoneContent<'v> {
         // The fixed seed makes every server choose the same instances.
         let mut picker = InstancePicker::new(0);
         let mut found = FoundRecords::default();
+        let mut shared_inputs = None;
         match part {
             ZonePart::Apex => self.add_apex(&mut picker, &mut found),
             ZonePart::Service(name) => {
                 if let Some(entry) = self.context.catalog.stored_service(name) {
                     self.add_service(name, entry, &mut picker, &mut found);
+                    shared_inputs = self.instance_names(entry).map(|names| names.shared_inputs(name, &self.context));
                 }
             }
-            ZonePart::Node(name) => {
-                for form in ["", "dc"] {
-                    self.add_names(&format!("{name}.node"), form, &TYPES_AT_NAMES, &mut picker, &mut found);
-                }
-            }
+            ZonePart::Instance(service, label) => self.add_instance(service, label, &mut picker, &mut found),
+            ZonePart::Node(name) => self.add_node(name, &mut picker, &mut found),
             ZonePart::Target(labels) => self.add_records_at(labels, &TYPES_AT_NAMES, &mut picker, &mut found),
             ZonePart::Texts => self.add_texts(&mut picker, &mut found),
             // These are made from the other parts.
@@ -173,7 +165,12 @@ impl<'v> ZoneContent<'v> {
             records: SortedRecords::new(found.records.iter().map(Vec::as_slice).collect()),
             targets: found.targets.into_iter().map(Arc::from).collect(),
             depends_on_others: found.depends_on_others,
+            shared_inputs,
         }
+    }
+
+    pub(super) fn instance_names<'e>(&self, entry: &'e ServiceEntry) -> Option<InstanceNames<'e>> {
+        InstanceNames::of(entry, &self.context)
     }
 
     /// The zone's SOA record.
@@ -207,13 +204,50 @@ impl<'v> ZoneContent<'v> {
                 self.add_names(&format!("{name}.service.{port}.port"), form, &TYPES_AT_NAMES, picker, found);
             }
             for port in &port_numbers {
-                self.add_names(&format!("_{port}._tcp.{name}.service"), form, &[rtype::TLSA], picker, found);
+                found.ports.extend(self.labels_of(&format!("_{port}._tcp.{name}.service"), form));
             }
         }
-        self.add_stable_names(name, entry, tags.union(&ports), picker, found);
-        for labels in std::mem::take(&mut found.instances) {
-            self.add_records_at(&labels, &[rtype::SRV, rtype::TXT], picker, found);
+        self.add_stable_names(name, tags.union(&ports), picker, found);
+        self.find_tlsa_targets(picker, found);
+    }
+
+    fn add_instance(&mut self, service: &str, label: &[u8], picker: &mut InstancePicker, found: &mut FoundRecords) {
+        let catalog = self.context.catalog;
+        let Some(names) = catalog.stored_service(service).and_then(|entry| self.instance_names(entry)) else { return };
+        found.service = Some(service.to_owned());
+        let stable_label = [&[u8::try_from(label.len()).debug_unwrap()], label].concat();
+        let dns_sd_label = self.context.config.policy.is_rfc_mode().then(|| names.dns_sd_spelling(label)).flatten();
+        for form in ["", "dc"] {
+            if let Some(parent) = self.labels_of(&format!("{service}.instance"), form) {
+                let labels = [&stable_label[..], &parent].concat();
+                self.add_records_at(&labels, &[rtype::A, rtype::AAAA, rtype::SRV], picker, found);
+            }
+            if let (Some(label), Some(parent)) =
+                (dns_sd_label, self.labels_of(&format!("_{service}._tcp.service"), form))
+            {
+                self.add_records_at(&[label, &parent].concat(), &[rtype::SRV, rtype::TXT], picker, found);
+            }
         }
+        self.find_tlsa_targets(picker, found);
+    }
+
+    fn add_node(&mut self, name: &str, picker: &mut InstancePicker, found: &mut FoundRecords) {
+        for form in ["", "dc"] {
+            self.add_names(&format!("{name}.node"), form, &TYPES_AT_NAMES, picker, found);
+        }
+        // The TLSA records at a port of a node may be those of any service there.
+        let Some(entry) = self.context.catalog.stored_node(name) else { return };
+        let services = || entry.services.iter().filter(|service| service.address.is_empty());
+        let key = by_code(rtype::TLSA).and_then(TypeEntry::metadata_key).debug_unwrap();
+        if services().map(|service| &service.meta).chain([&entry.node.meta]).any(|meta| meta.contains_key(key)) {
+            let ports = services().flat_map(|it| it.ports.iter().map(|named| named.port).chain([it.port]));
+            found.ports.extend(ports.filter_map(|port| self.labels_of(&format!("_{port}._tcp.{name}.node"), "dc")));
+            self.find_tlsa_targets(picker, found);
+        }
+    }
+
+    /// Refers to those names of ports that have TLSA records. A service's name may be the SRV target of another service.
+    fn find_tlsa_targets(&mut self, picker: &mut InstancePicker, found: &mut FoundRecords) {
         for labels in std::mem::take(&mut found.ports) {
             let in_zone = self.context.config.origin_of(&labels) == Some(self.origin);
             if in_zone && !self.answered_records(&labels, rtype::TLSA, picker, &mut FoundRecords::default()).is_empty()
@@ -226,19 +260,13 @@ impl<'v> ZoneContent<'v> {
     fn add_stable_names<'n>(
         &mut self,
         name: &str,
-        entry: &ServiceEntry,
         tags_and_ports: impl Iterator<Item = &'n String> + Clone,
         picker: &mut InstancePicker,
         found: &mut FoundRecords,
     ) {
-        let labels: BTreeSet<String> =
-            entry.instances.iter().flat_map(|it| it.second_label().into_iter().chain([it.stable_label()])).collect();
         let all = format!("{name}.instance");
         for form in ["", "dc"] {
             self.add_names(&all, form, &[rtype::A, rtype::AAAA, rtype::SRV, rtype::TXT], picker, found);
-            for label in &labels {
-                self.add_names(&format!("{label}.{all}"), form, &[rtype::A, rtype::AAAA, rtype::SRV], picker, found);
-            }
             for selector in tags_and_ports.clone().filter(|selector| !selector.contains('.')) {
                 self.add_names(&format!("_{selector}._tcp.{all}"), form, &[rtype::SRV], picker, found);
                 self.add_names(&format!("_{selector}._udp.{all}"), form, &[rtype::SRV], picker, found);
@@ -246,7 +274,7 @@ impl<'v> ZoneContent<'v> {
         }
     }
 
-    /// Adds the records at a name under the zone's domain, or with `place` set to `dc`, under `<datacenter>.<domain>`.
+    /// Adds the records at a name under the zone's domain, or with `form` set to `dc`, under `<datacenter>.<domain>`.
     fn add_names(
         &mut self,
         head: &str,
@@ -255,13 +283,17 @@ impl<'v> ZoneContent<'v> {
         picker: &mut InstancePicker,
         found: &mut FoundRecords,
     ) {
-        let config = self.context.config;
-        let Some(domain) = config.domain_of(self.origin) else { return };
-        let mut labels = Vec::new();
-        if encode_name(head, &mut labels).is_ok() {
-            labels.extend_from_slice(if form.is_empty() { domain.wire() } else { domain.datacenter_domain() });
+        if let Some(labels) = self.labels_of(head, form) {
             self.add_records_at(&labels, rtypes, picker, found);
         }
+    }
+
+    fn labels_of(&self, head: &str, form: &str) -> Option<Vec<u8>> {
+        let domain = self.context.config.domain_of(self.origin)?;
+        let mut labels = Vec::new();
+        encode_name(head, &mut labels).ok()?;
+        labels.extend_from_slice(if form.is_empty() { domain.wire() } else { domain.datacenter_domain() });
+        Some(labels)
     }
 
     /// Adds the TXT records from updates. Other parts leave them out.
@@ -351,42 +383,34 @@ impl<'v> ZoneContent<'v> {
             return Vec::new();
         }
         found.depends_on_others |= response.has_followed_own_name;
+        self.encoder.limit_answers(&request, &mut response, self.context.config.policy.rrset_max());
         let mut encoded = Vec::with_capacity(response.answers.len() + response.additional.len());
+        let labels_of = |name: &RecordName<'_>| {
+            let (head, tail) = name.pieces(labels, &response.buffer);
+            [head, tail].concat()
+        };
         for record in response.answers.iter().chain(&response.additional) {
-            let (head, tail) = record.owner.pieces(labels, &response.buffer);
-            let owner = [head, tail].concat();
-            let (_, after_first_label) = split_label(&owner);
-            if owner != labels && after_first_label.starts_with(ADDR) {
+            let owner = labels_of(&record.owner);
+            if owner != labels && is_spelled_address(&owner) {
                 found.targets.insert(owner);
                 continue;
             }
-            let labels_of = |name: &RecordName<'_>| {
-                let (head, tail) = name.pieces(labels, &response.buffer);
-                [head, tail].concat()
-            };
-            match &record.data {
-                RecordData::Ptr(name) => _ = found.instances.insert(labels_of(name)),
-                RecordData::Srv(srv) => {
-                    let mut port = Vec::new();
-                    if encode_name(&format!("_{}._tcp", srv.port), &mut port).is_ok() {
-                        found.ports.insert([port, labels_of(&srv.target)].concat());
-                    }
+            if let RecordData::Srv(srv) = &record.data {
+                let (mut port, target) = (Vec::new(), labels_of(&srv.target));
+                if encode_name(&format!("_{}._tcp", srv.port), &mut port).is_ok() {
+                    found.ports.insert([&port[..], &target].concat().to_ascii_lowercase());
                 }
-                _ => {}
+                found.targets.extend(is_spelled_address(&target).then_some(target));
             }
-            let mut bytes = Vec::new();
-            let uncompressed = NameStyle { compress: false, share_targets: false };
-            let mut writer =
-                MessageWriter::begin(&mut bytes, &mut self.compression, &request, &response.buffer, 0, uncompressed);
-            writer.record(MessageSection::Answer, record);
-            writer.finish();
-            bytes.drain(..HEADER);
-            let is_update = matches!(record.data, RecordData::Raw(rtype::TXT, _));
-            let priority = if let RecordData::Srv(srv) = &record.data { srv.priority } else { 0 };
-            encoded.push(EncodedRecord { owner, rtype: record.data.rtype(), priority, is_update, bytes });
+            encoded.push(self.encoder.encode(owner, record, &request, &response.buffer));
         }
         encoded
     }
+}
+
+/// Whether a name is that of an SRV target that spells its address, whose records never change.
+pub(super) fn is_spelled_address(labels: &[u8]) -> bool {
+    split_label(labels).1.starts_with(ADDR)
 }
 
 /// Whether one of the labels is `*`.
@@ -403,26 +427,6 @@ fn has_wildcard_label(labels: &[u8]) -> bool {
         rest = after;
     }
     false
-}
-
-/// Keeps at most `max` records of each type at a name: those with the lowest SRV priorities, then the lowest hashes.
-fn limit_rrsets(encoded: &mut Vec<EncodedRecord>, max: usize) {
-    if encoded.len() <= max {
-        return;
-    }
-    let hash = |record: &EncodedRecord| {
-        let mut hasher = SipHasher13::new();
-        // The RDATA is behind the owner, type, class, TTL and length.
-        hasher.write(record.bytes.get(record.owner.len() + 1 + ResourceRecord::FIXED..).debug_unwrap());
-        hasher.finish()
-    };
-    encoded.sort_by_cached_key(|record| (record.rtype, record.priority, hash(record)));
-    let mut rtype = 0;
-    let mut count = 0;
-    encoded.retain(|record| {
-        count = if std::mem::replace(&mut rtype, record.rtype) == record.rtype { count + 1 } else { 1 };
-        count <= max
-    });
 }
 
 /// The reverse name of an address.
