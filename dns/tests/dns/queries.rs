@@ -106,14 +106,14 @@ fn the_nearest_come_first_up_to_the_limit() {
 #[test]
 fn distant_instances_follow_if_the_nearest_are_too_few() {
     let mut fixture = DnsFixture::new(DnsPolicy::default());
-    let nodes: Vec<String> = (0..250).map(|number| format!("m{number}")).collect();
-    let address = |number: usize| format!("10.0.1.{number}");
+    let nodes: Vec<String> = (0..350).map(|number| format!("m{number}")).collect();
+    let address = |number: usize| format!("10.0.{}.{}", 1 + number / 100, number % 100);
     for (number, node) in nodes.iter().enumerate() {
         fixture.add(node, &address(number), service("web", "", 80));
-        fixture.add(node, &address(number), service("proxied", &address(number / 200), 80));
+        fixture.add(node, &address(number), service("proxied", &address(number / 300), 80));
     }
     fixture.set_distances(&nodes.iter().zip(0..).map(|(node, at)| (node.as_str(), f64::from(at))).collect::<Vec<_>>());
-    for (name, service, limit, expected) in [("few", "web", 3, 3), ("all", "web", 0, 250), ("two", "proxied", 2, 2)] {
+    for (name, service, limit, expected) in [("few", "web", 3, 3), ("all", "web", 0, 350), ("two", "proxied", 2, 2)] {
         fixture.add_prepared_query(name, service, |query| {
             (query.service.near, query.service.limit) = ("m0".into(), limit)
         });

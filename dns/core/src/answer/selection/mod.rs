@@ -47,8 +47,8 @@ use super::{
 use crate::{answer_config::AnswerConfig, locality::LocalityId};
 
 /// The number of instances of a pool after which a selection by distance may end. Each client has a selection of its own,
-/// and few answers have more instances.
-const NEAREST_INSTANCES: usize = 128;
+/// and no datagram of 4,096 bytes has more records.
+const NEAREST_INSTANCES: usize = 256;
 
 /// Everything that a selection depends on, besides the version of the service.
 #[derive(Clone, Copy)]
