@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Maximum TTL in seconds of a service whose traffic is shifting: an instance drains, or shares divide it.
-pub(super) const SHIFTING_TTL: u32 = 1;
+const SHIFTING_TTL: u32 = 1;
 
 /// A name that stands for instances.
 pub(super) trait InstanceName<'a> {
@@ -157,7 +157,7 @@ impl<'q> ServiceRequest<'q, '_> {
             return None;
         };
         let config = context.config;
-        let is_one_instance = matches!(criteria, InstanceCriteria::Filter(filter) if filter.label.is_some());
+        let is_one_instance = criteria.is_one_instance();
         let traffic_rule = source.traffic_rule.filter(|_| !is_one_instance);
         let inputs = SelectionInputs {
             criteria,
@@ -230,7 +230,7 @@ impl<'a> FoundService<'a, '_> {
         }
         // All records of an RRset have the same TTL (RFC 2181 5.2).
         let is_shifting = rendered.has_last_resort || selection.rules.verdict.has_several_groups;
-        let ttl = if is_shifting { ttl.min(SHIFTING_TTL) } else { ttl };
+        let ttl = if is_shifting && !self.criteria.is_one_instance() { ttl.min(SHIFTING_TTL) } else { ttl };
         let is_limited = self.context.is_for_client && matches!(query.qtype, rtype::A | rtype::AAAA | rtype::ANY);
         let max_addresses = traffic_rule.map(|rule| rule.addresses).filter(|max| is_limited && *max > 0);
         Some(ServiceLookup {

@@ -48,7 +48,7 @@ impl ReadScope<'_> {
     }
 
     /// Whether a service may be returned.
-    pub(super) fn may_read_service(&self, name: &str) -> bool {
+    pub(crate) fn may_read_service(&self, name: &str) -> bool {
         self.is_allowed(&Permission::read(Resource::Service, name))
     }
 

@@ -1,24 +1,16 @@
 //! The names that stand for single instances of a service, for zones that have all of them: stable names, and those of DNS-SD.
 //!
 //! The records at such a name depend on the instances that have its first label, on those that share another label with them,
-//! and on the [`SharedInputs`] of their service.
+//! and on the fail-open rule of their service.
 
 use std::collections::BTreeSet;
 
 use usher_catalog::{ServiceEntry, ServiceInstance};
 
-use super::{context::AnswerContext, instance_labels, instance_name::SHIFTING_TTL, rendered_service::RenderedService};
+use super::{context::AnswerContext, instance_labels, rendered_service::RenderedService};
 
 /// A first label of these names in lower case, without its length byte.
 pub(crate) type FirstLabel = Box<[u8]>;
-
-/// The facts about a whole service that the records of its single instances depend on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SharedInputs {
-    ttl: u32,
-    is_mongodb: bool,
-    fails_open_below: Option<u8>,
-}
 
 /// The names of the instances in one version of a service.
 #[derive(Clone, Copy)]
@@ -32,21 +24,11 @@ impl<'a> InstanceNames<'a> {
         Some(Self { entry, rendered: RenderedService::of(entry, context.address_style())? })
     }
 
-    /// `service` is its name in lower case.
-    pub(crate) fn shared_inputs(self, service: &str, context: &AnswerContext<'_>) -> SharedInputs {
-        let ttl = context.config.service_ttl(service);
-        SharedInputs {
-            ttl: if self.rendered.has_last_resort { ttl.min(SHIFTING_TTL) } else { ttl },
-            is_mongodb: self.rendered.is_mongodb,
-            fails_open_below: context.catalog.fail_open_rule(service, context.now.into()).map(|rule| rule.below),
-        }
-    }
-
     pub(crate) fn labels(self) -> BTreeSet<FirstLabel> {
         self.entry.instances.iter().flat_map(|instance| labels_of(instance)).collect()
     }
 
-    /// The labels whose names may have other records than in an `earlier` version with the same shared inputs.
+    /// The labels whose names may have other records than in an `earlier` version with the same fail-open rule.
     pub(crate) fn labels_changed_since(self, earlier: InstanceNames<'_>) -> BTreeSet<FirstLabel> {
         let changes = self.entry.instances.changes_since(&earlier.entry.instances);
         let instances = changes.flat_map(|change| change.before().into_iter().chain(change.after()));

@@ -14,13 +14,17 @@ use proptest::prelude::*;
 use usher_catalog::{
     CatalogState, ChangeSet, KnownCatalog,
     acl::Secret,
+    authz::{CompiledRules, SourcedRule, TokenRules},
     command::{Command, Deregistration, Registration},
     fail_open::FailOpenRule,
     service_rules::RuleChange,
     signing_keys::{SigningChange, SigningKey},
     traffic::{TrafficRule, TrafficShare},
 };
-use usher_model::{Check, HealthStatus, Service};
+use usher_model::{
+    Check, HealthStatus, Service,
+    permission::{AccessLevel, AclRule, Resource},
+};
 
 use super::{
     TransferMessages, ZoneBuilder, ZoneSource, ZoneVersion,
@@ -53,6 +57,8 @@ struct ZoneFixture {
     config: AnswerConfig,
     origin: Vec<u8>,
     external_names: ExternalNames,
+    /// Those of the DNS token.
+    rules: Option<CompiledRules>,
     state: KnownCatalog,
     index: u64,
     builder: ZoneBuilder,
@@ -68,6 +74,7 @@ impl ZoneFixture {
             config,
             origin: origin.to_vec(),
             external_names,
+            rules: None,
             state,
             index: 0,
             builder,
@@ -109,7 +116,7 @@ impl ZoneFixture {
         let context = AnswerContext {
             catalog: &self.state,
             config: &self.config,
-            read_scope: ReadScope::All,
+            read_scope: self.rules.as_ref().map_or(ReadScope::All, ReadScope::Rules),
             acl_resolver: None,
             external_names: &self.external_names,
             now: 0,
@@ -138,6 +145,17 @@ impl ZoneFixture {
     fn text(&self) -> BTreeSet<String> {
         transferred_records(self.newest(), None).into_iter().filter(|line| !line.contains(" SOA ")).collect()
     }
+
+    /// Publishes a version, and returns what follows `start` in the records that begin with it.
+    fn published(&mut self, start: &str) -> Vec<String> {
+        self.publish();
+        let records = transferred_records(self.newest(), None);
+        records.iter().filter_map(|line| Some(line.strip_prefix(start)?.to_owned())).collect()
+    }
+}
+
+fn with_meta(service: Service, key: &str, value: &str) -> Service {
+    Service { meta: [(key.to_owned(), value.to_owned())].into(), ..service }
 }
 
 fn service(id: &str, name: &str, address: &str) -> Service {
@@ -397,12 +415,84 @@ fn a_service_at_a_name_of_ours_follows_the_address_of_that() {
 fn the_tlsa_records_of_a_target_follow_its_instance() {
     let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
     for value in ["3 1 0 45", "3 1 0 67"] {
-        let meta = [("dns-tlsa".to_owned(), value.to_owned())].into();
-        fixture.register("n1", "10.0.0.1", Some(Service { meta, ..service("m1", "mail", "") }));
-        fixture.publish();
-        let text = fixture.text();
-        let held = text.iter().filter_map(|it| it.strip_prefix("_80._tcp.n1.node.dc1.consul. 0 IN TLSA "));
-        assert_eq!(Vec::from_iter(held), [value]);
+        fixture.register("n1", "10.0.0.1", Some(with_meta(service("m1", "mail", ""), "dns-tlsa", value)));
+        assert_eq!(fixture.published("_80._tcp.n1.node.dc1.consul. 0 IN TLSA "), [value]);
+    }
+}
+
+#[test]
+fn a_node_has_tlsa_records_only_at_the_ports_of_readable_services() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    let rule = AclRule::exact(Resource::Service, "secret", AccessLevel::Deny);
+    let rules = [SourcedRule { rule, source: String::new(), datacenters: Vec::new() }].into_iter().collect();
+    let token_rules = Arc::new(TokenRules { rules, ..TokenRules::default() });
+    fixture.rules = Some(CompiledRules::new(token_rules, "dc1", AccessLevel::Write));
+    let any_port = with_meta(Service { port: 0, ..service("any", "any", "") }, "dns-tlsa", "3 1 0 45");
+    for service in [any_port, Service { port: 5432, ..service("secret", "secret", "") }] {
+        fixture.register("n1", "10.0.0.1", Some(service));
+    }
+    let mut at_ports = fixture.published("_");
+    at_ports.retain(|line| line.contains(" TLSA "));
+    assert_eq!(at_ports, ["80._tcp.n1.node.dc1.consul. 0 IN TLSA 3 1 0 45"]);
+}
+
+#[test]
+fn the_stable_names_of_a_service_named_addr_change() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    for address in ["10.2.0.1", "10.2.0.2"] {
+        fixture.register("n1", "10.0.0.1", Some(service("a1", "addr", address)));
+        assert_eq!(fixture.published("a1.addr.instance.consul. 0 IN A "), [address]);
+    }
+}
+
+#[test]
+fn an_instance_that_loses_its_chosen_label_is_the_target_by_its_id() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    let member = |id: &str| with_meta(service(id, "db", ""), "dns-label", "m0");
+    let failed = Check { id: "c".into(), status: HealthStatus::Critical, ..Check::default() };
+    let node = Registration { node: "n2".into(), address: "10.0.0.2".into(), ..Registration::default() };
+    let former = Registration { datacenter: "dc1".into(), service: Some(member("old")), checks: vec![failed], ..node };
+    fixture.apply(Command::Register(former));
+    let srv = "old.db.instance.consul. 0 IN SRV 1 1 80 ";
+    assert_eq!(fixture.published(srv), ["m0.db.instance.consul."]);
+    fixture.register("n3", "10.0.0.3", Some(member("new")));
+    assert_eq!(fixture.published(srv), ["old.db.instance.consul."]);
+}
+
+#[test]
+fn draining_changes_no_record_at_the_names_of_other_instances() {
+    let service_ttl = vec![("*".to_owned(), Duration::from_secs(30))];
+    let mut fixture = ZoneFixture::new(DnsPolicy { service_ttl, ..DnsPolicy::default() }, ORIGIN);
+    fixture.register("n1", "10.0.0.1", Some(service("other", "web", "")));
+    fixture.register("n1", "10.0.0.1", Some(Service { draining: true, ..service("leaving", "web", "10.1.0.1") }));
+    assert_eq!(fixture.published("web.service.consul. 1 IN A "), ["10.0.0.1"]);
+    assert_eq!(fixture.published("other._web._tcp.service.consul. 30 IN SRV "), ["1 1 80 n1.node.dc1.consul."]);
+}
+
+/// The name of the service is too long for DNS-SD, whose records have the same targets.
+#[test]
+fn the_targets_of_a_large_service_have_addresses() {
+    let (mut fixture, name) = (ZoneFixture::new(DnsPolicy::default(), ORIGIN), "w".repeat(63));
+    for number in 0..150 {
+        let web = service(&format!("w{number}"), &name, &format!("10.1.0.{number}"));
+        fixture.register("n1", "10.0.0.1", Some(with_meta(web, "dns-alpn", "h2")));
+    }
+    let bindings = fixture.published(&format!("{name}.service.consul. 0 IN HTTPS "));
+    let owners: BTreeSet<_> = records_of_type(&fixture, rtype::A).into_iter().map(|(owner, _)| owner).collect();
+    let targets = bindings.iter().filter_map(|data| data.split(' ').nth(1));
+    assert_eq!(targets.filter(|target| owners.contains(*target)).count(), 100, "{bindings:#?}");
+}
+
+#[test]
+fn a_reverse_zone_follows_the_address_of_a_node() {
+    let zone_cuts = vec!["10.in-addr.arpa".to_owned()];
+    let mut fixture = ZoneFixture::new(DnsPolicy { zone_cuts, ..DnsPolicy::default() }, REVERSE_ORIGIN);
+    for host in [21, 22] {
+        fixture.register("n2", &format!("10.0.0.{host}"), None);
+        assert_eq!(
+            fixture.published("2"),
+            [format!("{}.0.0.10.in-addr.arpa. 0 IN PTR n2.node.dc1.consul.", host % 10)]
+        );
     }
 }
 

@@ -13,7 +13,7 @@ use usher_model::FoldedName;
 use super::{
     signed_names::SignedNames,
     transfer_signer::TransferSigner,
-    zone_content::{PartRecords, ZoneContent, ZonePart, is_spelled_address},
+    zone_content::{PartRecords, ZoneContent, ZonePart},
     zone_diff::{RecordDiff, ZoneDiff},
 };
 use crate::answer::{AnswerContext, single_instances::InstanceNames};
@@ -97,8 +97,9 @@ impl ZoneBuilder {
         while let Some(part) = parts.pop_first() {
             let records = zone.records_of(&part);
             if let ZonePart::Service(name) = &part {
-                let has_same_inputs = self.parts.get(&part).is_some_and(|it| it.shared_inputs == records.shared_inputs);
-                let earlier = if has_same_inputs { previous.as_deref() } else { None };
+                let has_same_rule =
+                    self.parts.get(&part).is_some_and(|it| it.fails_open_below == records.fails_open_below);
+                let earlier = if has_same_rule { previous.as_deref() } else { None };
                 parts.extend(self.instance_parts(name, &source.state, earlier, &zone));
             }
             self.put(part, records, &mut zone);
@@ -229,7 +230,7 @@ impl ZoneBuilder {
             }
             self.uses.insert(target.clone(), uses);
             // TLSA records change with the instances that refer to them.
-            if former_uses == 0 || !is_spelled_address(target) {
+            if former_uses == 0 || !zone.is_spelled_address(target) {
                 let records = zone.records_of(&part);
                 self.replace(part, records);
             }

@@ -39,14 +39,14 @@ use super::{
 use crate::{
     answer::{
         Answer, AnswerContext, AnswerLimit, InstancePicker, answer,
-        single_instances::{FirstLabel, InstanceNames, SharedInputs},
+        single_instances::{FirstLabel, InstanceNames},
     },
     record_types::{TYPES, TypeEntry, by_code},
     update::texts::{TEXTS_NODE, name_of_id},
     wire::{
         IN,
         name::{RecordName, encode_name, split_label},
-        record::RecordData,
+        record::{RecordData, Srv, Svcb},
         request::DnsRequest,
         rtype,
     },
@@ -99,8 +99,8 @@ pub(super) struct PartRecords {
     pub(super) targets: Vec<Arc<[u8]>>,
     /// Whether the records depend on other parts, because aliases to names of ours were followed.
     pub(super) depends_on_others: bool,
-    /// In the part of a service: the inputs with which the parts of its instances are built.
-    pub(super) shared_inputs: Option<SharedInputs>,
+    /// In the part of a service: the limit of the fail-open rule with which the parts of its instances are built.
+    pub(super) fails_open_below: Option<u8>,
 }
 
 /// Builds the parts of one zone for one revision.
@@ -139,13 +139,14 @@ impl<'v> ZoneContent<'v> {
         // The fixed seed makes every server choose the same instances.
         let mut picker = InstancePicker::new(0);
         let mut found = FoundRecords::default();
-        let mut shared_inputs = None;
+        let mut fails_open_below = None;
         match part {
             ZonePart::Apex => self.add_apex(&mut picker, &mut found),
             ZonePart::Service(name) => {
                 if let Some(entry) = self.context.catalog.stored_service(name) {
                     self.add_service(name, entry, &mut picker, &mut found);
-                    shared_inputs = self.instance_names(entry).map(|names| names.shared_inputs(name, &self.context));
+                    let rule = self.context.catalog.fail_open_rule(name, self.context.now.into());
+                    fails_open_below = rule.map(|rule| rule.below);
                 }
             }
             ZonePart::Instance(service, label) => self.add_instance(service, label, &mut picker, &mut found),
@@ -165,12 +166,18 @@ impl<'v> ZoneContent<'v> {
             records: SortedRecords::new(found.records.iter().map(Vec::as_slice).collect()),
             targets: found.targets.into_iter().map(Arc::from).collect(),
             depends_on_others: found.depends_on_others,
-            shared_inputs,
+            fails_open_below,
         }
     }
 
     pub(super) fn instance_names<'e>(&self, entry: &'e ServiceEntry) -> Option<InstanceNames<'e>> {
         InstanceNames::of(entry, &self.context)
+    }
+
+    /// Whether a name is that of a target that spells its address, whose records never change.
+    pub(super) fn is_spelled_address(&self, labels: &[u8]) -> bool {
+        let (parent, domain) = (split_label(labels).1.strip_prefix(ADDR), self.context.config.domain_of(self.origin));
+        parent.zip(domain).is_some_and(|(parent, domain)| [domain.wire(), domain.datacenter_domain()].contains(&parent))
     }
 
     /// The zone's SOA record.
@@ -240,7 +247,9 @@ impl<'v> ZoneContent<'v> {
         let services = || entry.services.iter().filter(|service| service.address.is_empty());
         let key = by_code(rtype::TLSA).and_then(TypeEntry::metadata_key).debug_unwrap();
         if services().map(|service| &service.meta).chain([&entry.node.meta]).any(|meta| meta.contains_key(key)) {
-            let ports = services().flat_map(|it| it.ports.iter().map(|named| named.port).chain([it.port]));
+            let readable = services().filter(|service| self.context.read_scope.may_read_service(&service.name));
+            let ports = readable.flat_map(|it| it.ports.iter().map(|named| named.port).chain([it.port]));
+            let ports = ports.filter(|port| *port > 0);
             found.ports.extend(ports.filter_map(|port| self.labels_of(&format!("_{port}._tcp.{name}.node"), "dc")));
             self.find_tlsa_targets(picker, found);
         }
@@ -391,26 +400,23 @@ impl<'v> ZoneContent<'v> {
         };
         for record in response.answers.iter().chain(&response.additional) {
             let owner = labels_of(&record.owner);
-            if owner != labels && is_spelled_address(&owner) {
+            if owner != labels && self.is_spelled_address(&owner) {
                 found.targets.insert(owner);
                 continue;
             }
-            if let RecordData::Srv(srv) = &record.data {
-                let (mut port, target) = (Vec::new(), labels_of(&srv.target));
-                if encode_name(&format!("_{}._tcp", srv.port), &mut port).is_ok() {
-                    found.ports.insert([&port[..], &target].concat().to_ascii_lowercase());
+            if let RecordData::Srv(Srv { target, .. }) | RecordData::Svcb(Svcb { target, .. }) = &record.data {
+                found.targets.extend(Some(labels_of(target)).filter(|target| self.is_spelled_address(target)));
+            }
+            if let RecordData::Srv(Srv { port: port @ 1.., target, .. }) = &record.data {
+                let mut prefix = Vec::new();
+                if encode_name(&format!("_{port}._tcp"), &mut prefix).is_ok() {
+                    found.ports.insert([prefix, labels_of(target)].concat().to_ascii_lowercase());
                 }
-                found.targets.extend(is_spelled_address(&target).then_some(target));
             }
             encoded.push(self.encoder.encode(owner, record, &request, &response.buffer));
         }
         encoded
     }
-}
-
-/// Whether a name is that of an SRV target that spells its address, whose records never change.
-pub(super) fn is_spelled_address(labels: &[u8]) -> bool {
-    split_label(labels).1.starts_with(ADDR)
 }
 
 /// Whether one of the labels is `*`.

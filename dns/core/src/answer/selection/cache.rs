@@ -7,7 +7,7 @@ use std::{
 
 use hashbrown::DefaultHashBuilder;
 
-use super::{InstanceCriteria, InstanceSelection, SelectionBuffers, SelectionInputs};
+use super::{InstanceSelection, SelectionBuffers, SelectionInputs};
 use crate::{answer::rendered_service::RenderedService, clock_cache::ClockCache};
 
 /// Maximum size of the selections. One of 5,000 instances takes about 70 KB.
@@ -67,8 +67,7 @@ impl SelectionCache {
         inputs: &SelectionInputs<'_>,
     ) -> Arc<InstanceSelection> {
         // Do not cache the names of single instances: they would evict more useful entries. Dead hosts hold for one answer.
-        let is_one_instance = matches!(inputs.criteria, InstanceCriteria::Filter(filter) if filter.label.is_some());
-        if service.len <= MAX_UNCACHED_INSTANCES || is_one_instance || !inputs.dead_hosts.is_empty() {
+        if service.len <= MAX_UNCACHED_INSTANCES || inputs.criteria.is_one_instance() || !inputs.dead_hosts.is_empty() {
             Arc::make_mut(&mut self.uncached).update(service, inputs, false, &mut self.buffers);
             return self.uncached.clone();
         }

@@ -27,6 +27,11 @@ pub(in crate::answer) enum InstanceCriteria<'q> {
 }
 
 impl InstanceCriteria<'_> {
+    /// Whether the name is that of a single instance, to which the distribution of traffic does not apply.
+    pub(in crate::answer) fn is_one_instance(&self) -> bool {
+        matches!(self, Self::Filter(filter) if filter.label.is_some())
+    }
+
     /// The shares of a traffic rule as they apply to the name.
     pub(super) fn group_shares(&self, shares: &[TrafficShare]) -> GroupShares {
         match self {
