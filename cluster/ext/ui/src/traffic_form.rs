@@ -63,13 +63,16 @@ fn remaining_time(until: u64, now: SystemTime) -> String {
 
 #[cfg(test)]
 mod tests {
+    use usher_catalog::traffic::TrafficShare;
+
     use super::*;
 
     #[test]
     fn the_form_has_the_time_that_a_rule_has_left() {
         let now = UNIX_EPOCH + Duration::from_secs(1_000);
         for (until, expected) in [(1_001, "1m"), (1_061, "2m"), (8_200, "2h"), (8_100, "1h59m")] {
-            let rule = TrafficRule { until: Some(until), ..TrafficRule::default() };
+            let shares = vec![TrafficShare { tag: "v2".into(), percent: 10 }];
+            let rule = TrafficRule { shares, until: Some(until), ..TrafficRule::default() };
             let form = card(&Site::new("/ui/", "dc1"), "web", None, Some((&rule).into()), now).into_string();
             assert!(form.contains(&format!("name=\"time\" value=\"{expected}\"")), "{form}");
         }
