@@ -14,6 +14,7 @@ impl TestCluster {
         eventually("the servers that run vote and one leads", || self.all_vote());
         eventually("every host is in the catalog and healthy", || self.healthy());
         eventually("every host knows the others", || self.all_know_each_other());
+        eventually("every host knows the cluster of each server", || self.all_know_the_cluster());
         eventually("every client agent is ready", || self.clients_are_ready());
     }
 
@@ -121,6 +122,21 @@ impl TestCluster {
             }
         }
         Ok(())
+    }
+
+    /// Client agents ignore a server until gossip has told them its cluster. One that awaits a restore has no id at all.
+    fn all_know_the_cluster(&self) -> Result<(), String> {
+        let servers = self.running_servers();
+        let mut has_id = BTreeMap::new();
+        for host in self.hosts().iter().filter(|host| host.is_running()) {
+            let members = host.try_json("/v1/agent/members")?;
+            for server in &servers {
+                let member = members.as_array().into_iter().flatten().find(|member| member["Name"] == *server);
+                has_id.insert((&host.name, server), member.is_some_and(|it| it["Tags"]["cluster"].is_string()));
+            }
+        }
+        let is_agreed = has_id.values().min() == has_id.values().max();
+        is_agreed.ok_or_else(|| format!("by host and server: {has_id:?}"))
     }
 
     /// A client agent can answer for a service before it has the data that a denial needs. An outage that begins then turns

@@ -2,7 +2,7 @@
 
 use hickory_proto::op::ResponseCode::{NXDomain, NoError};
 use serde_json::json;
-use usher_tests::{cluster::TestCluster, poll::eventually};
+use usher_tests::cluster::TestCluster;
 
 use super::{WEB, ask, register_checked, wait_for_command, wait_for_gauge, wait_for_page, wait_for_reply, with_web};
 
@@ -122,11 +122,6 @@ fn without_a_quorum_the_instances_of_silent_servers_stay_only_if_they_are_the_la
         wait_for_reply(&cluster[name], WEB, (NoError, 2), "");
         wait_for_reply(&cluster[name], "single.service.consul A", (NoError, 1), "");
     }
-    eventually("c1 knows that both servers are of its cluster", || {
-        let members = cluster["c1"].try_json("/v1/agent/members")?;
-        let all_have_cluster = members.as_array().unwrap().iter().all(|member| member["Tags"]["cluster"].is_string());
-        all_have_cluster.ok_or_else(|| members.to_string())
-    });
     cluster["s2"].freeze();
     for host in [&cluster["s1"], &cluster["c1"]] {
         host.wait_for_answer(WEB, &[&cluster.address("c1").to_string()]);
