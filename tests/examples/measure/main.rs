@@ -4,8 +4,8 @@
 //!
 //!     cargo run --release -p usher-tests --example measure -- target/release/usher [OTHER-BINARY ...]
 //!
-//! The subcommands `answers`, `cluster`, `datacenters`, `deploy`, `fleet`, `forward`, `gossip`, `health`, `keys`, `lookups`,
-//! `many`, `page` and `soak` before the binaries select other measurements, described in their modules.
+//! The subcommands `answers`, `cluster`, `datacenters`, `deploy`, `fleet`, `forward`, `gossip`, `growth`, `health`, `keys`,
+//! `lookups`, `many`, `page` and `soak` before the binaries select other measurements, described in their modules.
 //!
 //! Every binary runs in turn as `agent -server -bootstrap-expect=1 -data-dir` (for the start time: `agent -dev`) on
 //! free ports of 127.0.0.1, `ROUNDS` times. Medians are printed with the ratio to the last binary. Absolute figures
@@ -36,7 +36,11 @@ mod forward;
 #[cfg(target_os = "linux")]
 mod gossip;
 #[cfg(target_os = "linux")]
+mod growth;
+#[cfg(target_os = "linux")]
 mod health;
+#[cfg(target_os = "linux")]
+mod http_floor;
 #[cfg(target_os = "linux")]
 mod keys;
 #[cfg(target_os = "linux")]
@@ -67,7 +71,7 @@ const ROUNDS: usize = 5;
 type Comparison = fn(&[String]) -> Result<()>;
 
 #[cfg(target_os = "linux")]
-const PARTS: [(&str, Comparison); 13] = [
+const PARTS: [(&str, Comparison); 14] = [
     (answers::PART, answers::compare),
     (cluster::PART, cluster::compare),
     (datacenters::PART, datacenters::compare),
@@ -75,6 +79,7 @@ const PARTS: [(&str, Comparison); 13] = [
     (fleet::PART, fleet::compare),
     (forward::PART, forward::compare),
     (gossip::PART, gossip::compare),
+    (growth::PART, growth::compare),
     (health::PART, health::compare),
     (keys::PART, keys::compare),
     (lookups::PART, lookups::compare),
@@ -90,6 +95,11 @@ fn main() -> Result<()> {
         && flag == dns::ECHO
     {
         return dns::echo(port.parse()?);
+    }
+    if let [flag, port, path] = binaries.as_slice()
+        && flag == http_floor::FLAG
+    {
+        return http_floor::serve(port.parse()?, path);
     }
     if let [part, binaries @ ..] = binaries.as_slice()
         && let Some((_, compare)) = PARTS.iter().find(|(name, _)| part == name)
