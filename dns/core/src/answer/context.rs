@@ -43,7 +43,8 @@ pub struct AnswerContext<'a> {
     pub remote: RemoteContext<'a>,
     /// Signs the answers, if DNSSEC is enabled.
     pub signer: Option<&'a ZoneSigner>,
-    /// Whether the answer is for one client, so that `prefer_zone` and traffic rules may draw a part of the instances.
+    /// Whether the answer is for one client: its order is random, and `prefer_zone` and traffic rules may draw a part of the
+    /// instances.
     pub is_for_client: bool,
 }
 

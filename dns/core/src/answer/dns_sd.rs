@@ -101,11 +101,10 @@ impl<'a> ServiceLookup<'a, '_> {
     /// 12.1).
     pub(super) fn add_instance_names(&self, picker: &mut InstancePicker, out: &mut Answer<'a>) {
         out.truncation_style = TruncationStyle::Generic;
-        let Some(labels) = self.rendered_service.labels() else { return };
         let owner = self.query.owner_wire;
         let service_type = if is_subtype(owner) { labels_after(owner, 2) } else { owner };
         let instance_name =
-            |rendered: DrawnInstance<'_>| RecordName::joined(labels.shown(rendered.index)?, service_type);
+            |rendered: DrawnInstance<'_>| RecordName::joined(self.rendered_service.shown_label(*rendered)?, service_type);
         for at in 0.. {
             let Some(rendered) = self.pick(at, picker).filter(|_| out.answers.len() < self.query.list_max()) else {
                 break;

@@ -3,137 +3,104 @@
 //! The label is the instance's id. Ids are unique only on their node, so if several instances share one, it is
 //! `<id>@<node>`. Both forms are always found, so that a name saved by a client stays valid.
 
-use std::collections::{HashMap, HashSet};
-
 use usher_catalog::ServiceInstance;
 use usher_invariant::DebugUnwrap as _;
-use usher_model::HealthStatus;
 
+use super::rendered_service::{KeyedLocation, RenderedInstance, RenderedService, short_key};
 use crate::wire::{MAX_LABEL, suffix_table::hash_name};
 
 /// Bytes that replace the end of a text too long for a label: `~` and a hash of the whole text.
 const HASH: usize = 9;
 
-/// The labels of a service's instances, each after its length byte.
+/// Both labels of an instance.
 #[derive(Debug)]
 pub(super) struct InstanceLabels {
-    by_index: Box<[InstanceLabel]>,
-    /// Both labels of each instance, with its index, sorted without regard to case.
-    sorted: Box<[(u32, LabelForm)]>,
+    id: InstanceLabel,
+    with_node: InstanceLabel,
 }
 
 #[derive(Debug)]
 struct InstanceLabel {
-    id: Box<[u8]>,
-    full: Box<[u8]>,
-    is_critical: bool,
-    /// The form used in answers; `None` if another instance has the same label.
-    shown_form: Option<LabelForm>,
+    /// After its length byte.
+    wire: Box<[u8]>,
+    key: u32,
 }
 
 impl InstanceLabel {
-    fn new(instance: &ServiceInstance) -> Self {
+    fn new(text: &str) -> Self {
+        let wire = label(text);
+        Self { key: folded_key(wire.get(1..).debug_unwrap()), wire }
+    }
+
+    fn text(&self) -> &[u8] {
+        self.wire.get(1..).debug_unwrap()
+    }
+
+    fn is(&self, name: &[u8]) -> bool {
+        self.text().eq_ignore_ascii_case(name)
+    }
+}
+
+impl InstanceLabels {
+    pub(super) fn of(instance: &ServiceInstance) -> Self {
         let id = &instance.service.id;
-        Self {
-            id: label(id),
-            full: label(&format!("{id}@{}", instance.node.name)),
-            is_critical: instance.status == HealthStatus::Critical,
-            shown_form: None,
-        }
+        Self { id: InstanceLabel::new(id), with_node: InstanceLabel::new(&format!("{id}@{}", instance.node.name)) }
     }
 
-    fn in_form(&self, form: LabelForm) -> &[u8] {
-        match form {
-            LabelForm::Id => &self.id,
-            LabelForm::IdWithNode => &self.full,
-        }
+    /// Without their length bytes.
+    pub(super) fn texts(&self) -> [&[u8]; 2] {
+        [self.id.text(), self.with_node.text()]
     }
 
-    fn matches(&self, name: &[u8]) -> bool {
-        let is_same = |label: &[u8]| label.get(1..).is_some_and(|own| own.eq_ignore_ascii_case(name));
-        is_same(&self.id) || is_same(&self.full)
+    pub(super) fn keys(&self) -> [u32; 2] {
+        [self.id.key, self.with_node.key]
+    }
+
+    fn has(&self, name: &[u8]) -> bool {
+        self.id.is(name) || self.with_node.is(name)
     }
 }
 
 /// Whether `name` is a label of the instance, ignoring case.
 pub(crate) fn matches_label(instance: &ServiceInstance, name: &[u8]) -> bool {
-    InstanceLabel::new(instance).matches(name)
+    InstanceLabels::of(instance).has(name)
 }
 
-/// Both labels of an instance, without their length bytes.
-pub(super) fn labels_of(instance: &ServiceInstance) -> [Vec<u8>; 2] {
-    let InstanceLabel { id, full, .. } = InstanceLabel::new(instance);
-    [id, full].map(|label| label.get(1..).debug_unwrap().to_vec())
+/// The key of a label, whatever its case.
+fn folded_key(text: &[u8]) -> u32 {
+    short_key(text.to_ascii_lowercase())
 }
 
-#[derive(Clone, Copy, Debug)]
-enum LabelForm {
-    Id,
-    IdWithNode,
-}
+/// An instance with its labels.
+type LabelledInstance<'s> = (RenderedInstance<'s>, &'s InstanceLabels);
 
-impl InstanceLabels {
-    /// Builds the labels of all instances of a service.
-    pub(super) fn new<'i>(instances: impl Iterator<Item = &'i ServiceInstance>) -> Self {
-        let mut list: Box<[InstanceLabel]> = instances.map(InstanceLabel::new).collect();
-        let mut ids: HashMap<Vec<u8>, usize> = HashMap::new();
-        for labels in &list {
-            *ids.entry(labels.id.to_ascii_lowercase()).or_default() += 1;
-        }
-        let mut used = HashSet::new();
-        let (critical, others): (Vec<_>, Vec<_>) = list.iter_mut().partition(|labels| labels.is_critical);
+impl RenderedService {
+    /// The instances that have the label `name`, in the catalog's order.
+    pub(super) fn instances_named<'s>(&'s self, name: &[u8]) -> impl Iterator<Item = LabelledInstance<'s>> {
+        self.instances_with_key(folded_key(name)).filter(|(_, labels)| labels.has(name))
+    }
+
+    /// The label that answers have for an instance, after its length byte; `None` if it stands for another instance.
+    pub(super) fn shown_label(&self, instance: RenderedInstance<'_>) -> Option<&[u8]> {
+        let own = self.preferred_label(self.dns_sd_labels(instance.location)?);
+        let rivals = self.instances_with_key(own.key).filter(|(_, labels)| self.preferred_label(labels).is(own.text()));
         // Of equal labels, one that may be returned is shown.
-        for labels in others.into_iter().chain(critical) {
-            let is_unique = ids.get(&labels.id.to_ascii_lowercase()) == Some(&1);
-            let (form, label) =
-                if is_unique { (LabelForm::Id, &labels.id) } else { (LabelForm::IdWithNode, &labels.full) };
-            labels.shown_form = used.insert(label.to_ascii_lowercase()).then_some(form);
-        }
-        let forms = (0..).zip(&list).flat_map(|(index, _)| [(index, LabelForm::Id), (index, LabelForm::IdWithNode)]);
-        let mut sorted: Box<[_]> = forms.collect();
-        sorted.sort_unstable_by(|one, other| {
-            folded(text_of(&list, *one)).cmp(folded(text_of(&list, *other))).then(one.0.cmp(&other.0))
-        });
-        Self { by_index: list, sorted }
+        let (first, _) = rivals.min_by_key(|(rival, _)| rival.is_critical)?;
+        (first.location == instance.location && !own.text().is_empty()).then_some(&own.wire)
     }
 
-    /// The indexes of the instances that have the label `name`, in order.
-    pub(super) fn instances_with<'s>(&'s self, name: &'s [u8]) -> impl Iterator<Item = u32> + Clone + 's {
-        self.entries_with(name).map(|(index, _)| *index)
+    /// The ID, unless several instances have it.
+    fn preferred_label<'l>(&self, labels: &'l InstanceLabels) -> &'l InstanceLabel {
+        let mut with_id = self.instances_with_key(labels.id.key).filter(|(_, other)| other.id.is(labels.id.text()));
+        if with_id.nth(1).is_none() { &labels.id } else { &labels.with_node }
     }
 
-    fn entries_with(&self, name: &[u8]) -> std::slice::Iter<'_, (u32, LabelForm)> {
-        let order = |entry: &(u32, LabelForm)| folded(text_of(&self.by_index, *entry)).cmp(folded(name));
-        let first = self.sorted.partition_point(|entry| order(entry).is_lt());
-        let end = self.sorted.partition_point(|entry| order(entry).is_le());
-        self.sorted.get(first..end).debug_unwrap().iter()
+    fn instances_with_key(&self, wanted: u32) -> impl Iterator<Item = LabelledInstance<'_>> {
+        let sorted: &[KeyedLocation] = self.dns_sd_keys();
+        let first = sorted.partition_point(|(key, _)| *key < wanted);
+        let with_key = sorted.iter().skip(first).take_while(move |(key, _)| *key == wanted);
+        with_key.filter_map(|&(_, location)| self.get(location).zip(self.dns_sd_labels(location)))
     }
-
-    /// The label with its node of the first instance that has the label `name`, without its length byte.
-    pub(super) fn full_label_of_first(&self, name: &[u8]) -> Option<&[u8]> {
-        Some(text_of(&self.by_index, (self.entries_with(name).next()?.0, LabelForm::IdWithNode)))
-    }
-
-    /// The label `name` as answers spell it, after its length byte; `None` if they have it for no instance.
-    pub(super) fn shown_spelling(&self, name: &[u8]) -> Option<&[u8]> {
-        let mut shown = self.entries_with(name).filter_map(|(index, _)| self.shown(*index));
-        shown.find(|label| label.get(1..).is_some_and(|text| text.eq_ignore_ascii_case(name)))
-    }
-
-    /// The label in answers of the instance at `index`.
-    pub(super) fn shown(&self, index: u32) -> Option<&[u8]> {
-        let labels = self.by_index.get(index as usize)?;
-        Some(labels.in_form(labels.shown_form?)).filter(|label| label.len() > 1)
-    }
-}
-
-/// A label without its length byte.
-fn text_of(list: &[InstanceLabel], (index, form): (u32, LabelForm)) -> &[u8] {
-    list.get(index as usize).and_then(|labels| labels.in_form(form).get(1..)).debug_unwrap()
-}
-
-fn folded(text: &[u8]) -> impl Iterator<Item = u8> {
-    text.iter().map(u8::to_ascii_lowercase)
 }
 
 /// The text as a label after its length byte. Control characters are not allowed, and become spaces.
@@ -151,8 +118,6 @@ fn label(text: &str) -> Box<[u8]> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use proptest::prelude::*;
     use usher_catalog::{
         CatalogState, ChangeSet,
@@ -161,9 +126,10 @@ mod tests {
     use usher_model::Service;
 
     use super::*;
+    use crate::answer::address_style::{AddressStyle, InstanceOrigin};
 
-    /// The instances of one service, given by node and id, and their labels.
-    fn labels(instances: &[(&str, &str)]) -> (Vec<Arc<ServiceInstance>>, InstanceLabels) {
+    /// The service with these instances, given by node and id.
+    fn service(instances: &[(&str, &str)]) -> RenderedService {
         let mut state = CatalogState::default();
         for (index, (node, id)) in (1..).zip(instances) {
             let service = Service { id: (*id).into(), name: "s".into(), ..Service::default() };
@@ -172,14 +138,13 @@ mod tests {
             let registration = Registration { datacenter: "dc1".into(), service: Some(service), ..node_registration };
             state.apply(index, Command::Register(registration), &mut ChangeSet::default()).unwrap();
         }
-        let instances = state.stored_service("s").unwrap().instances.iter().cloned().collect::<Vec<_>>();
-        let labels = InstanceLabels::new(instances.iter().map(|instance| &**instance));
-        (instances, labels)
+        let style = AddressStyle { origin: InstanceOrigin::Local, resolves_node_names: true };
+        RenderedService::new(state.stored_service("s").unwrap(), style)
     }
 
     fn shown_labels(instances: &[(&str, &str)]) -> Vec<String> {
-        let (instances, labels) = labels(instances);
-        let shown = (0..).zip(&instances).filter_map(|(index, _)| labels.shown(index));
+        let service = service(instances);
+        let shown = service.iter().filter_map(|instance| service.shown_label(instance));
         shown.map(|label| String::from_utf8(label[1..].to_vec()).unwrap()).collect()
     }
 
@@ -193,8 +158,9 @@ mod tests {
             "nothing is told twice"
         );
         assert_eq!(shown_labels(&[("n1", "a.b c\n")]), ["a.b c "]);
-        let (_, labels) = labels(&[("n1", "a"), ("n2", "a")]);
-        let found = ["A", "a@N2", "a@n", ""].map(|name| Vec::from_iter(labels.instances_with(name.as_bytes())));
+        let service = service(&[("n1", "a"), ("n2", "a")]);
+        let indexes = |name: &str| Vec::from_iter(service.instances_named(name.as_bytes()).map(|(it, _)| it.index));
+        let found = ["A", "a@N2", "a@n", ""].map(indexes);
         assert_eq!(found, [vec![0, 1], vec![1], vec![], vec![]]);
     }
 

@@ -86,10 +86,14 @@ impl<'a> ServiceLookup<'a, '_> {
         out.answers.len() >= self.records_max
     }
 
-    /// The instance at position `at` of the random order.
+    /// The instance at position `at` of the answer.
     #[inline]
     pub(super) fn pick(&self, at: usize, picker: &mut InstancePicker) -> Option<DrawnInstance<'a>> {
-        let SelectedInstance { location, rank } = picker.draw.get(at, self.selection, &mut picker.rng)?;
+        let SelectedInstance { location, rank } = if self.context.is_for_client {
+            picker.draw.get(at, self.selection, &mut picker.rng)?
+        } else {
+            picker.draw.get_in_fixed_order(at, self.selection, self.rendered_service)?
+        };
         Some(DrawnInstance { rendered: self.rendered_service.get(location)?, rank })
     }
 

@@ -2,7 +2,7 @@
 //! changed are rendered again, and only their chunks are put together again.
 
 use std::{
-    hash::Hash,
+    hash::{Hash, Hasher as _},
     hint::black_box,
     ops::Deref,
     sync::{
@@ -11,6 +11,7 @@ use std::{
     },
 };
 
+use siphasher::sip::SipHasher13;
 use usher_catalog::{InstanceChunk, ServiceEntry, ServiceInstance};
 use usher_invariant::DebugUnwrap as _;
 
@@ -133,10 +134,12 @@ pub(super) struct RenderedChunk {
     pub(super) with_valid_ports: u64,
     has_last_resort: bool,
     has_only_ips: bool,
-    /// These three are built on first use.
+    /// These five are built on first use.
     tags: OnceLock<TagIndex>,
     port_names: OnceLock<TagIndex>,
     stable_labels: OnceLock<ChunkLabels>,
+    dns_sd_labels: OnceLock<Box<[InstanceLabels]>>,
+    order_keys: OnceLock<Box<[u32]>>,
 }
 
 const _: () = assert!(InstanceChunk::CAPACITY <= u64::BITS as usize);
@@ -181,6 +184,8 @@ impl RenderedChunk {
             tags: OnceLock::new(),
             port_names: OnceLock::new(),
             stable_labels: OnceLock::new(),
+            dns_sd_labels: OnceLock::new(),
+            order_keys: OnceLock::new(),
             instances,
         }
     }
@@ -211,6 +216,23 @@ impl RenderedChunk {
     fn stable_labels(&self) -> Option<&ChunkLabels> {
         get_or_set(&self.stable_labels, || ChunkLabels::of(&self.instances))
     }
+
+    fn dns_sd_labels(&self) -> &[InstanceLabels] {
+        let labels = || self.instances.iter().map(|it| InstanceLabels::of(&it.instance)).collect();
+        get_or_set(&self.dns_sd_labels, labels).map_or_default(AsRef::as_ref)
+    }
+
+    fn order_keys(&self) -> &[u32] {
+        let keys = get_or_set(&self.order_keys, || self.instances.iter().map(|it| order_key(&it.instance)).collect());
+        keys.map_or_default(AsRef::as_ref)
+    }
+}
+
+/// A hash of an instance's node and ID that is the same on every server.
+fn order_key(instance: &ServiceInstance) -> u32 {
+    let mut hasher = SipHasher13::new();
+    [instance.node.name.as_bytes(), b"/", instance.service.id.as_bytes()].iter().for_each(|part| hasher.write(part));
+    hasher.finish() as u32
 }
 
 fn next_id() -> u64 {
@@ -266,11 +288,6 @@ impl<'a> RenderedChunkRef<'a> {
         set_members(set).map_while(move |slot| self.get(slot))
     }
 
-    /// The bit of the instance at an index of the service; 0 if another chunk has it.
-    pub(super) fn bit_of(self, index: u32) -> u64 {
-        index.checked_sub(self.first).map_or(0, |slot| 1_u64.unbounded_shl(slot) & self.all())
-    }
-
     fn get(self, slot: u32) -> Option<RenderedInstance<'a>> {
         let rendering = self.chunk.instances.get(slot as usize)?;
         Some(RenderedInstance {
@@ -295,8 +312,8 @@ pub(crate) struct RenderedService {
     pub(super) has_last_resort: bool,
     pub(super) has_only_ips: bool,
     pub(super) is_mongodb: bool,
-    /// DNS-SD labels of the instances, built on first use.
-    labels: OnceLock<InstanceLabels>,
+    /// The DNS-SD labels of the instances, by key. Built on first use.
+    dns_sd_keys: OnceLock<Box<[KeyedLocation]>>,
     /// The claims to stable labels, by key and rank. Built on first use.
     pub(super) label_claims: OnceLock<Box<[KeyedLocation]>>,
     /// Records from the instances' metadata, parsed on first use.
@@ -309,7 +326,7 @@ impl RenderedService {
         get_or_cache(&entry.reader_cache, RenderCache::default)?.get(style, || Self::new(entry, style))
     }
 
-    fn new(entry: &ServiceEntry, style: AddressStyle) -> Self {
+    pub(super) fn new(entry: &ServiceEntry, style: AddressStyle) -> Self {
         let mut chunks = Vec::with_capacity(entry.instances.chunks().len());
         let mut len = 0;
         for chunk in entry.instances.chunks().iter().filter_map(|chunk| RenderedChunk::of(chunk, style)) {
@@ -325,7 +342,7 @@ impl RenderedService {
             is_mongodb: entry.tags().any(txt::is_mongodb_tag),
             // Clone the `Arc`s last, once they are in the CPU cache: an atomic increment stalls later loads.
             chunks: chunks.into_iter().map(|(first, chunk)| (first, chunk.clone())).collect(),
-            labels: OnceLock::new(),
+            dns_sd_keys: OnceLock::new(),
             label_claims: OnceLock::new(),
             metadata_records: OnceLock::new(),
         }
@@ -335,6 +352,12 @@ impl RenderedService {
         let (first, chunk) = self.chunks.get(location.chunk())?;
         let rendering = chunk.instances.get(location.slot() as usize)?;
         Some(RenderedInstance { index: first + location.slot(), location, rendering })
+    }
+
+    /// The place of an instance in an order that spreads over the nodes, and that no other instance changes.
+    pub(super) fn order_key(&self, location: InstanceLocation) -> u32 {
+        let keys = self.chunks.get(location.chunk()).map_or_default(|(_, chunk)| chunk.order_keys());
+        keys.get(location.slot() as usize).copied().unwrap_or_default()
     }
 
     pub(super) fn chunks(&self) -> impl Iterator<Item = RenderedChunkRef<'_>> + Clone {
@@ -396,9 +419,20 @@ impl RenderedService {
         all
     }
 
-    /// The DNS-SD labels of the instances, by index.
-    pub(super) fn labels(&self) -> Option<&InstanceLabels> {
-        get_or_set(&self.labels, || InstanceLabels::new(self.iter().map(|it| &*it.rendering.instance)))
+    pub(super) fn dns_sd_labels(&self, location: InstanceLocation) -> Option<&InstanceLabels> {
+        self.chunks.get(location.chunk())?.1.dns_sd_labels().get(location.slot() as usize)
+    }
+
+    /// The DNS-SD labels of all instances, by key and location.
+    pub(super) fn dns_sd_keys(&self) -> &[KeyedLocation] {
+        let sorted = || {
+            let labelled = self.iter().filter_map(|it| Some((self.dns_sd_labels(it.location)?, it.location)));
+            let mut all = Vec::from_iter(labelled.flat_map(|(labels, at)| labels.keys().map(|key| (key, at))));
+            all.sort_unstable();
+            all.dedup();
+            all.into()
+        };
+        get_or_set(&self.dns_sd_keys, sorted).map_or_default(AsRef::as_ref)
     }
 
     /// The records from the instances' metadata, by index. An instance at its node's address has the node's keys as

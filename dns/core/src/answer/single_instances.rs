@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use usher_catalog::{ServiceEntry, ServiceInstance};
 
-use super::{context::AnswerContext, instance_labels, rendered_service::RenderedService};
+use super::{context::AnswerContext, instance_labels::InstanceLabels, rendered_service::RenderedService};
 
 /// A first label of these names in lower case, without its length byte.
 pub(crate) type FirstLabel = Box<[u8]>;
@@ -45,17 +45,18 @@ impl<'a> InstanceNames<'a> {
         let second =
             self.rendered.holders_of(label).filter_map(|it| it.instance.second_label()).map(String::into_bytes);
         // The sole instance with an ID gets another name in DNS-SD while a second one has that ID.
-        let with_node = self.rendered.labels().and_then(|labels| labels.full_label_of_first(label));
+        let with_node = self.rendered.instances_named(label).next().map(|(_, labels)| labels.texts()[1]);
         second.chain(with_node.map(<[u8]>::to_vec)).map(|label| label.to_ascii_lowercase().into())
     }
 
     /// A label as the PTR records of DNS-SD spell it, after its length byte; `None` if they do not use it.
     pub(crate) fn dns_sd_spelling(self, label: &[u8]) -> Option<&'a [u8]> {
-        self.rendered.labels()?.shown_spelling(label)
+        let mut shown = self.rendered.instances_named(label).filter_map(|(it, _)| self.rendered.shown_label(it));
+        shown.find(|shown| shown.get(1..).is_some_and(|text| text.eq_ignore_ascii_case(label)))
     }
 }
 
 fn labels_of(instance: &ServiceInstance) -> impl Iterator<Item = FirstLabel> + use<> {
     let stable = [Some(instance.stable_label()), instance.second_label()].into_iter().flatten().map(String::into_bytes);
-    stable.chain(instance_labels::labels_of(instance)).map(|label| label.to_ascii_lowercase().into())
+    stable.chain(InstanceLabels::of(instance).texts().map(<[u8]>::to_vec)).map(|label| label.to_ascii_lowercase().into())
 }

@@ -1,7 +1,8 @@
 //! The records of answers in wire format, as far as a zone has them.
 //!
 //! Of more than [`DnsPolicy::rrset_max`] records of one type at a name, a part is kept: BIND refuses a zone with more.
-//! The choice depends on the records alone, so that it is the same on every server and rarely changes.
+//! The answer for a service ends at that limit. Among other records the choice depends on their hashes, so that it is the
+//! same on every server and rarely changes.
 //!
 //! [`DnsPolicy::rrset_max`]: crate::policy::DnsPolicy::rrset_max
 
@@ -11,15 +12,12 @@ use siphasher::sip::SipHasher13;
 use usher_invariant::DebugUnwrap as _;
 
 use super::records::RecordFields;
-use crate::{
-    answer::Answer,
-    wire::{
-        HEADER,
-        record::{RecordData, ResourceRecord},
-        request::DnsRequest,
-        rtype,
-        writer::{CompressionState, MessageSection, MessageWriter, NameStyle},
-    },
+use crate::wire::{
+    HEADER,
+    record::{RecordData, ResourceRecord},
+    request::DnsRequest,
+    rtype,
+    writer::{CompressionState, MessageSection, MessageWriter, NameStyle},
 };
 
 /// A record of an answer in wire format.
@@ -56,19 +54,6 @@ impl RecordEncoder {
             is_update: matches!(record.data, RecordData::Raw(rtype::TXT, _)),
             bytes: self.write(record, request, buffer).to_vec(),
         }
-    }
-
-    /// Drops the records of a large RRset that [`limit_rrsets`] would, before anything is allocated for them.
-    pub(super) fn limit_answers(&mut self, request: &DnsRequest, response: &mut Answer<'_>, max: usize) {
-        if response.answers.len() <= max || response.answers.iter().any(|record| record.data.rtype() != request.qtype) {
-            return;
-        }
-        let rank =
-            |record| ((priority_of(record), hash_of_data(self.write(record, request, &response.buffer))), record);
-        let mut ranked: Vec<_> = response.answers.iter().map(rank).collect();
-        ranked.select_nth_unstable_by_key(max, |(rank, _)| *rank);
-        response.answers = ranked.into_iter().take(max).map(|(_, record)| *record).collect();
-        response.additional.clear();
     }
 
     fn write(&mut self, record: &ResourceRecord<'_>, request: &DnsRequest, buffer: &[u8]) -> &[u8] {

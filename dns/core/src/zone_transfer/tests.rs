@@ -327,6 +327,8 @@ fn the_records_of_large_services_rarely_change() {
     fixture.register("m150", "10.1.0.150", Some(service("many", "many", "")));
     fixture.publish();
     assert!(addresses(&fixture).difference(&before).count() <= 1);
+    let spread = before.iter().filter(|line| line.rsplit('.').next().is_some_and(|last| last.len() == 2)).count();
+    assert!((50..70).contains(&spread), "{spread} of the 90 nodes with two digits");
 }
 
 #[test]

@@ -136,7 +136,6 @@ impl<'v> ZoneContent<'v> {
 
     /// The records of a part; none if it is not in this zone.
     pub(super) fn records_of(&mut self, part: &ZonePart) -> PartRecords {
-        // The fixed seed makes every server choose the same instances.
         let mut picker = InstancePicker::new(0);
         let mut found = FoundRecords::default();
         let mut fails_open_below = None;
@@ -386,13 +385,14 @@ impl<'v> ZoneContent<'v> {
             return Vec::new();
         }
         let mut response = Answer::default();
-        answer(&request, None, AnswerLimit::NONE, &self.context, picker, &mut response);
+        let max = self.context.config.policy.rrset_max();
+        let limit = AnswerLimit { answers_max: max, records_max: max, is_sample: false };
+        answer(&request, None, limit, &self.context, picker, &mut response);
         let is_of_another = |name: &str| response.service.is_some_and(|service| !service.eq_ignore_ascii_case(name));
         if found.service.as_deref().is_some_and(is_of_another) {
             return Vec::new();
         }
         found.depends_on_others |= response.has_followed_own_name;
-        self.encoder.limit_answers(&request, &mut response, self.context.config.policy.rrset_max());
         let mut encoded = Vec::with_capacity(response.answers.len() + response.additional.len());
         let labels_of = |name: &RecordName<'_>| {
             let (head, tail) = name.pieces(labels, &response.buffer);

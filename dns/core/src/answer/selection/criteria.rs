@@ -93,9 +93,8 @@ pub(super) fn match_chunks<'s>(
     mut former: &'s [ChunkMatch],
 ) -> impl Iterator<Item = ChunkMatch> {
     let labelled = labelled_instances(service, inputs);
-    service.chunks().map(move |chunk| {
-        let candidates =
-            labelled.clone().map_or(chunk.all(), |indexes| indexes.fold(0, |set, it| set | chunk.bit_of(it)));
+    service.chunks().enumerate().map(move |(number, chunk)| {
+        let candidates = labelled.as_ref().map_or(chunk.all(), |sets| sets.get(number).copied().unwrap_or(0));
         if candidates == 0 {
             return ChunkMatch { chunk_id: chunk.id, ..ChunkMatch::default() };
         }
@@ -111,13 +110,14 @@ pub(super) fn match_chunks<'s>(
     })
 }
 
-/// The indexes of the instances with the label in a stable name; `None` for a name without one.
-fn labelled_instances<'s>(
-    service: &'s RenderedService,
-    inputs: &'s SelectionInputs<'_>,
-) -> Option<impl Iterator<Item = u32> + Clone> {
+/// For each chunk the instances with the label in a DNS-SD name; `None` for a name without one.
+fn labelled_instances(service: &RenderedService, inputs: &SelectionInputs<'_>) -> Option<Vec<u64>> {
     let InstanceCriteria::Filter(InstanceFilter { label: Some(label), .. }) = inputs.criteria else { return None };
-    Some(service.labels().map(|labels| labels.instances_with(label)).into_iter().flatten())
+    let mut sets = vec![0; service.chunks().count()];
+    for (chunk, bit) in service.instances_named(label).map(|(instance, _)| instance.location.chunk_and_bit()) {
+        *sets.get_mut(chunk)? |= bit;
+    }
+    Some(sets)
 }
 
 fn match_chunk(

@@ -5,6 +5,8 @@
 //! the true weight. Fewer than half of the draws are rejected.
 //!
 //! glibc replaces the order of addresses by its own, so a weight also decides how often an address is in an answer at all.
+//!
+//! A zone has the first instances of a fixed order instead: it is the same on every server, and a change moves no other one.
 
 use std::ops::Range;
 
@@ -12,6 +14,7 @@ use rand::{RngExt as _, rngs::SmallRng};
 use usher_invariant::DebugUnwrap as _;
 
 use super::{InstanceSelection, SelectedInstance, WeightClass, draw_weight};
+use crate::answer::rendered_service::RenderedService;
 
 /// The order of one answer, as far as it is drawn.
 #[derive(Debug, Default)]
@@ -74,6 +77,25 @@ impl InstanceDraw {
         let instance = self.draw(selection, rng)?;
         self.drawn.push(instance);
         Some(instance)
+    }
+
+    /// The same in the fixed order.
+    pub(in crate::answer) fn get_in_fixed_order(
+        &mut self,
+        at: usize,
+        selection: &InstanceSelection,
+        service: &RenderedService,
+    ) -> Option<SelectedInstance> {
+        if at == self.drawn.len() {
+            self.start_tier(selection)?;
+            let positions = self.classes.first()?.instances.start as usize..self.classes.last()?.instances.end as usize;
+            self.drawn.extend_from_slice(selection.instances.get(positions)?);
+            let key = |it: &SelectedInstance| {
+                (u64::from(it.rank.priority) << 32 | u64::from(service.order_key(it.location)), it.location)
+            };
+            self.drawn.get_mut(at..)?.sort_by_cached_key(key);
+        }
+        self.drawn.get(at).copied()
     }
 
     fn start_tier(&mut self, selection: &InstanceSelection) -> Option<()> {
