@@ -243,7 +243,9 @@ fn resolve_own_name<'a>(
     out: &mut Answer<'a>,
 ) -> ChaseResult<'a> {
     let mut chased = ChaseResult { is_own_name: true, ..ChaseResult::default() };
-    out.has_followed_own_name = true;
+    if !context.is_for_client {
+        out.followed_own_names.push(host);
+    }
     let Some(depth) = query.chases_left.checked_sub(1) else { return chased };
     // Both families use the same random numbers, so that they select the same instances.
     let rng = picker.rng.clone();
@@ -278,6 +280,7 @@ fn answer_internally<'a>(
     let resolution = resolve_alias(name, inner, context, picker, &mut found);
     out.unresolved_names = std::mem::take(&mut found.unresolved_names);
     out.is_for_subnet |= found.is_for_subnet;
+    out.followed_own_names.append(&mut found.followed_own_names);
     out.take_needs_of(&mut found);
     if found.failure.is_some() {
         return ChaseResult::new(Vec::new(), rcode::SERVFAIL, None);

@@ -94,8 +94,8 @@ pub struct Answer<'a> {
     pub(crate) is_nearest_first: bool,
     /// The number of names followed.
     pub chased_names: usize,
-    /// Whether one of them is a name of our own, so that the records depend on other entries of the catalog.
-    pub(crate) has_followed_own_name: bool,
+    /// Those that are names of our own (labels), for the content of a zone: its records depend on their entries.
+    pub(crate) followed_own_names: Vec<&'a [u8]>,
     pub(super) dead_hosts: Vec<DeadHost<'a>>,
     /// Whether the nearest instances have not been enough for it.
     pub(super) needs_distant_instances: bool,

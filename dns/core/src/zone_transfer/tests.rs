@@ -224,6 +224,7 @@ fn apply_random(fixture: &mut ZoneFixture, change: (u8, u8, u8)) {
             let address = match other % 4 {
                 0 => String::new(),
                 1 => format!("{}.service.consul", ["a", "b"][usize::from(one % 2)]),
+                2 if action % 5 < 2 => format!("n{}.node.consul", action % 7),
                 2 => "db.example.com".to_owned(),
                 _ => format!("10.1.0.{}", one % 3),
             };
@@ -649,4 +650,20 @@ fn the_zone_has_stable_names_whatever_the_health() {
                         m0.AAAA m0.SRV";
         assert_eq!(Vec::from_iter(found).join(" "), expected);
     }
+}
+
+#[test]
+fn an_instance_at_the_name_of_a_node_follows_that_node_alone() {
+    let mut fixture = ZoneFixture::new(DnsPolicy::default(), ORIGIN);
+    fixture.register("n1", "10.0.0.1", Some(service("a1", "a", "front.node.consul")));
+    fixture.register("front", "back.node.dc1.consul", None);
+    fixture.publish();
+    for address in ["10.0.0.2", "10.0.0.3"] {
+        fixture.register("back", address, None);
+        assert_eq!(fixture.published("a1.a.instance.consul. 0 IN A "), [address]);
+    }
+    let before = fixture.state.shared_state().clone();
+    fixture.register("other", "10.0.0.4", None);
+    let changed = fixture.builder.changed_parts(fixture.state.shared_state(), &before);
+    assert_eq!(Vec::from_iter(changed), [ZonePart::Node(usher_model::FoldedName::new("other"))]);
 }

@@ -13,7 +13,7 @@ use usher_model::FoldedName;
 use super::{
     signed_names::SignedNames,
     transfer_signer::TransferSigner,
-    zone_content::{PartRecords, ZoneContent, ZonePart},
+    zone_content::{AliasSource, PartRecords, ZoneContent, ZonePart},
     zone_diff::{RecordDiff, ZoneDiff},
 };
 use crate::answer::{AnswerContext, single_instances::InstanceNames};
@@ -24,8 +24,8 @@ pub struct ZoneBuilder {
     pub(super) parts: OrdMap<ZonePart, PartRecords>,
     /// The number of parts that refer to each target.
     uses: HashMap<Arc<[u8]>, usize>,
-    /// Parts whose records depend on other parts.
-    dependent_parts: BTreeSet<ZonePart>,
+    /// The parts with aliases, by what these lead to.
+    dependent_parts: BTreeSet<(AliasSource, ZonePart)>,
     /// Size of all records in bytes.
     pub(super) bytes: usize,
     /// Changes since the last version.
@@ -176,14 +176,18 @@ impl ZoneBuilder {
     }
 
     /// The parts affected by the difference between two states.
-    fn changed_parts(&self, state: &CatalogState, previous: &CatalogState) -> BTreeSet<ZonePart> {
+    pub(super) fn changed_parts(&self, state: &CatalogState, previous: &CatalogState) -> BTreeSet<ZonePart> {
         let difference = state.diff_since(previous);
         let related = related_services(&difference.services, state);
         let services = difference.services.into_iter().chain(related).map(ZonePart::Service);
-        services
-            .chain(difference.nodes.into_iter().map(ZonePart::Node))
-            .chain(self.dependent_parts.iter().cloned())
-            .collect()
+        let sources = difference.nodes.iter().cloned().map(AliasSource::Node).chain([AliasSource::Catalog]);
+        let dependent = sources.flat_map(|source| self.parts_that_follow(source));
+        services.chain(dependent).chain(difference.nodes.iter().cloned().map(ZonePart::Node)).collect()
+    }
+
+    fn parts_that_follow(&self, source: AliasSource) -> impl Iterator<Item = ZonePart> {
+        let from_first = self.dependent_parts.range((source.clone(), ZonePart::Apex)..);
+        from_first.take_while(move |(own, _)| *own == source).map(|(_, part)| part.clone())
     }
 
     /// The parts of a service's instances that may differ from those of an `earlier` state, or else all of them.
@@ -246,11 +250,10 @@ impl ZoneBuilder {
             copy.unsigned_diff.add(&before.records, &records.records);
         }
         self.bytes = self.bytes + records.records.bytes().len() - before.records.bytes().len();
-        if records.depends_on_others {
-            self.dependent_parts.insert(part.clone());
-        } else if before.depends_on_others {
-            self.dependent_parts.remove(&part);
+        for source in before.alias_sources {
+            self.dependent_parts.remove(&(source, part.clone()));
         }
+        self.dependent_parts.extend(records.alias_sources.iter().map(|source| (source.clone(), part.clone())));
         if records == PartRecords::default() {
             self.parts.remove(&part);
         } else {

@@ -41,11 +41,13 @@ use crate::{
         Answer, AnswerContext, AnswerLimit, InstancePicker, answer,
         single_instances::{FirstLabel, InstanceNames},
     },
+    query_target::QueryTarget,
     record_types::{TYPES, TypeEntry, by_code},
     update::texts::{TEXTS_NODE, name_of_id},
     wire::{
         IN,
         name::{RecordName, encode_name, split_label},
+        qname::QName,
         record::{RecordData, Srv, Svcb},
         request::DnsRequest,
         rtype,
@@ -91,14 +93,22 @@ impl ZonePart {
     }
 }
 
+/// What a part has read besides its own entry, by following an alias to a name of ours.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum AliasSource {
+    /// A node that exists.
+    Node(FoldedName),
+    /// Any other name may depend on many entries, and on rules.
+    Catalog,
+}
+
 /// The records of a part.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PartRecords {
     pub(super) records: SortedRecords,
     /// The [targets](ZonePart::Target) that this part refers to.
     pub(super) targets: Vec<Arc<[u8]>>,
-    /// Whether the records depend on other parts, because aliases to names of ours were followed.
-    pub(super) depends_on_others: bool,
+    pub(super) alias_sources: Vec<AliasSource>,
     /// In the part of a service: the limit of the fail-open rule with which the parts of its instances are built.
     pub(super) fails_open_below: Option<u8>,
 }
@@ -120,7 +130,7 @@ struct FoundRecords {
     targets: BTreeSet<Vec<u8>>,
     /// Names at which the ports of a service, a node or SRV targets may have TLSA records.
     ports: BTreeSet<Vec<u8>>,
-    depends_on_others: bool,
+    alias_sources: BTreeSet<AliasSource>,
 }
 
 impl From<SortedRecords> for PartRecords {
@@ -164,7 +174,7 @@ impl<'v> ZoneContent<'v> {
         PartRecords {
             records: SortedRecords::new(found.records.iter().map(Vec::as_slice).collect()),
             targets: found.targets.into_iter().map(Arc::from).collect(),
-            depends_on_others: found.depends_on_others,
+            alias_sources: found.alias_sources.into_iter().collect(),
             fails_open_below,
         }
     }
@@ -371,6 +381,16 @@ impl<'v> ZoneContent<'v> {
         found.records.extend(encoded.into_iter().map(|encoded| encoded.bytes));
     }
 
+    fn alias_source(&self, host: &[u8]) -> AliasSource {
+        let mut name = QName::default();
+        match name.set(host).and_then(|_| self.context.parse_name(&name, rtype::A).local_target()) {
+            Some(QueryTarget::Node { name: Some(node) }) if self.context.catalog.stored_node(node).is_some() => {
+                AliasSource::Node(FoldedName::new(node))
+            }
+            _ => AliasSource::Catalog,
+        }
+    }
+
     /// All records of the answer to a query.
     fn answered_records(
         &mut self,
@@ -392,7 +412,7 @@ impl<'v> ZoneContent<'v> {
         if found.service.as_deref().is_some_and(is_of_another) {
             return Vec::new();
         }
-        found.depends_on_others |= response.has_followed_own_name;
+        found.alias_sources.extend(response.followed_own_names.iter().map(|host| self.alias_source(host)));
         let mut encoded = Vec::with_capacity(response.answers.len() + response.additional.len());
         let labels_of = |name: &RecordName<'_>| {
             let (head, tail) = name.pieces(labels, &response.buffer);
