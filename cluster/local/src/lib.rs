@@ -53,8 +53,8 @@ use usher_catalog::{
     proposal::{AppliedCommand, ClusterError},
 };
 use usher_model::{
-    Check, CheckId, HealthStatus, Service, ServiceDefinition, ServiceId, ServiceName, ServiceOrigin, check::CheckSpec,
-    limits::LimitExceeded,
+    AnyCase, Check, CheckId, HealthStatus, Service, ServiceDefinition, ServiceId, ServiceName, ServiceOrigin,
+    check::CheckSpec, limits::LimitExceeded,
 };
 use usher_platform::{
     conditions::ConditionRegistry,
@@ -146,10 +146,16 @@ pub enum RegistrationSource {
 /// Snapshot of this agent's registrations. Clones share the data.
 #[derive(Clone, Debug, Default)]
 pub struct LocalState {
-    /// Services by id.
-    pub services: OrdMap<String, Arc<Service>>,
+    pub services: OrdMap<ServiceId, Arc<Service>>,
     /// Checks by id.
     pub checks: OrdMap<String, Arc<Check>>,
+}
+
+impl LocalState {
+    /// The service with that ID, ignoring case.
+    pub fn service(&self, id: &str) -> Option<&Arc<Service>> {
+        self.services.get(&AnyCase(id))
+    }
 }
 
 /// Reason why a registration was refused. Nothing was changed. Clients match the texts.
@@ -457,11 +463,11 @@ impl LocalRegistry {
 
     /// Waits until the service `id` differs from the one in the snapshot `seen`. The results of checks do not wake it.
     pub async fn wait_for_definition(&self, id: &str, seen: Arc<LocalState>) {
-        let known = seen.services.get(id).cloned();
+        let known = seen.service(id).cloned();
         drop(seen);
         let mut versions = self.registrations.published.services.subscribe();
         // The sender lives in `self`, so the wait cannot fail.
-        let _ = versions.wait_for(|services| services.get(id) != known.as_ref()).await;
+        let _ = versions.wait_for(|services| services.get(&AnyCase(id)) != known.as_ref()).await;
     }
 
     /// Replaces the definitions of configuration files; on an error nothing changes.

@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use imbl::OrdMap;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
-use usher_model::{CheckId, Service};
+use usher_model::{CheckId, Service, ServiceId};
 
 use super::{
     CheckSpecs, LocalError, LocalState,
@@ -29,7 +29,7 @@ pub(crate) struct PublishedTable {
     pub(crate) states: watch::Sender<Arc<LocalState>>,
     /// Results do not change these.
     pub(crate) specs: watch::Sender<CheckSpecs>,
-    pub(crate) services: watch::Sender<OrdMap<String, Arc<Service>>>,
+    pub(crate) services: watch::Sender<OrdMap<ServiceId, Arc<Service>>>,
 }
 
 /// The changes of files that several operations make, in their order.

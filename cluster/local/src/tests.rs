@@ -272,21 +272,25 @@ async fn tags_changed_by_others_are_taken_over_once_and_shown() {
         ..service("a", 1)
     };
     host.register(with_tags(&[])).await;
-    let theirs = Service { tags: vec!["theirs".to_owned()], ..(*host.local.state().services["a"]).clone() };
+    let theirs = Service { tags: vec!["theirs".to_owned()], ..(**host.local.state().service("a").unwrap()).clone() };
     let command =
         usher_catalog::command::Registration { service: Some(theirs), ..host.local.sync.node().registration() };
     host.consensus.propose(Command::Register(command)).await.unwrap();
     let writes = host.writes();
     host.local.sync_full().await.unwrap();
-    assert_eq!(host.local.state().services["a"].tags, ["theirs"]);
+    assert_eq!(host.local.state().service("a").unwrap().tags, ["theirs"]);
     assert_eq!(host.writes(), writes);
     host.register(with_tags(&[])).await;
-    assert_eq!((host.local.state().services["a"].tags[0].as_str(), host.writes()), ("theirs", writes));
+    assert_eq!((host.local.state().service("a").unwrap().tags[0].as_str(), host.writes()), ("theirs", writes));
     host.consensus.leaderless.store(true, Ordering::SeqCst);
     host.register(with_tags(&["new"])).await;
     host.consensus.leaderless.store(false, Ordering::SeqCst);
     host.local.sync_full().await.unwrap();
-    assert_eq!(host.local.state().services["a"].tags, ["new"], "a new definition counts, however late it is sent");
+    assert_eq!(
+        host.local.state().service("a").unwrap().tags,
+        ["new"],
+        "a new definition counts, however late it is sent"
+    );
     assert_eq!(host.writes(), writes + 1);
     host.stop().await;
 }
@@ -410,7 +414,7 @@ async fn withdrawals_take_effect_without_the_disk_and_are_stored_later() {
     let host = Host::start(Some(directory.path()), &Arc::default()).await;
     host.local.sync_full().await.unwrap();
     assert_eq!(host.shown(), withdrawn);
-    assert!(["drained", "replaced"].iter().all(|id| host.local.state().services[*id].draining));
+    assert!(["drained", "replaced"].iter().all(|id| host.local.state().service(id).unwrap().draining));
     host.stop().await;
 }
 

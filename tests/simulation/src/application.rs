@@ -44,7 +44,7 @@ pub(super) async fn run(shared: SimulationBoard, host: Host, agent: Agent) {
     }
     while let Some(Application { works, is_demoted }) = shared.application(host) {
         let tags = vec![if is_demoted { REPLICA } else { PRIMARY }.to_owned()];
-        let is_registered = agent.local().state().services.get(&service).is_some_and(|known| known.tags == tags);
+        let is_registered = agent.local().state().service(&service).is_some_and(|known| known.tags == tags);
         if works && !is_registered {
             tokio::task::spawn_local(register(agent.clone(), service.clone(), tags));
         } else if works {

@@ -28,8 +28,9 @@ pub struct InstanceFilter<'a> {
 /// The matching instances that the caller may read.
 pub fn list_instances(facts: &ClusterFacts<'_>, filter: InstanceFilter<'_>) -> InstanceReport {
     let InstanceFilter { service, id, only_failing, with_definitions } = filter;
+    let has_id = |instance: &ServiceInstance| id.is_empty() || instance.service.id == id;
     let entries: Vec<&ServiceEntry> = match service {
-        "" => facts.state.service_entries().collect(),
+        "" => facts.state.select_services(|entry| entry.instances.iter().any(|instance| has_id(instance))),
         name => match facts.state.service_entry(name) {
             Lookup::Found(entry) => vec![entry],
             // The report's source says whether it is from a cache.
@@ -44,7 +45,7 @@ pub fn list_instances(facts: &ClusterFacts<'_>, filter: InstanceFilter<'_>) -> I
     for JudgedService { name, instances, verdict, .. } in entries.into_iter().filter_map(|entry| facts.judge(entry)) {
         let listed_before = report.instances.len();
         let timeline = ServiceTimeline::of(facts, name);
-        for instance in instances.iter().filter(|instance| id.is_empty() || instance.service.id == id) {
+        for instance in instances.iter().filter(|instance| has_id(instance)) {
             let fault = InstanceFault::of(instance, &hosts, &timeline, facts.now);
             if only_failing && fault.is_none() {
                 continue;

@@ -136,6 +136,13 @@ impl CatalogState {
         self.sorted_services().map(|(_, entry)| &**entry)
     }
 
+    /// The services that `is_wanted` accepts, ordered by name.
+    pub fn select_services(&self, is_wanted: impl Fn(&ServiceEntry) -> bool) -> Vec<&ServiceEntry> {
+        let mut wanted: Vec<_> = self.services.iter().filter(|(_, entry)| is_wanted(entry)).collect();
+        wanted.sort_unstable_by_key(|(name, _)| *name);
+        wanted.into_iter().map(|(_, entry)| &**entry).collect()
+    }
+
     /// Services with instances that `matches` accepts, and the tags of these instances. Pairs with `Topic::Instances`.
     pub fn services_where(&self, matches: impl Fn(&ServiceInstance) -> bool) -> Indexed<Vec<(Arc<str>, Vec<String>)>> {
         let services = self.sorted_services().filter_map(|(key, entry)| {

@@ -113,7 +113,7 @@ impl RegistrationTable {
         let draining = entry.declares_draining || self.draining.marked.contains_key(id);
         if entry.service.draining != draining {
             entry.service = Arc::new(Service { draining, ..Service::clone(&entry.service) });
-            Arc::make_mut(&mut self.state).services.insert(entry.service.id.to_string(), entry.service.clone());
+            Arc::make_mut(&mut self.state).services.insert(entry.service.id.clone(), entry.service.clone());
         }
     }
 }

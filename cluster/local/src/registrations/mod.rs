@@ -507,9 +507,9 @@ impl RegistrationTable {
         }
         let snapshot = Arc::make_mut(&mut self.state);
         if let Some(old) = &old {
-            snapshot.services.remove(old.service.id.as_str());
+            snapshot.services.remove(&old.service.id);
         }
-        snapshot.services.insert(service.id.to_string(), service.clone());
+        snapshot.services.insert(service.id.clone(), service.clone());
         let (checks, arrival) = old.map_or_default(|old| (old.checks, old.arrival));
         let (origin, token) = (definition.origin.clone(), definition.token.clone());
         let entry = LocalService {
@@ -585,7 +585,7 @@ impl RegistrationTable {
         self.draining.remove(key, effect);
         self.leave_endpoint(&entry.service, entry.arrival);
         self.services.remove(key);
-        Arc::make_mut(&mut self.state).services.remove(entry.service.id.as_str());
+        Arc::make_mut(&mut self.state).services.remove(&entry.service.id);
         true
     }
 
@@ -595,7 +595,7 @@ impl RegistrationTable {
         };
         let service = Arc::new(Service { tags, ..(*entry.service).clone() });
         entry.service = service.clone();
-        Arc::make_mut(&mut self.state).services.insert(service.id.to_string(), service);
+        Arc::make_mut(&mut self.state).services.insert(service.id.clone(), service);
         self.refresh_checks_of(key);
         true
     }

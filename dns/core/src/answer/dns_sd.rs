@@ -103,8 +103,9 @@ impl<'a> ServiceLookup<'a, '_> {
         out.truncation_style = TruncationStyle::Generic;
         let owner = self.query.owner_wire;
         let service_type = if is_subtype(owner) { labels_after(owner, 2) } else { owner };
-        let instance_name =
-            |rendered: DrawnInstance<'_>| RecordName::joined(self.rendered_service.shown_label(*rendered)?, service_type);
+        let instance_name = |rendered: DrawnInstance<'_>| {
+            RecordName::joined(self.rendered_service.shown_label(*rendered)?, service_type)
+        };
         for at in 0.. {
             let Some(rendered) = self.pick(at, picker).filter(|_| out.answers.len() < self.query.list_max()) else {
                 break;

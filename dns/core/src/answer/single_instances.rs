@@ -58,5 +58,7 @@ impl<'a> InstanceNames<'a> {
 
 fn labels_of(instance: &ServiceInstance) -> impl Iterator<Item = FirstLabel> + use<> {
     let stable = [Some(instance.stable_label()), instance.second_label()].into_iter().flatten().map(String::into_bytes);
-    stable.chain(InstanceLabels::of(instance).texts().map(<[u8]>::to_vec)).map(|label| label.to_ascii_lowercase().into())
+    stable
+        .chain(InstanceLabels::of(instance).texts().map(<[u8]>::to_vec))
+        .map(|label| label.to_ascii_lowercase().into())
 }

@@ -13,10 +13,7 @@ use usher_model::{
     permission::{Permission, Resource},
 };
 
-use super::{
-    find_service,
-    views::{AgentServiceView, EmptyDefinitionView, ServiceHealthView},
-};
+use super::views::{AgentServiceView, EmptyDefinitionView, ServiceHealthView};
 use crate::v1::catalog::views::CheckView;
 
 /// The worst status of a service's checks; the order is from best to worst.
@@ -64,7 +61,7 @@ pub(crate) async fn by_id(cx: AgentContext) -> Result<Reply, ApiError> {
         return Err(ApiError::internal("Bad request: Missing serviceID"));
     }
     let state = cx.api.agent.local().state();
-    let Some(service) = find_service(&state, &cx.path_param) else {
+    let Some(service) = state.service(&cx.path_param) else {
         let reason = format!("ServiceId {} not found", cx.path_param);
         // Consul returns JSON for this error in either format.
         let reply = match cx.params.value("format") {

@@ -130,18 +130,10 @@ fn find_check<'a>(state: &'a LocalState, id: &str) -> Option<&'a Arc<Check>> {
     state.checks.get(id).or_else(|| state.checks.values().find(|check| check.id == id))
 }
 
-/// Finds a service by ID, ignoring case.
-fn find_service<'a>(state: &'a LocalState, id: &str) -> Option<&'a Arc<Service>> {
-    state.services.get(id).or_else(|| state.services.values().find(|service| service.id == id))
-}
-
 /// Finds a service by ID, also a reaped one that may return, or returns 404.
 fn require_service(cx: &AgentContext, id: &str) -> Result<Arc<Service>, ApiError> {
     let local = cx.api.agent.local();
-    find_service(&local.state(), id)
-        .cloned()
-        .or_else(|| local.reaped_service(&id.into()))
-        .ok_or_else(|| unknown_service(id))
+    local.state().service(id).cloned().or_else(|| local.reaped_service(&id.into())).ok_or_else(|| unknown_service(id))
 }
 
 fn unknown_service(id: &str) -> ApiError {

@@ -20,7 +20,7 @@ use usher_model::{
     permission::{Permission, Resource},
 };
 
-use super::{definitions, find_check, find_service, replacement};
+use super::{definitions, find_check, replacement};
 
 /// `PUT /v1/agent/service/register`. `?replace-existing-checks` removes checks that the new definition lacks. With
 /// `?keep-other` the status is 409 if an instance of another name, address or port has the ID.
@@ -35,7 +35,7 @@ pub(crate) async fn register_service(cx: AgentContext) -> Result<Reply, ApiError
         .ok_or_else(|| ApiError::plain_bad_request("Invalid value for \"replace-existing-checks\""))?;
     cx.authorize(&Permission::write(Resource::Service, &definition.name))?;
     let id = &definition.effective_id();
-    if let Some(known) = find_service(&cx.api.agent.local().state(), id).filter(|known| known.name != definition.name) {
+    if let Some(known) = cx.api.agent.local().state().service(id).filter(|known| known.name != definition.name) {
         cx.authorize(&Permission::write(Resource::Service, &known.name)).map_err(|failure| {
             let text = format!("{}, which has the ID that is requested for {:?}", failure.message, definition.name);
             ApiError { message: text, ..failure }
@@ -158,7 +158,7 @@ fn authorize_check(cx: &AgentContext, service_id: &str) -> Result<(), ApiError> 
         return on_node();
     }
     let state = cx.api.agent.local().state();
-    let Some(service) = find_service(&state, service_id) else {
+    let Some(service) = state.service(service_id) else {
         on_node()?;
         return Err(LocalError::UnknownService(service_id.to_owned()).into());
     };

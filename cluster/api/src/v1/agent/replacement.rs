@@ -5,14 +5,13 @@ use std::collections::HashSet;
 use usher_local::{LocalState, declared_checks, defined_id};
 use usher_model::{Check, Service, ServiceDefinition};
 
-use super::find_service;
-
 /// A sentence for an instance that had another name, address or port, and one for its checks that the definition lacks.
 pub(super) fn describe(definition: &ServiceDefinition, before: &LocalState, after: &LocalState) -> Vec<String> {
     let id = &definition.effective_id();
-    let Some(former) = find_service(before, id) else { return Vec::new() };
+    let Some(former) = before.service(id) else { return Vec::new() };
     let mut sentences = Vec::new();
-    if find_service(after, id)
+    if after
+        .service(id)
         .is_some_and(|it| (&it.name, &it.address, it.port) != (&former.name, &former.address, former.port))
     {
         sentences.push(describe_former(former));

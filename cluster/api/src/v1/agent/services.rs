@@ -68,7 +68,7 @@ pub(crate) async fn service(cx: AgentContext) -> Result<Reply, ApiError> {
 fn service_reply(cx: &AgentContext, state: &Arc<LocalState>) -> Result<(Reply, String), ApiError> {
     let id = &cx.path_param;
     let unknown = || ApiError::new(StatusCode::NOT_FOUND, format!("unknown service ID: {id}"));
-    let service = state.services.get(id).ok_or_else(unknown)?;
+    let service = state.service(id).filter(|service| service.id.is_spelled(id)).ok_or_else(unknown)?;
     cx.authorize(&Permission::read(Resource::Service, &service.name))?;
     let hash = content_hash::service_hash(service);
     let view = AgentServiceView::new(service, cx.api.agent.own_datacenter()).with_hash(&hash);
