@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use usher_cluster::agent::Datacenter;
 use usher_http::context::RequestContext;
-use usher_model::api::{ProblemSeverity, StatusReport};
+use usher_model::api::StatusReport;
 
 pub(crate) use self::{
     conditions::merge_conditions,
@@ -52,10 +52,7 @@ pub fn status_report(cx: &RequestContext, datacenter: &Datacenter) -> StatusRepo
 pub(crate) fn critical_kinds(cx: &RequestContext, datacenter: &Datacenter) -> BTreeMap<String, BTreeSet<String>> {
     let facts = ClusterFacts { caller: Box::new(facts::WholeView), ..ClusterFacts::gather(cx, datacenter) };
     let mut kinds = BTreeMap::<String, BTreeSet<String>>::new();
-    let (report, labels) = report::find_with_labels(&facts);
-    for (problem, names) in
-        report.problems.iter().zip(labels).filter(|(it, _)| it.severity == ProblemSeverity::Critical)
-    {
+    for (problem, names) in report::find_critical(&facts) {
         for name in names {
             kinds.entry(name).or_default().extend(problem.nodes.iter().cloned());
         }

@@ -1,13 +1,15 @@
 //! The one function from the facts of a datacenter to its summary and its problems. Pure.
 
-use usher_catalog::NodeEntry;
+use std::sync::Arc;
+
+use usher_catalog::{NodeEntry, ServiceEntry};
 use usher_cluster::agent::is_only_restored;
 use usher_model::{
-    HealthStatus, INVALID_DEFINITIONS, NODE_MAINTENANCE_ID,
+    HealthStatus, INVALID_DEFINITIONS, NODE_MAINTENANCE_ID, ServiceName,
     api::{
         ProblemKind,
-        ProblemSeverity::{Notice, Warning},
-        StatusReport,
+        ProblemSeverity::{Critical, Notice, Warning},
+        ProblemView, StatusReport,
     },
     cause::CheckCause,
 };
@@ -29,14 +31,28 @@ const MAX_REASON_CHARS: usize = 300;
 
 /// The report on these facts.
 pub(crate) fn find_problems(facts: &ClusterFacts<'_>) -> StatusReport {
-    find_with_labels(facts).0
+    examine(facts, facts.state.service_entries(), &facts.state.node_dump().value).0
 }
 
-/// The report, and the names that metrics have for each of its problems.
-pub(super) fn find_with_labels(facts: &ClusterFacts<'_>) -> (StatusReport, Vec<Vec<String>>) {
-    let judged: Vec<_> = facts.state.service_entries().filter_map(|entry| facts.judge(entry)).collect();
+/// The critical problems, each with the names that metrics have for it. Only a service that is down, or one of whose names
+/// has failed, can be part of one.
+pub(super) fn find_critical(facts: &ClusterFacts<'_>) -> Vec<(ProblemView, Vec<String>)> {
+    let has_failed_name = |entry: &ServiceEntry| facts.failed_names.contains_key(&ServiceName::from(entry.name()));
+    let is_suspect = |entry: &ServiceEntry| {
+        !facts.dns_criteria.has_healthy_instance(entry) || !facts.failed_names.is_empty() && has_failed_name(entry)
+    };
+    let (report, labels) = examine(facts, facts.state.select_services(is_suspect), facts.state.node_entries());
+    report.problems.into_iter().zip(labels).filter(|(problem, _)| problem.severity == Critical).collect()
+}
+
+/// The report on these services and nodes, and the names that metrics have for each of its problems.
+fn examine<'a>(
+    facts: &'a ClusterFacts<'_>,
+    services: impl IntoIterator<Item = &'a ServiceEntry>,
+    nodes: impl IntoIterator<Item = &'a Arc<NodeEntry>>,
+) -> (StatusReport, Vec<Vec<String>>) {
+    let judged: Vec<_> = services.into_iter().filter_map(|entry| facts.judge(entry)).collect();
     let hosts = HostTable::of(facts).with_services(&judged);
-    let nodes = facts.state.node_dump().value;
     let mut report = StatusReport { hosts: hosts.counts(), ..StatusReport::default() };
     let mut groups = ProblemGroups::default();
     servers::examine(facts, &mut report, &mut groups);
@@ -57,7 +73,7 @@ pub(super) fn find_with_labels(facts: &ClusterFacts<'_>) -> (StatusReport, Vec<V
         labels::examine(facts, service, &mut groups);
     }
     selections::examine_removed(facts, &mut groups);
-    for entry in &nodes {
+    for entry in nodes {
         if facts.may_read_node(&entry.node.name) && hosts.state(&entry.node.name) != Some(HostState::Failed) {
             examine_node(entry, &hosts, &mut groups);
             registrars::examine(facts, entry, &mut groups);

@@ -59,8 +59,8 @@ fn render_critical_problems(cx: &AgentContext, datacenter: &Datacenter) -> Strin
 }
 
 /// Names of the services for which DNS has no healthy instance.
-fn down_services<'s>(options: &Options, state: &'s CatalogState) -> impl Iterator<Item = &'s str> {
-    state.service_entries().filter(|entry| !options.dns_criteria.has_healthy_instance(entry)).map(ServiceEntry::name)
+fn down_services<'s>(options: &Options, state: &'s CatalogState) -> impl Iterator<Item = &'s str> + use<'s> {
+    state.select_services(|entry| !options.dns_criteria.has_healthy_instance(entry)).into_iter().map(ServiceEntry::name)
 }
 
 /// `GET /v1/agent/metrics/stream`: a line of JSON at the end of each interval of ten seconds, until the client
