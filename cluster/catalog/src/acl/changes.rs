@@ -3,7 +3,7 @@
 use std::{
     collections::HashSet,
     ops::{Deref, DerefMut},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use uuid::Uuid;
@@ -12,7 +12,7 @@ use super::{
     built_in_policies::management_policy,
     model::{AclChange, AclDefaults, AclPolicy, AclRecord, AclRole, AclToken},
     replicated::changed_ids,
-    table::{AclTables, PolicySet},
+    table::{AclTables, PolicySet, TokenEntry},
 };
 use crate::{
     outcome::CommandRefusal,
@@ -80,7 +80,10 @@ impl AclWriter {
         let has_changed_policy = |links: &[Uuid]| links.iter().any(|id| policies.contains(id));
         let holders = self.policy_set.roles.values().filter(|role| has_changed_policy(&role.policies));
         roles.extend(holders.map(|role| role.id));
-        update_tokens(self, policies.into_iter().chain(roles), |_| {});
+        for token in self.linked_to(policies.into_iter().chain(roles)) {
+            self.changed_secrets.push(token.secret.digest());
+            self.acl.tokens.insert(token.accessor, Arc::new(TokenEntry { token, compiled: OnceLock::new() }));
+        }
     }
 }
 
