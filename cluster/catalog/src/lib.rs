@@ -105,8 +105,8 @@ use std::{
 use arc_swap::{ArcSwap, Guard};
 pub use change_feed::{ChangedServices, ServiceChangeFeed};
 pub use entry::{
-    HostAddress, HostStanding, InstanceChunk, InstanceIter, InstanceList, InstanceSubset, ItemChange, NodeEntry,
-    ReaderCache, ServiceEntry, ServiceInstance, SortedList, Standing, host_label,
+    HostAddress, HostStanding, InstanceChecks, InstanceChunk, InstanceIter, InstanceList, InstanceSubset, ItemChange,
+    NodeEntry, ReaderCache, ServiceEntry, ServiceInstance, SortedList, Standing, host_label,
 };
 pub use freshness::{Backlog, Freshness};
 use futures_util::future::BoxFuture;

@@ -79,7 +79,7 @@ impl StateMachine {
         match proposal.command() {
             // A change of a node or of its checks is copied to each of its instances.
             Command::Register(Registration { node, checks, .. }) => {
-                let instances = self.state.node(node).value.map_or(0, |node| node.size().instances);
+                let instances = self.state.node(node).value.map_or(0, |node| node.services.len());
                 checks.len() <= MAX_QUICK_ITEMS && instances <= MAX_QUICK_INSTANCES
             }
             Command::Key(operation) => operation.verb == KvVerb::Set,

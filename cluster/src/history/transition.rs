@@ -97,7 +97,7 @@ impl StateComparison<'_> {
     /// The change of an instance itself; `None` if that does not concern DNS.
     fn own_cause(&self, old: InstanceVersion<'_>, new: InstanceVersion<'_>) -> Option<String> {
         match (old, new) {
-            (None, Some(new)) => Some(match find_cause(&[], new) {
+            (None, Some(new)) => Some(match find_cause(None, new) {
                 Some(check) => format!("registered; {}", describe_check(check, new)),
                 None => "registered".to_owned(),
             }),
@@ -146,7 +146,7 @@ impl StateComparison<'_> {
             was_answered,
             is_answered,
             cause: Vec::from_iter(cause.into_iter().chain(effect)).join("; "),
-            origin: new.map_or_default(|new| origin_of(old.map_or(&[], |old| &old.checks), new)),
+            origin: new.map_or_default(|new| origin_of(old.map(AsRef::as_ref), new)),
         })
     }
 }
@@ -163,12 +163,12 @@ fn describe_verdict(instance: &ServiceInstance, verdict: &ServiceVerdict<'_>) ->
     }
 }
 
-fn origin_of(before: &[Arc<Check>], instance: &ServiceInstance) -> ChangeOrigin {
+fn origin_of(before: Option<&ServiceInstance>, instance: &ServiceInstance) -> ChangeOrigin {
     let is_failed_host = |check: &Check| check.role() == CheckRole::Host && check.status != HealthStatus::Passing;
     match find_cause(before, instance) {
         Some(check) if check.is_maintenance() => ChangeOrigin::Maintenance,
         Some(check) if is_failed_host(check) => ChangeOrigin::Host,
-        None if before.iter().any(|check| is_failed_host(check)) => ChangeOrigin::Host,
+        None if before.is_some_and(|old| old.checks.iter().any(|check| is_failed_host(check))) => ChangeOrigin::Host,
         _ => ChangeOrigin::Other,
     }
 }
@@ -257,7 +257,7 @@ fn reason(old: &ServiceInstance, new: &ServiceInstance) -> String {
     if state(old) == RecordedState::Draining && old.status == new.status {
         return "draining ended".to_owned();
     }
-    if let Some(check) = find_cause(&old.checks, new) {
+    if let Some(check) = find_cause(Some(old), new) {
         return describe_check(check, new);
     }
     // The status improved: the checks behind the old one have changed or were removed.
@@ -271,11 +271,12 @@ fn reason(old: &ServiceInstance, new: &ServiceInstance) -> String {
 }
 
 /// First check that explains the new state and did not do so before.
-fn find_cause<'i>(before: &[Arc<Check>], instance: &'i ServiceInstance) -> Option<&'i Check> {
+fn find_cause<'i>(before: Option<&ServiceInstance>, instance: &'i ServiceInstance) -> Option<&'i Check> {
     if state(instance) == RecordedState::PASSING {
         return None;
     }
-    let had_status = |check: &Check| before.iter().any(|it| it.id == check.id && it.status == check.status);
+    let former = || before.into_iter().flat_map(|old| old.checks.iter());
+    let had_status = |check: &Check| former().any(|it| it.id == check.id && it.status == check.status);
     instance.checks.iter().find(|check| check.status == instance.status && !had_status(check)).map(AsRef::as_ref)
 }
 

@@ -20,7 +20,7 @@ use usher_invariant::DebugUnwrap as _;
 use usher_model::{AnyCase, Check, HealthStatus, Node, Service, msgpack};
 
 use super::{
-    ReaderCache, ServiceInstance,
+    InstanceChecks, ReaderCache, ServiceInstance,
     difference::{ItemChange, changes_between},
 };
 
@@ -83,7 +83,7 @@ impl InstanceChunk {
 
 impl ServiceInstance {
     /// Its form between agents: its node, its service, and the checks of the node and then its own.
-    pub fn wire_form(&self) -> (&Node, &Service, &[Arc<Check>]) {
+    pub fn wire_form(&self) -> (&Node, &Service, &InstanceChecks) {
         (&self.node, &self.service, &self.checks)
     }
 }

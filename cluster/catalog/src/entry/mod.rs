@@ -5,6 +5,7 @@
 //! version still holds it, and clears its reader cache.
 
 mod difference;
+mod instance_checks;
 mod instance_list;
 mod node;
 mod service;
@@ -20,6 +21,7 @@ use std::{
 };
 
 pub use difference::ItemChange;
+pub use instance_checks::InstanceChecks;
 pub use instance_list::{InstanceChunk, InstanceIter, InstanceList, InstanceSubset};
 pub use node::NodeEntry;
 pub use service::ServiceEntry;

@@ -12,6 +12,7 @@ use usher_model::{Check, Node, SERF_HEALTH, Service, limits::NodeSize};
 
 use super::{
     HostAddress, ReaderCache, SortedList,
+    instance_checks::NodeChecks,
     sorted_list::{ByInstance, SortKey, SortOrder},
 };
 
@@ -32,8 +33,8 @@ pub struct NodeEntry {
     pub reader_cache: ReaderCache,
     /// All checks again, ordered by instance and check id. Those of the node itself come first.
     checks_by_instance: SortedList<Check, ByInstance>,
-    /// Checks of the node itself, shared with every instance that has none of its own. Collected on first use.
-    node_checks: OnceLock<Arc<[Arc<Check>]>>,
+    /// Checks of the node itself, shared with its instances. Collected on first use.
+    node_checks: OnceLock<Arc<NodeChecks>>,
 }
 
 impl NodeEntry {
@@ -130,13 +131,13 @@ impl NodeEntry {
         }
     }
 
-    pub(super) fn node_checks(&self) -> &Arc<[Arc<Check>]> {
-        self.node_checks.get_or_init(|| self.checks_of("").cloned().collect())
+    pub(super) fn node_checks(&self) -> &Arc<NodeChecks> {
+        self.node_checks.get_or_init(|| NodeChecks::new(self.checks_of("").cloned().collect()))
     }
 
     /// Its size, as the limits count it.
     pub fn size(&self) -> NodeSize {
-        let checks: usize = self.node_checks().iter().map(|it| NodeSize::check_bytes(&self.node.name, it)).sum();
+        let checks: usize = self.checks_of("").map(|it| NodeSize::check_bytes(&self.node.name, it)).sum();
         NodeSize { instances: self.services.len(), bytes: self.node_bytes() + checks }
     }
 

@@ -7,15 +7,14 @@ use usher_model::{
     discoverability::{is_unspecified, is_usable_address, is_usable_ip, parse_address},
 };
 
-use super::{HostAddress, NodeEntry, Standing};
+use super::{HostAddress, InstanceChecks, NodeEntry, Standing};
 
 /// One instance for readers: the service, its node and its health, rebuilt when any of them changes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServiceInstance {
     pub node: Arc<Node>,
     pub service: Arc<Service>,
-    /// The node's checks, then its own, each ordered by id.
-    pub checks: Arc<[Arc<Check>]>,
+    pub checks: InstanceChecks,
     /// The worst status of its checks: critical, then any custom text, then warning. Passing without checks.
     pub status: HealthStatus,
     pub standing: Standing,
@@ -26,11 +25,8 @@ pub struct ServiceInstance {
 
 impl ServiceInstance {
     pub(crate) fn new(entry: &NodeEntry, service: &Arc<Service>) -> Self {
-        let mut own = entry.checks_of(&service.id).peekable();
-        let checks: Arc<[Arc<Check>]> = match own.peek() {
-            None => entry.node_checks().clone(),
-            Some(_) => entry.node_checks().iter().chain(own).cloned().collect(),
-        };
+        let own = entry.checks_of(&service.id).cloned().collect();
+        let checks = InstanceChecks { of_node: entry.node_checks().clone(), own };
         let address = match service.address.as_str() {
             "" => entry.address.clone(),
             own => HostAddress::parse(own),
@@ -38,8 +34,8 @@ impl ServiceInstance {
         Self {
             node: entry.node.clone(),
             service: service.clone(),
-            status: worst_status(&checks),
-            standing: Standing::of(&checks),
+            status: checks.status(),
+            standing: checks.standing(),
             checks,
             address,
             node_address: entry.address.clone(),
@@ -48,25 +44,18 @@ impl ServiceInstance {
 
     /// An instance as received from another agent: the checks are those of its node and its own, in order.
     pub(crate) fn from_parts(node: Arc<Node>, service: Arc<Service>, checks: Vec<Arc<Check>>) -> Self {
+        let checks = InstanceChecks::from(checks);
         let node_address = HostAddress::parse(&node.address);
         let address = match service.address.as_str() {
             "" => node_address.clone(),
             own => HostAddress::parse(own),
         };
-        Self {
-            status: worst_status(&checks),
-            standing: Standing::of(&checks),
-            checks: checks.into(),
-            node,
-            service,
-            address,
-            node_address,
-        }
+        Self { status: checks.status(), standing: checks.standing(), checks, node, service, address, node_address }
     }
 
     /// Its own checks, without those of its node.
     pub fn own_checks(&self) -> impl Iterator<Item = &Arc<Check>> {
-        self.checks.iter().filter(|check| !check.service_id.is_empty())
+        self.checks.own.iter().filter(|check| !check.service_id.is_empty())
     }
 
     /// The status of its node's `serfHealth`; `None` on a node without an agent.
@@ -122,20 +111,4 @@ impl ServiceInstance {
         }
         self.address.ip()
     }
-}
-
-fn worst_status(checks: &[Arc<Check>]) -> HealthStatus {
-    let rank = |status: &HealthStatus| match status {
-        HealthStatus::Passing => 0,
-        HealthStatus::Warning => 1,
-        HealthStatus::Other(_) => 2,
-        HealthStatus::Critical => 3,
-    };
-    let mut worst = &HealthStatus::Passing;
-    for check in checks {
-        if rank(&check.status) > rank(worst) {
-            worst = &check.status;
-        }
-    }
-    worst.clone()
 }

@@ -52,8 +52,8 @@ impl InstanceLoss {
 }
 
 impl Standing {
-    pub(super) fn of(checks: &[Arc<Check>]) -> Self {
-        let mut standing = Self::default();
+    pub(super) fn with(self, checks: &[Arc<Check>]) -> Self {
+        let mut standing = self;
         for check in checks {
             match check.role() {
                 CheckRole::Host if check.is_critical() => standing.host = HostStanding::Dead,

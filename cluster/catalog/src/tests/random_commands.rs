@@ -131,7 +131,7 @@ fn answer(state: &CatalogState, reference: &ReferenceCatalog, topic: &Topic) -> 
             let found = state.service(name);
             let instances = found.value.map(|entry| {
                 let parts = |instance: &Arc<ServiceInstance>| {
-                    (instance.node.clone(), instance.service.clone(), instance.checks.clone())
+                    (instance.node.clone(), instance.service.clone(), instance.checks.parts().concat())
                 };
                 entry.instances.iter().map(parts).collect::<Vec<_>>()
             });

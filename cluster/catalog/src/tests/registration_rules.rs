@@ -410,7 +410,11 @@ fn names_are_compared_without_case_and_shown_as_registered() {
     assert_eq!(listed, [r#"Web ["X", "x"]"#], "its first instance");
     let entry = state.service("wEB").value.expect("web");
     assert_eq!(entry.instances.iter().map(|instance| &*instance.service.id).collect::<Vec<_>>(), ["Web-1", "WEB-2"]);
-    assert_eq!(entry.instances.first().unwrap().checks[0].service_id.as_str(), "Web-1", "as the instance writes it");
+    assert_eq!(
+        entry.instances.first().unwrap().own_checks().next().unwrap().service_id.as_str(),
+        "Web-1",
+        "as the instance writes it"
+    );
 }
 
 #[test]

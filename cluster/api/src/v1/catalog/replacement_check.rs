@@ -15,7 +15,7 @@ pub(super) fn apply_verdict<'i>(
 ) -> Cow<'i, ServiceInstance> {
     match replacement_check(instance, verdict) {
         Some(check) => {
-            let checks = instance.checks.iter().cloned().chain([check]).collect();
+            let checks = Vec::from_iter(instance.checks.iter().cloned().chain([check])).into();
             Cow::Owned(ServiceInstance { checks, status: HealthStatus::Critical, ..instance.clone() })
         }
         None => Cow::Borrowed(instance),

@@ -309,7 +309,7 @@ impl<'a> From<&'a ServiceInstance> for HealthView<'a> {
         Self {
             node: NodeView::from(&*instance.node),
             service: NodeServiceView::from(&*instance.service),
-            checks: Some(checks(&instance.checks)),
+            checks: Some(checks(instance.checks.iter())),
             aggregated_status: aggregated_status(instance),
         }
     }
@@ -320,7 +320,7 @@ impl<'a> HealthView<'a> {
     pub fn with_nulls(instance: &'a ServiceInstance) -> Self {
         Self {
             service: NodeServiceView::with_nulls(&instance.service),
-            checks: (!instance.checks.is_empty()).then(|| checks(&instance.checks)),
+            checks: (!instance.checks.is_empty()).then(|| checks(instance.checks.iter())),
             ..Self::from(instance)
         }
     }
@@ -335,8 +335,8 @@ pub fn aggregated_status(instance: &ServiceInstance) -> &str {
 }
 
 /// The views of a list of checks; never `null`.
-pub(crate) fn checks(checks: &[Arc<Check>]) -> Vec<CheckView<'_>> {
-    checks.iter().map(|check| CheckView::from(&**check)).collect()
+pub(crate) fn checks<'c>(checks: impl IntoIterator<Item = &'c Arc<Check>>) -> Vec<CheckView<'c>> {
+    checks.into_iter().map(|check| CheckView::from(&**check)).collect()
 }
 
 /// A node with its services by ID (`/v1/catalog/node/:node`).

@@ -48,8 +48,8 @@ pub struct NestedStruct<T: 'static, U: 'static> {
 
 /// A list of structs. It matches if any element does.
 pub struct NestedList<T: 'static, U: 'static> {
-    /// Reads the list.
-    pub get: fn(&T) -> &[Arc<U>],
+    /// Reads the two parts of the list.
+    pub get: fn(&T) -> [&[Arc<U>]; 2],
     pub fields: FieldTable<U>,
 }
 
@@ -212,10 +212,10 @@ impl<T, U> NestedField<T> for NestedList<T, U> {
         let get = self.get;
         if cursor.name().is_none() {
             let wanted = cursor.emptiness()?;
-            return Ok(Box::new(move |item| get(item).is_empty() == wanted));
+            return Ok(Box::new(move |item| get(item).iter().all(|part| part.is_empty()) == wanted));
         }
         let inner = resolve_selector(self.fields, cursor)?;
-        Ok(Box::new(move |item| get(item).iter().any(|element| inner(element))))
+        Ok(Box::new(move |item| get(item).into_iter().flatten().any(|element| inner(element))))
     }
 }
 

@@ -110,7 +110,10 @@ pub const HEALTH: FieldTable<ServiceInstance> = &[
         "Service",
         FieldGetter::Nested(&NestedStruct { get: |instance: &ServiceInstance| &*instance.service, fields: SERVICE }),
     ),
-    ("Checks", FieldGetter::Nested(&NestedList { get: |instance: &ServiceInstance| &instance.checks, fields: CHECK })),
+    (
+        "Checks",
+        FieldGetter::Nested(&NestedList { get: |instance: &ServiceInstance| instance.checks.parts(), fields: CHECK }),
+    ),
     ("AggregatedStatus", FieldGetter::String(views::aggregated_status)),
 ];
 
