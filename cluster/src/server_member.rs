@@ -42,16 +42,12 @@ impl ServerMember {
             bootstrap_expect: tag(TagKey::Expect).parse().unwrap_or(0),
             bootstrap: tag(TagKey::Bootstrap) == "1",
             version: membership::api_version(tag(TagKey::Build)).to_owned(),
-            command_generation: command_generation(member),
+            command_generation: tag(TagKey::Commands).parse().unwrap_or(0),
             has_acl: !matches!(tag(TagKey::Acls), "" | "0"),
             acl_allows: tag(TagKey::AclAllows) == "1",
             status: member.status,
             is_restarting: matches!(member.phase(), MemberPhase::Restarting(_)),
         })
-    }
-
-    fn lacks(&self, generation: u32) -> bool {
-        self.status != MemberStatus::Left && self.command_generation < generation
     }
 
     /// Whether it is alive.
@@ -60,27 +56,17 @@ impl ServerMember {
     }
 }
 
-/// The generation of the commands that a member knows. Client agents up to 0.3.0 do not announce it.
-pub(crate) fn command_generation(member: &Member) -> u32 {
-    member.tags.get(TagKey::Commands).and_then(|text| text.parse().ok()).unwrap_or(1)
-}
-
-/// Whether every server that has not left knows this generation of commands.
-pub(crate) fn all_know(generation: u32, servers: &[ServerMember]) -> bool {
-    !servers.iter().any(|server| server.lacks(generation))
-}
-
 /// Refuses a command that one of the servers does not know, since that server would stop at its log entry. Failed
 /// servers count, because they may come back with the same version.
 pub(crate) fn check_servers_know(
     command: &Command,
     servers: impl FnOnce() -> Vec<ServerMember>,
 ) -> Result<(), CommandRefusal> {
-    let needed = command.generation();
-    if needed == 1 {
-        return Ok(());
-    }
-    let old = servers().into_iter().find(|server| server.lacks(needed));
+    command.needed_generation().map_or(Ok(()), |needed| require_generation(needed, &servers()))
+}
+
+fn require_generation(needed: u32, servers: &[ServerMember]) -> Result<(), CommandRefusal> {
+    let old = servers.iter().find(|server| server.status != MemberStatus::Left && server.command_generation < needed);
     old.map_or(Ok(()), |old| {
         let name = &old.name;
         Err(CommandRefusal::Invalid(format!(
@@ -91,10 +77,6 @@ pub(crate) fn check_servers_know(
 
 #[cfg(test)]
 mod tests {
-    use usher_catalog::{
-        kv::{KvOperation, KvVerb},
-        transaction::TxnOp,
-    };
     use usher_gossip::membership::MemberInfo;
 
     use super::*;
@@ -134,21 +116,18 @@ mod tests {
 
     #[test]
     fn commands_unknown_to_an_older_server_are_refused() {
-        let read = |verb| TxnOp::Key(KvOperation { verb, key: "k".into(), ..KvOperation::default() });
-        let [known, new] = [KvVerb::Get, KvVerb::GetOrEmpty].map(|verb| Command::Transaction(vec![read(verb)]));
         let server = |commands, status| {
             let tags = [(TagKey::Role, "consul"), (TagKey::ServerPort, "8300"), (TagKey::Commands, commands)];
             ServerMember { status, ..ServerMember::of(&member(&tags)).unwrap() }
         };
-        let own = server("2", MemberStatus::Alive);
+        let own = server("10", MemberStatus::Alive);
         for (status, is_asked) in
             [(MemberStatus::Alive, true), (MemberStatus::Failed, true), (MemberStatus::Left, false)]
         {
-            let servers = || vec![own.clone(), server("", status)];
-            assert!(check_servers_know(&known, servers).is_ok());
-            assert_eq!(check_servers_know(&new, servers).is_err(), is_asked, "{status:?}");
+            let servers = [own.clone(), server("9", status)];
+            assert!(require_generation(9, &servers).is_ok());
+            assert_eq!(require_generation(10, &servers).is_err(), is_asked, "{status:?}");
         }
-        assert!(check_servers_know(&new, || vec![own]).is_ok());
     }
 
     #[test]

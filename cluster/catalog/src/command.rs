@@ -12,13 +12,13 @@ use super::{
     apply,
     autopilot::{self, AutopilotChange},
     fail_open::FailOpenRule,
-    kv::{KvOperation, KvVerb},
+    kv::KvOperation,
     node_coordinates::CoordinateEntry,
-    prepared_query::{QueryChange, QueryTemplate},
+    prepared_query::QueryChange,
     restore::RestoreStep,
     rotation::RotationChange,
     service_rules::{RuleChange, ServiceRule as _},
-    session::{Session, SessionChange},
+    session::SessionChange,
     signing_keys::{self, SigningChange},
     state::CatalogState,
     traffic::TrafficRule,
@@ -154,62 +154,29 @@ impl fmt::Display for Command {
     }
 }
 
-impl Registration {
-    fn generation(&self) -> u32 {
-        let of_node = if self.resolved_names.is_some() {
-            Self::RESOLVED_NAMES_SINCE
-        } else if self.stop.is_some() {
-            Self::STOPS_SINCE
-        } else if self.keeps_sessions {
-            Self::KEEPS_SESSIONS_SINCE
-        } else {
-            1
-        };
-        of_node.max(self.service.as_ref().map_or(1, service_generation))
-    }
-}
-
-fn service_generation(service: &usher_model::Service) -> u32 {
-    let of_meta = if service.has_dotted_meta() { 5 } else { 1 };
-    service.fields_generation().max(of_meta)
-}
-
 impl Command {
     /// Version of the command set that this build reads. Agents announce it to each other; it grows with every new kind.
     pub const GENERATION: u32 = 9;
 
-    /// The lowest [`Command::GENERATION`] of a server that can have this command in its log.
-    pub fn generation(&self) -> u32 {
-        let operations = match self {
-            Self::Transaction(operations) => operations,
-            Self::Access(AclChange::ReplaceServerSecret(_)) => return 3,
-            Self::FailOpen(_) => return 4,
-            Self::Traffic(_) => return TrafficRule::SINCE,
-            Self::Rotation(_) | Self::Access(AclChange::ExchangeTokens { .. } | AclChange::RevokeHost(_)) => return 5,
-            Self::Register(registration) => return registration.generation(),
-            Self::Session(SessionChange::Create(session)) if !session.boot.is_empty() => return Session::BOOTS_SINCE,
-            Self::Restore(RestoreStep::Finish { keeps_members: true, .. }) => return RestoreStep::KEEPS_MEMBERS_SINCE,
-            Self::Query(QueryChange::Create(query) | QueryChange::Update(query)) if query.template.has_go_rules => {
-                return QueryTemplate::GO_RULES_SINCE;
-            }
-            Self::Deregister(_)
+    /// The lowest [`Command::GENERATION`] of a server that can have this command in its log; `None` if the servers of the
+    /// release before can. A new kind, operation or field that they would drop returns its generation here.
+    pub fn needed_generation(&self) -> Option<u32> {
+        match self {
+            Self::Register(_)
+            | Self::Deregister(_)
             | Self::Autopilot(_)
             | Self::Key(_)
             | Self::Session(_)
+            | Self::Transaction(_)
             | Self::Restore(_)
             | Self::Query(_)
             | Self::UpdateCoordinates(_)
             | Self::Access(_)
-            | Self::Signing(_) => return 1,
-        };
-        let generation = |operation: &TxnOp| match operation {
-            TxnOp::Register(registration) => registration.generation(),
-            TxnOp::Service(_, _, service) => service_generation(service),
-            TxnOp::Key(operation) if operation.verb == KvVerb::GetOrEmpty => 2,
-            TxnOp::Unchanged { .. } => 2,
-            _ => 1,
-        };
-        operations.iter().map(generation).max().unwrap_or(1)
+            | Self::Signing(_)
+            | Self::FailOpen(_)
+            | Self::Traffic(_)
+            | Self::Rotation(_) => None,
+        }
     }
 
     /// Refuses a command larger than [`MAX_COMMAND_BYTES`].
@@ -234,20 +201,6 @@ mod tests {
         assert_eq!(cut(&[1; 7], 3), [3, 3, 1]);
         assert_eq!(cut(&[1, 600_000, 600_000, 9_000_000, 1], 100), [2, 1, 1, 1]);
         assert!(cut(&[], 3).is_empty());
-    }
-
-    #[test]
-    fn new_operations_need_servers_that_know_them() {
-        let unchanged = TxnOp::Unchanged { node: "n".into(), service: String::new(), since: 1 };
-        for (operation, generation) in [
-            (TxnOp::Deregister(Deregistration::default()), 1),
-            (TxnOp::Key(KvOperation::default()), 1),
-            (TxnOp::Key(KvOperation { verb: KvVerb::GetOrEmpty, ..KvOperation::default() }), 2),
-            (unchanged, 2),
-            (TxnOp::Register(Box::new(Registration { resolved_names: Some(Box::default()), ..Default::default() })), 9),
-        ] {
-            assert_eq!(Command::Transaction(vec![operation.clone()]).generation(), generation, "{operation:?}");
-        }
     }
 
     #[test]

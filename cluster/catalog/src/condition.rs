@@ -13,8 +13,7 @@
 //! [`Catalog::wait_for_index`]: super::Catalog::wait_for_index
 //!
 //! A condition is an operation that fails the transaction it is in unless the data is as it was read, and changes nothing
-//! otherwise. Earlier versions know all of them, so that servers of different versions apply a conditional command alike.
-//! Where a server is so old that it does not, the command is refused before it enters the log ([`Command::generation`]).
+//! otherwise.
 //!
 //! Other commands state what they rest on themselves: keys by [`KvVerb::Cas`](crate::kv::KvVerb::Cas), the settings of
 //! autopilot and the DNSSEC keys by their `cas`, lock delays by the index at which they began. Tokens, policies and

@@ -43,13 +43,6 @@ pub enum StopNotice {
 }
 
 impl Registration {
-    /// The generation of commands that has [`Registration::keeps_sessions`].
-    pub const KEEPS_SESSIONS_SINCE: u32 = 6;
-    /// The generation of commands that has [`Registration::stop`].
-    pub const STOPS_SINCE: u32 = 7;
-    /// The generation of commands that has [`Registration::resolved_names`].
-    pub const RESOLVED_NAMES_SINCE: u32 = 9;
-
     /// Whether the registration leaves `node` as it is, to the letter. Without an id the node keeps its own.
     pub(super) fn leaves_unchanged(&self, node: &Node) -> bool {
         (self.node_id.is_empty() || self.node_id.is_spelled(&node.id))

@@ -46,10 +46,10 @@ pub enum RestoreStep {
         checksum: u32,
         /// Client index of the catalog when the snapshot was taken.
         index: u64,
-        /// Whether a secured cluster keeps its own tokens, hosts and tickets. The leader sets it if all servers can.
+        /// Whether a secured cluster keeps its own tokens, hosts and tickets. The leader sets it; old logs lack it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keeps_members: bool,
-        /// Whether the caller reads notes in the outcome. Agents of 0.1.0 cannot.
+        /// Whether the caller reads notes in the outcome.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         wants_notes: bool,
     },
@@ -58,9 +58,4 @@ pub enum RestoreStep {
         /// Id of the restore.
         restore: Uuid,
     },
-}
-
-impl RestoreStep {
-    /// The generation of commands that has `keeps_members`.
-    pub const KEEPS_MEMBERS_SINCE: u32 = 5;
 }

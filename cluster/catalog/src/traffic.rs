@@ -147,9 +147,6 @@ impl GroupShares {
 }
 
 impl TrafficRule {
-    /// The [`Command::GENERATION`](crate::command::Command::GENERATION) of the agents that follow traffic rules.
-    pub const SINCE: u32 = 8;
-
     /// The part that outlasts its shares.
     pub fn without_shares(&self) -> Option<Self> {
         (self.addresses > 0).then(|| Self { shares: Vec::new(), until: None, ..self.clone() })

@@ -5,11 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::sync::broadcast;
 use usher_catalog::CoordinateEntry;
-use usher_gossip::{
-    ForceLeaveError, Gossip, KeyringOperation, KeyringReport,
-    event::UserEvent,
-    membership::{Member, MemberStatus},
-};
+use usher_gossip::{ForceLeaveError, Gossip, KeyringOperation, KeyringReport, event::UserEvent, membership::Member};
 use usher_model::{TagKey, coordinate::Coordinate};
 use usher_rpc::message::{ApiRequest, ApiResponse, RpcRequest, RpcResponse};
 
@@ -18,7 +14,7 @@ use crate::{
     context::NodeContext,
     join::{self, JoinFailure},
     liveness::record,
-    server_member::{ServerMember, command_generation},
+    server_member::ServerMember,
 };
 
 /// Time limit for each server's response when all are queried.
@@ -155,13 +151,6 @@ impl GossipPools {
     pub fn cut_off_agents(&self) -> Vec<String> {
         let members = self.lan.members();
         members.iter().filter(|it| record::has_tag(it, TagKey::CutOff)).map(|it| it.name.clone()).collect()
-    }
-
-    /// The members that have not left, and do not know this generation of commands.
-    pub fn members_before(&self, generation: u32) -> Vec<Member> {
-        let mut members = self.members_lan();
-        members.retain(|member| member.status != MemberStatus::Left && command_generation(member) < generation);
-        members
     }
 
     /// Number of gossip keys this agent has; 0 without encryption.

@@ -14,7 +14,6 @@ use usher_raft::Consensus;
 use usher_rpc::{ServerConnections, message::RpcRequest};
 
 use super::Inner;
-use crate::server_member::all_know;
 
 /// Time limit for the leader to record a stop, or to transfer its leadership.
 const LEADER_TIME: Duration = Duration::from_secs(2);
@@ -41,7 +40,7 @@ async fn record_stop(inner: &Inner, grace: Duration) -> bool {
     let node = &inner.node;
     let is_stale = !node.catalog.freshness().is_current();
     // A process that has not come up gets no new grace.
-    if is_stale || !inner.local.has_synced() || !all_know(Registration::STOPS_SINCE, &node.servers.all()) {
+    if is_stale || !inner.local.has_synced() {
         return false;
     }
     let notice = Registration {

@@ -16,7 +16,6 @@ use usher_catalog::{
 };
 use usher_gossip::membership::MemberList;
 use usher_model::{CONSUL_SERVICE, HealthStatus, NodeName, SERF_HEALTH};
-use usher_raft::RaftPeer;
 
 use super::{
     LeaderContext, RETRY_PAUSES,
@@ -29,10 +28,7 @@ use super::{
     serf_health::RESTORED_OUTPUT,
     unreported_instances,
 };
-use crate::{
-    liveness::times::{ABSENCE_TIME, REVIEW_INTERVAL},
-    server_member::ServerMember,
-};
+use crate::liveness::times::{ABSENCE_TIME, REVIEW_INTERVAL};
 
 /// Interval at which the catalog is compared with the members again, as in Consul.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
@@ -174,7 +170,6 @@ async fn reconcile(
     let planner = ReconciliationPlanner {
         own: &context.local_server,
         state: &state,
-        generation: known_generation(&context.consensus.status().peers, members),
         consul_is_taken: context.local.has_service(CONSUL_SERVICE),
     };
     let mut marks = Vec::new();
@@ -190,7 +185,7 @@ async fn reconcile(
         };
         writes.extend(commands.into_iter().map(|command| {
             let write = MemberWrite::new(host.name.to_string(), command);
-            MemberWrite { command: reconcile::with_conditions(write.command, &state, planner.generation), ..write }
+            MemberWrite { command: reconcile::with_conditions(write.command, &state), ..write }
         }));
     }
     let written = propose_all(context, marks).await?.max(propose_all(context, writes).await?);
@@ -217,14 +212,6 @@ fn is_gone(context: &LeaderContext, host: &SurveyedHost, entry: &NodeEntry, befo
     let absent_for = context.absent_nodes.lock().absent_for(&host.name, Instant::now()).max(host.evidence.lasted);
     before.named(&host.name).is_some_and(|old| !is_closed || is_registered_as(old, entry))
         || !host.is_in() && host.evidence.lasted >= RECONCILE_INTERVAL && absent_for >= reserved
-}
-
-/// The generation of commands that all servers know. One that gossip does not show may be of the first version.
-fn known_generation(peers: &[RaftPeer], members: &MemberList) -> u32 {
-    let servers: Vec<ServerMember> = members.servers().iter().filter_map(ServerMember::of).collect();
-    let is_known = |peer: &RaftPeer| servers.iter().any(|server| server.node_id == peer.node_id);
-    let oldest = servers.iter().map(|server| server.command_generation).min();
-    oldest.filter(|_| peers.iter().all(is_known)).unwrap_or(1)
 }
 
 /// A command for the node of a member.

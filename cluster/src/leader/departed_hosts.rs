@@ -87,7 +87,6 @@ pub(super) async fn end_their_tokens(context: &LeaderContext) {
             let created = Box::new(token.return_ticket(&node, now, now + RETURN_TIME_MS));
             let change =
                 AclChange::ExchangeTokens { node, proof: token.accessor, ended: vec![token.accessor], created };
-            // While a server has an older version, this is refused and the token stays.
             if context.proposer.propose(Command::Access(change)).await.is_ok_and(|applied| applied.outcome.is_ok()) {
                 tracing::info!(target: "agent.server", node = token.host(), "Deleted the token of a removed host");
             }

@@ -46,8 +46,6 @@ pub(crate) struct LocalServer {
 pub(super) struct ReconciliationPlanner<'a> {
     pub(super) own: &'a LocalServer,
     pub(super) state: &'a CatalogState,
-    /// The generation of commands that all servers know.
-    pub(super) generation: u32,
     /// Whether a user has registered another service with the id `consul` on this server, which stays.
     pub(super) consul_is_taken: bool,
 }
@@ -78,9 +76,8 @@ impl ReconciliationPlanner<'_> {
 
     fn mark_out(&self, host: &SurveyedHost, reason: OutReason) -> Option<Command> {
         let entry = host.entry.as_deref().filter(|_| host.is_in())?;
-        let keeps_sessions = self.generation >= Registration::KEEPS_SESSIONS_SINCE
-            && !host.evidence.ends_sessions()
-            && !self.state.sessions_of_node(&host.name).value.is_empty();
+        let keeps_sessions =
+            !host.evidence.ends_sessions() && !self.state.sessions_of_node(&host.name).value.is_empty();
         let checks = vec![out_check(&entry.node.name, reason)];
         let is_grace_over = matches!(reason, OutReason::Stopped | OutReason::Looping);
         let stop = self.state.announced_stop(&host.name).filter(|_| is_grace_over).map(|_| StopNotice::Ended);
@@ -94,8 +91,7 @@ impl ReconciliationPlanner<'_> {
             (Verdict::Unknown(_), MemberPhase::Restarting(grace), None) if host.is_in() => StopNotice::Announced(grace),
             _ => return None,
         };
-        let command = Command::Register(Registration { stop: Some(stop), ..node_as_it_is(self.own, entry) });
-        Some(command).filter(|command| command.generation() <= self.generation)
+        Some(Command::Register(Registration { stop: Some(stop), ..node_as_it_is(self.own, entry) }))
     }
 }
 
@@ -140,9 +136,8 @@ pub(crate) fn free_own_name(own: &LocalServer, members: &[Member], state: &Catal
 }
 
 /// Adds conditions to a command that writes or removes a node, so that it does not undo what the node's agent has registered
-/// since `state`. The servers have to know them: their commands are of `generation`. `serfHealth` alone needs none, because
-/// only the leader writes it.
-pub(crate) fn with_conditions(command: Command, state: &CatalogState, generation: u32) -> Command {
+/// since `state`. `serfHealth` alone needs none, because only the leader writes it.
+pub(crate) fn with_conditions(command: Command, state: &CatalogState) -> Command {
     let operation = match &command {
         Command::Register(registration) if !registration.skip_node_update => {
             TxnOp::Register(Box::new(registration.clone()))
@@ -150,7 +145,7 @@ pub(crate) fn with_conditions(command: Command, state: &CatalogState, generation
         Command::Deregister(removal) => TxnOp::Deregister(removal.clone()),
         _ => return command,
     };
-    Some(state.conditional(vec![operation], &[])).filter(|it| it.generation() <= generation).unwrap_or(command)
+    state.conditional(vec![operation], &[])
 }
 
 fn register_alive(
@@ -286,8 +281,6 @@ mod tests {
         index: u64,
         is_closed: bool,
         consul_is_taken: bool,
-        /// The generation of commands of an older server.
-        generation: Option<u32>,
         /// Time for which each sighting has lasted.
         lasted: Duration,
         survey: RefCell<HostSurvey>,
@@ -300,12 +293,8 @@ mod tests {
         }
 
         fn plan(&self, members: &[Member]) -> Vec<Command> {
-            let planner = ReconciliationPlanner {
-                own: &own(),
-                state: &self.state,
-                generation: self.generation.unwrap_or(Command::GENERATION),
-                consul_is_taken: self.consul_is_taken,
-            };
+            let planner =
+                ReconciliationPlanner { own: &own(), state: &self.state, consul_is_taken: self.consul_is_taken };
             let hosts = self.survey.borrow_mut().survey(
                 &crate::leader::review_scope::ReviewScope::All,
                 members,
@@ -565,14 +554,6 @@ mod tests {
     }
 
     #[test]
-    fn older_servers_get_no_notice_of_a_stop() {
-        let mut fixture = CatalogFixture { generation: Some(Registration::STOPS_SINCE - 1), ..Default::default() };
-        let alive = member("n2", MemberStatus::Alive, false);
-        fixture.reconcile(&alive);
-        assert_eq!(fixture.plan(&[with_tag(&alive, TagKey::Stopping, "20s")]), []);
-    }
-
-    #[test]
     fn a_start_adds_a_new_host_and_revives_none() {
         let mut fixture = CatalogFixture::default();
         let alive = member("n2", MemberStatus::Alive, false);
@@ -590,19 +571,15 @@ mod tests {
     }
 
     #[test]
-    fn sessions_outlast_only_an_unannounced_failure_and_only_if_all_servers_can() {
+    fn sessions_outlast_only_an_unannounced_failure() {
         let failed = member("n2", MemberStatus::Failed, false);
-        for (gone, generation, remaining) in [
-            (failed.clone(), None, 1),
-            (with_tag(&failed, TagKey::Stopping, "0s"), None, 0),
-            (failed.clone(), Some(Registration::KEEPS_SESSIONS_SINCE - 1), 0),
-        ] {
-            let mut fixture = CatalogFixture { generation, ..CatalogFixture::default() };
+        for (gone, remaining) in [(failed.clone(), 1), (with_tag(&failed, TagKey::Stopping, "0s"), 0)] {
+            let mut fixture = CatalogFixture::default();
             fixture.reconcile(&member("n2", MemberStatus::Alive, false));
             let session = Session { node: "n2".into(), node_checks: vec![SERF_HEALTH.into()], ..Session::default() };
             fixture.apply(Command::Session(SessionChange::Create(session)));
             fixture.reconcile(&gone);
-            assert_eq!(fixture.state.session_table().len(), remaining, "{gone:?} {generation:?}");
+            assert_eq!(fixture.state.session_table().len(), remaining, "{gone:?}");
         }
     }
 

@@ -9,10 +9,9 @@ use usher_catalog::{
     SubscriptionKey, SubscriptionSnapshot,
     authz::{self, Authorizer, CommandRejection},
     command::{Command, CommandRefusal, Registration},
-    prepared_query::{QueryChange, QueryTemplate},
+    prepared_query::QueryChange,
     proposal::{AppliedCommand, ClusterError},
     restore::RestoreStep,
-    session::{Session, SessionChange},
 };
 use usher_gossip::membership::Member;
 use usher_raft::{Consensus, LeaderProof};
@@ -31,7 +30,7 @@ use crate::{
     context::NodeContext,
     history::History,
     leader::{AclReplicationReport, ClusterHealth, HealthReport, RenewalService, node_takeover},
-    server_member::{ServerMember, all_know, check_servers_know},
+    server_member::{ServerMember, check_servers_know},
 };
 
 /// Attempts to take over another agent's node, if it changes at the same time.
@@ -235,13 +234,8 @@ impl ServerRole {
 
     /// Commits a command if this server leads.
     async fn commit(&self, mut command: Arc<Command>) -> Result<AppliedCommand, ClusterError> {
-        if matches!(
-            *command,
-            Command::Restore(RestoreStep::Finish { .. })
-                | Command::Query(_)
-                | Command::Session(SessionChange::Create(_))
-        ) {
-            self.enable_known_features(Arc::make_mut(&mut command));
+        if matches!(*command, Command::Restore(RestoreStep::Finish { .. }) | Command::Query(_)) {
+            use_current_rules(Arc::make_mut(&mut command));
         }
         if let Err(refusal) = check_servers_know(&command, || self.node.servers.all()) {
             return Ok(refused(refusal));
@@ -265,24 +259,6 @@ impl ServerRole {
             }
         }
         Ok(refused(CommandRefusal::Conflict("too many concurrent changes of this node".to_owned())))
-    }
-
-    /// Turns on those features of a command that all servers know.
-    fn enable_known_features(&self, command: &mut Command) {
-        let servers = self.node.servers.all();
-        match command {
-            Command::Restore(RestoreStep::Finish { keeps_members, .. }) => {
-                *keeps_members = all_know(RestoreStep::KEEPS_MEMBERS_SINCE, &servers);
-            }
-            Command::Query(QueryChange::Create(query) | QueryChange::Update(query)) => {
-                query.template.has_go_rules =
-                    !query.template.regexp.is_empty() && all_know(QueryTemplate::GO_RULES_SINCE, &servers);
-            }
-            Command::Session(SessionChange::Create(session)) if !all_know(Session::BOOTS_SINCE, &servers) => {
-                session.boot.clear();
-            }
-            _ => {}
-        }
     }
 
     /// Waits until a read of the local catalog is linearizable.
@@ -358,4 +334,15 @@ fn readable(mut applied: AppliedCommand, authorizer: Option<&Authorizer>) -> App
         results.retain(|result| authorizer.may_read_result(result));
     }
     applied
+}
+
+/// Marks a command for the rules that apply now. Stored commands without these marks keep their former outcome.
+fn use_current_rules(command: &mut Command) {
+    match command {
+        Command::Restore(RestoreStep::Finish { keeps_members, .. }) => *keeps_members = true,
+        Command::Query(QueryChange::Create(query) | QueryChange::Update(query)) => {
+            query.template.has_go_rules = !query.template.regexp.is_empty();
+        }
+        _ => {}
+    }
 }

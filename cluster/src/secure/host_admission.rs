@@ -15,7 +15,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use tokio::sync::Mutex;
 use usher_catalog::{
     Topic,
-    acl::{AclChange, AclToken},
+    acl::AclToken,
     authz::EntryPoint,
     command::{Command, CommandRefusal},
     proposal::ClusterError,
@@ -34,7 +34,7 @@ use crate::{
         admission_rules,
         admission_rules::{AdmissionDecision, TokenExchange, UNKNOWN_TICKET},
     },
-    server_member::{ServerMember, check_servers_know},
+    server_member::ServerMember,
 };
 
 /// Time limit for a change of the tokens.
@@ -167,28 +167,18 @@ impl ServerAdmission {
     async fn exchange(&self, mut exchange: TokenExchange) -> Result<(), ClusterError> {
         let options = &self.server.node.options;
         exchange.created.local = options.acl.is_secondary(&options.datacenter);
-        let in_steps =
-            [AclChange::CreateToken(exchange.created.clone()), AclChange::DeleteTokens(exchange.ended.clone())];
-        let at_once = Command::Access(exchange.into_change());
-        let commands = match check_servers_know(&at_once, || self.server.node.servers.all()) {
-            Ok(()) => vec![at_once],
-            Err(_) => in_steps.map(Command::Access).into(),
-        };
-        for command in commands {
-            let applied = self.server.propose(&CommandCaller::Agent, command, CHANGE_TIME).await;
-            // A rotation may have replaced the servers' secret just now.
-            let applied =
-                applied.map_err(|it| if let ClusterError::Denied(_) = it { ClusterError::Busy } else { it })?;
-            self.server.wait_until_applied(applied.index).await?;
-            match applied.outcome {
-                Ok(_) => {}
-                // The token's id follows from that of the ticket.
-                Err(CommandRefusal::AccessorInUse) => return Err(ClusterError::refused(UNKNOWN_TICKET)),
-                // The next attempt is judged by what has changed.
-                Err(CommandRefusal::Stale) => return Err(ClusterError::Busy),
-                Err(refusal) => return Err(ClusterError::refused(refusal)),
-            }
+        let command = Command::Access(exchange.into_change());
+        let applied = self.server.propose(&CommandCaller::Agent, command, CHANGE_TIME).await;
+        // A rotation may have replaced the servers' secret just now.
+        let applied = applied.map_err(|it| if let ClusterError::Denied(_) = it { ClusterError::Busy } else { it })?;
+        self.server.wait_until_applied(applied.index).await?;
+        match applied.outcome {
+            Ok(_) => Ok(()),
+            // The token's id follows from that of the ticket.
+            Err(CommandRefusal::AccessorInUse) => Err(ClusterError::refused(UNKNOWN_TICKET)),
+            // The next attempt is judged by what has changed.
+            Err(CommandRefusal::Stale) => Err(ClusterError::Busy),
+            Err(refusal) => Err(ClusterError::refused(refusal)),
         }
-        Ok(())
     }
 }

@@ -31,7 +31,7 @@ use crate::{
         own_secrets::OwnSecrets,
         rotation_steps,
     },
-    server_member::{ServerMember, check_servers_know},
+    server_member::ServerMember,
 };
 
 /// Shortest time for which a revocation is on record, in milliseconds: as long as a failed host is a member.
@@ -164,7 +164,6 @@ impl AgentSecrets {
             let gossip_keys = if replaces_gossip_keys { self.next_gossip_keys(true) } else { None };
             let rotation = RunningRotation { grace_ms, secrets: Some(secrets), gossip_keys, ..new_rotation() };
             let command = Command::Rotation(RotationChange::Begin(Box::new(rotation)));
-            check_servers_know(&command, || self.node.servers.all())?;
             if !is_dry_run {
                 self.commit(command).await?;
             }
@@ -236,14 +235,7 @@ impl AgentSecrets {
                 local: self.node.options.acl.is_secondary(self.node.router.local()),
                 ..AclToken::new_revocation(node)
             });
-            let at_once = Command::Access(AclChange::RevokeHost(revocation.clone()));
-            if check_servers_know(&at_once, || self.node.servers.all()).is_ok() {
-                self.commit(at_once).await?;
-            } else {
-                let ended = known.iter().map(|token| token.accessor).collect();
-                self.commit(Command::Access(AclChange::DeleteTokens(ended))).await?;
-                self.commit(Command::Access(AclChange::CreateToken(revocation))).await?;
-            }
+            self.commit(Command::Access(AclChange::RevokeHost(revocation))).await?;
             let is_own = |token: &AclToken| token.as_ticket().is_none_or(|ticket| ticket.is_for_return);
             Ok(RevokedHost {
                 had_token: known.iter().any(|token| is_own(token)),

@@ -142,35 +142,6 @@ fn restarts_keep_locks_and_deaths_end_them_under_a_leader_of_either_release() {
     }
 }
 
-#[test]
-#[ignore = "needs release 0.3.0 in USHER_0_3_0"]
-fn a_traffic_rule_waits_for_servers_of_0_3_0_and_names_agents_that_ignore_it() {
-    let mut cluster = TestCluster::loopback().servers(1).with_binary(&other_build("USHER_0_3_0")).clients(1);
-    cluster.add("s2", HostRole::Server { bootstrap_expect: 0 }, json!({}));
-    cluster.wait_until_formed();
-    cluster["c1"].register("web", 80);
-    let wait_for_result = |cluster: &TestCluster, code, message: &str| {
-        eventually(message, || match cluster["s1"].cli(&["services", "traffic", "web", "-addresses=1"]) {
-            ended
-                if ended.code == code
-                    && ended.err().contains(message)
-                    && ended.err().is_empty() == message.is_empty() =>
-            {
-                Ok(())
-            }
-            ended => Err(ended.err()),
-        });
-    };
-    wait_for_result(&cluster, 1, "server \"s2\" has an older version");
-    replace(&mut cluster, "s2");
-    wait_for_result(&cluster, 0, "has 1, such as \"c1\"");
-    cluster.wait_for_answer_everywhere("web.service.consul A", &[&cluster.address("c1").to_string()]);
-    cluster["s1"].cli_ok(&["services", "drain", "-id=web", &format!("-http-addr={}", cluster["c1"].http())]);
-    assert_eq!(cluster["c1"].json("/v1/agent/service/web")["Draining"], true);
-    replace(&mut cluster, "c1");
-    wait_for_result(&cluster, 0, "");
-}
-
 /// With access control a member has left only if a server has signed that. Servers of each release sign for members of
 /// the other, and believe the other's signatures.
 #[test]

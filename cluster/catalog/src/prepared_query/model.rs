@@ -52,7 +52,7 @@ pub struct QueryTemplate {
     /// Whether tags that are empty after rendering are removed.
     pub remove_empty_tags: bool,
     /// Whether `regexp` is judged by Go's rules alone. Otherwise it must be one that earlier versions accept. The leader
-    /// sets this if all servers know it.
+    /// sets this, so only stored templates lack it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_go_rules: bool,
 }
@@ -60,8 +60,6 @@ pub struct QueryTemplate {
 impl QueryTemplate {
     /// The only kind of template.
     pub const PREFIX: &'static str = "name_prefix_match";
-    /// The generation of commands from which servers know `has_go_rules`.
-    pub const GO_RULES_SINCE: u32 = 5;
 
     /// Whether the query is a template.
     pub fn is_set(&self) -> bool {

@@ -38,8 +38,6 @@ pub struct Session {
 impl Session {
     /// Maximum lock delay (Consul's); longer ones are shortened to it.
     pub const MAX_LOCK_DELAY: Duration = usher_model::MAX_LOCK_DELAY;
-    /// The generation of commands that has [`Session::boot`].
-    pub const BOOTS_SINCE: u32 = 7;
 
     /// Whether it ends with its host.
     pub fn depends_on_host(&self) -> bool {

@@ -38,7 +38,7 @@ use usher_raft::Consensus;
 
 use self::{choice::LookupResult, schedule::LookupSchedule};
 use super::{Agent, Inner};
-use crate::server_member::{ServerMember, all_know};
+use crate::server_member::ServerMember;
 
 /// Maximum number of lookups in progress.
 const MAX_LOOKUPS: usize = 16;
@@ -181,9 +181,7 @@ impl NodeNameLookups {
         let found = (self.resolver)(entry.node.name_in(name.form).to_owned()).await;
         let result =
             LookupResult { form: name.form, found, interfaces: interfaces(), is_from_outside: self.is_from_outside };
-        // A server that was downgraded drops the results. The write fails until it is upgraded, and then restores them.
-        let has_old_server = !all_know(Registration::RESOLVED_NAMES_SINCE, &self.agent.node.servers.all());
-        self.store(name, &result, must_write || has_old_server).await?;
+        self.store(name, &result, must_write).await?;
         if result.found == [None, None] { Err(RenewalError::NoAnswer) } else { Ok(()) }
     }
 

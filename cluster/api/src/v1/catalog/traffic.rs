@@ -5,10 +5,9 @@ use usher_catalog::{
     command::Command,
     traffic::{TrafficRule, TrafficShare},
 };
-use usher_gossip::membership::Member;
 use usher_http::{
     body::{self, BodyError, BodyFields},
-    context::{ItemPermission, RequestContext},
+    context::RequestContext,
     query,
     reply::{ApiError, Consistency, Reply},
     warnings,
@@ -56,20 +55,8 @@ async fn change(cx: &RequestContext, body: RuleBody) -> Result<Reply, ApiError> 
     if is_removal {
         return Reply::json(&true);
     }
-    warnings.extend(old_agents_warning(cx, &datacenter.agent().pools().members_before(TrafficRule::SINCE)));
     warnings.extend(empty_group_warnings(cx, &rule, &datacenter.catalog().state()));
     Ok(warnings::report(Reply::json(&true)?, &warnings))
-}
-
-fn old_agents_warning(cx: &RequestContext, old: &[Member]) -> Option<String> {
-    let readable = old.iter().find(|member| cx.may_read_item(&ItemPermission::node(&member.name)));
-    let example = readable.map_or_default(|member| format!(", such as {:?}", member.name));
-    (!old.is_empty()).then(|| {
-        format!(
-            "Agents of an older version ignore this rule until they are upgraded. The datacenter has {}{example}.",
-            old.len()
-        )
-    })
 }
 
 /// A warning for each tag without an instance, as after a typing error.

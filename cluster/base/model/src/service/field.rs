@@ -245,7 +245,7 @@ macro_rules! service_fields {
     ($(
         $(#[doc = $help:literal])+
         $(#[serde($($serde:tt)+)])?
-        $name:ident: $type:ty = $api_name:literal, $presence:ident since $since:literal $(, $attribute:ident: $given:expr)*;
+        $name:ident: $type:ty = $api_name:literal, $presence:ident $(, $attribute:ident: $given:expr)*;
     )+) => {
         /// One instance of a service on a node. Consul accepts any integer as a port, and DNS answers its low 16 bits.
         #[derive(Clone, Debug, Default, Eq, Hash, Serialize, Deserialize)]
@@ -256,7 +256,7 @@ macro_rules! service_fields {
             /// The Raft indexes that created it and that last changed it.
             pub create_index: u64,
             pub modify_index: u64,
-            /// The index that gave it its address and port, if they have outlasted a later change. Servers of 0.6.0 drop it.
+            /// The index that gave it its address and port, if they have outlasted a later change.
             #[serde(skip_serializing_if = "Option::is_none")]
             pub kept_endpoint_index: Option<std::num::NonZeroU64>,
         }
@@ -306,11 +306,6 @@ macro_rules! service_fields {
                 if has_moved { None } else { std::num::NonZeroU64::new(earlier.endpoint_index()) }
             }
 
-            /// The lowest generation of commands that a server needs in order to keep all fields that are set.
-            pub fn fields_generation(&self) -> u32 {
-                let generations = [$(if $since > 1 && !is_unset(&self.$name) { $since } else { 1 }),+];
-                generations.into_iter().fold(1, u32::max)
-            }
 
             /// Whether any field is set that replies have only then.
             #[inline]

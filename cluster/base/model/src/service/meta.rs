@@ -52,11 +52,6 @@ impl Service {
     pub fn chosen_label(&self) -> Option<&str> {
         self.meta.get(LABEL_META_KEY).map(String::as_str).filter(|label| is_stable_label(label))
     }
-
-    /// Whether a key of its metadata has a dot, which servers of earlier versions refuse.
-    pub fn has_dotted_meta(&self) -> bool {
-        self.meta.keys().any(|key| key.contains('.'))
-    }
 }
 
 /// Whether a text can be the first label of a stable name (RFC 1123 section 2.1).

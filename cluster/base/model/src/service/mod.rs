@@ -27,43 +27,42 @@ pub use self::{
 };
 use crate::{ServiceId, ServiceName, check::CheckSpec};
 
-// Each field with its type, its name in the HTTP API and in Consul's data, whether replies always have it, and the first
-// `Command::GENERATION` whose servers keep it. The names are also those in stored data. A new field is `IfSet`, and
-// is not stored while it is unset.
+// Each field with its type, its name in the HTTP API and in Consul's data, and whether replies always have it. The names are
+// also those in stored data. A new field is `IfSet`, and is not stored while it is unset.
 service_fields! {
     /// ID of the instance, unique on this agent.
-    id: ServiceId = "ID", Always since 1, default_text: "the name";
+    id: ServiceId = "ID", Always, default_text: "the name";
     /// Name of the service. Required.
-    name: ServiceName = "Service", Always since 1;
+    name: ServiceName = "Service", Always;
     /// Tags by which instances are selected.
-    tags: Vec<String> = "Tags", Always since 1;
+    tags: Vec<String> = "Tags", Always;
     /// IP address or host name of the instance.
-    address: String = "Address", Always since 1, default_text: "the node's";
+    address: String = "Address", Always, default_text: "the node's";
     /// Additional addresses by purpose, such as `lan_ipv6`.
-    tagged_addresses: BTreeMap<String, ServiceAddress> = "TaggedAddresses", Always since 1;
+    tagged_addresses: BTreeMap<String, ServiceAddress> = "TaggedAddresses", Always;
     /// Metadata of the instance.
-    meta: BTreeMap<String, String> = "Meta", Always since 1;
+    meta: BTreeMap<String, String> = "Meta", Always;
     /// Metadata keys that TXT records omit.
     #[serde(skip_serializing_if = "is_unset")]
-    private_meta: Vec<String> = "PrivateMeta", IfSet since 8;
+    private_meta: Vec<String> = "PrivateMeta", IfSet;
     /// Port of the instance.
-    port: i64 = "Port", Always since 1, default: "0";
+    port: i64 = "Port", Always, default: "0";
     /// Named ports. DNS returns the default one.
     #[serde(skip_serializing_if = "is_unset")]
-    ports: Vec<NamedPort> = "Ports", IfSet since 1;
+    ports: Vec<NamedPort> = "Ports", IfSet;
     /// SRV weights, by health.
-    weights: Weights = "Weights", Always since 1;
+    weights: Weights = "Weights", Always;
     /// Priority, 0 to 65535. DNS prefers the healthy instances with the lowest value.
     #[serde(skip_serializing_if = "is_unset")]
-    priority: Option<u16> = "Priority", IfSet since 1, default_text: "`1`";
+    priority: Option<u16> = "Priority", IfSet, default_text: "`1`";
     /// Mark the instance as draining before a shutdown. It gets no new clients while another one is healthy.
     #[serde(skip_serializing_if = "is_unset")]
-    draining: bool = "Draining", IfSet since 1;
+    draining: bool = "Draining", IfSet;
     /// Region and zone.
     #[serde(skip_serializing_if = "is_unset", rename = "place")]
-    locality: Option<Box<Locality>> = "Locality", IfSet since 1;
+    locality: Option<Box<Locality>> = "Locality", IfSet;
     /// Allow others to change the tags in the catalog.
-    enable_tag_override: bool = "EnableTagOverride", Always since 1;
+    enable_tag_override: bool = "EnableTagOverride", Always;
 }
 
 /// A field of its own for users, which is stored with the locality.
