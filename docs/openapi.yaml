@@ -2153,21 +2153,6 @@ paths:
             application/json: {schema: {$ref: '#/components/schemas/RotationStatus'}}
         default: {$ref: '#/components/responses/Error'}
 
-  /v1/operator/secrets:
-    put:
-      tags: [operator]
-      operationId: rotateSecrets
-      summary: The same rotation without the gossip key
-      x-permission: acl:write
-      parameters:
-        - {name: finish, in: query, schema: {$ref: '#/components/schemas/RemovalSwitch'}, description: End the former secrets.}
-      responses:
-        '200':
-          description: The agents that it waits for.
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/WaitingAgents'}}
-        default: {$ref: '#/components/responses/Error'}
-
   /v1/operator/revoke/{node}:
     parameters:
       - {name: node, in: path, required: true, schema: {type: string}}
@@ -4355,13 +4340,6 @@ components:
         FormerServers: {type: array, items: {type: string}}
         Tickets: {type: integer}
         OtherTokens: {type: object, additionalProperties: {type: string}}
-
-    WaitingAgents:
-      type: object
-      required: [Waiting, Down]
-      properties:
-        Waiting: {type: array, items: {type: string}}
-        Down: {type: array, items: {type: string}}
 
     RevokedHost:
       type: object

@@ -159,8 +159,6 @@ fn operator_routes() -> Vec<Route> {
         put("/v1/operator/rotation/gossip", Auth::KeyringWrite, secrets::rotate_gossip).by(Leader),
         put("/v1/operator/rotation/finish", Auth::AclWrite, secrets::finish).by(Leader),
         put("/v1/operator/revoke/", Auth::AclWrite, secrets::revoke).by(Leader),
-        put("/v1/operator/secrets", Auth::AclWrite, secrets::released_rotate).by(Leader),
-        put("/v1/internal/secrets", Auth::AclWrite, secrets::released_step).by(AnyAgent),
         get("/v1/operator/security", Auth::OperatorRead, security::security),
         get("/v1/operator/keyring", Auth::KeyringRead, operator::list_keys),
         post("/v1/operator/keyring", Auth::KeyringWrite, operator::install_key),

@@ -11,7 +11,7 @@ use usher_catalog::{
     acl::{AclChange, AclToken, Secret},
     command::{Command, CommandRefusal},
     proposal::ClusterError,
-    rotation::{ClusterSecrets, GossipKeys, RotationChange, RotationPhase, RunningRotation},
+    rotation::{GossipKeys, RotationChange, RotationPhase, RunningRotation},
 };
 use usher_gossip::membership::{Member, MemberStatus};
 use usher_model::api::{RevokedHost, RotationPlan, RotationStatus, format_time};
@@ -242,16 +242,6 @@ impl AgentSecrets {
                 tickets: reusable.iter().map(|ticket| ticket.accessor.to_string()).collect(),
                 gossip_error: self.rotate_gossip_key().await.err().map_or_default(|error| error.to_string()),
             })
-        })
-    }
-
-    /// A step of a rotation that a server of 0.1.0 drives: takes these secrets, or without any ends the former ones.
-    pub fn take_released_step(&self, secrets: Option<ClusterSecrets>) -> BoxFuture<'_, Result<(), SecureError>> {
-        Box::pin(async move {
-            let step = move |directory: &SecureDirectory| {
-                secrets.map_or_else(|| directory.finish_rotation(), |it| directory.use_secrets(&it))
-            };
-            self.own_secrets()?.change(step).await
         })
     }
 

@@ -338,9 +338,7 @@ fn use_secured_server(client: &mut CheckingClient<'_>) {
         }
     }));
     client.send("PUT /v1/acl/ticket", &json!({"Node": "new", "Services": ["web"], "ExpirationTTL": "1h"}));
-    client.send_all(
-        "GET /v1/acl/tickets\nGET /v1/operator/security\nPUT /v1/operator/revoke/new\nPUT /v1/operator/secrets",
-    );
+    client.send_all("GET /v1/acl/tickets\nGET /v1/operator/security\nPUT /v1/operator/revoke/new");
     client.send("PUT /v1/operator/rotation", &json!({"Grace": "1h"}));
     eventually("the rotation can finish", || match client.send("GET /v1/operator/rotation", &Value::Null) {
         status if status["Phase"] == "ready" => Ok(()),

@@ -65,8 +65,6 @@ pub(super) const SAMPLES: &[(&str, &str, &str, ExpectedPermission)] = &[
     ("PUT /v1/operator/rotation", "", "{}", All(&["acl"])),
     ("PUT /v1/operator/rotation/finish", "", "", All(&["acl"])),
     ("PUT /v1/operator/revoke/", "nobody", "", All(&["acl"])),
-    ("PUT /v1/operator/secrets", "", "{}", All(&["acl"])),
-    ("PUT /v1/internal/secrets", "", "{}", All(&["acl"])),
     ("GET /v1/internal/diagnosis-token", "", "", Nothing),
     ("GET /v1/operator/security", "", "", All(&["operator"])),
     ("PUT /v1/agent/leave", "", "", All(&["agent"])),

@@ -6,24 +6,16 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
-use usher_catalog::rotation::ClusterSecrets;
 use usher_http::{
     body::{self, BodyError, BodyFields},
     context::AgentContext,
     reply::{ApiError, Reply},
 };
-use usher_model::{
-    api::WaitingAgents,
-    permission::{Permission, Resource},
-};
-use usher_platform::backoff::{Backoff, Retries};
+use usher_model::permission::{Permission, Resource};
 use usher_syntax::{duration, values::go_duration_or_zero};
 
 /// Time in which hosts that are down may return, unless the request has another: as long as a failed host is a member.
 const DEFAULT_GRACE: Duration = Duration::from_hours(72);
-/// Time that `/v1/operator/secrets` waits for a rotation to get on.
-const PROGRESS_TIME: Duration = Duration::from_secs(5);
 
 /// `GET /v1/operator/rotation`. The permission to begin a rotation includes this.
 pub(crate) async fn status(cx: AgentContext) -> Result<Reply, ApiError> {
@@ -72,45 +64,4 @@ pub(crate) async fn finish(cx: AgentContext) -> Result<Reply, ApiError> {
 /// `PUT /v1/operator/revoke/:name`.
 pub(crate) async fn revoke(cx: AgentContext) -> Result<Reply, ApiError> {
     Reply::json(&cx.api.agent.secrets().revoke_host(cx.require_path_param("Missing node name")?).await?)
-}
-
-/// `PUT /v1/operator/secrets`, for the command of 0.1.0: it replaces the gossip key itself, and repeats `?finish` until
-/// nobody is waited for.
-pub(crate) async fn released_rotate(cx: AgentContext) -> Result<Reply, ApiError> {
-    let agent = &cx.api.agent;
-    let is_finish = cx.params.has("finish");
-    if is_finish && agent.secrets().rotation_status().phase.is_empty() {
-        return Err(ApiError::bad_request("no renewal is in progress on this server"));
-    }
-    let plan = agent.secrets().rotate_secrets(DEFAULT_GRACE, false, is_finish).await?;
-    let mut retries = Retries::within(PROGRESS_TIME, Backoff::constant(PROGRESS_TIME / 100));
-    let waiting = loop {
-        let status = agent.secrets().rotation_status();
-        if if is_finish { agent.secrets().finish_rotation().await? } else { status.phase != "servers" } {
-            break if is_finish { Vec::new() } else { status.waiting.into_keys().collect() };
-        }
-        if !retries.wait().await {
-            // An empty list would say that it has ended.
-            let names: Vec<String> = status.waiting.into_keys().collect();
-            break if names.is_empty() { vec![agent.options().node_name.clone()] } else { names };
-        }
-    };
-    Reply::json(&WaitingAgents { waiting, down: plan.locked_out })
-}
-
-/// A step of a rotation that a server of 0.1.0 drives.
-#[derive(Deserialize)]
-enum ReleasedStep {
-    Use(Box<ClusterSecrets>),
-    Finish,
-}
-
-/// `PUT /v1/internal/secrets`.
-pub(crate) async fn released_step(cx: AgentContext) -> Result<Reply, ApiError> {
-    let secrets = match serde_json::from_slice(&cx.body).map_err(ApiError::bad_request)? {
-        ReleasedStep::Use(secrets) => Some(*secrets),
-        ReleasedStep::Finish => None,
-    };
-    cx.api.agent.secrets().take_released_step(secrets).await.map_err(|error| ApiError::internal(error.to_string()))?;
-    Ok(Reply::empty())
 }

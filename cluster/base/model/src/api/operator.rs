@@ -93,13 +93,6 @@ api_types! {
         advice: String,
     }
 
-    /// Client agents whose secrets are not replaced (`/v1/operator/secrets`).
-    pub struct WaitingAgents {
-        /// Still have the former ones.
-        waiting: Vec<String>,
-        /// Are down: they need a ticket to join again.
-        down: Vec<String>,
-    }
 
     /// `GET /v1/operator/rotation`. Times are in RFC 3339.
     pub struct RotationStatus {
