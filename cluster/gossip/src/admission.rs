@@ -17,7 +17,7 @@ use usher_model::TagKey;
 
 use crate::membership::{Member, MemberStatus};
 
-/// Reason why a member joins another one. The numbers are sent; releases up to 0.3.0 send and understand only the first.
+/// Reason why a member joins another one. The numbers are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum JoinReason {

@@ -2,17 +2,16 @@
 //! checks of identity, and key operations. A connection has one request and one reply; `stream` does the framing and
 //! encryption.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
 use bytes::{Buf, BufMut};
-use foca::{Member, State};
-use sha2::{Digest as _, Sha256};
+use foca::Member;
 use usher_invariant::DebugUnwrap as _;
 
 use super::{
     admission::JoinReason,
-    codec::{WireError, get_bytes, get_member, get_text, put_address, put_identity, put_member, put_packet, put_text},
-    event_buffer::{EVENT_TYPE_BYTE, MAX_BUFFERED_EVENTS, WireEvent},
+    codec::{WireError, get_bytes, get_member, get_text, put_member, put_packet, put_text},
+    event_buffer::{MAX_BUFFERED_EVENTS, WireEvent},
     fingerprint::Fingerprint,
     identity::MemberIdentity,
     keyring::{KeyringOperation, KeyringReply},
@@ -32,9 +31,6 @@ const MAX_KEYS: usize = 256;
 /// Datagrams in the reply to a TCP probe.
 const MAX_PACKETS: usize = 8;
 
-/// Short hash of a member's state.
-pub(super) type StateDigest = [u8; 16];
-
 /// Request of one member to another.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum ExchangeRequest {
@@ -45,15 +41,12 @@ pub(super) enum ExchangeRequest {
         /// State of the sender, with its own record first.
         state: PushPullState,
     },
-    /// Asks for the items that are not in the sketch of the sender's state. It travels behind an empty digest, so members up
-    /// to 0.3.0 take it for `CompareDigest`.
+    /// Asks for the items that are not in the sketch of the sender's state.
     Pull {
         /// The sender alone.
         state: PushPullState,
         sketch: StateSketch,
     },
-    /// Members up to 0.3.0 send this before a push/pull, which follows if the digests differ.
-    CompareDigest(StateDigest),
     /// Probes a member that datagrams did not reach.
     TcpPing {
         /// The sender.
@@ -73,7 +66,7 @@ pub(super) enum ExchangeRequest {
     },
     /// Asks how the receiver is secured.
     DescribeSecurity,
-    /// Asks for the receiver's tag with this key. Members of early 0.1.0 builds close the connection.
+    /// Asks for the receiver's tag with this key.
     ReadTag(String),
 }
 
@@ -84,8 +77,6 @@ pub(super) enum ExchangeReply {
     PushPull(PushPullState),
     /// To `Pull`: the states differ by more than this capacity of its sketch.
     SketchTooSmall(u16),
-    /// To `CompareDigest`: whether the digests are equal.
-    DigestMatches(bool),
     /// To `TcpPing`.
     TcpAck {
         /// The probed member, as alive.
@@ -115,8 +106,7 @@ pub(super) struct PushPullState {
     /// Records of all members, the sender's first.
     pub(super) records: Vec<Arc<MemberRecord>>,
     pub(super) events: Vec<WireEvent>,
-    /// Further items that the sender has, and does not need in the reply. Members of early 0.1.0 builds pass over them,
-    /// and reply with their whole state.
+    /// Further items that the sender has, and does not need in the reply.
     pub(super) known: Vec<Fingerprint>,
 }
 
@@ -128,11 +118,7 @@ impl ExchangeRequest {
                 state.sender().map(|(sender, _)| sender.address())
             }
             Self::TcpPing { asker, .. } => Some(asker.id().address()),
-            Self::CompareDigest(_)
-            | Self::Identify
-            | Self::Keyring { .. }
-            | Self::DescribeSecurity
-            | Self::ReadTag(_) => None,
+            Self::Identify | Self::Keyring { .. } | Self::DescribeSecurity | Self::ReadTag(_) => None,
         }
     }
 
@@ -161,17 +147,14 @@ impl ExchangeRequest {
                 };
                 buf.put_u8(kind);
                 put_text(&mut buf, key);
-                // Members of early 0.1.0 builds pass over it.
                 if let Some(signature) = signature {
                     buf.put_slice(signature);
                 }
             }
-            Self::CompareDigest(digest) => {
-                buf.put_u8(4);
-                buf.put_slice(digest);
-            }
             Self::Pull { state, sketch } => {
-                buf = Self::CompareDigest(StateDigest::default()).encode();
+                buf.put_u8(4);
+                // Reserved.
+                buf.put_u128(0);
                 sketch.encode(&mut buf);
                 state.put(&mut buf);
             }
@@ -210,10 +193,9 @@ impl ExchangeRequest {
                 };
                 Ok(Self::Keyring { operation, signature: buf.first_chunk().copied() })
             }
-            4 => match buf.try_get_u128()? {
-                0 => Ok(Self::Pull { sketch: StateSketch::decode(buf)?, state: PushPullState::get(buf)? }),
-                digest => Ok(Self::CompareDigest(digest.to_be_bytes())),
-            },
+            4 if buf.try_get_u128()? == 0 => {
+                Ok(Self::Pull { sketch: StateSketch::decode(buf)?, state: PushPullState::get(buf)? })
+            }
             5 => Ok(Self::DescribeSecurity),
             6 => Ok(Self::ReadTag(get_text(buf, MAX_TEXT_BYTES, "a tag")?)),
             kind => Err(WireError::Unknown("request", kind)),
@@ -251,10 +233,6 @@ impl ExchangeReply {
             Self::Refused(reason) => {
                 buf.put_u8(4);
                 put_text(&mut buf, reason);
-            }
-            Self::DigestMatches(same) => {
-                buf.put_u8(5);
-                buf.put_u8(u8::from(*same));
             }
             Self::Security(settings) => {
                 buf.put_u8(6);
@@ -294,7 +272,6 @@ impl ExchangeReply {
                 Ok(Self::Keyring(KeyringReply { message, failed, primary, keys }))
             }
             4 => Ok(Self::Refused(get_text(buf, MAX_TEXT_BYTES, "a reason")?)),
-            5 => Ok(Self::DigestMatches(buf.try_get_u8()? != 0)),
             6 => Ok(Self::Security(get_packet(buf)?)),
             7 => Ok(Self::Tag(get_text(buf, MAX_COPIED_TAG_BYTES, "a tag")?)),
             8 => Ok(Self::SketchTooSmall(buf.try_get_u16()?)),
@@ -323,7 +300,7 @@ impl PushPullState {
         }
     }
 
-    /// Signatures follow all events: members of early 0.1.0 builds pass over what they do not know there.
+    /// Signatures follow all events, and are left out if nothing else follows.
     fn put_signatures(&self, buf: &mut Vec<u8>) {
         let signed = self.events.iter().enumerate().filter_map(|(at, event)| Some((at, event.signature?)));
         let signed: Vec<(usize, ServerSignature)> = signed.collect();
@@ -364,42 +341,6 @@ impl PushPullState {
         let count = if buf.is_empty() { 0 } else { get_count(buf, MAX_FINGERPRINTS, "the list of fingerprints")? };
         let known = (0..count).map(|_| buf.try_get_u64()).collect::<Result<_, _>>()?;
         Ok(Self { members, records, events, known })
-    }
-
-    /// Digest of the state as members up to 0.3.0 compute it, without order, suspicions and ages.
-    pub(super) fn digest(&self) -> StateDigest {
-        let mut lines: Vec<Vec<u8>> = Vec::with_capacity(self.members.len() + self.records.len());
-        let known: BTreeSet<_> = self.records.iter().map(|record| record.address).collect();
-        for (member, _) in &self.members {
-            let is_down = member.state() == State::Down;
-            // Members that are down and have no record were never met. Each member forgets them at its own time.
-            if is_down && !known.contains(&member.id().address()) {
-                continue;
-            }
-            let mut line = vec![u8::from(is_down)];
-            put_identity(&mut line, member.id());
-            line.put_u16(if is_down { 0 } else { member.incarnation() });
-            lines.push(line);
-        }
-        for record in &self.records {
-            let (started, version, leave_intent) = record.precedence();
-            let mut line = vec![2 + leave_intent as u8];
-            put_address(&mut line, record.address);
-            line.put_u64(started);
-            line.put_u32(version);
-            lines.push(line);
-        }
-        for wire_event in &self.events {
-            let mut line = vec![EVENT_TYPE_BYTE];
-            line.put_u64(wire_event.event.time);
-            line.put_slice(wire_event.event.id.as_bytes());
-            lines.push(line);
-        }
-        lines.sort_unstable();
-        let digest: [u8; 32] = Sha256::digest(lines.concat()).into();
-        let mut short = StateDigest::default();
-        short.iter_mut().zip(digest).for_each(|(to, from)| *to = from);
-        short
     }
 
     /// Identity and record of the sender: the first record, if there is a liveness of the same process.
@@ -450,6 +391,7 @@ fn get_packet(buf: &mut &[u8]) -> Result<Vec<u8>, WireError> {
 mod tests {
     use std::net::SocketAddr;
 
+    use foca::State;
     use proptest::prelude::*;
     use usher_model::TagKey;
 
@@ -488,7 +430,6 @@ mod tests {
             ExchangeRequest::PushPull { join: Some(JoinReason::Operator), state: full_state() },
             ExchangeRequest::PushPull { join: Some(JoinReason::Configured), state: full_state() },
             ExchangeRequest::PushPull { join: Some(JoinReason::Remembered), state: full_state() },
-            ExchangeRequest::CompareDigest([7; 16]),
             ExchangeRequest::Pull { state: full_state(), sketch: StateSketch::new(&[7; 11], 2).unwrap() },
             ExchangeRequest::TcpPing { asker: member.clone(), suspicion: member.clone(), ping: vec![1, 2, 3] },
             ExchangeRequest::Identify,
@@ -509,7 +450,6 @@ mod tests {
         let keys = KeyringReply { failed: true, message: "m".into(), primary: "p".into(), keys: vec!["k".into()] };
         let replies = [
             ExchangeReply::PushPull(full_state()),
-            ExchangeReply::DigestMatches(true),
             ExchangeReply::SketchTooSmall(16),
             ExchangeReply::TcpAck { member, packets: vec![vec![1], vec![]] },
             ExchangeReply::Identity { name: "n".into(), id: "i".into() },

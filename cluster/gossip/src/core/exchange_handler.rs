@@ -89,9 +89,6 @@ impl GossipCore {
             ExchangeRequest::TcpPing { asker, suspicion, ping } => {
                 RequestOutcome::Reply(self.handle_tcp_ping(now, asker, suspicion, &ping))
             }
-            ExchangeRequest::CompareDigest(digest) => {
-                RequestOutcome::Reply(ExchangeReply::DigestMatches(self.push_pull_state(now).digest() == digest))
-            }
             // Its former cluster would keep it in the catalog.
             ExchangeRequest::Identify if self.awaits_first_join() => {
                 RequestOutcome::Reply(ExchangeReply::Refused("it waits for the agents of its retry_join".to_owned()))
@@ -143,8 +140,6 @@ impl GossipCore {
                 }
             }
             ExchangeReply::SketchTooSmall(capacity) => self.pull(now, from, capacity.checked_mul(SKETCH_GROWTH)),
-            // It knows no sketches.
-            ExchangeReply::DigestMatches(_) => self.pull(now, from, None),
             ExchangeReply::Refused(reason) => pool_log!(self.settings.pool, debug, "{from} refused: {reason}"),
             ExchangeReply::Identity { .. }
             | ExchangeReply::Keyring(_)

@@ -114,7 +114,6 @@ impl PoolResponder {
                     None => ExchangeReply::SketchTooSmall(sketch.capacity()),
                 }
             }
-            ExchangeRequest::CompareDigest(_) => ExchangeReply::DigestMatches(!table.has_news()),
             ExchangeRequest::TcpPing { suspicion, ping, .. } => {
                 table.merge_update(suspicion.clone());
                 let ping = (!ping.is_empty()).then(|| receive(&mut table, ping).unwrap());

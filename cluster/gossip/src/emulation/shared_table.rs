@@ -112,11 +112,6 @@ impl SharedTable {
         (1..).zip(suspects).any(|(count, _)| is_common_fault(count, self.running.len()))
     }
 
-    /// Whether any news are on their way.
-    pub(super) fn has_news(&self) -> bool {
-        !self.new_updates.is_empty() || !self.new_records.is_empty()
-    }
-
     /// The news that have arrived, as the body of one datagram. Those that do not fit are left to pulls.
     pub(super) fn take_news(&mut self) -> Option<Vec<u8>> {
         fn take<T>(queue: &mut NewsQueue<T>, limit: usize) -> Vec<T> {

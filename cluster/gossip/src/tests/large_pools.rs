@@ -3,8 +3,7 @@
 use std::{assert_matches, time::Duration};
 
 use crate::{
-    JoinReason,
-    core::{CoreOutput, ReplyContent::MissingItems, RequestOutcome},
+    core::{CoreOutput, ReplyContent::MissingItems},
     exchange::{ExchangeReply, ExchangeRequest, PushPullState},
     identity::MemberIdentity,
     membership::{MemberStatus, MemberTags},
@@ -125,9 +124,8 @@ fn a_pull_falls_back_to_the_list_of_fingerprints() {
         })
     };
     assert_matches!(request_after(ExchangeReply::SketchTooSmall(2)), ExchangeRequest::Pull { .. });
-    for reply in [ExchangeReply::SketchTooSmall(16), ExchangeReply::DigestMatches(false)] {
-        assert_matches!(request_after(reply), ExchangeRequest::PushPull { state, .. } if state.known.len() == 80);
-    }
+    let whole = request_after(ExchangeReply::SketchTooSmall(16));
+    assert_matches!(whole, ExchangeRequest::PushPull { state, .. } if state.known.len() == 80);
 }
 
 #[test]
@@ -175,18 +173,6 @@ fn frequent_changes_are_repeated_less_often_but_not_those_of_a_server() {
     };
     let (of_client, of_server) = (copies(50, "node"), copies(0, "consul"));
     assert!(2 * of_client < of_server, "{of_client} and {of_server} copies");
-}
-
-#[test]
-fn a_member_of_the_release_before_learns_that_it_has_the_same_state() {
-    let mut pool = pool_at_rest(5);
-    let request = pool.with_core(3, |core, now| core.join_request(now, JoinReason::Operator, address(4)));
-    let ExchangeRequest::PushPull { state, .. } = request else { panic!("{request:?}") };
-    for (digest, is_same) in [(state.digest(), true), ([1; 16], false)] {
-        let outcome = pool
-            .with_core(4, |core, now| core.handle_request(now, ExchangeRequest::CompareDigest(digest), MissingItems));
-        assert_eq!(outcome, RequestOutcome::Reply(ExchangeReply::DigestMatches(is_same)));
-    }
 }
 
 #[test]

@@ -94,7 +94,7 @@ fn written(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 }
 
 fn check_exchanges(recorded: &mut RecordedMessages) {
-    // `CompareDigest` and `DigestMatches`
+    // The comparison of digests, which that release only answers.
     recorded.skip_retired(&["request 0", "reply 0", "reply 1"]);
     let ([asker, suspicion, member], text) = (members(), str::to_owned);
     let requests = [
