@@ -247,8 +247,7 @@ pub struct Gossip {
 impl Gossip {
     /// Starts a pool member on these sockets, which runs until `stop`.
     pub fn start(options: Options, udp: UdpSocket, tcp: TcpListener, tasks: &TaskSet, stop: CancellationToken) -> Self {
-        let mut known = options.snapshot.as_deref().map_or_default(MemberSnapshot::read);
-        options.leave_guard.remember(std::mem::take(&mut known.signed_leaves));
+        let known = options.snapshot.as_deref().map_or_default(MemberSnapshot::read);
         let is_server = options.tags.is_server();
         // A server belongs to the cluster whose log it has, whatever it is configured to join.
         let has_cluster = is_server && options.tags.contains_key(TagKey::Cluster);
@@ -311,7 +310,7 @@ impl Gossip {
         };
         tasks.spawn(supervisor::essential("gossip", driver.run()));
         tasks.spawn(supervisor::essential("gossip-accept", driver::accept(tcp, shared)));
-        let remembering = gossip.clone().remember_members(options.snapshot, recollection, started, options.leave_guard);
+        let remembering = gossip.clone().remember_members(options.snapshot, recollection, started);
         tasks.spawn(supervisor::essential("gossip-snapshots", remembering));
         gossip
     }

@@ -13,7 +13,7 @@ use usher_model::TagKey;
 use usher_syntax::duration;
 
 use crate::{
-    Gossip, LeaveGuard, MAX_SERVERS,
+    Gossip, MAX_SERVERS,
     driver::DriverCommand,
     exchange::{ExchangeReply, ExchangeRequest},
     membership::{Member, MemberList, MemberStatus},
@@ -102,7 +102,6 @@ impl Gossip {
         path: Option<PathBuf>,
         mut recollection: Recollection,
         started: u64,
-        guard: LeaveGuard,
     ) {
         let stop = self.shared.stop.clone();
         let mut written = None;
@@ -124,7 +123,6 @@ impl Gossip {
                 left: members.named(&self.name).is_some_and(|own| own.status == MemberStatus::Left),
                 returns: self.return_plan.get().is_some(),
                 had_leader: self.return_plan.get().is_some_and(|plan| plan.has_leader),
-                signed_leaves: guard.fingerprints(),
                 ..recollection.stored.clone()
             };
             if let Some(path) = path.clone().filter(|_| written.as_ref() != Some(&snapshot)) {

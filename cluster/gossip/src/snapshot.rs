@@ -32,8 +32,6 @@ pub(super) struct MemberSnapshot {
     pub(super) join_entries: Option<Vec<u64>>,
     /// Addresses of the servers' RPC ports.
     pub(super) servers: Vec<SocketAddr>,
-    /// Members whose leave needs a server's signature (see [`super::leave_guard`]).
-    pub(super) signed_leaves: Vec<u64>,
 }
 
 /// The state that a member restores from its snapshot.
@@ -71,7 +69,7 @@ impl Recollection {
         let MemberSnapshot { members, named_servers, servers, .. } = &self.stored;
         let is_named = |address: &SocketAddr| named_servers.iter().any(|server| server.address == *address);
         let mut clients: Vec<SocketAddr> = members.iter().copied().filter(|it| *it != own && !is_named(it)).collect();
-        // Releases up to 0.3.0 stored no names, and the first members by name, whether alive or not.
+        // A file without `join_entries` has no names, and the first members by name, whether alive or not.
         if self.stored.join_entries.is_none() && !clients.is_empty() {
             let guessed = servers.iter().map(|server| SocketAddr::new(server.ip(), own.port()));
             clients.splice(..0, guessed.filter(|address| *address != own));
@@ -144,7 +142,6 @@ mod tests {
             servers: vec!["10.0.0.2:8300".parse().unwrap()],
             named_servers: vec![KnownServer { name: "s1".to_owned(), address: "10.0.0.2:8301".parse().unwrap() }],
             join_entries: Some(vec![digest("10.0.0.2")]),
-            signed_leaves: vec![u64::MAX],
         };
         snapshot.write(&path);
         assert_eq!(MemberSnapshot::read(&path), snapshot);

@@ -323,7 +323,6 @@ impl MemberTable {
 
     /// Merges a record. Returns whether it is new.
     pub(super) fn merge_record(&mut self, record: Arc<MemberRecord>) -> bool {
-        self.leave_guard.observe(&record);
         if record.address == self.own.address {
             self.check_own_record(&record);
             return false;

@@ -51,6 +51,7 @@ fn tag(addresses: &mut BTreeMap<String, String>, purpose: &str, address: IpAddr)
 /// Gossip tags in the datacenter's own pool. `options` has the ports that are in use.
 pub(super) fn lan_tags(options: &Options, node_id: &str) -> MemberTags {
     let mut tags = wan_tags(options, node_id);
+    // Servers of 0.7.0 believe any leave of a member without this tag.
     tags.insert(TagKey::SignedLeave, "1");
     tags.insert(TagKey::Starting, &duration::format(options.restart_grace));
     if !options.boot_id.is_empty() {

@@ -245,10 +245,7 @@ fn only_a_server_can_say_that_a_host_has_left() {
         for number in 0..5 {
             // The last one is the stranger.
             let guard = if number < 4 { LeaveGuard::new(move || Some(signer().key())) } else { LeaveGuard::default() };
-            pool.start_with(number, &name(number), |settings| {
-                settings.leave_guard = guard;
-                settings.tags.insert(TagKey::SignedLeave, "1");
-            });
+            pool.start_with(number, &name(number), |settings| settings.leave_guard = guard);
             if number > 0 {
                 pool.join(number, 0);
             }
@@ -279,18 +276,14 @@ fn only_a_server_can_say_that_a_host_has_left() {
     });
 }
 
-/// Members of earlier versions leave without a signature. A stranger cannot make a member look like one of them.
 #[test]
-fn members_that_never_announced_signatures_leave_without_one() {
+fn a_forged_record_does_not_make_a_failed_host_leave() {
     for_each_seed(5, |seed| {
         let signer = || ServerSigner::from_secret("servers").unwrap();
         let mut pool = SimulatedPool::new(seed);
         for number in 0..4 {
             pool.start_with(number, &name(number), |settings| {
                 settings.leave_guard = LeaveGuard::new(move || Some(signer().key()));
-                if number != 3 {
-                    settings.tags.insert(TagKey::SignedLeave, "1");
-                }
             });
             if number > 0 {
                 pool.join(number, 0);
@@ -298,9 +291,6 @@ fn members_that_never_announced_signatures_leave_without_one() {
             pool.run_for(Duration::from_millis(50));
         }
         pool.until("everybody knows everybody", |pool| pool.all_see_alive());
-        pool.leave(3);
-        pool.within(60 * SECOND, "it left", |pool| pool.all_see("n3", Some(MemberStatus::Left)));
-
         let start = pool.with_core(1, |core, _| core.started());
         pool.kill(1);
         pool.until("failed", |pool| pool.all_see("n1", Some(MemberStatus::Failed)));
